@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"net/http"
 	"strings"
 
 	"trivet/internal/access"
@@ -150,11 +151,27 @@ func (c *call) lastCaller() *access.Token {
 	if c.conn == nil || c.r.ProtoMajor != 1 || c.conn.identified.caller == nil {
 		return nil
 	}
-	last, values := &c.conn.identified, c.r.Header["Authorization"]
-	if len(values) != 1 || values[0] != last.header || last.tokens != c.srv.gate.Tokens() {
+	last := &c.conn.identified
+	if c.authorization() != last.header || last.tokens != c.srv.gate.Tokens() {
 		return nil
 	}
 	return last.caller
+}
+
+// authorization is soleAuthorization of the request. A simple connection has it at hand.
+func (c *call) authorization() string {
+	if s, ok := c.w.(*simpleConn); ok {
+		return s.head.authorization
+	}
+	return soleAuthorization(c.r.Header)
+}
+
+// soleAuthorization returns the Authorization header; "" if there is none, or more than one.
+func soleAuthorization(h http.Header) string {
+	if values := h["Authorization"]; len(values) == 1 {
+		return values[0]
+	}
+	return ""
 }
 
 // identified is the last valid token that was shown on a connection. It is valid for as long as the store

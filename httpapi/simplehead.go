@@ -55,6 +55,8 @@ type simpleHead struct {
 	parsed bool
 	host   string
 	length int // of the body
+	// authorization is soleAuthorization of header.
+	authorization string
 }
 
 // parse parses the head at the beginning of data, and returns its length. It returns 0 if the head
@@ -146,6 +148,7 @@ func (h *simpleHead) parseFields(lines []byte) bool {
 		}
 		lines = rest
 	}
+	h.authorization = soleAuthorization(h.header)
 	return h.host != ""
 }
 

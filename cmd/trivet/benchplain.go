@@ -19,10 +19,10 @@ import (
 type plainLoad struct {
 	// http has no http.Client around it, because the load takes the servers' processors.
 	http *http.Transport
-	// authorization is that header of each request; nil for none.
-	authorization []string
-	timeout       time.Duration
-	leader        string
+	// header is that of all requests; nothing changes it.
+	header  http.Header
+	timeout time.Duration
+	leader  string
 	// members has a place for each request that may be under way. So a member never gets more of them at a time than its share, and
 	// no connection is opened once all are there.
 	members chan string
@@ -36,10 +36,11 @@ func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cob
 	}
 	l := &plainLoad{
 		http:    &http.Transport{MaxIdleConnsPerHost: f.clients, TLSClientConfig: f.tls},
+		header:  http.Header{},
 		timeout: f.timeout,
 	}
 	if f.token != "" {
-		l.authorization = []string{"Bearer " + f.token}
+		l.header.Set("Authorization", "Bearer "+f.token)
 	}
 	var members []string
 	if f.endpointsOnly { // each endpoint forwards writes
@@ -92,9 +93,7 @@ func (l *plainLoad) do(ctx context.Context, method, target string, body []byte) 
 	if err != nil {
 		return err
 	}
-	if l.authorization != nil {
-		req.Header["Authorization"] = l.authorization
-	}
+	req.Header = l.header
 	resp, err := l.http.RoundTrip(req)
 	if err != nil {
 		return &client.Error{Code: "unavailable", Detail: err.Error()}

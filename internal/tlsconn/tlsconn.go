@@ -27,19 +27,21 @@ var buffers bufpool.Buffers
 // Conn is a connection under TLS. As with a net.Conn, several goroutines may use it at once.
 type Conn struct {
 	*tls.Conn
-	below *below
+	below below
 }
 
 // Client returns the calling side of a TLS connection over c; see tls.Client.
 func Client(c net.Conn, config *tls.Config) *Conn {
-	b := &below{Conn: c}
-	return &Conn{tls.Client(b, config), b}
+	conn := &Conn{below: below{Conn: c}}
+	conn.Conn = tls.Client(&conn.below, config)
+	return conn
 }
 
 // Server returns the called side of a TLS connection over c; see tls.Server.
 func Server(c net.Conn, config *tls.Config) *Conn {
-	b := &below{Conn: c}
-	return &Conn{tls.Server(b, config), b}
+	conn := &Conn{below: below{Conn: c}}
+	conn.Conn = tls.Server(&conn.below, config)
+	return conn
 }
 
 func (c *Conn) Write(message []byte) (int, error) {
