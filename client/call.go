@@ -52,8 +52,7 @@ type call struct {
 	err       *Error
 	cancelErr *Error
 
-	// Memory for what most results are decoded into and what wire is encoded from, so that a call
-	// allocates none of it.
+	// Memory for what most results are decoded into, so that a call allocates none of it.
 	messages struct {
 		result   trivetpb.Result
 		oneofGet trivetpb.Result_Get
@@ -61,15 +60,6 @@ type call struct {
 		get      trivetpb.GetResult
 		put      trivetpb.PutResult
 		item     trivetpb.Item
-	}
-	scratch struct {
-		batchOp trivetpb.BatchOp
-		op      trivetpb.Op
-		opPut   trivetpb.Op_Put
-		opGet   trivetpb.Op_Get
-		put     trivetpb.PutOp
-		get     trivetpb.GetOp
-		key     []byte
 	}
 	txn *txnMessages // nil before the first txnCall
 }

@@ -2,42 +2,101 @@ package client
 
 import (
 	"slices"
+	"sync"
+	"unsafe"
 
 	"trivet/trivetpb"
 )
 
 // Encoding of calls and their options into the messages of trivet.proto, for a batch.
 
-// encodeGet and encodePut encode the two most frequent calls. They use memory of the call itself
-// and allocate nothing.
+// opMessages are the protobuf messages that the most frequent calls are encoded from, so that they allocate none. They are not
+// part of a call: while that waits, its memory leaves the processor's cache, and these are needed only for a moment.
+type opMessages struct {
+	batchOp trivetpb.BatchOp
+	op      trivetpb.Op
+	opGet   trivetpb.Op_Get
+	get     trivetpb.GetOp
+	opPut   trivetpb.Op_Put
+	put     trivetpb.PutOp
+
+	opTxn         trivetpb.Op_Txn
+	txn           trivetpb.TxnOp
+	compares      [keptTxnOps]trivetpb.Compare
+	puts          [keptTxnOps]putMessages
+	ifs           [keptTxnOps]*trivetpb.Compare
+	then, elseOps [keptTxnOps]*trivetpb.Op
+}
+
+type putMessages struct {
+	op    trivetpb.Op
+	opPut trivetpb.Op_Put
+	put   trivetpb.PutOp
+}
+
+var emptyOpMessages = sync.Pool{New: func() any { return new(opMessages) }}
+
 func (a *call) encodeGet(key string) {
-	s := &a.scratch
-	a.key = key
-	s.key = append(s.key[:0], key...)
-	s.get.Key = s.key
-	s.opGet.Get = &s.get
-	s.op.Op = &s.opGet
-	s.batchOp.Op = &s.op
-	a.encode(&s.batchOp)
-	s.get.Key = nil
+	m := emptyOpMessages.Get().(*opMessages)
+	a.key, m.get.Key = key, bytesOf(key)
+	m.opGet.Get, m.op.Op = &m.get, &m.opGet
+	a.encodeMessages(m, nil)
 }
 
 func (a *call) encodePut(key string, value []byte, p *params) {
-	s := &a.scratch
+	m := emptyOpMessages.Get().(*opMessages)
 	a.key = key
-	s.key = append(s.key[:0], key...)
-	s.put.Key, s.put.Value = s.key, value
-	s.put.Lease, s.put.Prev = p.lease, p.prev
-	s.put.TtlMs = uint64(p.ttl.Milliseconds())
-	s.put.Precondition = p.condition.proto()
-	s.opPut.Put = &s.put
-	s.op.Op = &s.opPut
-	s.batchOp.Op = &s.op
-	s.batchOp.Guards = guardsProto(p.guards)
-	a.encode(&s.batchOp)
-	s.batchOp.Guards = nil
-	s.put.Key, s.put.Value, s.put.Precondition = nil, nil, nil // the value belongs to the caller
+	(&Op{key: key, value: value, params: p}).fillPut(&m.put)
+	m.put.Precondition = p.condition.proto()
+	m.opPut.Put, m.op.Op = &m.put, &m.opPut
+	a.encodeMessages(m, p.guards)
 }
+
+func (a *call) encodeTxn(t *Txn, guards []guard) {
+	m := emptyOpMessages.Get().(*opMessages)
+	compares, puts := m.compares[:], m.puts[:]
+	if len(t.compares) > len(compares) {
+		compares = make([]trivetpb.Compare, len(t.compares))
+	}
+	m.txn.If = m.ifs[:0]
+	for i := range t.compares {
+		t.compares[i].fill(&compares[i])
+		m.txn.If = append(m.txn.If, &compares[i])
+	}
+	m.txn.Then, puts = appendOps(m.then[:0], t.then, puts)
+	m.txn.Else, _ = appendOps(m.elseOps[:0], t.elseOps, puts)
+	m.opTxn.Txn, m.op.Op = &m.txn, &m.opTxn
+	a.encodeMessages(m, guards)
+}
+
+// encodeMessages encodes m.op, and gives m back without what belongs to the caller.
+func (a *call) encodeMessages(m *opMessages, guards []guard) {
+	m.batchOp.Op, m.batchOp.Guards = &m.op, guardsProto(guards)
+	a.encode(&m.batchOp)
+	*m = opMessages{}
+	emptyOpMessages.Put(m)
+}
+
+// appendOps appends operations to list. Puts use the messages in puts as long as there are any; the
+// unused ones are returned.
+func appendOps(list []*trivetpb.Op, ops []Op, puts []putMessages) ([]*trivetpb.Op, []putMessages) {
+	for i := range ops {
+		if ops[i].kind != opPut || len(puts) == 0 {
+			list = append(list, ops[i].proto())
+			continue
+		}
+		p := &puts[0]
+		puts = puts[1:]
+		ops[i].fillPut(&p.put)
+		p.opPut.Put, p.op.Op = &p.put, &p.opPut
+		list = append(list, &p.op)
+	}
+	return list, puts
+}
+
+// bytesOf returns a key as bytes without copying it. They are the string's memory: use them only to
+// encode a message, and do not keep them.
+func bytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
 // encode encodes an operation.
 func (a *call) encode(op *trivetpb.BatchOp) {

@@ -13,7 +13,8 @@ type Op struct {
 	delta int64
 	keys  KeyRange
 	txn   *Txn
-	params
+	// params never change, and are nil in the zero Op alone. They are twice as large as the rest, and mostly noParams.
+	*params
 }
 
 type opKind string
@@ -31,44 +32,38 @@ const (
 
 // OpPut writes a value, which must not be changed before the Txn is committed.
 func OpPut(key string, value []byte, opts ...OpPutOption) Op {
-	op := Op{kind: opPut, key: key, value: value}
-	for _, o := range opts {
-		o.toOpPut(&op.params)
-	}
-	return op
+	return Op{kind: opPut, key: key, value: value, params: paramsOf(opts, OpPutOption.toOpPut)}
 }
 
 // OpDelete deletes a key, which need not exist.
 func OpDelete(key string, opts ...OpWriteOption) Op {
-	return Op{kind: opDelete, key: key}.with(opts)
+	return Op{kind: opDelete, key: key, params: paramsOf(opts, OpWriteOption.toOpWrite)}
 }
 
 // OpDeleteRange deletes all keys in a range.
 func OpDeleteRange(keys KeyRange, opts ...OpWriteOption) Op {
-	return Op{kind: opDeleteRange, keys: keys}.with(opts)
+	return Op{kind: opDeleteRange, keys: keys, params: paramsOf(opts, OpWriteOption.toOpWrite)}
 }
 
 // OpAdd adds delta to the number at a key. If the key does not exist, it counts from 0. If the
 // value is not a number, or the sum is out of range, the whole Txn fails, with ErrNotANumber or
 // ErrOverflow.
-func OpAdd(key string, delta int64) Op { return Op{kind: opAdd, key: key, delta: delta} }
+func OpAdd(key string, delta int64) Op {
+	return Op{kind: opAdd, key: key, delta: delta, params: &noParams}
+}
 
 // OpGet reads a key, which need not exist. Like OpRange and OpCount it sees what earlier operations
 // of the same Txn wrote.
-func OpGet(key string) Op { return Op{kind: opGet, key: key} }
+func OpGet(key string) Op { return Op{kind: opGet, key: key, params: &noParams} }
 
 // OpRange reads the items of a range, at most 1,000 unless Limit says otherwise.
 func OpRange(keys KeyRange, opts ...OpRangeOption) Op {
-	op := Op{kind: opRange, keys: keys}
-	for _, o := range opts {
-		o.toOpRange(&op.params)
-	}
-	return op
+	return Op{kind: opRange, keys: keys, params: paramsOf(opts, OpRangeOption.toOpRange)}
 }
 
 // OpCount counts the keys in a range. For the count at an earlier revision, use OpRange with
 // AtRevision and Limit(1), and RangeResult.Count.
-func OpCount(keys KeyRange) Op { return Op{kind: opCount, keys: keys} }
+func OpCount(keys KeyRange) Op { return Op{kind: opCount, keys: keys, params: &noParams} }
 
 // OpTxn does Then or Else of another transaction, as that one's comparisons decide:
 //
@@ -88,14 +83,7 @@ func OpTxn(t *Txn) Op {
 		return Op{}
 	}
 	inner := *t
-	return Op{kind: opTxn, txn: &inner}
-}
-
-func (op Op) with(opts []OpWriteOption) Op {
-	for _, o := range opts {
-		o.toOpWrite(&op.params)
-	}
-	return op
+	return Op{kind: opTxn, txn: &inner, params: &noParams}
 }
 
 // reads reports whether the operation changes nothing.

@@ -75,10 +75,8 @@ func TestReusedTxnMessagesKeepNothing(t *testing.T) {
 		}
 		require.True(t, proto.Equal(want, &got), "%s: %v\nand not %v", step.name, &got, want)
 
-		require.Nil(t, a.txn.puts[0].put.Value, "the value is its caller's")
-		require.LessOrEqual(t, cap(a.txn.txn.Then), 2*keptTxnOps)
-		for _, op := range a.txn.txn.Then[:cap(a.txn.txn.Then)] {
-			require.Nil(t, op, step.name)
-		}
+		m := emptyOpMessages.Get()
+		require.Equal(t, new(opMessages), m, "keys and values are their caller's")
+		emptyOpMessages.Put(m)
 	}
 }

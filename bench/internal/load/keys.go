@@ -25,7 +25,7 @@ func AppendKey(b []byte, i int) []byte {
 }
 
 // Key returns key i.
-func Key(i int) string { return string(AppendKey(nil, i)) }
+func Key(i int) string { return string(AppendKey(make([]byte, 0, KeyBytes), i)) }
 
 // Value returns n random bytes: nothing on the way can make less of them.
 func Value(n int) []byte {
