@@ -152,7 +152,7 @@ func TestStreamsThatEndEarly(t *testing.T) {
 	require.Eventually(t, func() bool { return s.node.Store().Watchers() == 0 }, 10*time.Second, time.Millisecond)
 }
 
-// A watch that waits for its next round (pace.go) sends what it has before a proof of progress, so that callers get one while others write.
+// A watch that pauses (pace.go) sends what it has before a proof of progress, so that callers get one while others write.
 func TestProgressOfABusyWatch(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{}), soon(t)
@@ -162,9 +162,8 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	_, err := c.Put(ctx, "busy", "1")
 	require.NoError(t, err)
 	require.Len(t, (<-busy).Events, 1)
-	s.api.pace.mu.Lock()
-	s.api.pace.ends = time.Now().Add(time.Hour)
-	s.api.pace.mu.Unlock()
+	s.api.pace.mu.Lock() // no pause ends
+	defer s.api.pace.mu.Unlock()
 	put, err := c.Put(ctx, "busy", "2")
 	require.NoError(t, err)
 	for told := false; !told; {

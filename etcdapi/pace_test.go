@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -10,35 +11,38 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestABusyWatchIsAnsweredOnceARound(t *testing.T) {
+func TestBusyWatchesPauseBetweenAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pace
-		begin := time.Now()
-		// round has n watches with news, and returns how long the last one waited.
-		last := make([]uint64, 100)
-		round := func(n int) time.Duration {
-			start := time.Now()
+		last := make([]time.Time, 100)
+		// news has n watches answered so often, and returns how long each waited the last time, the shortest first.
+		news := func(n, times int) []time.Duration {
+			waited := make([]time.Duration, n)
 			var watches sync.WaitGroup
 			for i := range n {
-				watches.Go(func() { last[i] = p.enter(t.Context(), last[i]) })
+				watches.Go(func() {
+					for range times {
+						began := time.Now()
+						p.await(t.Context(), &last[i])
+						waited[i] = time.Since(began)
+					}
+				})
 			}
 			watches.Wait()
-			return time.Since(start)
+			slices.Sort(waited)
+			return waited
 		}
-		require.Zero(t, round(100), "all are at rest")
-		require.Equal(t, answerPause, round(100), "nothing was known of their number yet")
-		require.Equal(t, maxPause, round(100))
-		require.Equal(t, maxPause, round(1))
-		time.Sleep(time.Second)
-		require.Zero(t, round(100), "after a rest nobody waits")
-		time.Sleep(time.Second)
-		require.Zero(t, round(1))
-		require.Equal(t, maxPause, round(1), "the round before had 100")
-		require.Equal(t, answerPause, round(1), "one busy watch waits next to nothing")
-		require.Less(t, time.Since(begin), 3*time.Second)
+		require.Zero(t, news(100, 1)[99], "all are at rest")
+		waited := news(100, 5)
+		require.GreaterOrEqual(t, waited[0], maxPause/2)
+		require.LessOrEqual(t, waited[99], maxPause)
+		require.Greater(t, waited[99]-waited[0], maxPause/4, "they are not answered together")
+		time.Sleep(maxPause)
+		require.Zero(t, news(100, 1)[99], "after a rest nobody waits")
+		require.LessOrEqual(t, news(1, 10)[0], answerPause, "one busy watch waits next to nothing")
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		require.Zero(t, p.enter(ctx, last[0]), "the watch has ended")
+		require.False(t, p.await(ctx, &last[0]), "the watch has ended")
 	})
 }

@@ -19,8 +19,9 @@ const (
 	// progressInterval is how often a watch that asks for it is told how far it is; up to a tenth more, so that not all are
 	// told at once. etcd's default is ten minutes, and Kubernetes' installers set 5 s.
 	progressInterval = 5 * time.Second
-	// togetherBytes is about how many bytes of events go into one answer, if more than one revision is due.
-	togetherBytes = 256 << 10
+	// togetherBytes is about how many bytes of events go into one answer, if more than one revision is due. Most answers then
+	// fit into one frame of HTTP/2. grpc-go copies a longer message, and clears a MiB for one of more than 32 KiB.
+	togetherBytes = 15 << 10
 )
 
 // watcher is one watch.
@@ -121,14 +122,15 @@ func (w *watcher) run() {
 		defer pause.Stop()
 		due = pause.C
 	}
-	for round := uint64(0); ; {
+	var answered time.Time
+	for {
 		more, ready := w.sendChanges()
 		if !more {
 			return
 		}
 		select {
 		case <-ready:
-			if round = w.stream.srv.pace.enter(w.ctx, round); round == 0 {
+			if !w.stream.srv.pace.await(w.ctx, &answered) {
 				return
 			}
 		case <-due:

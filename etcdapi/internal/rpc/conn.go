@@ -132,6 +132,7 @@ func (c *conn) serve() {
 	if c.late != nil {
 		c.late.Stop()
 	}
+	c.releasePing() // for its timer: nothing is sent any more
 	c.mu.Unlock()
 	c.cancel()
 	c.nc.Close()
@@ -244,8 +245,7 @@ func (c *conn) next() error {
 		if !f.IsAck() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			c.frame(http2.FramePing, http2.FlagPingAck, 0, f.Data[:])
-			c.flushApart()
+			c.ping(f.Data)
 		}
 	}
 	return nil

@@ -42,6 +42,7 @@ type outbox struct {
 	// window is how many bytes of data the peer takes on the connection, initial on a new stream.
 	window, initial int64
 	writeBy         time.Time
+	pings           pings
 }
 
 // frame adds a frame. mu must be held.
@@ -166,6 +167,10 @@ func (o *outbox) data(s *stream, m *message) bool {
 	for m.left > 0 {
 		n := min(int64(m.left), frameBytes, o.window, s.window)
 		for (n <= 0 || o.unsent.bytes > unsentBytes) && o.err == nil && !s.ended {
+			if n <= 0 {
+				o.pings.urgent = true
+				o.releasePing()
+			}
 			o.flush() // without mu for a while
 			if n = min(int64(m.left), frameBytes, o.window, s.window); n > 0 && o.unsent.bytes <= unsentBytes || o.err != nil || s.ended {
 				break

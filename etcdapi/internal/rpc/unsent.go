@@ -11,7 +11,8 @@ type unsent struct {
 
 const (
 	// blockBytes is the size of a block, and so the most that is written in one go: a slow peer can take it in writeTime.
-	blockBytes = 64 << 10
+	// It is a little less than the largest packet of loopback or of segmentation offload, so that no tiny one follows each.
+	blockBytes = 63 << 10
 	// smallBytes is the size of the first block until more is added: thousands of connections may have a short answer each.
 	smallBytes = 2 << 10
 )
@@ -24,12 +25,15 @@ func newBlock(size int) *bufpool.Buffer {
 	return block
 }
 
+// free returns how many more bytes a block takes.
+func free(block *bufpool.Buffer) int { return min(cap(block.B), blockBytes) - len(block.B) }
+
 // add appends a copy of b.
 func (u *unsent) add(b []byte) {
 	u.bytes += len(b)
 	for len(b) > 0 {
 		block := u.room()
-		n := min(len(b), cap(block.B)-len(block.B))
+		n := min(len(b), free(block))
 		block.B, b = append(block.B, b[:n]...), b[n:]
 	}
 }
@@ -40,7 +44,7 @@ func (u *unsent) room() *bufpool.Buffer {
 	switch {
 	case last < 0:
 		u.blocks = append(u.blocks, newBlock(smallBytes))
-	case len(u.blocks[last].B) < cap(u.blocks[last].B):
+	case free(u.blocks[last]) > 0:
 	case last == 0 && cap(u.blocks[0].B) < blockBytes:
 		small, block := u.blocks[0], newBlock(blockBytes)
 		block.B = append(block.B, small.B...)

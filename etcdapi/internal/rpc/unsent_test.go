@@ -26,7 +26,7 @@ func TestUnsentKeepsTheBytesInBlocks(t *testing.T) {
 		room := 0
 		for _, block := range u.blocks {
 			require.LessOrEqual(t, len(block.B), blockBytes)
-			got, room = append(got, block.B...), room+cap(block.B)
+			got, room = append(got, block.B...), room+len(block.B)+free(block)
 		}
 		require.True(t, bytes.Equal(want, got))
 		require.Equal(t, len(want), u.bytes)
