@@ -328,11 +328,10 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	v := keyindex.NewVersion(mod, uint32(a.history.changes.n-a.mark), n, value)
 	v.Prev = old
 	v.Hash = itemHash(key, v)
-	bytes := itemBytes(key, v)
-	a.totals.bytes += bytes
+	a.totals.bytes += itemBytes(key, v)
 	a.totals.sum += v.Hash
 	c.Head.Store(v) // Only now, because Views may read v from here on.
-	a.history.changes.push(change{c, v, old, uint32(bytes)})
+	a.history.changes.push(change{c, v}, old)
 	return v
 }
 
@@ -348,7 +347,7 @@ func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
 	a.totals.sum -= old.Hash
 	c.Head.Store(v)
 	a.addTombstone(c)
-	a.history.changes.push(change{c, v, old, uint32(itemBytes(c.Key(), v))})
+	a.history.changes.push(change{c, v}, old)
 }
 
 // undo undoes all changes of the current command, the last one first.

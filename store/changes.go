@@ -1,6 +1,10 @@
 package store
 
-import "sort"
+import (
+	"sort"
+
+	"trivet/store/internal/keyindex"
+)
 
 // changeList is a queue of changes, in blocks of a fixed size. While a View is open nothing is cut,
 // and there may be millions of changes. In a single slice, an append that has to move them all
@@ -11,23 +15,43 @@ type changeList struct {
 	first, n int
 }
 
-// With the word that the allocator puts before memory with pointers, a block has 32 KiB, the
-// allocator's largest size class.
+// With the word that the allocator puts before memory with pointers, a block has 16 KiB and its
+// previous versions 8, both size classes of the allocator.
 const changeBlockLen = 1023
 
-type changeBlock [changeBlockLen]change
+type changeBlock struct {
+	changes [changeBlockLen]change
+	// previous has v.Prev of each change. The garbage collector does not see that pointer, so this
+	// one keeps the version alive; nobody reads it. It is nil while all changes have made new keys.
+	previous *[changeBlockLen]*keyindex.Version
+}
 
 func (l *changeList) at(i int) *change {
 	i += l.first
-	return &l.blocks[i/changeBlockLen][i%changeBlockLen]
+	return &l.blocks[i/changeBlockLen].changes[i%changeBlockLen]
 }
 
-func (l *changeList) push(c change) {
+// set sets a change, whose v.Prev is prev. Whoever makes a version the head of a chain must hold on
+// to the previous one until it is here.
+func (l *changeList) set(i int, c change, prev *keyindex.Version) {
+	i += l.first
+	b := l.blocks[i/changeBlockLen]
+	b.changes[i%changeBlockLen] = c
+	if b.previous == nil {
+		if prev == nil {
+			return
+		}
+		b.previous = new([changeBlockLen]*keyindex.Version)
+	}
+	b.previous[i%changeBlockLen] = prev
+}
+
+func (l *changeList) push(c change, prev *keyindex.Version) {
 	if l.first+l.n == len(l.blocks)*changeBlockLen {
 		l.blocks = append(l.blocks, new(changeBlock))
 	}
 	l.n++
-	*l.at(l.n - 1) = c
+	l.set(l.n-1, c, prev)
 }
 
 // newChangeList returns a list of n changes, which must still be set.
@@ -42,7 +66,7 @@ func newChangeList(n int) changeList {
 // pop removes the first change. It clears its memory, because the block may be kept for much
 // longer.
 func (l *changeList) pop() {
-	*l.at(0) = change{}
+	l.set(0, change{}, nil)
 	l.first++
 	l.n--
 	if l.first == changeBlockLen {
@@ -54,7 +78,7 @@ func (l *changeList) pop() {
 // truncate removes all changes after the first n.
 func (l *changeList) truncate(n int) {
 	for ; l.n > n; l.n-- {
-		*l.at(l.n - 1) = change{}
+		l.set(l.n-1, change{}, nil)
 	}
 }
 

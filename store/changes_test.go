@@ -34,7 +34,7 @@ func TestChangeListIsASlice(t *testing.T) {
 				revision++
 			}
 			c := change{v: keyindex.NewTombstone(revision, 0, false)}
-			list.push(c)
+			list.push(c, nil)
 			slice = append(slice, c)
 		}
 		if rand.IntN(3) == 0 { // undone: no part of the list has it

@@ -355,7 +355,6 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 			_, there := heads[c.chain.Key()] // require.Contains would compare with all of them
 			require.True(t, there, "%q", c.chain.Key())
 		}
-		require.EqualValues(t, itemBytes(c.chain.Key(), c.v), c.bytes)
 		if c.v.Mod <= st.compactRevision {
 			done++
 		}

@@ -70,7 +70,7 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 			v := keyindex.NewVersion(mod, sub, keyindex.Numbers{Create: compact - 1, Number: 2}, make([]byte, rand.IntN(9)))
 			v.Prev = c.Newest()
 			c.Head.Store(v)
-			want = append(want, change{c, v, v.Prev, uint32(itemBytes(c.Key(), v))})
+			want = append(want, change{c, v})
 			bytes += itemBytes(c.Key(), v)
 		}
 	}
@@ -86,8 +86,11 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 	require.Equal(t, bytes, h.bytes)
 	for i, c := range want {
 		require.Equal(t, c, *h.changes.at(i))
+		if c.v.Prev != nil {
+			require.Same(t, c.v.Prev, h.changes.blocks[i/changeBlockLen].previous[i%changeBlockLen], "it is kept alive")
+		}
 	}
-	h.changes.push(change{v: keyindex.NewTombstone(compact+revisions+1, 0, false)})
+	h.changes.push(change{v: keyindex.NewTombstone(compact+revisions+1, 0, false)}, nil)
 	require.EqualValues(t, compact+revisions+1, h.changes.at(len(want)).v.Mod)
 }
 

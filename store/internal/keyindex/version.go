@@ -24,7 +24,7 @@ type Version struct {
 	// Prev is the previous version of the key, nil if none is retained. The garbage collector does
 	// not see this pointer (NewUnscanned). Otherwise it would read every retained version, a line
 	// of memory that is in no cache, to find what it already knows. So something else must keep the
-	// previous version alive: the change that made this version (store's change.prev) does, for as
+	// previous version alive: the change that made this version (store's changeBlock) does, for as
 	// long as anybody may follow Prev. Both are cleared together (store's cut), and not before the Views
 	// are closed that may follow it.
 	//
