@@ -8,7 +8,7 @@ import (
 // A snapshot of a million keys takes a second of a core, or several. Written in
 // one go it takes that core from whoever waits for an answer: on small machines
 // the slowest writes took four to eight times as long meanwhile. So it is written
-// in pieces of a few milliseconds, and while the node has other work each is
+// in pieces shorter than a write, and while the node has other work each is
 // followed by a rest of three times its length. A node that has nothing else to
 // do does not rest, and one that has rests for two minutes in all at most, or
 // until the log that the snapshot is to take the place of has grown by as much
@@ -16,7 +16,7 @@ import (
 const (
 	// pacePiece is the least work between two rests: some records and a block of
 	// the compressor.
-	pacePiece = 2 * time.Millisecond
+	pacePiece = 200 * time.Microsecond
 	// paceLongest is the most that a piece is taken for: it may have waited for
 	// the disk or its receiver, which is no work.
 	paceLongest = 4 * time.Millisecond

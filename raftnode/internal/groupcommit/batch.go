@@ -2,6 +2,7 @@ package groupcommit
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -93,7 +94,11 @@ func (q *Queue) completed(r *batchDelay, g *Batch, before int) {
 	}
 	now := time.Now()
 	fit := q.pending+int64(g.count) <= maxBatchCommands && q.bytes+int64(g.bytes) <= maxBatchBytes
-	r.completed(q.answered-before, len(q.queue), fit, now.Sub(g.sentAt), now)
+	loop := r.completed(q.answered-before, len(q.queue), fit, now.Sub(g.sentAt), now)
+	// Callers that ask several members may come back elsewhere, and be held there.
+	if loop && r == &q.afterEntry && !slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
+		r.extend()
+	}
 }
 
 // batchSize is how many proposals, or parts of them, and how many commands a batch has.

@@ -42,6 +42,8 @@ type batchDelay struct {
 	// absent.
 	waited bool
 	absent int
+	// usual is when the wait would end if it were not extended.
+	usual time.Time
 }
 
 const (
@@ -57,11 +59,14 @@ const (
 	delayRest = 128
 	// A wait in vain costs as much as two that paid have saved.
 	paidMost, paidCost = 8, 2
+	// loopCallers is so many that they hardly come back by chance.
+	loopCallers = 8
 )
 
 // completed notes that a batch is completed that took so long and had so many callers, while
-// so many others wait. fit says whether all of them fit into a batch.
-func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duration, now time.Time) {
+// so many others wait. fit says whether all of them fit into a batch. It returns whether they seem to write in a
+// loop, and nobody else writes: many came back, most waits paid, and no stranger has arrived meanwhile.
+func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duration, now time.Time) (loop bool) {
 	waited := r.waited
 	r.drop()
 	switch {
@@ -80,8 +85,16 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 		r.callers, r.came, r.last = callers, 0, now
 		r.pause = min(pauseTimes*took, delayPause)
 		r.until = now.Add(min(lastsTimes*took, delayMost))
+		r.usual = r.until
+		return waited && waiting <= r.absent && callers >= loopCallers && r.paid > paidMost/2
 	}
+	return false
 }
+
+// extend makes the wait that has just begun as long as any may be. It is for callers that write in a loop: if they are late,
+// their process is held up, as by its garbage collector, and a batch without them would part them in halves again. A wait that
+// needs this does not count as one that paid, so it stays the exception.
+func (r *batchDelay) extend() { r.pause, r.until = delayPause, r.last.Add(delayMost) }
 
 // drop has nobody waited for, and learns nothing from it.
 func (r *batchDelay) drop() { r.callers, r.waited = 0, false }
@@ -126,6 +139,8 @@ func (r *batchDelay) hold(now time.Time) time.Duration {
 	left, part := r.end().Sub(now), r.part()
 	r.waited, r.absent = true, max(0, r.callers-r.came)
 	switch {
+	case r.enough() && r.last.After(r.usual):
+		r.paid--
 	case r.enough():
 		r.paid = min(r.paid+1, paidMost)
 		if r.met++; r.met == delayMet {

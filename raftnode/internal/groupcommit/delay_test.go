@@ -399,3 +399,50 @@ func TestWhoArrivesInTheirOwnTimeIsNotHeld(t *testing.T) {
 		time.Sleep(time.Minute)
 	})
 }
+
+// Many callers that have come back each time are waited for longer, unless that is needed often, others write too, or they may come
+// back at another member.
+func TestCallersInALoopMayBeLate(t *testing.T) {
+	const took = 500 * time.Microsecond
+	for name, c := range map[string]struct {
+		callers, strangers int
+		forwarded          bool
+		late               int // how often in a row they are waited for
+	}{
+		"in a loop": {callers: loopCallers, late: paidMost / 2},
+		"few":       {callers: loopCallers - 1},
+		"strangers": {callers: loopCallers, strangers: 1},
+		"forwarded": {callers: loopCallers, forwarded: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d, callers := newDelayedQueue(t, 0), c.callers
+			submit := func(n int) {
+				for range n {
+					d.submit(commandsOf(1, 10), c.forwarded)
+				}
+				d.dispatchAll()
+			}
+			// round completes a batch, and reports whether the next one waits for all callers, of which most are late.
+			round := func(late time.Duration) bool {
+				sent := len(d.entries)
+				submit(c.strangers)
+				time.Sleep(took)
+				d.commit(t, sent-1, uint64(10+sent), callers)
+				submit(1)
+				time.Sleep(late)
+				held := d.dispatchAll() > 0
+				submit(callers - 1)
+				callers += c.strangers
+				return held
+			}
+			submit(callers)
+			for range paidMost {
+				require.True(t, round(0), name)
+			}
+			for range c.late {
+				require.True(t, round(delayPause-1), name)
+			}
+			require.False(t, round(delayPause-1), name)
+		})
+	}
+}
