@@ -23,7 +23,7 @@ type commits struct {
 	heardAt time.Time
 	asked   commitAt // what raft is to be told
 	done    uint64   // up to which index raft was told
-	held    uint64   // the last entry that the log store has synced
+	held    uint64   // the last entry that the log store has taken
 }
 
 // commitAt says that a leader of the term had committed the log up to the index.
@@ -74,7 +74,7 @@ func (c *commits) ask(at commitAt) {
 	}
 }
 
-// stored notes entries that have just been synced. raft itself counts them a
+// stored notes entries that the log store has just taken. raft itself counts them a
 // moment later, but before it reads the next message.
 func (c *commits) stored(last uint64) {
 	c.mu.Lock()

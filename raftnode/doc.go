@@ -38,9 +38,9 @@
 // # A write
 //
 // Node.Propose queues it (groupcommit). On the leader the batch becomes a log entry: raft gets it (ApplyLog, in
-// open.go) and calls raftstore.Log, which sends the entry to the followers (transport/early.go) and writes it
-// meanwhile. On any other member the batch becomes a request to the leader (forward.go). Once it is committed,
-// apply.go gives it to the store, and its results to the queue.
+// open.go) and calls raftstore.Log, which writes the entry while raft sends it to the followers
+// (raftstore/writebehind.go). On any other member the batch becomes a request to the leader (forward.go).
+// Once it is committed, apply.go gives it to the store, and its results to the queue.
 //
 // # A read
 //

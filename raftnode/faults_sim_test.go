@@ -25,6 +25,7 @@ func TestSimDeposedLeaderConfirmsNoRead(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.DiskTimeout = time.Hour }, func(s *sim) {
 		old := s.leader()
 		require.Nil(t, simPut(old, "k", "old", time.Second))
+		old.logs.MayQueue = nil // raft's main goroutine writes by itself, as it does a configuration
 		hang := make(chan struct{})
 		d := s.members[old.ID()].disk
 		d.Mu.Lock()

@@ -19,6 +19,7 @@ import (
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/transport"
+	"trivet/raftnode/internal/wal"
 	"trivet/store"
 )
 
@@ -114,6 +115,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		n.keepLevel,
 		n.compareStates,
 		func() { n.logs.ForgetOld(n.ctx.Done()) },
+		func() { n.logs.WriteQueued(n.ctx) },
 		n.form,
 		n.reconcile,
 		n.askForIntroductions,
@@ -132,6 +134,9 @@ func Open(cfg Config) (_ *Node, err error) {
 	return n, nil
 }
 
+// levelReusedLogFiles is the level from which on no version can be started that takes old batches in a file for new ones.
+const levelReusedLogFiles = 6
+
 // openRaft puts the guards around the stores, checks what they hold, and starts
 // raft over them.
 func (n *Node) openRaft(ln net.Listener) error {
@@ -141,6 +146,7 @@ func (n *Node) openRaft(ln net.Listener) error {
 		n.storedNews()
 	})
 	n.logs.Applied = n.store.Index
+	n.logs.MayQueue = n.sharesMajority
 	n.logs.Counted = n.counters.appended
 	n.logs.Configured = func(l *raft.Log) {
 		n.confs.Store(l.Index, l.Data)
@@ -154,6 +160,9 @@ func (n *Node) openRaft(ln net.Listener) error {
 		if n.proposer != nil { // the initial configuration comes before it
 			n.proposer.Storing(logs)
 		}
+	}
+	if log, ok := s.log.(*wal.Log); ok {
+		log.ReuseFiles(func() bool { return n.store.Level() >= levelReusedLogFiles })
 	}
 	var err error
 	if n.stable, err = raftstore.NewStable(s.stable, s.where, n.fail); err != nil {
@@ -200,8 +209,7 @@ func (n *Node) openRaft(ln net.Listener) error {
 		Logger:                  newRaftLog(n.log, &n.raftQuiet),
 		MsgpackUseNewTimeFormat: true,
 	})
-	n.transport = transport.New(nt, n.port, cfg.Timing.RPC, n.stable, n.logs.SnapshotEnd)
-	n.logs.Sending = n.transport.SendEarly
+	n.transport = transport.New(nt, n.port, cfg.Timing.RPC, n.stable, n.logs)
 
 	if err := n.stable.Claim(cfg.ID, s.fresh); err != nil {
 		return err
@@ -250,12 +258,19 @@ func (n *Node) openRaft(ln net.Listener) error {
 	n.stable.Start()
 	n.raftRuns.Store(true)
 	n.raft.RegisterObserver(raft.NewObserver(nil, false, n.observe))
-	configuration, commitIndex := n.configuration, n.raft.CommitIndex
+	configuration := n.configuration
 	n.transport.Configuration.Store(&configuration)
-	n.transport.CommitIndex.Store(&commitIndex)
 	n.transport.SetState(n.raft.State, n.leads)
 	n.spawn(func() { n.followLeadership(notices) })
 	return nil
+}
+
+// sharesMajority says that no voter is a majority by itself, in the configuration that raft counts by.
+func (n *Node) sharesMajority() bool {
+	if !n.running() || mutant.On("no-write-behind") {
+		return false
+	}
+	return len(raftconf.Voters(n.configuration())) > 1 || mutant.On("sole-voter-unsynced")
 }
 
 func rpcsInFlight() int {

@@ -681,7 +681,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{99, 0}
 }
 
 // Item is a key as it stands at some revision. The words are etcd's.
@@ -6807,7 +6807,9 @@ type HelloReply struct {
 	// know yet that a majority has.
 	Folders map[string]string `protobuf:"bytes,26,rep,name=folders,proto3" json:"folders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// named: the newest committed configuration has the caller with its data folder.
-	Named         bool `protobuf:"varint,27,opt,name=named,proto3" json:"named,omitempty"`
+	Named bool `protobuf:"varint,27,opt,name=named,proto3" json:"named,omitempty"`
+	// append_frames: the answering member takes AppendRequests on a stream of raft's.
+	AppendFrames  bool `protobuf:"varint,28,opt,name=append_frames,json=appendFrames,proto3" json:"append_frames,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6898,6 +6900,256 @@ func (x *HelloReply) GetNamed() bool {
 	return false
 }
 
+func (x *HelloReply) GetAppendFrames() bool {
+	if x != nil {
+		return x.AppendFrames
+	}
+	return false
+}
+
+// AppendRequest is Raft's AppendEntries, from the member that opened the stream.
+type AppendRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	// prev_index and prev_term are of the entry before the first of entries.
+	PrevIndex     uint64         `protobuf:"varint,2,opt,name=prev_index,json=prevIndex,proto3" json:"prev_index,omitempty"`
+	PrevTerm      uint64         `protobuf:"varint,3,opt,name=prev_term,json=prevTerm,proto3" json:"prev_term,omitempty"`
+	CommitIndex   uint64         `protobuf:"varint,4,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
+	Entries       []*AppendEntry `protobuf:"bytes,5,rep,name=entries,proto3" json:"entries,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendRequest) Reset() {
+	*x = AppendRequest{}
+	mi := &file_trivet_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendRequest) ProtoMessage() {}
+
+func (x *AppendRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
+func (*AppendRequest) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *AppendRequest) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *AppendRequest) GetPrevIndex() uint64 {
+	if x != nil {
+		return x.PrevIndex
+	}
+	return 0
+}
+
+func (x *AppendRequest) GetPrevTerm() uint64 {
+	if x != nil {
+		return x.PrevTerm
+	}
+	return 0
+}
+
+func (x *AppendRequest) GetCommitIndex() uint64 {
+	if x != nil {
+		return x.CommitIndex
+	}
+	return 0
+}
+
+func (x *AppendRequest) GetEntries() []*AppendEntry {
+	if x != nil {
+		return x.Entries
+	}
+	return nil
+}
+
+// AppendEntry is a log entry: hashicorp/raft's Log.
+type AppendEntry struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Index      uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Term       uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Type       uint32                 `protobuf:"varint,3,opt,name=type,proto3" json:"type,omitempty"`
+	Data       []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
+	Extensions []byte                 `protobuf:"bytes,5,opt,name=extensions,proto3" json:"extensions,omitempty"`
+	// appended_unix_nano is by the wall clock of the leader that made it; 0 if unknown.
+	AppendedUnixNano int64 `protobuf:"varint,6,opt,name=appended_unix_nano,json=appendedUnixNano,proto3" json:"appended_unix_nano,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *AppendEntry) Reset() {
+	*x = AppendEntry{}
+	mi := &file_trivet_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendEntry) ProtoMessage() {}
+
+func (x *AppendEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
+func (*AppendEntry) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *AppendEntry) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *AppendEntry) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *AppendEntry) GetType() uint32 {
+	if x != nil {
+		return x.Type
+	}
+	return 0
+}
+
+func (x *AppendEntry) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *AppendEntry) GetExtensions() []byte {
+	if x != nil {
+		return x.Extensions
+	}
+	return nil
+}
+
+func (x *AppendEntry) GetAppendedUnixNano() int64 {
+	if x != nil {
+		return x.AppendedUnixNano
+	}
+	return 0
+}
+
+// AppendReply answers an AppendRequest: hashicorp/raft's AppendEntriesResponse.
+type AppendReply struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Term      uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	LastIndex uint64                 `protobuf:"varint,2,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
+	// success: the entries are on the follower's disk.
+	Success        bool `protobuf:"varint,3,opt,name=success,proto3" json:"success,omitempty"`
+	NoRetryBackoff bool `protobuf:"varint,4,opt,name=no_retry_backoff,json=noRetryBackoff,proto3" json:"no_retry_backoff,omitempty"`
+	// error says why there is no answer. Nothing else is set then, and the stream ends.
+	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendReply) Reset() {
+	*x = AppendReply{}
+	mi := &file_trivet_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendReply) ProtoMessage() {}
+
+func (x *AppendReply) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
+func (*AppendReply) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *AppendReply) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *AppendReply) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
+func (x *AppendReply) GetSuccess() bool {
+	if x != nil {
+		return x.Success
+	}
+	return false
+}
+
+func (x *AppendReply) GetNoRetryBackoff() bool {
+	if x != nil {
+		return x.NoRetryBackoff
+	}
+	return false
+}
+
+func (x *AppendReply) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // PeerRequest is a request between members on a PEER stream; replies carry the
 // id of their request and come in any order.
 type PeerRequest struct {
@@ -6921,7 +7173,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6933,7 +7185,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6946,7 +7198,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -7123,7 +7375,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7135,7 +7387,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7148,7 +7400,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -7316,7 +7568,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7328,7 +7580,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7341,7 +7593,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -7369,7 +7621,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7381,7 +7633,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7394,7 +7646,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -7438,7 +7690,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7450,7 +7702,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7463,7 +7715,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -7486,7 +7738,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7498,7 +7750,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7511,7 +7763,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -7545,7 +7797,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7557,7 +7809,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7570,7 +7822,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -7590,7 +7842,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7602,7 +7854,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7615,7 +7867,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -7639,7 +7891,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7651,7 +7903,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7664,7 +7916,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -7697,7 +7949,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7709,7 +7961,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7722,7 +7974,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -7750,7 +8002,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7762,7 +8014,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +8027,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -7826,7 +8078,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7838,7 +8090,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7851,7 +8103,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -7889,7 +8141,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7901,7 +8153,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7914,7 +8166,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -7963,7 +8215,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7975,7 +8227,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7988,7 +8240,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -8091,7 +8343,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8103,7 +8355,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8116,7 +8368,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -8229,7 +8481,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8241,7 +8493,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8254,7 +8506,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -8275,7 +8527,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8287,7 +8539,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8300,7 +8552,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -8332,7 +8584,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8344,7 +8596,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8357,7 +8609,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -8392,7 +8644,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8404,7 +8656,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8417,7 +8669,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -8459,7 +8711,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8471,7 +8723,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8484,7 +8736,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -8566,7 +8818,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8578,7 +8830,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8591,7 +8843,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -8655,7 +8907,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8667,7 +8919,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8680,7 +8932,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -9212,7 +9464,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\fconfig_index\x18\x16 \x01(\x04R\vconfigIndex\x12\x18\n" +
 	"\aaddress\x18\x17 \x01(\tR\aaddress\x12\x18\n" +
 	"\aforming\x18\x18 \x01(\bR\aforming\x12\x14\n" +
-	"\x05level\x18\x19 \x01(\x04R\x05level\"\xb7\x03\n" +
+	"\x05level\x18\x19 \x01(\x04R\x05level\"\xdc\x03\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12.\n" +
@@ -9222,7 +9474,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\tjoined_at\x18\x17 \x01(\x04R\bjoinedAt\x12\x18\n" +
 	"\aforming\x18\x18 \x01(\bR\aforming\x12<\n" +
 	"\afolders\x18\x1a \x03(\v2\".trivet.v1.HelloReply.FoldersEntryR\afolders\x12\x14\n" +
-	"\x05named\x18\x1b \x01(\bR\x05named\x1a:\n" +
+	"\x05named\x18\x1b \x01(\bR\x05named\x12#\n" +
+	"\rappend_frames\x18\x1c \x01(\bR\fappendFrames\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
@@ -9230,7 +9483,30 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04NONE\x10\x00\x12\x10\n" +
 	"\fNOT_A_MEMBER\x10\x01\x12\x10\n" +
 	"\fOTHER_FOLDER\x10\x02\x12\x11\n" +
-	"\rOTHER_CLUSTER\x10\x03J\x04\b\x19\x10\x1aR\x04knew\"\xa5\x04\n" +
+	"\rOTHER_CLUSTER\x10\x03J\x04\b\x19\x10\x1aR\x04knew\"\xb4\x01\n" +
+	"\rAppendRequest\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1d\n" +
+	"\n" +
+	"prev_index\x18\x02 \x01(\x04R\tprevIndex\x12\x1b\n" +
+	"\tprev_term\x18\x03 \x01(\x04R\bprevTerm\x12!\n" +
+	"\fcommit_index\x18\x04 \x01(\x04R\vcommitIndex\x120\n" +
+	"\aentries\x18\x05 \x03(\v2\x16.trivet.v1.AppendEntryR\aentries\"\xad\x01\n" +
+	"\vAppendEntry\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x12\n" +
+	"\x04type\x18\x03 \x01(\rR\x04type\x12\x12\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\x12\x1e\n" +
+	"\n" +
+	"extensions\x18\x05 \x01(\fR\n" +
+	"extensions\x12,\n" +
+	"\x12appended_unix_nano\x18\x06 \x01(\x03R\x10appendedUnixNano\"\x9a\x01\n" +
+	"\vAppendReply\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\x02 \x01(\x04R\tlastIndex\x12\x18\n" +
+	"\asuccess\x18\x03 \x01(\bR\asuccess\x12(\n" +
+	"\x10no_retry_backoff\x18\x04 \x01(\bR\x0enoRetryBackoff\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xa5\x04\n" +
 	"\vPeerRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\aforward\x18\x02 \x01(\v2\x19.trivet.v1.ForwardRequestH\x00R\aforward\x12<\n" +
@@ -9436,7 +9712,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 100)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -9525,29 +9801,32 @@ var file_trivet_proto_goTypes = []any{
 	(*SnapshotFooter)(nil),        // 84: trivet.v1.SnapshotFooter
 	(*Hello)(nil),                 // 85: trivet.v1.Hello
 	(*HelloReply)(nil),            // 86: trivet.v1.HelloReply
-	(*PeerRequest)(nil),           // 87: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 88: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 89: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 90: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 91: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 92: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 93: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 94: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 95: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 96: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 97: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 98: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 99: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 100: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 101: trivet.v1.MemberReply
-	(*CertifyRequest)(nil),        // 102: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 103: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 104: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 105: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 106: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 107: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 108: trivet.v1.ConfiguredMember
-	nil,                           // 109: trivet.v1.HelloReply.FoldersEntry
+	(*AppendRequest)(nil),         // 87: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 88: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 89: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 90: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 91: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 92: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 93: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 94: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 95: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 96: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 97: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 98: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 99: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 100: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 101: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 102: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 103: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 104: trivet.v1.MemberReply
+	(*CertifyRequest)(nil),        // 105: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 106: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 107: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 108: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 109: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 110: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 111: trivet.v1.ConfiguredMember
+	nil,                           // 112: trivet.v1.HelloReply.FoldersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	13,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -9652,37 +9931,38 @@ var file_trivet_proto_depIdxs = []int32{
 	23,  // 99: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
 	54,  // 100: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
 	8,   // 101: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	109, // 102: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	89,  // 103: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	91,  // 104: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	93,  // 105: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	95,  // 106: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	99,  // 107: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	97,  // 108: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	104, // 109: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	106, // 110: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	102, // 111: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	90,  // 112: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	92,  // 113: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	94,  // 114: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	96,  // 115: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	101, // 116: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	98,  // 117: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	105, // 118: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	107, // 119: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	103, // 120: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	23,  // 121: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	21,  // 122: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	21,  // 123: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	100, // 124: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	9,   // 125: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	21,  // 126: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	108, // 127: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	128, // [128:128] is the sub-list for method output_type
-	128, // [128:128] is the sub-list for method input_type
-	128, // [128:128] is the sub-list for extension type_name
-	128, // [128:128] is the sub-list for extension extendee
-	0,   // [0:128] is the sub-list for field type_name
+	112, // 102: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	88,  // 103: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	92,  // 104: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	94,  // 105: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	96,  // 106: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	98,  // 107: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	102, // 108: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	100, // 109: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	107, // 110: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	109, // 111: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	105, // 112: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	93,  // 113: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	95,  // 114: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	97,  // 115: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	99,  // 116: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	104, // 117: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	101, // 118: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	108, // 119: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	110, // 120: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	106, // 121: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	23,  // 122: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	21,  // 123: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	21,  // 124: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	103, // 125: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	9,   // 126: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	21,  // 127: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	111, // 128: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	129, // [129:129] is the sub-list for method output_type
+	129, // [129:129] is the sub-list for method input_type
+	129, // [129:129] is the sub-list for extension type_name
+	129, // [129:129] is the sub-list for extension extendee
+	0,   // [0:129] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -9754,7 +10034,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Instance)(nil),
 		(*SnapshotRecord_Token)(nil),
 	}
-	file_trivet_proto_msgTypes[77].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[80].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -9765,7 +10045,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Membership)(nil),
 		(*PeerRequest_Certify)(nil),
 	}
-	file_trivet_proto_msgTypes[78].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[81].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -9782,7 +10062,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   100,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

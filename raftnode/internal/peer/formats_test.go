@@ -29,6 +29,10 @@ func fromHex(t *testing.T, s string) []byte {
 const (
 	goldenHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101c80106"
 	goldenReply = "0a036e6179a00102a80109b2010430633164b80103c00101d2010a0a026e31120430633164d80101"
+	// What a version adds to goldenReply that takes entries in frames, and those frames.
+	goldenAppendFrames = "e00101"
+	goldenAppend       = "0805100918042003" + "2a0e080a100518052201642a01653007"
+	goldenAppendReply  = "08051009180120012a036e6179"
 	// Of a version whose members remembered whom they had met, and told (field 25).
 	earlierHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101"
 	earlierReply = "0a036e6179a00102a80109b2010430633164b80103c00101c80101"
@@ -50,10 +54,15 @@ func TestHandshakeIsGolden(t *testing.T) {
 			Protocol: 1, ClusterId: "c1", From: "n2", To: "n1", Incarnation: "0a1b", JoinedAt: 5, ConfigIndex: 7,
 			Address: "host:7171", Forming: true, Level: 6,
 		}, &trivetpb.Hello{}},
-		{"reply", goldenReply, &trivetpb.HelloReply{
+		{"reply", goldenReply + goldenAppendFrames, &trivetpb.HelloReply{
 			Refused: "nay", Code: trivetpb.HelloReply_OTHER_FOLDER, ConfigIndex: 9, Incarnation: "0c1d", JoinedAt: 3, Forming: true,
-			Folders: map[string]string{"n1": "0c1d"}, Named: true,
+			Folders: map[string]string{"n1": "0c1d"}, Named: true, AppendFrames: true,
 		}, &trivetpb.HelloReply{}},
+		{"append", goldenAppend, &trivetpb.AppendRequest{
+			Term: 5, PrevIndex: 9, PrevTerm: 4, CommitIndex: 3,
+			Entries: []*trivetpb.AppendEntry{{Index: 10, Term: 5, Type: 5, Data: []byte("d"), Extensions: []byte("e"), AppendedUnixNano: 7}},
+		}, &trivetpb.AppendRequest{}},
+		{"append reply", goldenAppendReply, &trivetpb.AppendReply{Term: 5, LastIndex: 9, Success: true, NoRetryBackoff: true, Error: "nay"}, &trivetpb.AppendReply{}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			b, err := c.m.MarshalVT()

@@ -36,6 +36,8 @@ type Port struct {
 	Address func(id string) (string, error)
 	// Serve runs a stream of peer requests until the connection ends.
 	Serve func(from Caller, c net.Conn)
+	// ServeAppends runs a stream of entries (DialAppends) until the connection ends; nil if they are left to raft's transport.
+	ServeAppends func(from Caller, c net.Conn)
 	// Members is the member's word on who it is and who may talk to it; nil: all
 	// that address finds.
 	Members Members
@@ -77,6 +79,8 @@ type Conn struct {
 	stranger bool
 	// Met: its handshake is over; folder is known.
 	Met bool
+	// appendFrames: the one that was called has said that it serves streams of entries.
+	appendFrames bool
 	Proof
 }
 
@@ -179,11 +183,7 @@ func (p *Port) accept() {
 				p.Release(c)
 				return
 			}
-			select {
-			case p.raft <- c:
-			case <-p.Stop:
-				p.Release(c)
-			}
+			p.serveRaft(from, c)
 		})
 		if !ok {
 			p.Release(c)
@@ -252,7 +252,7 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 			refused = fmt.Sprintf("the members have just changed here, and %s may be none any more", hello.From)
 		}
 	}
-	reply.Refused = refused
+	reply.Refused, reply.AppendFrames = refused, refused == "" && p.ServeAppends != nil
 	if err := writeHello(c, &reply); err != nil {
 		return c, 0, Caller{}, err
 	}
@@ -371,7 +371,7 @@ func (p *Port) greet(ctx context.Context, kind byte, id, address string, secure 
 	if err == nil {
 		p.noteRefusal(id, address, reply.Refused)
 		// First, so that a configuration that comes after answered looked finds it.
-		p.met(c, reply.Incarnation)
+		p.met(c, &reply)
 		err = answered(&reply)
 		if reply.Refused != "" {
 			err = fmt.Errorf("%w: %s", errRefused, reply.Refused)
@@ -427,12 +427,12 @@ func (p *Port) Refusals() []string {
 	return reasons
 }
 
-// met notes which folder answered on a connection.
-func (p *Port) met(c net.Conn, folder string) {
+// met notes who answered on a connection.
+func (p *Port) met(c net.Conn, reply *trivetpb.HelloReply) {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
 	if with, ok := p.Conns[socketOf(c)]; ok {
-		with.Folder, with.Met, with.Proof = folder, true, proofOf(c)
+		with.Folder, with.Met, with.Proof, with.appendFrames = reply.Incarnation, true, proofOf(c), reply.AppendFrames
 		p.Conns[socketOf(c)] = with
 	}
 }

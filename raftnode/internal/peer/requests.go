@@ -3,10 +3,8 @@ package peer
 import (
 	"bufio"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"sync"
 	"time"
@@ -16,11 +14,10 @@ import (
 
 // Peer requests: what members ask each other beside Raft (forward, read index,
 // confirm, promote, member). One connection a pair and direction carries any
-// number of them at once; each frame is a length (4 bytes, big endian) and a
+// number of them at once; each frame (frames.go) is a
 // PeerRequest or PeerReply, whose id says what belongs together.
 
 const (
-	MaxFrame = 64 << 20
 	// sendQueue bounds the frames that wait for one connection; whoever has one
 	// more to send waits, so the bound on bytes is that of their makers.
 	sendQueue = 256
@@ -76,19 +73,11 @@ func (w *frameWriter) run(c net.Conn) {
 	}
 }
 
-// frameMessage is what a frame holds.
-type frameMessage interface {
-	SizeVT() int
-	MarshalToSizedBufferVT([]byte) (int, error)
-}
-
 // send queues a message, and waits for room in the queue if it shall; false if
 // it was not queued, as the stream has ended, or there is no room.
 func (w *frameWriter) send(m frameMessage, wait bool) bool {
-	n := m.SizeVT()
-	f := make([]byte, 4+n)
-	binary.BigEndian.PutUint32(f, uint32(n))
-	if _, err := m.MarshalToSizedBufferVT(f[4:]); err != nil || n > MaxFrame {
+	f, err := encodeFrame(nil, m)
+	if err != nil {
 		return false
 	}
 	select {
@@ -117,42 +106,6 @@ func (w *frameWriter) send(m frameMessage, wait bool) bool {
 func (w *frameWriter) end() {
 	w.once.Do(func() { close(w.stop) })
 	<-w.done
-}
-
-// readFrame reads the next frame into buf, grown as needed.
-func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return buf, err
-	}
-	n := int(binary.BigEndian.Uint32(head[:]))
-	if n > MaxFrame {
-		return buf, fmt.Errorf("a frame of %d bytes", n)
-	}
-	// Grown as bytes arrive, not as they are announced: a stranger's length
-	// costs nothing.
-	if cap(buf) < n {
-		buf = make([]byte, min(n, 1<<20))
-	}
-	buf = buf[:min(n, cap(buf))]
-	for got := 0; ; {
-		m, err := io.ReadFull(r, buf[got:])
-		if err != nil {
-			return buf, err
-		}
-		if got += m; got == n {
-			return buf, nil
-		}
-		buf = append(buf, make([]byte, min(n-got, got))...)
-	}
-}
-
-// keepSmall lets go of a buffer that one large frame has made.
-func keepSmall(buf []byte) []byte {
-	if cap(buf) > 1<<20 {
-		return nil
-	}
-	return buf
 }
 
 // Handler answers peer requests. Its methods are called in goroutines of
@@ -188,15 +141,10 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 		w.end()
 	}()
 	slots := make(chan struct{}, maxServing)
-	r := bufio.NewReaderSize(c, 64<<10)
-	var buf []byte
+	frames := NewFrames(c)
 	for {
-		var err error
-		if buf, err = readFrame(r, keepSmall(buf)); err != nil {
-			return
-		}
 		req := new(trivetpb.PeerRequest)
-		if req.UnmarshalVT(buf) != nil {
+		if frames.Read(req) != nil {
 			return
 		}
 		switch q := req.Request.(type) {
@@ -476,15 +424,10 @@ func (c *client) set(s *stream, d *dialing) {
 
 // read hands out replies until the connection ends, then loses what waits.
 func (s *stream) read() {
-	r := bufio.NewReaderSize(s.conn, 64<<10)
-	var buf []byte
+	frames := NewFrames(s.conn)
 	for {
-		var err error
-		if buf, err = readFrame(r, keepSmall(buf)); err != nil {
-			break
-		}
 		reply := new(trivetpb.PeerReply)
-		if reply.UnmarshalVT(buf) != nil {
+		if frames.Read(reply) != nil {
 			break
 		}
 		s.mu.Lock()

@@ -193,6 +193,3 @@ func (u *unread) Read(b []byte) (int, error) {
 	}
 	return u.Conn.Read(b)
 }
-
-// NetConn returns what it goes over, as tls.Conn's does.
-func (u *unread) NetConn() net.Conn { return u.Conn }

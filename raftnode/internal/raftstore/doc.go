@@ -8,9 +8,11 @@
 //     A failed sync must not be tried again, because the kernel may report success without having
 //     written anything.
 //  3. An entry is stored only in the term that its proposer led.
+//  4. An entry is on the disk once AwaitSynced says so, and may be in memory alone until then.
 //
-// Reading order: log.go (the log; a snapshot in the middle of it), cache.go (its newest entries, in
-// memory), stable.go (term and vote, and when a heartbeat may pass raft's main loop by).
+// Reading order: log.go (the log; a snapshot in the middle of it), writebehind.go (raft does not wait
+// for the disk), cache.go (the newest entries, in memory),
+// stable.go (term and vote, and when a heartbeat may pass raft's main loop by).
 //
-// Tests: log_test.go and stable_test.go, over memdisk.
+// Tests: log_test.go, writebehind_test.go and stable_test.go, over memdisk.
 package raftstore

@@ -30,6 +30,7 @@ import (
 //     heartbeats come from other goroutines (raft issues 503, 666).
 //   - A cache of the newest entries, so that replication and application read
 //     none of them back from disk.
+//   - A queue, so that raft goes on while the disk writes (writebehind.go).
 //   - What a snapshot that the leader sent does to the log, below.
 //
 // # A snapshot in the middle of the log
@@ -71,11 +72,11 @@ type Log struct {
 	fail func(error)
 	// Storing is called in raft's main goroutine before entries are written:
 	// from here on they may be on disk, whatever the write answers. stored is
-	// called after they were synced.
+	// called once raft can read them.
 	Storing, stored func([]*raft.Log)
-	// Sending is called after Storing, if the entries follow prev, the last one
-	// stored. It must not wait for anybody. May be nil.
-	Sending func(prev logentry.Position, logs []*raft.Log)
+	// MayQueue says that this member's copy of an entry is no majority by itself, so that
+	// StoreLogs need not wait for the disk (writebehind.go). nil: it always waits.
+	MayQueue func() bool
 	// Applied returns the index of the last entry that was applied.
 	Applied func() uint64
 	// Counted is called after entries were written and synced, with the time
@@ -94,6 +95,11 @@ type Log struct {
 	running bool
 	cache   entryCache
 	sizes   sizeIndex
+	// unsynced has the entries that are queued or being written, without a gap. writing says that
+	// WriteQueued runs. It waits for queued, and AwaitSynced for synced.
+	unsynced       []*raft.Log
+	writing        bool
+	queued, synced sync.Cond
 	// The end of the newest snapshot; 0 for none.
 	snapshotIndex, snapshotTerm uint64
 }
@@ -102,7 +108,9 @@ type Log struct {
 var ErrFenced = errors.New("raftnode: the entry's proposer did not lead the term that it was stamped with")
 
 func NewLog(inner raft.LogStore, where string, limit time.Duration, fail func(error), stored func([]*raft.Log)) *Log {
-	return &Log{Inner: inner, Where: where, limit: limit, fail: fail, stored: stored}
+	g := &Log{Inner: inner, Where: where, limit: limit, fail: fail, stored: stored}
+	g.queued.L, g.synced.L = &g.mu, &g.mu
+	return g
 }
 
 // Start says that raft runs from here on.
@@ -118,6 +126,7 @@ func (g *Log) poison(err error) {
 	first := g.broken == nil
 	if first {
 		g.broken = err
+		g.synced.Broadcast()
 	}
 	g.mu.Unlock()
 	if first {
@@ -180,14 +189,14 @@ func (g *Log) SnapshotEnd() (index, term uint64) {
 }
 
 func (g *Log) FirstIndex() (uint64, error) {
-	if err := g.err(); err != nil {
+	if err := g.awaitQueue(); err != nil {
 		return 0, err
 	}
 	return g.Inner.FirstIndex()
 }
 
 func (g *Log) LastIndex() (uint64, error) {
-	if err := g.err(); err != nil {
+	if err := g.awaitQueue(); err != nil {
 		return 0, err
 	}
 	return g.Inner.LastIndex()
@@ -197,7 +206,7 @@ func (g *Log) LastIndex() (uint64, error) {
 // store and does not return while raft runs (abandon).
 func (g *Log) GetLog(index uint64, l *raft.Log) error {
 	g.mu.Lock()
-	broken, cached := g.broken, g.cache.get(index)
+	broken, cached := g.broken, g.inMemory(index)
 	atSnapshot, term := index == g.snapshotIndex, g.snapshotTerm
 	g.mu.Unlock()
 	if atSnapshot && index > 1 && !mutant.On("snapshot-in-log") {
@@ -234,7 +243,7 @@ var ErrGone = errors.New("the log entry is gone: a snapshot has taken its place"
 // last to have an entry. A damaged entry takes the node out of service, as for raft, but Read returns.
 func (g *Log) Read(index uint64, l *raft.Log) error {
 	g.mu.Lock()
-	broken, cached, covered := g.broken, g.cache.get(index), g.snapshotIndex
+	broken, cached, covered := g.broken, g.inMemory(index), g.snapshotIndex
 	g.mu.Unlock()
 	switch {
 	case broken != nil:
@@ -285,7 +294,7 @@ func (g *Log) read(index uint64, l *raft.Log) error {
 
 func (g *Log) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs writes and syncs entries. Raft calls it from one goroutine.
+// StoreLogs writes and syncs entries, or queues them: see AwaitSynced. Raft calls it from one goroutine.
 func (g *Log) StoreLogs(logs []*raft.Log) error {
 	if err := g.err(); err != nil {
 		return err
@@ -316,14 +325,37 @@ func (g *Log) StoreLogs(logs []*raft.Log) error {
 	if g.Storing != nil {
 		g.Storing(logs)
 	}
-	if g.Sending != nil {
+	if !g.queue(logs) {
+		if err := g.awaitQueue(); err != nil {
+			return err
+		}
+		if err := g.write(logs); err != nil {
+			return err
+		}
 		g.mu.Lock()
-		prev := g.cache.get(logs[0].Index - 1)
+		g.add(logs)
 		g.mu.Unlock()
-		if prev != nil {
-			g.Sending(logentry.Position{Index: prev.Index, Term: prev.Term}, logs)
+		for _, l := range logs {
+			g.noteConfiguration(l)
 		}
 	}
+	if g.stored != nil {
+		g.stored(logs)
+	}
+	return nil
+}
+
+// add notes entries that raft can read from here on. mu must be held.
+func (g *Log) add(logs []*raft.Log) {
+	g.next = logs[len(logs)-1].Index + 1
+	for _, l := range logs {
+		g.cache.add(l)
+		g.sizes.add(l.Index, len(l.Data))
+	}
+}
+
+// write writes and syncs entries, or poisons the store.
+func (g *Log) write(logs []*raft.Log) error {
 	stop := g.watch(len(logs))
 	start := time.Now()
 	err := g.Inner.StoreLogs(logs)
@@ -339,21 +371,8 @@ func (g *Log) StoreLogs(logs []*raft.Log) error {
 	if err := g.err(); err != nil {
 		return err // too late: the node is already on its way out
 	}
-	g.mu.Lock()
-	g.next = logs[len(logs)-1].Index + 1
-	for _, l := range logs {
-		g.cache.add(l)
-		g.sizes.add(l.Index, len(l.Data))
-	}
-	g.mu.Unlock()
 	if g.Counted != nil {
 		g.Counted(start, logs)
-	}
-	for _, l := range logs {
-		g.noteConfiguration(l)
-	}
-	if g.stored != nil {
-		g.stored(logs)
 	}
 	return nil
 }
@@ -424,11 +443,11 @@ func (g *Log) closeGap(next uint64) error {
 	if follows {
 		return nil
 	}
-	first, err := g.Inner.FirstIndex()
+	first, err := g.FirstIndex()
 	if err != nil {
 		return err
 	}
-	last, err := g.Inner.LastIndex()
+	last, err := g.LastIndex()
 	if err != nil {
 		return err
 	}
@@ -443,7 +462,7 @@ func (g *Log) closeGap(next uint64) error {
 
 // DeleteRange removes entries from either end.
 func (g *Log) DeleteRange(from, to uint64) error {
-	if err := g.err(); err != nil {
+	if err := g.awaitQueue(); err != nil {
 		return err
 	}
 	last, err := g.Inner.LastIndex()

@@ -3,13 +3,11 @@
 //
 // Its rules:
 //
-//  1. Entries go to a follower over one connection, in order.
+//  1. raft counts no copy of an entry before both that copy and the leader's own are synced.
 //  2. Nothing is committed by a message that does not cover it.
-//  3. What is sent before raft asks for it is what raft would have sent, or its answer does not count.
 //
 // Reading order: transport.go (each difference from raft's transport, and why), appendstream.go (the
-// connection that entries go over), early.go (entries leave while the leader still writes them),
-// sendroom.go (how much a connection takes without waiting).
+// connection that entries go over), receive.go (its other end), codec.go (what goes over it).
 //
-// Tests: transport_test.go and early_test.go; the simulations of raftnode lose, delay and repeat messages.
+// Tests: transport_test.go and appendstream_test.go; the simulations of raftnode lose, delay and repeat messages.
 package transport

@@ -3,7 +3,6 @@ package transport
 import (
 	"fmt"
 	"io"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/mutant"
-	"trivet/raftnode/internal/logentry"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
@@ -32,25 +30,22 @@ import (
 //   - Nothing is sent before the node knows its raft (begun).
 //   - The node can put a message of its own in front of raft (Inject): one that
 //     the leader could have sent.
-//   - Entries go to a follower over one connection, in order (appendstream.go), and
-//     before raft asks for it where they can (early.go).
+//   - Entries go to a follower over a connection of their own (appendstream.go).
+//   - An answer that acknowledges entries waits until they are synced, at the follower and
+//     again at the leader (raftstore/writebehind.go).
 type Transport struct {
 	*raft.NetworkTransport
 	id     raft.ServerID
 	stable *raftstore.Stable
+	log    *raftstore.Log
 	// state is raft's, once raft exists.
 	state atomic.Pointer[func() raft.RaftState]
-
-	// snapshotEnd returns where the newest snapshot ends.
-	snapshotEnd func() (index, term uint64)
 
 	// leads returns the term that raft leads, 0 for none; set with state.
 	leads atomic.Pointer[func() uint64]
 	// Configuration returns the newest stored one; set once raft exists.
 	Configuration atomic.Pointer[func() raft.Configuration]
-	// CommitIndex returns raft's; set with it.
-	CommitIndex atomic.Pointer[func() uint64]
-	portStop    <-chan struct{} // closed when the peer port is
+	portStop      <-chan struct{} // closed when the peer port is
 
 	appends *appendStreams
 
@@ -66,10 +61,11 @@ type Transport struct {
 	done chan struct{}
 }
 
-func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stable *raftstore.Stable, snapshotEnd func() (index, term uint64)) *Transport {
+// New returns the transport over a port that is not started yet. timeout is that of a short request.
+func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stable *raftstore.Stable, log *raftstore.Log) *Transport {
 	t := &Transport{
-		appends:          newAppendStreams(port, timeout),
-		snapshotEnd:      snapshotEnd,
+		appends:          &appendStreams{port: port, timeout: timeout, idle: map[raft.ServerID]*appendStream{}},
+		log:              log,
 		NetworkTransport: nt,
 		id:               raft.ServerID(port.ID),
 		portStop:         port.Stop,
@@ -79,6 +75,7 @@ func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stab
 		Stop:             make(chan struct{}),
 		done:             make(chan struct{}),
 	}
+	port.ServeAppends = t.serveAppends
 	go t.pump()
 	return t
 }
@@ -112,7 +109,7 @@ func boundCommit(req *raft.AppendEntriesRequest) {
 // nobody. To vote for one with less harms nobody either, as the entry that the
 // snapshot ends with was not committed by this member's vote.
 func (t *Transport) matchSnapshot(req *raft.AppendEntriesRequest) {
-	index, term := t.snapshotEnd()
+	index, term := t.log.SnapshotEnd()
 	if req.PrevLogEntry == index && req.PrevLogTerm == term && !mutant.On("snapshot-at-end") {
 		req.PrevLogEntry, req.PrevLogTerm = 0, 0
 	}
@@ -147,33 +144,6 @@ func (t *Transport) anyCandidate(rpc raft.RPC) {
 		}
 		if ids := raftconf.Voters(conf); len(ids) > 0 {
 			req.ID = []byte(ids[0])
-		}
-	}
-}
-
-// pump hands raft what arrives.
-func (t *Transport) pump() {
-	defer close(t.done)
-	for {
-		select {
-		case rpc := <-t.NetworkTransport.Consumer():
-			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-				boundCommit(req)
-				t.matchSnapshot(req)
-				if i := slices.IndexFunc(req.Entries, func(l *raft.Log) bool { return len(l.Extensions) == 0 }); i >= 0 {
-					// Its leader would have stamped it (raftstore/log.go).
-					rpc.Respond(nil, fmt.Errorf("raftnode: entry %d %w", req.Entries[i].Index, logentry.ErrNoMeta))
-					continue
-				}
-			}
-			t.anyCandidate(rpc)
-			select {
-			case t.Out <- rpc:
-			case <-t.Stop:
-				return
-			}
-		case <-t.Stop:
-			return
 		}
 	}
 }
@@ -273,18 +243,19 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 	}
 	cutRequest(req)
 	boundCommit(req)
-	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
+		return t.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), req, resp)
+	}
 	for {
-		var err error
-		if heartbeat {
-			err = t.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), req, resp)
-		} else if s, e := t.appends.of(id, req.Term); e != nil {
-			return e
-		} else {
-			err = s.append(req, resp)
+		err := t.appends.append(id, req, resp)
+		if err == nil {
+			if mutant.On("leader-unsynced") {
+				return nil
+			}
+			return t.awaitSynced(req, resp)
 		}
 		leads := t.leads.Load()
-		if err == nil || heartbeat || leads == nil || (*leads)() != req.Term || mutant.On("raft-backoff") {
+		if leads == nil || (*leads)() != req.Term || mutant.On("raft-backoff") {
 			return err
 		}
 		if configuration := t.Configuration.Load(); configuration != nil && !raftconf.HasServer((*configuration)(), string(id)) {

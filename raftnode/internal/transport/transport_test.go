@@ -34,7 +34,7 @@ func heartbeatPair(t *testing.T) (n1 *Transport, n2 *Transport) {
 	}
 	p1, p2 := port("n1"), port("n2")
 	p1.Serve = func(_ peer.Caller, c net.Conn) { io.Copy(io.Discard, c) }
-	p1.Start()
+	defer p1.Start()
 	return transportsOver(t, p1, p2)
 }
 
@@ -46,7 +46,7 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 		require.NoError(t, stable.SetUint64(raftstore.KeyTerm, 5))
 		tr := New(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: peer.RaftStreams{Port: p}, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 500 * time.Millisecond, Logger: hclog.NewNullLogger(),
-		}), p, 500*time.Millisecond, stable, func() (uint64, uint64) { return 0, 0 })
+		}), p, 500*time.Millisecond, stable, raftstore.NewLog(memdisk.New(), "the log", time.Second, func(err error) { t.Error(err) }, nil))
 		t.Cleanup(func() {
 			p.Cut()
 			tr.Close()

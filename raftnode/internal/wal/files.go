@@ -39,8 +39,7 @@ import (
 //
 // If the system has them, direct writes do both at once, for less (directio.go).
 //
-// What is behind the last batch reads as zeros before and after, so a batch that a crash
-// tore has zeros where it was not written.
+// A file that is used again needs no zeros (reuse.go).
 type segmentFiles struct {
 	types.VFS
 	// syncData syncs a file's data: fdatasync, but in tests.
@@ -50,6 +49,8 @@ type segmentFiles struct {
 	// notDirect is told why a file is not, or no longer, and isDirect of each that is when it is opened; they may be nil.
 	notDirect func(error)
 	isDirect  func()
+	// spares are used before a file is made; nil: there are none.
+	spares *spareFiles
 }
 
 // segmentFile is an *os.File, or raft-wal's around one.
@@ -73,10 +74,22 @@ const (
 var zeroesAhead [zeroStep]byte
 
 func (v segmentFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	f, err := v.VFS.Create(dir, name, size)
+	reused, err := v.spares.take(name)
+	if err != nil {
+		return nil, err
+	}
+	var f types.WritableFile
+	if reused {
+		f, err = v.VFS.OpenWriter(dir, name)
+	} else {
+		f, err = v.VFS.Create(dir, name, size)
+	}
 	p, err := v.open(dir, name, f, err)
 	if err != nil {
 		return nil, err // and no *preparedFile that is nil
+	}
+	if reused {
+		p.written = p.size
 	}
 	return p, nil
 }

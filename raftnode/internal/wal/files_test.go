@@ -150,7 +150,7 @@ func segmentEnd(t *testing.T, path string, base, last uint64) int64 {
 	f, err := os.Open(path)
 	require.NoError(t, err)
 	defer f.Close()
-	b, err := readBatches(f, last-base+1)
+	b, err := readBatches(f, last-base+1, nil)
 	require.NoError(t, err)
 	return b.end
 }

@@ -47,6 +47,7 @@ type Log struct {
 	files    types.VFS
 	segments *segmentList
 	removed  *removed
+	spares   *spareFiles
 	encoder  *batchEncoder
 	direct   direct // what its files are written with; nil: none
 	// fellBack says that the newest file is not, or no longer, written with direct.
@@ -148,14 +149,18 @@ func Open(dir string, log hclog.Logger) (*Log, error) {
 // openOver is Open for tests, with segments of a size in bytes.
 func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VFS, segmentBytes int) (l *Log, err error) {
 	defer disk.RecoverDamage(filepath.Join(dir, "wal-meta.db"), &err)
-	r := &rotation{}
+	r, encoder, marks := &rotation{}, &batchEncoder{}, &batchMarks{}
+	spares := newSpareFiles(dir, marks)
+	if own, ok := files.(segmentFiles); ok { // tests also run on raft-wal's
+		own.spares = spares
+		files = own
+	}
 	if mutant.On("no-fsync") {
 		files = unsynced{files}
 	}
-	encoder, marks := &batchEncoder{}, &batchMarks{}
 	files = markedFiles{files, marks}
 	removed := &removed{stop: make(chan struct{})}
-	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, encoder, removed}
+	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, encoder, removed, spares}
 	segments := &segmentList{}
 	w, err := wal.Open(dir, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
 		wal.WithSegmentFiler(filer), wal.WithMetaStore(metaStore{meta, filer, segments}))
@@ -163,7 +168,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 		meta.Close()
 		return nil, err
 	}
-	return &Log{WAL: w, rotation: r, dir: dir, files: files, segments: segments, removed: removed, encoder: encoder}, nil
+	return &Log{WAL: w, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, encoder: encoder}, nil
 }
 
 // filer makes and opens segment files.
@@ -175,6 +180,7 @@ type filer struct {
 	marks    *batchMarks
 	encoder  *batchEncoder
 	removed  *removed
+	spares   *spareFiles
 }
 
 // removed is the files that were removed and still have space (disk.Shrink).
@@ -206,9 +212,13 @@ func (r *removed) close() {
 	r.shrinking.Wait()
 }
 
-// Delete removes a segment's file. raft-wal keeps others from writing meanwhile.
+// Delete removes a segment's file, or keeps it for another segment. raft-wal keeps others from writing meanwhile.
 func (f filer) Delete(baseIndex, id uint64) error {
-	file, openErr := disk.OpenToRemove(filepath.Join(f.dir, walsegment.FileName(types.SegmentInfo{BaseIndex: baseIndex, ID: id})))
+	name := walsegment.FileName(types.SegmentInfo{BaseIndex: baseIndex, ID: id})
+	if f.spares.keep(name) {
+		return nil
+	}
+	file, openErr := disk.OpenToRemove(filepath.Join(f.dir, name))
 	err := f.SegmentFiler.Delete(baseIndex, id)
 	switch {
 	case openErr != nil:

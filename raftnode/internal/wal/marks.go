@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/hashicorp/raft-wal/types"
 
@@ -26,10 +27,17 @@ import (
 type batchMarks struct {
 	secret [16]byte
 	from   uint64 // the number of the first segment in which all batches are marked
+	// required is the number of the first segment that may lie over another one (reuse.go). From there on a batch counts
+	// only with its mark. It is math.MaxUint64 if there is none yet.
+	required uint64
+	meta     types.MetaStore
 }
 
-// keyBatchSecret is where the secret is kept, in wal-meta.db.
-var keyBatchSecret = []byte("TrivetBatchSecret")
+// Where wal-meta.db keeps the secret with from, and required.
+var (
+	keyBatchSecret   = []byte("TrivetBatchSecret")
+	keyMarksRequired = []byte("TrivetMarksRequired")
+)
 
 // load reads the secret, or draws one. next is the number of the next segment.
 func (m *batchMarks) load(meta types.MetaStore, next uint64) error {
@@ -46,6 +54,22 @@ func (m *batchMarks) load(meta types.MetaStore, next uint64) error {
 		}
 	}
 	m.from = binary.BigEndian.Uint64(b[copy(m.secret[:], b):])
+	m.meta, m.required = meta, math.MaxUint64
+	if b, err = meta.GetStable(keyMarksRequired); len(b) == 8 {
+		m.required = binary.BigEndian.Uint64(b)
+	}
+	return err
+}
+
+// requireFrom writes down that batches need their marks from a segment on, unless that is known.
+func (m *batchMarks) requireFrom(segment uint64) error {
+	if segment >= m.required || mutant.On("old-batches") {
+		return nil
+	}
+	if err := m.meta.SetStable(keyMarksRequired, binary.BigEndian.AppendUint64(nil, segment)); err != nil {
+		return err
+	}
+	m.required = segment
 	return nil
 }
 

@@ -23,7 +23,7 @@ import (
 // settleTail makes the segment that is written to end with its last whole batch, on the
 // disk as well as in memory, before anybody else reads it.
 //
-// What ended the process before may have left three things that raft-wal's recovery is not
+// What ended the process before may have left four things that raft-wal's recovery is not
 // made for:
 //
 //   - A batch that a crash tore. raft-wal goes by the frames that it meets there, and what
@@ -36,6 +36,8 @@ import (
 //     2020). raft will tell the leader that this member has those entries. So the last batch
 //     is written once more, the same bytes, and synced. Those before it were synced: after a
 //     sync that failed nothing more is stored (raftstore/log.go).
+//   - Batches of a former segment, if the file is used again (reuse.go). They lack this
+//     segment's marks.
 //   - Damage. If a batch makes no sense and a later one does, the first was damaged after
 //     it was written: at most one can be torn, as each is synced before the next begins. Then
 //     the member does not start, because it would forget what it had acknowledged. A later
@@ -64,12 +66,17 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 
 // settle is settleTail for an open file. Its error goes on a sentence about the file.
 func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks) error {
-	whole, err := readBatches(f, math.MaxUint64)
+	var required *segmentMarks
+	if info.ID >= marks.required {
+		required = new(marks.of(info.ID))
+	}
+	whole, err := readBatches(f, math.MaxUint64, required)
 	if err != nil {
 		return fmt.Errorf("cannot be read: %w", err)
 	}
 	last := info.BaseIndex + whole.entries - 1
-	proof := markedBatch(f, marks.of(info.ID))
+	marked := &markedBatches{f: f, marks: marks.of(info.ID)}
+	proof := marked.endsAt
 	if info.ID < marks.from {
 		proof = unmarkedBatch(f, last)
 	}
@@ -79,6 +86,10 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks) err
 	}
 	if rest.whole {
 		return fmt.Errorf("is damaged at offset %d, after entry %d: whole entries follow", whole.end, last)
+	}
+	if required != nil {
+		// The rest may be a whole former segment, which counts for nothing without marks. raft-wal stops at the first zeros.
+		rest.end = min(rest.end, max(whole.end+blockBytes, marked.end))
 	}
 	if err := rewrite(f, whole, rest.end); err != nil {
 		return fmt.Errorf("cannot be written: %w", err)
@@ -111,16 +122,17 @@ type batches struct {
 }
 
 // readBatches reads batches up to the one that has the given number of entries before its
-// end, or all.
+// end, or all. If marks are required, a batch without its own counts only if the next one has one: then the mark alone is damaged.
 //
 // The format of a segment file (raft-wal, segment/format.go): a header of 32 bytes, then
 // frames, each 8 bytes of header (type, three bytes of zeros, length or CRC, little endian)
 // and a payload padded to 8 bytes. A commit frame has no payload; its CRC-32C covers
 // everything since the previous commit frame. Its three bytes are not looked at by raft-wal
 // (marks.go).
-func readBatches(f io.ReaderAt, entries uint64) (b batches, err error) {
+func readBatches(f io.ReaderAt, entries uint64, required *segmentMarks) (b batches, err error) {
 	in := bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), scanBuffer)
 	at, crc, count := int64(0), uint32(0), uint64(0)
+	begin := int64(0) // of the batch that is read
 	// take goes n bytes on, which the checksum covers; false if there are less.
 	take := func(n int64) (bool, error) {
 		for n > 0 {
@@ -154,8 +166,13 @@ func readBatches(f io.ReaderAt, entries uint64) (b batches, err error) {
 			if uint32(size) != crc {
 				return b, nil
 			}
-			b = batches{entries: count, last: b.end, end: at + frameHeader}
-			at, crc = b.end, 0
+			if required == nil || required.marks(head, at) {
+				b = batches{entries: count, last: begin, end: at + frameHeader}
+			} else if begin != b.end {
+				return b, nil
+			}
+			at += frameHeader
+			begin, crc = at, 0
 			_, err = in.Discard(frameHeader)
 		case head[0] == frameEntry && size <= walsegment.MaxEntrySize, head[0] == frameIndex:
 			if head[0] == frameEntry {
@@ -202,21 +219,25 @@ func readRemains(f io.ReaderAt, from int64, proof func(frame []byte, at int64) (
 	}
 }
 
-// markedBatch finds a batch between two commit frames with their marks.
-func markedBatch(f io.ReaderAt, marks segmentMarks) func(frame []byte, at int64) (bool, error) {
-	previous := int64(-1)
-	return func(frame []byte, at int64) (bool, error) {
-		if !marks.marks(frame, at) {
-			return false, nil
-		}
-		from := previous + frameHeader
-		previous = at
-		if from < frameHeader {
-			return false, nil
-		}
-		crc, err := checksumOf(f, from, at)
-		return crc == binary.LittleEndian.Uint32(frame[4:]), err
+// markedBatches finds a batch between two commit frames with their marks.
+type markedBatches struct {
+	f     io.ReaderAt
+	marks segmentMarks
+	end   int64 // of the last such frame that was met; 0 before the first
+}
+
+// endsAt is the proof for readRemains.
+func (m *markedBatches) endsAt(frame []byte, at int64) (bool, error) {
+	// To compute the marks of all places of a file takes a second. A frame whose type is damaged has an entry after it, if it matters.
+	if frame[0] != frameCommit && len(frame) > frameHeader && frame[frameHeader] != frameEntry || !m.marks.marks(frame, at) {
+		return false, nil
 	}
+	from := m.end
+	if m.end = at + frameHeader; from == 0 {
+		return false, nil
+	}
+	crc, err := checksumOf(m.f, from, at)
+	return crc == binary.LittleEndian.Uint32(frame[4:]), err
 }
 
 // unmarkedBatch finds a batch behind what may be a commit frame: entries later than last, one behind

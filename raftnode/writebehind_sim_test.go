@@ -25,8 +25,7 @@ func (s *sim) slow(sync, way time.Duration) {
 }
 
 // A put takes the sync of a follower and the way there and back, and the leader's
-// own sync beside it: not one sync after the other. Now and then a frame is missed by who
-// had the turn (appendStream.offer), and goes out when raft asks.
+// own sync beside it: not one sync after the other.
 func TestSimPutWaitsForOneSync(t *testing.T) {
 	const sync, way = 7 * time.Millisecond, 2 * time.Millisecond
 	for _, members := range []int{3, 5} {
@@ -36,20 +35,69 @@ func TestSimPutWaitsForOneSync(t *testing.T) {
 			s.slow(sync, way)
 			require.Nil(t, simPut(leader, "k", "first", time.Second))
 			time.Sleep(time.Second) // virtual
-			early := 0
+			prompt := 0
 			for i := range 40 {
 				began := time.Now()
 				require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
 				took := time.Since(began)
 				require.GreaterOrEqual(t, took, way+sync+way)
 				if took == way+sync+way {
-					early++
+					prompt++
 				}
 			}
-			require.Greater(t, early, 30)
+			require.GreaterOrEqual(t, prompt, 39, "the first may wait for a request without entries")
 			s.converge()
 		})
 	}
+}
+
+// What is in the memory of all members and on the disks of a minority is neither acknowledged nor applied anywhere.
+func TestSimNoCommitByUnsyncedCopies(t *testing.T) {
+	for name, c := range map[string]struct {
+		members int
+		hanging func(s *sim) []*Node
+	}{
+		"the followers":             {3, (*sim).followers},
+		"the leader and a follower": {3, func(s *sim) []*Node { return []*Node{s.leader(), s.followers()[0]} }},
+		"a sole voter":              {1, (*sim).up},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runSim(t, c.members, nil, func(s *sim) {
+				leader := s.leader()
+				require.Nil(t, simPut(leader, "k", "first", time.Second))
+				s.converge()
+				revision, hang := leader.store.Revision(), make(chan struct{})
+				defer close(hang)
+				for _, n := range c.hanging(s) {
+					s.onDisk(n.ID(), func(d *simDisk) { d.Hang = hang })
+				}
+				require.True(t, simPut(leader, "k", "second", time.Second).GetUnknown())
+				for _, n := range s.up() {
+					require.Equal(t, revision, n.store.Revision(), n.ID())
+				}
+			})
+		})
+	}
+}
+
+// While the disks write one entry, the one before is committed, and a follower applies it for a read.
+func TestSimRaftGoesOnWhileDisksWrite(t *testing.T) {
+	const sync, way = 40 * time.Millisecond, time.Millisecond
+	runSim(t, 3, nil, func(s *sim) {
+		leader := s.leader()
+		time.Sleep(5 * time.Second) // virtual: the cluster has written what it writes by itself
+		s.slow(sync, way)
+		require.Nil(t, simPut(leader, "k", "first", time.Second))
+		next := make(chan bool, 1)
+		time.AfterFunc(sync/2, func() { next <- simPut(leader, "other", "v", time.Second) == nil })
+		began := time.Now()
+		require.Nil(t, simPut(leader, "k", "second", time.Second))
+		v, err := simGet(s.followers()[0], "k", time.Second)
+		require.NoError(t, err)
+		require.Equal(t, "second", v)
+		require.Less(t, time.Since(began), sync+sync/2)
+		require.True(t, <-next)
+	})
 }
 
 // addOnce adds one to the counter through n, and returns what became of it.
@@ -98,7 +146,7 @@ func TestSimEntryThatTheLeaderNeverWrote(t *testing.T) {
 							require.Equal(t, last+1, n.raft.LastIndex(), "the scenario: it was sent before it was written")
 						}
 					}
-					require.Equal(t, last, leader.raft.LastIndex())
+					s.onDisk(id, func(d *simDisk) { require.Equal(t, last, d.Last) })
 					if fault == "dies" {
 						s.onDisk(id, func(d *simDisk) { d.Failing = syscall.EIO }) // nothing of it is there
 						close(hang)
@@ -123,9 +171,9 @@ func TestSimEntryThatTheLeaderNeverWrote(t *testing.T) {
 	}
 }
 
-// Early requests of a leader that is deposed arrive after the next leader has
+// Requests of a leader that is deposed arrive after the next leader has
 // written something else: they are refused, and what they held goes out again.
-func TestSimEarlyRequestOfADeposedLeader(t *testing.T) {
+func TestSimEntriesOfADeposedLeader(t *testing.T) {
 	slow := Timing{Heartbeat: 10 * time.Second, Election: 10 * time.Second, Lease: 10 * time.Second, RPC: 10 * time.Second}
 	runSim(t, 3, func(c *Config) { c.Timing = slow }, func(s *sim) {
 		old, next := s.leader(), s.followers()[0]
@@ -171,7 +219,7 @@ func TestSimEarlyRequestOfADeposedLeader(t *testing.T) {
 
 // Connections break all the time, before or after what goes over them has arrived,
 // under load: nothing is lost or done twice, and the logs stay the same.
-func TestSimEarlyRequestsAreLost(t *testing.T) {
+func TestSimEntriesAreLostOnTheirWay(t *testing.T) {
 	first, seeds := simSeeds(t, 4)
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

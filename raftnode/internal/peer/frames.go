@@ -1,0 +1,97 @@
+package peer
+
+import (
+	"bufio"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+)
+
+// MaxFrame is the most bytes that the message of a frame has. A frame is a length (4 bytes, big endian) and a protobuf message.
+const MaxFrame = 64 << 20
+
+// Frames reads and writes the frames of a connection, for one goroutine at a time.
+type Frames struct {
+	conn net.Conn
+	r    *bufio.Reader
+	buf  []byte
+}
+
+// NewFrames returns the frames of a connection that nobody else reads.
+func NewFrames(c net.Conn) *Frames { return &Frames{conn: c, r: bufio.NewReaderSize(c, 64<<10)} }
+
+// Write sends a message in one write.
+func (f *Frames) Write(m frameMessage) error {
+	frame, err := encodeFrame(f.buf, m)
+	if err == nil {
+		_, err = f.conn.Write(frame)
+	}
+	f.buf = keepSmall(frame)
+	return err
+}
+
+// Read decodes the next message into an empty one, which has copies of all bytes.
+func (f *Frames) Read(m vtMessage) error {
+	frame, err := readFrame(f.r, f.buf)
+	if err == nil {
+		err = m.UnmarshalVT(frame)
+	}
+	f.buf = keepSmall(frame)
+	return err
+}
+
+// frameMessage is what a frame holds.
+type frameMessage interface {
+	SizeVT() int
+	MarshalToSizedBufferVT([]byte) (int, error)
+}
+
+// encodeFrame returns the frame of a message, in buf if that has room.
+func encodeFrame(buf []byte, m frameMessage) ([]byte, error) {
+	n := m.SizeVT()
+	if n > MaxFrame {
+		return buf, fmt.Errorf("a frame of %d bytes", n)
+	}
+	buf = slices.Grow(buf[:0], 4+n)[:4+n]
+	binary.BigEndian.PutUint32(buf, uint32(n))
+	_, err := m.MarshalToSizedBufferVT(buf[4:])
+	return buf, err
+}
+
+// readFrame reads the next frame into buf, grown as needed.
+func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
+	var head [4]byte
+	if _, err := io.ReadFull(r, head[:]); err != nil {
+		return buf, err
+	}
+	n := int(binary.BigEndian.Uint32(head[:]))
+	if n > MaxFrame {
+		return buf, fmt.Errorf("a frame of %d bytes", n)
+	}
+	// Grown as bytes arrive, not as they are announced: a stranger's length
+	// costs nothing.
+	if cap(buf) < n {
+		buf = make([]byte, min(n, 1<<20))
+	}
+	buf = buf[:min(n, cap(buf))]
+	for got := 0; ; {
+		m, err := io.ReadFull(r, buf[got:])
+		if err != nil {
+			return buf, err
+		}
+		if got += m; got == n {
+			return buf, nil
+		}
+		buf = append(buf, make([]byte, min(n-got, got))...)
+	}
+}
+
+// keepSmall lets go of a buffer that one large frame has made.
+func keepSmall(buf []byte) []byte {
+	if cap(buf) > 1<<20 {
+		return nil
+	}
+	return buf
+}

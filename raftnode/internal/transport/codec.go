@@ -1,0 +1,113 @@
+package transport
+
+import (
+	"bufio"
+	"errors"
+	"net"
+	"time"
+
+	"github.com/hashicorp/go-msgpack/v2/codec"
+	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/peer"
+	"trivet/trivetpb"
+)
+
+// appendCodec writes a leader's requests to a connection, and reads the answers.
+type appendCodec interface {
+	send(*raft.AppendEntriesRequest) error
+	// receive returns the follower's error as well as the connection's.
+	receive(*raft.AppendEntriesResponse) error
+}
+
+// frameCodec uses generated protobuf code. raft's own encoding finds each field by its name and by reflection, which is a tenth
+// of what a small entry costs the members.
+type frameCodec struct{ frames *peer.Frames }
+
+func (c frameCodec) send(req *raft.AppendEntriesRequest) error {
+	m := &trivetpb.AppendRequest{
+		Term: req.Term, PrevIndex: req.PrevLogEntry, PrevTerm: req.PrevLogTerm, CommitIndex: req.LeaderCommitIndex,
+		Entries: make([]*trivetpb.AppendEntry, len(req.Entries)),
+	}
+	for i, l := range req.Entries {
+		m.Entries[i] = &trivetpb.AppendEntry{Index: l.Index, Term: l.Term, Type: uint32(l.Type), Data: l.Data, Extensions: l.Extensions}
+		if !l.AppendedAt.IsZero() {
+			m.Entries[i].AppendedUnixNano = l.AppendedAt.UnixNano()
+		}
+	}
+	return c.frames.Write(m)
+}
+
+func (c frameCodec) receive(resp *raft.AppendEntriesResponse) error {
+	var m trivetpb.AppendReply
+	if err := c.frames.Read(&m); err != nil {
+		return err
+	}
+	if m.Error != "" {
+		return errors.New(m.Error)
+	}
+	*resp = raft.AppendEntriesResponse{Term: m.Term, LastLog: m.LastIndex, Success: m.Success, NoRetryBackoff: m.NoRetryBackoff}
+	return nil
+}
+
+// receiveRequest is the other end of send. leader is the id of who sends.
+func (c frameCodec) receiveRequest(leader []byte) (*raft.AppendEntriesRequest, error) {
+	var m trivetpb.AppendRequest
+	if err := c.frames.Read(&m); err != nil {
+		return nil, err
+	}
+	req := &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: leader, Addr: leader},
+		Term:      m.Term, PrevLogEntry: m.PrevIndex, PrevLogTerm: m.PrevTerm, LeaderCommitIndex: m.CommitIndex,
+	}
+	for _, e := range m.Entries {
+		l := &raft.Log{Index: e.Index, Term: e.Term, Type: raft.LogType(e.Type), Data: e.Data, Extensions: e.Extensions}
+		if e.AppendedUnixNano != 0 {
+			l.AppendedAt = time.Unix(0, e.AppendedUnixNano).UTC()
+		}
+		req.Entries = append(req.Entries, l)
+	}
+	return req, nil
+}
+
+// sendReply is the other end of receive.
+func (c frameCodec) sendReply(resp *raft.AppendEntriesResponse, err error) error {
+	if err != nil {
+		return c.frames.Write(&trivetpb.AppendReply{Error: err.Error()})
+	}
+	return c.frames.Write(&trivetpb.AppendReply{Term: resp.Term, LastIndex: resp.LastLog, Success: resp.Success, NoRetryBackoff: resp.NoRetryBackoff})
+}
+
+// msgpackCodec is for followers of the first release, whose end is raft's own transport. It sends what that would send.
+type msgpackCodec struct {
+	w   *bufio.Writer
+	enc *codec.Encoder
+	dec *codec.Decoder
+}
+
+// rpcAppendEntries is the byte that raft's transport puts before the message.
+const rpcAppendEntries = 0
+
+func newMsgpackCodec(conn net.Conn) msgpackCodec {
+	w := bufio.NewWriterSize(conn, 64<<10)
+	return msgpackCodec{w, codec.NewEncoder(w, &codec.MsgpackHandle{}), codec.NewDecoder(bufio.NewReader(conn), &codec.MsgpackHandle{})}
+}
+
+func (c msgpackCodec) send(req *raft.AppendEntriesRequest) error {
+	c.w.WriteByte(rpcAppendEntries) // an error of it stays, for Flush
+	if err := c.enc.Encode(req); err != nil {
+		return err
+	}
+	return c.w.Flush()
+}
+
+func (c msgpackCodec) receive(resp *raft.AppendEntriesResponse) error {
+	var failure string
+	if err := c.dec.Decode(&failure); err != nil {
+		return err
+	}
+	if failure != "" {
+		return errors.New(failure)
+	}
+	return c.dec.Decode(resp)
+}

@@ -1,0 +1,91 @@
+package transport
+
+import (
+	"fmt"
+	"net"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/internal/mutant"
+	"trivet/raftnode/internal/logentry"
+	"trivet/raftnode/internal/peer"
+)
+
+// pump hands raft what arrives by its own transport: votes, snapshots, and the entries of a leader of the first release.
+func (t *Transport) pump() {
+	defer close(t.done)
+	var appending sync.WaitGroup // one for each connection at most
+	defer appending.Wait()
+	for {
+		select {
+		case rpc := <-t.NetworkTransport.Consumer():
+			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+				appending.Go(func() { rpc.Respond(t.accept(req, make(chan raft.RPCResponse, 1))) })
+				continue
+			}
+			t.anyCandidate(rpc)
+			select {
+			case t.Out <- rpc:
+			case <-t.Stop:
+				return
+			}
+		case <-t.Stop:
+			return
+		}
+	}
+}
+
+// serveAppends is the follower's end of an appendStream. It returns when the connection or the transport has ended.
+func (t *Transport) serveAppends(from peer.Caller, conn net.Conn) {
+	codec, leader, reply := frameCodec{peer.NewFrames(conn)}, []byte(from.ID), make(chan raft.RPCResponse, 1)
+	for {
+		req, err := codec.receiveRequest(leader)
+		if err != nil {
+			return
+		}
+		resp, err := t.accept(req, reply)
+		if codec.sendReply(resp, err) != nil || err != nil {
+			return
+		}
+	}
+}
+
+// accept gives raft a leader's request, and returns the answer once the entries that it acknowledges are synced
+// (raftstore/writebehind.go). reply is an empty channel with room for one; after an error it must not be used again.
+func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCResponse) (*raft.AppendEntriesResponse, error) {
+	for _, l := range req.Entries {
+		if len(l.Extensions) == 0 { // its leader would have stamped it (raftstore/log.go)
+			return nil, fmt.Errorf("raftnode: entry %d %w", l.Index, logentry.ErrNoMeta)
+		}
+	}
+	boundCommit(req)
+	if !t.Inject(req, reply) {
+		return nil, raft.ErrTransportShutdown
+	}
+	select {
+	case answer := <-reply:
+		if answer.Error != nil {
+			return nil, answer.Error
+		}
+		resp := answer.Response.(*raft.AppendEntriesResponse)
+		if mutant.On("follower-unsynced") {
+			return resp, nil
+		}
+		if err := t.awaitSynced(req, resp); err != nil {
+			return nil, err
+		}
+		return resp, nil
+	case <-t.Stop:
+		return nil, raft.ErrTransportShutdown
+	}
+}
+
+// awaitSynced waits until this member's disk has the entries that an answer acknowledges. raft counts no copy by any other
+// answer (updateLastAppended).
+func (t *Transport) awaitSynced(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if !resp.Success || len(req.Entries) == 0 {
+		return nil
+	}
+	return t.log.AwaitSynced(req.Entries[len(req.Entries)-1].Index)
+}

@@ -1,5 +1,0 @@
-//go:build !unix
-
-package transport
-
-func sendBuffer(uintptr) int { return 2 * unknownRoom }

@@ -1,0 +1,81 @@
+package wal
+
+import (
+	"os"
+	"path/filepath"
+	"sync"
+)
+
+// spareFiles are files of segments that the log does not need any more, and that new segments are written over.
+//
+// All of such a file was written before. So a batch changes nothing but its data, as it does over zeros (files.go), and
+// nobody has to write the zeros. Nor does the file system have to free the space and to find it again.
+//
+// What follows the last batch is then no zeros, but whole batches of the former segment, and any values. A start knows the
+// segment's own batches by their marks (marks.go, tail.go).
+//
+// A spare file keeps its old name until it is used, so raft-wal removes it at the next start, like any segment that
+// wal-meta.db does not list. A crash may undo the new name until the first batch is synced, as it may undo a new file.
+type spareFiles struct {
+	dir   string
+	marks *batchMarks
+	// rename is os.Rename, but in tests.
+	rename func(from, to string) error
+
+	mu      sync.Mutex
+	allowed func() bool
+	names   []string
+}
+
+// maxSpares is as many segments as are written between two snapshots by default. So the log takes no more room than it does
+// right before a snapshot.
+const maxSpares = 4
+
+func newSpareFiles(dir string, marks *batchMarks) *spareFiles {
+	return &spareFiles{dir: dir, marks: marks, rename: os.Rename}
+}
+
+// ReuseFiles has the log write new segments over old ones from when allowed returns true. It must not do so while the first
+// release may still open the folder, which would take old batches for new ones. allowed is called from any goroutine.
+func (l *Log) ReuseFiles(allowed func() bool) {
+	l.spares.mu.Lock()
+	defer l.spares.mu.Unlock()
+	l.spares.allowed = allowed
+}
+
+// keep takes over a file that nobody reads any more. It returns false if the file is to be removed instead.
+func (s *spareFiles) keep(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.names) == maxSpares || s.allowed == nil || !s.allowed() {
+		return false
+	}
+	s.names = append(s.names, name)
+	return true
+}
+
+// take gives a spare file the name of a new segment. It returns false if a file has to be made.
+func (s *spareFiles) take(name string) (bool, error) {
+	if s == nil {
+		return false, nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.names) == 0 {
+		return false, nil
+	}
+	_, number, err := segmentNumbers(name)
+	if err == nil {
+		err = s.marks.requireFrom(number)
+	}
+	if err != nil {
+		return false, err
+	}
+	spare := s.names[0]
+	s.names = s.names[1:]
+	err = s.rename(filepath.Join(s.dir, spare), filepath.Join(s.dir, name))
+	if os.IsNotExist(err) { // somebody has made room
+		return false, nil
+	}
+	return err == nil, err
+}
