@@ -97,6 +97,7 @@ func BoundGarbage(ctx context.Context, restoring, started func() bool) {
 				set = percent
 			}
 			if giveBack {
+				runtime.GC() // what lies in a sync.Pool outlives one collection
 				debug.FreeOSMemory()
 				share.saw(readHeap())
 			}
