@@ -21,8 +21,8 @@ type costs struct {
 	sync     cost // a disk writes an entry; no core works meanwhile
 	anywhere cost // what the members' runtimes do besides for an entry: wake-ups, collections
 	network  time.Duration
-	// goesOn says that raft's main goroutine goes on while its disk writes, as it does not today.
-	goesOn bool
+	// waitsForDisk says that the leader's main goroutine waits for each sync, as hashicorp/raft's does by itself.
+	waitsForDisk bool
 }
 
 const (
@@ -156,13 +156,15 @@ func (m *member) do(goroutine *places, d time.Duration, then func()) {
 	})
 }
 
-// sync has a member's disk write an entry. Its main goroutine leaves its place then, or at once if it goes on meanwhile.
+// sync has a member's disk write an entry. The leader's main goroutine leaves its place at once. A follower's stands for its connection as
+// well, over which the next entry comes only after the answer.
 func (g *group) sync(m *member, puts int, leave, written func()) {
-	if g.costs.goesOn {
+	goesOn := m == g.members[0] && !g.costs.waitsForDisk
+	if goesOn {
 		leave()
 	}
 	m.disk.take(g.costs.sync.of(puts), func() {
-		if !g.costs.goesOn {
+		if !goesOn {
 			leave()
 		}
 		written()

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// measured are the costs of today's build, for keys and values of the load generator.
+// measured are the costs for keys and values of the load generator.
 // docs/design/scaling.md says how they were measured.
 var measured = costs{
 	client:   cost{20 * time.Microsecond, 5500 * time.Nanosecond},
@@ -51,7 +51,7 @@ func (o outcome) limit() string {
 	for _, p := range []struct {
 		name  string
 		share float64
-	}{{"disk", o.disk}, {"raft's main goroutine", o.main}, {"the one that applies", o.apply}} {
+	}{{"disk", o.disk}, {"one entry at a time", o.main}, {"the one that applies", o.apply}} {
 		if p.share > share {
 			name, share = p.name, p.share
 		}
@@ -189,15 +189,13 @@ func main() {
 		{"2 cores", apart(2, 1), measured}, {"8 cores", apart(8, 1), measured}, {"32 cores", apart(32, 1), measured},
 	}, withLimit))
 
-	fast, goesOn := measured, measured
+	fast, waits := measured, measured
 	fast.sync = cost{fast.sync.once / 5, fast.sync.each / 5}
-	goesOn.goesOn = true
-	both := fast
-	both.goesOn = true
-	fmt.Print("The same with 8 cores, if something were better:\n\n")
+	waits.waitsForDisk = true
+	fmt.Print("The same with 8 cores, if something were otherwise:\n\n")
 	fmt.Println(table(callers, []column{
-		{"today", apart(8, 1), measured}, {"raft goes on while disks write", apart(8, 1), goesOn}, {"disks five times as fast", apart(8, 1), fast}, {"both", apart(8, 1), both},
-	}, puts))
+		{"as it is", apart(8, 1), measured}, {"raft waits for the disk", apart(8, 1), waits}, {"disks five times as fast", apart(8, 1), fast},
+	}, withLimit))
 
 	for _, syncs := range []int{1, 3} {
 		several := func(groups int) setting {
