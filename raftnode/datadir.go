@@ -85,13 +85,19 @@ type identity struct {
 	TLSOnly bool `json:"tls_only,omitempty"`
 }
 
+// The formats of a data folder. It is made with the first, and gets the second before files of its log are used again: the
+// first release would take old batches in those for new ones, and write that down before it looks at the level.
 const (
-	identityFormat = 1
-	stateNew       = "new"
-	stateFormed    = "formed"
-	stateJoining   = "joining"
-	stateJoined    = "joined"
-	stateReady     = "ready"
+	identityFormat    = 1
+	formatReusedFiles = 2
+)
+
+const (
+	stateNew     = "new"
+	stateFormed  = "formed"
+	stateJoining = "joining"
+	stateJoined  = "joined"
+	stateReady   = "ready"
 	// stateRecovering is that of a folder which Recover did not come to the end
 	// with.
 	stateRecovering = "recovering"
@@ -142,8 +148,8 @@ func (d *dataDir) identity() (*identity, error) {
 	if err := json.Unmarshal(b, id); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	if id.Format != identityFormat {
-		return nil, fmt.Errorf("%s: the data folder has format %d; this version knows %d", path, id.Format, identityFormat)
+	if id.Format < identityFormat || id.Format > formatReusedFiles {
+		return nil, fmt.Errorf("%s: the data folder has format %d; this version knows up to %d", path, id.Format, formatReusedFiles)
 	}
 	switch id.State {
 	case stateNew, stateFormed, stateJoined, stateReady, stateRecovering:

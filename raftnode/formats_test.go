@@ -54,9 +54,9 @@ func TestMemberFilesAreGolden(t *testing.T) {
 
 	// A later version's: another format is refused by name, fields of the same one
 	// are passed over.
-	write("member.json", `{"format": 2, "id": "n1"}`)
+	write("member.json", `{"format": 3, "id": "n1"}`)
 	_, err = d.identity()
-	require.EqualError(t, err, filepath.Join(d.path, "member.json")+": the data folder has format 2; this version knows 1")
+	require.EqualError(t, err, filepath.Join(d.path, "member.json")+": the data folder has format 3; this version knows up to 2")
 	write("member.json", `{"format": 1, "later": [1], `+goldenMember[len("{\n  \"format\": 1,\n"):])
 	got, err = d.identity()
 	require.NoError(t, err)

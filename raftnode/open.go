@@ -19,7 +19,6 @@ import (
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/transport"
-	"trivet/raftnode/internal/wal"
 	"trivet/store"
 )
 
@@ -134,9 +133,6 @@ func Open(cfg Config) (_ *Node, err error) {
 	return n, nil
 }
 
-// levelReusedLogFiles is the level from which on no version can be started that takes old batches in a file for new ones.
-const levelReusedLogFiles = 6
-
 // openRaft puts the guards around the stores, checks what they hold, and starts
 // raft over them.
 func (n *Node) openRaft(ln net.Listener) error {
@@ -160,9 +156,6 @@ func (n *Node) openRaft(ln net.Listener) error {
 		if n.proposer != nil { // the initial configuration comes before it
 			n.proposer.Storing(logs)
 		}
-	}
-	if log, ok := s.log.(*wal.Log); ok {
-		log.ReuseFiles(func() bool { return n.store.Level() >= levelReusedLogFiles })
 	}
 	var err error
 	if n.stable, err = raftstore.NewStable(s.stable, s.where, n.fail); err != nil {
@@ -200,11 +193,8 @@ func (n *Node) openRaft(ln net.Listener) error {
 	n.liveness = newLiveness(n.port, cfg.Timing.Heartbeat)
 	n.port.Seen = n.liveness.seen
 	nt := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream:  peer.RaftStreams{Port: n.port},
-		MaxPool: 3,
-		// No pipelining: it can wedge on a follower's log error (raft issues
-		// 611, 612), and leaves the end of a burst waiting for CommitTimeout.
-		MaxRPCsInFlight:         rpcsInFlight(),
+		Stream:                  peer.RaftStreams{Port: n.port},
+		MaxPool:                 3,
 		Timeout:                 cfg.Timing.RPC,
 		Logger:                  newRaftLog(n.log, &n.raftQuiet),
 		MsgpackUseNewTimeFormat: true,
@@ -271,13 +261,6 @@ func (n *Node) sharesMajority() bool {
 		return false
 	}
 	return len(raftconf.Voters(n.configuration())) > 1 || mutant.On("sole-voter-unsynced")
-}
-
-func rpcsInFlight() int {
-	if mutant.On("pipeline") {
-		return 2
-	}
-	return 1
 }
 
 // newRaft is raft.NewRaft, with the panics that it answers bad stores with made

@@ -222,9 +222,9 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 		}, nil, "not a directory"},
 		{"a folder of a later version", func(t *testing.T) string {
 			dir := ready(t)
-			require.NoError(t, os.WriteFile(filepath.Join(dir, "member.json"), []byte(`{"format":2}`), 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, "member.json"), []byte(`{"format":3}`), 0o600))
 			return dir
-		}, nil, "has format 2; this version knows 1"},
+		}, nil, "has format 3; this version knows up to 2"},
 		{"a member.json cut short", func(t *testing.T) string {
 			dir := ready(t)
 			require.NoError(t, os.Truncate(filepath.Join(dir, "member.json"), 20))

@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -35,10 +34,7 @@ type LogEntry struct {
 func (n *Node) ReadLog(index uint64, visit func(LogEntry) bool) (next uint64, err error) {
 	for index <= n.store.Index() {
 		var l raft.Log
-		switch err := n.logs.Read(index, &l); {
-		case errors.Is(err, raft.ErrLogNotFound):
-			return index, nil // it was applied before this member's disk has it
-		case err != nil:
+		if err := n.logs.Read(index, &l); err != nil {
 			return index, err
 		}
 		index++

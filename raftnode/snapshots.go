@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/raftnode/internal/disk"
+	"trivet/store"
 )
 
 // snapshotStore is raft's file snapshot store with four differences: what is
@@ -415,6 +416,7 @@ func (n *Node) takeSnapshots() {
 		if !due {
 			continue
 		}
+		n.reuseLogFiles()
 		start := time.Now()
 		err := n.snapshot()
 		switch {
@@ -426,6 +428,19 @@ func (n *Node) takeSnapshots() {
 		}
 		n.snapshots.taken(before, n.snaps.bytes.Load())
 	}
+}
+
+// reuseLogFiles has the log keep the files that the next snapshots free, once the level says that nobody can go back to the
+// first release anyway.
+func (n *Node) reuseLogFiles() {
+	if n.storage.reuseLogFiles == nil || n.store.Level() < store.LevelEtcd {
+		return
+	}
+	if err := n.storage.reuseLogFiles(); err != nil {
+		n.log.Warn("the log makes new files instead of using old ones again; it is tried again with the next snapshot", "error", err)
+		return
+	}
+	n.storage.reuseLogFiles = nil
 }
 
 // A node that stops takes a snapshot if that is soon done and saves the next

@@ -57,6 +57,9 @@ type storage struct {
 	// tlsOnly is that of member.json; closed sets it there.
 	tlsOnly atomic.Bool
 	closed  func() error
+	// reuseLogFiles raises the folder's format, and has the log write over its old files from then
+	// on. It is nil if the log has no such files, and once that is done.
+	reuseLogFiles func() error
 }
 
 // openStorage opens the data folder, or makes it.
@@ -109,8 +112,8 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, log hclog.Log
 	if err := os.MkdirAll(dir.file("raft", "wal"), 0o700); err != nil {
 		return nil, err
 	}
-	// member.json is written in Open, and later by the state machine and by the
-	// one that settles the membership.
+	// member.json is written in Open, and later by the state machine, by the
+	// one that settles the membership and by the one that takes snapshots.
 	var writing sync.Mutex
 	change := func(f func()) error {
 		writing.Lock()
@@ -174,6 +177,13 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, log hclog.Log
 		}
 		closers = append(closers, func() { w.Close() })
 		s.log = w
+		s.reuseLogFiles = func() error {
+			err := change(func() { id.Format = formatReusedFiles })
+			if err == nil {
+				w.ReuseFiles()
+			}
+			return err
+		}
 	}
 
 	s.snapWhere = dir.file("snapshots")

@@ -40,7 +40,7 @@ func parseHosts(args []string) ([]certs.Host, error) {
 			}
 			for _, other := range hosts {
 				if other.ID == h.ID || other.API == h.API {
-					return nil, fmt.Errorf("%s and %s: each member has a name and an address of its own", other.ID+"="+other.Names[0], part)
+					return nil, fmt.Errorf("%s and %s: each member has a name and an address of its own; on one machine give each a port, as in n1=127.0.0.1:7071", other.ID+"="+other.Names[0], part)
 				}
 			}
 			hosts = append(hosts, h)

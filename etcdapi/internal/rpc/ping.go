@@ -8,7 +8,7 @@ import (
 
 // grpc-go finds the size of its windows by pings: it sends one with the first data after the answer to the last
 // (its bdpEstimator). Over a fast network that is a write and a read more at both ends for nearly each
-// answer to a call. So pings that follow each other closely are answered one in pingPause, unless the windows are too small.
+// answer to a call. So a ping is answered no sooner than pingPause after the last, unless the windows are too small.
 const pingPause = 50 * time.Millisecond
 
 // pings is the state of that. It is guarded by outbox.mu.

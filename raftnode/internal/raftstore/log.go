@@ -239,8 +239,8 @@ func (g *Log) GetLog(index uint64, l *raft.Log) error {
 var ErrGone = errors.New("the log entry is gone: a snapshot has taken its place")
 
 // Read is GetLog for readers beside raft, of entries that were applied here. It returns ErrGone for one that is
-// not in the log any more, and raft.ErrLogNotFound for one that is not there yet: the leader's own log may be the
-// last to have an entry. A damaged entry takes the node out of service, as for raft, but Read returns.
+// not in the log any more, and raft.ErrLogNotFound for one that is not there yet.
+// A damaged entry takes the node out of service, as for raft, but Read returns.
 func (g *Log) Read(index uint64, l *raft.Log) error {
 	g.mu.Lock()
 	broken, cached, covered := g.broken, g.inMemory(index), g.snapshotIndex

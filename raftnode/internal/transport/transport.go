@@ -269,6 +269,15 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 	}
 }
 
+// AppendEntriesPipeline refuses. The answers of a pipeline would reach raft before this member's own sync. It can also wedge on a
+// follower's log error (raft issues 611, 612), and leaves the end of a burst waiting for CommitTimeout.
+func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
+	if mutant.On("pipeline") {
+		return t.NetworkTransport.AppendEntriesPipeline(id, raft.ServerAddress(id))
+	}
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
 func (t *Transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	if err := t.awaitBegin(); err != nil {
 		return err

@@ -88,7 +88,7 @@ func (v segmentFiles) Create(dir, name string, size uint64) (types.WritableFile,
 	if err != nil {
 		return nil, err // and no *preparedFile that is nil
 	}
-	if reused {
+	if p.size > int64(size) { // a full segment ends beyond its size, so all of this file was written
 		p.written = p.size
 	}
 	return p, nil

@@ -8,7 +8,7 @@ import (
 
 // spareFiles are files of segments that the log does not need any more, and that new segments are written over.
 //
-// All of such a file was written before. So a batch changes nothing but its data, as it does over zeros (files.go), and
+// All of a full segment was written before. So a batch changes nothing but its data, as it does over zeros (files.go), and
 // nobody has to write the zeros. Nor does the file system have to free the space and to find it again.
 //
 // What follows the last batch is then no zeros, but whole batches of the former segment, and any values. A start knows the
@@ -23,7 +23,7 @@ type spareFiles struct {
 	rename func(from, to string) error
 
 	mu      sync.Mutex
-	allowed func() bool
+	allowed bool
 	names   []string
 }
 
@@ -35,19 +35,19 @@ func newSpareFiles(dir string, marks *batchMarks) *spareFiles {
 	return &spareFiles{dir: dir, marks: marks, rename: os.Rename}
 }
 
-// ReuseFiles has the log write new segments over old ones from when allowed returns true. It must not do so while the first
-// release may still open the folder, which would take old batches for new ones. allowed is called from any goroutine.
-func (l *Log) ReuseFiles(allowed func() bool) {
+// ReuseFiles has the log write new segments over old ones from now on. The caller must have made sure that the first release
+// never opens the folder again, which would take old batches for new ones.
+func (l *Log) ReuseFiles() {
 	l.spares.mu.Lock()
 	defer l.spares.mu.Unlock()
-	l.spares.allowed = allowed
+	l.spares.allowed = true
 }
 
 // keep takes over a file that nobody reads any more. It returns false if the file is to be removed instead.
 func (s *spareFiles) keep(name string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.names) == maxSpares || s.allowed == nil || !s.allowed() {
+	if len(s.names) == maxSpares || !s.allowed {
 		return false
 	}
 	s.names = append(s.names, name)

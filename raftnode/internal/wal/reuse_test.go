@@ -58,7 +58,9 @@ func TestFilesAreUsedAgainOnceThatIsAllowed(t *testing.T) {
 			return len(paths)
 		}
 		l := openWALFiles(t, dir, files, reusedSegment)
-		l.ReuseFiles(func() bool { return allowed })
+		if allowed {
+			l.ReuseFiles()
+		}
 		storeEven(t, l, firstEven, firstEven+50)
 		require.NoError(t, l.DeleteRange(firstEven, firstEven+49))
 		require.Equal(t, 1+spares, count())
@@ -91,7 +93,7 @@ func TestPowerLossInFilesThatAreUsedAgain(t *testing.T) {
 				require.Contains(t, []uint64{last, last + 1}, found, "seed %d", seed)
 				last = found
 			}
-			l.ReuseFiles(func() bool { return true })
+			l.ReuseFiles()
 			l.spares.rename = func(from, to string) error {
 				disk.mu.Lock()
 				defer disk.mu.Unlock()
@@ -115,6 +117,29 @@ func TestPowerLossInFilesThatAreUsedAgain(t *testing.T) {
 	}
 }
 
+// The power fails after the first batch of a file has reached the disk, and before its new name has.
+func TestAFileGetsItsOldNameBack(t *testing.T) {
+	dir, files := t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync}
+	l := openWALFiles(t, dir, files, reusedSegment)
+	storeEven(t, l, firstEven, firstEven+10)
+	l.ReuseFiles()
+	var oldName, newName string
+	l.spares.rename = func(from, to string) error {
+		oldName, newName = from, to
+		return os.Rename(from, to)
+	}
+	require.NoError(t, l.DeleteRange(firstEven, firstEven+9))
+	storeEven(t, l, firstEven+11, firstEven+16)
+	require.NoError(t, l.Close())
+	require.NoError(t, os.Rename(newName, oldName))
+
+	l = openWALFiles(t, dir, files, reusedSegment)
+	require.EqualValues(t, firstEven+15, requireEven(t, l))
+	storeEven(t, l, firstEven+16, firstEven+17)
+	require.NoFileExists(t, oldName)
+	require.NoError(t, l.Close())
+}
+
 // In such a file too, a flipped bit before the last batch loses no entry silently.
 func TestDamageInAFileThatIsUsedAgain(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -124,7 +149,7 @@ func TestDamageInAFileThatIsUsedAgain(t *testing.T) {
 		dir, files := t.TempDir(), segmentFiles{VFS: fs.New(), syncData: fdatasync}
 		l := openWALFiles(t, dir, files, reusedSegment)
 		storeEven(t, l, firstEven, firstEven+10)
-		l.ReuseFiles(func() bool { return true })
+		l.ReuseFiles()
 		require.NoError(t, l.DeleteRange(firstEven, firstEven+9))
 		storeEven(t, l, firstEven+11, firstEven+18)
 		require.NoError(t, l.Close())

@@ -1,4 +1,0 @@
-package logentry
-
-// Position is one entry of the log.
-type Position struct{ Index, Term uint64 }
