@@ -126,7 +126,10 @@ func TestConnectionsOfAKilledProcessEndBeforeItsMemory(t *testing.T) {
 	require.NotEmpty(t, statusOf(t, keeper, "VmRSS"))
 
 	require.NoError(t, unix.Kill(keeper, unix.SIGCONT))
-	ready, err := unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, 30_000)
+	ready := 0
+	for err = unix.EINTR; err == unix.EINTR; { // the end of the process is a signal here
+		ready, err = unix.Poll([]unix.PollFd{{Fd: int32(pidfd), Events: unix.POLLIN}}, 30_000)
+	}
 	require.NoError(t, err)
 	require.Equal(t, 1, ready, "the keeper does not end with its process")
 }
