@@ -1,6 +1,6 @@
 // Package bufpool keeps buffers for their next use. What
-// a write passes through, a request's body, commands as they are encoded, a frame to
-// the followers, is tens of kilobytes each that nobody reads half a millisecond
+// a write passes through, a request's body, commands as they are encoded, an answer to
+// a watch, is tens of kilobytes each that nobody reads half a millisecond
 // later: made anew each time, that was most of what the collector had to do.
 //
 // Rules for who uses it:

@@ -228,7 +228,8 @@ type markedBatches struct {
 
 // endsAt is the proof for readRemains.
 func (m *markedBatches) endsAt(frame []byte, at int64) (bool, error) {
-	// To compute the marks of all places of a file takes a second. A frame whose type is damaged has an entry after it, if it matters.
+	// To compute the marks of all places of a file would take millions of hashes.
+	// A frame whose type is damaged has an entry after it, if it matters.
 	if frame[0] != frameCommit && len(frame) > frameHeader && frame[frameHeader] != frameEntry || !m.marks.marks(frame, at) {
 		return false, nil
 	}
