@@ -139,8 +139,8 @@ func (c *call) identify(text string, ask bool) *trivetpb.Problem {
 		return p
 	}
 	c.caller = found
-	if c.conn != nil && c.r.ProtoMajor == 1 && found != nil {
-		c.conn.identified = identified{c.r.Header["Authorization"][0], tokens, found}
+	if c.conn != nil && found != nil {
+		c.conn.identified.Store(&identified{c.r.Header["Authorization"][0], tokens, found})
 	}
 	return nil
 }
@@ -148,11 +148,11 @@ func (c *call) identify(text string, ask bool) *trivetpb.Problem {
 // lastCaller returns the caller who last showed a valid token on the connection, if this request has the
 // same header, as most have; nil otherwise.
 func (c *call) lastCaller() *access.Token {
-	if c.conn == nil || c.r.ProtoMajor != 1 || c.conn.identified.caller == nil {
+	if c.conn == nil {
 		return nil
 	}
-	last := &c.conn.identified
-	if c.authorization() != last.header || last.tokens != c.srv.gate.Tokens() {
+	last := c.conn.identified.Load()
+	if last == nil || c.authorization() != last.header || last.tokens != c.srv.gate.Tokens() {
 		return nil
 	}
 	return last.caller

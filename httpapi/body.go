@@ -121,8 +121,12 @@ func (c *call) bodyProblem(err error) *trivetpb.Problem {
 }
 
 // abandonBody closes the connection after the answer. Otherwise net/http would read the rest of the
-// body first, however long it is.
-func (c *call) abandonBody() { c.set("Connection", "close") }
+// body first, however long it is. Over HTTP/2 the stream ends by itself, and the connection is other requests' too.
+func (c *call) abandonBody() {
+	if c.r.ProtoMajor == 1 {
+		c.set("Connection", "close")
+	}
+}
 
 // setReadDeadline and setWriteDeadline do nothing if the request did not come over a connection:
 // the embedded client calls the handler in the same process.

@@ -130,8 +130,8 @@ type conn struct {
 	corked      *buffer
 	longWrite   []byte
 	longWriteAt int
-	// identified is the last valid token that was shown. It belongs to the goroutine that answers.
-	identified identified
+	// identified is the last valid token that was shown.
+	identified atomic.Pointer[identified]
 
 	closeOnce sync.Once
 }
@@ -285,11 +285,7 @@ func parseErrorResponse(p []byte) (status int, text string, ok bool) {
 func (s *Server) unparsedResponse(status int, text string) []byte {
 	p := &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: text}
 	if status == http.StatusRequestHeaderFieldsTooLarge {
-		p = &trivetpb.Problem{
-			Code:   trivetpb.Code_HEADERS_TOO_LARGE,
-			Detail: "the request line and headers are too long",
-			Limit:  uint64(s.cfg.MaxHeaderBytes),
-		}
+		p = s.headersTooLarge()
 	}
 	switch status {
 	case http.StatusExpectationFailed:
@@ -322,6 +318,14 @@ func (s *Server) unparsedResponse(status int, text string) []byte {
 	b.WriteString("\r\n")
 	b.Write(body)
 	return b.Bytes()
+}
+
+func (s *Server) headersTooLarge() *trivetpb.Problem {
+	return &trivetpb.Problem{
+		Code:   trivetpb.Code_HEADERS_TOO_LARGE,
+		Detail: "the request line and headers are too long",
+		Limit:  uint64(s.cfg.MaxHeaderBytes),
+	}
 }
 
 type connKey struct{}

@@ -63,6 +63,7 @@
 //   - The node and the cluster: status.go, members.go, snapshot.go, restore.go, compact.go, openapi.go.
 //   - Encoding: strictjson/decode.go (strict decoding), jsonout.go and protoout.go.
 //   - Connections: conn.go; framing.go (what net/http hides about a request); simplehead.go,
-//     simpleconn.go and simpleanswer.go (requests without net/http).
+//     simpleconn.go and simpleanswer.go (requests without net/http); http2head.go, http2conn.go and
+//     http2answer.go (the same for HTTP/2).
 //   - Metrics: metrics.go, metricshttp.go, metricsnode.go, metricspools.go.
 package httpapi

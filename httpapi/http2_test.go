@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -13,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 
 	"trivet/trivetpb"
 )
@@ -146,7 +149,7 @@ func TestTooManyConnectionsOverHTTP2(t *testing.T) {
 // middle of a value. What it begins with is none of net/http's own answers, whatever it
 // looks like.
 func TestValuesThatLookLikeAnswersOverHTTP2(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{})
+	d := openDoor(t, newSoloNode(), Config{}, withoutSimple)
 	client := http2Client(t, 0)
 	value := strings.Repeat("HTTP/1.1 400 ", 250)
 	const watches, writes = 50, 100
@@ -242,4 +245,82 @@ func TestAConnectionOutlivesTheTimeForHeadersOverHTTP2(t *testing.T) {
 	for range 10 {
 		require.Equal(t, trivetpb.WatchFrame_PROGRESS, protoFrame(t, w.in).Type)
 	}
+}
+
+// Our HTTP/2 and net/http's give the same answers.
+func TestHTTP2AsNetHTTP(t *testing.T) {
+	own, netHTTP := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{}, withoutSimple)
+	own.client, netHTTP.client = http2Client(t, 0), http2Client(t, 0)
+	own.client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
+	long := strings.Repeat("v", 300_000)
+	for _, r := range [][]string{
+		{"PUT", "/v1/kv/a", "1"}, {"PUT", "/v1/kv/a", ""}, {"PUT", "/v1/kv/b%2F%20%C3%A4", long}, {"PUT", "/v1/kv/c", "3", "Expect: 100-continue"},
+		{"PUT", "/v1/kv/a", "2", "If-None-Match: *"}, {"PUT", "/v1/kv/a?nonsense=1", long}, {"PUT", "/v1/kv/a", "2", "Sec-Fetch-Site: cross-site"},
+		{"GET", "/v1/kv/a", ""}, {"GET", "/v1/kv/c", "", "If-None-Match: *"}, {"GET", "/v1/kv/c", "", "Accept: application/json", "X-Own: 1"},
+		{"GET", "/v1/kv/b%2F%20%C3%A4", ""}, {"HEAD", "/v1/kv/c", ""}, {"HEAD", "/v1/kv/none", ""},
+		{"GET", "/v1/kv?prefix=", ""}, {"GET", "/v1/kv?prefix=", "", "Accept: application/x-ndjson"},
+		{"POST", "/v1/txn", `{"then":[{"op":"get","key":"c"}]}`}, {"POST", "/v1/batch", "{"}, {"DELETE", "/v1/kv/a", ""},
+		{"OPTIONS", "/", ""}, {"PATCH", "/v1/kv/a", "x"}, {"GET", "/livez", ""}, {"GET", "/none", ""},
+	} {
+		got, want := own.do(r[0], r[1], r[2], r[3:]...), netHTTP.do(r[0], r[1], r[2], r[3:]...)
+		_, err := http.ParseTime(got.header.Get("Date"))
+		require.NoError(t, err)
+		got.header.Del("Date")
+		want.header.Del("Date")
+		require.Equal(t, want, got, r[:2])
+	}
+	require.EqualValues(t, 1, own.srv.conns.Load())
+}
+
+// What clients' libraries do not send is refused, writes nothing, and leaves the connection to the other requests.
+func TestBadRequestsOverHTTP2(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{BodyTimeout: 10 * time.Millisecond, MaxHeaderBytes: 32 << 10})
+	c := d.dial()
+	c.send(http2.ClientPreface)
+	frames := http2.NewFramer(c.Conn, c.in)
+	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
+	require.NoError(t, frames.WriteSettings())
+	const put, malformed = ":method=PUT :scheme=http :authority=x :path=/v1/kv/a", "PROTOCOL_ERROR"
+	for i, row := range []struct{ fields, body, want string }{
+		{put + " content-length=3", "ab", malformed}, {put + " content-length=1", "ab", malformed}, {put + " content-length=1", "", malformed},
+		{put + " content-length=+2", "ab", malformed}, {put + " content-length=1 content-length=2", "ab", malformed},
+		{put + " Accept=x", "ab", malformed}, {put + " accept=x\ny", "ab", malformed}, {put + " transfer-encoding=chunked", "ab", malformed},
+		{put + " :path=/v1/kv/b", "ab", malformed}, {put + " :status=200", "ab", malformed}, {"accept=x " + put, "ab", malformed},
+		{":method=GET :scheme=http", "", malformed}, {":method=CONNECT :authority=x", "", malformed},
+		{put + "%zz", "ab", "400"}, {put + strings.Repeat(" x=a", 1000), "ab", "431"},
+		{put + " content-length=3", "ab…", "400"}, {put, "ab…", "400"}, // the rest does not come
+		{":method=GET :scheme=http :path=/v1/kv/a host=x", "", "404"}, {put + " content-length=2", "ab", "201"},
+	} {
+		id := uint32(2*i + 1)
+		var block bytes.Buffer
+		for f := range strings.SplitSeq(row.fields, " ") {
+			name, value, _ := strings.Cut(f, "=")
+			require.NoError(t, hpack.NewEncoder(&block).WriteField(hpack.HeaderField{Name: name, Value: value, Sensitive: true}))
+		}
+		require.NoError(t, frames.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true, EndStream: row.body == ""}))
+		if body, more := strings.CutSuffix(row.body, "…"); body != "" {
+			require.NoError(t, frames.WriteData(id, !more, []byte(body)))
+		}
+		got := ""
+		for got == "" {
+			f, err := frames.ReadFrame()
+			require.NoError(t, err)
+			require.NotEqual(t, http2.FrameGoAway, f.Header().Type)
+			if reset, ok := f.(*http2.RSTStreamFrame); ok && reset.StreamID == id {
+				got = reset.ErrCode.String()
+			} else if head, ok := f.(*http2.MetaHeadersFrame); ok {
+				got = head.PseudoValue("status")
+			}
+		}
+		require.Equal(t, row.want, got, "%.100s", row.fields)
+	}
+}
+
+// A node that leaves moves its callers away between two requests.
+func TestLeaveOverHTTP2(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	d.client = http2Client(t, 0)
+	d.srv.leaving.Store(true)
+	require.Equal(t, http.StatusCreated, d.do("PUT", "/v1/kv/k", "v").status)
+	require.Eventually(t, func() bool { return d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
 }

@@ -43,6 +43,11 @@ func (b *buffer) release() {
 	pool.Put(b)
 }
 
+// headWriter is a ResponseWriter that takes the header fields as a call has them.
+type headWriter interface {
+	writeHead(status int, fields []field, now time.Time)
+}
+
 func (c *call) writeHead(status int) {
 	c.started, c.status = true, int32(status)
 	if c.srv.leaving.Load() || c.srv.draining.Load() {
@@ -53,7 +58,7 @@ func (c *call) writeHead(status int) {
 		// A proxy in front may take the bytes after this request for a part of its body.
 		c.set("Connection", "close")
 	}
-	if w, ok := c.w.(*simpleConn); ok {
+	if w, ok := c.w.(headWriter); ok {
 		w.writeHead(status, c.fields, c.start)
 		return
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/gorilla/mux"
 
 	"trivet/internal/gate"
+	"trivet/internal/h2"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -60,8 +61,9 @@ type Server struct {
 	crossOrigin *http.CrossOriginProtection
 	hosts       map[string]bool // for knowsHost
 	http        *http.Server
-	// simple has the connections that are served without net/http. Tests set noSimple to have none.
+	// simple and http2 have the connections that are served without net/http. Tests set noSimple to have none.
 	simple   simpleConns
+	http2    *h2.Server
 	noSimple bool
 	// held is the quota for the memory of bodies, underWay that for requests. Watches, and requests
 	// that wait for locks and drains, do not count as under way and have their own quotas.
@@ -117,6 +119,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		limits:      cfg.storeLimits(),
 		crossOrigin: http.NewCrossOriginProtection(),
 		hosts:       hosts,
+		http2:       h2.NewServer(http2Limits(cfg)),
 		held:        quota{limit: cfg.MaxHeldBytes},
 		underWay:    quota{limit: int64(cfg.MaxRequests)},
 		watching:    quota{limit: int64(cfg.MaxWatchers)},
@@ -232,14 +235,16 @@ func (s *Server) Drain() { s.draining.Store(true) }
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
 	s.stop()
-	simple := s.simple.shutdown()
+	own := []<-chan struct{}{s.simple.shutdown(), s.http2.Leave()}
 	if err := s.http.Shutdown(ctx); err != nil {
 		return errors.Join(err, s.cutOff())
 	}
-	select {
-	case <-simple:
-	case <-ctx.Done():
-		return errors.Join(ctx.Err(), s.cutOff())
+	for _, ended := range own {
+		select {
+		case <-ended:
+		case <-ctx.Done():
+			return errors.Join(ctx.Err(), s.cutOff())
+		}
 	}
 	select {
 	case <-s.local.close():
@@ -270,6 +275,7 @@ func (s *Server) Close() error {
 // cutOff closes all connections.
 func (s *Server) cutOff() error {
 	s.simple.cutOff()
+	s.http2.Close()
 	return s.http.Close()
 }
 
@@ -293,6 +299,21 @@ func (c *call) serve() {
 	if p := c.srv.handle(c); p != nil {
 		c.writeProblem(p)
 	}
+}
+
+// serveWhole is serve without net/http around it. It returns false if the handler aborted the answer.
+func (c *call) serveWhole() (whole bool) {
+	defer func() {
+		if whole {
+			return
+		}
+		// serve has logged every other cause.
+		if cause := recover(); cause != nil && cause != http.ErrAbortHandler {
+			c.srv.cfg.Logger.Error("httpapi: a handler panicked", "panic", cause)
+		}
+	}()
+	c.serve()
+	return true
 }
 
 // handle finds the handler, admits the request and calls the handler.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net"
@@ -8,13 +9,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http2"
+
 	"trivet/trivetpb"
 )
 
 // A fast path for simple requests over TCP: reads and writes of keys, batches and txns, whose heads
 // look as most clients write them (simplehead.go). With the first request that is not simple, the
 // connection moves to net/http for good, together with the bytes that were read and not used. So
-// net/http handles everything that needs interpretation, and watches, snapshots and HTTP/2.
+// net/http handles everything that needs interpretation, and watches and snapshots. HTTP/2 goes to http2conn.go.
 //
 // The reason is speed. A small read takes a few microseconds, and net/http adds several times that:
 // a goroutine that checks whether the caller disconnects, a deadline for each phase, a sorted map
@@ -101,6 +104,11 @@ func (s *simpleConn) serve() {
 			}
 			continue
 		}
+		if s.call.srv == nil && bytes.HasPrefix(s.in, []byte(http2.ClientPreface)) { // before any request
+			s.serveHTTP2(s.in)
+			s.srv.simple.end(s)
+			return
+		}
 		n := s.head.parse(s.in[s.at:])
 		rs := (*resource)(nil)
 		if n > 0 {
@@ -170,7 +178,7 @@ func (s *simpleConn) answer(rs *resource) (goesOn bool) {
 	}
 	s.call = call{srv: s.srv, w: s, r: s.r, conn: s.conn, resource: rs, hostProblem: s.hostProblem}
 	s.caller.begin()
-	given := s.handle()
+	given := s.call.serveWhole()
 	s.caller.end()
 	if !given {
 		return false // the connection is cut, so that an incomplete answer does not look complete
@@ -187,21 +195,6 @@ func (s *simpleConn) answer(rs *resource) (goesOn bool) {
 		// A quarter more than necessary, so that the deadline is not set for each request.
 		s.readUntil(now.Add(s.srv.cfg.IdleTimeout * 5 / 4))
 	}
-	return true
-}
-
-// handle calls the handler. It returns false if the handler aborted the answer.
-func (s *simpleConn) handle() (whole bool) {
-	defer func() {
-		if whole {
-			return
-		}
-		// call.serve has logged every other cause.
-		if cause := recover(); cause != nil && cause != http.ErrAbortHandler {
-			s.srv.cfg.Logger.Error("httpapi: a handler panicked", "panic", cause)
-		}
-	}()
-	s.call.serve()
 	return true
 }
 

@@ -28,6 +28,11 @@ func (a *simpleConns) setResources(resources []*resource) {
 	}
 }
 
+// has reports whether simple requests can name the resource.
+func (a *simpleConns) has(rs *resource) bool {
+	return rs == a.key || rs == a.keys || rs == a.batch || rs == a.txn
+}
+
 // start serves the connection, or closes it if the server is stopping.
 func (a *simpleConns) start(s *simpleConn) {
 	a.mu.Lock()

@@ -35,7 +35,7 @@ type benchFlags struct {
 	mix              mix
 	valueBytes       size
 	prefix           string
-	plain            bool
+	plain, http1     bool
 	endpointsOnly    bool
 }
 
@@ -52,7 +52,8 @@ their code.
 --mix is put, get, or gets and puts in per cent, such as 90/10. Where there are
 gets, missing keys are written first. The requests go through the Go client, which
 packs those of one moment into batches; with --plain each is a request of its own,
-over connections that are kept, as from a service that has no such client.
+over connections that are kept, as from a service that has no such client. That
+is HTTP/1.1, and under TLS HTTP/2, as curl and Go choose by themselves.
 
 It all goes on under --prefix, and stays
 there: trivet delete --prefix bench/ clears it away.
@@ -73,6 +74,7 @@ Ctrl-C ends the run early and prints what was measured.`,
 	flags.IntVar(&f.keys, "keys", 100_000, "number of different keys")
 	flags.StringVar(&f.prefix, "prefix", "bench/", "what the keys start with")
 	flags.BoolVar(&f.plain, "plain", false, "one HTTP request for each, without the Go client")
+	flags.BoolVar(&f.http1, "http1", false, "with --plain: HTTP/1.1 also under TLS, a connection for each of --clients")
 	flags.BoolVar(&f.endpointsOnly, "endpoints-only", false, "load the nodes of --endpoints and no others of the cluster")
 	f.read = addReadFlags(cmd)
 	f.clusterFlags = addClusterFlags(cmd)
@@ -133,6 +135,8 @@ func (f *benchFlags) options(cmd *cobra.Command) ([]client.GetOption, error) {
 	switch {
 	case f.clients < 1:
 		return nil, failf(exitUsage, "--clients must be at least 1")
+	case f.http1 && !f.plain:
+		return nil, failf(exitUsage, "--http1 needs --plain")
 	case f.keys < 1:
 		return nil, failf(exitUsage, "--keys must be at least 1")
 	case f.duration <= 0:

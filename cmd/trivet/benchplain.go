@@ -15,7 +15,7 @@ import (
 )
 
 // plainLoad sends each request of bench separately over HTTP, like a program that has only an HTTP
-// library: writes to the leader, reads to all members in turn.
+// library: writes to the leader, reads to all members in turn. Like http.DefaultTransport, it speaks HTTP/2 under TLS.
 type plainLoad struct {
 	// http has no http.Client around it, because the load takes the servers' processors.
 	http *http.Transport
@@ -35,7 +35,7 @@ func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cob
 		return nil, err
 	}
 	l := &plainLoad{
-		http:    &http.Transport{MaxIdleConnsPerHost: f.clients, TLSClientConfig: f.tls},
+		http:    &http.Transport{MaxIdleConnsPerHost: f.clients, TLSClientConfig: f.tls.Clone(), ForceAttemptHTTP2: !f.http1},
 		header:  http.Header{},
 		timeout: f.timeout,
 	}

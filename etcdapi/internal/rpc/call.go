@@ -1,9 +1,6 @@
 package rpc
 
 import (
-	"sync"
-	"time"
-
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -11,55 +8,17 @@ import (
 	"trivet/internal/bufpool"
 )
 
-// workers run unary calls. They stay for further ones, because a new goroutine grows its stack anew.
-type workers struct {
-	tasks chan *stream
-	quit  chan struct{}
-	once  sync.Once // closes quit
-}
-
-// run has a worker serve the call: one that waits, or a new one.
-func (w *workers) run(s *stream) {
-	select {
-	case w.tasks <- s:
-	default:
-		go w.work(s)
-	}
-}
-
-// idleTime is how long a worker waits for another call.
-const idleTime = 10 * time.Second
-
-func (w *workers) work(s *stream) {
-	idle := time.NewTimer(idleTime)
-	defer idle.Stop()
-	for {
-		s.call()
-		idle.Reset(idleTime)
-		select {
-		case s = <-w.tasks:
-		case <-idle.C:
-			return
-		case <-w.quit:
-			return
-		}
-	}
-}
-
-func (w *workers) end() { w.once.Do(func() { close(w.quit) }) }
-
 var answers bufpool.Buffers
 
 // call serves a unary call.
 func (s *stream) call() {
 	c := s.conn
-	defer c.calls.Done()
 	var answer any
 	err := s.guard(func() (err error) {
 		answer, err = s.method.unary.Handler(s.method.server, s.ctx, s.decode, c.srv.options.Unary)
 		return err
 	})
-	var m *message
+	var encoded []byte
 	if err == nil {
 		reply, ok := answer.(proto.Message)
 		if !ok {
@@ -67,16 +26,15 @@ func (s *stream) call() {
 		} else {
 			buffer := answers.Get(proto.Size(reply))
 			defer answers.Put(buffer)
-			var encoded []byte
-			if encoded, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(buffer.B[:0], reply); err == nil {
-				m = newMessage(encoded)
-			}
+			encoded, err = proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(buffer.B[:0], reply)
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s.finish(err, m)
-	c.flush()
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
+	if err == nil {
+		s.send([][]byte{encoded})
+	}
+	s.finish(err)
 }
 
 // decode decodes the caller's message.

@@ -20,16 +20,12 @@ type header struct {
 	method, path, contentType, encoding string
 	timeout                             time.Duration // 0 if the caller has none
 	metadata                            metadata.MD
-	bytes                               int
 	kept                                int  // bytes of metadata
 	bad                                 bool // a field makes no sense
 }
 
 // field takes one header field.
 func (h *header) field(f hpack.HeaderField, wanted map[string]bool) {
-	if h.bytes += int(f.Size()); h.bytes > maxHeaderBytes {
-		return
-	}
 	switch f.Name {
 	case ":method":
 		h.method = f.Value
@@ -73,37 +69,24 @@ func parseTimeout(text string) (time.Duration, bool) {
 	return max(time.Duration(n)*unit, 1), true
 }
 
-// Header fields are sent as literals that enter no table, so that each answer stands for itself.
+// fields are header fields that are sent.
+type fields = []hpack.HeaderField
 
-// appendField appends a field that is encoded by its name.
-func appendField(b []byte, name, value string) []byte {
-	b = append(b, 0)
-	b = append(appendLength(b, len(name)), name...)
-	return append(appendLength(b, len(value)), value...)
+// appendField appends a field that stays out of the caller's table.
+func appendField(b fields, name, value string) fields {
+	return append(b, hpack.HeaderField{Name: name, Value: value, Sensitive: true})
 }
 
-// appendLength appends the length of a string that is not compressed: an integer with a prefix of 7 bits (RFC 7541, section 5.1).
-func appendLength(b []byte, n int) []byte {
-	if n < 127 {
-		return append(b, byte(n))
-	}
-	b = append(b, 127)
-	for n -= 127; n >= 128; n >>= 7 {
-		b = append(b, byte(n)|0x80)
-	}
-	return append(b, byte(n))
+// appendHeader appends the fields at the beginning of an answer.
+func appendHeader(b fields, header metadata.MD) fields {
+	b = append(b, hpack.HeaderField{Name: ":status", Value: "200"}, hpack.HeaderField{Name: "content-type", Value: "application/grpc"})
+	return appendMetadata(b, header)
 }
-
-// answerFields are the header fields of every answer: status 200, by the static table, and the content type.
-var answerFields = appendField([]byte{0x88}, "content-type", "application/grpc")
-
-// okTrailer is that of a call that succeeded.
-var okTrailer = appendField(nil, "grpc-status", "0")
 
 // appendTrailer appends the fields at the end of a call.
-func appendTrailer(b []byte, err error, trailer metadata.MD) []byte {
-	if err == nil && len(trailer) == 0 {
-		return append(b, okTrailer...)
+func appendTrailer(b fields, err error, trailer metadata.MD) fields {
+	if err == nil {
+		return appendMetadata(append(b, hpack.HeaderField{Name: "grpc-status", Value: "0"}), trailer)
 	}
 	s := status.Convert(err)
 	b = appendField(b, "grpc-status", strconv.Itoa(int(s.Code())))
@@ -118,7 +101,7 @@ func appendTrailer(b []byte, err error, trailer metadata.MD) []byte {
 	return appendMetadata(b, trailer)
 }
 
-func appendMetadata(b []byte, md metadata.MD) []byte {
+func appendMetadata(b fields, md metadata.MD) fields {
 	for name, values := range md {
 		for _, value := range values {
 			if strings.HasSuffix(name, "-bin") {

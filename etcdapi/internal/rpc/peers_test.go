@@ -111,9 +111,9 @@ func TestWhatNobodyWaitsForEnds(t *testing.T) {
 		require.Positive(t, p.server.held.Load())
 		time.Sleep(7 * time.Second)
 		require.Zero(t, p.server.held.Load())
-		for c := range p.server.conns {
-			require.Empty(t, c.streams)
-		}
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		require.NoError(t, p.server.Shutdown(ctx), "no stream is left")
 	}, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
 }
 
@@ -131,7 +131,7 @@ func TestAnswersThatAreNotRead(t *testing.T) {
 			}
 			sent += p.fields.Len()
 		}
-		require.Less(t, sent, 4*unsentBytes)
+		require.Less(t, sent, 4<<20)
 	})
 }
 
@@ -209,9 +209,6 @@ func TestWhatStreamsHold(t *testing.T) {
 func TestIdleConnections(t *testing.T) {
 	for _, streams := range []int{0, 1} {
 		withPeer(t, func(p *peer) {
-			served := make(chan struct{})
-			defer close(served)
-			go p.server.rest(served)
 			closed := make(chan struct{})
 			go func() {
 				defer close(closed)
@@ -220,7 +217,7 @@ func TestIdleConnections(t *testing.T) {
 			if streams > 0 {
 				p.begin(1, watch)
 			}
-			time.Sleep(10 * restTime)
+			time.Sleep(10 * idleTime)
 			select {
 			case <-closed:
 				require.Zero(t, streams)
@@ -274,26 +271,6 @@ func TestASlowReader(t *testing.T) {
 		}
 		require.GreaterOrEqual(t, <-read, 900_000)
 	}, http2.Setting{ID: http2.SettingInitialWindowSize, Val: 1 << 30})
-}
-
-// A connection that has just been made is not idle, and its first frame has the settings (RFC 9113, section 3.4).
-func TestANewConnectionIsNotIdle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		server := newServer(&service{})
-		ours, theirs := net.Pipe()
-		server.take(ours)
-		server.mu.Lock()
-		for c := range server.conns {
-			c.rest()
-		}
-		server.mu.Unlock()
-		go func() { _, _ = io.WriteString(theirs, http2.ClientPreface) }()
-		f, err := http2.NewFramer(theirs, theirs).ReadFrame()
-		require.NoError(t, err)
-		require.Equal(t, http2.FrameSettings, f.Header().Type)
-		theirs.Close()
-		require.NoError(t, server.Shutdown(context.Background()))
-	})
 }
 
 // What a caller says before its request counts as held.

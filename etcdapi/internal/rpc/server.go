@@ -3,11 +3,8 @@ package rpc
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"net"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/status"
+
+	"trivet/internal/h2"
 )
 
 // Options is how a Server serves.
@@ -44,12 +43,7 @@ type Server struct {
 	methods  map[string]*method // by path
 	info     map[string]grpc.ServiceInfo
 	held     atomic.Int64
-	workers  workers
-
-	mu     sync.Mutex
-	conns  map[*conn]struct{}
-	closed bool
-	served sync.WaitGroup
+	conns    *h2.Server
 }
 
 // method is one of a service.
@@ -63,8 +57,7 @@ type method struct {
 // New returns a server without services.
 func New(o Options) *Server {
 	s := &Server{
-		options: o, metadata: map[string]bool{}, methods: map[string]*method{}, info: map[string]grpc.ServiceInfo{}, conns: map[*conn]struct{}{},
-		workers: workers{tasks: make(chan *stream), quit: make(chan struct{})},
+		options: o, metadata: map[string]bool{}, methods: map[string]*method{}, info: map[string]grpc.ServiceInfo{}, conns: h2.NewServer(limits(o)),
 	}
 	for _, name := range o.Metadata {
 		s.metadata[name] = true
@@ -107,9 +100,6 @@ func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.info }
 
 // Serve serves the connections of the listener until that fails, and returns why it did. Shutdown does not close the listener.
 func (s *Server) Serve(l net.Listener) error {
-	served := make(chan struct{})
-	defer close(served)
-	go s.rest(served)
 	for {
 		nc, err := l.Accept()
 		if err != nil {
@@ -119,72 +109,6 @@ func (s *Server) Serve(l net.Listener) error {
 	}
 }
 
-// rest gives up idle connections, until served is closed.
-func (s *Server) rest(served <-chan struct{}) {
-	tick := time.NewTicker(restTime)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-served:
-			return
-		}
-		s.mu.Lock()
-		conns := slices.Collect(maps.Keys(s.conns))
-		s.mu.Unlock()
-		for _, c := range conns {
-			c.rest()
-		}
-	}
-}
-
-// take serves a connection, unless the server stops.
-func (s *Server) take(nc net.Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed {
-		nc.Close()
-		return
-	}
-	c := newConn(s, nc)
-	s.conns[c] = struct{}{}
-	s.served.Add(1)
-	go c.serve()
-}
-
-// ended is called when a connection has ended, with all of its calls.
-func (s *Server) ended(c *conn) {
-	s.mu.Lock()
-	delete(s.conns, c)
-	s.mu.Unlock()
-	s.served.Done()
-}
-
 // Shutdown takes no more calls, and returns when those under way have ended. What is left when ctx ends is cut off, and the
 // error is ctx's.
-func (s *Server) Shutdown(ctx context.Context) (err error) {
-	s.mu.Lock()
-	s.closed = true
-	for c := range s.conns {
-		c.leave()
-	}
-	s.mu.Unlock()
-	ended := make(chan struct{})
-	go func() {
-		s.served.Wait()
-		close(ended)
-	}()
-	select {
-	case <-ended:
-	case <-ctx.Done():
-		err = ctx.Err()
-		s.mu.Lock()
-		for c := range s.conns {
-			c.nc.Close()
-		}
-		s.mu.Unlock()
-		<-ended
-	}
-	s.workers.end()
-	return err
-}
+func (s *Server) Shutdown(ctx context.Context) error { return s.conns.Shutdown(ctx) }

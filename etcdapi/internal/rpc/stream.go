@@ -7,28 +7,28 @@ import (
 	"io"
 	"time"
 
-	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"trivet/internal/h2"
 	"trivet/internal/lazydeadline"
 )
 
 // stream is a call. It is the grpc.ServerStream of a method with streams.
 type stream struct {
+	h2.Stream
 	conn   *conn
-	id     uint32
 	method *method
 	ctx    context.Context
 	cancel func()
 
-	// The rest is guarded by conn.mu.
-	// in has what was received and not read yet; sent says that the caller sends no more.
-	in   []byte
-	sent bool
+	// The rest is guarded by the connection's lock.
+	// in has what was received and not read yet.
+	in []byte
 	// held is how many bytes count as held: those of in, and of the caller's metadata.
 	held int
 	// wake has an element for who waits for in to grow, or for the end; nil in a unary call.
@@ -37,20 +37,12 @@ type stream struct {
 	since, until time.Time
 	// limited says that the caller has set that time.
 	limited bool
-	// grown has an element for who waits to send, when the caller takes more or the stream has ended; nil if nobody has waited yet.
-	grown chan struct{}
-	// waiting is since when the caller has taken nothing of what is to be sent; zero if it takes it.
-	waiting time.Time
-	// read is how many bytes were read of which the caller has not heard.
-	read int
-	// window is how many bytes the caller takes.
-	window int64
-	// begun says that the header fields were sent, ended that nothing can be sent any more.
-	begun, ended    bool
+	// begun says that the header fields were sent.
+	begun           bool
 	header, trailer metadata.MD
 }
 
-// open gives the call its context. A method with streams begins at once. conn.mu must be held.
+// open gives the call its context. A method with streams begins at once. The connection's lock must be held.
 func (s *stream) open(h *header) {
 	c := s.conn
 	s.since = time.Now()
@@ -76,11 +68,10 @@ func (s *stream) open(h *header) {
 		s.ctx, s.cancel = context.WithCancel(parent)
 	}
 	s.wake = make(chan struct{}, 1)
-	c.calls.Add(1)
-	go s.run()
+	s.Start()
 }
 
-// arrived wakes who waits for what the caller sends. conn.mu must be held.
+// arrived wakes who waits for what the caller sends. The connection's lock must be held.
 func (s *stream) arrived() {
 	select {
 	case s.wake <- struct{}{}:
@@ -91,36 +82,41 @@ func (s *stream) arrived() {
 // forever is longer than a process lives.
 const forever = 100 * 365 * 24 * time.Hour
 
-// grow wakes who waits to send. conn.mu must be held.
-func (s *stream) grow() {
-	select {
-	case s.grown <- struct{}{}:
-	default: // it is awake, or has never waited
-	}
-}
-
 var errManyRequests = status.Error(codes.ResourceExhausted, "too many requests are being received: try again")
 
-// receive takes a part of what the caller sends. conn.mu must be held.
-func (s *stream) receive(data []byte) error {
+// Receive implements h2.Receiver.
+func (s *stream) Receive(data []byte) {
 	c := s.conn
 	if len(s.in) == 0 && s.method.stream != nil {
 		s.since = time.Now()
-		c.lookLater()
+		c.lookLater(s.Conn())
 	}
 	s.in = append(s.in, data...)
-	if len(s.in) > c.srv.streamWindow() {
-		return status.Error(codes.ResourceExhausted, "more was sent than the window allows")
-	}
 	s.held += len(data)
 	if c.srv.held.Add(int64(len(data))) > c.srv.options.MaxHeld {
-		return errManyRequests
-	}
-	if n := s.size(); n > c.srv.options.MaxMessage+prefixBytes {
-		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n-prefixBytes, c.srv.options.MaxMessage)
+		s.finish(errManyRequests)
+	} else if n := s.size(); n > c.srv.options.MaxMessage+prefixBytes {
+		s.finish(status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n-prefixBytes, c.srv.options.MaxMessage))
 	}
 	s.arrived()
-	return nil
+}
+
+// ReceiveEnd implements h2.Receiver. A unary call begins now.
+func (s *stream) ReceiveEnd() {
+	s.arrived()
+	if s.method.unary != nil {
+		s.Start()
+	}
+}
+
+// Closed implements h2.Receiver.
+func (s *stream) Closed() {
+	if s.cancel != nil {
+		s.cancel()
+	}
+	s.conn.srv.held.Add(-int64(s.held))
+	s.held = 0
+	s.arrived()
 }
 
 const prefixBytes = 5
@@ -141,9 +137,12 @@ func unframed(m []byte) ([]byte, error) {
 	return m[prefixBytes:], nil
 }
 
-// run serves a call with streams.
-func (s *stream) run() {
-	defer s.conn.calls.Done()
+// Serve implements h2.Receiver.
+func (s *stream) Serve() {
+	if s.method.unary != nil {
+		s.call()
+		return
+	}
 	o := &s.conn.srv.options
 	err := s.guard(func() error {
 		d := s.method.stream
@@ -152,11 +151,9 @@ func (s *stream) run() {
 		}
 		return o.Stream(s.method.server, s, &grpc.StreamServerInfo{FullMethod: s.method.path, IsClientStream: d.ClientStreams, IsServerStream: d.ServerStreams}, d.Handler)
 	})
-	c := s.conn
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	s.finish(err, nil)
-	c.flush()
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
+	s.finish(err)
 }
 
 // guard turns a panic into an error of the call.
@@ -170,67 +167,46 @@ func (s *stream) guard(f func() error) (err error) {
 	return f()
 }
 
-// finish sends the end of a call, before that an answer if there is one, and takes the stream out. conn.mu must be held.
-func (s *stream) finish(err error, answer *message) {
-	c := s.conn
-	if s.ended || c.err != nil {
-		c.end(s)
-		return
-	}
-	if answer != nil {
-		s.beginAnswer()
-		if !c.data(s, answer) {
-			c.end(s)
-			return
-		}
-	}
-	var room [256]byte
+// finish sends the end of a call. The connection's lock must be held.
+func (s *stream) finish(err error) {
+	var room [4]hpack.HeaderField
 	fields := room[:0]
 	if !s.begun { // a call that fails has one block of fields
-		fields = appendMetadata(append(fields, answerFields...), s.header)
-		s.begun = true
+		fields, s.begun = appendHeader(fields, s.header), true
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		err = status.FromContextError(err).Err()
 	}
-	c.headers(s.id, appendTrailer(fields, err, s.trailer), http2.FlagHeadersEndStream)
-	if !s.sent { // it need not send the rest
-		c.frame(http2.FrameRSTStream, 0, s.id, []byte{0, 0, 0, byte(http2.ErrCodeNo)})
-	}
-	c.end(s)
+	s.Headers(appendTrailer(fields, err, s.trailer), true)
 }
 
-// beginAnswer sends the header fields, if they were not sent yet. conn.mu must be held.
+// beginAnswer sends the header fields, if they were not sent yet. The connection's lock must be held.
 func (s *stream) beginAnswer() {
-	if s.begun {
-		return
+	if !s.begun {
+		s.begun = true
+		var room [2]hpack.HeaderField
+		s.Headers(appendHeader(room[:0], s.header), false)
 	}
-	s.begun = true
-	fields := answerFields
-	if len(s.header) > 0 {
-		fields = appendMetadata(append([]byte(nil), answerFields...), s.header)
-	}
-	s.conn.headers(s.id, fields, 0)
 }
 
-// headers sends a block of fields, in as many frames as it needs. mu must be held.
-func (c *conn) headers(id uint32, fields []byte, flags http2.Flags) {
-	if c.smaller { // our table has no size anyway, which has to be said (RFC 7541, section 4.2)
-		c.smaller, fields = false, append([]byte{0x20}, fields...)
+// send sends a message that is in parts, and returns false if the stream has ended. The connection's lock must be held, and is not
+// while the caller takes no more.
+func (s *stream) send(parts [][]byte) bool {
+	size := 0
+	for _, part := range parts {
+		size += len(part)
 	}
-	kind := http2.FrameHeaders
-	for len(fields) > frameBytes {
-		c.frame(kind, flags, id, fields[:frameBytes])
-		kind, flags, fields = http2.FrameContinuation, 0, fields[frameBytes:]
-	}
-	c.frame(kind, flags|http2.FlagHeadersEndHeaders, id, fields)
+	var prefix [prefixBytes]byte
+	binary.BigEndian.PutUint32(prefix[1:], uint32(size))
+	s.beginAnswer()
+	return s.Data(prefix[:], parts, false, time.Time{})
 }
 
 func (s *stream) Context() context.Context { return s.ctx }
 
 func (s *stream) SetHeader(md metadata.MD) error {
-	s.conn.mu.Lock()
-	defer s.conn.mu.Unlock()
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
 	if s.begun {
 		return status.Error(codes.Internal, "the header was sent already")
 	}
@@ -242,16 +218,16 @@ func (s *stream) SendHeader(md metadata.MD) error {
 	if err := s.SetHeader(md); err != nil {
 		return err
 	}
-	s.conn.mu.Lock()
-	defer s.conn.mu.Unlock()
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
 	s.beginAnswer()
-	s.conn.flush()
+	s.Conn().Flush()
 	return nil
 }
 
 func (s *stream) SetTrailer(md metadata.MD) {
-	s.conn.mu.Lock()
-	defer s.conn.mu.Unlock()
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
 	s.trailer = metadata.Join(s.trailer, md)
 }
 
@@ -282,16 +258,11 @@ func (s *stream) Queue(m any) error {
 }
 
 // QueueEncoded is Queue for a message that is encoded already, in parts. Once it returns, the bytes and parts are the caller's
-// again; it may have changed parts.
+// again.
 func (s *stream) QueueEncoded(parts [][]byte) error {
-	c := s.conn
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if s.ended || c.err != nil {
-		return errEnded
-	}
-	s.beginAnswer()
-	if !c.data(s, newMessage(parts...)) {
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
+	if !s.send(parts) {
 		return errEnded
 	}
 	return nil
@@ -299,25 +270,25 @@ func (s *stream) QueueEncoded(parts [][]byte) error {
 
 // Flush sends what waits on the connection. If several goroutines queue and then flush, one of them sends it for all.
 func (s *stream) Flush() {
-	s.conn.mu.Lock()
-	defer s.conn.mu.Unlock()
-	s.conn.flush()
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
+	s.Conn().Flush()
 }
 
 // RecvMsg implements grpc.ServerStream.
 func (s *stream) RecvMsg(m any) error {
 	c := s.conn
-	c.mu.Lock()
-	for s.size() > len(s.in) && !s.sent && !s.ended && c.err == nil {
-		c.mu.Unlock()
+	s.Conn().Lock()
+	for s.size() > len(s.in) && !s.ReceivedAll() && !s.Ended() {
+		s.Conn().Unlock()
 		<-s.wake
-		c.mu.Lock()
+		s.Conn().Lock()
 	}
 	n := s.size()
-	if n > len(s.in) || s.ended {
-		defer c.mu.Unlock()
+	if n > len(s.in) || s.Ended() {
+		defer s.Conn().Unlock()
 		switch {
-		case s.ended, c.err != nil:
+		case s.Ended():
 			s.arrived() // for the next one who asks
 			return errEnded
 		case len(s.in) > 0:
@@ -332,13 +303,8 @@ func (s *stream) RecvMsg(m any) error {
 	s.since = time.Now()
 	s.held -= n
 	c.srv.held.Add(-int64(n))
-	// The caller has always room for a whole message.
-	if s.read += n; s.read > spareWindow/2 && !s.sent {
-		c.windowUpdate(s.id, uint32(s.read))
-		s.read = 0
-		c.flush()
-	}
-	c.mu.Unlock()
+	s.Consumed(n)
+	s.Conn().Unlock()
 	data, err := unframed(whole)
 	if err != nil {
 		return err

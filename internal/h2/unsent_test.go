@@ -1,4 +1,4 @@
-package rpc
+package h2
 
 import (
 	"bytes"

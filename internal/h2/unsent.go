@@ -1,4 +1,4 @@
-package rpc
+package h2
 
 import "trivet/internal/bufpool"
 
@@ -10,7 +10,7 @@ type unsent struct {
 }
 
 const (
-	// blockBytes is the size of a block, and so the most that is written in one go: a slow peer can take it in writeTime.
+	// blockBytes is the size of a block, and so the most that is written in one go: a slow peer can take it in Options.WriteTime.
 	// It is a little less than the largest packet of loopback or of segmentation offload, so that no tiny one follows each.
 	blockBytes = 63 << 10
 	// smallBytes is the size of the first block until more is added: thousands of connections may have a short answer each.
