@@ -21,8 +21,11 @@ import "time"
 //   - whether other callers arrive at their own pace. They would be gathered in larger and larger batches, each of
 //     them delayed, for no gain. If many wait as a batch is completed, there is no waiting for a while either.
 //
+// The exception is a crowd: so many arrive that they keep the processors busy, and one by one, as from a client whose
+// callers take turns at one connection. They are gathered within the same time limits, because the time that fewer batches save is theirs.
+//
 // A single caller is not waited for, unless others shared its last batch. No batch waits for longer than
-// delayMost, and after a time in which most waits were in vain, one in a hundred does. A write that is forwarded can
+// delayMost, and after a time in which most waits were in vain, one in a hundred does unless there is a crowd. A write that is forwarded can
 // meet that at its own member and at the leader.
 //
 // A Queue has one for its entries and one for its forwards; Queue.mu guards both.
@@ -44,6 +47,8 @@ type batchDelay struct {
 	absent int
 	// usual is when the wait would end if it were not extended.
 	usual time.Time
+	// crowd says that it waits for whoever comes, and learns nothing from it.
+	crowd bool
 }
 
 const (
@@ -61,6 +66,9 @@ const (
 	paidMost, paidCost = 8, 2
 	// loopCallers is so many that they hardly come back by chance.
 	loopCallers = 8
+	// A crowd is from crowdFrom to crowdUntil callers who came during one batch. It is gathered up to crowdBatch, of whose time the
+	// batch's own cost is less than a tenth.
+	crowdFrom, crowdUntil, crowdBatch = 8, 64, 96
 )
 
 // completed notes that a batch is completed that took so long and had so many callers, while
@@ -71,6 +79,9 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 	r.drop()
 	switch {
 	case callers < 2:
+	case fit && waiting >= crowdFrom && waiting < crowdUntil && (r.rest > 0 || waiting > callers/3):
+		r.rest, r.crowd = max(r.rest-1, 0), true
+		r.begin(min(callers, crowdBatch-waiting), took, now)
 	case r.rest > 0:
 		r.rest--
 	case !fit:
@@ -82,13 +93,18 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 		if waited {
 			r.rested = 0
 		}
-		r.callers, r.came, r.last = callers, 0, now
-		r.pause = min(pauseTimes*took, delayPause)
-		r.until = now.Add(min(lastsTimes*took, delayMost))
-		r.usual = r.until
+		r.begin(callers, took, now)
 		return waited && waiting <= r.absent && callers >= loopCallers && r.paid > paidMost/2
 	}
 	return false
+}
+
+// begin begins to wait for so many callers, after a batch that took so long.
+func (r *batchDelay) begin(callers int, took time.Duration, now time.Time) {
+	r.callers, r.came, r.last = callers, 0, now
+	r.pause = min(pauseTimes*took, delayPause)
+	r.until = now.Add(min(lastsTimes*took, delayMost))
+	r.usual = r.until
 }
 
 // extend makes the wait that has just begun as long as any may be. It is for callers that write in a loop: if they are late,
@@ -97,7 +113,7 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 func (r *batchDelay) extend() { r.pause, r.until = delayPause, r.last.Add(delayMost) }
 
 // drop has nobody waited for, and learns nothing from it.
-func (r *batchDelay) drop() { r.callers, r.waited = 0, false }
+func (r *batchDelay) drop() { r.callers, r.waited, r.crowd = 0, false, false }
 
 // inVain has nobody waited for, for a while, and for twice as long each time in a row.
 func (r *batchDelay) inVain() {
@@ -137,6 +153,13 @@ func (r *batchDelay) hold(now time.Time) time.Duration {
 		return 0
 	}
 	left, part := r.end().Sub(now), r.part()
+	if r.crowd {
+		if left > 0 && !r.enough() {
+			return left
+		}
+		r.drop()
+		return 0
+	}
 	r.waited, r.absent = true, max(0, r.callers-r.came)
 	switch {
 	case r.enough() && r.last.After(r.usual):
