@@ -549,3 +549,18 @@ func TestTokensWaitForTheUpgrade(t *testing.T) {
 	require.Equal(t, 503, r.status, r.body)
 	require.Contains(t, r.body, "the cluster knows API tokens once all its members run a version that does")
 }
+
+// A proxy sends the requests of many callers over one connection of HTTP/2. Each has the rights of its own token.
+func TestCallersOfOneConnectionOverHTTP2(t *testing.T) {
+	node := newSoloNode()
+	node.put(t, "a", "1")
+	may := node.withToken(t, 1, &trivetpb.APIToken{Name: "a", Rules: []*trivetpb.AccessRule{rule(access.Keys, "a", access.Read)}})
+	other := node.withToken(t, 2, &trivetpb.APIToken{Name: "b", Rules: []*trivetpb.AccessRule{rule(access.Keys, "b", access.Read)}})
+	d := openDoor(t, node, Config{RequireToken: true})
+	d.client = http2Client(t, 0)
+	get := func(header string) int { return d.do("GET", "/v1/kv/a", "", header).status }
+	require.Equal(t, []int{200, 403, 200, 401, 200}, []int{get(may), get(other), get(may), get("Accept: */*"), get(may)})
+	node.revoke(t, may)
+	require.Equal(t, 401, get(may))
+	require.EqualValues(t, 1, d.srv.conns.Load())
+}

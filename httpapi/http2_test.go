@@ -259,6 +259,7 @@ func TestHTTP2AsNetHTTP(t *testing.T) {
 		{"GET", "/v1/kv/a", ""}, {"GET", "/v1/kv/c", "", "If-None-Match: *"}, {"GET", "/v1/kv/c", "", "Accept: application/json", "X-Own: 1"},
 		{"GET", "/v1/kv/b%2F%20%C3%A4", ""}, {"HEAD", "/v1/kv/c", ""}, {"HEAD", "/v1/kv/none", ""},
 		{"GET", "/v1/kv?prefix=", ""}, {"GET", "/v1/kv?prefix=", "", "Accept: application/x-ndjson"},
+		{"GET", "/v1/kv?prefix=c", "", "Accept: application/x-ndjson"},
 		{"POST", "/v1/txn", `{"then":[{"op":"get","key":"c"}]}`}, {"POST", "/v1/batch", "{"}, {"DELETE", "/v1/kv/a", ""},
 		{"OPTIONS", "/", ""}, {"PATCH", "/v1/kv/a", "x"}, {"GET", "/livez", ""}, {"GET", "/none", ""},
 	} {
@@ -280,9 +281,9 @@ func TestBadRequestsOverHTTP2(t *testing.T) {
 	frames := http2.NewFramer(c.Conn, c.in)
 	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	require.NoError(t, frames.WriteSettings())
-	const put, malformed = ":method=PUT :scheme=http :authority=x :path=/v1/kv/a", "PROTOCOL_ERROR"
+	const put, malformed, reset = ":method=PUT :scheme=http :authority=x :path=/v1/kv/a", "400", "PROTOCOL_ERROR"
 	for i, row := range []struct{ fields, body, want string }{
-		{put + " content-length=3", "ab", malformed}, {put + " content-length=1", "ab", malformed}, {put + " content-length=1", "", malformed},
+		{put + " content-length=3", "ab", reset}, {put + " content-length=1", "ab", reset}, {put + " content-length=1", "", malformed},
 		{put + " content-length=+2", "ab", malformed}, {put + " content-length=1 content-length=2", "ab", malformed},
 		{put + " Accept=x", "ab", malformed}, {put + " accept=x\ny", "ab", malformed}, {put + " transfer-encoding=chunked", "ab", malformed},
 		{put + " :path=/v1/kv/b", "ab", malformed}, {put + " :status=200", "ab", malformed}, {"accept=x " + put, "ab", malformed},

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -19,7 +20,6 @@ import (
 type http2Answer struct {
 	status int // 0 until there is one
 	fields []field
-	date   time.Time
 	// body is what is not sent yet; nil if there is nothing.
 	body    *buffer
 	writeBy time.Time
@@ -35,7 +35,7 @@ func (s *http2Stream) writeHead(status int, fields []field, now time.Time) {
 	if a.status != 0 {
 		return
 	}
-	a.status, a.fields, a.date = status, fields, now
+	a.status, a.fields = status, fields
 	if !a.deadlineSet {
 		a.writeBy = now.Add(s.conn.conn.srv.http.WriteTimeout)
 	}
@@ -96,6 +96,9 @@ func (s *http2Stream) send(p []byte, last bool) error {
 	defer hc.Unlock()
 	if !a.headSent {
 		all := last && len(collected)+len(p) == 0
+		if last && !all && !slices.ContainsFunc(a.fields, func(f field) bool { return f.name == "Content-Length" }) {
+			a.fields = append(a.fields, field{"Content-Length", strconv.Itoa(len(collected))})
+		}
 		if s.sendHead(all); all {
 			return nil
 		}
@@ -116,8 +119,8 @@ func (s *http2Stream) send(p []byte, last bool) error {
 func (s *http2Stream) sendHead(last bool) {
 	a, c := &s.out, s.conn
 	a.headSent, s.expects = true, false
-	if second := a.date.Unix(); second != c.dateOf {
-		c.dateOf, c.date = second, a.date.UTC().Format(http.TimeFormat)
+	if now := time.Now(); now.Unix() != c.dateOf {
+		c.dateOf, c.date = now.Unix(), now.UTC().Format(http.TimeFormat)
 	}
 	c.fields = append(c.fields[:0], hpack.HeaderField{Name: ":status", Value: strconv.Itoa(a.status)}, hpack.HeaderField{Name: "date", Value: c.date})
 	for _, f := range a.fields {

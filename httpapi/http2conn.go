@@ -62,8 +62,8 @@ type http2Stream struct {
 	conn   *http2Conn
 	r      *http.Request
 	cancel context.CancelFunc
-	// tooLong says that the header fields were not read.
-	tooLong bool
+	// refused is what is wrong with the head; nil for nothing.
+	refused *trivetpb.Problem
 
 	// These are guarded by the connection's lock.
 	// in[at:] was received and not read. left is how many bytes are still to come, -1 if that is not known.
@@ -82,7 +82,7 @@ type http2Stream struct {
 
 // Open implements h2.Protocol.
 func (c *http2Conn) Open(hc *h2.Conn, head *h2.Head) {
-	s := &http2Stream{conn: c, tooLong: head.TooLong, left: -1}
+	s := &http2Stream{conn: c, left: -1}
 	hc.Accept(&s.Stream, s)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.r, s.cancel = c.blank.WithContext(ctx), cancel
@@ -91,9 +91,11 @@ func (c *http2Conn) Open(hc *h2.Conn, head *h2.Head) {
 	r.Method, r.Body = h.method, http.NoBody
 	switch {
 	case head.TooLong:
-	case !wellFormed || head.Last && h.length > 0:
-		s.Reset(http2.ErrCodeProtocol)
-		return
+		s.refused = c.conn.srv.headersTooLarge()
+	case !wellFormed:
+		s.refused = badRequest("the header fields break the rules of HTTP/2: send names in lower case, and no Connection, Upgrade, TE or Transfer-Encoding")
+	case head.Last && h.length > 0 && (h.method == http.MethodPut || h.method == http.MethodPost):
+		s.refused = badRequest("the body did not arrive whole")
 	default:
 		r.RequestURI, r.Host, r.Header = h.target, h.authority, h.header
 		if !head.Last {
@@ -139,8 +141,8 @@ func (s *http2Stream) Serve() {
 	r.URL, err = url.ParseRequestURI(r.RequestURI)
 	whole := true
 	switch {
-	case s.tooLong:
-		c.refuseUnparsed(srv.headersTooLarge())
+	case s.refused != nil:
+		c.refuseUnparsed(s.refused)
 	case err != nil:
 		c.refuseUnparsed(badRequest("the path cannot be read: write %% and control characters in per cent, such as %%25"))
 	default:

@@ -71,6 +71,9 @@ func (h *http2Head) parseFields(fields []hpack.HeaderField) bool {
 				return false
 			}
 		case "Content-Length":
+			if f.Value == "" { // as some proxies send it without a body
+				continue
+			}
 			n, err := strconv.ParseUint(f.Value, 10, 63)
 			if err != nil || length >= 0 && length != int64(n) {
 				return false
@@ -83,6 +86,7 @@ func (h *http2Head) parseFields(fields []hpack.HeaderField) bool {
 			header[name] = append(header[name], f.Value)
 		}
 	}
+	clear(h.fields) // or long values stay behind shorter heads
 	h.fields, h.header, h.length = append(h.fields[:0], fields...), header, length
 	return true
 }

@@ -46,9 +46,11 @@ type Conn struct {
 
 	mu sync.Mutex // guards the rest
 	outbox
-	inflow   inflow
-	pings    pings
-	streams  map[uint32]*Stream
+	inflow  inflow
+	pings   pings
+	streams map[uint32]*Stream
+	// unwanted has the streams that were answered while the peer still sends, and when; nil if stopUnwanted will not be called.
+	unwanted map[uint32]time.Time
 	calls    int    // that run
 	greatest uint32 // id of a stream
 	taken    uint32 // the greatest id of a stream that was not refused
@@ -61,7 +63,7 @@ type Conn struct {
 
 func newConn(s *Server, nc net.Conn, read []byte, p Protocol) *Conn {
 	c := &Conn{srv: s, nc: nc, protocol: p, streams: map[uint32]*Stream{}}
-	c.turn, c.window, c.initial = map[*Stream]struct{}{}, firstWindow, firstWindow
+	c.window, c.initial = firstWindow, firstWindow
 	c.inflow.left = s.options.ConnWindow
 	c.encoder = hpack.NewEncoder(&c.block)
 	c.in = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(read), nc), readBytes)

@@ -244,6 +244,43 @@ func TestAnIdleConnection(t *testing.T) {
 	})
 }
 
+// Who is answered early is told later to send no more, unless it has stopped by itself.
+func TestAnEarlyAnswer(t *testing.T) {
+	withPeer(t, func(p *peer) {
+		for _, id := range []uint32{1, 3} {
+			c := p.open(id)
+			c.do(func() { c.Headers(nil, true) })
+			p.hears(fmt.Sprint("HEADERS ", id, " 0"))
+		}
+		_ = p.WriteData(1, true, nil)
+		time.Sleep(unwantedTime)
+		p.hears("RST_STREAM 3 NO_ERROR")
+	})
+}
+
+// Streams that wait for the connection go on in order, also if one of them ends or its own window is used up.
+func TestStreamsTakeTurns(t *testing.T) {
+	withPeer(t, func(p *peer) {
+		for i, size := range []int{firstWindow + 10, 2, 3} {
+			c := p.open(uint32(2*i + 1))
+			_ = p.WriteWindowUpdate(c.id, 1)
+			synctest.Wait()
+			c.do(func() { c.Data(make([]byte, size), nil, false, time.Time{}) })
+			synctest.Wait()
+		}
+		p.hears("DATA 1 16384; DATA 1 16384; DATA 1 16384; DATA 1 16383")
+		_ = p.WriteWindowUpdate(0, 4)
+		p.hears("DATA 1 1; DATA 3 2; DATA 5 1")
+	})
+}
+
+func TestOldHeadsAreNotKept(t *testing.T) {
+	withPeer(t, func(p *peer) {
+		_ = p.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82, 0x84}, EndHeaders: true})
+		require.Equal(t, make([]hpack.HeaderField, 2), p.open(3).conn.head.Fields[:2])
+	})
+}
+
 func TestWorkersThatAreNotNeededEnd(t *testing.T) {
 	withPeer(t, func(p *peer) {
 		idle := func() int {

@@ -2,6 +2,7 @@ package h2
 
 import (
 	"bytes"
+	"container/list"
 	"encoding/binary"
 	"runtime"
 	"time"
@@ -33,8 +34,8 @@ type outbox struct {
 	closing bool
 	// window is how many bytes of data the peer takes on the connection, initial on a new stream.
 	window, initial int64
-	// turn has the streams that wait to send although their own windows would allow more.
-	turn map[*Stream]struct{}
+	// turn has the streams that wait to send although their own windows would allow more, in order.
+	turn list.List
 	// encoder writes header fields to block.
 	encoder *hpack.Encoder
 	block   bytes.Buffer
@@ -66,6 +67,9 @@ func (c *Conn) Flush() {
 	}
 	c.gather()
 	c.writeUnsent()
+	if c.over && c.due() { // why it ends; no worker begins any more
+		c.writeUnsent()
+	}
 	// The caller has work of its own, and others may never stop adding.
 	c.writing = false
 	c.FlushApart()
@@ -147,12 +151,10 @@ func (c *Conn) write(blocks []*bufpool.Buffer) error {
 // hasRoom reports whether the connection takes more data.
 func (c *Conn) hasRoom() bool { return c.window > 0 && c.unsent.bytes <= c.srv.options.UnsentBytes }
 
-// passTurn wakes those who wait for the connection, if it takes more.
+// passTurn wakes the first who waits for the connection, if it takes more. That one calls it again when it has sent what it can: of
+// thousands that were woken together, most would find no room.
 func (c *Conn) passTurn() {
-	if len(c.turn) == 0 || !c.hasRoom() {
-		return
-	}
-	for s := range c.turn {
-		s.wake()
+	if first := c.turn.Front(); first != nil && c.hasRoom() {
+		first.Value.(*Stream).wake()
 	}
 }

@@ -38,11 +38,15 @@ func (c *Conn) receive(f http2.Frame) error {
 		if h.StreamID > c.greatest { // it was never opened
 			return errProtocol
 		}
+		if h.Type == http2.FrameRSTStream || h.Flags.Has(http2.FlagDataEndStream) {
+			delete(c.unwanted, h.StreamID)
+		}
 	}
 	switch f := f.(type) {
 	case *http2.DataFrame:
 		return c.data(f)
 	case *http2.HeadersFrame:
+		clear(c.head.Fields) // or long values stay behind shorter heads
 		c.head, c.headID, c.headBytes = Head{Fields: c.head.Fields[:0], Last: f.StreamEnded()}, f.StreamID, 0
 		return c.moreFields(f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.ContinuationFrame:
@@ -142,6 +146,8 @@ func (c *Conn) moreFields(part []byte, ended bool) error {
 		return errProtocol
 	case c.headID > c.greatest:
 		c.open()
+	case s == nil && len(c.head.Fields) > 0 && c.head.Fields[0].IsPseudo(): // a request whose id is too low
+		return errProtocol
 	case s == nil: // its trailers cross our end of the stream
 	case s.receivedAll:
 		s.Reset(http2.ErrCodeStreamClosed)

@@ -109,9 +109,11 @@ func (s *Server) Leave() <-chan struct{} {
 
 // Close cuts all connections off. It does not wait for their calls.
 func (s *Server) Close() {
+	var closing sync.WaitGroup
 	for _, c := range s.stop() {
-		c.nc.Close()
+		closing.Go(func() { c.nc.Close() }) // TLS waits up to five seconds for a peer that does not read
 	}
+	closing.Wait()
 }
 
 // Shutdown is Leave, and returns when all calls have ended. What is left when ctx ends is cut off, and the error is ctx's.

@@ -120,6 +120,7 @@ func (s *Stream) Headers(fields []hpack.HeaderField, last bool) {
 // sent. Only one goroutine at a time may call it.
 func (s *Stream) Data(first []byte, rest [][]byte, last bool, deadline time.Time) bool {
 	c := s.conn
+	defer c.passTurn()
 	left := len(first)
 	for _, part := range rest {
 		left += len(part)
@@ -166,8 +167,9 @@ func (s *Stream) await(deadline time.Time) {
 		s.woken = make(chan struct{}, 1)
 	}
 	if s.window > 0 { // otherwise only its own window helps
-		c.turn[s] = struct{}{}
+		defer c.turn.Remove(c.turn.PushBack(s))
 	}
+	c.passTurn()
 	var late <-chan time.Time
 	if !deadline.IsZero() {
 		late = time.After(time.Until(deadline))
@@ -181,7 +183,6 @@ func (s *Stream) await(deadline time.Time) {
 		s.Reset(http2.ErrCodeCancel)
 		c.FlushApart()
 	}
-	delete(c.turn, s)
 }
 
 // wake wakes who waits to send.
@@ -194,10 +195,36 @@ func (s *Stream) wake() {
 
 // sentAll ends a stream whose answer is complete.
 func (s *Stream) sentAll() {
-	if s.receivedAll {
-		s.end()
+	switch c := s.conn; {
+	case s.receivedAll:
+	case len(c.unwanted) >= c.srv.options.MaxStreams:
+		c.numberFrame(http2.FrameRSTStream, s.id, uint32(http2.ErrCodeNo))
+	case c.unwanted == nil:
+		c.unwanted = map[uint32]time.Time{s.id: time.Now()}
+		time.AfterFunc(unwantedTime, c.stopUnwanted)
+	default:
+		c.unwanted[s.id] = time.Now()
+	}
+	s.end()
+}
+
+// unwantedTime is how long a peer has its answer before it is told not to send the rest of the request (RFC 9113, section 8.1). curl 7.88 drops
+// an answer that arrives together with that.
+const unwantedTime = 250 * time.Millisecond
+
+func (c *Conn) stopUnwanted() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, answered := range c.unwanted {
+		if time.Since(answered) >= unwantedTime {
+			c.numberFrame(http2.FrameRSTStream, id, uint32(http2.ErrCodeNo))
+			delete(c.unwanted, id)
+		}
+	}
+	if c.FlushApart(); len(c.unwanted) > 0 {
+		time.AfterFunc(unwantedTime, c.stopUnwanted)
 	} else {
-		s.Reset(http2.ErrCodeNo) // it need not send the rest (RFC 9113, section 8.1)
+		c.unwanted = nil
 	}
 }
 

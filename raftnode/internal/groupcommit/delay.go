@@ -66,9 +66,10 @@ const (
 	paidMost, paidCost = 8, 2
 	// loopCallers is so many that they hardly come back by chance.
 	loopCallers = 8
-	// A crowd is from crowdFrom to crowdUntil callers who came during one batch. It is gathered up to crowdBatch, of whose time the
-	// batch's own cost is less than a tenth.
+	// A crowd is from crowdFrom to crowdUntil callers who came during one batch, one every crowdEvery or faster. It grows by as
+	// many as that batch had, up to crowdBatch.
 	crowdFrom, crowdUntil, crowdBatch = 8, 64, 96
+	crowdEvery                        = 125 * time.Microsecond
 )
 
 // completed notes that a batch is completed that took so long and had so many callers, while
@@ -79,7 +80,7 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 	r.drop()
 	switch {
 	case callers < 2:
-	case fit && waiting >= crowdFrom && waiting < crowdUntil && (r.rest > 0 || waiting > callers/3):
+	case fit && waiting >= max(crowdFrom, int(took/crowdEvery)) && waiting < crowdUntil && (r.rest > 0 || waiting > callers/3):
 		r.rest, r.crowd = max(r.rest-1, 0), true
 		r.begin(min(callers, crowdBatch-waiting), took, now)
 	case r.rest > 0:

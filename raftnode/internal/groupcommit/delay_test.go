@@ -372,6 +372,12 @@ func TestOnlyWhoFitsIntoABatchIsWaitedFor(t *testing.T) {
 
 // What arrives in its own time is not gathered into larger and larger batches.
 func TestWhoArrivesInTheirOwnTimeIsNotHeld(t *testing.T) {
+	for _, each := range []int{5, 10, 25} {
+		arriveInTheirOwnTime(t, each)
+	}
+}
+
+func arriveInTheirOwnTime(t *testing.T, each int) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDelayedQueue(t, 0)
 		const took, groups = 10 * time.Millisecond, 1000
@@ -387,10 +393,10 @@ func TestWhoArrivesInTheirOwnTimeIsNotHeld(t *testing.T) {
 			})
 		}
 		go d.Dispatch(stop)
-		for range 5 * groups {
+		for range each * groups {
 			_, problem := d.submit(commandsOf(1, 10), false)
 			require.Nil(t, problem)
-			time.Sleep(took / 5)
+			time.Sleep(took / time.Duration(each))
 		}
 		synctest.Wait()
 		require.Less(t, d.stats.Held, uint64(groups/20))
