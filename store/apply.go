@@ -312,7 +312,7 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	if old.Live() {
 		n.Create, n.Number = old.Create(), old.Number()+1
 		a.totals.bytes -= itemBytes(key, old)
-		a.totals.sum -= old.Hash
+		a.totals.sum -= hashOf(key, old)
 	} else {
 		a.totals.keys++
 		if c == nil {
@@ -325,11 +325,9 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	if was := leaseOf(old); was|lease != 0 {
 		a.moveLease(c.Key(), was, lease)
 	}
-	v := keyindex.NewVersion(mod, uint32(a.history.changes.n-a.mark), n, value)
-	v.Prev = old
-	v.Hash = itemHash(key, v)
+	v := keyindex.NewVersion(old, mod, uint32(a.history.changes.n-a.mark), n, value)
 	a.totals.bytes += itemBytes(key, v)
-	a.totals.sum += v.Hash
+	a.totals.sum += keepHash(key, v)
 	c.Head.Store(v) // Only now, because Views may read v from here on.
 	a.history.changes.push(change{c, v}, old)
 	return v
@@ -337,14 +335,13 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 
 // erase writes a tombstone after old, the live head of the chain.
 func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
-	v := keyindex.NewTombstone(a.revision+1, uint32(a.history.changes.n-a.mark), a.expiring)
-	v.Prev = old
+	v := keyindex.NewTombstone(old, a.revision+1, uint32(a.history.changes.n-a.mark), a.expiring)
 	if lease := old.Lease(); lease != 0 {
 		a.moveLease(c.Key(), lease, 0)
 	}
 	a.totals.keys--
 	a.totals.bytes -= itemBytes(c.Key(), old)
-	a.totals.sum -= old.Hash
+	a.totals.sum -= hashOf(c.Key(), old)
 	c.Head.Store(v)
 	a.addTombstone(c)
 	a.history.changes.push(change{c, v}, old)
@@ -355,19 +352,19 @@ func (a *applier) undo() {
 	changes := &a.history.changes
 	for i := changes.n - 1; i >= a.mark; i-- {
 		c, v := changes.at(i).chain, changes.at(i).v
-		if is, was := leaseOf(v), leaseOf(v.Prev); is|was != 0 {
+		if is, was := leaseOf(v), leaseOf(v.Prev()); is|was != 0 {
 			a.moveLease(c.Key(), is, was)
 		}
 		switch {
-		case v.Prev == nil:
+		case v.Prev() == nil:
 			a.removeChain(c)
 			continue
 		case !v.Live():
 			a.removeTombstone(c)
-		case !v.Prev.Live():
+		case !v.Prev().Live():
 			a.addTombstone(c)
 		}
-		c.Head.Store(v.Prev)
+		c.Head.Store(v.Prev())
 	}
 	changes.truncate(a.mark)
 	a.ungrant()

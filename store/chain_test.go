@@ -149,7 +149,7 @@ func TestAViewCatchesAHeadThatIsUndone(t *testing.T) {
 	require.Equal(t, map[string]string{"a": "2", "b": "1"}, contents(v))
 	a.undo()
 	require.Equal(t, map[string]string{"a": "2", "b": "1"}, contents(v))
-	require.Same(t, c.Newest(), caught.Prev, "a reader that has the version goes on to the old head")
+	require.Same(t, c.Newest(), caught.Prev(), "a reader that has the version goes on to the old head")
 	requireSound(t, s, false)
 }
 

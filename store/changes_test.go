@@ -33,7 +33,7 @@ func TestChangeListIsASlice(t *testing.T) {
 			if rand.IntN(3) > 0 {
 				revision++
 			}
-			c := change{v: keyindex.NewTombstone(revision, 0, false)}
+			c := change{v: keyindex.NewTombstone(nil, revision, 0, false)}
 			list.push(c, nil)
 			slice = append(slice, c)
 		}

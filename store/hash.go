@@ -63,6 +63,21 @@ func itemHash(key string, v *keyindex.Version) uint64 {
 	return d.Sum64()
 }
 
+// keepHash is itemHash of a new version, which keeps it if it can.
+func keepHash(key string, v *keyindex.Version) uint64 {
+	hash := itemHash(key, v)
+	v.KeepHash(hash)
+	return hash
+}
+
+// hashOf is itemHash of a version that may have kept it.
+func hashOf(key string, v *keyindex.Version) uint64 {
+	if hash := v.KeptHash(); hash != 0 {
+		return hash
+	}
+	return itemHash(key, v)
+}
+
 // stateHash is the hash in Stats and in the header of a snapshot. It combines the items' sum, that
 // of the rest (restHash), and those numbers of stats that are not counted from items. Numbers that
 // are always 0 in the states of earlier versions are left out if they are 0, because members of two

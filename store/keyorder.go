@@ -37,15 +37,6 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 	case !m.Deleted && m.Expired:
 		return bad("what is there has not expired")
 	}
-	var v *keyindex.Version
-	if m.Deleted {
-		v = keyindex.NewTombstone(m.ModRevision, m.Sub, m.Expired)
-	} else {
-		v = keyindex.NewVersion(m.ModRevision, m.Sub, keyindex.Numbers{Create: m.CreateRevision, Number: m.Version, Lease: m.Lease}, m.Value)
-		if v.Flags&keyindex.IsApart != 0 {
-			m.Value = nil // it belongs to the version now
-		}
-	}
 	before := k.last
 	if k.chain == nil || key != k.chain.Key() {
 		if before != nil {
@@ -58,6 +49,19 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 			before = nil
 		}
 		k.chain = keyindex.NewChain(key)
+	}
+	var prev *keyindex.Version
+	if in.keep == keepAll {
+		prev = before
+	}
+	var v *keyindex.Version
+	if m.Deleted {
+		v = keyindex.NewTombstone(prev, m.ModRevision, m.Sub, m.Expired)
+	} else {
+		v = keyindex.NewVersion(prev, m.ModRevision, m.Sub, keyindex.Numbers{Create: m.CreateRevision, Number: m.Version, Lease: m.Lease}, m.Value)
+		if v.Flags&keyindex.IsApart != 0 {
+			m.Value = nil // it belongs to the version now
+		}
 	}
 	retained := v.Mod > in.header.CompactRevision
 	created := v.Create() == v.Mod && v.Number() == 1
@@ -72,9 +76,6 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		return bad("it does not follow from the version before")
 	case !before.Live() && !m.Deleted && retained && !created:
 		return bad("its creation is missing")
-	}
-	if v.Live() {
-		v.Hash = itemHash(key, v)
 	}
 	if retained && in.bounds.strict && in.positions.n >= mostChanges {
 		return bad("there is more history than is ever retained")
@@ -111,7 +112,7 @@ func (k *keyOrder) finishKey() error {
 	}
 	k.in.totals.keys++
 	k.in.totals.bytes += bytes
-	k.in.totals.sum += k.last.Hash
+	k.in.totals.sum += keepHash(k.chain.Key(), k.last)
 	k.last = nil
 	if !ends {
 		k.in.backup += bytes

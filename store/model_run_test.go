@@ -331,8 +331,8 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 		_, marked := st.tombstones.Get(key)
 		require.Equal(t, !head.Live(), marked, "%q", key)
 		require.True(t, head.Live() || head.Mod > limit, "an uncut tombstone of %q", key)
-		for v := head; v.Prev != nil; v = v.Prev {
-			require.Greater(t, v.Mod, v.Prev.Mod)
+		for v := head; v.Prev() != nil; v = v.Prev() {
+			require.Greater(t, v.Mod, v.Prev().Mod)
 			require.Greater(t, v.Mod, limit, "an uncut version of %q", key)
 		}
 		return true
@@ -340,7 +340,7 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 	require.Equal(t, st.tree.Len(), len(heads))
 	require.Equal(t, st.tree.Len(), st.table.Len())
 	if st.frozenTombstones != nil {
-		require.Equal(t, st.tree.Chains.Items(), st.frozenTree.Chains.Items())
+		require.Equal(t, slices.Collect(st.tree.Scan), slices.Collect(st.frozenTree.Scan))
 		require.Equal(t, st.tombstones.Keys(), st.frozenTombstones.Keys())
 	}
 	done := 0
@@ -368,7 +368,7 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 func recomputedHash(v *View, st Stats) uint64 {
 	var sum uint64
 	for i := range v.Range(nil, RangeOptions{}) {
-		ver := keyindex.NewVersion(i.ModRevision, 0, keyindex.Numbers{Create: i.CreateRevision, Number: i.Version, Lease: i.Lease}, i.Value)
+		ver := keyindex.NewVersion(nil, i.ModRevision, 0, keyindex.Numbers{Create: i.CreateRevision, Number: i.Version, Lease: i.Lease}, i.Value)
 		sum += itemHash(i.Key, ver)
 	}
 	return stateHash(sum, recomputedRest(v), st)

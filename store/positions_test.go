@@ -59,7 +59,7 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 	for i := range 500 {
 		keys = append(keys, fmt.Sprintf("key-%03d", i))
 		c := keyindex.NewChain(keys[i])
-		c.Head.Store(keyindex.NewVersion(compact-1, 0, keyindex.Numbers{Create: compact - 1, Number: 1}, nil)) // not retained as a change
+		c.Head.Store(keyindex.NewVersion(nil, compact-1, 0, keyindex.Numbers{Create: compact - 1, Number: 1}, nil)) // not retained as a change
 		chains.Add(c)
 	}
 	var want []change
@@ -67,8 +67,7 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 	for mod := uint64(compact + 1); mod <= compact+revisions; mod++ {
 		for sub := range 1 + rand.Uint32N(7) {
 			c := chains.Find(keys[rand.IntN(len(keys))])
-			v := keyindex.NewVersion(mod, sub, keyindex.Numbers{Create: compact - 1, Number: 2}, make([]byte, rand.IntN(9)))
-			v.Prev = c.Newest()
+			v := keyindex.NewVersion(c.Newest(), mod, sub, keyindex.Numbers{Create: compact - 1, Number: 2}, make([]byte, rand.IntN(9)))
 			c.Head.Store(v)
 			want = append(want, change{c, v})
 			bytes += itemBytes(c.Key(), v)
@@ -86,11 +85,11 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 	require.Equal(t, bytes, h.bytes)
 	for i, c := range want {
 		require.Equal(t, c, *h.changes.at(i))
-		if c.v.Prev != nil {
-			require.Same(t, c.v.Prev, h.changes.blocks[i/changeBlockLen].previous[i%changeBlockLen], "it is kept alive")
+		if c.v.Prev() != nil {
+			require.Same(t, c.v.Prev(), h.changes.blocks[i/changeBlockLen].previous[i%changeBlockLen], "it is kept alive")
 		}
 	}
-	h.changes.push(change{v: keyindex.NewTombstone(compact+revisions+1, 0, false)}, nil)
+	h.changes.push(change{v: keyindex.NewTombstone(nil, compact+revisions+1, 0, false)}, nil)
 	require.EqualValues(t, compact+revisions+1, h.changes.at(len(want)).v.Mod)
 }
 

@@ -43,13 +43,13 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 	answer := a.memory.puts.next(a.left)
 	answer.put.Version = v.Number()
 	answer.put.Created = answer.put.Version == 1
-	if op.Prev && v.Prev.Live() {
+	if op.Prev && v.Prev().Live() {
 		key := c.Key() // not op.Key, whose memory must not be kept
-		if p := a.budget.item(key, v.Prev); p != nil {
+		if p := a.budget.item(key, v.Prev()); p != nil {
 			return p
 		}
 		answer.put.Prev = &trivetpb.Item{}
-		v.Prev.Fill(answer.put.Prev, key)
+		v.Prev().Fill(answer.put.Prev, key)
 	}
 	answer.oneof.Put = &answer.put
 	result.Result = &answer.oneof

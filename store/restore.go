@@ -100,8 +100,8 @@ func readState(r io.Reader, level uint64) (*state, error) {
 			finishKey()
 			last = c
 		}
-		if v.Prev = c.Newest(); v.Prev != nil {
-			older.add(v.Prev)
+		if prev := c.Newest(); prev != nil {
+			older.add(prev)
 		}
 		c.Head.Store(v)
 	})
@@ -313,8 +313,8 @@ func (in *snapshotReader) mostRevision() uint64 {
 }
 
 // readAll reads and checks everything. It gives each version to visit, in the order of the file,
-// with its hash, and with the chain of its key, which is the same for all versions of a key. It
-// sets neither the versions' Prev nor the chains' Head.
+// with the chain of its key, which is the same for all versions of a key. It
+// does not set the chains' Head. With keepAll it sets the versions' Prev, which visit must keep alive.
 func (in *snapshotReader) readAll(visit func(c *keyindex.Chain, v *keyindex.Version)) error {
 	if err := in.readHeader(); err != nil {
 		return err

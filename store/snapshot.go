@@ -171,7 +171,7 @@ func (v *View) snapshotHeader() *trivetpb.SnapshotHeader {
 // version at that time. There may be newer ones, and older ones still in memory. The Prev of the
 // latter may be cleared at any time, and must not be read.
 func (v *View) retained(at *keyindex.Version, versions []*keyindex.Version) []*keyindex.Version {
-	for ; at != nil && at.Mod > v.stats.CompactRevision; at = at.Prev {
+	for ; at != nil && at.Mod > v.stats.CompactRevision; at = at.Prev() {
 		versions = append(versions, at)
 	}
 	if at.Live() {

@@ -507,11 +507,12 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"swept":   "0, as done",
 			"bytes":   "a sum over changes",
 		}},
-		{reflect.TypeFor[keyindex.Version](), "Mod Sub Flags", map[string]string{
-			"Prev": "the version before in the file",
-			"Hash": "of the item",
+		{reflect.TypeFor[keyindex.Version](), "Mod Sub Flags", nil},
+		{reflect.TypeFor[keyindex.VersionApart](), "lease value", map[string]string{"linked": "see below"}},
+		{reflect.TypeFor[keyindex.VersionApart]().Field(0).Type, "create number", map[string]string{
+			"following": "a Version, and the one before in the file",
+			"hash":      "of the item",
 		}},
-		{reflect.TypeFor[keyindex.VersionApart](), "value numbers", map[string]string{"Version": "as any"}},
 		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level", nil},

@@ -78,7 +78,7 @@ func TestTheHistoryKeepsWhatIsBehindAVersion(t *testing.T) {
 // versionsBehind returns all versions that are not the newest of their key.
 func versionsBehind(s *Store) (behind []weak.Pointer[keyindex.Version]) {
 	s.state.tree.Scan(func(c *keyindex.Chain) bool {
-		for v := c.Newest().Prev; v != nil; v = v.Prev {
+		for v := c.Newest().Prev(); v != nil; v = v.Prev() {
 			behind = append(behind, weak.Make(v))
 		}
 		return true
@@ -94,7 +94,7 @@ func TestARestoreKeepsWhatIsBehindAVersion(t *testing.T) {
 	s := New()
 	random := rand.NewChaCha8([32]byte{})
 	for range 5000 { // some megabytes, so that most are read before the end is reached
-		value := make([]byte, size-int(keyindex.VersionBytes)-keyindex.TwoNumbers)
+		value := make([]byte, size-keyindex.LinkedBytes)
 		random.Read(value)
 		do(t, s, putOp(fmt.Sprint("key-", random.Uint64()%10), string(value)))
 	}

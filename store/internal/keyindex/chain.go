@@ -65,12 +65,7 @@ func NewChain(key string) *Chain {
 		copy(unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(c), keyOffset)), len(key)), key)
 		return c
 	}
-	return probe(strings.Clone(key))
-}
-
-// probe returns a chain for searching. It shares the key's memory.
-func probe(key string) *Chain {
-	return &(&chainApart{Chain: Chain{size: keyApart}, key: key}).Chain
+	return &(&chainApart{Chain: Chain{size: keyApart}, key: strings.Clone(key)}).Chain
 }
 
 // Key returns the chain's key. It stays valid as long as anybody has it.
@@ -91,7 +86,7 @@ func (c *Chain) Newest() *Version {
 
 // Newer returns how many versions the key has after the revision.
 func (c *Chain) Newer(revision uint64) (n uint64) {
-	for v := c.Newest(); v != nil && v.Mod > revision; v = v.Prev {
+	for v := c.Newest(); v != nil && v.Mod > revision; v = v.Prev() {
 		n++
 	}
 	return n
@@ -102,7 +97,7 @@ func (c *Chain) Newer(revision uint64) (n uint64) {
 func (c *Chain) At(revision uint64) *Version {
 	v := c.Newest()
 	for v != nil && v.Mod > revision {
-		v = v.Prev
+		v = v.Prev()
 	}
 	return v
 }

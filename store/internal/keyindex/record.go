@@ -13,7 +13,7 @@ func newRecord(size int) unsafe.Pointer { return recordMakers[units(size)].recor
 
 // NewUnscanned is newRecord for memory that the garbage collector does not look into. What a
 // pointer in it points to must be kept alive by something else. A version is the beginning of such
-// memory (see Version.Prev).
+// memory (see following.prev).
 func NewUnscanned(size int) unsafe.Pointer { return recordMakers[units(size)].unscanned() }
 
 // units returns a size in units of 16 bytes, rounded up.

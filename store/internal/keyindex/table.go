@@ -14,7 +14,7 @@ import (
 // map. It grows in parts too, but hashes every key of a part again, with a cache miss for each,
 // while these buckets keep the hashes. And reading it touches more lines of memory.
 //
-// The garbage collector does not look into the table (newBuckets), so something else must keep the
+// The garbage collector does not look into the table (tableSlot), so something else must keep the
 // chains alive: the tree does. Therefore a chain must be added to the tree first and removed from
 // it last (store's addChain and removeChain). A reader of the table holds the store's lock
 // meanwhile, and under that lock both have the same chains.
@@ -28,34 +28,50 @@ type Table struct {
 const (
 	tableShardBits = 10
 	// bucketChains makes a bucket exactly 64 bytes, a line of the cache.
-	bucketChains = 5
+	bucketChains = 8
 )
 
 // tableShard is a hash table with linear probing from one bucket to the next. Unless it is very
-// small, between half and four fifths of it are in use. It grows by a quarter at a time: doubling
+// small, between about half and five sixths of it are in use. It grows by a quarter at a time: doubling
 // would leave it half empty most of the time.
 type tableShard struct {
 	buckets []tableBucket
 	used    int // number of chains
 }
 
-// tableBucket has n chains, each with the lower half of its hash. A chain is in the bucket for its
+// tableBucket has chains in its first slots. A chain is in the bucket for its
 // hash or, if that was full, in the next one with room, continuing at the beginning after the last.
-// So a search can end at the first bucket that is not full.
-type tableBucket struct {
-	hashes [bucketChains]uint32
-	n      uint32
-	chains [bucketChains]*Chain
+// So a search can end at the first slot that is empty.
+type tableBucket [bucketChains]tableSlot
+
+// tableSlot is 20 bits of a chain's hash, and its address; 0 if it is empty. Go's heap has addresses of 48 bits (heapAddrBits in
+// runtime/malloc.go) and moves nothing, and chains have sizes that are multiples of 16. With ten million keys, 11 of the 20 bits choose the
+// bucket, and one search in a hundred looks at a chain in vain.
+//
+// For the garbage collector it is a number. It would find nothing here that is not in the tree. But it would read it in the
+// order of the hashes, which means for each key a line of memory that is in no cache, and a page
+// that the processor must look up: two thirds of the time for marking ten million keys.
+type tableSlot uint64
+
+const (
+	addressBits, alignBits = 44, 4
+	// keptHash is what a slot has of the lower half of a hash.
+	keptHash = 1<<32 - 1<<(addressBits-32)
+)
+
+func newSlot(hash uint32, c *Chain) tableSlot {
+	address := uint64(uintptr(unsafe.Pointer(c)))
+	if address&^((1<<addressBits-1)<<alignBits) != 0 {
+		panic("keyindex: this platform has addresses that do not fit into the table")
+	}
+	return tableSlot(uint64(hash&keptHash)<<32 | address>>alignBits)
 }
 
-// newBuckets returns n empty buckets, in memory that has no pointers as far as the garbage
-// collector knows. It would find nothing there that is not in the tree. But it would read it in the
-// order of the hashes, which means for each key a line of memory that is in no cache, and a page
-// that the processor must look up. That was two thirds of the time for marking ten million keys,
-// and during that time three nodes on two cores did almost nothing else.
-func newBuckets(n int) []tableBucket {
-	memory := make([][unsafe.Sizeof(tableBucket{}) / 8]uint64, n)
-	return unsafe.Slice((*tableBucket)(unsafe.Pointer(unsafe.SliceData(memory))), n)
+func (s tableSlot) hash() uint32 { return uint32(s>>32) & keptHash }
+
+func (s tableSlot) chain() *Chain {
+	address := uintptr(s & (1<<addressBits - 1) << alignBits)
+	return *(**Chain)(unsafe.Pointer(&address))
 }
 
 var TableSeed = maphash.MakeSeed()
@@ -64,7 +80,7 @@ func (t *Table) Shard(hash uint64) *tableShard { return &t.shards[hash>>(64-tabl
 
 // home returns the bucket where the search for a hash begins. There must be at least one.
 func (s *tableShard) home(hash uint32) int {
-	return int(uint64(hash) * uint64(len(s.buckets)) >> 32)
+	return int(uint64(hash&keptHash) * uint64(len(s.buckets)) >> 32)
 }
 
 // next returns the bucket after i.
@@ -82,16 +98,12 @@ func (t *Table) Find(key string) *Chain {
 	if s.used == 0 {
 		return nil
 	}
-	low := uint32(hash)
+	low := uint32(hash) & keptHash
 	for i := s.home(low); ; i = s.next(i) {
-		b := &s.buckets[i]
-		for j, h := range b.hashes {
-			if h == low && b.chains[j] != nil && b.chains[j].Key() == key {
-				return b.chains[j]
+		for _, slot := range &s.buckets[i] {
+			if slot == 0 || slot.hash() == low && slot.chain().Key() == key {
+				return slot.chain()
 			}
-		}
-		if b.n < bucketChains {
-			return nil
 		}
 	}
 }
@@ -100,7 +112,7 @@ func (t *Table) Find(key string) *Chain {
 func (t *Table) Add(c *Chain) {
 	hash := maphash.String(TableSeed, c.Key())
 	s := t.Shard(hash)
-	if 5*(s.used+1) > 4*bucketChains*len(s.buckets) {
+	if 6*(s.used+1) > 5*bucketChains*len(s.buckets) {
 		s.resize(len(s.buckets) + len(s.buckets)/4 + 1)
 	}
 	s.Put(uint32(hash), c)
@@ -117,7 +129,7 @@ func (t *Table) Expect(c *Chain) { t.Shard(maphash.String(TableSeed, c.Key())).u
 func (t *Table) Fill(chains Tree) {
 	for i := range t.shards {
 		if s := &t.shards[i]; s.used > 0 {
-			s.buckets = newBuckets(3*s.used/(2*bucketChains) + 1) // two thirds full
+			s.buckets = make([]tableBucket, 4*s.used/(3*bucketChains)+1) // three quarters full
 		}
 	}
 	chains.Scan(func(c *Chain) bool {
@@ -133,7 +145,7 @@ func (t *Table) Remove(c *Chain) {
 	s := t.Shard(hash)
 	s.Take(uint32(hash), c)
 	s.used--
-	if n := len(s.buckets); 2*s.used < bucketChains*n && n > 1 {
+	if n := len(s.buckets); 2*(s.used+1) < bucketChains*n && n > 1 {
 		s.resize(n - (n+3)/4)
 	}
 }
@@ -141,10 +153,10 @@ func (t *Table) Remove(c *Chain) {
 // Put puts a chain into the first bucket with room, starting from its home.
 func (s *tableShard) Put(hash uint32, c *Chain) {
 	i := s.home(hash)
-	for s.buckets[i].n == bucketChains {
+	for s.buckets[i].full() {
 		i = s.next(i)
 	}
-	s.buckets[i].push(hash, c)
+	s.buckets[i].push(newSlot(hash, c))
 }
 
 // Take removes a chain. If its bucket was full, searches have continued after it, and the gap must
@@ -160,10 +172,10 @@ func (s *tableShard) Take(hash uint32, c *Chain) {
 	full := s.buckets[gap].drop(at)
 	for i := s.next(gap); full && i != gap; i = s.next(i) {
 		b := &s.buckets[i]
-		more := b.n == bucketChains
-		for j := range int(b.n) {
-			if s.distance(s.home(b.hashes[j]), i) >= s.distance(gap, i) {
-				s.buckets[gap].push(b.hashes[j], b.chains[j])
+		more := b.full()
+		for j, slot := range b.taken() {
+			if s.distance(s.home(slot.hash()), i) >= s.distance(gap, i) {
+				s.buckets[gap].push(slot)
 				b.drop(j)
 				gap = i
 				break
@@ -185,36 +197,44 @@ func (s *tableShard) distance(from, to int) int {
 
 // index returns the index of a chain, -1 if it is not there.
 func (b *tableBucket) index(c *Chain) int {
-	for j, other := range b.chains {
-		if other == c {
+	for j, slot := range b {
+		if slot.chain() == c {
 			return j
 		}
 	}
 	return -1
 }
 
-func (b *tableBucket) push(hash uint32, c *Chain) {
-	b.hashes[b.n], b.chains[b.n] = hash, c
-	b.n++
+func (b *tableBucket) full() bool { return b[bucketChains-1] != 0 }
+
+// taken returns the slots that are not empty.
+func (b *tableBucket) taken() []tableSlot {
+	n := 0
+	for _, slot := range b {
+		if slot != 0 {
+			n++
+		}
+	}
+	return b[:n]
 }
+
+func (b *tableBucket) push(slot tableSlot) { b[len(b.taken())] = slot }
 
 // drop removes the chain at an index, moves the last one there, and returns whether the bucket was
 // full.
 func (b *tableBucket) drop(at int) (full bool) {
-	full = b.n == bucketChains
-	b.n--
-	b.hashes[at], b.chains[at] = b.hashes[b.n], b.chains[b.n]
-	b.hashes[b.n], b.chains[b.n] = 0, nil
+	full, last := b.full(), len(b.taken())-1
+	b[at] = b[last]
+	b[last] = 0
 	return full
 }
 
 func (s *tableShard) resize(buckets int) {
 	old := s.buckets
-	s.buckets = newBuckets(buckets)
+	s.buckets = make([]tableBucket, buckets)
 	for i := range old {
-		b := &old[i]
-		for j := range b.n {
-			s.Put(b.hashes[j], b.chains[j])
+		for _, slot := range old[i].taken() {
+			s.Put(slot.hash(), slot.chain())
 		}
 	}
 }
@@ -224,11 +244,7 @@ func (t *Table) Len() int {
 	n := 0
 	for i := range t.shards {
 		for _, b := range t.shards[i].buckets {
-			for _, c := range b.chains {
-				if c != nil {
-					n++
-				}
-			}
+			n += len(b.taken())
 		}
 	}
 	return n

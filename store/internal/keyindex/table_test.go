@@ -31,8 +31,8 @@ func TestTableIsAMap(t *testing.T) {
 		for i := range table.shards {
 			s := &table.shards[i]
 			places := bucketChains * len(s.buckets)
-			require.LessOrEqual(t, 5*s.used, 4*places)
-			require.True(t, len(s.buckets) <= 1 || 2*s.used >= places, "%d of %d", s.used, places)
+			require.LessOrEqual(t, 6*s.used, 5*places)
+			require.True(t, len(s.buckets) <= 1 || 2*(s.used+1) >= places, "%d of %d", s.used, places)
 		}
 	}
 	for round, share := range []float64{0.7, 0.5, 0.05, 0.9, 0} { // the part of the names that exist after the round
@@ -69,7 +69,7 @@ func TestTableFilled(t *testing.T) {
 		for i := range table.shards {
 			s := &table.shards[i]
 			used += s.used
-			require.LessOrEqual(t, 5*s.used, 4*bucketChains*len(s.buckets))
+			require.LessOrEqual(t, 6*s.used, 5*bucketChains*len(s.buckets))
 		}
 		require.Equal(t, n, used)
 		chains.Scan(func(c *Chain) bool {
@@ -138,13 +138,13 @@ func TestTableShardsWhereHashesMeet(t *testing.T) {
 			for _, e := range in {
 				at := s.home(e.hash)
 				for s.buckets[at].index(e.chain) < 0 {
-					require.EqualValues(t, bucketChains, s.buckets[at].n, "the search ends before it finds the chain")
+					require.True(t, s.buckets[at].full(), "the search ends before it finds the chain")
 					at = s.next(at)
 				}
 			}
 			held := 0
 			for _, b := range s.buckets {
-				held += int(b.n)
+				held += len(b.taken())
 			}
 			require.Len(t, in, held)
 		}
@@ -162,8 +162,8 @@ func TestKeysOfOneHash(t *testing.T) {
 	s.used++
 	require.Nil(t, table.Find("a"))
 	a := NewChain("a")
-	a.Head.Store(NewTombstone(1, 0, false))
-	other.Head.Store(NewTombstone(1, 0, false))
+	a.Head.Store(NewTombstone(nil, 1, 0, false))
+	other.Head.Store(NewTombstone(nil, 1, 0, false))
 	table.Add(a)
 	require.Same(t, a, table.Find("a"))
 	put := func(key string) *trivetpb.Command {

@@ -7,21 +7,29 @@ import (
 )
 
 // Version is what one write made of a key: a value, or a tombstone. It is the beginning of a
-// record. It leaves out what most versions need not say: creation and number, if the version has
-// created its key, and the lease, if there is none. After these 32 bytes follow, as Flags says:
+// record, and leaves out what most versions need not say. After these 16 bytes follow, as Flags says:
 //
-//	isRewritten: create and number, 8 bytes each
-//	hasLease:    lease, 8 bytes
+//	isLinked: the rest of a linked, unless the version is the first of its chain and has created its key
+//	hasLease: the lease, 8 bytes
 //	the value
 //
-// So a key of 32 bytes with a value of 64 takes 48 and 96 bytes, each exactly a size class of the
+// So a key of 32 bytes with a value of 64 takes 48 and 80 bytes, each exactly a size class of the
 // allocator. A value that is too long for a record is not copied, and the version is then the
 // beginning of a VersionApart.
 //
 // A version never changes after it has become the head of its chain, except for Prev, which
 // compaction clears (Chain says why that need not be atomic).
 type Version struct {
-	// Prev is the previous version of the key, nil if none is retained. The garbage collector does
+	Mod uint64
+	Sub uint32 // index among the changes of its revision, from 0
+	// Flags has the flags, and in its lower lengthBits the value's length.
+	Flags uint32
+}
+
+// following is a version that may have one before it. A tombstone is no more than this.
+type following struct {
+	Version
+	// prev is the previous version of the key, nil if none is retained. The garbage collector does
 	// not see this pointer (NewUnscanned). Otherwise it would read every retained version, a line
 	// of memory that is in no cache, to find what it already knows. So something else must keep the
 	// previous version alive: the change that made this version (store's changeBlock) does, for as
@@ -33,12 +41,13 @@ type Version struct {
 	// written to next, the new change keeps it alive, and that change is newer than the View and so
 	// is not cut. It is always the head, and not another undone version, because no command writes
 	// a key twice.
-	Prev *Version
-	Mod  uint64
-	Hash uint64 // of the item; 0 for a tombstone
-	Sub  uint32 // index among the changes of its revision, from 0
-	// Flags has the flags, and in its lower lengthBits the value's length.
-	Flags uint32
+	prev *Version
+}
+
+// linked is a live version with all of its numbers but the lease.
+type linked struct {
+	following
+	hash, create, number uint64
 }
 
 const (
@@ -50,18 +59,18 @@ const (
 
 // The flags.
 const (
-	isTombstone = 1 << (lengthBits + iota) // nothing follows
+	isTombstone = 1 << (lengthBits + iota) // it is a following
 	isExpired                              // of a tombstone: the key was deleted because its lease ended
-	isRewritten
+	isLinked
 	hasLease
 	IsApart
 )
 
-// VersionApart is a version whose value is too long for a record. It always has all numbers.
+// VersionApart is a version whose value is too long for a record. It is always linked.
 type VersionApart struct {
-	Version
-	value   *byte
-	numbers Numbers
+	linked
+	lease uint64
+	value *byte
 }
 
 // Numbers are the numbers of a live version that most versions leave out. Number is the item's
@@ -69,65 +78,101 @@ type VersionApart struct {
 type Numbers struct{ Create, Number, Lease uint64 }
 
 const (
-	VersionBytes = unsafe.Sizeof(Version{})
-	// Offsets from the beginning of the version, if both numbers are there.
-	createOffset = VersionBytes
-	numberOffset = createOffset + 8
-	TwoNumbers   = 16
-	oneNumber    = 8
+	versionBytes = int(unsafe.Sizeof(Version{}))
+	// LinkedBytes is how many bytes come before the value of a key that was overwritten and has no lease.
+	LinkedBytes = int(unsafe.Sizeof(linked{}))
+	leaseBytes  = 8
 	// LongestCopied is the longest value that NewVersion always copies.
-	LongestCopied = MaxRecord - int(VersionBytes) - TwoNumbers - oneNumber
+	LongestCopied = MaxRecord - LinkedBytes - leaseBytes
 )
 
-// NewVersion returns a live version of revision mod, without Prev and Hash. It copies the value if
+// NewVersion returns a live version of revision mod that follows prev, which may be nil. It copies the value if
 // a record has room for it (always up to LongestCopied). Otherwise the version keeps the value,
 // which nobody else may use then.
-func NewVersion(mod uint64, sub uint32, n Numbers, value []byte) *Version {
-	flags := uint32(len(value))
-	size := int(VersionBytes) + len(value)
-	if n.Create != mod || n.Number != 1 {
-		flags |= isRewritten
-		size += TwoNumbers
+func NewVersion(prev *Version, mod uint64, sub uint32, n Numbers, value []byte) *Version {
+	head := Version{Mod: mod, Sub: sub, Flags: uint32(len(value))}
+	if prev != nil || n.Create != mod || n.Number != 1 {
+		head.Flags |= isLinked
 	}
 	if n.Lease != 0 {
-		flags |= hasLease
-		size += oneNumber
+		head.Flags |= hasLease
 	}
+	size := head.valueOffset() + len(value)
 	if size > MaxRecord {
-		v := &VersionApart{value: unsafe.SliceData(value), numbers: n}
-		v.Mod, v.Sub, v.Flags = mod, sub, uint32(len(value))|IsApart
-		return &v.Version
+		head.Flags |= isLinked | IsApart
+		return &(&VersionApart{linked{following{head, prev}, 0, n.Create, n.Number}, n.Lease, unsafe.SliceData(value)}).Version
 	}
 	v := (*Version)(NewUnscanned(size))
-	v.Mod, v.Sub, v.Flags = mod, sub, flags
-	at := VersionBytes
-	if flags&isRewritten != 0 {
-		*v.word(createOffset), *v.word(numberOffset) = n.Create, n.Number
-		at += TwoNumbers
+	if *v = head; v.Flags&isLinked != 0 {
+		l := v.linked()
+		l.prev, l.create, l.number = prev, n.Create, n.Number
 	}
-	if flags&hasLease != 0 {
-		*v.word(at) = n.Lease
-		at += oneNumber
+	if n.Lease != 0 {
+		*v.lease() = n.Lease
 	}
-	if len(value) > 0 { // otherwise at may be the end of the record
-		copy(unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(v), at)), len(value)), value)
-	}
+	copy(v.Bytes(), value)
 	return v
 }
 
-// NewTombstone returns a tombstone of revision mod, without Prev.
-func NewTombstone(mod uint64, sub uint32, hasExpired bool) *Version {
-	v := (*Version)(NewUnscanned(int(VersionBytes)))
-	v.Mod, v.Sub, v.Flags = mod, sub, isTombstone
+// NewTombstone returns a tombstone of revision mod that follows prev.
+func NewTombstone(prev *Version, mod uint64, sub uint32, hasExpired bool) *Version {
+	v := (*following)(NewUnscanned(int(unsafe.Sizeof(following{}))))
+	v.Mod, v.Sub, v.Flags, v.prev = mod, sub, isTombstone, prev
 	if hasExpired {
 		v.Flags |= isExpired
 	}
-	return v
+	return &v.Version
 }
 
-func (v *Version) word(offset uintptr) *uint64 {
-	return (*uint64)(unsafe.Add(unsafe.Pointer(v), offset))
+// Prev returns the previous version of the key, nil if none is retained.
+func (v *Version) Prev() *Version {
+	if v.Flags&(isLinked|isTombstone) == 0 {
+		return nil
+	}
+	return (*following)(unsafe.Pointer(v)).prev
 }
+
+// ClearPrev makes Prev nil.
+func (v *Version) ClearPrev() {
+	if v.Flags&(isLinked|isTombstone) != 0 {
+		(*following)(unsafe.Pointer(v)).prev = nil
+	}
+}
+
+// KeepHash keeps the hash of the item if the version has room for it: if its key is one that gets overwritten, or its value is long. It is called before
+// anybody else has the version.
+func (v *Version) KeepHash(hash uint64) {
+	if v.Flags&isLinked != 0 {
+		v.linked().hash = hash
+	}
+}
+
+// KeptHash returns what KeepHash has kept, or 0.
+func (v *Version) KeptHash() uint64 {
+	if v.Flags&isLinked == 0 {
+		return 0
+	}
+	return v.linked().hash
+}
+
+// valueOffset returns where the value begins in a record.
+func (v *Version) valueOffset() int {
+	at := versionBytes
+	if v.Flags&isLinked != 0 {
+		at = LinkedBytes
+	}
+	if v.Flags&hasLease != 0 {
+		at += leaseBytes
+	}
+	return at
+}
+
+// lease returns the place of the lease of a version that has one, also if it is apart.
+func (v *Version) lease() *uint64 {
+	return (*uint64)(unsafe.Add(unsafe.Pointer(v), v.valueOffset()-leaseBytes))
+}
+
+func (v *Version) linked() *linked { return (*linked)(unsafe.Pointer(v)) }
 
 func (v *Version) apart() *VersionApart { return (*VersionApart)(unsafe.Pointer(v)) }
 
@@ -140,40 +185,31 @@ func (v *Version) Expired() bool { return v != nil && v.Flags&isExpired != 0 }
 // Create returns the revision that created the key; 0 for a tombstone.
 func (v *Version) Create() uint64 {
 	switch {
-	case v.Flags&(isRewritten|IsApart|isTombstone) == 0:
-		return v.Mod
-	case v.Flags&isRewritten != 0:
-		return *v.word(createOffset)
+	case v.Flags&isLinked != 0:
+		return v.linked().create
 	case v.Flags&isTombstone != 0:
 		return 0
 	}
-	return v.apart().numbers.Create
+	return v.Mod
 }
 
 // Number returns the item's Version; 0 for a tombstone.
 func (v *Version) Number() uint64 {
 	switch {
-	case v.Flags&(isRewritten|IsApart|isTombstone) == 0:
-		return 1
-	case v.Flags&isRewritten != 0:
-		return *v.word(numberOffset)
+	case v.Flags&isLinked != 0:
+		return v.linked().number
 	case v.Flags&isTombstone != 0:
 		return 0
 	}
-	return v.apart().numbers.Number
+	return 1
 }
 
 // Lease returns the lease, 0 if there is none.
 func (v *Version) Lease() uint64 {
-	switch {
-	case v.Flags&(hasLease|IsApart) == 0:
+	if v.Flags&hasLease == 0 {
 		return 0
-	case v.Flags&IsApart != 0:
-		return v.apart().numbers.Lease
-	case v.Flags&isRewritten != 0:
-		return *v.word(VersionBytes + TwoNumbers)
 	}
-	return *v.word(VersionBytes)
+	return *v.lease()
 }
 
 // ValueLen returns the length of the value.
@@ -188,14 +224,7 @@ func (v *Version) Bytes() []byte {
 	if v.Flags&IsApart != 0 {
 		return unsafe.Slice(v.apart().value, v.ValueLen())
 	}
-	at := VersionBytes
-	if v.Flags&isRewritten != 0 {
-		at += TwoNumbers
-	}
-	if v.Flags&hasLease != 0 {
-		at += oneNumber
-	}
-	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(v), at)), v.ValueLen())
+	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(v), v.valueOffset())), v.ValueLen())
 }
 
 // Fill writes the item into an empty message.

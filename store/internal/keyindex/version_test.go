@@ -25,27 +25,32 @@ func filled(v *Version, key string) *trivetpb.Item {
 func TestAVersionSaysWhatItWasGiven(t *testing.T) {
 	const mod = 1 << 40
 	lengths := []int{0, 1, 63, 64, 65, 1000, 4 << 20}
-	for at := MaxRecord - int(VersionBytes) - TwoNumbers - oneNumber - 1; at <= MaxRecord-int(VersionBytes)+1; at++ {
+	for at := LongestCopied - 1; at <= MaxRecord-versionBytes+1; at++ {
 		lengths = append(lengths, at)
 	}
 	all := []Numbers{
 		{mod, 1, 0}, {mod, 1, 7}, {mod, 2, 0}, {2, 1, 0}, {2, 9, 0}, {2, 9, math.MaxUint64}, {2, math.MaxUint64, 1},
 	}
+	before := NewTombstone(nil, 1, 0, false)
+	defer runtime.KeepAlive(before)
 	for _, length := range lengths {
 		value := bytes.Repeat([]byte{0xa5}, length)
-		for _, n := range all {
-			v, name := NewVersion(mod, math.MaxUint32, n, value), fmt.Sprint(length, n)
-			v.Hash = math.MaxUint64 // its neighbours do not change
+		for i := range 2 * len(all) {
+			n, prev := all[i/2], []*Version{nil, before}[i%2]
+			v, name := NewVersion(prev, mod, math.MaxUint32, n, value), fmt.Sprint(length, n)
+			v.KeepHash(math.MaxUint64) // its neighbours do not change
+			require.Same(t, prev, v.Prev(), name)
+			v.ClearPrev()
 			require.Equal(t, &trivetpb.Item{Key: []byte("k"), Value: value, CreateRevision: n.Create, ModRevision: mod, Version: n.Number, Lease: n.Lease}, filled(v, "k"), name)
 			require.Equal(t, length, v.ValueLen(), name)
 			require.Equal(t, length, cap(v.Bytes()), name)
 			require.True(t, v.Live() && !v.Expired(), name)
 			require.EqualValues(t, math.MaxUint32, v.Sub, name)
-			require.Nil(t, v.Prev, name)
+			require.Nil(t, v.Prev(), name)
 		}
 	}
 	for _, expired := range []bool{false, true} {
-		v := NewTombstone(mod, 3, expired)
+		v := NewTombstone(nil, mod, 3, expired)
 		require.False(t, v.Live())
 		require.Equal(t, expired, v.Expired())
 		require.Equal(t, &trivetpb.Item{Key: []byte("k"), Value: []byte{}, ModRevision: mod}, filled(v, "k"))
@@ -107,12 +112,16 @@ func TestRecordsAreOfTheirSize(t *testing.T) {
 // TestTheCollectorDoesNotLookIntoVersions: the previous version lives only while something else
 // keeps it.
 func TestTheCollectorDoesNotLookIntoVersions(t *testing.T) {
-	for _, v := range []*Version{NewVersion(7, 0, Numbers{7, 1, 0}, []byte("v")), NewTombstone(7, 0, false)} {
-		v.Prev = NewVersion(6, 0, Numbers{6, 1, 0}, []byte("v"))
-		behind := weak.Make(v.Prev)
+	for _, deleted := range []bool{false, true} {
+		prev := NewVersion(nil, 6, 0, Numbers{6, 1, 0}, []byte("v"))
+		v := NewVersion(prev, 7, 0, Numbers{6, 2, 0}, []byte("v"))
+		if deleted {
+			v = NewTombstone(prev, 7, 0, false)
+		}
+		behind := weak.Make(prev)
 		runtime.GC()
 		require.Nil(t, behind.Value())
-		v.Prev = nil
+		v.ClearPrev()
 		runtime.KeepAlive(v)
 	}
 }

@@ -84,16 +84,12 @@ func (s *tableShard) Like(hash uint64) *Chain {
 	if s.used == 0 {
 		return nil
 	}
-	low := uint32(hash)
+	low := uint32(hash) & keptHash
 	for i := s.home(low); ; i = s.next(i) {
-		b := &s.buckets[i]
-		for j, h := range b.hashes {
-			if h == low && b.chains[j] != nil {
-				return b.chains[j]
+		for _, slot := range &s.buckets[i] {
+			if slot == 0 || slot.hash() == low {
+				return slot.chain()
 			}
-		}
-		if b.n < bucketChains {
-			return nil
 		}
 	}
 }
