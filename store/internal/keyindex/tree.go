@@ -28,10 +28,12 @@ type node struct {
 	size     int // chains in the leaves below it
 	chains   []*Chain
 	children []*node
+	// room is that of chains. A small node with an array apart would share pages with garbage, and keep them from the system.
+	room [mostChains]*Chain
 }
 
-// mostChains pointers are the largest memory before which the allocator puts no word of its own.
-const mostChains, leastChains = 64, 16
+// With mostChains a node has MaxRecord bytes.
+const mostChains, leastChains = 56, 14
 
 // NewTree returns an empty tree.
 func NewTree() Tree { return Tree{&tree{root: &node{}, owner: new(owner)}} }
@@ -44,7 +46,8 @@ func (t Tree) Copy() Tree {
 
 // newNode returns a node of the tree's own with copies of the slices. Its size is not set.
 func (t *tree) newNode(chains []*Chain, children []*node) *node {
-	n := &node{owner: t.owner, chains: append(make([]*Chain, 0, mostChains), chains...)}
+	n := &node{owner: t.owner}
+	n.chains = append(n.room[:0], chains...)
 	if children != nil {
 		n.children = append(make([]*node, 0, mostChains), children...)
 	}
