@@ -115,6 +115,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	histogram("trivet_apply_duration_seconds", "Time that it took to apply one log entry.", func(f *nodeFigures) raftnode.Histogram { return f.ApplySeconds })
 	counter("trivet_applied_commands_total", "Commands applied.", func(f *nodeFigures) uint64 { return f.AppliedCommands })
 	histogram("trivet_snapshot_duration_seconds", "Time that it took to take one snapshot of the state.", func(f *nodeFigures) raftnode.Histogram { return f.SnapshotSeconds })
+	counter("trivet_snapshot_copied_bytes_total", "Bytes that snapshots have copied from the one before, because their keys had not changed.", func(f *nodeFigures) uint64 { return f.SnapshotCopiedBytes })
 	counter("trivet_snapshot_failures_total", "Snapshots that could not be taken.", func(f *nodeFigures) uint64 { return f.SnapshotFailures })
 	counter("trivet_snapshots_restored_total", "Times that the state was replaced by a snapshot, at the start or by the leader's.", func(f *nodeFigures) uint64 { return f.SnapshotsRestored })
 	gauge("trivet_snapshot_size_bytes", "Size of the newest snapshot on disk.", func(f *nodeFigures) float64 { return float64(f.SnapshotBytes) })

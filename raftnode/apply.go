@@ -25,6 +25,8 @@ type fsm struct {
 	decoder trivetpb.Decoder
 	// deadline is the state's nearest one, as keepTime was last told.
 	deadline uint64
+	// written is the last snapshot. It belongs to the goroutine of raft that takes them.
+	written writtenSnapshot
 }
 
 var (
@@ -142,18 +144,37 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fsmSnapshot{view, func(w io.Writer) io.Writer {
-		return newPacer(w, f.n.served, f.n.snapshots.late, f.n.ctx.Done())
-	}}, nil
+	return fsmSnapshot{view, func(sink raft.SnapshotSink) error { return f.write(view, sink) }}, nil
+}
+
+// writtenSnapshot is one that this process has taken, of which the next one copies what has not changed.
+type writtenSnapshot struct {
+	id     string
+	layout *store.SnapshotLayout
+}
+
+func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
+	n := f.n
+	var last io.ReaderAt
+	if file := n.snaps.openState(f.written.id); file != nil {
+		defer file.Close()
+		last = file
+	}
+	layout, err := view.WriteSnapshotAfter(newPacer(sink, n.served, n.snapshots.late, n.ctx.Done()), f.written.layout, last)
+	if err == nil {
+		f.written = writtenSnapshot{sink.ID(), layout}
+		n.counters.snapshotCopied.Add(uint64(layout.CopiedBytes))
+	}
+	return err
 }
 
 type fsmSnapshot struct {
-	view *store.View
-	pace func(io.Writer) io.Writer
+	view  *store.View
+	write func(raft.SnapshotSink) error
 }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.view.WriteSnapshot(s.pace(sink)); err != nil {
+	if err := s.write(sink); err != nil {
 		sink.Cancel()
 		return err
 	}

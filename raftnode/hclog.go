@@ -54,7 +54,7 @@ func (l *raftLog) level(level hclog.Level) slog.Level {
 
 func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	to := l.level(level)
-	if to == slog.LevelWarn && l.repeats(msg, args) {
+	if to == slog.LevelWarn && (needsSnapshot(msg, args) || l.repeats(msg, args)) {
 		to = slog.LevelDebug
 	}
 	if !l.to.Enabled(context.Background(), to) {
@@ -73,6 +73,11 @@ func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 		}
 	}
 	l.to.Log(context.Background(), to, msg, args...)
+}
+
+// needsSnapshot reports whether raft only says that a follower is behind the log, and gets a snapshot.
+func needsSnapshot(msg string, args []any) bool {
+	return msg == "failed to get log" && len(args) > 0 && args[len(args)-1] == any(raft.ErrLogNotFound)
 }
 
 // withoutFolders is what of an argument is of use to a reader of the log.

@@ -278,5 +278,5 @@ func (f *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fsmSnapshot{view, func(w io.Writer) io.Writer { return w }}, nil
+	return fsmSnapshot{view, func(sink raft.SnapshotSink) error { return view.WriteSnapshot(sink) }}, nil
 }

@@ -43,6 +43,8 @@ type snapshotStore struct {
 	stopped <-chan struct{}
 	// bytes is the size of the newest one's state; 0 for none.
 	bytes atomic.Int64
+	// begun is the greatest index of one that was begun. Beyond what is applied, it is the leader's. It changes under mu.
+	begun atomic.Uint64
 
 	mu     sync.Mutex
 	err    error                // the last failure, for Open's message: raft logs it and drops it
@@ -128,6 +130,15 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, &snapshotReader{ReadCloser: r, closed: sync.OnceFunc(func() { s.read(id, -1) })}, nil
 }
 
+// openState opens the file of a snapshot without checking it; nil if there is none. It may shrink while it is read.
+func (s *snapshotStore) openState(id string) *os.File {
+	if id == "" {
+		return nil
+	}
+	file, _ := os.Open(filepath.Join(s.where, id, "state.bin"))
+	return file
+}
+
 // read counts a reader of a snapshot, or one less, and returns how many there are.
 func (s *snapshotStore) read(id string, n int) int {
 	s.mu.Lock()
@@ -175,6 +186,9 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	if err != nil {
 		return nil, err
 	}
+	s.mu.Lock()
+	s.begun.Store(max(index, s.begun.Load()))
+	s.mu.Unlock()
 	return &snapshotSink{SnapshotSink: sink, stopped: s.stopped, states: s.states, closed: func(size int64) {
 		s.bytes.Store(size)
 		s.taken(index, term)

@@ -8,6 +8,7 @@ import (
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -129,5 +130,22 @@ func TestSimSnapshotOverAConfiguration(t *testing.T) {
 		require.False(t, raftconf.HasServer(old.configuration(), "n4"))
 		require.Equal(t, old.configuration(), old.confs.Known().Newest)
 		s.converge()
+	})
+}
+
+// A member is not ready from when the leader's snapshot begins to arrive until it is that far. Its own snapshots do not count.
+func TestSimNotReadyWhileASnapshotArrives(t *testing.T) {
+	runSim(t, 3, func(*Config) {}, func(s *sim) {
+		leader, behind := s.leader(), s.followers()[0]
+		s.converge()
+		require.NoError(t, behind.snapshot())
+		require.Empty(t, behind.Ready(0))
+		sink, err := behind.snaps.Create(raft.SnapshotVersionMax, behind.store.Index()+1, leader.Term(), raft.Configuration{}, 0, behind.transport)
+		require.NoError(t, err)
+		require.NoError(t, sink.Cancel())
+		require.Equal(t, []string{"it is so far behind that it takes the leader's snapshot"}, behind.Ready(0))
+		require.Nil(t, simPut(leader, "k", "v", time.Second))
+		s.converge()
+		require.Empty(t, behind.Ready(0))
 	})
 }

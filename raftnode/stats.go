@@ -80,6 +80,8 @@ type Stats struct {
 	SnapshotSeconds                     Histogram
 	SnapshotFailures, SnapshotsRestored uint64
 	SnapshotBytes                       int64
+	// SnapshotCopiedBytes counts what snapshots have copied from the one before, because it had not changed.
+	SnapshotCopiedBytes uint64
 
 	// Confirmations counts the read index rounds of the leader that succeeded,
 	// ConfirmationsFailed the others; Asks and AsksFailed the requests of a
@@ -138,6 +140,7 @@ type counters struct {
 	appendedEntries, appendedBytes       atomic.Uint64
 	appliedCommands                      atomic.Uint64
 	snapshotFailures, snapshotsRestored  atomic.Uint64
+	snapshotCopied                       atomic.Uint64
 	confirms, confirmsFailed             atomic.Uint64
 	asks, asksFailed                     atomic.Uint64
 	confirmedByAsker                     atomic.Uint64
@@ -229,7 +232,7 @@ func (n *Node) Stats() Stats {
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),
 		SnapshotSeconds: c.snapshots.seconds(), SnapshotFailures: c.snapshotFailures.Load(),
-		SnapshotsRestored: c.snapshotsRestored.Load(), SnapshotBytes: n.snaps.bytes.Load(),
+		SnapshotsRestored: c.snapshotsRestored.Load(), SnapshotBytes: n.snaps.bytes.Load(), SnapshotCopiedBytes: c.snapshotCopied.Load(),
 		Confirmations: c.confirms.Load(), ConfirmationsFailed: c.confirmsFailed.Load(),
 		Asks: c.asks.Load(), AsksFailed: c.asksFailed.Load(),
 		ConfirmedByAsker: c.confirmedByAsker.Load(),

@@ -214,7 +214,7 @@ const defaultMaxLag = 1000
 
 // Ready returns the reasons why this node cannot serve now; none: it can. It
 // can while it knows a leader, has applied all but maxLag (0: 1,000) of the
-// entries that it knows to be committed, and is not stopping. If it knows no
+// entries that it knows to be committed, takes no snapshot from the leader, and is not stopping. If it knows no
 // leader, why others refuse it is among the reasons.
 func (n *Node) Ready(maxLag uint64) []string {
 	if maxLag == 0 {
@@ -234,10 +234,12 @@ func (n *Node) Ready(maxLag uint64) []string {
 		reasons = append(reasons, "no leader is known")
 		reasons = append(reasons, n.port.Refusals()...)
 	}
-	commit, applied := n.raft.CommitIndex(), n.store.Index()
+	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
 	switch lag := commit - min(commit, applied); {
 	case applied == 0:
 		reasons = append(reasons, "nothing has been applied yet")
+	case snapshot > applied: // raft tells it of no commit meanwhile
+		reasons = append(reasons, "it is so far behind that it takes the leader's snapshot")
 	case lag > maxLag:
 		reasons = append(reasons, fmt.Sprintf("%d committed entries are not applied yet, and no more than %d may be", lag, maxLag))
 	}

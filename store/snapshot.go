@@ -25,7 +25,8 @@ import (
 // everything before it. (CRC-32C would always find a single short burst of errors. But of all other
 // errors in a file of gigabytes it misses one in 2^32, and xxhash64 one in 2^64, while being
 // faster. Neither protects against somebody who changes a file on purpose; but whoever may restore
-// a snapshot may write anything.) zstd's own checksum is off.
+// a snapshot may write anything.) zstd's own checksum is off. There may be several of its frames
+// (snapshotpieces.go).
 //
 // A record is a uvarint with its length in bytes, and a SnapshotRecord of that length. The order
 // is:
@@ -80,6 +81,11 @@ func BeginsSnapshot(r io.Reader) bool {
 // WriteSnapshot writes the whole state as of when the View was opened, with its retained history,
 // whatever revision the View reads at. Entries can be applied meanwhile. The error is w's.
 func (v *View) WriteSnapshot(w io.Writer) error {
+	return v.writeFile(w, func(enc *zstd.Encoder, _ io.Writer) error { return v.writeRecords(enc) })
+}
+
+// writeFile writes what is around the records. records writes those through enc, which writes to file.
+func (v *View) writeFile(w io.Writer, records func(enc *zstd.Encoder, file io.Writer) error) error {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
 	sum := xxhash.New()
@@ -97,7 +103,7 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 	if err != nil {
 		return fmt.Errorf("store: write snapshot: %w", err)
 	}
-	if err := v.writeRecords(enc); err != nil {
+	if err := records(enc, file); err != nil {
 		_ = enc.Close() // the first error is the one to return
 		return fmt.Errorf("store: write snapshot: %w", err)
 	}
@@ -112,35 +118,27 @@ func (v *View) WriteSnapshot(w io.Writer) error {
 
 // writeRecords writes the records, before compression.
 func (v *View) writeRecords(w io.Writer) error {
-	out := recordWriter{w: w}
+	out := &recordWriter{w: w}
+	return v.writeAround(out, func() {
+		v.eachRetained("", "", func(key string, versions []*keyindex.Version) bool {
+			out.writeVersions(key, versions)
+			return out.err == nil
+		})
+	})
+}
+
+// writeAround writes all records, and has versions write those of the keys.
+func (v *View) writeAround(out *recordWriter, versions func()) error {
 	out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Header{Header: v.snapshotHeader()}})
-
-	v.writeLeases(&out)
-
-	record := &trivetpb.SnapshotRecord{}
-	oneof := &trivetpb.SnapshotRecord_Version{Version: &trivetpb.SnapshotVersion{}}
-	record.Record = oneof
-	var versions []*keyindex.Version // of one key, newest first
-	newest := func(c *keyindex.Chain) *keyindex.Version { return c.At(v.stats.Revision) }
-	write := func(c *keyindex.Chain, at *keyindex.Version) bool {
-		versions = v.retained(at, versions[:0])
-		for i := len(versions) - 1; i >= 0; i-- {
-			fillSnapshotVersion(oneof.Version, c.Key(), versions[i])
-			out.write(record)
-		}
-		return out.err == nil
-	}
-	var keys ahead
-	v.tree.Scan(func(c *keyindex.Chain) bool { return !keys.add(c) || keys.visit(newest, write) })
-	keys.visit(newest, write)
-
+	v.writeLeases(out)
+	versions()
 	first := v.stats.CompactRevision + 1
 	for _, run := range v.runs {
 		// The first run may begin with revisions that are not retained.
 		clock := &trivetpb.SnapshotClock{Revision: max(run.revision, first), ClockMs: run.clockMS}
 		out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Clock{Clock: clock}})
 	}
-	v.writeRest(&out)
+	v.writeRest(out)
 	footer := &trivetpb.SnapshotFooter{Records: out.records}
 	out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Footer{Footer: footer}})
 	return out.flush()
@@ -164,6 +162,23 @@ func (v *View) snapshotHeader() *trivetpb.SnapshotHeader {
 		NextToken: v.rest.nextToken,
 		HadTokens: v.rest.hadAPITokens,
 	}
+}
+
+// eachRetained calls visit for the keys from start to before end ("" is no end) that have retained versions, until it returns false. The
+// versions are newest first, and their slice is used again.
+func (v *View) eachRetained(start, end string, visit func(key string, versions []*keyindex.Version) bool) {
+	var versions []*keyindex.Version
+	newest := func(c *keyindex.Chain) *keyindex.Version { return c.At(v.stats.Revision) }
+	each := func(c *keyindex.Chain, at *keyindex.Version) bool {
+		if end != "" && c.Key() >= end {
+			return false
+		}
+		versions = v.retained(at, versions[:0])
+		return len(versions) == 0 || visit(c.Key(), versions)
+	}
+	var keys ahead
+	v.tree.Ascend(start, func(c *keyindex.Chain) bool { return !keys.add(c) || keys.visit(newest, each) })
+	keys.visit(newest, each)
 }
 
 // retained appends the versions of a key that the history had when the View was opened, newest
@@ -199,7 +214,24 @@ type recordWriter struct {
 	w       io.Writer
 	buf     []byte
 	records uint64
+	bytes   int // of records
 	err     error
+	// version is used for each one; nil before the first.
+	version *trivetpb.SnapshotRecord
+}
+
+// flushBytes is how much is written at a time.
+const flushBytes = 64 << 10
+
+// writeVersions writes those of a key, which are given newest first.
+func (w *recordWriter) writeVersions(key string, versions []*keyindex.Version) {
+	if w.version == nil {
+		w.version = &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Version{Version: &trivetpb.SnapshotVersion{}}}
+	}
+	for i := len(versions) - 1; i >= 0; i-- {
+		fillSnapshotVersion(w.version.GetVersion(), key, versions[i])
+		w.write(w.version)
+	}
 }
 
 func (w *recordWriter) write(r *trivetpb.SnapshotRecord) {
@@ -215,7 +247,8 @@ func (w *recordWriter) write(r *trivetpb.SnapshotRecord) {
 		return
 	}
 	w.records++
-	if len(w.buf) >= 64<<10 {
+	w.bytes += size
+	if len(w.buf) >= flushBytes {
 		_ = w.flush() // the error stays in w.err
 	}
 }

@@ -1,0 +1,175 @@
+package store
+
+import (
+	"io"
+	"slices"
+	"strings"
+	"weak"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/klauspost/compress/zstd"
+
+	"trivet/internal/mutant"
+	"trivet/store/internal/keyindex"
+)
+
+// A snapshot need not encode and compress again what has not changed since the last one. Its versions are in pieces, each a range of keys in
+// a frame of zstd of its own, and a piece whose keys are as they were is copied from the last file. Frames that follow each other are one
+// stream (RFC 8878, section 3), so the format is the same, and each file stands by itself.
+//
+// A piece is settled if each of its keys has a single record, of a live version. Say it was written at revision r. It is
+// unchanged if, in the same state, its range now has as many keys with records, each with a single live version of revision r or
+// older. For such a version was its key's newest at r too, and so is in the piece; versions never change; and there are no others in it.
+
+// pieceBytes is the size of the records at which a piece ends. One of less than a quarter is not copied, or they would become ever smaller.
+const pieceBytes = 1 << 20
+
+// SnapshotLayout says what a later snapshot may copy from the file of one. It never changes.
+type SnapshotLayout struct {
+	// CopiedBytes is how many bytes of the file were copied from the one before.
+	CopiedBytes int64
+
+	// state is replaced by a restore, after which old revisions mean something else.
+	state    weak.Pointer[state]
+	revision uint64
+	settled  []piece // by key
+}
+
+// piece is the records of the keys from first to last.
+type piece struct {
+	first, last   string
+	keys, records uint64
+	// Its frame in the file:
+	offset, size int64
+	sum          uint64
+}
+
+// WriteSnapshotAfter is WriteSnapshot, and copies what has not changed from file, for which an earlier call has returned last. Either may be nil.
+// What cannot be read from file, or is not as it was written, is encoded anew.
+func (v *View) WriteSnapshotAfter(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
+	return v.writePieces(w, last, file, pieceBytes)
+}
+
+func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, most int) (*SnapshotLayout, error) {
+	p := &pieceWriter{view: v, most: most, layout: &SnapshotLayout{state: weak.Make(v.state), revision: v.stats.Revision}}
+	if last == nil || file == nil || last.state != p.layout.state || last.revision > p.layout.revision {
+		last = &SnapshotLayout{}
+	}
+	err := v.writeFile(w, func(enc *zstd.Encoder, to io.Writer) error {
+		p.enc, p.out.w, p.file = enc, enc, frameWriter{w: to, offset: int64(snapshotPreludeBytes), sum: xxhash.New()}
+		enc.Reset(&p.file)
+		return v.writeAround(&p.out, func() { p.writeVersions(last, file) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	return p.layout, nil
+}
+
+// pieceWriter writes versions in pieces. Its errors are in out.
+type pieceWriter struct {
+	view   *View
+	most   int
+	layout *SnapshotLayout
+	// Records go through out and enc to file.
+	out  recordWriter
+	enc  *zstd.Encoder
+	file frameWriter
+	// now is the piece that is being written.
+	now piece
+}
+
+// frameWriter knows the place and the checksum of what was written since the last frame ended.
+type frameWriter struct {
+	w            io.Writer
+	offset, size int64
+	sum          *xxhash.Digest
+}
+
+func (f *frameWriter) Write(b []byte) (int, error) {
+	_, _ = f.sum.Write(b)
+	f.size += int64(len(b))
+	return f.w.Write(b)
+}
+
+func (p *pieceWriter) writeVersions(last *SnapshotLayout, file io.ReaderAt) {
+	p.endPiece() // what comes before the versions
+	from := ""
+	var frame []byte
+	for _, old := range last.settled {
+		p.encode(from, old.first)
+		if from = old.first; p.out.err != nil || !p.view.unchanged(old, last.revision) {
+			continue
+		}
+		frame = slices.Grow(frame[:0], int(old.size))[:old.size]
+		if n, _ := file.ReadAt(frame, old.offset); n == len(frame) && xxhash.Sum64(frame) == old.sum {
+			p.copy(old, frame)
+			from = old.last + "\x00"
+		}
+	}
+	p.encode(from, "")
+	p.endPiece()
+}
+
+// unchanged reports whether a settled piece that was written at the revision would have the same records now.
+func (v *View) unchanged(p piece, revision uint64) bool {
+	keys, same := uint64(0), true
+	v.eachRetained(p.first, p.last+"\x00", func(_ string, versions []*keyindex.Version) bool {
+		keys++
+		same = len(versions) == 1 && (versions[0].Mod <= revision || mutant.On("piece-overwritten"))
+		return same
+	})
+	return same && (keys == p.keys || mutant.On("piece-deleted"))
+}
+
+// encode writes the versions of the keys from start to before end; "" is no end.
+func (p *pieceWriter) encode(start, end string) {
+	p.view.eachRetained(start, end, func(key string, versions []*keyindex.Version) bool {
+		if p.now.keys++; p.now.keys == 1 {
+			p.now.first = key
+		}
+		p.now.last = key
+		p.now.records += uint64(len(versions))
+		if p.out.writeVersions(key, versions); p.out.bytes >= p.most {
+			p.endPiece()
+		}
+		return p.out.err == nil
+	})
+}
+
+// endPiece ends the frame of what was encoded, if anything was.
+func (p *pieceWriter) endPiece() {
+	if p.out.bytes == 0 || p.out.flush() != nil {
+		return
+	}
+	p.out.err = p.enc.Close()
+	p.enc.Reset(&p.file)
+	// A tombstone is retained with the version before it, so a single record is of a live one.
+	p.endFrame(p.now, p.now.keys > 0 && p.now.records == p.now.keys && p.out.bytes >= p.most/4)
+	p.now, p.out.bytes = piece{}, 0
+}
+
+// copy writes the frame of an old piece.
+func (p *pieceWriter) copy(old piece, frame []byte) {
+	p.endPiece()
+	for part := range slices.Chunk(frame, flushBytes) { // the caller may pause between two writes
+		if p.out.err == nil {
+			_, p.out.err = p.file.Write(part)
+		}
+	}
+	p.out.records += old.records
+	p.layout.CopiedBytes += old.size
+	p.endFrame(old, true)
+}
+
+func (p *pieceWriter) endFrame(of piece, settled bool) {
+	f := &p.file
+	if settled {
+		// A key of the store's would keep its chain and its value alive.
+		of.first, of.last = strings.Clone(of.first), strings.Clone(of.last)
+		of.offset, of.size, of.sum = f.offset, f.size, f.sum.Sum64()
+		p.layout.settled = append(p.layout.settled, of)
+	}
+	f.offset, f.size = f.offset+f.size, 0
+	f.sum.Reset()
+}
