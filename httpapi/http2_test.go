@@ -288,6 +288,7 @@ func TestBadRequestsOverHTTP2(t *testing.T) {
 		{put + " Accept=x", "ab", malformed}, {put + " accept=x\ny", "ab", malformed}, {put + " transfer-encoding=chunked", "ab", malformed},
 		{put + " :path=/v1/kv/b", "ab", malformed}, {put + " :status=200", "ab", malformed}, {"accept=x " + put, "ab", malformed},
 		{":method=GET :scheme=http", "", malformed}, {":method=CONNECT :authority=x", "", malformed},
+		{":method=DELETE :scheme=http :authority=x :path=/v1/kv/a content-length=5", "", malformed},
 		{put + "%zz", "ab", "400"}, {put + strings.Repeat(" x=a", 1000), "ab", "431"},
 		{put + " content-length=3", "ab…", "400"}, {put, "ab…", "400"}, // the rest does not come
 		{":method=GET :scheme=http :path=/v1/kv/a host=x", "", "404"}, {put + " content-length=2", "ab", "201"},
@@ -324,4 +325,27 @@ func TestLeaveOverHTTP2(t *testing.T) {
 	d.srv.leaving.Store(true)
 	require.Equal(t, http.StatusCreated, d.do("PUT", "/v1/kv/k", "v").status)
 	require.Eventually(t, func() bool { return d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
+}
+
+// A request that is on its way when the server stops is answered.
+func TestAFirstRequestDuringShutdownOverHTTP2(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	d.srv.Drain()
+	d.srv.http2.Retire() // how Shutdown begins
+	c := d.dial()
+	var sent bytes.Buffer
+	frames := http2.NewFramer(&sent, c.in)
+	require.NoError(t, frames.WriteSettings())
+	require.NoError(t, frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82, 0x86, 0x84}, EndHeaders: true, EndStream: true}))
+	c.send(http2.ClientPreface + sent.String())
+	for told := false; ; {
+		f, err := frames.ReadFrame()
+		require.NoError(t, err)
+		if away, ok := f.(*http2.GoAwayFrame); ok {
+			told = away.LastStreamID >= 1
+		} else if f.Header().Type == http2.FrameHeaders {
+			require.True(t, told)
+			return
+		}
+	}
 }

@@ -93,8 +93,9 @@ func (c *http2Conn) Open(hc *h2.Conn, head *h2.Head) {
 	case head.TooLong:
 		s.refused = c.conn.srv.headersTooLarge()
 	case !wellFormed:
-		s.refused = badRequest("the header fields break the rules of HTTP/2: send names in lower case, and no Connection, Upgrade, TE or Transfer-Encoding")
-	case head.Last && h.length > 0 && (h.method == http.MethodPut || h.method == http.MethodPost):
+		s.refused = badRequest("the header fields break the rules of HTTP/2: it takes one :method, :scheme and :path, names in lower case, " +
+			"a Content-Length in digits, and no fields about the connection")
+	case head.Last && h.length > 0 && h.method != http.MethodGet && h.method != http.MethodHead: // those, net/http serves too
 		s.refused = badRequest("the body did not arrive whole")
 	default:
 		r.RequestURI, r.Host, r.Header = h.target, h.authority, h.header

@@ -235,13 +235,15 @@ func (s *Server) Drain() { s.draining.Store(true) }
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
 	s.stop()
-	own := []<-chan struct{}{s.simple.shutdown(), s.http2.Leave()}
+	s.http2.Retire()
+	s.simple.shutdown()
 	if err := s.http.Shutdown(ctx); err != nil {
 		return errors.Join(err, s.cutOff())
 	}
-	for _, ended := range own {
+	// In this order, because a new connection may yet turn out to be one of HTTP/2.
+	for _, stop := range []func() <-chan struct{}{s.simple.shutdown, s.http2.Stop} {
 		select {
-		case <-ended:
+		case <-stop():
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), s.cutOff())
 		}

@@ -61,6 +61,9 @@ const retainSnapshots = 2
 // unfinished ones, and fails if one cannot be read.
 func openSnapshots(dir string, log *slog.Logger, raftLog hclog.Logger) (raft.SnapshotStore, error) {
 	where := filepath.Join(dir, "snapshots")
+	if err := os.MkdirAll(where, 0o700); err != nil { // raft would let every user read them
+		return nil, err
+	}
 	inner, err := raft.NewFileSnapshotStoreWithLogger(dir, retainSnapshots, raftLog)
 	if err != nil {
 		return nil, fmt.Errorf("snapshots in %s: %w", where, err)

@@ -240,6 +240,8 @@ func (n *Node) Ready(maxLag uint64) []string {
 		reasons = append(reasons, "nothing has been applied yet")
 	case snapshot > applied: // raft tells it of no commit meanwhile
 		reasons = append(reasons, "it is so far behind that it takes the leader's snapshot")
+	case commit == 0: // heartbeats name the leader, and do not say how far the log is
+		reasons = append(reasons, "it has not heard since its start what is committed")
 	case lag > maxLag:
 		reasons = append(reasons, fmt.Sprintf("%d committed entries are not applied yet, and no more than %d may be", lag, maxLag))
 	}

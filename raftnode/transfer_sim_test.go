@@ -39,7 +39,8 @@ func TestSimTransferLeadership(t *testing.T) {
 			time.Sleep(50 * time.Millisecond) // virtual
 			from, to := s.leader(), s.up()[round%len(s.ids)]
 			require.NoError(t, from.TransferLeadership(ctx, to.ID()))
-			require.Equal(t, to.ID(), s.leader().ID())
+			// The old leader's queue hears of the end of its term a moment after raft.
+			require.Equal(t, to.ID(), s.leaderAfter(to.Term()-1).ID())
 			require.Equal(t, to.ID(), from.leaderID(), "whoever asked for it sees it")
 			for s.leader().TransferLeadership(ctx, "") != nil {
 				t.Error("to anybody: failed")

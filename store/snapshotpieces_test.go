@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"testing"
 
@@ -80,6 +81,16 @@ func TestASnapshotCopiesNothingThatIsWrong(t *testing.T) {
 	x.file = x.file[:len(x.file)/2]
 	require.Less(t, x.next(), 0.5, "half a file")
 
+	older := view(t, x.s, 0)
+	for _, key := range []int{500, 0, 0, 0, 0, 0} { // until the history has forgotten the first
+		do(t, x.s, putOp(pieceKey(key), "w"))
+	}
+	x.next()
+	layout, err := older.writePieces(io.Discard, x.layout, bytes.NewReader(x.file), 500)
+	require.NoError(t, err)
+	require.Zero(t, layout.CopiedBytes, "from a later snapshot")
+
+	x = newSeries(t, "v")
 	// These states have the same keys and revisions.
 	require.NoError(t, x.s.Restore(bytes.NewReader(newSeries(t, "w").file)))
 	require.Zero(t, x.next())

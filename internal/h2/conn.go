@@ -161,6 +161,9 @@ func (c *Conn) greet() error {
 		c.goAway(0, http2.ErrCodeNo)
 		return nil
 	}
+	if c.retired {
+		c.askToGo()
+	}
 	return c.nc.SetReadDeadline(time.Time{})
 }
 
@@ -170,15 +173,20 @@ func (c *Conn) goAway(id uint32, code http2.ErrCode) {
 }
 
 // Retire gives the connection up in two steps, so that no stream is lost that begins at the same moment (RFC 9113, section 6.8): the peer is
-// asked to open no more, and a second later they are refused. The connection is closed after the last one.
+// asked to open no more, and half a second later they are refused. The connection is closed after the last one.
 func (c *Conn) Retire() {
 	if c.retired || c.leaving || c.over {
 		return
 	}
-	c.retired = true
+	if c.retired = true; c.greeted {
+		c.askToGo()
+	}
+}
+
+func (c *Conn) askToGo() {
 	c.goAway(largest, http2.ErrCodeNo)
 	c.FlushApart()
-	c.idle.Reset(lingerTime)
+	c.idle.Reset(lingerTime / 2)
 }
 
 // endIfIdle is the function of the timer idle.

@@ -247,18 +247,25 @@ func TestAnIdleConnection(t *testing.T) {
 // Who is answered early is told later to send no more, unless it has stopped by itself.
 func TestAnEarlyAnswer(t *testing.T) {
 	withPeer(t, func(p *peer) {
-		for _, id := range []uint32{1, 3} {
+		for _, id := range []uint32{1, 3, 5} {
+			time.Sleep(time.Millisecond)
 			c := p.open(id)
 			c.do(func() { c.Headers(nil, true) })
 			p.hears(fmt.Sprint("HEADERS ", id, " 0"))
 		}
-		_ = p.WriteData(1, true, nil)
-		time.Sleep(unwantedTime)
-		p.hears("RST_STREAM 3 NO_ERROR")
+		c := p.open(7)
+		c.do(func() { c.Headers(nil, true) })
+		p.hears("HEADERS 7 0; RST_STREAM 7 NO_ERROR") // only so many are remembered
+		_ = p.WriteData(3, true, nil)
+		time.Sleep(2 * unwantedTime)
+		p.hears("RST_STREAM 1 NO_ERROR; RST_STREAM 5 NO_ERROR")
+		_ = p.WriteHeaders(http2.HeadersFrameParam{StreamID: 3, BlockFragment: []byte{0x82}, EndHeaders: true})
+		synctest.Wait()
+		require.Equal(t, "GOAWAY 7 PROTOCOL_ERROR", <-p.frames, "an id is used once")
 	})
 }
 
-// Streams that wait for the connection go on in order, also if one of them ends or its own window is used up.
+// Streams that wait for the connection go on in order, also if one's own window is used up.
 func TestStreamsTakeTurns(t *testing.T) {
 	withPeer(t, func(p *peer) {
 		for i, size := range []int{firstWindow + 10, 2, 3} {
@@ -272,6 +279,27 @@ func TestStreamsTakeTurns(t *testing.T) {
 		_ = p.WriteWindowUpdate(0, 4)
 		p.hears("DATA 1 1; DATA 3 2; DATA 5 1")
 	})
+}
+
+// The turn is not lost with a stream that cannot use it.
+func TestTheTurnIsPassedOn(t *testing.T) {
+	for _, spoil := range []func(*call){(*call).end, func(c *call) { c.window = 0 }} {
+		withPeer(t, func(p *peer) {
+			first, second := p.open(1), p.open(3)
+			for _, c := range []*call{first, second} {
+				c.do(func() {
+					c.conn.window = 0
+					c.Data([]byte{1}, nil, false, time.Time{})
+				})
+				synctest.Wait()
+			}
+			first.do(func() {
+				_ = first.conn.grow(0, 1)
+				spoil(first)
+			})
+			p.hears("DATA 3 1")
+		})
+	}
 }
 
 func TestOldHeadsAreNotKept(t *testing.T) {

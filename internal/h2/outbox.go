@@ -34,7 +34,7 @@ type outbox struct {
 	closing bool
 	// window is how many bytes of data the peer takes on the connection, initial on a new stream.
 	window, initial int64
-	// turn has the streams that wait to send although their own windows would allow more, in order.
+	// turn has the streams that wait to send although their own windows would allow more. One that is woken in vain goes to the back.
 	turn list.List
 	// encoder writes header fields to block.
 	encoder *hpack.Encoder

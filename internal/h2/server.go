@@ -51,10 +51,10 @@ type Server struct {
 	options Options
 	workers workers
 
-	mu     sync.Mutex
-	conns  map[*Conn]struct{}
-	closed bool
-	ended  chan struct{} // closed once closed is set and conns is empty
+	mu               sync.Mutex
+	conns            map[*Conn]struct{}
+	retiring, closed bool
+	ended            chan struct{} // closed once closed is set and conns is empty
 }
 
 // NewServer returns a server without connections.
@@ -72,6 +72,7 @@ func (s *Server) Take(nc net.Conn, read []byte, p Protocol) {
 		return
 	}
 	c := newConn(s, nc, read, p)
+	c.retired = s.retiring
 	s.conns[c] = struct{}{}
 	s.mu.Unlock()
 	go func() {
@@ -96,14 +97,21 @@ func (s *Server) stop() []*Conn {
 	return slices.Collect(maps.Keys(s.conns))
 }
 
-// Leave takes no more connections or streams, and closes each connection after its last stream. The channel is closed when all have
-// ended, with their calls.
-func (s *Server) Leave() <-chan struct{} {
-	for _, c := range s.stop() {
+// Retire is Conn.Retire for all connections, also for those that are taken later.
+func (s *Server) Retire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.retiring = true
+	for c := range s.conns {
 		c.Lock()
-		c.leave()
+		c.Retire()
 		c.Unlock()
 	}
+}
+
+// Stop takes no more connections. The channel is closed when all have ended, with their calls.
+func (s *Server) Stop() <-chan struct{} {
+	s.stop()
 	return s.ended
 }
 
@@ -116,10 +124,15 @@ func (s *Server) Close() {
 	closing.Wait()
 }
 
-// Shutdown is Leave, and returns when all calls have ended. What is left when ctx ends is cut off, and the error is ctx's.
+// Shutdown takes no more connections or streams, and returns when all calls have ended. What is left when ctx ends is cut off, and the error is ctx's.
 func (s *Server) Shutdown(ctx context.Context) error {
+	for _, c := range s.stop() {
+		c.Lock()
+		c.leave()
+		c.Unlock()
+	}
 	select {
-	case <-s.Leave():
+	case <-s.ended:
 		return nil
 	case <-ctx.Done():
 		s.Close()

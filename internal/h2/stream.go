@@ -208,7 +208,7 @@ func (s *Stream) sentAll() {
 	s.end()
 }
 
-// unwantedTime is how long a peer has its answer before it is told not to send the rest of the request (RFC 9113, section 8.1). curl 7.88 drops
+// unwantedTime is how long a peer has its answer at least, and half of how long at most, before it is told not to send the rest of the request (RFC 9113, section 8.1). curl 7.88 drops
 // an answer that arrives together with that.
 const unwantedTime = 250 * time.Millisecond
 

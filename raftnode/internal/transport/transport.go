@@ -254,6 +254,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 			}
 			return t.awaitSynced(req, resp)
 		}
+		// By the time that this arrives it may be long out of date, and a member that has just started would take itself for ready.
+		req.LeaderCommitIndex = 0
 		leads := t.leads.Load()
 		if leads == nil || (*leads)() != req.Term || mutant.On("raft-backoff") {
 			return err

@@ -1,6 +1,9 @@
 package keyindex
 
-import "unsafe"
+import (
+	"math/bits"
+	"unsafe"
+)
 
 // newRecord returns zeroed memory for at least size bytes, at most MaxRecord. Its first word is a
 // pointer, also for the garbage collector, and nothing else in it is. A chain is the beginning of
@@ -23,9 +26,12 @@ func units(size int) int { return (size + 15) / 16 }
 // with pointers, and the size classes are far apart, also for memory without.
 const MaxRecord = 512
 
+const pointerBytes = bits.UintSize / 8
+
 // record is a pointer, followed by bytes and numbers.
 type record[Rest any] struct {
 	_    unsafe.Pointer
+	_    [8 - pointerBytes]byte
 	rest Rest
 }
 
@@ -45,7 +51,7 @@ func maker[Rest any](size int) recordMaker {
 
 // unscanned is a record whose first word is a number for the garbage collector.
 type unscanned[Rest any] struct {
-	_    uintptr
+	_    uint64
 	rest Rest
 }
 

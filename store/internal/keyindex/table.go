@@ -54,7 +54,7 @@ type tableBucket [bucketChains]tableSlot
 type tableSlot uint64
 
 const (
-	addressBits, alignBits = 44, 4
+	addressBits, alignBits = 44, pointerBytes / 8 * 4 // an address of 32 bits fits as it is
 	// keptHash is what a slot has of the lower half of a hash.
 	keptHash = 1<<32 - 1<<(addressBits-32)
 )
