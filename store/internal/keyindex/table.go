@@ -132,11 +132,32 @@ func (t *Table) Fill(chains Tree) {
 			s.buckets = make([]tableBucket, 4*s.used/(3*bucketChains)+1) // three quarters full
 		}
 	}
-	chains.Scan(func(c *Chain) bool {
-		hash := maphash.String(TableSeed, c.Key())
-		t.Shard(hash).Put(uint32(hash), c)
-		return true
-	})
+	group := make([]*Chain, 0, WarmKeys)
+	for c := range chains.Scan {
+		if group = append(group, c); len(group) == WarmKeys {
+			t.putTogether(group)
+			group = group[:0]
+		}
+	}
+	t.putTogether(group)
+}
+
+// putTogether puts up to WarmKeys chains, after it has loaded all of their buckets. The result only keeps the compiler from leaving that out.
+//
+//go:noinline
+func (t *Table) putTogether(chains []*Chain) (sum tableSlot) {
+	var hashes [WarmKeys]uint64
+	for i, c := range chains {
+		hashes[i] = maphash.String(TableSeed, c.Key())
+	}
+	for _, hash := range hashes[:len(chains)] {
+		s := t.Shard(hash)
+		sum += s.buckets[s.home(uint32(hash))][0]
+	}
+	for i, c := range chains {
+		t.Shard(hashes[i]).Put(uint32(hashes[i]), c)
+	}
+	return sum
 }
 
 // Remove removes a chain, which must be in the table.
