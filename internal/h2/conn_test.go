@@ -232,7 +232,7 @@ func TestAnIdleConnection(t *testing.T) {
 		answer(c)
 		time.Sleep(options.IdleTime - 1)
 		p.hears("HEADERS 1 1; RST_STREAM 1 NO_ERROR")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		p.hears("GOAWAY 2147483647 NO_ERROR")
 		c = p.open(3)
 		time.Sleep(time.Minute)

@@ -14,7 +14,7 @@ func TestEveryPingIsAnsweredAndFrequentOnesLater(t *testing.T) {
 		ping(2)
 		time.Sleep(options.PingPause - 1)
 		p.hears("PING 0 1")
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		p.hears("PING 0 2")
 		ping(3)
 		ping(4)

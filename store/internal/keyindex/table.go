@@ -45,7 +45,7 @@ type tableShard struct {
 type tableBucket [bucketChains]tableSlot
 
 // tableSlot is 20 bits of a chain's hash, and its address; 0 if it is empty. Go's heap has addresses of 48 bits (heapAddrBits in
-// runtime/malloc.go) and moves nothing, and chains have sizes that are multiples of 16. With ten million keys, 11 of the 20 bits choose the
+// package runtime) and moves nothing, and chains have sizes that are multiples of 16. With ten million keys, 11 of the 20 bits choose the
 // bucket, and one search in a hundred looks at a chain in vain.
 //
 // For the garbage collector it is a number. It would find nothing here that is not in the tree. But it would read it in the
