@@ -24,7 +24,8 @@
 //
 // The listener accepts the connection (conn.go). simpleconn.go serves it while its requests are
 // simple: common calls on keys, with plain heads, over TCP. From the first other request on,
-// net/http serves it. Both lead to call.serve (server.go), which finds the resource (routes.go),
+// net/http serves it. One that begins as HTTP/2 goes to http2conn.go.
+// All three lead to call.serve (server.go), which finds the resource (routes.go),
 // checks the query (query.go), refuses the request if the node is draining or overloaded, and calls
 // the handler with a call (call.go). The handler writes its answer (respond.go) or returns a problem.
 //

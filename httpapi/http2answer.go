@@ -119,10 +119,7 @@ func (s *http2Stream) send(p []byte, last bool) error {
 func (s *http2Stream) sendHead(last bool) {
 	a, c := &s.out, s.conn
 	a.headSent, s.expects = true, false
-	if now := time.Now(); now.Unix() != c.dateOf {
-		c.dateOf, c.date = now.Unix(), now.UTC().Format(http.TimeFormat)
-	}
-	c.fields = append(c.fields[:0], hpack.HeaderField{Name: ":status", Value: strconv.Itoa(a.status)}, hpack.HeaderField{Name: "date", Value: c.date})
+	c.fields = append(c.fields[:0], hpack.HeaderField{Name: ":status", Value: strconv.Itoa(a.status)}, hpack.HeaderField{Name: "date", Value: c.date.at(time.Now())})
 	for _, f := range a.fields {
 		switch {
 		case f.name == "Connection":

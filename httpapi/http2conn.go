@@ -40,9 +40,7 @@ type http2Conn struct {
 	// blank is what all requests have in common.
 	blank http.Request
 	head  http2Head
-	// date is the value of the Date header for the second dateOf.
-	date   string
-	dateOf int64
+	date  dateHeader
 	// startsLate says that startLate will be called.
 	startsLate bool
 	// fields is room for those of an answer.

@@ -48,6 +48,19 @@ type headWriter interface {
 	writeHead(status int, fields []field, now time.Time)
 }
 
+// dateHeader is the Date of a headWriter's answers, which is formatted once a second.
+type dateHeader struct {
+	second int64
+	value  string
+}
+
+func (d *dateHeader) at(now time.Time) string {
+	if second := now.Unix(); second != d.second {
+		d.second, d.value = second, now.UTC().Format(http.TimeFormat)
+	}
+	return d.value
+}
+
 func (c *call) writeHead(status int) {
 	c.started, c.status = true, int32(status)
 	if c.srv.leaving.Load() || c.srv.draining.Load() {

@@ -16,10 +16,8 @@ type simpleAnswer struct {
 	// writes counts the writes to the connection.
 	writes int
 	// err is the first write error.
-	err error
-	// date is the value of the Date header for the second dateOf.
-	date   [len(http.TimeFormat)]byte
-	dateOf int64
+	err  error
+	date dateHeader
 }
 
 func (a *simpleAnswer) begin() {
@@ -49,7 +47,7 @@ func (s *simpleConn) writeHead(status int, fields []field, now time.Time) {
 	b := append(a.buf.b, "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(append(b, ' '), http.StatusText(status)...)
-	b = append(append(b, "\r\nDate: "...), a.dateAt(now)...)
+	b = append(append(b, "\r\nDate: "...), a.date.at(now)...)
 	a.chunked = status != http.StatusNotModified
 	for _, f := range fields {
 		if f.name == "Content-Length" {
@@ -72,15 +70,6 @@ func (s *simpleConn) writeHead(status int, fields []field, now time.Time) {
 		b = append(b, "\r\nConnection: close"...)
 	}
 	a.buf.b = append(b, "\r\n\r\n"...)
-}
-
-// dateAt returns the value of the Date header.
-func (a *simpleAnswer) dateAt(now time.Time) []byte {
-	if second := now.Unix(); second != a.dateOf {
-		a.dateOf = second
-		now.UTC().AppendFormat(a.date[:0], http.TimeFormat)
-	}
-	return a.date[:]
 }
 
 // Header is part of http.ResponseWriter. It is not used, because a call has its own header fields.
