@@ -7,7 +7,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 )
 
-// WindowStep is less than how many bytes of a stream may be Consumed before the peer hears of it.
+// WindowStep is after how many Consumed bytes of a stream, at the latest, the peer is told that it may send more.
 const WindowStep = 32 << 10
 
 // Receiver is a Protocol's side of a stream. Its methods, except Serve, are called with the connection's lock, and must not wait.
@@ -208,8 +208,8 @@ func (s *Stream) sentAll() {
 	s.end()
 }
 
-// unwantedTime is how long a peer has its answer at least, and half of how long at most, before it is told not to send the rest of the request (RFC 9113, section 8.1). curl 7.88 drops
-// an answer that arrives together with that.
+// unwantedTime is how long a peer has its answer at least, and half of how long at most, before it is told not to send the
+// rest of the request (RFC 9113, section 8.1). curl 7.88 drops an answer that arrives together with that.
 const unwantedTime = 250 * time.Millisecond
 
 func (c *Conn) stopUnwanted() {
