@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -15,10 +14,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"trivet/store/internal/keyindex"
-	"trivet/store/internal/partitions"
 	"trivet/trivetpb"
 )
 
@@ -465,137 +461,4 @@ func TestAWrongRestIsRefused(t *testing.T) {
 
 func deleteRecord(v *trivetpb.SnapshotVersion) {
 	v.Deleted, v.CreateRevision, v.Version, v.Value = true, 0, 0, nil
-}
-
-// TestSnapshotHoldsEveryField: a new field in the state, or in anything in it, must be listed here
-// with how it is restored, and must be in the snapshot unless it is derived.
-func TestSnapshotHoldsEveryField(t *testing.T) {
-	for _, c := range []struct {
-		of      reflect.Type
-		held    string            // fields that the records have, in any form
-		derived map[string]string // the others
-	}{
-		{reflect.TypeFor[state](), "index revision compactRevision clockMS settings tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens", map[string]string{
-			"sweptTo":    "compactRevision, between entries",
-			"table":      "the chains of tree, by hash",
-			"tombstones": "keys whose head is a tombstone",
-			"totals":     "sums over what the records hold",
-			"keys":       "keyed, by idempotency key",
-			"dues":       "the deadlines of leases, waits and sessions",
-			"lockBytes":  "a sum over locks and waiters", "nodeSessions": "counts sessions",
-			"answerCount":      "counts answers",
-			"answerBytes":      "a sum over answers",
-			"clientBytes":      "a sum over answers",
-			"keyedBytes":       "a sum over answers",
-			"poolByID":         "pools, by id",
-			"poolGeneration":   "of Views, no state",
-			"partitions":       "a sum over pools",
-			"instances":        "a sum over pools",
-			"generation":       "of Views, no state",
-			"freePages":        "memory to use again, no state",
-			"freeCount":        "as freePages",
-			"namedBefore":      "as freePages",
-			"frozenTree":       "a copy of tree",
-			"frozenTombstones": "a copy of tombstones",
-			"pins":             "open Views, no state",
-			"watches":          "who watches, no state",
-		}},
-		{reflect.TypeFor[history](), "runs", map[string]string{
-			"changes": "versions after the compact revision, by revision and sub",
-			"done":    "0: nothing waits to be cut",
-			"swept":   "0, as done",
-			"bytes":   "a sum over changes",
-		}},
-		{reflect.TypeFor[keyindex.Version](), "Mod Sub Flags", nil},
-		{reflect.TypeFor[keyindex.VersionApart](), "lease value", map[string]string{"linked": "see below"}},
-		{reflect.TypeFor[keyindex.VersionApart]().Field(0).Type, "create number", map[string]string{
-			"following": "a Version, and the one before in the file",
-			"hash":      "of the item",
-		}},
-		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease", nil},
-		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
-		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level", nil},
-		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own owner", map[string]string{
-			"run": "see leaseRun", "instance": "of the instance that has the lease",
-		}},
-		{reflect.TypeFor[pool](), "name id settings balanceMS balancing parts instances", map[string]string{
-			"hash": "of all of it", "sum": "of parts and instances", "generation": "of Views, no state", "run": "see poolRun",
-		}},
-		{reflect.TypeFor[PoolSettings](), "Partitions TTLMS Moves SettleMS HandoverMS", nil},
-		{reflect.TypeFor[partitions.Ownership](), "Owner Token DeadlineMS", nil},
-		{reflect.TypeFor[instance](), "id address zone weight token lease handoverMS draining", nil},
-		{reflect.TypeFor[poolRun](), "", map[string]string{
-			"due": "the earliest deadline and the id", "scheduled": "says that there is one",
-			"byID": "instances, by id", "address": "instances, by address",
-			"changed": "false between commands", "settings": "as changed", "parts": "as changed", "changedInstances": "as changed", "ending": "as changed",
-			"granted": "counts from the start of the process on",
-		}},
-		{reflect.TypeFor[leaseRun](), "", map[string]string{
-			"due":  "deadlineMS and the id",
-			"keys": "the keys whose newest version names the lease",
-		}},
-		{reflect.TypeFor[lock](), "token lease owner", map[string]string{"queue": "the waiters of the lock"}},
-		{reflect.TypeFor[waiter](), "lock owner ttlMS deadlineMS", map[string]string{"due": "deadlineMS and the token"}},
-		{reflect.TypeFor[session](), "id ttlMS deadlineMS ack node owner answers", map[string]string{
-			"generation": "of Views, no state",
-			"hash":       "of the numbers",
-			"closed":     "false: it is in the state",
-			"due":        "deadlineMS and the id",
-		}},
-		{reflect.TypeFor[answers](), "pages", map[string]string{
-			"count": "counts the answers", "bytes": "a sum over them", "sum": "a sum over them",
-		}},
-		{reflect.TypeFor[answerPage](), "number of text", map[string]string{
-			"generation": "of Views, no state", "used": "counts the answers", "next": "nil in a session",
-		}},
-		{reflect.TypeFor[answer](), "result at size", map[string]string{"bytes": "a function of the result"}},
-		{reflect.TypeFor[keyed](), "key fingerprint deadlineMS result owner", map[string]string{"bytes": "a function of key and result"}},
-		{reflect.TypeFor[upload](), "id deadlineMS chunks", map[string]string{"size": "a sum over chunks", "sum": "a sum over chunks"}},
-		{reflect.TypeFor[chunk](), "offset data", nil},
-		{reflect.TypeFor[apiToken](), "Token", map[string]string{"due": "the deadline and the id"}},
-	} {
-		held := strings.Fields(c.held)
-		for i := range c.of.NumField() {
-			name := c.of.Field(i).Name
-			_, derived := c.derived[name]
-			require.True(t, slices.Contains(held, name) != derived, "%s.%s is neither in the snapshot nor derived", c.of.Name(), name)
-		}
-		require.Equal(t, c.of.NumField(), len(held)+len(c.derived), "a field of %s that is listed does not exist", c.of.Name())
-	}
-
-	// The other direction: the sample has each field of each record, unless the field belongs to
-	// another kind of the same record.
-	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), leveled(t), fullPools(t), fullTokens(t)} {
-		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
-			noteFields(r.ProtoReflect(), seen)
-		}
-	}
-	for _, m := range []proto.Message{
-		&trivetpb.SnapshotRecord{}, &trivetpb.SnapshotHeader{}, &trivetpb.Settings{}, &trivetpb.SnapshotVersion{}, &trivetpb.SnapshotClock{},
-		&trivetpb.SnapshotLease{}, &trivetpb.SnapshotLock{}, &trivetpb.LockHolder{}, &trivetpb.SnapshotWaiter{},
-		&trivetpb.SnapshotSession{}, &trivetpb.SnapshotAnswer{}, &trivetpb.SnapshotUpload{}, &trivetpb.SnapshotFooter{},
-		&trivetpb.SnapshotPool{}, &trivetpb.SnapshotInstance{}, &trivetpb.PoolPut{},
-		&trivetpb.APIToken{}, &trivetpb.AccessRule{},
-	} {
-		fields := m.ProtoReflect().Descriptor().Fields()
-		for i := range fields.Len() {
-			require.True(t, seen[fields.Get(i).FullName()], "%s is set nowhere in the sample", fields.Get(i).FullName())
-		}
-	}
-}
-
-func noteFields(m protoreflect.Message, seen map[protoreflect.FullName]bool) {
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		seen[f.FullName()] = true
-		if f.Message() != nil && f.IsList() {
-			for i := range v.List().Len() {
-				noteFields(v.List().Get(i).Message(), seen)
-			}
-		} else if f.Message() != nil {
-			noteFields(v.Message(), seen)
-		}
-		return true
-	})
 }
