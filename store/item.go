@@ -8,7 +8,7 @@ import (
 )
 
 // ItemOverheadBytes is the size of a live item beside its key and value, as Stats.Bytes and the
-// quota count it. In memory it takes 50 to 85 bytes (keyindex/version.go, keyindex/chain.go,
+// quota count it. In memory it takes 55 to 90 bytes (keyindex/version.go, keyindex/chain.go,
 // keyindex/table.go, keyindex/tree.go; BenchmarkMillion measures it). It was 155 when this number
 // was chosen. It is part of the state machine and must never change.
 const ItemOverheadBytes = 128
