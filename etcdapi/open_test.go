@@ -42,7 +42,9 @@ func serve(t testing.TB, cfg Config) *served {
 		AdvertiseEtcd: "http://" + api.Addr().String(), Logger: quiet,
 	})
 	require.NoError(t, err)
-	cfg.Logger = quiet
+	if cfg.Logger == nil {
+		cfg.Logger = quiet
+	}
 	s, err := New(node, cfg)
 	require.NoError(t, err)
 	ended := make(chan error, 1)

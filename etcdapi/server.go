@@ -200,7 +200,7 @@ func New(node Node, cfg Config) (*Server, error) {
 // Serve serves the listener until Shutdown is called, and closes it. It returns nil after that, otherwise the error that
 // stopped it.
 func (s *Server) Serve(l net.Listener) error {
-	calls, plain := split(l, s.cfg.TLS, &s.conns)
+	calls, plain := split(l, s.cfg.TLS, &s.conns, s.cfg.Logger)
 	ended := make(chan error, 3)
 	go func() { ended <- s.grpc.Serve(s.inside) }()
 	go func() { ended <- s.calls.Serve(calls) }()

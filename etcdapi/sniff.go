@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -19,12 +20,12 @@ const preface = "PRI "
 
 // split accepts connections from l, as many as there are slots for, and passes those with gRPC to the first listener and the others to the
 // second.
-func split(l net.Listener, config *tls.Config, slots *slots) (calls, plain net.Listener) {
+func split(l net.Listener, config *tls.Config, slots *slots, log *slog.Logger) (calls, plain net.Listener) {
 	if config != nil {
 		config = config.Clone()
 		config.GetConfigForClient = protocolsFor(config.Clone())
 	}
-	p := &port{Listener: l, slots: slots, closed: make(chan struct{})}
+	p := &port{Listener: l, slots: slots, withoutTLS: newRefusals(log), closed: make(chan struct{})}
 	c, h := &half{port: p, conns: make(chan net.Conn)}, &half{port: p, conns: make(chan net.Conn)}
 	go p.run(config, c, h)
 	return c, h
@@ -46,10 +47,11 @@ func protocolsFor(config *tls.Config) func(*tls.ClientHelloInfo) (*tls.Config, e
 // port is the listener of both protocols.
 type port struct {
 	net.Listener
-	slots  *slots
-	closed chan struct{}
-	once   sync.Once
-	err    error // set before closed is closed
+	withoutTLS *refusals
+	slots      *slots
+	closed     chan struct{}
+	once       sync.Once
+	err        error // set before closed is closed
 }
 
 func (p *port) run(config *tls.Config, calls, plain *half) {
@@ -89,6 +91,7 @@ func (p *port) run(config *tls.Config, calls, plain *half) {
 				n += more
 			}
 			if err != nil {
+				p.withoutTLS.explain(err)
 				c.Close()
 				return
 			}

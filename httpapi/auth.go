@@ -116,6 +116,9 @@ func (c *call) shownToken() (string, *trivetpb.Problem) {
 		if access.IsSecret(text) && len(values) == 1 {
 			return text, nil
 		}
+		if c.srv.cfg.RequireToken && len(values) == 1 {
+			return "", gate.Unauthenticated("what was given as the token does not begin with tv1.: give the whole line that trivet token create printed, not the token's name or the name of its file")
+		}
 	}
 	if c.srv.cfg.RequireToken {
 		return "", gate.Unauthenticated("the Authorization header has no token of this cluster: send it once, as Bearer tv1.…")

@@ -260,9 +260,10 @@ func TestTokensThatAreNone(t *testing.T) {
 			require.NotContains(t, r.body, text[30:], "the answer has the secret")
 		}
 		// What is no token is for somebody else, unless one is needed.
-		for _, header := range []string{"Authorization: Basic dXNlcjpwYXNz", "Authorization: Bearer eyJhbGciOi"} {
+		for header, advice := range map[string]string{"Authorization: Basic dXNlcjpwYXNz": "as Bearer tv1.", "Authorization: Bearer eyJhbGciOi": "does not begin with tv1."} {
 			r := d.do("GET", "/v1/kv/k", "", header)
 			require.Equal(t, map[bool]int{true: 401, false: 200}[required], r.status, header)
+			require.Equal(t, required, strings.Contains(r.body, advice), r.body)
 		}
 		// The connection knows the good one, which counts for no request that shows another one too, or none.
 		for _, headers := range [][]string{{good, "Authorization: Bearer " + other}, nil} {

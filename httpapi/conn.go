@@ -283,6 +283,19 @@ func parseErrorResponse(p []byte) (status int, text string, ok bool) {
 // unparsedResponse returns the whole response to a request that could not be parsed. The connection
 // is closed after it.
 func (s *Server) unparsedResponse(status int, text string) []byte {
+	status, headers, body := s.unparsedAnswer(status, text)
+	var b bytes.Buffer
+	b.WriteString("HTTP/1.1 " + strconv.Itoa(status) + " " + http.StatusText(status) + "\r\n")
+	for _, h := range headers {
+		b.WriteString(h[0] + ": " + h[1] + "\r\n")
+	}
+	b.WriteString("Connection: close\r\n\r\n")
+	b.Write(body)
+	return b.Bytes()
+}
+
+// unparsedAnswer counts such a request, and returns the status, the names and values of the headers, and the body of its response.
+func (s *Server) unparsedAnswer(status int, text string) (int, [][2]string, []byte) {
 	p := &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: text}
 	if status == http.StatusRequestHeaderFieldsTooLarge {
 		p = s.headersTooLarge()
@@ -302,22 +315,14 @@ func (s *Server) unparsedResponse(status int, text string) []byte {
 	}
 	body := append(appendProblemAs(nil, p, status), '\n')
 	s.metrics.http.unparsed(status)
-	var b bytes.Buffer
-	b.WriteString("HTTP/1.1 " + strconv.Itoa(status) + " " + http.StatusText(status) + "\r\n")
-	for _, h := range [][2]string{
+	return status, [][2]string{
 		{"Trivet-Revision", strconv.FormatUint(s.node.Store().Revision(), 10)},
 		{"Trivet-Node", s.node.ID()},
 		{"Trivet-Cluster", s.node.ClusterID()},
 		{"Cache-Control", noStore},
 		{"Content-Type", problemType},
 		{"Content-Length", strconv.Itoa(len(body))},
-		{"Connection", "close"},
-	} {
-		b.WriteString(h[0] + ": " + h[1] + "\r\n")
-	}
-	b.WriteString("\r\n")
-	b.Write(body)
-	return b.Bytes()
+	}, body
 }
 
 func (s *Server) headersTooLarge() *trivetpb.Problem {

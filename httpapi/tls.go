@@ -1,9 +1,15 @@
 package httpapi
 
 import (
-	"crypto/tls"
-	"errors"
 	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http2/hpack"
+
+	"trivet/internal/h2"
+	"trivet/internal/tlsconn"
 )
 
 // recordHandshake is the first byte of a TLS connection. No HTTP request begins with it.
@@ -12,14 +18,28 @@ const recordHandshake = 0x16
 // isTLS reports whether a caller of a port with plain HTTP has begun a TLS connection.
 func isTLS(first []byte) bool { return len(first) > 1 && first[0] == recordHandshake && first[1] == 3 }
 
+// refusalTime is how long a caller without TLS has to send its request and to take the refusal.
+const refusalTime = 2 * time.Second
+
 // refusePlain answers a caller that has sent plain HTTP to a port with TLS.
 func (s *simpleConn) refusePlain(err error) {
-	var wrong tls.RecordHeaderError
-	if !errors.As(err, &wrong) || wrong.Conn == nil || wrong.RecordHeader[0] < 'A' || wrong.RecordHeader[0] > 'Z' {
+	const text = "the request was plain HTTP: use https:// instead of http://"
+	plain, read := tlsconn.PlainHTTP(err)
+	if plain == nil {
 		return
 	}
-	_, _ = wrong.Conn.Write(s.srv.unparsedResponse(http.StatusUpgradeRequired, "the request was plain HTTP: use https:// instead of http://"))
-	if tcp, ok := wrong.Conn.(halfCloser); ok { // so that the caller can read the answer
+	_ = plain.SetDeadline(time.Now().Add(refusalTime))
+	if h2.Begins(read) {
+		status, headers, body := s.srv.unparsedAnswer(http.StatusUpgradeRequired, text)
+		fields := []hpack.HeaderField{{Name: ":status", Value: strconv.Itoa(status)}}
+		for _, h := range headers {
+			fields = append(fields, hpack.HeaderField{Name: strings.ToLower(h[0]), Value: h[1]})
+		}
+		_ = h2.Refuse(plain, read, fields, body)
+	} else {
+		_, _ = plain.Write(s.srv.unparsedResponse(http.StatusUpgradeRequired, text))
+	}
+	if tcp, ok := plain.(halfCloser); ok { // so that the caller can read the answer
 		s.nc = tcp
 		s.linger()
 	}

@@ -61,6 +61,22 @@ func TestTheOtherProtocol(t *testing.T) {
 	require.Equal(t, 426, r.status)
 	require.Contains(t, r.body, "use https:// instead of http://")
 
+	var h2c http.Protocols
+	h2c.SetUnencryptedHTTP2(true)
+	for proto, protocols := range map[string]*http.Protocols{"HTTP/1.1": nil, "HTTP/2.0": &h2c} {
+		c := &http.Client{Transport: &http.Transport{Protocols: protocols, DisableKeepAlives: true}}
+		for _, size := range []int{0, 30_000} { // more than TLS has read when it gives up
+			resp, err := c.Post("http://"+closed.addr+"/v1/txn?"+strings.Repeat("x", size/10), "text/plain", strings.NewReader(strings.Repeat("v", size)))
+			require.NoError(t, err)
+			body, err := io.ReadAll(resp.Body)
+			require.NoError(t, err)
+			require.NoError(t, resp.Body.Close())
+			require.Equal(t, proto, resp.Proto)
+			require.Equal(t, 426, resp.StatusCode)
+			require.Contains(t, string(body), "use https:// instead of http://")
+		}
+	}
+
 	c := &http.Client{Transport: &http.Transport{TLSClientConfig: caller}}
 	_, err := c.Get("https://" + plain.addr + "/v1/kv/a")
 	require.ErrorContains(t, err, "server gave HTTP response to HTTPS client")

@@ -54,8 +54,12 @@ func (l *raftLog) level(level hclog.Level) slog.Level {
 
 func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	to := l.level(level)
-	if to == slog.LevelWarn && (needsSnapshot(msg, args) || l.repeats(msg, args)) {
+	switch {
+	case to != slog.LevelWarn:
+	case l.repeats(msg, args):
 		to = slog.LevelDebug
+	case missesEntry(msg, args):
+		to = slog.LevelInfo
 	}
 	if !l.to.Enabled(context.Background(), to) {
 		return
@@ -75,8 +79,9 @@ func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	l.to.Log(context.Background(), to, msg, args...)
 }
 
-// needsSnapshot reports whether raft only says that a follower is behind the log, and gets a snapshot.
-func needsSnapshot(msg string, args []any) bool {
+// missesEntry reports whether raft says that an entry is not in the log. That is usual for a follower that is behind and gets a snapshot. But it
+// is also raft's last line before it panics over a gap, and the only one that names the entry.
+func missesEntry(msg string, args []any) bool {
 	return msg == "failed to get log" && len(args) > 0 && args[len(args)-1] == any(raft.ErrLogNotFound)
 }
 

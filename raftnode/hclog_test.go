@@ -33,6 +33,10 @@ func TestRaftLog(t *testing.T) {
 		require.Contains(t, out.String(), "server-id=n3 raft_time=1s", "a line has one time")
 		out.Reset()
 
+		l.Error("failed to get log", "index", 7, "error", raft.ErrLogNotFound)
+		require.Contains(t, out.String(), `level=INFO msg="failed to get log"`)
+		out.Reset()
+
 		for range 100 {
 			l.Error("failed to heartbeat to", "peer", "n2", "error", "refused")
 			l.Error("failed to heartbeat to", "peer", "n3", "error", "refused")

@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"trivet/internal/access"
 	"trivet/internal/certs"
 )
 
@@ -35,7 +35,7 @@ func (c *credentials) addFlags(cmd *cobra.Command) {
 }
 
 // load reads the files. It may be called more than once.
-func (c *credentials) load() error {
+func (c *credentials) load(warnings io.Writer) error {
 	c.token = strings.TrimSpace(c.token) // a variable may have the line end of a file
 	if c.certs != "" {
 		if info, err := os.Stat(c.certs); err != nil || !info.IsDir() {
@@ -67,6 +67,9 @@ func (c *credentials) load() error {
 			return fmt.Errorf("--token-file: %w", err)
 		}
 		c.token = token
+		if warning := exposure(c.tokenFile); warning != "" {
+			fmt.Fprintln(warnings, "trivet:", warning)
+		}
 	}
 	return nil
 }
@@ -86,37 +89,4 @@ func (c *credentials) endpoints() []string {
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return !errors.Is(err, fs.ErrNotExist)
-}
-
-// readWord reads a file with one word, as an editor, a shell or Windows saves it.
-func readWord(path string) (string, error) {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return "", err
-	}
-	text, err := textOf(data)
-	if err != nil {
-		return "", fmt.Errorf("%s: %w", path, err)
-	}
-	fields := strings.Fields(string(text))
-	if len(fields) == 0 {
-		return "", fmt.Errorf("%s is empty, and should have a token", path)
-	}
-	if len(fields) != 1 {
-		return "", fmt.Errorf("%s has %d words, and should have a token alone", path, len(fields))
-	}
-	return fields[0], nil
-}
-
-func readTokenFile(path string) (string, error) {
-	token, err := readWord(path)
-	if err != nil {
-		return "", err
-	}
-	if access.IsSecret(token) {
-		if _, _, err := access.ParseSecret(token); err != nil {
-			return "", fmt.Errorf("%s: %w", path, err)
-		}
-	}
-	return token, nil
 }

@@ -55,7 +55,7 @@ func (f *clusterFlags) check() error {
 	if f.timeout <= 0 {
 		return failf(exitUsage, "--timeout must be more than zero")
 	}
-	if err := f.load(); err != nil {
+	if err := f.load(f.cmd.ErrOrStderr()); err != nil {
 		return withStatus(exitUsage, err)
 	}
 	if named := f.credentials.endpoints(); !f.cmd.Flags().Changed("endpoints") && len(named) > 0 {

@@ -68,7 +68,7 @@ var pages = []page{
 			before: "lose n1 n2 n3 n4; command rm -r certs; unset TRIVET_CERTS; " +
 				"open_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 10.0.0.1:7071 10.0.0.2:7071 10.0.0.3:7071; " +
 				"soon trivet put --endpoints http://10.0.0.3:7071 x y",
-			after: "trivet token list | grep web",
+			after: "trivet token list | grep web && ls -l web.token | grep ^-rw-------",
 		},
 	}},
 	{file: "examples/serviceb/README.md", scenes: map[string]scene{

@@ -85,7 +85,7 @@ func (f *readyFlags) nodes() ([]string, error) {
 		}
 		return f.urls()
 	}
-	if err := f.load(); err != nil {
+	if err := f.load(f.cmd.ErrOrStderr()); err != nil {
 		return nil, withStatus(exitUsage, err)
 	}
 	node, err := localNode(f.api, f.tls != nil)

@@ -165,6 +165,7 @@ func createToken(cmd *cobra.Command, f *clusterFlags, t newTokenJSON, shown func
 	if err != nil {
 		return err
 	}
+	keepSecret(cmd.OutOrStdout())
 	asJSON := f.json
 	f.json = false
 	var made tokenJSON
@@ -402,6 +403,7 @@ Put the token into a file, for --token-file, or into the file token of your
 	_ = cmd.MarkFlagRequired("data")
 	_ = cmd.MarkFlagDirname("data")
 	cmd.RunE = action(exitNo, func(cmd *cobra.Command, _ []string) error {
+		keepSecret(cmd.OutOrStdout())
 		secret, err := resetToken(data)
 		if err != nil {
 			return err

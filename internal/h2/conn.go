@@ -133,14 +133,21 @@ func violation(err error) (http2.ErrCode, bool) {
 	return http2.ErrCodeFrameSize, errors.Is(err, http2.ErrFrameTooLarge)
 }
 
-// greet reads how the peer begins, and says what it may do.
-func (c *Conn) greet() error {
+func readPreface(in io.Reader) error {
 	var preface [len(http2.ClientPreface)]byte
-	if _, err := io.ReadFull(c.in, preface[:]); err != nil {
+	if _, err := io.ReadFull(in, preface[:]); err != nil {
 		return err
 	}
 	if string(preface[:]) != http2.ClientPreface {
 		return errors.New("no preface of HTTP/2")
+	}
+	return nil
+}
+
+// greet reads how the peer begins, and says what it may do.
+func (c *Conn) greet() error {
+	if err := readPreface(c.in); err != nil {
+		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -81,6 +81,9 @@ type below struct {
 	more, long bool
 	in         *bufpool.Buffer
 	left       []byte
+	// plain is what was read of a connection that begins like HTTP; notPlain says that this one does not.
+	plain    []byte
+	notPlain bool
 
 	// mu keeps what is written in order: TLS itself writes alerts beside messages.
 	mu      sync.Mutex
@@ -93,6 +96,14 @@ type below struct {
 func (b *below) NetConn() net.Conn { return b.Conn }
 
 func (b *below) Read(p []byte) (int, error) {
+	n, err := b.read(p)
+	if !b.notPlain {
+		b.keepPlain(p[:n])
+	}
+	return n, err
+}
+
+func (b *below) read(p []byte) (int, error) {
 	if len(b.left) == 0 {
 		size := minRead
 		if b.long {

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+
+	"trivet/internal/access"
+)
+
+// readWord reads a file with one word, as an editor, a shell or Windows saves it.
+func readWord(path string) (string, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	text, err := textOf(data)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	fields := strings.Fields(string(text))
+	if len(fields) == 0 {
+		return "", fmt.Errorf("%s is empty, and should have a token", path)
+	}
+	if len(fields) != 1 {
+		return "", fmt.Errorf("%s has %d words, and should have a token alone", path, len(fields))
+	}
+	return fields[0], nil
+}
+
+func readTokenFile(path string) (string, error) {
+	token, err := readWord(path)
+	if err != nil {
+		return "", err
+	}
+	if access.IsSecret(token) {
+		if _, _, err := access.ParseSecret(token); err != nil {
+			return "", fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return token, nil
+}
+
+// exposure returns a warning if every user of the machine may read a file with a token; "" otherwise. It is no error, because the secrets of a
+// container are mounted like that. A group may share a token.
+func exposure(path string) string {
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // which has no such modes
+		return ""
+	}
+	if folder, err := os.Stat(filepath.Dir(path)); err == nil && folder.Mode()&0o001 == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s can be read by others than its owner (%v): run chmod 600 %s; if somebody may have read it, make a new token and revoke this one", path, info.Mode(), path)
+}
+
+// keepSecret is called before a token is written to out. If that is an empty file that everybody may read, as a shell makes it for >, it
+// becomes its owner's alone.
+func keepSecret(out io.Writer) {
+	f, ok := out.(*os.File)
+	if !ok {
+		return
+	}
+	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 && info.Mode()&0o004 != 0 {
+		_ = f.Chmod(0o600) // if it is another user's, whoever uses the token is warned
+	}
+}

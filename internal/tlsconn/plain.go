@@ -1,0 +1,35 @@
+package tlsconn
+
+import (
+	"bytes"
+	"crypto/tls"
+	"errors"
+	"net"
+)
+
+// PlainHTTP tells whether err, which a read of a server's Conn has returned, is because the caller speaks HTTP without TLS. If so, it returns the
+// connection below TLS, on which the caller can be told, and what was read from that so far, five bytes at least. Otherwise it returns nil.
+func PlainHTTP(err error) (c net.Conn, read []byte) {
+	var wrong tls.RecordHeaderError
+	if !errors.As(err, &wrong) {
+		return nil, nil
+	}
+	b, ok := wrong.Conn.(*below)
+	if !ok || b.plain == nil {
+		return nil, nil
+	}
+	return b.Conn, append(b.plain, b.left...)
+}
+
+// keepPlain keeps what TLS reads if the connection begins like a method of HTTP. That is little: TLS gives up once it has five bytes.
+func (b *below) keepPlain(read []byte) {
+	switch {
+	case len(read) == 0:
+	case b.plain != nil:
+		b.plain = append(b.plain, read...)
+	case read[0] >= 'A' && read[0] <= 'Z':
+		b.plain = bytes.Clone(read)
+	default:
+		b.notPlain = true
+	}
+}
