@@ -25,7 +25,7 @@ func split(l net.Listener, config *tls.Config, slots *slots, log *slog.Logger) (
 		config = config.Clone()
 		config.GetConfigForClient = protocolsFor(config.Clone())
 	}
-	p := &port{Listener: l, slots: slots, withoutTLS: newRefusals(log), closed: make(chan struct{})}
+	p := &port{Listener: l, slots: slots, mismatches: newRefusals(log), closed: make(chan struct{})}
 	c, h := &half{port: p, conns: make(chan net.Conn)}, &half{port: p, conns: make(chan net.Conn)}
 	go p.run(config, c, h)
 	return c, h
@@ -47,7 +47,7 @@ func protocolsFor(config *tls.Config) func(*tls.ClientHelloInfo) (*tls.Config, e
 // port is the listener of both protocols.
 type port struct {
 	net.Listener
-	withoutTLS *refusals
+	mismatches *refusals
 	slots      *slots
 	closed     chan struct{}
 	once       sync.Once
@@ -91,11 +91,12 @@ func (p *port) run(config *tls.Config, calls, plain *half) {
 				n += more
 			}
 			if err != nil {
-				p.withoutTLS.explain(err)
+				p.mismatches.explain(err)
 				c.Close()
 				return
 			}
 			_ = c.SetReadDeadline(time.Time{})
+			p.mismatches.checkPlain(c, first[:n])
 			to := plain
 			if string(first[:n]) == preface {
 				to = calls

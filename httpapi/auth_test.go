@@ -260,7 +260,7 @@ func TestTokensThatAreNone(t *testing.T) {
 			require.NotContains(t, r.body, text[30:], "the answer has the secret")
 		}
 		// What is no token is for somebody else, unless one is needed.
-		for header, advice := range map[string]string{"Authorization: Basic dXNlcjpwYXNz": "as Bearer tv1.", "Authorization: Bearer eyJhbGciOi": "does not begin with tv1."} {
+		for header, advice := range map[string]string{"Authorization: Basic dXNlcjpwYXNz": "as Bearer tv1.", "Authorization: Bearer eyJhbGciOi": "lacks the tv1. that"} {
 			r := d.do("GET", "/v1/kv/k", "", header)
 			require.Equal(t, map[bool]int{true: 401, false: 200}[required], r.status, header)
 			require.Equal(t, required, strings.Contains(r.body, advice), r.body)

@@ -105,7 +105,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	admission, err := s.cfg.Authority.Admit(r)
 	switch {
 	case errors.Is(err, ErrNoAuthority):
-		return &trivetpb.Problem{Code: trivetpb.Code_WRONG_MEMBER, Detail: "this member does not have the key of the cluster's CA: join through a voter"}
+		return &trivetpb.Problem{Code: trivetpb.Code_WRONG_MEMBER, Detail: "this member does not have the key of the cluster's CA: join through a voter whose folder has ca.key"}
 	case err != nil:
 		return badRequest("%v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/gorilla/mux"
+	"golang.org/x/time/rate"
 
 	"trivet/internal/gate"
 	"trivet/internal/h2"
@@ -72,8 +73,10 @@ type Server struct {
 	watching  quota
 	lockWaits quota
 	slowLog   slowLog
-	activity  activity
-	recording sync.Once
+	// refusedTLS keeps the lines of refuseTLS few.
+	refusedTLS rate.Sometimes
+	activity   activity
+	recording  sync.Once
 	// activities is the quota of requests for those.
 	activities quota
 	// snapshots and restores are the quotas for snapshots that are sent and received.
@@ -130,11 +133,12 @@ func New(node Node, cfg Config) (*Server, error) {
 		logs:        quota{limit: maxLogs},
 		activities:  quota{limit: maxActivities},
 
-		gate:     gate.New(node, cfg.RequireToken, cfg.Logger),
-		audited:  gate.NewAudit(cfg.Audit, node.ID()),
-		progress: newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
-		scrapes:  quota{limit: maxScrapes},
-		stopping: make(chan struct{}),
+		refusedTLS: rate.Sometimes{Interval: 10 * time.Second},
+		gate:       gate.New(node, cfg.RequireToken, cfg.Logger),
+		audited:    gate.NewAudit(cfg.Audit, node.ID()),
+		progress:   newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
+		scrapes:    quota{limit: maxScrapes},
+		stopping:   make(chan struct{}),
 
 		recoveredFrom: strings.Join(recoveredFrom(node), ", "),
 	}

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"trivet/internal/tlsconn"
 	"trivet/trivetpb"
 )
 
@@ -114,8 +115,8 @@ func (s *simpleConn) serve() {
 		if n > 0 {
 			rs = s.srv.simpleResource(s.head.target)
 		}
-		if isTLS(s.in[s.at:]) {
-			_, _ = s.nc.Write(s.srv.unparsedResponse(http.StatusBadRequest, "this port speaks plain HTTP, and the request began with TLS: use http:// instead of https://"))
+		if tlsconn.Begins(s.in[s.at:]) {
+			s.refuseTLS()
 			break
 		}
 		if rs == nil {

@@ -12,11 +12,12 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// recordHandshake is the first byte of a TLS connection. No HTTP request begins with it.
-const recordHandshake = 0x16
-
-// isTLS reports whether a caller of a port with plain HTTP has begun a TLS connection.
-func isTLS(first []byte) bool { return len(first) > 1 && first[0] == recordHandshake && first[1] == 3 }
+// refuseTLS answers a caller that has begun TLS at a port without. Most clients cannot show that answer, so it is in the log too.
+func (s *simpleConn) refuseTLS() {
+	const text = "this port speaks plain HTTP, and the request began with TLS: use http:// instead of https://"
+	s.srv.refusedTLS.Do(func() { s.srv.cfg.Logger.Warn(text, "caller", s.nc.RemoteAddr().String()) })
+	_, _ = s.nc.Write(s.srv.unparsedResponse(http.StatusBadRequest, text))
+}
 
 // refusalTime is how long a caller without TLS has to send its request and to take the refusal.
 const refusalTime = 2 * time.Second

@@ -83,7 +83,7 @@ func TestTheOtherProtocol(t *testing.T) {
 	nc, err := net.Dial("tcp", plain.addr)
 	require.NoError(t, err)
 	defer nc.Close()
-	_, err = nc.Write([]byte{recordHandshake, 3, 1, 0, 5, 1, 2, 3, 4, 5})
+	_, err = nc.Write([]byte{0x16, 3, 1, 0, 5, 1, 2, 3, 4, 5})
 	require.NoError(t, err)
 	answer, err := io.ReadAll(nc)
 	require.NoError(t, err)

@@ -117,8 +117,7 @@ func taken(name string) bool {
 const warnEvery = 5 * time.Second
 
 // repeats reports whether a warning was written a moment ago. Its subject is its
-// first argument: the peer, as raft writes them. Warnings and members are few, so
-// what is kept is.
+// first argument: the peer or the index, as raft writes them.
 func (l *raftLog) repeats(msg string, args []any) bool {
 	if len(args) > 1 {
 		msg = fmt.Sprint(msg, args[1])
@@ -126,6 +125,11 @@ func (l *raftLog) repeats(msg string, args []any) bool {
 	now := time.Now()
 	if last, ok := l.said.Load(msg); ok && now.Sub(last.(time.Time)) < warnEvery {
 		return true
+	}
+	for old, last := range l.said.Range {
+		if now.Sub(last.(time.Time)) >= warnEvery {
+			l.said.Delete(old)
+		}
 	}
 	l.said.Store(msg, now)
 	return false

@@ -32,6 +32,8 @@ type closedFlags struct {
 	clientCA        string
 	joinTokenFile   string
 	auditLog        string
+	// joinCertificate is shown to the member that is joined.
+	joinCertificate clientCertificate
 }
 
 // check refuses combinations that make no sense.
@@ -173,9 +175,9 @@ func (f *closedFlags) apiTLS(folder *certs.Folder, hosts []string) (*tls.Config,
 	default:
 		return nil, nil, nil
 	}
-	if now, cert := time.Now(), server.Certificate().Leaf; now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
-		return nil, nil, fmt.Errorf("the API's certificate is valid from %s to %s, and this machine's clock says %s: set the clock, or renew the certificate",
-			cert.NotBefore.Format(time.DateOnly), cert.NotAfter.Format(time.DateOnly), now.Format(time.DateTime))
+	// A replica that was off for long has to run before a voter can renew the certificate of its folder.
+	if err := certs.CheckDates(server.Certificate().Leaf, time.Now()); err != nil && f.tlsCert != "" {
+		return nil, nil, fmt.Errorf("%w: set the clock, or renew the certificate", err)
 	}
 	cfg := &tls.Config{GetCertificate: server.GetCertificate}
 	if f.clientCA != "" {
@@ -209,11 +211,13 @@ type joinAccess struct {
 	token string
 	// tls returns the configuration for connections to a host; nil for the system's.
 	tls func(host string) *tls.Config
+	// certificate is for members with --client-ca; nil for none.
+	certificate *tls.Certificate
 }
 
 // joinToken reads the join token; the zero value if there is none. The token is good for one member, so its
 // file may be gone once that has its certificates.
-func (f *closedFlags) joinToken() (joinAccess, error) {
+func (f *closedFlags) joinToken(log *slog.Logger) (joinAccess, error) {
 	if f.joinTokenFile == "" {
 		return joinAccess{}, nil
 	}
@@ -228,7 +232,10 @@ func (f *closedFlags) joinToken() (joinAccess, error) {
 	if err != nil {
 		return joinAccess{}, fmt.Errorf("--join-token-file: %s: %w", f.joinTokenFile, err)
 	}
-	return joinAccess{token, func(host string) *tls.Config { return certs.Trust(fingerprint, host) }}, nil
+	if warning := exposure(f.joinTokenFile); warning != "" && !certs.Exists(f.certs) { // afterwards it is worth nothing
+		log.Warn(warning)
+	}
+	return joinAccess{token: token, tls: func(host string) *tls.Config { return certs.Trust(fingerprint, host) }}, nil
 }
 
 // endpoints returns the URLs in --join. With a token they are all https://, whatever was typed: the secret
@@ -251,6 +258,7 @@ func (a joinAccess) ask(ctx context.Context, endpoint string, r rawRequest, time
 	if u, err := url.Parse(endpoint); err == nil && a.tls != nil {
 		by.tls = a.tls(u.Hostname())
 	}
+	by.show(a.certificate)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return newRawClient(by).sendOnce(ctx, endpoint, r, timeout)

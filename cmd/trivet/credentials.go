@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"trivet/internal/certs"
 )
@@ -19,7 +20,8 @@ import (
 type credentials struct {
 	// certs is a folder with ca.crt, token and endpoints, each of which may be missing.
 	certs, ca, token, tokenFile string
-	// tls is nil if no CA is given; then the system's are used.
+	certificate                 clientCertificate
+	// tls is nil if neither a CA nor a certificate is given. Without a CA the system's are used.
 	tls *tls.Config
 }
 
@@ -29,6 +31,7 @@ func (c *credentials) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&c.ca, "ca", "", "file with the certificate of the cluster's CA, or of several; instead of that in --certs")
 	flags.StringVar(&c.tokenFile, "token-file", "", "file with the API token; instead of that in --certs")
 	flags.StringVar(&c.token, "token", "", "the API token itself; others may see it in the list of processes, so use TRIVET_TOKEN or --token-file")
+	c.certificate.addFlags(flags, "for nodes")
 	_ = cmd.MarkFlagDirname("certs")
 	_ = cmd.MarkFlagFilename("ca")
 	_ = cmd.MarkFlagFilename("token-file")
@@ -61,6 +64,11 @@ func (c *credentials) load(warnings io.Writer) error {
 		}
 		c.tls = &tls.Config{RootCAs: pool}
 	}
+	certificate, err := c.certificate.read()
+	if err != nil {
+		return err
+	}
+	c.show(certificate)
 	if c.token == "" && c.tokenFile != "" {
 		token, err := readTokenFile(c.tokenFile)
 		if err != nil {
@@ -71,7 +79,46 @@ func (c *credentials) load(warnings io.Writer) error {
 			fmt.Fprintln(warnings, "trivet:", warning)
 		}
 	}
+	if certs.IsJoinToken(c.token) {
+		return errors.New("this is a join token, for trivet serve --join-token-file: commands take one from trivet token create")
+	}
 	return nil
+}
+
+// show has the certificate shown to nodes that ask for one; nil is none.
+func (c *credentials) show(certificate *tls.Certificate) {
+	if certificate == nil {
+		return
+	}
+	if c.tls == nil {
+		c.tls = &tls.Config{}
+	}
+	c.tls.Certificates = []tls.Certificate{*certificate}
+}
+
+// clientCertificate is the files of a certificate that a caller shows.
+type clientCertificate struct{ cert, key string }
+
+func (c *clientCertificate) addFlags(flags *pflag.FlagSet, purpose string) {
+	flags.StringVar(&c.cert, "client-cert", "", "file with a caller's certificate, "+purpose+" with --client-ca")
+	flags.StringVar(&c.key, "client-key", "", "file with the key of --client-cert")
+	_ = cobra.MarkFlagFilename(flags, "client-cert")
+	_ = cobra.MarkFlagFilename(flags, "client-key")
+}
+
+// read returns nil if none is given.
+func (c clientCertificate) read() (*tls.Certificate, error) {
+	if (c.cert == "") != (c.key == "") {
+		return nil, errors.New("--client-cert and --client-key go together")
+	}
+	if c.cert == "" {
+		return nil, nil
+	}
+	pair, err := certs.ReadPair(c.cert, c.key)
+	if err != nil {
+		return nil, fmt.Errorf("--client-cert, --client-key: %w", err)
+	}
+	return &pair, nil
 }
 
 // endpoints returns the nodes that the folder names; nil if it names none.

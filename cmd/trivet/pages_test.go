@@ -65,7 +65,7 @@ var pages = []page{
 		"trivet token join > t\n": {after: "trivet status | grep 'n4 *follower *ok'"},
 		"trivet cert renew ":      {before: "machine=n1", after: `[ "$(trivet status | grep -c ' ok ')" = 4 ]`},
 		"trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3  ": {
-			before: "lose n1 n2 n3 n4; command rm -r certs; unset TRIVET_CERTS; " +
+			before: "lose n1 n2 n3 n4; command rm -r certs; unset TRIVET_CERTS; umask 022; " +
 				"open_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 10.0.0.1:7071 10.0.0.2:7071 10.0.0.3:7071; " +
 				"soon trivet put --endpoints http://10.0.0.3:7071 x y",
 			after: "trivet token list | grep web && ls -l web.token | grep ^-rw-------",

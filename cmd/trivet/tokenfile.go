@@ -51,10 +51,24 @@ func exposure(path string) string {
 	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // which has no such modes
 		return ""
 	}
-	if folder, err := os.Stat(filepath.Dir(path)); err == nil && folder.Mode()&0o001 == 0 {
+	if inClosedFolder(path) {
 		return ""
 	}
 	return fmt.Sprintf("%s can be read by others than its owner (%v): run chmod 600 %s; if somebody may have read it, make a new token and revoke this one", path, info.Mode(), path)
+}
+
+// inClosedFolder reports whether one of the folders above a file keeps other users out.
+func inClosedFolder(path string) bool {
+	path, err := filepath.Abs(path)
+	if err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	for ; err == nil && path != filepath.Dir(path); path = filepath.Dir(path) {
+		if folder, err := os.Stat(filepath.Dir(path)); err == nil && folder.Mode()&0o001 == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // keepSecret is called before a token is written to out. If that is an empty file that everybody may read, as a shell makes it for >, it

@@ -1,3 +1,5 @@
+//go:build unix
+
 package main
 
 import (
@@ -19,10 +21,14 @@ func TestATokenThatOthersCanRead(t *testing.T) {
 		warnings     int
 	}{{0o755, 0o644, 1}, {0o711, 0o444, 1}, {0o755, 0o640, 0}, {0o755, 0o600, 0}, {0o700, 0o644, 0}} {
 		dir := t.TempDir()
+		if inClosedFolder(filepath.Dir(dir)) {
+			t.Skip("no other user gets into the folder for temporary files")
+		}
 		path := filepath.Join(dir, "token")
 		require.NoError(t, os.WriteFile(path, []byte(secret), 0o600))
 		require.NoError(t, os.Chmod(path, c.file))
-		require.NoError(t, os.Chmod(dir, c.folder))
+		require.NoError(t, os.Chmod(dir, 0o755))
+		require.NoError(t, os.Chmod(filepath.Dir(dir), c.folder)) // the test's own
 		for _, given := range []credentials{{certs: dir}, {tokenFile: path}} {
 			var said strings.Builder
 			require.NoError(t, given.load(&said))

@@ -50,7 +50,7 @@ func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) error {
 // node takes it up within a few seconds.
 func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error) {
 	if f.CA.Key == nil {
-		return nil, fmt.Errorf("%s is missing: only the folder of a voter has it; a running replica gets its certificates from a voter by itself", f.path(caKeyFile))
+		return nil, fmt.Errorf("%s is missing: start the member, and it gets its certificates from a voter by itself; or, if it is a voter, copy that file from another one", f.path(caKeyFile))
 	}
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		names = append(Names(cert), names...)
@@ -75,7 +75,7 @@ func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*
 		return nil, forMember(dir, "")
 	}
 	f := &Folder{Dir: dir, CA: &Authority{Cert: from.CA.Cert}}
-	member, err := readPair(f.path(memberCertFile), f.path(memberKeyFile))
+	member, err := ReadPair(f.path(memberCertFile), f.path(memberKeyFile))
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (s *Server) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) 
 }
 
 func (s *Server) reload() error {
-	pair, err := readPair(s.certPath, s.keyPath)
+	pair, err := ReadPair(s.certPath, s.keyPath)
 	if err != nil {
 		return err
 	}
@@ -220,15 +220,20 @@ func (f *Folder) SignRequest(id string, request []byte, now time.Time) ([]byte, 
 // Keep keeps the certificate for callers valid until ctx ends: it is made anew 60 days after it was made,
 // or when it lacks one of the names. elsewhere signs for a folder without the CA's key; it may be nil.
 func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *slog.Logger) {
-	const again = time.Minute
-	for {
+	const soon, again = time.Second, time.Minute
+	for retry := soon; ; {
 		wait := f.untilRenewal(names, time.Now())
 		if wait <= 0 {
-			if err := f.makeAPI(ctx, names, elsewhere); err != nil && ctx.Err() == nil {
+			if err := f.makeAPI(ctx, names, elsewhere); err == nil {
+				f.compareClocks(log)
+				// If the clock of the member that signs is days away from this one's, the new certificate is due at once.
+				wait, retry = max(f.untilRenewal(names, time.Now()), again), soon
+			} else if ctx.Err() == nil {
 				log.Warn("the certificate for callers cannot be renewed yet; trying again", "error", err)
+				wait, retry = retry, min(2*retry, again) // the voters may be starting just now
+			} else {
+				return
 			}
-			// If the clock of the member that signs is days away from this one's, the new certificate is due at once.
-			wait = max(f.untilRenewal(names, time.Now()), again)
 		}
 		select {
 		case <-ctx.Done():
@@ -236,6 +241,24 @@ func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *
 		case <-time.After(min(wait, time.Hour)): // timers may not count the time of a machine that sleeps
 		}
 	}
+}
+
+// compareClocks warns if a certificate that was made just now is not valid here.
+func (f *Folder) compareClocks(log *slog.Logger) {
+	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
+		if err := CheckDates(cert, time.Now()); err != nil {
+			log.Warn("a voter has signed by another clock: set the clock of this machine, or of the voters", "error", err)
+		}
+	}
+}
+
+// CheckDates returns an error with the dates if a certificate for callers is not valid now.
+func CheckDates(cert *x509.Certificate, now time.Time) error {
+	if now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
+		return fmt.Errorf("the API's certificate is valid from %s to %s, and this machine's clock says %s",
+			cert.NotBefore.Format(time.DateOnly), cert.NotAfter.Format(time.DateOnly), now.Format(time.DateTime))
+	}
+	return nil
 }
 
 // untilRenewal returns how long the present certificate will do.

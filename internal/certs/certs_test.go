@@ -79,6 +79,10 @@ func TestFoldersThatAreNotRight(t *testing.T) {
 		"member.key; if somebody may have read it, remove the member, and join it anew": func(t *testing.T, dir string) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o640))
 		},
+		"ca.key; if somebody may have read it, the cluster needs a new CA": func(t *testing.T, dir string) {
+			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o644))
+			require.NoError(t, os.Chmod(dir+"/n1/ca.key", 0o644))
+		},
 		"do not go together": func(t *testing.T, dir string) {
 			require.NoError(t, os.Rename(dir+"/n2/member.key", dir+"/n1/member.key"))
 		},
@@ -117,7 +121,7 @@ func TestCertificatesForCallersStayValid(t *testing.T) {
 	require.NoError(t, os.Remove(replica.path(caKeyFile)))
 	replica = open(t, dir, "n2")
 	_, err := replica.Renew(nil, now)
-	require.ErrorContains(t, err, "only the folder of a voter has it")
+	require.ErrorContains(t, err, "copy that file from another one")
 	asked := 0
 	require.NoError(t, replica.makeAPI(t.Context(), []string{"10.0.0.9"}, func(_ context.Context, request []byte) ([]byte, error) {
 		asked++

@@ -119,8 +119,8 @@ func ReadPool(path string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// readPair returns a certificate with its key, and refuses a key that others can read.
-func readPair(certPath, keyPath string) (tls.Certificate, error) {
+// ReadPair returns a certificate with its key, and refuses a key that others can read.
+func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	cert, err := os.ReadFile(certPath)
 	if err != nil {
 		return tls.Certificate{}, explainRead(certPath, err)
@@ -131,7 +131,7 @@ func readPair(certPath, keyPath string) (tls.Certificate, error) {
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return pair, fmt.Errorf("%s and %s do not go together: %w", certPath, keyPath, err)
+		return pair, fmt.Errorf("%s and %s do not go together (%w): copy both again from where they were made", certPath, keyPath, err)
 	}
 	return pair, nil
 }

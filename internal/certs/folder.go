@@ -132,7 +132,11 @@ func Open(dir, id string) (*Folder, error) {
 		return nil, err
 	}
 	f.CA = &Authority{Cert: cert}
-	if f.Member, err = readPair(f.path(memberCertFile), f.path(memberKeyFile)); err != nil {
+	// If others can read all of the folder, this is the key to tell of.
+	if _, err := readSecret(f.path(caKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if f.Member, err = ReadPair(f.path(memberCertFile), f.path(memberKeyFile)); err != nil {
 		return nil, err
 	}
 	if f.Member.Leaf == nil {
@@ -149,7 +153,7 @@ func Open(dir, id string) (*Folder, error) {
 	} else if got != id {
 		return nil, fmt.Errorf("%s is the folder of member %s, and this is %s: give --certs the folder of %s", dir, got, id, id)
 	}
-	pair, err := readPair(f.path(CAFile), f.path(caKeyFile))
+	pair, err := ReadPair(f.path(CAFile), f.path(caKeyFile))
 	switch {
 	case errors.Is(err, fs.ErrNotExist): // a replica has none
 	case err != nil:

@@ -24,6 +24,9 @@ import (
 // So the new member knows whom it talks to before it tells the secret.
 const joinPrefix = "tvj1."
 
+// IsJoinToken reports whether a text begins like a join token.
+func IsJoinToken(text string) bool { return strings.HasPrefix(text, joinPrefix) }
+
 // JoinToken returns the text of a join token, for an API token and the CA's certificate.
 func JoinToken(ca *x509.Certificate, token string) string {
 	sum := sha256.Sum256(ca.Raw)

@@ -38,7 +38,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 	if found == nil && ask != nil {
 		// It may be new, and this node behind.
 		if !g.Open(tokens) && !g.unknownTokens.Allow() {
-			return nil, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: "too many callers show tokens that this cluster does not have"}
+			return nil, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: "too many callers show tokens that this cluster does not have: check yours, and try again in a second"}
 		}
 		ctx := ask()
 		if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
@@ -53,7 +53,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 		found = tokens.Find(id)
 	}
 	if found == nil || !found.Is(hash) {
-		return nil, Unauthenticated("this cluster has no token %s: it was revoked, has ended, or is of another cluster", access.FormatID(id))
+		return nil, Unauthenticated("this cluster has no token %s: it was revoked, has ended, or is of another cluster; an admin makes a new one with trivet token create (or token join)", access.FormatID(id))
 	}
 	return found, nil
 }
@@ -88,7 +88,7 @@ func (g *Gate) May(caller *access.Token, check func(*access.Token) *trivetpb.Pro
 	}
 	now := g.Tokens().Find(caller.Id)
 	if now == nil {
-		return Unauthenticated("the token %s was revoked, or has ended", access.FormatID(caller.Id))
+		return Unauthenticated("the token %s was revoked, or has ended: an admin makes a new one with trivet token create", access.FormatID(caller.Id))
 	}
 	return check(now)
 }

@@ -35,7 +35,7 @@ func AsksForCertificate(err error) bool {
 		return false
 	}
 	switch op.Err.Error() { // crypto/tls does not export the type
-	case "tls: certificate required", "tls: bad certificate", "tls: unknown certificate authority":
+	case "tls: certificate required", "tls: expired certificate", "tls: bad certificate", "tls: unknown certificate authority":
 		return true
 	}
 	return false
@@ -53,7 +53,7 @@ func Explain(host string, err error, now time.Time) string {
 	case errors.As(err, &untrusted):
 		return "the node's certificate is of a CA that this client does not trust: give it the ca.crt of this cluster (trivet --ca, or Config.TLS in Go)"
 	case errors.As(err, &otherName):
-		return fmt.Sprintf("the node's certificate is for %s, and not for %s: use one of those names in the endpoint, or start the node with --allow-host %s",
+		return fmt.Sprintf("the node's certificate is for %s, and not for %s: use one of those names in the endpoint, or start the node with --allow-host %s (or with a --tls-cert that has the name)",
 			namesOf(otherName.Certificate), host, host)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && invalid.Cert != nil:
 		if now.Before(invalid.Cert.NotBefore) {
@@ -65,7 +65,7 @@ func Explain(host string, err error, now time.Time) string {
 	case errors.As(err, &verification):
 		return "the node's certificate is not accepted: " + verification.Err.Error()
 	case AsksForCertificate(err):
-		return "the node asks its callers for a certificate, and accepts none of this client: give it one of the CA that the node has as --client-ca (Config.TLS in Go)"
+		return "the node asks its callers for a certificate, and accepts none of this client: give it a valid one of the CA that the node has as --client-ca (trivet --client-cert, or Config.TLS in Go)"
 	}
 	return ""
 }

@@ -43,3 +43,16 @@ func TestCallersWithoutTLS(t *testing.T) {
 	require.Equal(t, http.StatusUpgradeRequired, resp.StatusCode)
 	require.Contains(t, string(body), "use https://")
 }
+
+func TestTLSAtAPortWithout(t *testing.T) {
+	t.Parallel()
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	defer log.Close()
+	s := serve(t, Config{Logger: slog.New(slog.NewTextHandler(log, nil))})
+	_, err = tls.Dial("tcp", s.addr, nil)
+	require.Error(t, err)
+	logged, err := os.ReadFile(log.Name())
+	require.NoError(t, err)
+	require.Contains(t, string(logged), "use http://")
+}

@@ -1,0 +1,208 @@
+package main
+
+import (
+	"crypto/tls"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/internal/certs"
+)
+
+// closedSite is a folder with the certificates of a cluster whose first member is n1, and with those of another CA, in own.
+type closedSite struct {
+	t     *testing.T
+	dir   string
+	ports int
+}
+
+func newClosedSite(t *testing.T) *closedSite {
+	t.Parallel()
+	s := &closedSite{t, t.TempDir(), freePorts(t)}
+	s.must("cert init n1=" + s.api(1))
+	s.must("cert init --dir own x=127.0.0.1")
+	return s
+}
+
+func (s *closedSite) api(n int) string { return fmt.Sprint("127.0.0.1:", s.ports+n) }
+
+func (s *closedSite) path(name string) string { return filepath.Join(s.dir, name) }
+
+// run runs trivet with the words of line, and returns all that it has printed.
+func (s *closedSite) run(line string) (string, error) {
+	cmd := exec.CommandContext(s.t.Context(), "trivet", strings.Fields(line)...)
+	cmd.Dir, cmd.Env = s.dir, []string{"TRIVET_CERTS=certs/admin", "TRIVET_TIMEOUT=30s"}
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (s *closedSite) must(line string) string {
+	s.t.Helper()
+	out, err := s.run(line)
+	require.NoError(s.t, err, out)
+	return strings.TrimSpace(out)
+}
+
+func (s *closedSite) refuses(line, why string) {
+	s.t.Helper()
+	out, err := s.run(line)
+	require.Error(s.t, err, out)
+	require.Contains(s.t, out, why)
+}
+
+func (s *closedSite) write(name, text string) {
+	require.NoError(s.t, os.WriteFile(s.path(name), []byte(text), 0o600))
+}
+
+// serveLine starts n1, or another member that joins it with the token in the file t.
+func (s *closedSite) serveLine(n int, flags string) string {
+	peer := fmt.Sprint("127.0.0.1:", s.ports+4+n)
+	begin := "--initial-cluster n1=" + peer
+	if n > 1 {
+		begin = "--join-token-file t --join https://" + s.api(1)
+	}
+	return fmt.Sprintf("serve --id n%[1]d --data data/n%[1]d --certs certs/n%[1]d --api %s --peer %s %s %s", n, s.api(n), peer, begin, flags)
+}
+
+func (s *closedSite) serve(n int, flags string) *process {
+	s.t.Helper()
+	p := startProcess(s.t, s.dir, []string{}, strings.Fields(s.serveLine(n, flags))...)
+	s.t.Cleanup(p.stop)
+	require.NoError(s.t, p.await("listening"))
+	return p
+}
+
+// age gives a folder the certificate for callers that the CA of another would have made a year ago.
+func (s *closedSite) age(folder, signer string) {
+	aged, err := certs.Open(s.path(folder), "")
+	require.NoError(s.t, err)
+	with, err := certs.Open(s.path(signer), "")
+	require.NoError(s.t, err)
+	aged.CA = with.CA
+	_, err = aged.Renew(nil, time.Now().AddDate(-1, 0, 0))
+	require.NoError(s.t, err)
+}
+
+// A voter renews its certificate itself. A replica needs a voter for that, which may come back after it.
+func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
+	s := newClosedSite(t)
+	voter := s.serve(1, "")
+	s.must("put k v")
+	s.write("t", s.must("token join"))
+	replica := s.serve(2, "--role replica")
+	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
+	for _, p := range []*process{replica, voter} {
+		p.signal(syscall.SIGKILL)
+		p.ended()
+	}
+	s.age("certs/n1", "certs/n1")
+	s.age("certs/n2", "certs/n1")
+
+	replica = s.serve(2, "--role replica")
+	s.refuses("get k --endpoints "+s.api(2), "the node's certificate has ended")
+	s.serve(1, "")
+	require.NoError(t, replica.await("a new certificate is in use"))
+	for n := 1; n <= 2; n++ {
+		require.Equal(t, "v", s.must("get k --endpoints "+s.api(n)))
+	}
+}
+
+func TestACertificateOfOnesOwn(t *testing.T) {
+	s := newClosedSite(t)
+	const own = "--tls-cert own/x/api.crt --tls-key own/x/api.key"
+	s.refuses(s.serveLine(1, "--tls-cert own/x/api.crt --tls-key own/x/member.key"), "do not go together")
+	s.age("own/x", "own/x")
+	s.refuses(s.serveLine(1, own), "set the clock, or renew the certificate")
+	s.must("cert renew own/x")
+	s.serve(1, own)
+	s.must("put k v --ca own/x/ca.crt")
+	s.refuses("get k", "a CA that this client does not trust")
+}
+
+func TestCallersShowCertificates(t *testing.T) {
+	s := newClosedSite(t)
+	const shown = " --client-cert own/x/member.crt --client-key own/x/member.key"
+	s.serve(1, "--client-ca own/x/ca.crt")
+	s.must("put k v" + shown)
+	s.refuses("get k", "--client-cert")
+	s.refuses("get k --client-cert certs/n1/member.crt --client-key certs/n1/member.key", "accepts none of this client")
+	s.refuses("get k --client-cert own/x/member.crt", "go together")
+	s.write("t", s.must("token join"+shown))
+	s.serve(2, shown)
+	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
+}
+
+// Tokens are made, used, refused and revoked, and their secrets are then in nothing that the members have written or tell.
+func TestSecretsStayWithTheirOwners(t *testing.T) {
+	s := newClosedSite(t)
+	const verbose = "--log-level debug --audit-log -"
+	members := []*process{s.serve(1, verbose)}
+	s.must("put k v")
+	admin, err := readWord(s.path("certs/admin/token"))
+	require.NoError(t, err)
+	stranger, err := readWord(s.path("own/admin/token"))
+	require.NoError(t, err)
+	join, app := s.must("token join"), s.must("token create shop-front --write app/")
+	s.write("t", join)
+	s.write("app", app)
+	members = append(members, s.serve(2, verbose))
+	s.must("put app/k v --token-file app --endpoints " + s.api(2))
+
+	var seen strings.Builder
+	seen.WriteString(s.must("snapshot save data/backup") + s.must("token list --json"))
+	for _, line := range []string{"put k v --token-file app", "get k --token-file own/admin/token", "token revoke " + app, "get app/k --token-file app"} {
+		out, _ := s.run(line)
+		seen.WriteString(out)
+	}
+	roots, err := certs.ReadPool(s.path("certs/admin/ca.crt"))
+	require.NoError(t, err)
+	scrape, err := http.NewRequest("GET", "https://"+s.api(1)+"/metrics", nil)
+	require.NoError(t, err)
+	scrape.Header.Set("Authorization", "Bearer "+admin)
+	resp, err := (&http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}).RoundTrip(scrape)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	_, err = io.Copy(&seen, resp.Body)
+	require.NoError(t, err)
+	for _, p := range members {
+		p.signal(syscall.SIGKILL)
+		p.ended()
+		seen.WriteString(p.output())
+	}
+	told := seen.Len()
+	require.NoError(t, filepath.WalkDir(s.path("data"), func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || !entry.Type().IsRegular() {
+			return err
+		}
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		_, err = io.Copy(&seen, io.LimitReader(f, 1<<20)) // the rest of a log is zeros
+		return err
+	}))
+
+	all := seen.String()
+	for _, there := range []string{"trivet_state_level", `"path":"/v1/tokens"`, "lacks: write", "is revoked", "has no token"} {
+		require.True(t, strings.Contains(all[:told], there), there)
+	}
+	require.True(t, strings.Contains(all[told:], "shop-front"), "the files can be searched")
+	for name, token := range map[string]string{"admin": admin, "stranger": stranger, "join": join, "app": app} {
+		secret := token[strings.LastIndex(token, ".")+1:]
+		raw, err := base64.RawURLEncoding.DecodeString(secret)
+		require.NoError(t, err)
+		require.False(t, strings.Contains(all, secret) || strings.Contains(all, string(raw)), name)
+	}
+}
