@@ -19,7 +19,10 @@ type opMessages struct {
 	get     trivetpb.GetOp
 	opPut   trivetpb.Op_Put
 	put     trivetpb.PutOp
+}
 
+// txnOpMessages are those of a txn, which are many times as large.
+type txnOpMessages struct {
 	opTxn         trivetpb.Op_Txn
 	txn           trivetpb.TxnOp
 	compares      [keptTxnOps]trivetpb.Compare
@@ -34,7 +37,10 @@ type putMessages struct {
 	put   trivetpb.PutOp
 }
 
-var emptyOpMessages = sync.Pool{New: func() any { return new(opMessages) }}
+var (
+	emptyOpMessages    = sync.Pool{New: func() any { return new(opMessages) }}
+	emptyTxnOpMessages = sync.Pool{New: func() any { return new(txnOpMessages) }}
+)
 
 func (a *call) encodeGet(key string) {
 	m := emptyOpMessages.Get().(*opMessages)
@@ -53,7 +59,7 @@ func (a *call) encodePut(key string, value []byte, p *params) {
 }
 
 func (a *call) encodeTxn(t *Txn, guards []guard) {
-	m := emptyOpMessages.Get().(*opMessages)
+	outer, m := emptyOpMessages.Get().(*opMessages), emptyTxnOpMessages.Get().(*txnOpMessages)
 	compares, puts := m.compares[:], m.puts[:]
 	if len(t.compares) > len(compares) {
 		compares = make([]trivetpb.Compare, len(t.compares))
@@ -65,8 +71,10 @@ func (a *call) encodeTxn(t *Txn, guards []guard) {
 	}
 	m.txn.Then, puts = appendOps(m.then[:0], t.then, puts)
 	m.txn.Else, _ = appendOps(m.elseOps[:0], t.elseOps, puts)
-	m.opTxn.Txn, m.op.Op = &m.txn, &m.opTxn
-	a.encodeMessages(m, guards)
+	m.opTxn.Txn, outer.op.Op = &m.txn, &m.opTxn
+	a.encodeMessages(outer, guards)
+	*m = txnOpMessages{}
+	emptyTxnOpMessages.Put(m)
 }
 
 // encodeMessages encodes m.op, and gives m back without what belongs to the caller.
