@@ -26,17 +26,13 @@ func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	}
 	s.mu.RLock()
 	table := &s.state.table
-	for i := range keys {
-		chains[i] = table.Shard(hashes[i]).Like(hashes[i])
-	}
-	for i := range keys {
-		versions[i] = chains[i].Newest()
-	}
+	table.LikeAll(hashes[:len(keys)], chains[:len(keys)])
 	for i, key := range keys {
-		// Another key may have the same hash.
-		if c := chains[i]; c != nil && c.Key() != keyString(key) {
-			versions[i] = table.Find(keyString(key)).Newest()
+		c := chains[i]
+		if c != nil && c.Key() != keyString(key) { // another key has the same hash
+			c = table.Find(keyString(key))
 		}
+		versions[i] = c.Newest()
 	}
 	revision = s.state.revision
 	s.mu.RUnlock()

@@ -145,15 +145,12 @@ func (t *Table) Fill(chains Tree) {
 // putTogether puts up to WarmKeys chains, after it has loaded all of their buckets. The result only keeps the compiler from leaving that out.
 //
 //go:noinline
-func (t *Table) putTogether(chains []*Chain) (sum tableSlot) {
+func (t *Table) putTogether(chains []*Chain) (sum uint64) {
 	var hashes [WarmKeys]uint64
 	for i, c := range chains {
 		hashes[i] = maphash.String(TableSeed, c.Key())
 	}
-	for _, hash := range hashes[:len(chains)] {
-		s := t.Shard(hash)
-		sum += s.buckets[s.home(uint32(hash))][0]
-	}
+	sum = t.loadBuckets(hashes[:len(chains)])
 	for i, c := range chains {
 		t.Shard(hashes[i]).Put(uint32(hashes[i]), c)
 	}

@@ -67,15 +67,49 @@ func (w *warming) add(t *Table, key []byte) {
 // load looks up the keys of the group.
 func (w *warming) load(t *Table) {
 	var chains [WarmKeys]*Chain
-	for i, hash := range w.hashes[:w.n] {
+	w.sum += t.LikeAll(w.hashes[:w.n], chains[:w.n])
+	w.n = 0
+}
+
+// LikeAll sets each of chains to what Like returns for its hash, and brings their keys and newest versions into the processor's cache. The result
+// only keeps the compiler from leaving out loads.
+//
+// Each loop that waits for memory is short, and has no branch that depends on what it waits for: the processor begins only those loads
+// that are within its next few hundred instructions.
+//
+//go:noinline
+func (t *Table) LikeAll(hashes []uint64, chains []*Chain) (sum uint64) {
+	sum = t.loadBuckets(hashes)
+	for i, hash := range hashes {
 		chains[i] = t.Shard(hash).Like(hash)
 	}
-	for _, c := range chains[:w.n] {
+	for _, c := range chains {
 		if c != nil {
-			w.sum += uint64(c.size) + c.Head.Load().Mod
+			sum += uint64(c.size)
 		}
 	}
-	w.n = 0
+	for _, c := range chains {
+		if c != nil && c.size > 0 {
+			key := c.Key() // whose end may be in the next line of the cache
+			sum += uint64(key[len(key)-1]) + c.Head.Load().Mod
+		}
+	}
+	for _, c := range chains {
+		if c != nil {
+			sum += c.Head.Load().Number() // as may this
+		}
+	}
+	return sum
+}
+
+// loadBuckets reads the buckets where the searches for the hashes begin.
+func (t *Table) loadBuckets(hashes []uint64) (sum uint64) {
+	for _, hash := range hashes {
+		if s := t.Shard(hash); len(s.buckets) > 0 {
+			sum += uint64(s.buckets[s.home(uint32(hash))][0])
+		}
+	}
+	return sum
 }
 
 // Like returns the first chain with the same hash, as far as that is kept. It is Find without
