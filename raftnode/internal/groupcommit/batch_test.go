@@ -138,6 +138,7 @@ func TestGroupsWaitForWhoCanRun(t *testing.T) {
 		stop := make(chan struct{})
 		go d.Dispatch(stop)
 		for entry, alone := range []bool{false, true} {
+			synctest.Wait()
 			others = 7
 			if alone {
 				d.yield.Shared = 1

@@ -152,7 +152,9 @@ func TestTheLastWhoReturnsWakes(t *testing.T) {
 // A tick of the clock that lands is nobody's, and changes nothing.
 func TestATickDoesNotEndTheWait(t *testing.T) {
 	d := newDelayedQueue(t, 3)
-	d.Apply(d.note(&Batch{}, 3, nil))
+	batch := &Batch{}
+	d.note(batch, 3)
+	d.Apply(d.logOf(batch, nil))
 	d.commit(t, 1, 11, 0)
 	require.Positive(t, d.dispatchAll())
 }

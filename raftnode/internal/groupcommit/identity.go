@@ -76,6 +76,8 @@ func (s *session) finish(seq uint64) {
 type stamp struct {
 	session *session
 	seq     uint64
+	// ack is the session's acked as the command left the queue, so that an entry can be made without Queue.mu.
+	ack uint64
 }
 
 // maxStampBytes bounds an encoded stamp.
@@ -96,8 +98,8 @@ func (s *stamp) appendStamp(b []byte) []byte {
 	}
 	b = binary.AppendUvarint(append(b, tagSession), s.session.id)
 	b = binary.AppendUvarint(append(b, tagSeq), s.seq)
-	if s.session.acked != 0 {
-		b = binary.AppendUvarint(append(b, tagAck), s.session.acked)
+	if s.ack != 0 {
+		b = binary.AppendUvarint(append(b, tagAck), s.ack)
 	}
 	return b
 }
@@ -114,8 +116,9 @@ func (q *Queue) identify(c *Command) bool {
 		if q.session == nil {
 			return false
 		}
-		c.stamp = stamp{q.session, q.session.next()}
+		c.stamp = stamp{session: q.session, seq: q.session.next()}
 	}
+	c.ack = c.session.acked
 	return true
 }
 

@@ -264,6 +264,8 @@ func (q *Queue) Leading() *Leadership {
 func (q *Queue) StepDown(leads uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.copying.Lock()
+	defer q.copying.Unlock()
 	if q.marked != leads {
 		q.over = q.marked
 	}
@@ -371,6 +373,8 @@ func (q *Queue) Idle() bool {
 func (q *Queue) Abandon(why *trivetpb.Problem) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.copying.Lock()
+	defer q.copying.Unlock()
 	q.closed, q.ended, q.lead = why, true, nil
 	for _, s := range q.queue {
 		for c := s.from; c < s.to; c++ {

@@ -57,7 +57,7 @@ type Config struct {
 	Forward func(leader string, g *Batch)
 	// Leader returns the id of the member that raft takes for the leader.
 	Leader func() string
-	// Made is called with the commands and the bytes of each entry that is made.
+	// Made is called with the commands and the bytes of each entry that is made, by several goroutines.
 	Made func(commands, bytes int)
 }
 
@@ -69,6 +69,10 @@ type Queue struct {
 	ctx  context.Context // the node's
 
 	wake chan struct{} // has room for one
+
+	// copying is held while the dispatcher copies a batch into its entry, which it does without mu: every write needs that. Until raft has the
+	// entry, only StepDown and Abandon can touch its commands, so they wait for this. It is taken after mu.
+	copying sync.Mutex
 
 	mu    sync.Mutex
 	queue []segment
@@ -245,8 +249,12 @@ func (q *Queue) dispatchAll() time.Duration {
 				}
 				continue
 			}
-			l := q.entry(g, lead)
+			q.note(g, lead.Term)
+			clock := lead.Now()
+			q.copying.Lock()
 			q.mu.Unlock()
+			l := q.entry(g, clock)
+			q.copying.Unlock()
 			q.Apply(l)
 			continue
 		}
@@ -358,8 +366,8 @@ func (q *Queue) take(forward bool) (g *Batch, more bool) {
 	return nil, !stop
 }
 
-// entry makes a batch the log entry of its leader and notes it as under way.
-func (q *Queue) entry(g *Batch, lead *Leadership) raft.Log {
+// entry returns the log entry of a batch that was noted. It needs mu or copying.
+func (q *Queue) entry(g *Batch, clockMS uint64) raft.Log {
 	// A trivetpb.Entry by hand, since its commands are encoded already.
 	const (
 		tagClock   = 1 << 3     // field 1, a varint
@@ -375,7 +383,7 @@ func (q *Queue) entry(g *Batch, lead *Leadership) raft.Log {
 	}
 	data := make([]byte, 0, size)
 	data = append(data, tagClock)
-	data = binary.AppendUvarint(data, lead.Now())
+	data = binary.AppendUvarint(data, clockMS)
 	for _, s := range g.segments {
 		for i := s.from; i < s.to; i++ {
 			c := &s.p.commands[i]
@@ -386,15 +394,19 @@ func (q *Queue) entry(g *Batch, lead *Leadership) raft.Log {
 		}
 	}
 	q.Made(g.count, len(data))
-	return q.note(g, lead.Term, data)
+	return q.logOf(g, data)
 }
 
 // note remembers a batch as under way in a term.
-func (q *Queue) note(g *Batch, term uint64, data []byte) raft.Log {
+func (q *Queue) note(g *Batch, term uint64) {
 	q.lastSeq++
 	g.sentAt, g.seq, g.term = time.Now(), q.lastSeq, term
 	q.entries[g.seq] = g
-	return raft.Log{Data: data, Extensions: logentry.Meta{Term: term, Proposer: q.boot, Seq: g.seq}.Encode(data)}
+}
+
+// logOf returns the entry with this data of a batch that was noted.
+func (q *Queue) logOf(g *Batch, data []byte) raft.Log {
+	return raft.Log{Data: data, Extensions: logentry.Meta{Term: g.term, Proposer: q.boot, Seq: g.seq}.Encode(data)}
 }
 
 // Pause stops proposing while this member leads the term, until Resume. The channel is closed once none of its
@@ -437,7 +449,9 @@ func (q *Queue) Mark(term uint64, settings *trivetpb.Settings) (raft.Log, error)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.marked = term
-	return q.note(&Batch{marker: true}, term, data), nil
+	g := &Batch{marker: true}
+	q.note(g, term)
+	return q.logOf(g, data), nil
 }
 
 // EntryOf returns the entry of a command of the leader's own, and what is closed when
@@ -451,7 +465,8 @@ func (q *Queue) EntryOf(lead *Leadership, command []byte) (raft.Log, <-chan stru
 	done := make(chan struct{})
 	p := &Proposal{commands: []Command{{Data: command}}}
 	g := &Batch{tick: done, segments: []segment{{p, 0, 1}}, count: 1, bytes: len(command)}
-	l := q.entry(g, lead)
+	q.note(g, lead.Term)
+	l := q.entry(g, lead.Now())
 	g.segments = nil // nobody waits for its result
 	return l, done
 }

@@ -2,6 +2,7 @@ package groupcommit
 
 import (
 	"context"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,4 +94,33 @@ func TestCommandsAreReadByEachAttempt(t *testing.T) {
 		d.StepDown(0)
 		require.True(t, d.Idle())
 	})
+}
+
+// Writes are taken while an entry is made. What would give its commands back to their callers waits for it.
+func TestAnEntryIsMadeWithoutTheLock(t *testing.T) {
+	for name, end := range map[string]func(*Queue){
+		"StepDown": func(q *Queue) { q.StepDown(0) },
+		"Abandon":  func(q *Queue) { q.Abandon(notLeading.Problem) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newFakeQueue()
+			d.lead(3)
+			p, _ := d.submit(commandsOf(2, 100), true)
+			d.Made = func(int, int) {
+				require.True(t, d.mu.TryLock())
+				d.mu.Unlock()
+				go end(d.Queue)
+				for range 10_000 {
+					runtime.Gosched()
+					select {
+					case <-p.done:
+						t.Fatal("the commands were concluded while they were copied")
+					default:
+					}
+				}
+			}
+			d.dispatchAll()
+			<-p.done
+		})
+	}
 }
