@@ -92,6 +92,45 @@ func TestManyCallsGoTogether(t *testing.T) {
 	})
 }
 
+// Hundreds of writers go in two halves that are in flight together, and never in more.
+func TestManyWritersGoInHalves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFake()
+		landing := make(chan chan struct{}, 4) // one for each batch in flight
+		s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+			land := make(chan struct{})
+			landing <- land
+			<-land
+			return answer(), nil
+		})
+		c := s.open(t, "n1")
+		defer c.Close()
+		var wg sync.WaitGroup
+		put := func(n int) {
+			for range n {
+				wg.Go(func() { _, err := c.Put(t.Context(), "k", nil); require.NoError(t, err) })
+				synctest.Wait()
+			}
+		}
+		land := func(inFlight int) {
+			require.Len(t, landing, inFlight)
+			close(<-landing)
+			synctest.Wait()
+		}
+		put(2 + 299)
+		land(2)
+		land(2)
+		put(100)
+		land(2)
+		land(2)
+		put(95) // too few to go beside those
+		land(1)
+		land(1)
+		wg.Wait()
+		require.Equal(t, []int{1, 1, 150, 149, 100, 95}, f.batches)
+	})
+}
+
 // If the queue is full, the next call fails at once.
 func TestAFullQueueFailsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

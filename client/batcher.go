@@ -38,13 +38,17 @@ const (
 	queueCalls = 1 << 16
 	queueBytes = 64 << 20
 
-	// A batcher has one batch in flight, with two exceptions. If that batch has a single call,
+	// A batcher has one batch in flight, with three exceptions. If that batch has a single call,
 	// another goes out beside it at once. And for every spreadCalls waiting calls (spreadLists, for
 	// lists) one more goes out, up to one for each node that accepts such batches. A node's cost is
 	// per batch: many callers get their answers sooner by waiting for one large batch, and even
 	// four do if client and nodes share a machine.
 	spreadCalls = 64
 	spreadLists = 8
+
+	// Many writers are the third exception: they go in two halves of at least halfCalls. Such a batch costs more by its calls than by
+	// itself, and the client works on one half while the cluster has the other.
+	halfCalls = 96
 
 	// A batch of reads is late once it has taken longer than lateAfter, and lateFactor times as
 	// long as its node usually takes. A late batch no longer counts as in flight, so it delays no
@@ -175,6 +179,9 @@ func (br *batcher) maySend(senders int) bool {
 			under += len(b.calls)
 		}
 	}
+	if br.write && senders == 1 && br.waiting >= halfCalls {
+		return true
+	}
 	return senders <= 0 || (senders == 1 && under <= 1) || (senders < nodes && br.waiting >= br.spread)
 }
 
@@ -190,13 +197,13 @@ func (br *batcher) take(completed *batch) *batch {
 		return nil
 	}
 	b := &batch{batcher: br}
-	size, n := 0, 0
+	size, n, most := 0, 0, br.mostCalls()
 	for _, a := range br.queue {
 		if a.wire == nil {
 			n++ // canceled
 			continue
 		}
-		if len(b.calls) == br.maxCalls || (len(b.calls) > 0 && size+len(a.wire) > br.maxBytes) {
+		if len(b.calls) == most || (len(b.calls) > 0 && size+len(a.wire) > br.maxBytes) {
 			break
 		}
 		n++
@@ -217,6 +224,18 @@ func (br *batcher) take(completed *batch) *batch {
 	b.size, b.initial = size, len(b.calls)
 	br.inFlight = append(br.inFlight, b)
 	return b
+}
+
+// mostCalls returns how many calls the next batch may have. The caller must hold mu.
+func (br *batcher) mostCalls() int {
+	callers := br.waiting
+	for _, b := range br.inFlight {
+		callers += b.initial
+	}
+	if !br.write || callers < 2*halfCalls {
+		return br.maxCalls
+	}
+	return min((callers+1)/2, br.maxCalls)
 }
 
 // complete removes a batch from those in flight, and returns false if it is not one of them. The

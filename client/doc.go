@@ -21,8 +21,8 @@
 // Calls made at the same time share requests (POST /v1/batch): writes with writes, and reads with
 // reads. A call goes out at once, unless a request of its kind with two or more calls is in flight.
 // Then it waits for the answer to that one, and goes in the next request, with all calls that came
-// meanwhile. So a busy program pays for one request for dozens of calls. If many calls wait (64, or
-// eight lists), another node gets a request meanwhile; and reads do not wait for a request that is
+// meanwhile. So a busy program pays for one request for dozens of calls. If many reads wait (64, or
+// eight lists), another node gets a request meanwhile, and 96 writes make a second request too; and reads do not wait for a request that is
 // late. Each call keeps its own result, error, condition, guards and context. The queue is limited:
 // if 65,536 calls or 64 MiB are waiting, the next call fails at once with ErrOverloaded.
 //

@@ -28,6 +28,9 @@ func (br *batcher) run() {
 		if b = br.take(b); b == nil {
 			return
 		}
+		if br.write && b.initial >= halfCalls {
+			br.dispatch() // the other half
+		}
 		began := time.Now()
 		b.send(br.c.ctx)
 		took := time.Since(began)
@@ -53,7 +56,7 @@ func (br *batcher) run() {
 func (br *batcher) awaitCallers(woken int, most time.Duration) {
 	br.mu.Lock()
 	all := br.waiting + woken
-	if br.senders > 1 {
+	if br.senders > 1 && !(br.write && woken >= halfCalls) {
 		all = math.MaxInt
 	}
 	br.mu.Unlock()

@@ -57,14 +57,24 @@ type Batch struct {
 // Without that rule, the first caller that a large batch answers would come back, go out alone, and take the
 // place of a batch with all the others. Nobody waits longer by this rule than if only one batch were under way.
 //
-// If the processors are contended, only a single command goes out beside others, and only beside single ones.
+// If the processors are contended, only a single command goes out beside others, and only beside single ones; or a large proposal.
 func (q *Queue) mustWait(underWay int, largest batchSize) bool {
 	if underWay == 0 {
 		return false
 	}
 	single := largest.commands == 1 && len(q.queue) == 1 && q.queue[0].to-q.queue[0].from == 1
 	return underWay >= q.InFlight || len(q.queue) < largest.proposals ||
-		(!single && q.cpuContended())
+		(!single && !q.largeWaits() && q.cpuContended())
+}
+
+// largeProposal is so many commands that they cost more than a batch of their own does.
+const largeProposal = 96
+
+// largeWaits reports whether such a proposal of this member's own callers is next. Its caller has gathered it, and may have another one under way,
+// with which it takes turns (client/batcher.go). The queue must not be empty.
+func (q *Queue) largeWaits() bool {
+	s := q.queue[0]
+	return !s.p.hop && s.to-s.from >= largeProposal
 }
 
 // cpuContended says that the processors are.
@@ -73,7 +83,7 @@ func (q *Queue) cpuContended() bool { return q.CPUContended != nil && q.CPUConte
 // delay returns how much longer the queue waits for the callers of the last batch (r); 0 if it does not. held is
 // what it waited for when the dispatcher last looked; nil for nothing.
 func (q *Queue) delay(r, held *batchDelay) time.Duration {
-	if q.closed != nil || !q.cpuContended() {
+	if q.closed != nil || q.largeWaits() || !q.cpuContended() {
 		r.drop()
 		return 0
 	}

@@ -3,6 +3,7 @@ package groupcommit
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -227,5 +228,28 @@ func TestEntriesUnderWay(t *testing.T) {
 		d.dispatchAll()
 		require.Len(t, d.entries, most+1)
 		require.Equal(t, 3, d.Queue.entries[d.lastSeq].count, "what waited goes together")
+	}
+}
+
+// The two halves of a client's writers take turns also on contended processors. Waiting for one of them would keep them together.
+func TestLargeProposalsDoNotWait(t *testing.T) {
+	for commands, entries := range map[int]int{largeProposal - 1: 1, largeProposal: 3} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newFakeQueue()
+			d.CPUContended = func() bool { return true }
+			d.lead(3)
+			d.submit(commandsOf(commands, 10), false)
+			d.submit(commandsOf(commands, 10), false)
+			d.dispatchAll()
+			time.Sleep(time.Millisecond) // virtual
+			d.commit(t, 0, 10, 2*commands)
+			d.submit(commandsOf(commands, 10), false)
+			d.dispatchAll()
+			if commands == largeProposal {
+				d.submit(commandsOf(commands, 10), false)
+				d.dispatchAll()
+			}
+			require.Len(t, d.entries, entries)
+		})
 	}
 }

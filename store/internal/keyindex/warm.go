@@ -89,14 +89,14 @@ func (t *Table) LikeAll(hashes []uint64, chains []*Chain) (sum uint64) {
 		}
 	}
 	for _, c := range chains {
-		if c != nil && c.size > 0 {
+		if v := c.Newest(); v != nil && c.size > 0 {
 			key := c.Key() // whose end may be in the next line of the cache
-			sum += uint64(key[len(key)-1]) + c.Head.Load().Mod
+			sum += uint64(key[len(key)-1]) + v.Mod
 		}
 	}
 	for _, c := range chains {
-		if c != nil {
-			sum += c.Head.Load().Number() // as may this
+		if v := c.Newest(); v != nil {
+			sum += v.Number() // as may this
 		}
 	}
 	return sum
