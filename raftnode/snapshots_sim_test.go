@@ -149,3 +149,23 @@ func TestSimNotReadyWhileASnapshotArrives(t *testing.T) {
 		require.Empty(t, behind.Ready(0))
 	})
 }
+
+// A member that catches up by the log applies all that it has, and is not ready as long as it has too little.
+func TestSimNotReadyWhileTheLogArrives(t *testing.T) {
+	runSim(t, 3, func(*Config) {}, func(s *sim) {
+		const entries, maxLag = 600, 100
+		leader, id := s.leader(), s.followers()[0].ID()
+		s.converge()
+		s.crash(id)
+		for range entries {
+			require.Nil(t, simPut(leader, "k", "v", time.Second))
+		}
+		s.slow(time.Millisecond, 5*time.Millisecond)
+		behind := s.start(id)
+		for limit := time.Now().Add(time.Minute); len(behind.Ready(maxLag)) > 0; time.Sleep(time.Millisecond) { // virtual
+			require.True(t, time.Now().Before(limit), behind.Ready(maxLag))
+		}
+		require.GreaterOrEqual(t, behind.store.Index()+maxLag, uint64(entries))
+		require.Zero(t, behind.snaps.begun.Load(), "it has caught up by a snapshot")
+	})
+}

@@ -235,7 +235,7 @@ func (n *Node) Ready(maxLag uint64) []string {
 		reasons = append(reasons, n.port.Refusals()...)
 	}
 	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
-	switch lag := commit - min(commit, applied); {
+	switch lag := max(commit, n.transport.HeardCommit(), applied) - applied; {
 	case applied == 0:
 		reasons = append(reasons, "nothing has been applied yet")
 	case snapshot > applied: // raft tells it of no commit meanwhile

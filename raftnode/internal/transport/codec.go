@@ -94,6 +94,7 @@ func newMsgpackCodec(conn net.Conn) msgpackCodec {
 }
 
 func (c msgpackCodec) send(req *raft.AppendEntriesRequest) error {
+	boundCommit(req)                // as that release does
 	c.w.WriteByte(rpcAppendEntries) // an error of it stays, for Flush
 	if err := c.enc.Encode(req); err != nil {
 		return err

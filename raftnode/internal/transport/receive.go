@@ -59,6 +59,9 @@ func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCRe
 			return nil, fmt.Errorf("raftnode: entry %d %w", l.Index, logentry.ErrNoMeta)
 		}
 	}
+	for heard := t.heardCommit.Load(); heard < req.LeaderCommitIndex; heard = t.heardCommit.Load() {
+		t.heardCommit.CompareAndSwap(heard, req.LeaderCommitIndex)
+	}
 	boundCommit(req)
 	if !t.Inject(req, reply) {
 		return nil, raft.ErrTransportShutdown

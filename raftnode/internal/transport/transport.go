@@ -48,6 +48,8 @@ type Transport struct {
 	portStop      <-chan struct{} // closed when the peer port is
 
 	appends *appendStreams
+	// heardCommit is the highest commit index that a leader has sent.
+	heardCommit atomic.Uint64
 
 	// begun is closed by SetState. raft's goroutines run before NewRaft has
 	// returned, and find the address of a member by asking the node, which asks
@@ -79,6 +81,10 @@ func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stab
 	go t.pump()
 	return t
 }
+
+// HeardCommit returns the highest commit index that a leader has sent. Unlike raft's, it may be beyond this member's log. A leader of the
+// first release sends no more than its message covers.
+func (t *Transport) HeardCommit() uint64 { return t.heardCommit.Load() }
 
 // boundCommit bounds the commit index of a message by the last entry that the
 // message covers. raft commits up to the leader's commit index or the end of
@@ -242,8 +248,8 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 		return err
 	}
 	cutRequest(req)
-	boundCommit(req)
 	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
+		boundCommit(req)
 		return t.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), req, resp)
 	}
 	for {

@@ -154,7 +154,7 @@ func TestTransportSpeaksOfIDs(t *testing.T) {
 	})
 }
 
-// A message commits what it covers, whichever side has the bound.
+// A message commits what it covers, whichever way it comes.
 func TestNoMessageCommitsBeyondItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, n2 := heartbeatPair(t)
@@ -178,10 +178,10 @@ func TestNoMessageCommitsBeyondItself(t *testing.T) {
 			}
 		}
 		send := map[string]func(*raft.AppendEntriesRequest) error{
-			"bound by the sender": func(r *raft.AppendEntriesRequest) error {
+			"by a stream of entries": func(r *raft.AppendEntriesRequest) error {
 				return n2.AppendEntries("n1", "", r, &raft.AppendEntriesResponse{})
 			},
-			"bound by the receiver": func(r *raft.AppendEntriesRequest) error {
+			"by raft's transport": func(r *raft.AppendEntriesRequest) error {
 				return n2.NetworkTransport.AppendEntries("n1", "n1", r, &raft.AppendEntriesResponse{})
 			},
 		}
