@@ -35,11 +35,11 @@ func example() *Data {
 	add("trivet", "http", "put-64", 2500, 2400, 2600)
 	add("trivet", "go", "put-64", 7999)
 	add("etcd", "go", "put-1", 1)
-	add("trivet", "http", "put-1", 0.6)
+	add("trivet", "http", "put-1", 0.28)
 	add("trivet", "go", "put-1", 0.7)
 	add("etcd", "http", "memory", 1000) // once for the system, through its first way
 	add("trivet", "http", "memory", 600)
-	add("trivet", "go", "snapshot", 1.4) // a ratio itself
+	add("trivet", "go", "snapshot", 1.05) // a ratio itself
 	for _, at := range []string{"put-at-1000", "put-at-2000"} {
 		add("etcd", "go", at, 10)
 	}
@@ -60,10 +60,10 @@ func TestRatios(t *testing.T) {
 	}{
 		{"put-64", "http", 2.5, true},      // of medians
 		{"put-64", "go", 7.999, false},     // at least 8
-		{"put-1", "http", 0.6, true},       // at most
+		{"put-1", "http", 0.28, true},      // at most
 		{"put-1", "go", 0.7, false},        //
 		{"memory", "http", 0.6, false},     // to the one way that it was measured by
-		{"snapshot", "go", 1.4, true},      // to nothing
+		{"snapshot", "go", 1.05, true},     // to nothing
 		{"put-at-2000", "go", 0.79, false}, // to itself with fewer keys
 	} {
 		for _, row := range d.Rows {
@@ -86,15 +86,15 @@ func TestTable(t *testing.T) {
 	require.Equal(t, "| | Trivet, plain HTTP | Trivet, Go client | etcd, Go client | etcd, JSON gateway |", lines[0], "no column for a way that was not measured")
 	require.Contains(t, table, "| put, 64 callers, ops/s | 2,500 (2.5×) | 8,000 (8.0×) | 1,000 | – |")
 	require.Contains(t, table, "| watch, 100 watches of one client, 16 writers, events/s | – | failed | – | – |")
-	require.Contains(t, table, "| – | 1.40 | – | – |") // the snapshot's is a ratio, and has none
+	require.Contains(t, table, "| – | 1.05 | – | – |") // the snapshot's is a ratio, and has none
 	require.NotContains(t, table, "Redis", "it was left out")
 }
 
 func TestTargets(t *testing.T) {
 	text := example().Targets()
 	require.Contains(t, text, "| put, 64 callers | 2.5× | ≥ 2.5× | yes | 8.0× | ≥ 8.0× | no |")
-	require.Contains(t, text, "| put, 1 caller | 0.60× | ≤ 0.60× | yes | 0.70× | ≤ 0.60× | no |")
-	require.Contains(t, text, "to that at the fewest keys | – | ≥ 0.80× | not measured | 0.79× | ≥ 0.80× | no |")
+	require.Contains(t, text, "| put, 1 caller | 0.28× | ≤ 0.28× | yes | 0.70× | ≤ 0.28× | no |")
+	require.Contains(t, text, "to that at the fewest keys | – | ≥ 0.85× | not measured | 0.79× | ≥ 0.85× | no |")
 }
 
 func TestMarkdownTellsWhatIsMissing(t *testing.T) {

@@ -62,7 +62,7 @@ func both(http, client float64) map[string]float64 {
 // List returns the rows of a plan, in the order of the report.
 func List(p Plan) []Row {
 	rows := []Row{
-		{ID: "put-1", Title: "put, 1 caller", Unit: "ms (p50)", Lower: true, Targets: both(0.6, 0.6)},
+		{ID: "put-1", Title: "put, 1 caller", Unit: "ms (p50)", Lower: true, Targets: both(0.28, 0.28)},
 		{ID: "put-64", Title: "put, 64 callers", Unit: "ops/s", Targets: map[string]float64{"http": 2.5, "go": 8, "nethttp": 2.2}},
 		{ID: "put-256", Title: "put, 256 callers", Unit: "ops/s", Targets: both(2.5, 8)},
 		{ID: "get-1", Title: "linearizable get, 1 caller", Unit: "ms (p50)", Lower: true},
@@ -75,16 +75,16 @@ func List(p Plan) []Row {
 		{ID: "watch", Title: "watch, 100 watches of one client, 16 writers", Unit: "events/s", Targets: both(3, 5)},
 		{ID: "watch-each", Title: "watch, 100 clients with a watch each, 16 writers", Unit: "events/s", Targets: both(3, 5)},
 		{ID: "failover", Title: "gap after kill -9 of the leader", Unit: "ms", Lower: true, Targets: both(0.05, 0.05)},
-		{ID: "memory", Title: "memory per node, " + Count(p.Million) + " keys", Unit: "MiB", Lower: true, Targets: map[string]float64{"http": 0.5}},
+		{ID: "memory", Title: "memory per node, " + Count(p.Million) + " keys", Unit: "MiB", Lower: true, Targets: map[string]float64{"http": 0.35}},
 		{ID: "restart", Title: "restart to the first linearizable read, " + Count(p.Million) + " keys", Unit: "s", Lower: true, Targets: map[string]float64{"http": 0.25}},
 		{ID: "snapshot", Title: "put p99 while a backup of " + Count(p.Million) + " keys is taken, to p99 without, 16 callers", Unit: "times", Lower: true,
-			Targets: both(1.5, 1.5), Own: true},
+			Targets: both(1.1, 1.1), Own: true},
 	}
 	for i, n := range p.Sizes {
 		for _, kind := range []string{"put", "get"} {
 			r := Row{ID: sizeID(kind, n), Title: fmt.Sprintf("%s, 64 callers, %s keys of 32 + %d bytes", kind, Count(n), p.SmallBytes), Unit: "ops/s"}
 			if i > 0 && i == len(p.Sizes)-1 {
-				r.Base, r.Targets = sizeID(kind, p.Sizes[0]), both(0.8, 0.8)
+				r.Base, r.Targets = sizeID(kind, p.Sizes[0]), both(0.85, 0.85)
 			}
 			rows = append(rows, r)
 		}

@@ -18,6 +18,9 @@ var sizedRows = []timedRow{
 	{"get", sizeCallers, false, measurement.get},
 }
 
+// sizeWays is how many of a system's ways are measured: plain HTTP and its own Go client. Slower clients hide what the keys cost.
+const sizeWays = 2
+
 // sizes measures what many keys cost. There is a cluster for each number of keys, and all
 // are up at once, so that a loop can run on each of them within a minute. Loading the
 // largest takes minutes, in which a shared machine becomes another one: what was measured
@@ -45,7 +48,7 @@ func (r *Runner) sizes(ctx context.Context, s systems.System) error {
 			turns[i] = measurement{Runner: r, cluster: clusters[i], system: s, keys: n, valueBytes: r.Plan.SmallBytes}
 		}
 		for round := 1; round <= r.Plan.Rounds; round++ {
-			for _, way := range s.Ways() {
+			for _, way := range s.Ways()[:min(len(s.Ways()), sizeWays)] {
 				for _, t := range sizedRows {
 					for _, m := range turns {
 						m.way, m.round = way, round
