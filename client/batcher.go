@@ -166,12 +166,13 @@ func (br *batcher) maySend(senders int) bool {
 	if senders >= batchesPerNode*nodes {
 		return false
 	}
-	under := 0
+	under, completing := 0, false
 	for _, b := range br.inFlight {
 		switch {
 		case len(b.calls) == 0:
 			// It is completing: its sender is about to take what waits.
 			under += max(b.initial, 2)
+			completing = true
 		case b.late:
 			senders--
 		default:
@@ -179,7 +180,8 @@ func (br *batcher) maySend(senders int) bool {
 			under += len(b.calls)
 		}
 	}
-	if br.write && senders == 1 && br.waiting >= halfCalls {
+	// A sole sender that waits for its callers divides them itself. Taking the first halfCalls from it could leave too few for another batch.
+	if br.write && senders == 1 && br.waiting >= halfCalls && !(completing && br.senders == 1) {
 		return true
 	}
 	return senders <= 0 || (senders == 1 && under <= 1) || (senders < nodes && br.waiting >= br.spread)
@@ -230,7 +232,7 @@ func (br *batcher) take(completed *batch) *batch {
 func (br *batcher) mostCalls() int {
 	callers := br.waiting
 	for _, b := range br.inFlight {
-		callers += b.initial
+		callers += len(b.calls)
 	}
 	if !br.write || callers < 2*halfCalls {
 		return br.maxCalls

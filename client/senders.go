@@ -11,7 +11,7 @@ import (
 const (
 	// The callers of a batch that has completed usually call again at once, and the next batch
 	// waits for them. Without that, the callers would split into two halves that take turns, and
-	// each batch would have half of the calls that it could.
+	// each batch would have half of the calls that it could. (That pays only from halfCalls on.)
 	// The wait ends after maxEmptyYields turns of the scheduler without a new call, or after
 	// 1/callerWaitDivisor of the time that the last batch took, at most maxCallerWait. After every
 	// threadYieldEvery turns without a new call the thread yields to other threads.

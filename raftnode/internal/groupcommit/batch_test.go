@@ -233,7 +233,7 @@ func TestEntriesUnderWay(t *testing.T) {
 
 // The two halves of a client's writers take turns also on contended processors. Waiting for one of them would keep them together.
 func TestLargeProposalsDoNotWait(t *testing.T) {
-	for commands, entries := range map[int]int{largeProposal - 1: 1, largeProposal: 3} {
+	for commands, entries := range map[int][2]int{largeProposal - 1: {1, 2}, largeProposal: {2, 3}} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newFakeQueue()
 			d.CPUContended = func() bool { return true }
@@ -245,11 +245,12 @@ func TestLargeProposalsDoNotWait(t *testing.T) {
 			d.commit(t, 0, 10, 2*commands)
 			d.submit(commandsOf(commands, 10), false)
 			d.dispatchAll()
-			if commands == largeProposal {
-				d.submit(commandsOf(commands, 10), false)
-				d.dispatchAll()
-			}
-			require.Len(t, d.entries, entries)
+			require.Len(t, d.entries, entries[0], "the other half is waited for")
+			time.Sleep(delayMost)
+			d.dispatchAll()
+			d.submit(commandsOf(commands, 10), false)
+			d.dispatchAll()
+			require.Len(t, d.entries, entries[1], "one goes beside the other")
 		})
 	}
 }

@@ -49,7 +49,7 @@ type Config struct {
 	MaxBytes int64  // of commands that wait and are under way; more are refused
 	InFlight int    // most entries, and most forwards, under way: see MaxInFlight
 	// CPUContended says that the processors are contended: then there is one batch under way at a time,
-	// and it waits for callers that come back (batchDelay). nil: never.
+	// and it waits for callers that come back (batchDelay), with the exceptions of mustWait. nil: never.
 	CPUContended func() bool
 	// Apply gives raft an entry; it returns when raft has taken it or is gone.
 	Apply func(raft.Log)
