@@ -117,7 +117,7 @@ func (c *call) shownToken() (string, *trivetpb.Problem) {
 			return text, nil
 		}
 		if c.srv.cfg.RequireToken && len(values) == 1 {
-			return "", gate.Unauthenticated("what was given as the token lacks the tv1. that all begin with: give the whole line that trivet token create printed, not the token's name or the name of its file")
+			return "", gate.Unauthenticated("what was given as the token lacks the tv1. that all begin with: give the whole line that trivet token create printed, not a join token, a token's name or the name of its file")
 		}
 	}
 	if c.srv.cfg.RequireToken {

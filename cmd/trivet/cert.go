@@ -137,7 +137,7 @@ yet by this machine's clock.`,
 			return err
 		}
 		if bad != "" {
-			return fmt.Errorf("%s is not valid now, %s by this machine's clock: if the clock is right, run trivet cert renew %s", bad, now.Format(time.DateTime), filepath.Dir(bad))
+			return fmt.Errorf("%s is not valid now, %s by this machine's clock: if the clock is right, start the member, which renews it, or at a voter run trivet cert renew %s", bad, now.Format(time.DateTime), filepath.Dir(bad))
 		}
 		return nil
 	})

@@ -154,7 +154,13 @@ func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, folder
 	if s.server != nil {
 		go s.server.Follow(ctx, log)
 	}
+	if folder != nil && folder.CA.Key == nil && f.role.value != "replica" {
+		log.Warn("the folder of this voter has no ca.key, so nobody can join through it: copy that file from another voter, and restart", "certs", f.certs)
+	}
 	if folder != nil && f.tlsCert == "" {
+		if err := certs.CheckDates(s.server.Certificate().Leaf, time.Now()); err != nil {
+			log.Warn("callers cannot connect until a voter has signed a new certificate, which this member asks for", "error", err)
+		}
 		go folder.Keep(ctx, s.hosts, node.Certify, log)
 	}
 }
@@ -211,8 +217,9 @@ type joinAccess struct {
 	token string
 	// tls returns the configuration for connections to a host; nil for the system's.
 	tls func(host string) *tls.Config
-	// certificate is for members with --client-ca; nil for none.
-	certificate *tls.Certificate
+	// certificate is for members with --client-ca; nil for none. sendToAny reads it, because its files may be gone once the member has joined.
+	certificate      *tls.Certificate
+	certificateFiles clientCertificate
 }
 
 // joinToken reads the join token; the zero value if there is none. The token is good for one member, so its

@@ -113,6 +113,8 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 	s.refuses("get k --endpoints "+s.api(2), "the node's certificate has ended")
 	s.serve(1, "")
 	require.NoError(t, replica.await("a new certificate is in use"))
+	require.Contains(t, replica.output(), "callers cannot connect until")
+	require.NotContains(t, replica.output(), "has no ca.key")
 	for n := 1; n <= 2; n++ {
 		require.Equal(t, "v", s.must("get k --endpoints "+s.api(n)))
 	}
@@ -136,11 +138,18 @@ func TestCallersShowCertificates(t *testing.T) {
 	s.serve(1, "--client-ca own/x/ca.crt")
 	s.must("put k v" + shown)
 	s.refuses("get k", "--client-cert")
-	s.refuses("get k --client-cert certs/n1/member.crt --client-key certs/n1/member.key", "accepts none of this client")
+	s.refuses("get k --client-cert certs/n1/member.crt --client-key certs/n1/member.key", "has none that it accepts")
 	s.refuses("get k --client-cert own/x/member.crt", "go together")
 	s.write("t", s.must("token join"+shown))
-	s.serve(2, shown)
+	joined := s.serve(2, shown)
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
+
+	joined.signal(syscall.SIGKILL)
+	joined.ended()
+	require.NoError(t, os.Remove(s.path("certs/n2/ca.key")))
+	joined = s.serve(2, "--client-cert gone --client-key gone")
+	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
+	require.NoError(t, poll(func() bool { return strings.Contains(joined.output(), "has no ca.key") }))
 }
 
 // Tokens are made, used, refused and revoked, and their secrets are then in nothing that the members have written or tell.

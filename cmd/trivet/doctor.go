@@ -146,7 +146,7 @@ func examineCluster(ctx context.Context, c *rawClient, endpoints []string, timeo
 		}
 	}
 	gone := s.gone()
-	add("voters", fmt.Sprintf("%d (an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
+	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
 	versions = slices.Compact(slices.Sorted(slices.Values(versions)))
 	add("versions", strings.Join(versions, ", "), len(versions) > 1, "upgrade the other members too: what is new is not used before")
 	return append(findings, examineAddresses(ctx, c, members)...), live

@@ -65,6 +65,10 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 // while none answers or the cluster cannot decide, and passes the reasons to told whenever they change. It
 // returns an error if the cluster refuses, or if no member can be asked and a reason will not pass.
 func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r rawRequest, told func(why string)) ([]byte, error) {
+	var err error
+	if access.certificate, err = access.certificateFiles.read(); err != nil {
+		return nil, err
+	}
 	waits := joinReasons{told: told, of: make([]string, len(endpoints))}
 	for pause := firstJoinPause; ; pause = min(2*pause, mostJoinPause) {
 		var final *client.Error

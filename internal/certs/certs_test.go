@@ -76,10 +76,10 @@ func TestFoldersThatAreNotRight(t *testing.T) {
 			require.NoError(t, os.Mkdir(dir+"/n1", 0o700))
 			require.NoError(t, os.Rename(dir+"/other", dir+"/n1/n1"))
 		},
-		"member.key; if somebody may have read it, remove the member, and join it anew": func(t *testing.T, dir string) {
+		"/n1; if somebody may have read it, remove the member, and join it anew": func(t *testing.T, dir string) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o640))
 		},
-		"ca.key; if somebody may have read it, the cluster needs a new CA": func(t *testing.T, dir string) {
+		"/n1; if somebody may have read it, the cluster needs a new CA": func(t *testing.T, dir string) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o644))
 			require.NoError(t, os.Chmod(dir+"/n1/ca.key", 0o644))
 		},

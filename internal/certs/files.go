@@ -143,7 +143,11 @@ func readSecret(path string) ([]byte, error) {
 		return nil, explainRead(path, err)
 	}
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return nil, fmt.Errorf("%s can be read by others than its owner (%v): run chmod 600 %s%s", path, mode, path, afterLeak(path))
+		mend := "chmod 600 " + path
+		if dir := filepath.Dir(path); KindOf(dir) == OfMember { // which has more secrets
+			mend = "chmod -R go= " + dir
+		}
+		return nil, fmt.Errorf("%s can be read by others than its owner (%v): run %s%s", path, mode, mend, afterLeak(path))
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {

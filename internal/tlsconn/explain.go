@@ -65,7 +65,7 @@ func Explain(host string, err error, now time.Time) string {
 	case errors.As(err, &verification):
 		return "the node's certificate is not accepted: " + verification.Err.Error()
 	case AsksForCertificate(err):
-		return "the node asks its callers for a certificate, and accepts none of this client: give it a valid one of the CA that the node has as --client-ca (trivet --client-cert, or Config.TLS in Go)"
+		return "the node asks its callers for a certificate, and this client has none that it accepts: give it a valid one of the CA that the node has as --client-ca (trivet --client-cert, or Config.TLS in Go)"
 	}
 	return ""
 }

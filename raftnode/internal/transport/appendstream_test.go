@@ -111,3 +111,21 @@ func TestAnAcknowledgementWaitsForBothDisks(t *testing.T) {
 		}
 	})
 }
+
+// raft gets no commit beyond a message. Only followers of this release hear of more.
+func TestTheCommitThatAFollowerHears(t *testing.T) {
+	inBothCodecs(t, func(t *testing.T, leader, follower *Transport) {
+		req, sent := request(5), make(chan error, 1)
+		req.LeaderCommitIndex = 50
+		go func() { sent <- leader.AppendEntries("n1", "", req, &raft.AppendEntriesResponse{}) }()
+		rpc := <-follower.Consumer()
+		require.EqualValues(t, 9, rpc.Command.(*raft.AppendEntriesRequest).LeaderCommitIndex)
+		rpc.Respond(&raft.AppendEntriesResponse{}, nil)
+		require.NoError(t, <-sent)
+		want := 50
+		if follower.appends.port.ServeAppends == nil {
+			want = 9
+		}
+		require.EqualValues(t, want, follower.HeardCommit())
+	})
+}
