@@ -48,6 +48,7 @@ const (
 
 	// Many writers are the third exception: they go in two halves of at least halfCalls. Such a batch costs more by its calls than by
 	// itself, and the client works on one half while the cluster has the other.
+	// Members know the same number as groupcommit's largeProposal.
 	halfCalls = 96
 
 	// A batch of reads is late once it has taken longer than lateAfter, and lateFactor times as

@@ -74,7 +74,7 @@ func (w *warming) load(t *Table) {
 // LikeAll sets each of chains to what Like returns for its hash, and brings their keys and newest versions into the processor's cache. The result
 // only keeps the compiler from leaving out loads.
 //
-// Each loop that waits for memory is short, and has no branch that depends on what it waits for: the processor begins only those loads
+// Each loop that waits for memory is short, and its branches nearly always go the same way: the processor begins only those loads
 // that are within its next few hundred instructions.
 //
 //go:noinline
