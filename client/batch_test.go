@@ -57,27 +57,32 @@ func TestWaitingCallsShareTheNextBatch(t *testing.T) {
 	})
 }
 
+// heldPuts returns a client, a channel to close for each of its batches that is to be answered, and a function that begins puts in wg.
+func heldPuts(t *testing.T, f *fake, wg *sync.WaitGroup) (*client.Client, chan chan struct{}, func(n int)) {
+	landing := make(chan chan struct{}, 4) // one for each batch in flight
+	s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
+		land := make(chan struct{})
+		landing <- land
+		<-land
+		return answer(), nil
+	})
+	c := s.open(t, "n1")
+	return c, landing, func(n int) {
+		for range n {
+			wg.Go(func() { _, err := c.Put(t.Context(), "k", nil); require.NoError(t, err) })
+			synctest.Wait()
+		}
+	}
+}
+
 // While many calls are in flight, new calls wait for them and share one batch. They do not go as
 // soon as a small batch beside those has completed.
 func TestManyCallsGoTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
-		landing := make(chan chan struct{}, 4) // one for each batch in flight
-		s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
-			land := make(chan struct{})
-			landing <- land
-			<-land
-			return answer(), nil
-		})
-		c := s.open(t, "n1")
-		defer c.Close()
 		var wg sync.WaitGroup
-		put := func(n int) {
-			for range n {
-				wg.Go(func() { _, err := c.Put(t.Context(), "k", nil); require.NoError(t, err) })
-				synctest.Wait()
-			}
-		}
+		c, landing, put := heldPuts(t, f, &wg)
+		defer c.Close()
 		put(2)
 		first, second := <-landing, <-landing
 		put(40)
@@ -97,22 +102,9 @@ func TestManyCallsGoTogether(t *testing.T) {
 func TestManyWritersGoInHalves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake()
-		landing := make(chan chan struct{}, 4) // one for each batch in flight
-		s := over(f, func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
-			land := make(chan struct{})
-			landing <- land
-			<-land
-			return answer(), nil
-		})
-		c := s.open(t, "n1")
-		defer c.Close()
 		var wg sync.WaitGroup
-		put := func(n int) {
-			for range n {
-				wg.Go(func() { _, err := c.Put(t.Context(), "k", nil); require.NoError(t, err) })
-				synctest.Wait()
-			}
-		}
+		c, landing, put := heldPuts(t, f, &wg)
+		defer c.Close()
 		land := func(inFlight int) {
 			require.Len(t, landing, inFlight)
 			close(<-landing)

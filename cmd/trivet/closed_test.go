@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"crypto/tls"
 	"encoding/base64"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/certs"
@@ -202,6 +204,16 @@ func TestSecretsStayWithTheirOwners(t *testing.T) {
 		_, err = io.Copy(&seen, io.LimitReader(f, 1<<20)) // the rest of a log is zeros
 		return err
 	}))
+
+	backup, err := os.ReadFile(s.path("data/backup"))
+	require.NoError(t, err)
+	const zstdMagic = "\x28\xb5\x2f\xfd"
+	unpacked, err := zstd.NewReader(bytes.NewReader(backup[bytes.Index(backup, []byte(zstdMagic)):]))
+	require.NoError(t, err)
+	defer unpacked.Close()
+	records, _ := io.ReadAll(unpacked) // what follows the last frame is an error to it
+	require.Contains(t, string(records), "app/k", "the backup can be searched")
+	seen.Write(records)
 
 	all := seen.String()
 	for _, there := range []string{"trivet_state_level", `"path":"/v1/tokens"`, "lacks: write", "is revoked", "has no token"} {

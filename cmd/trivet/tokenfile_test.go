@@ -15,15 +15,13 @@ import (
 )
 
 func TestATokenThatOthersCanRead(t *testing.T) {
+	t.Setenv("GOTMPDIR", "/tmp") // for TempDir: other users must get as far as the test's own folder
 	secret, _ := access.Secret([32]byte{1})
 	for _, c := range []struct {
 		folder, file fs.FileMode
 		warnings     int
 	}{{0o755, 0o644, 1}, {0o711, 0o444, 1}, {0o755, 0o640, 0}, {0o755, 0o600, 0}, {0o700, 0o644, 0}} {
 		dir := t.TempDir()
-		if inClosedFolder(filepath.Dir(dir)) {
-			t.Skip("no other user gets into the folder for temporary files")
-		}
 		path := filepath.Join(dir, "token")
 		require.NoError(t, os.WriteFile(path, []byte(secret), 0o600))
 		require.NoError(t, os.Chmod(path, c.file))

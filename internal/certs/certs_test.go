@@ -83,6 +83,9 @@ func TestFoldersThatAreNotRight(t *testing.T) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o644))
 			require.NoError(t, os.Chmod(dir+"/n1/ca.key", 0o644))
 		},
+		"member.key can be read by others": func(t *testing.T, dir string) {
+			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o640))
+		},
 		"do not go together": func(t *testing.T, dir string) {
 			require.NoError(t, os.Rename(dir+"/n2/member.key", dir+"/n1/member.key"))
 		},

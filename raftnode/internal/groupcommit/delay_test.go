@@ -358,7 +358,7 @@ func TestOnlyWhoFitsIntoABatchIsWaitedFor(t *testing.T) {
 		d := newDelayedQueue(t, 0)
 		submit := func(callers int) {
 			for range callers {
-				_, problem := d.submit(commandsOf(c.commands, c.size), true)
+				_, problem := d.submit(commandsOf(c.commands, c.size), c.commands >= largeProposal) // which wait only if forwarded
 				require.Nil(t, problem)
 			}
 		}
