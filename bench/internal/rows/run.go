@@ -53,7 +53,7 @@ func (r *Runner) Run(ctx context.Context) error {
 // round measures the rows on few keys. That a system does not start is a Result of
 // each row.
 func (r *Runner) round(ctx context.Context, s systems.System, round int) error {
-	wanted := r.wanted(timedIDs()...)
+	wanted := r.wanted(Loops()...)
 	if round == 1 && r.wants("failover") {
 		wanted = append(wanted, "failover")
 	}
@@ -66,16 +66,8 @@ func (r *Runner) round(ctx context.Context, s systems.System, round int) error {
 		}
 		for _, way := range s.Ways() {
 			m := measurement{Runner: r, cluster: c, system: s, way: way, round: round, keys: r.Plan.Keys, valueBytes: r.Plan.ValueBytes}
-			for _, t := range timed {
-				if r.wants(t.id) {
-					m.tell(ctx, t.id, func(ctx context.Context) (Result, error) { return m.timed(ctx, t) })
-				}
-			}
-			if r.wants("watch") {
-				m.tell(ctx, "watch", func(ctx context.Context) (Result, error) { return m.watch(ctx, false) })
-			}
-			if r.wants("watch-each") {
-				m.tell(ctx, "watch-each", func(ctx context.Context) (Result, error) { return m.watch(ctx, true) })
+			for _, row := range r.wanted(Loops()...) {
+				m.tell(ctx, row, func(ctx context.Context) (Result, error) { return m.loop(ctx, row) })
 			}
 		}
 		for _, way := range s.Ways() {

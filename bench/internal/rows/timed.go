@@ -3,6 +3,7 @@ package rows
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 
 	"trivet/bench/internal/load"
@@ -34,8 +35,8 @@ var timed = []timedRow{
 	{"txn-64", 64, false, measurement.txn},
 }
 
-// timedIDs returns the rows that a round measures.
-func timedIDs() []string {
+// Loops returns the ids of the rows that are closed loops, which each round measures.
+func Loops() []string {
 	var ids []string
 	for _, t := range timed {
 		ids = append(ids, t.id)
@@ -79,6 +80,19 @@ func (m measurement) txn(c systems.Caller) load.Request {
 		b := (a + 1 + r.IntN(m.keys-1)) % m.keys // another one
 		return c.Txn(ctx, r.IntN(m.keys), a, b, value)
 	}
+}
+
+// loop measures one of Loops.
+func (m measurement) loop(ctx context.Context, row string) (Result, error) {
+	if row == "watch" || row == "watch-each" {
+		return m.watch(ctx, row == "watch-each")
+	}
+	for _, t := range timed {
+		if t.id == row {
+			return m.timed(ctx, t)
+		}
+	}
+	return Result{}, fmt.Errorf("%q is none of %v", row, Loops())
 }
 
 // timed runs a closed loop.

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"text/tabwriter"
+
+	"trivet/bench/internal/rows"
+)
+
+// ratio returns the ratio of the sums of two series of turns, and its standard error by how much the pairs of turns differ from it.
+// The error is 0 for a single turn.
+func ratio(turns, base []float64) (r, stderr float64) {
+	var sum, baseSum, squares float64
+	for i := range turns {
+		sum, baseSum = sum+turns[i], baseSum+base[i]
+	}
+	r = sum / baseSum
+	for i := range turns {
+		squares += math.Pow(turns[i]-r*base[i], 2)
+	}
+	if n := float64(len(turns)); n > 1 {
+		stderr = math.Sqrt(squares*n/(n-1)) / baseSum
+	}
+	return r, stderr
+}
+
+// table returns a line for each contestant: the mean of the row's value, its ratio to the first contestant's, and what a call took.
+func table(row string, names []string, results [][]rows.Result) string {
+	var text strings.Builder
+	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "%s\tmean\tratio\tp50 ms\tp99 ms\tservers µs\tclient µs\tcores busy\n", row)
+	values := make([][]float64, len(results))
+	for i, turns := range results {
+		var value, p50, p99, servers, client, ops, seconds float64
+		for _, t := range turns {
+			values[i] = append(values[i], t.Value)
+			value, p50, p99 = value+t.Value, p50+t.Load.P50.Seconds(), p99+t.Load.P99.Seconds()
+			servers, client = servers+t.Load.ServerCPU, client+t.Load.ClientCPU
+			ops, seconds = ops+float64(t.Load.Ops), seconds+t.Load.Seconds
+		}
+		n := float64(len(turns))
+		r, stderr := ratio(values[i], values[0])
+		fmt.Fprintf(w, "%s\t%.6g\t%.2f ± %.2f\t%.2f\t%.2f\t%.1f\t%.1f\t%.2f\n",
+			names[i], value/n, r, stderr, p50/n*1e3, p99/n*1e3, servers/ops*1e6, client/ops*1e6, (servers+client)/seconds)
+	}
+	w.Flush()
+	return text.String()
+}
