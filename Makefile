@@ -131,7 +131,7 @@ bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side
 	cd bench && $(GO) vet ./...
 	cd bench && $(GO) run $(STATICCHECK) ./...
 	cd bench && $(GO) mod tidy -diff
-	cd bench && $(GO) test ./scaling ./internal/load ./internal/rows ./internal/report ./internal/samples
+	cd bench && $(GO) test ./scaling ./turns ./internal/load ./internal/rows ./internal/report ./internal/samples
 
 .PHONY: etcd-check
 etcd-check: build ## the same requests to a real etcd and to Trivet, in under a minute: etcdsuites/README.md (ARGS="-seed 7 -requests 100000")

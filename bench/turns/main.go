@@ -70,8 +70,8 @@ func run(ctx context.Context, args []string) error {
 	switch {
 	case set.NArg() == 0:
 		return errors.New("name the contestants, as in `turns redis:go trivet:go`; -h says more")
-	case *turns < 1 || plan.Measure <= 0 || plan.Warmup < 0 || plan.Keys < 2 || plan.ValueBytes < 1:
-		return errors.New("-turns, -measure and -value must be above 0, -keys above 1, and -warmup must not be negative")
+	case *turns < 1 || plan.Measure <= 0 || plan.Warmup < 0 || plan.Keys <= 100 || plan.ValueBytes < 1:
+		return errors.New("-turns, -measure and -value must be above 0, -keys above 100, and -warmup must not be negative")
 	}
 	var all []*contestant
 	for _, name := range set.Args() {

@@ -1,0 +1,26 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestWhatChangesForAllIsNoError(t *testing.T) {
+	r, stderr := ratio([]float64{20, 200, 60}, []float64{10, 100, 30})
+	require.Equal(t, []float64{2, 0}, []float64{r, stderr})
+	// Beside a steady base it is the standard error of the mean.
+	r, stderr = ratio([]float64{10, 30}, []float64{10, 10})
+	require.Equal(t, []float64{2, 1}, []float64{r, stderr})
+}
+
+func TestNamesOfContestants(t *testing.T) {
+	system, way, trivet, turns, err := parts("trivet:go:old/trivet:old/turns")
+	require.NoError(t, err)
+	require.Equal(t, []string{"trivet", "go", "old/trivet", "old/turns"}, []string{system, way, trivet, turns})
+	_, _, trivet, _, err = parts("trivet:http")
+	require.NoError(t, err)
+	require.Equal(t, "../bin/trivet", trivet)
+	_, _, _, _, err = parts("redis")
+	require.ErrorContains(t, err, "SYSTEM:WAY")
+}
