@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -21,6 +22,30 @@ type metrics struct {
 	registry *prometheus.Registry
 	calls    *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
+	// usual has the *callSeries of each method that has succeeded, by its full name: to find a series by its labels takes as long as
+	// to find a key.
+	usual sync.Map
+}
+
+// callSeries is where a call is counted.
+type callSeries struct {
+	calls   prometheus.Counter
+	seconds prometheus.Observer
+}
+
+// shortName returns the name of a method without its service.
+func shortName(method string) string { return method[strings.LastIndexByte(method, '/')+1:] }
+
+// seriesOf returns where a unary call is counted that has ended so.
+func (m *metrics) seriesOf(method string, err error) *callSeries {
+	if known, ok := m.usual.Load(method); ok && err == nil {
+		return known.(*callSeries)
+	}
+	series := &callSeries{m.calls.WithLabelValues(shortName(method), status.Code(err).String()), m.seconds.WithLabelValues(shortName(method))}
+	if err == nil {
+		m.usual.Store(method, series)
+	}
+	return series
 }
 
 func newMetrics(s *Server) *metrics {
@@ -44,9 +69,9 @@ func newMetrics(s *Server) *metrics {
 func (m *metrics) unary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	began := time.Now()
 	answer, err := handle(asCaller(ctx, info.FullMethod), r)
-	method := info.FullMethod[strings.LastIndexByte(info.FullMethod, '/')+1:]
-	m.calls.WithLabelValues(method, status.Code(err).String()).Inc()
-	m.seconds.WithLabelValues(method).Observe(time.Since(began).Seconds())
+	series := m.seriesOf(info.FullMethod, err)
+	series.calls.Inc()
+	series.seconds.Observe(time.Since(began).Seconds())
 	return answer, err
 }
 
@@ -56,7 +81,7 @@ func (m *metrics) stream(srv any, stream grpc.ServerStream, info *grpc.StreamSer
 		stream = withContext{stream, ctx}
 	}
 	err := handle(srv, stream)
-	m.calls.WithLabelValues(info.FullMethod[strings.LastIndexByte(info.FullMethod, '/')+1:], status.Code(err).String()).Inc()
+	m.calls.WithLabelValues(shortName(info.FullMethod), status.Code(err).String()).Inc()
 	return err
 }
 

@@ -65,7 +65,7 @@ func newConn(s *Server, nc net.Conn, read []byte, p Protocol) *Conn {
 	c := &Conn{srv: s, nc: nc, protocol: p, streams: map[uint32]*Stream{}}
 	c.window, c.initial = firstWindow, firstWindow
 	c.inflow.left = s.options.ConnWindow
-	c.encoder = hpack.NewEncoder(&c.block)
+	c.fields.hpack = hpack.NewEncoder(&c.fields.block)
 	c.in = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(read), nc), readBytes)
 	c.framer = http2.NewFramer(io.Discard, c.in)
 	c.framer.SetReuseFrames()

@@ -19,5 +19,5 @@
 // # Reading order
 //
 // server.go, conn.go (the life of a connection), receive.go (frames that arrive), stream.go, outbox.go (frames that leave), unsent.go
-// (their memory), ping.go, workers.go, refuse.go. The tests here send frames by themselves; those of the two APIs use real clients.
+// (their memory), fields.go, ping.go, workers.go, refuse.go. The tests here send frames by themselves; those of the two APIs use real clients.
 package h2

@@ -1,14 +1,12 @@
 package h2
 
 import (
-	"bytes"
 	"container/list"
 	"encoding/binary"
 	"runtime"
 	"time"
 
 	"golang.org/x/net/http2"
-	"golang.org/x/net/http2/hpack"
 
 	"trivet/internal/bufpool"
 )
@@ -36,9 +34,8 @@ type outbox struct {
 	window, initial int64
 	// turn has the streams that wait to send although their own windows would allow more. One that is woken in vain goes to the back.
 	turn list.List
-	// encoder writes header fields to block.
-	encoder *hpack.Encoder
-	block   bytes.Buffer
+	// fields encodes header fields.
+	fields fieldEncoder
 }
 
 // frame adds a frame.

@@ -84,7 +84,7 @@ func (c *Conn) settings(f *http2.SettingsFrame) error {
 		case http2.SettingInitialWindowSize:
 			c.initial = int64(s.Val)
 		case http2.SettingHeaderTableSize:
-			c.encoder.SetMaxDynamicTableSize(s.Val)
+			c.fields.resize(s.Val)
 		}
 	}
 	if c.initial != before {

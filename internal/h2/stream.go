@@ -97,11 +97,7 @@ func (s *Stream) Headers(fields []hpack.HeaderField, last bool) {
 		return
 	}
 	c := s.conn
-	c.block.Reset()
-	for _, f := range fields {
-		_ = c.encoder.WriteField(f) // a bytes.Buffer does not fail
-	}
-	kind, flags, block := http2.FrameHeaders, http2.Flags(0), c.block.Bytes()
+	kind, flags, block := http2.FrameHeaders, http2.Flags(0), c.fields.encode(fields)
 	if last {
 		flags = http2.FlagHeadersEndStream
 	}

@@ -31,6 +31,11 @@ func free(block *bufpool.Buffer) int { return min(cap(block.B), blockBytes) - le
 // add appends a copy of b.
 func (u *unsent) add(b []byte) {
 	u.bytes += len(b)
+	if n := len(u.blocks); n > 0 && len(b) <= free(u.blocks[n-1]) { // as mostly: an answer to a watch has dozens of short parts
+		block := u.blocks[n-1]
+		block.B = append(block.B, b...)
+		return
+	}
 	for len(b) > 0 {
 		block := u.room()
 		n := min(len(b), free(block))
