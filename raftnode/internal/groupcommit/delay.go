@@ -47,6 +47,8 @@ type batchDelay struct {
 	absent int
 	// usual is when the wait would end if it were not extended.
 	usual time.Time
+	// extended says that it was.
+	extended bool
 	// crowd says that it waits for whoever comes, and learns nothing from it.
 	crowd bool
 }
@@ -66,6 +68,8 @@ const (
 	paidMost, paidCost = 8, 2
 	// loopCallers is so many that they hardly come back by chance.
 	loopCallers = 8
+	// loopLate is how long the first of them may take to come back.
+	loopLate = 20 * time.Millisecond
 	// A crowd is from crowdFrom to crowdUntil callers who came during one batch, one every crowdEvery or faster. It grows by as
 	// many as that batch had, up to crowdBatch.
 	crowdFrom, crowdUntil, crowdBatch = 8, 64, 96
@@ -102,7 +106,7 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 
 // begin begins to wait for so many callers, after a batch that took so long.
 func (r *batchDelay) begin(callers int, took time.Duration, now time.Time) {
-	r.callers, r.came, r.last = callers, 0, now
+	r.callers, r.came, r.last, r.extended = callers, 0, now, false
 	r.pause = min(pauseTimes*took, delayPause)
 	r.until = now.Add(min(lastsTimes*took, delayMost))
 	r.usual = r.until
@@ -110,8 +114,9 @@ func (r *batchDelay) begin(callers int, took time.Duration, now time.Time) {
 
 // extend makes the wait that has just begun as long as any may be. It is for callers that write in a loop: if they are late,
 // their process is held up, as by its garbage collector, and a batch without them would part them in halves again. A wait that
-// needs this does not count as one that paid, so it stays the exception.
-func (r *batchDelay) extend() { r.pause, r.until = delayPause, r.last.Add(delayMost) }
+// needs this does not count as one that paid, so it stays the exception. Its limits count from when the first is back:
+// until then it holds nobody.
+func (r *batchDelay) extend() { r.pause, r.until, r.extended = delayPause, r.last.Add(delayMost), true }
 
 // drop has nobody waited for, and learns nothing from it.
 func (r *batchDelay) drop() { r.callers, r.waited, r.crowd = 0, false, false }
@@ -128,7 +133,11 @@ func (r *batchDelay) returned() {
 	if r.callers == 0 {
 		return
 	}
-	if now := time.Now(); now.Before(r.end()) {
+	now := time.Now()
+	if r.extended && r.came == 0 && now.Sub(r.last) < loopLate {
+		r.last, r.until = now, now.Add(delayMost)
+	}
+	if now.Before(r.end()) {
 		r.came++
 		r.last = now
 	}

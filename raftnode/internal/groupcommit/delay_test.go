@@ -455,6 +455,20 @@ func TestCallersInALoopMayBeLate(t *testing.T) {
 	}
 }
 
+// If their process is held up before any of them is back, the first one still waits for the others, and no longer than usual.
+func TestAllCallersInALoopMayBeLate(t *testing.T) {
+	for late, want := range map[time.Duration]time.Duration{loopLate - 1: delayPause, loopLate: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			var r batchDelay
+			r.begin(loopCallers, time.Millisecond, time.Now())
+			r.extend()
+			time.Sleep(late)
+			r.returned()
+			require.Equal(t, want, r.hold(time.Now()))
+		})
+	}
+}
+
 // Many that arrive one by one are gathered, up to a size and for a bounded time.
 func TestACrowdIsGathered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
