@@ -10,14 +10,14 @@
 //   - Errors that etcd has too are the variables of its package rpctypes: clients compare the text.
 //   - Every call finds out who sends it (callers.go) before anything else. What the caller may do, the state machine
 //     decides for writes, and gate.May for reads, after the data was read.
-//   - No call holds more memory than its answer. A watch that is not read holds one answer: 256 kB, or one revision.
+//   - No call holds more memory than its answer. A stream of watches that is not read holds one answer: 15 KiB, or one revision.
 //
 // # Reading order
 //
 //   - server.go: the port, and the services on it; sniff.go tells the protocols apart.
 //   - callers.go, errors.go, convert.go: what all calls need.
 //   - kv.go, ranges.go, txn.go, compare.go: keys.
-//   - watch.go for a stream, watcher.go for one watch in it.
+//   - watch.go for a stream, watcher.go for one watch in it, turns.go and pace.go for when it is answered.
 //   - lease.go, keepalive.go, cluster.go, maintenance.go, auth.go, health.go.
 //   - gateway.go: JSON. coordination.go: locks and elections.
 package etcdapi

@@ -151,32 +151,3 @@ func TestStreamsThatEndEarly(t *testing.T) {
 	}
 	require.Eventually(t, func() bool { return s.node.Store().Watchers() == 0 }, 10*time.Second, time.Millisecond)
 }
-
-// A watch that pauses (pace.go) sends what it has before a proof of progress, so that callers get one while others write.
-func TestProgressOfABusyWatch(t *testing.T) {
-	t.Parallel()
-	s, ctx := serve(t, Config{}), soon(t)
-	c := s.client(nil)
-	busy, quiet := c.Watch(ctx, "busy"), c.Watch(ctx, "quiet", clientv3.WithCreatedNotify())
-	require.True(t, (<-quiet).Created)
-	_, err := c.Put(ctx, "busy", "1")
-	require.NoError(t, err)
-	require.Len(t, (<-busy).Events, 1)
-	s.api.pace.mu.Lock() // no pause ends
-	defer s.api.pace.mu.Unlock()
-	put, err := c.Put(ctx, "busy", "2")
-	require.NoError(t, err)
-	for told := false; !told; {
-		require.NoError(t, c.RequestProgress(ctx))
-		select {
-		case r := <-quiet:
-			require.True(t, r.IsProgressNotify())
-			require.GreaterOrEqual(t, r.Header.Revision, put.Header.Revision)
-			told = true
-		case <-time.After(10 * time.Millisecond): // the member had not told its watches of the write yet
-		case <-ctx.Done():
-			require.Fail(t, "no proof of progress")
-		}
-	}
-	require.Equal(t, "2", string((<-busy).Events[0].Kv.Value))
-}

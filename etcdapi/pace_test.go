@@ -1,9 +1,7 @@
 package etcdapi
 
 import (
-	"context"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,36 +11,51 @@ import (
 
 func TestBusyWatchesPauseBetweenAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var p pace
-		last := make([]time.Time, 100)
-		// news has n watches answered so often, and returns how long each waited the last time, the shortest first.
-		news := func(n, times int) []time.Duration {
-			waited := make([]time.Duration, n)
-			var watches sync.WaitGroup
+		turns, watches := newTurns(&pace{}), make([]watcher, 100)
+		// news has n watches get news right after each of so many answers. It returns how long each waited the last time, the shortest first, and
+		// the most that were answered together then.
+		news := func(n, times int) (waited []time.Duration, together int) {
+			answers, since := map[*watcher]int{}, map[*watcher]time.Time{}
 			for i := range n {
-				watches.Go(func() {
-					for range times {
-						began := time.Now()
-						p.await(t.Context(), &last[i])
-						waited[i] = time.Since(began)
-					}
-				})
+				since[&watches[i]] = time.Now()
+				turns.wake(&watches[i])
 			}
-			watches.Wait()
+			for len(waited) < n {
+				select {
+				case <-turns.woken:
+				case <-turns.timer.C:
+				}
+				before := len(waited)
+				for _, w := range turns.due() {
+					if answers[w]++; answers[w] == times {
+						waited = append(waited, time.Since(since[w]))
+						continue
+					}
+					since[w] = time.Now()
+					turns.wake(w)
+				}
+				together = max(together, len(waited)-before)
+			}
 			slices.Sort(waited)
-			return waited
+			return waited, together
 		}
-		require.Zero(t, news(100, 1)[99], "all are at rest")
-		waited := news(100, 5)
-		require.GreaterOrEqual(t, waited[0], maxPause/2)
+		waited, _ := news(100, 1)
+		require.Zero(t, waited[99], "all are at rest")
+		waited, together := news(100, 50)
+		require.Greater(t, waited[0], maxPause/2)
 		require.LessOrEqual(t, waited[99], maxPause)
-		require.Greater(t, waited[99]-waited[0], maxPause/4, "they are not answered together")
-		time.Sleep(maxPause)
-		require.Zero(t, news(100, 1)[99], "after a rest nobody waits")
-		require.LessOrEqual(t, news(1, 10)[0], answerPause, "one busy watch waits next to nothing")
+		require.Less(t, together, 50, "they have drifted apart")
+		require.Greater(t, together, 5, "and still share writes")
 
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		require.False(t, p.await(ctx, &last[0]), "the watch has ended")
+		behind := &watches[0]
+		turns.soon(behind)
+		require.Equal(t, []*watcher{behind}, turns.due(), "a watch whose answer was full does not pause")
+
+		time.Sleep(2 * maxPause)
+		waited, _ = news(100, 1)
+		require.Zero(t, waited[99], "after a rest nobody waits")
+		time.Sleep(2 * maxPause)
+		waited, _ = news(1, 10)
+		require.LessOrEqual(t, waited[0], answerPause, "one busy watch waits next to nothing")
 	})
 }

@@ -2,11 +2,8 @@ package etcdapi
 
 import (
 	"bytes"
-	"context"
 	"math"
-	"math/rand/v2"
 	"sync"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -15,16 +12,11 @@ import (
 	"trivet/trivetpb"
 )
 
-const (
-	// progressInterval is how often a watch that asks for it is told how far it is; up to a tenth more, so that not all are
-	// told at once. etcd's default is ten minutes, and Kubernetes' installers set 5 s.
-	progressInterval = 5 * time.Second
-	// togetherBytes is about how many bytes of events go into one answer, if more than one revision is due. Most answers then
-	// fit into one frame of HTTP/2. grpc-go copies a longer message, and clears a MiB for one of more than 32 KiB.
-	togetherBytes = 15 << 10
-)
+// togetherBytes is about how many bytes of events go into one answer, if more than one revision is due. Most answers then
+// fit into one frame of HTTP/2. grpc-go copies a longer message, and clears a MiB for one of more than 32 KiB.
+const togetherBytes = 15 << 10
 
-// watcher is one watch.
+// watcher is one watch. It belongs to the goroutine of its stream.
 type watcher struct {
 	stream *watchStream
 	id     int64
@@ -39,20 +31,19 @@ type watcher struct {
 	// problem is set if there is nothing to follow.
 	problem *trivetpb.Problem
 
-	// mu is held while what the store has is sent, so that a look at the watch never sees it in between.
-	mu    sync.Mutex
 	store *store.Watcher
 	// held was taken from the store and is not sent yet; nil for none.
-	held   *store.Frame
-	ended  bool // it gets no more
-	cancel context.CancelFunc
-	ctx    context.Context
-	done   chan struct{}
+	held  *store.Frame
+	ended bool // it gets no more, and holds nothing
+
+	// wake tells the stream that the store has news for this watch. Any goroutine may call it.
+	wake func()
+	turn turn
 }
 
 func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
-	w := &watcher{stream: ws, id: id, keys: keyRange(r.Key, r.RangeEnd), asked: r, from: uint64(r.StartRevision), done: make(chan struct{})}
-	w.ctx, w.cancel = context.WithCancel(ws.ctx)
+	w := &watcher{stream: ws, id: id, keys: keyRange(r.Key, r.RangeEnd), asked: r, from: uint64(r.StartRevision)}
+	w.wake = func() { ws.turns.wake(w) }
 	for _, f := range r.Filters {
 		w.noPut = w.noPut || f == pb.WatchCreateRequest_NOPUT
 		w.noDel = w.noDel || f == pb.WatchCreateRequest_NODELETE
@@ -79,129 +70,82 @@ func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
 	return w
 }
 
-// end makes run return.
-func (w *watcher) end() { w.cancel() }
-
-// close releases what the watch holds.
+// close ends the watch, and releases what it holds. It may be called more than once.
 func (w *watcher) close() {
-	w.cancel()
+	if w.ended {
+		return
+	}
 	if w.store != nil {
 		w.store.Close()
 	}
+	w.ended, w.store, w.held = true, nil, nil
 	w.stream.srv.watching.release()
-	close(w.done)
 }
 
-// sendThrough sends what the watch has up to a revision and reports whether that is everything. mu and stream.sending must be held.
-func (w *watcher) sendThrough(revision uint64) bool {
-	switch {
-	case w.ended || w.store == nil:
-		return true
-	case w.compacted != 0 || w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd) != nil: // run will tell
-		return false
-	}
-	room := rooms.Get().(*parts)
-	defer room.giveBack()
-	for {
-		events, last, err := w.take(revision, room)
-		if len(events) > 0 && !w.sendAll(events, last) || err != nil {
-			return false
-		}
-		if len(events) == 0 {
-			return w.store.Through() >= revision
-		}
-	}
+// idle reports whether everything was sent. The watch must not have ended.
+func (w *watcher) idle() bool {
+	return w.problem == nil && w.compacted == 0 && w.held == nil && w.store.Idle()
 }
 
-// run sends what changes until the watch ends.
-func (w *watcher) run() {
-	defer w.close()
-	var due <-chan time.Time
-	if w.asked.ProgressNotify {
-		pause := time.NewTicker(progressInterval + rand.N(progressInterval/10))
-		defer pause.Stop()
-		due = pause.C
+// answer sends the next answer if there is one, and reports whether more is due. An error is the stream's.
+func (w *watcher) answer() (more bool, err error) { return w.answerThrough(math.MaxUint64) }
+
+// sendThrough sends what the watch has up to a revision and reports whether that is everything.
+func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
+	if w.ended {
+		return true, nil
 	}
-	var answered time.Time
-	for {
-		more, ready := w.sendChanges()
-		if !more {
-			return
-		}
-		select {
-		case <-ready:
-			if !w.stream.srv.pace.await(w.ctx, &answered) {
-				return
-			}
-		case <-due:
-			if !w.sendProgress() {
-				return
-			}
-		case <-w.ctx.Done():
-			return
-		}
+	if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
+		return true, w.fail(p)
 	}
+	for more := true; more && err == nil; {
+		more, err = w.answerThrough(revision)
+	}
+	return w.ended || w.store.Through() >= revision, err
 }
 
-// sendChanges sends all that is due. It returns a channel that says when there is more, or more=false if the watch is over.
-func (w *watcher) sendChanges() (more bool, ready <-chan struct{}) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+// answerThrough is answer with the events up to a revision.
+func (w *watcher) answerThrough(revision uint64) (more bool, err error) {
 	if w.problem != nil {
-		return w.fail(w.problem)
-	}
-	if w.compacted != 0 {
-		if p := w.sendStanding(); p != nil {
-			return w.fail(p)
-		}
+		return false, w.fail(w.problem)
 	}
 	room := rooms.Get().(*parts)
 	defer room.giveBack()
-	for w.ctx.Err() == nil {
-		events, revision, err := w.take(math.MaxUint64, room)
-		if len(events) > 0 {
-			if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
-				return w.fail(p)
-			}
-			if !w.send(events, revision) {
-				return false, nil
-			}
-		}
-		if err != nil {
-			return w.fail(w.stream.srv.gate.Problem(err, false))
-		}
-		if len(events) == 0 {
-			return true, w.store.Ready()
-		}
+	var last uint64
+	var failed error
+	if w.compacted != 0 {
+		last, more = w.compacted, true
+		failed = w.takeStanding(room)
+	} else {
+		last, more, failed = w.take(revision, room)
 	}
-	return false, nil
+	if len(*room) > 0 {
+		if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
+			return false, w.fail(p)
+		}
+		err = w.send(*room, last)
+	}
+	if err == nil && failed != nil {
+		return false, w.fail(w.stream.srv.gate.Problem(failed, false))
+	}
+	return more, err
 }
 
-// fail says why the watch is over. It returns what sendChanges does then.
-func (w *watcher) fail(p *trivetpb.Problem) (more bool, ready <-chan struct{}) {
-	w.ended = true
+// fail ends the watch, and says why.
+func (w *watcher) fail(p *trivetpb.Problem) error {
+	w.close()
 	end := &pb.WatchResponse{Header: w.stream.srv.headerNow(), WatchId: w.id, Canceled: true}
 	if p.Code == trivetpb.Code_COMPACTED {
 		end.CompactRevision = int64(p.CompactRevision)
 	} else {
-		end.CancelReason = errorOf(w.ctx, p).Error()
+		end.CancelReason = errorOf(w.stream.ctx, p).Error()
 	}
-	_ = w.stream.send(end)
-	return false, nil
+	return w.stream.send(end)
 }
 
-// sendProgress says how far the watch is, if it is not behind.
-func (w *watcher) sendProgress() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.held != nil || !w.store.Idle() || w.stream.send(&pb.WatchResponse{Header: w.stream.srv.header(w.store.Through()), WatchId: w.id}) == nil
-}
-
-// take returns what is due up to a revision, encoded in parts, and its last revision. Nothing is due if there are no parts and no error.
-// The parts lie in room, and are valid until that is used again.
-func (w *watcher) take(through uint64, room *parts) (events parts, revision uint64, err error) {
-	events = room.empty()
-	defer func() { *room = events }()
+// take adds to events those for one answer, encoded, up to a revision. It returns their last revision, and whether it stopped because the
+// answer is full. An error comes after the events.
+func (w *watcher) take(through uint64, events *parts) (last uint64, full bool, err error) {
 	for size := 0; size < togetherBytes; {
 		frame := w.held
 		w.held = nil
@@ -209,11 +153,11 @@ func (w *watcher) take(through uint64, room *parts) (events parts, revision uint
 			frame, err = w.store.Next()
 		}
 		if frame == nil || err != nil {
-			return events, revision, err
+			return last, false, err
 		}
 		if frame.Revision > through {
 			w.held = frame
-			return events, revision, nil
+			return last, false, nil
 		}
 		if frame.Revision < w.from {
 			continue
@@ -225,11 +169,35 @@ func (w *watcher) take(through uint64, room *parts) (events parts, revision uint
 			part = encoded(frame, w.asked.PrevKv)
 		}
 		if len(part) > 0 {
-			events, revision = append(events, part), frame.Revision
+			*events, last = append(*events, part), frame.Revision
 			size += len(part)
 		}
 	}
-	return events, revision, nil
+	return last, true, nil
+}
+
+// takeStanding is take for a watch that begins at the compacted revision: the items of that revision that still stood.
+func (w *watcher) takeStanding(events *parts) error {
+	at := w.compacted
+	w.compacted = 0
+	if w.noPut {
+		return nil
+	}
+	v, err := w.stream.srv.node.Store().View(at)
+	if err != nil {
+		return err
+	}
+	defer v.Close()
+	var standing []byte
+	for item := range v.Range(w.keys, store.RangeOptions{}) {
+		if item.ModRevision == at {
+			standing = appendPut(standing, &item)
+		}
+	}
+	if len(standing) > 0 {
+		*events = append(*events, standing)
+	}
+	return nil
 }
 
 // filtered returns the events of the frame that the watch does not leave out.
@@ -244,15 +212,7 @@ func (w *watcher) filtered(f *store.Frame) (b []byte) {
 
 // send sends events, in several answers if they are large and the caller can put them together. Nothing may come between those: etcd's client
 // would drop it, or the rest of them.
-func (w *watcher) send(events [][]byte, revision uint64) bool {
-	defer w.stream.queue.Flush()
-	w.stream.sending.Lock()
-	defer w.stream.sending.Unlock()
-	return w.sendAll(events, revision)
-}
-
-// sendAll is send for a caller that holds stream.sending and flushes the queue after that.
-func (w *watcher) sendAll(events [][]byte, revision uint64) bool {
+func (w *watcher) send(events [][]byte, revision uint64) error {
 	w.stream.sent = max(w.stream.sent, revision)
 	size := 0
 	for _, part := range events {
@@ -265,11 +225,9 @@ func (w *watcher) sendAll(events [][]byte, revision uint64) bool {
 	whole := bytes.Join(events, nil)
 	for {
 		n := firstEvents(whole, most)
-		if !w.sendPart([][]byte{whole[:n]}, revision, n < len(whole)) {
-			return false
-		}
-		if whole = whole[n:]; len(whole) == 0 {
-			return true
+		err := w.sendPart([][]byte{whole[:n]}, revision, n < len(whole))
+		if whole = whole[n:]; len(whole) == 0 || err != nil {
+			return err
 		}
 	}
 }
@@ -288,12 +246,12 @@ func firstEvents(events []byte, most int) int {
 	}
 }
 
-// sendPart sends one answer. stream.sending must be held.
-func (w *watcher) sendPart(events [][]byte, revision uint64, fragment bool) bool {
+// sendPart sends one answer.
+func (w *watcher) sendPart(events [][]byte, revision uint64, fragment bool) error {
 	s, room := w.stream, rooms.Get().(*parts)
 	defer room.giveBack()
 	*room = append(append(*room, s.srv.watchHead(make([]byte, 0, 64), w.id, revision, fragment)), events...)
-	return s.queue.QueueEncoded(*room) == nil
+	return s.queue.QueueEncoded(*room)
 }
 
 // parts are parts of an answer.
@@ -302,41 +260,9 @@ type parts [][]byte
 // rooms has room for parts, for all watches: a busy one has hundreds in each answer, and one that rests keeps nothing.
 var rooms = sync.Pool{New: func() any { return new(parts) }}
 
-// empty lets go of the bytes, and returns the room.
-func (p *parts) empty() parts {
+// giveBack lets go of the bytes, and of the room.
+func (p *parts) giveBack() {
 	clear(*p)
 	*p = (*p)[:0]
-	return *p
-}
-
-func (p *parts) giveBack() {
-	p.empty()
 	rooms.Put(p)
-}
-
-// sendStanding sends, for a watch that begins at the compacted revision, the items of that revision that still stood.
-func (w *watcher) sendStanding() *trivetpb.Problem {
-	at := w.compacted
-	w.compacted = 0
-	if w.noPut {
-		return nil
-	}
-	v, err := w.stream.srv.node.Store().View(at)
-	if err != nil {
-		return w.stream.srv.gate.Problem(err, false)
-	}
-	var events []byte
-	for item := range v.Range(w.keys, store.RangeOptions{}) {
-		if item.ModRevision == at {
-			events = appendPut(events, &item)
-		}
-	}
-	v.Close()
-	if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
-		return p
-	}
-	if len(events) > 0 {
-		w.send([][]byte{events}, at) // if that fails, so does the next one
-	}
-	return nil
 }

@@ -29,6 +29,9 @@ type Watcher struct {
 	// through is what Through returns.
 	through uint64
 
+	// place is where the watcher is in its group's sleepers, if it is there. It is guarded by the group's mu.
+	place int
+
 	opened uint64
 	err    error // the final error
 	closed bool
@@ -154,6 +157,24 @@ func (w *Watcher) Ready() <-chan struct{} {
 	return g.ready
 }
 
+// Notify is Ready for a goroutine that serves many watchers: it has wake called once, when Next has something to return. It must be
+// called after a Next that has returned nil, and not again before wake was called. The store's writer calls wake, or Notify itself, so
+// wake must not wait. It may still be called during or shortly after Close.
+func (w *Watcher) Notify(wake func()) {
+	if g := w.group; w.at != nil {
+		g.mu.Lock()
+		asleep := w.at.frame.Load() == nil // as in Ready
+		if asleep {
+			w.place, g.sleepers = len(g.sleepers), append(g.sleepers, sleeper{w, wake})
+		}
+		g.mu.Unlock()
+		if asleep {
+			return
+		}
+	}
+	wake()
+}
+
 var alwaysReady = func() chan struct{} {
 	c := make(chan struct{})
 	close(c)
@@ -164,6 +185,7 @@ var alwaysReady = func() chan struct{} {
 func (w *Watcher) Close() {
 	if !w.closed {
 		w.closed = true
+		w.group.forget(w)
 		w.store.watches.leave(w.group)
 	}
 }

@@ -138,6 +138,31 @@ func TestWatchGivesWhatChanges(t *testing.T) {
 }
 
 // requireNoWatches checks that nothing is left of closed watchers.
+func TestNotifyCallsOnceWhenThereIsMore(t *testing.T) {
+	s := New()
+	calls := make([]int, 5)
+	var all []*Watcher
+	for i := range calls {
+		all = append(all, mustWatch(t, s, &trivetpb.KeyRange{Start: []byte("k")}, 0))
+		all[i].Notify(func() { calls[i]++ })
+	}
+	all[1].Close()
+	all[4].Close() // which has taken its place
+	mustApply(t, s, putText("a", "outside"))
+	require.Equal(t, []int{0, 0, 0, 0, 0}, calls)
+	mustApply(t, s, putText("k", "1"))
+	mustApply(t, s, putText("k", "2"))
+	require.Equal(t, []int{1, 0, 1, 1, 0}, calls)
+
+	all[0].Notify(func() { calls[0]++ })
+	require.Equal(t, 2, calls[0], "what came in between is not missed")
+	drain(t, all[3])
+	all[3].Notify(func() { calls[3]++ })
+	all[0].Close() // its former place is another's
+	mustApply(t, s, putText("k", "3"))
+	require.Equal(t, []int{2, 0, 1, 2, 0}, calls)
+}
+
 func requireNoWatches(t testing.TB, s *Store) {
 	t.Helper()
 	h := &s.watches

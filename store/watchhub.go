@@ -55,8 +55,9 @@ type watches struct {
 	touched []*watchGroup
 	found   []*watchGroup
 
-	// woken has the channels that wake will close. It belongs to the writer.
-	woken []chan struct{}
+	// woken has the channels that wake will close, and roused whom it will call. They belong to the writer.
+	woken  []chan struct{}
+	roused [][]sleeper
 }
 
 func newWatches() watches {
@@ -83,9 +84,29 @@ type watchGroup struct {
 	gone         uint64
 	making       *Frame // of the revision that publish is working on
 
-	// mu guards ready, which is closed when a frame is linked; nil while nobody waits.
-	mu    sync.Mutex
-	ready chan struct{}
+	// mu guards who waits for the next frame: ready is closed then (nil while nobody waits), and sleepers are called.
+	mu       sync.Mutex
+	ready    chan struct{}
+	sleepers []sleeper
+}
+
+// sleeper is a call of Watcher.Notify.
+type sleeper struct {
+	watcher *Watcher
+	wake    func()
+}
+
+// forget takes a watcher out of the sleepers, if it is one.
+func (g *watchGroup) forget(w *Watcher) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	last := len(g.sleepers) - 1
+	if w.place > last || g.sleepers[w.place].watcher != w {
+		return
+	}
+	g.sleepers[w.place], g.sleepers[last].watcher.place = g.sleepers[last], w.place
+	g.sleepers[last] = sleeper{}
+	g.sleepers = g.sleepers[:last]
 }
 
 // holds reports whether the key is in the group's range.
@@ -193,6 +214,10 @@ func (h *watches) rouse(g *watchGroup) {
 		h.woken = append(h.woken, g.ready)
 		g.ready = nil
 	}
+	if len(g.sleepers) > 0 {
+		h.roused = append(h.roused, g.sleepers)
+		g.sleepers = nil
+	}
 }
 
 // wake wakes them. The writer calls it without the store's lock, because waking a hundred
@@ -202,7 +227,13 @@ func (h *watches) wake() {
 		close(ready)
 		h.woken[i] = nil
 	}
-	h.woken = h.woken[:0]
+	for i, sleepers := range h.roused {
+		for _, s := range sleepers {
+			s.wake()
+		}
+		h.roused[i] = nil
+	}
+	h.woken, h.roused = h.woken[:0], h.roused[:0]
 }
 
 // jump is called when st replaces another state, under the write lock. No chain of frames continues

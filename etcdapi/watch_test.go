@@ -1,0 +1,84 @@
+package etcdapi
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+)
+
+// steppedStream is a stream whose goroutine is the test's. It notes the answers about events and progress.
+type steppedStream struct {
+	*watchStream
+	told []string
+}
+
+func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppedStream {
+	ws := &steppedStream{}
+	ws.watchStream = s.api.newWatchStream(t.Context(), nil, ws)
+	t.Cleanup(ws.close)
+	for _, r := range watches {
+		require.NoError(t, ws.create(r))
+	}
+	return ws
+}
+
+func (ws *steppedStream) Queue(m any) error {
+	switch r := m.(*pb.WatchResponse); {
+	case len(r.Events) > 0:
+		ws.told = append(ws.told, fmt.Sprintf("%d: %d events to %d", r.WatchId, len(r.Events), r.Header.Revision))
+	case !r.Created && !r.Canceled:
+		ws.told = append(ws.told, fmt.Sprintf("%d: all to %d", r.WatchId, r.Header.Revision))
+	}
+	return nil
+}
+
+func (ws *steppedStream) QueueEncoded(parts [][]byte) error {
+	var r pb.WatchResponse
+	if err := proto.Unmarshal(bytes.Join(parts, nil), &r); err != nil {
+		return err
+	}
+	return ws.Queue(&r)
+}
+
+func (*steppedStream) Flush() {}
+
+// step does something, and returns the answers.
+func (ws *steppedStream) step(t *testing.T, do func() error) []string {
+	ws.told = nil
+	require.NoError(t, do())
+	return ws.told
+}
+
+// A watch that pauses (pace.go) sends what it has before a proof of progress, so that callers get one while others write.
+func TestProgressOfABusyWatch(t *testing.T) {
+	t.Parallel()
+	s := serve(t, Config{})
+	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("busy"), ProgressNotify: true}, &pb.WatchCreateRequest{Key: []byte("quiet"), ProgressNotify: true})
+	require.Empty(t, ws.step(t, ws.answerDue))
+	_, err := s.client(nil).Put(soon(t), "busy", "1")
+	require.NoError(t, err)
+	require.Equal(t, []string{"1: all to 2"}, ws.step(t, ws.report), "a watch that is behind is not told how far it is")
+	require.Equal(t, []string{"0: 1 events to 2", "-1: all to 2"}, ws.step(t, ws.progress))
+	require.Empty(t, ws.step(t, ws.answerDue), "nothing is sent twice")
+}
+
+func TestAWatchThatCatchesUpLetsOthersHaveTheirTurn(t *testing.T) {
+	t.Parallel()
+	s := serve(t, Config{})
+	c := s.client(nil)
+	for _, key := range []string{"long", "long", "long", "short"} {
+		_, err := c.Put(soon(t), key, strings.Repeat("x", togetherBytes))
+		require.NoError(t, err)
+	}
+	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("long"), StartRevision: 2}, &pb.WatchCreateRequest{Key: []byte("short"), StartRevision: 2})
+	require.Equal(t, []string{"0: 1 events to 2", "1: 1 events to 5"}, ws.step(t, ws.answerDue))
+	require.Equal(t, []string{"0: 1 events to 3"}, ws.step(t, ws.answerDue))
+	require.NoError(t, ws.cancel(0))
+	require.Empty(t, ws.step(t, ws.answerDue), "nothing comes after the end")
+	require.Equal(t, 1, s.node.Store().Watchers())
+}
