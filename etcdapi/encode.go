@@ -63,6 +63,9 @@ func appendBytes(b []byte, field protowire.Number, content []byte) []byte {
 	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), content)
 }
 
+// watchHeadBytes is more than watchHead appends.
+const watchHeadBytes = 64
+
 // watchHead appends what comes before the events of an answer.
 func (s *Server) watchHead(b []byte, id int64, revision uint64, fragment bool) []byte {
 	var room [48]byte

@@ -72,7 +72,7 @@ func TestAWatchThatCatchesUpLetsOthersHaveTheirTurn(t *testing.T) {
 	s := serve(t, Config{})
 	c := s.client(nil)
 	for _, key := range []string{"long", "long", "long", "short"} {
-		_, err := c.Put(soon(t), key, strings.Repeat("x", togetherBytes))
+		_, err := c.Put(soon(t), key, strings.Repeat("x", togetherBytes/2)) // two are more than an answer takes
 		require.NoError(t, err)
 	}
 	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("long"), StartRevision: 2}, &pb.WatchCreateRequest{Key: []byte("short"), StartRevision: 2})

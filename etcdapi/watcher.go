@@ -12,9 +12,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// togetherBytes is about how many bytes of events go into one answer, if more than one revision is due. Most answers then
-// fit into one frame of HTTP/2. grpc-go copies a longer message, and clears a MiB for one of more than 32 KiB.
-const togetherBytes = 15 << 10
+// togetherBytes is the most bytes of events in an answer with more than one revision. grpc-go clears a MiB for each message of more than
+// 32 KiB (the sizes of its buffers are in its mem/buffer_pool.go).
+const togetherBytes = 32<<10 - watchHeadBytes
 
 // watcher is one watch. It belongs to the goroutine of its stream.
 type watcher struct {
@@ -146,7 +146,7 @@ func (w *watcher) fail(p *trivetpb.Problem) error {
 // take adds to events those for one answer, encoded, up to a revision. It returns their last revision, and whether it stopped because the
 // answer is full. An error comes after the events.
 func (w *watcher) take(through uint64, events *parts) (last uint64, full bool, err error) {
-	for size := 0; size < togetherBytes; {
+	for size := 0; ; {
 		frame := w.held
 		w.held = nil
 		if frame == nil {
@@ -168,12 +168,18 @@ func (w *watcher) take(through uint64, events *parts) (last uint64, full bool, e
 		} else {
 			part = encoded(frame, w.asked.PrevKv)
 		}
+		if size > 0 && size+len(part) > togetherBytes {
+			w.held = frame
+			return last, true, nil
+		}
 		if len(part) > 0 {
 			*events, last = append(*events, part), frame.Revision
 			size += len(part)
 		}
+		if size >= togetherBytes {
+			return last, true, nil
+		}
 	}
-	return last, true, nil
 }
 
 // takeStanding is take for a watch that begins at the compacted revision: the items of that revision that still stood.
@@ -250,7 +256,7 @@ func firstEvents(events []byte, most int) int {
 func (w *watcher) sendPart(events [][]byte, revision uint64, fragment bool) error {
 	s, room := w.stream, rooms.Get().(*parts)
 	defer room.giveBack()
-	*room = append(append(*room, s.srv.watchHead(make([]byte, 0, 64), w.id, revision, fragment)), events...)
+	*room = append(append(*room, s.srv.watchHead(make([]byte, 0, watchHeadBytes), w.id, revision, fragment)), events...)
 	return s.queue.QueueEncoded(*room)
 }
 
