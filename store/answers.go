@@ -279,20 +279,29 @@ func (st *state) freePage(p *answerPage) {
 // copy. The results of an entry share arrays: keeping one would keep all, a hundred kilobytes for
 // an idle session's last answer; and Reuse gives the memory to the next entry.
 func keepAnswer(r *trivetpb.Result) *trivetpb.Result {
-	kept := &trivetpb.Result{Revision: r.Revision, Problem: r.Problem, Result: r.Result}
+	kept := new(trivetpb.Result)
+	copyAnswer(kept, r, new(slab[putAnswer]), 1)
+	return kept
+}
+
+// copyAnswer copies a result, after which up to left-1 more are copied. Those of a txn's operations lie together: thousands of small
+// messages would share pages with the keys that the txn has made, and leave holes in them when they are forgotten.
+func copyAnswer(kept, r *trivetpb.Result, puts *slab[putAnswer], left int) {
+	kept.Revision, kept.Problem, kept.Result = r.Revision, r.Problem, r.Result
 	switch o := r.Result.(type) {
 	case *trivetpb.Result_Put:
-		kept.Result = &trivetpb.Result_Put{Put: &trivetpb.PutResult{
-			Version: o.Put.Version, Created: o.Put.Created, Prev: o.Put.Prev,
-		}}
+		put := puts.next(left)
+		put.put.Version, put.put.Created, put.put.Prev = o.Put.Version, o.Put.Created, o.Put.Prev
+		put.oneof.Put, kept.Result = &put.put, &put.oneof
 	case *trivetpb.Result_Add:
 		kept.Result = &trivetpb.Result_Add{Add: &trivetpb.AddResult{Value: o.Add.Value}}
 	case *trivetpb.Result_Txn:
-		results := make([]*trivetpb.Result, len(o.Txn.Results))
+		n := len(o.Txn.Results)
+		each, results := make([]trivetpb.Result, n), make([]*trivetpb.Result, n)
 		for i, r := range o.Txn.Results {
-			results[i] = keepAnswer(r)
+			results[i] = &each[i]
+			copyAnswer(results[i], r, puts, n-i)
 		}
 		kept.Result = &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Succeeded: o.Txn.Succeeded, Results: results}}
 	}
-	return kept
 }

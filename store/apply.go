@@ -80,7 +80,7 @@ type applier struct {
 	changedTokens []uint64
 
 	memory *resultMemory
-	left   int // commands that may still need an answer
+	left   int // about how many commands, or operations of a txn, may still need an answer
 }
 
 // command applies one command and writes its result: all of it or nothing. The order of the steps

@@ -26,6 +26,7 @@ func (a *applier) txn(op *trivetpb.TxnOp, result *trivetpb.Result) *trivetpb.Pro
 func (a *applier) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Result) *trivetpb.Problem {
 	succeeded := next(path)
 	ops, results := a.memory.txns.next(a.left).of(op, succeeded, result)
+	a.left = max(a.left, len(ops))
 	for i, o := range ops {
 		var p *trivetpb.Problem
 		if inner := o.GetTxn(); inner != nil {
