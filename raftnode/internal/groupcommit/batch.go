@@ -107,7 +107,7 @@ func (q *Queue) completed(r *batchDelay, g *Batch, before int) {
 	loop := r.completed(q.answered-before, len(q.queue), fit, now.Sub(g.sentAt), now)
 	// Callers that ask several members may come back elsewhere, and be held there.
 	if loop && r == &q.afterEntry && !slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
-		r.extend()
+		r.extend(len(q.queue))
 	}
 }
 

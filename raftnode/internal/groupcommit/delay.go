@@ -47,8 +47,8 @@ type batchDelay struct {
 	absent int
 	// usual is when the wait would end if it were not extended.
 	usual time.Time
-	// extended says that it was.
-	extended bool
+	// fromFirst says that the limits count from when the first caller is back.
+	fromFirst bool
 	// crowd says that it waits for whoever comes, and learns nothing from it.
 	crowd bool
 }
@@ -106,7 +106,7 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 
 // begin begins to wait for so many callers, after a batch that took so long.
 func (r *batchDelay) begin(callers int, took time.Duration, now time.Time) {
-	r.callers, r.came, r.last, r.extended = callers, 0, now, false
+	r.callers, r.came, r.last, r.fromFirst = callers, 0, now, false
 	r.pause = min(pauseTimes*took, delayPause)
 	r.until = now.Add(min(lastsTimes*took, delayMost))
 	r.usual = r.until
@@ -114,9 +114,11 @@ func (r *batchDelay) begin(callers int, took time.Duration, now time.Time) {
 
 // extend makes the wait that has just begun as long as any may be. It is for callers that write in a loop: if they are late,
 // their process is held up, as by its garbage collector, and a batch without them would part them in halves again. A wait that
-// needs this does not count as one that paid, so it stays the exception. Its limits count from when the first is back:
-// until then it holds nobody.
-func (r *batchDelay) extend() { r.pause, r.until, r.extended = delayPause, r.last.Add(delayMost), true }
+// needs this does not count as one that paid, so it stays the exception. If nobody is waiting, its limits count from when the
+// first is back: until then it holds nobody.
+func (r *batchDelay) extend(waiting int) {
+	r.pause, r.until, r.fromFirst = delayPause, r.last.Add(delayMost), waiting == 0
+}
 
 // drop has nobody waited for, and learns nothing from it.
 func (r *batchDelay) drop() { r.callers, r.waited, r.crowd = 0, false, false }
@@ -134,7 +136,7 @@ func (r *batchDelay) returned() {
 		return
 	}
 	now := time.Now()
-	if r.extended && r.came == 0 && now.Sub(r.last) < loopLate {
+	if r.fromFirst && r.came == 0 && now.Sub(r.last) < loopLate {
 		r.last, r.until = now, now.Add(delayMost)
 	}
 	if now.Before(r.end()) {

@@ -457,14 +457,21 @@ func TestCallersInALoopMayBeLate(t *testing.T) {
 
 // If their process is held up before any of them is back, the first one still waits for the others, and no longer than usual.
 func TestAllCallersInALoopMayBeLate(t *testing.T) {
-	for late, want := range map[time.Duration]time.Duration{loopLate - 1: delayPause, loopLate: 0} {
+	for name, c := range map[string]struct {
+		waiting    int
+		late, held time.Duration
+	}{
+		"late":               {late: loopLate - 1, held: delayPause},
+		"too late":           {late: loopLate},
+		"somebody was there": {waiting: 1, late: delayPause},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			var r batchDelay
 			r.begin(loopCallers, time.Millisecond, time.Now())
-			r.extend()
-			time.Sleep(late)
+			r.extend(c.waiting)
+			time.Sleep(c.late)
 			r.returned()
-			require.Equal(t, want, r.hold(time.Now()))
+			require.Equal(t, c.held, r.hold(time.Now()), name)
 		})
 	}
 }
