@@ -21,15 +21,8 @@ type pace struct {
 	busy, before int
 }
 
-// pause returns how long a watch pauses at most, as things are.
-func (p *pace) pause() time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return min(time.Duration(max(p.busy, p.before, 1))*answerPause, maxPause)
-}
-
-// count notes that a watch is answered now, whose last answer was then.
-func (p *pace) count(last, now time.Time) {
+// pause returns how long a watch pauses at most, as things are now.
+func (p *pace) pause(now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch age := now.Sub(p.began); {
@@ -38,6 +31,13 @@ func (p *pace) count(last, now time.Time) {
 	case age >= maxPause:
 		p.began, p.busy, p.before = now, 0, p.busy
 	}
+	return min(time.Duration(max(p.busy, p.before, 1))*answerPause, maxPause)
+}
+
+// count notes that a watch is answered, whose last answer was then. It comes after pause, which begins new periods.
+func (p *pace) count(last time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if last.Before(p.began) {
 		p.busy++
 	}

@@ -55,7 +55,7 @@ func TestBusyWatchesPauseBetweenAnswers(t *testing.T) {
 		waited, _ = news(100, 1)
 		require.Zero(t, waited[99], "after a rest nobody waits")
 		time.Sleep(2 * maxPause)
-		waited, _ = news(1, 10)
+		waited, _ = news(1, 2)
 		require.LessOrEqual(t, waited[0], answerPause, "one busy watch waits next to nothing")
 	})
 }

@@ -74,10 +74,11 @@ func (t *turns) due() (due []*watcher) {
 		heap.Push(&t.waiting, w)
 	}
 	due, t.unpaced = t.unpaced, nil
-	now, pause := time.Now(), t.pace.pause()
+	now := time.Now()
+	pause := t.pace.pause(now)
 	for until := now.Add(pause / togetherPart); len(t.waiting) > 0 && t.waiting[0].turn.next.Before(until); {
 		w := heap.Pop(&t.waiting).(*watcher)
-		t.pace.count(w.turn.last, now)
+		t.pace.count(w.turn.last)
 		w.turn = turn{last: now, next: now.Add(pause - rand.N(pause/chancePart))}
 		due = append(due, w)
 	}

@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"trivet/trivetpb"
 )
 
 // steppedStream is a stream whose goroutine is the test's. It notes the answers about events and progress.
@@ -54,6 +57,21 @@ func (ws *steppedStream) step(t *testing.T, do func() error) []string {
 	return ws.told
 }
 
+// next waits for the next turn that has answers, and returns them.
+func (ws *steppedStream) next(t *testing.T) []string {
+	for ctx := soon(t); ; {
+		select {
+		case <-ws.turns.woken:
+		case <-ws.turns.timer.C:
+		case <-ctx.Done():
+			require.Fail(t, "no watch gets a turn")
+		}
+		if told := ws.step(t, ws.answerDue); len(told) > 0 {
+			return told
+		}
+	}
+}
+
 // A watch that pauses (pace.go) sends what it has before a proof of progress, so that callers get one while others write.
 func TestProgressOfABusyWatch(t *testing.T) {
 	t.Parallel()
@@ -64,7 +82,36 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"1: all to 2"}, ws.step(t, ws.report), "a watch that is behind is not told how far it is")
 	require.Equal(t, []string{"0: 1 events to 2", "-1: all to 2"}, ws.step(t, ws.progress))
-	require.Empty(t, ws.step(t, ws.answerDue), "nothing is sent twice")
+	require.Equal(t, []string{"0: all to 2"}, ws.next(t), "it is told in its turn, and nothing is sent twice")
+}
+
+// What comes while a proof of progress is made is left for the watch's turn.
+func TestWhatIsAfterAProofIsNotLost(t *testing.T) {
+	t.Parallel()
+	s := serve(t, Config{})
+	ws, c := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("k")}), s.client(nil)
+	require.Empty(t, ws.step(t, ws.answerDue))
+	for range 2 {
+		_, err := c.Put(soon(t), "k", "v")
+		require.NoError(t, err)
+	}
+	require.Equal(t, []string{"0: 1 events to 2"}, ws.step(t, func() error {
+		all, err := ws.watches[0].sendThrough(2)
+		require.True(t, all)
+		return err
+	}))
+	require.Equal(t, []string{"0: 1 events to 3"}, ws.next(t))
+}
+
+func TestNoProofOfProgressRightAfterAWatchWasEnded(t *testing.T) {
+	t.Parallel()
+	ws := stepped(t, serve(t, Config{}), &pb.WatchCreateRequest{Key: []byte("k")})
+	require.NoError(t, ws.watches[0].fail(&trivetpb.Problem{Code: trivetpb.Code_UNAUTHENTICATED}))
+	require.False(t, ws.quietUntil.IsZero())
+	ws.quietUntil = ws.quietUntil.Add(time.Hour) // however slow this test is
+	require.Empty(t, ws.step(t, ws.progress))
+	ws.quietUntil = time.Now()
+	require.Equal(t, []string{"-1: all to 1"}, ws.step(t, ws.progress))
 }
 
 func TestAWatchThatCatchesUpLetsOthersHaveTheirTurn(t *testing.T) {

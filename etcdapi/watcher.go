@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -15,6 +16,9 @@ import (
 // togetherBytes is the most bytes of events in an answer with more than one revision. grpc-go clears a MiB for each message of more than
 // 32 KiB (the sizes of its buffers are in its mem/buffer_pool.go).
 const togetherBytes = 32<<10 - watchHeadBytes
+
+// turnRevisions is the most revisions that a watch looks at in one turn: its filters may leave out a whole history.
+const turnRevisions = 4096
 
 // watcher is one watch. It belongs to the goroutine of its stream.
 type watcher struct {
@@ -35,6 +39,8 @@ type watcher struct {
 	// held was taken from the store and is not sent yet; nil for none.
 	held  *store.Frame
 	ended bool // it gets no more, and holds nothing
+	// reportDue says that it is to be told how far it is.
+	reportDue bool
 
 	// wake tells the stream that the store has news for this watch. Any goroutine may call it.
 	wake func()
@@ -85,6 +91,15 @@ func (w *watcher) close() {
 // idle reports whether everything was sent. The watch must not have ended.
 func (w *watcher) idle() bool {
 	return w.problem == nil && w.compacted == 0 && w.held == nil && w.store.Idle()
+}
+
+// report says how far the watch is, if that is due. All that was taken from the store must have been sent.
+func (w *watcher) report() error {
+	if !w.reportDue || w.ended {
+		return nil
+	}
+	w.reportDue = false
+	return w.stream.send(&pb.WatchResponse{Header: w.stream.srv.header(w.store.Through()), WatchId: w.id})
 }
 
 // answer sends the next answer if there is one, and reports whether more is due. An error is the stream's.
@@ -139,14 +154,16 @@ func (w *watcher) fail(p *trivetpb.Problem) error {
 		end.CompactRevision = int64(p.CompactRevision)
 	} else {
 		end.CancelReason = errorOf(w.stream.ctx, p).Error()
+		w.stream.quietUntil = time.Now().Add(quietAfterEnd)
 	}
 	return w.stream.send(end)
 }
 
-// take adds to events those for one answer, encoded, up to a revision. It returns their last revision, and whether it stopped because the
-// answer is full. An error comes after the events.
-func (w *watcher) take(through uint64, events *parts) (last uint64, full bool, err error) {
-	for size := 0; ; {
+// take adds to events those for one answer, encoded, up to a revision. It returns their last revision, and whether it stopped before
+// it had all. An error comes after the events.
+func (w *watcher) take(through uint64, events *parts) (last uint64, more bool, err error) {
+	size := 0
+	for range turnRevisions {
 		frame := w.held
 		w.held = nil
 		if frame == nil {
@@ -177,9 +194,10 @@ func (w *watcher) take(through uint64, events *parts) (last uint64, full bool, e
 			size += len(part)
 		}
 		if size >= togetherBytes {
-			return last, true, nil
+			break
 		}
 	}
+	return last, true, nil
 }
 
 // takeStanding is take for a watch that begins at the compacted revision: the items of that revision that still stood.

@@ -137,7 +137,6 @@ func TestWatchGivesWhatChanges(t *testing.T) {
 	requireNoWatches(t, s)
 }
 
-// requireNoWatches checks that nothing is left of closed watchers.
 func TestNotifyCallsOnceWhenThereIsMore(t *testing.T) {
 	s := New()
 	calls := make([]int, 5)
@@ -163,6 +162,7 @@ func TestNotifyCallsOnceWhenThereIsMore(t *testing.T) {
 	require.Equal(t, []int{2, 0, 1, 2, 0}, calls)
 }
 
+// requireNoWatches checks that nothing is left of closed watchers.
 func requireNoWatches(t testing.TB, s *Store) {
 	t.Helper()
 	h := &s.watches
