@@ -154,6 +154,7 @@ func run(ctx context.Context, args []string) error {
 	}
 	fmt.Println(d.Table())
 	fmt.Println(d.Targets())
+	fmt.Println(d.RedisTargets())
 	fmt.Print(d.Failures())
 	return f.write(d)
 }

@@ -153,16 +153,21 @@ func (d *Data) cell(row string, c Column) cell {
 // hour of a machine has seen can be compared; where no run has both, the ratio of the
 // medians.
 func (d *Data) ratio(row rows.Row, c Column) (float64, bool) {
+	return d.ratioTo(row, c, Column{rows.BaseSystem, rows.BaseWay})
+}
+
+// ratioTo is ratio with any column as the base.
+func (d *Data) ratioTo(row rows.Row, c, to Column) (float64, bool) {
 	var ratios []float64
 	if !row.Own {
 		for i := range d.Runs {
-			if r, ok := d.run(i+1).ratioOfMedians(row, c); ok {
+			if r, ok := d.run(i+1).ratioOfMedians(row, c, to); ok {
 				ratios = append(ratios, r)
 			}
 		}
 	}
 	if len(ratios) == 0 {
-		return d.ratioOfMedians(row, c)
+		return d.ratioOfMedians(row, c, to)
 	}
 	return rows.Median(ratios), true
 }
@@ -174,7 +179,7 @@ func (d *Data) run(n int) *Data {
 	return &one
 }
 
-func (d *Data) ratioOfMedians(row rows.Row, c Column) (float64, bool) {
+func (d *Data) ratioOfMedians(row rows.Row, c, to Column) (float64, bool) {
 	v := d.cell(row.ID, c)
 	switch {
 	case v.n == 0:
@@ -182,13 +187,13 @@ func (d *Data) ratioOfMedians(row rows.Row, c Column) (float64, bool) {
 	case row.Own:
 		return v.value, true
 	}
-	base := d.cell(row.ID, Column{rows.BaseSystem, rows.BaseWay})
+	base := d.cell(row.ID, to)
 	if row.Base != "" {
 		base = d.cell(row.Base, c)
 	}
 	// Memory and restart are measured once for a system, not for each of its ways.
 	if base.n == 0 && row.Base == "" {
-		base = d.cell(row.ID, Column{rows.BaseSystem, "http"})
+		base = d.cell(row.ID, Column{to.System, "http"})
 	}
 	if base.n == 0 || base.value == 0 {
 		return 0, false

@@ -97,6 +97,14 @@ func TestTargets(t *testing.T) {
 	require.Contains(t, text, "to that at the fewest keys | – | ≥ 0.85× | not measured | 0.79× | ≥ 0.85× | no |")
 }
 
+func TestTargetsBesideRedis(t *testing.T) {
+	d := example()
+	require.Empty(t, d.RedisTargets(), "it was left out")
+	trivet := d.cell("put-64", Column{"trivet", "go"}).value
+	d.Results = append(d.Results, rows.Result{System: "redis", Way: "go", Row: "put-64", Round: 1, Value: 2 * trivet})
+	require.Contains(t, d.Markdown(""), "| put, 64 callers | 0.50× | ≥ 1.0× | no |")
+}
+
 func TestMarkdownTellsWhatIsMissing(t *testing.T) {
 	text := example().Markdown("plots")
 	require.Contains(t, text, "redis was left out: redis-server is not installed")

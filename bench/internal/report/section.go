@@ -19,6 +19,9 @@ func (d *Data) Markdown(plots string) string {
 	var b strings.Builder
 	b.WriteString(d.Setting() + "\nEach value is followed by its ratio to etcd through its Go client in the same row.\n\n" + d.Table())
 	b.WriteString("\nWhat Trivet is to reach, as ratios to etcd through its Go client:\n\n" + d.Targets())
+	if redis := d.RedisTargets(); redis != "" {
+		b.WriteString("\n" + redis)
+	}
 	for _, p := range d.Plots() {
 		fmt.Fprintf(&b, "\n![%s](%s)\n", p.Title, path.Join(plots, p.Name))
 	}

@@ -49,7 +49,8 @@ func (d *Data) cellText(row rows.Row, c Column) string {
 // Targets returns what Trivet is to reach and what it has reached.
 func (d *Data) Targets() string {
 	var b strings.Builder
-	b.WriteString("| | plain HTTP | to reach | | Go client | to reach | | Go's net/http | to reach | |\n| --- |" + strings.Repeat(" ---: | ---: | --- |", 3) + "\n")
+	b.WriteString("| | plain HTTP | to reach | | Go client | to reach | | Go's net/http | to reach | | etcd's Go client | to reach | |\n| --- |" +
+		strings.Repeat(" ---: | ---: | --- |", 4) + "\n")
 	for _, row := range d.Rows {
 		if len(row.Targets) == 0 {
 			continue
@@ -59,7 +60,7 @@ func (d *Data) Targets() string {
 			title += ", to that at the fewest keys"
 		}
 		fmt.Fprintf(&b, "| %s |", title)
-		for _, way := range []string{"http", "go", "nethttp"} {
+		for _, way := range []string{"http", "go", "nethttp", "etcd"} {
 			b.WriteString(d.targetText(row, way))
 		}
 		b.WriteString("\n")
@@ -72,12 +73,31 @@ func (d *Data) targetText(row rows.Row, way string) string {
 	if !has {
 		return " | | |"
 	}
+	ratio, measured := d.ratio(row, Column{"trivet", way})
+	return verdictText(row, ratio, target, measured)
+}
+
+// RedisTargets returns what the Go client is to reach beside Redis, and what it has; "" if they were not measured together.
+func (d *Data) RedisTargets() string {
+	var b strings.Builder
+	for _, row := range d.Rows {
+		if ratio, measured := d.ratioTo(row, Column{"trivet", "go"}, Column{"redis", "go"}); measured && row.ToRedis > 0 {
+			fmt.Fprintf(&b, "| %s |%s\n", row.Title, verdictText(row, ratio, row.ToRedis, true))
+		}
+	}
+	if b.Len() == 0 {
+		return ""
+	}
+	return "| | Go client, to Redis | to reach | |\n| --- | ---: | ---: | --- |\n" + b.String()
+}
+
+// verdictText returns three cells: a ratio, its target, and whether that is reached.
+func verdictText(row rows.Row, ratio, target float64, measured bool) string {
 	sign := "≥"
 	if row.Lower {
 		sign = "≤"
 	}
-	ratio, ok := d.ratio(row, Column{"trivet", way})
-	if !ok {
+	if !measured {
 		return fmt.Sprintf(" – | %s %s× | not measured |", sign, Ratio(target))
 	}
 	verdict := "no"

@@ -19,6 +19,8 @@ type Row struct {
 	// that or, where less is better, at most. The base is etcd through its Go client
 	// in the same row unless Own or Base say otherwise.
 	Targets map[string]float64 `json:"targets,omitempty"`
+	// ToRedis is what the Go client is to reach at least, as a ratio to Redis; 0 for nothing.
+	ToRedis float64 `json:"to_redis,omitempty"`
 	// Base is the row that the ratio is to, of the same system and way.
 	Base string `json:"base,omitempty"`
 	// Own says that the value is a ratio itself, and is compared with the target as
@@ -63,17 +65,17 @@ func both(http, client float64) map[string]float64 {
 func List(p Plan) []Row {
 	rows := []Row{
 		{ID: "put-1", Title: "put, 1 caller", Unit: "ms (p50)", Lower: true, Targets: both(0.28, 0.28)},
-		{ID: "put-64", Title: "put, 64 callers", Unit: "ops/s", Targets: map[string]float64{"http": 2.5, "go": 8, "nethttp": 2.2}},
-		{ID: "put-256", Title: "put, 256 callers", Unit: "ops/s", Targets: both(2.5, 8)},
+		{ID: "put-64", Title: "put, 64 callers", Unit: "ops/s", Targets: map[string]float64{"http": 2.5, "go": 8, "nethttp": 2.2, "etcd": 2}, ToRedis: 1},
+		{ID: "put-256", Title: "put, 256 callers", Unit: "ops/s", Targets: both(2.5, 8), ToRedis: 1},
 		{ID: "get-1", Title: "linearizable get, 1 caller", Unit: "ms (p50)", Lower: true},
-		{ID: "get-64", Title: "linearizable get, 64 callers", Unit: "ops/s", Targets: map[string]float64{"http": 2.5, "go": 8, "nethttp": 1.8}},
-		{ID: "get-256", Title: "linearizable get, 256 callers", Unit: "ops/s", Targets: both(2.5, 8)},
+		{ID: "get-64", Title: "linearizable get, 64 callers", Unit: "ops/s", Targets: map[string]float64{"http": 2.5, "go": 8, "nethttp": 1.8, "etcd": 1.7}, ToRedis: 1.2},
+		{ID: "get-256", Title: "linearizable get, 256 callers", Unit: "ops/s", Targets: both(2.5, 8), ToRedis: 1.2},
 		{ID: "stale-256", Title: "stale get, 256 callers", Unit: "ops/s", Targets: both(2, 8)},
-		{ID: "mix-64", Title: "90 gets to 10 puts, 64 callers", Unit: "ops/s", Targets: both(2.5, 8)},
+		{ID: "mix-64", Title: "90 gets to 10 puts, 64 callers", Unit: "ops/s", Targets: both(2.5, 8), ToRedis: 1},
 		{ID: "scan-16", Title: "scan of 100 keys, 16 callers", Unit: "ops/s", Targets: both(4, 5)},
-		{ID: "txn-64", Title: "txn of a compare and two puts, 64 callers", Unit: "ops/s", Targets: both(3, 8)},
-		{ID: "watch", Title: "watch, 100 watches of one client, 16 writers", Unit: "events/s", Targets: both(3, 5)},
-		{ID: "watch-each", Title: "watch, 100 clients with a watch each, 16 writers", Unit: "events/s", Targets: both(3, 5)},
+		{ID: "txn-64", Title: "txn of a compare and two puts, 64 callers", Unit: "ops/s", Targets: both(3, 8), ToRedis: 1},
+		{ID: "watch", Title: "watch, 100 watches of one client, 16 writers", Unit: "events/s", Targets: map[string]float64{"http": 3, "go": 5, "etcd": 3}},
+		{ID: "watch-each", Title: "watch, 100 clients with a watch each, 16 writers", Unit: "events/s", Targets: map[string]float64{"http": 3, "go": 5, "etcd": 3}},
 		{ID: "failover", Title: "gap after kill -9 of the leader", Unit: "ms", Lower: true, Targets: both(0.05, 0.05)},
 		{ID: "memory", Title: "memory per node, " + Count(p.Million) + " keys", Unit: "MiB", Lower: true, Targets: map[string]float64{"http": 0.35}},
 		{ID: "restart", Title: "restart to the first linearizable read, " + Count(p.Million) + " keys", Unit: "s", Lower: true, Targets: map[string]float64{"http": 0.25}},
