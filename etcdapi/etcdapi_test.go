@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -254,6 +255,28 @@ func TestPagesAreRefused(t *testing.T) {
 		require.Equal(t, want, resp.StatusCode, origin)
 	}
 	http.DefaultClient.CloseIdleConnections()
+}
+
+func TestAWatchInJSONThatCannotBeRead(t *testing.T) {
+	t.Parallel()
+	s, transport := serve(t, Config{}), &http.Transport{}
+	defer transport.CloseIdleConnections()
+	for body, want := range map[string]string{
+		`{"create_request":{"key":"Zm9v"}}`: `200 .*"created":true`,
+		`{"create_request":{"key":"foo:"}}`: `400 .*invalid value for bytes field key.*base64`,
+		`{nonsense`:                         `400 .*invalid character`,
+		``:                                  `400 .*send JSON`,
+	} {
+		for _, path := range []string{"/v3/watch", "/v3beta/watch"} {
+			r, err := http.NewRequestWithContext(soon(t), "POST", "http://"+s.addr+path, strings.NewReader(body))
+			require.NoError(t, err)
+			resp, err := transport.RoundTrip(r)
+			require.NoError(t, err, body)
+			line, _ := bufio.NewReader(resp.Body).ReadString('\n')
+			resp.Body.Close()
+			require.Regexp(t, want, resp.Status+line)
+		}
+	}
 }
 
 // A stream of many watches that nobody reads holds up neither writes nor other watches.

@@ -1,18 +1,23 @@
 package etcdapi
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"strconv"
 	"strings"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
 	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
@@ -33,13 +38,14 @@ func (s *Server) newGateway(ctx context.Context, conn *grpc.ClientConn) (http.Ha
 	}
 	all := http.NewServeMux()
 	all.Handle("/v3/", calls)
+	all.Handle("POST /v3/watch", firstWatchRequest(calls))
 	all.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		answer(w, http.StatusOK, map[string]string{"etcdserver": Version, "etcdcluster": Version, "storage": Version})
 	})
 	all.Handle("GET /metrics", s.serveMetrics())
 	all.Handle("/v3beta/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // its name in etcd 3.3
 		r.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
-		calls.ServeHTTP(w, r)
+		all.ServeHTTP(w, r)
 	}))
 	all.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
 		reasons := s.notReady()
@@ -59,6 +65,25 @@ func (s *Server) newGateway(ctx context.Context, conn *grpc.ClientConn) (http.Ha
 	})
 	all.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	return all, nil
+}
+
+// firstWatchRequest refuses a stream of watches that does not begin with a request. etcd's generated code only logs that, and its
+// caller waits for ever.
+func firstWatchRequest(calls *runtime.ServeMux) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		in, out := runtime.MarshalerForRequest(calls, r)
+		var read bytes.Buffer
+		if err := in.NewDecoder(io.TeeReader(r.Body, &read)).Decode(&pb.WatchRequest{}); err != nil {
+			err = status.Errorf(codes.InvalidArgument, `%v; send JSON such as {"create_request":{"key":"Zm9v"}}, with keys in base64`, err)
+			runtime.HTTPError(r.Context(), calls, out, w, r, err)
+			return
+		}
+		r.Body = struct {
+			io.Reader
+			io.Closer
+		}{io.MultiReader(&read, r.Body), r.Body}
+		calls.ServeHTTP(w, r)
+	})
 }
 
 func answer(w http.ResponseWriter, code int, fields map[string]string) {
