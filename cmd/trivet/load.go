@@ -207,7 +207,7 @@ func (f *loadFlags) move(ctx context.Context, c *etcdcopy.Copier, out io.Writer,
 		return failf(exitUnserved, "%s: %w", to, err)
 	}
 	if there > 0 && !f.merge {
-		return failf(exitNo, "%s has %d such keys already: delete them first, or use --merge to replace those of the same name", to, there)
+		return failf(exitNo, "%s has %d keys in the range to be copied already: delete them first, or use --merge to replace those of the same name", to, there)
 	}
 	shown := time.Time{}
 	if err := c.Copy(ctx, func(done, all int64) {

@@ -87,8 +87,12 @@ var Differences = []Difference{
 		Etcd: "a watch that asks for it hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
 	},
 	{
-		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, each gets those of up to 10 ms together",
+		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, each gets those of up to 16 ms together",
 		Why: "so more of them arrive in the same time",
+	},
+	{
+		Etcd: "a watch whose caller reads slowly has a queue of answers", Trivet: "it has only its place in the history, and so may end as compacted sooner",
+		Why: "watches that are not read must not fill the memory",
 	},
 	{
 		Etcd: "a watch from the compacted revision itself begins with all that was changed then", Trivet: "it leaves out what was deleted then",
