@@ -127,6 +127,7 @@ func (s *sim) isIn(id string) bool {
 // empty disk.
 func (s *sim) removeForGood(id string) {
 	s.t.Helper()
+	refusals := map[string]error{}
 	for range 100 {
 		for _, other := range s.in() {
 			n := s.node(other)
@@ -143,10 +144,16 @@ func (s *sim) removeForGood(id string) {
 				s.wipe(id)
 				return
 			}
+			refusals[other] = err
+			if p, ok := errors.AsType[*trivetpb.Problem](err); ok && p.Code == trivetpb.Code_MEMBER_CONFLICT { // it may be the only voter
+				ctx, cancel := within(5 * time.Second)
+				_, _ = n.PromoteMember(ctx, other) // or the next time
+				cancel()
+			}
 		}
 		time.Sleep(100 * time.Millisecond) // virtual
 	}
-	s.t.Errorf("%s cannot be removed", id)
+	s.t.Errorf("%s cannot be removed: %v", id, refusals)
 }
 
 // settleAll waits until the members that run are those of the configuration.
