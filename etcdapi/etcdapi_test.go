@@ -264,6 +264,7 @@ func TestAWatchInJSONThatCannotBeRead(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"create_request":{"key":"Zm9v"}}`: `200 .*"created":true`,
 		`{"create_request":{"key":"foo:"}}`: `400 .*invalid value for bytes field key.*base64`,
+		`{"key":"Zm9v"}`:                    `400 .*asks for nothing`,
 		`{nonsense`:                         `400 .*invalid character`,
 		``:                                  `400 .*send JSON`,
 	} {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -73,7 +74,12 @@ func firstWatchRequest(calls *runtime.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		in, out := runtime.MarshalerForRequest(calls, r)
 		var read bytes.Buffer
-		if err := in.NewDecoder(io.TeeReader(r.Body, &read)).Decode(&pb.WatchRequest{}); err != nil {
+		var first pb.WatchRequest
+		err := in.NewDecoder(io.TeeReader(r.Body, &read)).Decode(&first)
+		if err == nil && first.RequestUnion == nil {
+			err = errors.New("the request asks for nothing")
+		}
+		if err != nil {
 			err = status.Errorf(codes.InvalidArgument, `%v; send JSON such as {"create_request":{"key":"Zm9v"}}, with keys in base64`, err)
 			runtime.HTTPError(r.Context(), calls, out, w, r, err)
 			return

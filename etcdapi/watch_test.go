@@ -85,6 +85,18 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	require.Equal(t, []string{"0: all to 2"}, ws.next(t), "it is told in its turn, and nothing is sent twice")
 }
 
+func TestNoProgressBeforeAWatchBegins(t *testing.T) {
+	t.Parallel()
+	s := serve(t, Config{})
+	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 3, ProgressNotify: true})
+	require.Empty(t, ws.step(t, ws.report))
+	require.Empty(t, ws.step(t, ws.progress))
+	_, err := s.client(nil).Put(soon(t), "other", "v")
+	require.NoError(t, err)
+	require.Equal(t, []string{"0: all to 2"}, ws.step(t, ws.report))
+	require.Equal(t, []string{"-1: all to 2"}, ws.step(t, ws.progress))
+}
+
 // What comes while a proof of progress is made is left for the watch's turn.
 func TestWhatIsAfterAProofIsNotLost(t *testing.T) {
 	t.Parallel()

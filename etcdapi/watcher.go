@@ -98,9 +98,15 @@ func (w *watcher) report() error {
 	if !w.reportDue || w.ended {
 		return nil
 	}
-	w.reportDue = false
+	if w.reportDue = false; w.beginsAfter(w.store.Through()) {
+		return nil
+	}
 	return w.stream.send(&pb.WatchResponse{Header: w.stream.srv.header(w.store.Through()), WatchId: w.id})
 }
+
+// beginsAfter reports whether revisions lie between this one and the watch's first. It must not be told that it is this far: its client
+// would go on from here after a failure, and get events that it did not ask for.
+func (w *watcher) beginsAfter(revision uint64) bool { return w.from > revision+1 }
 
 // answer sends the next answer if there is one, and reports whether more is due. An error is the stream's.
 func (w *watcher) answer() (more bool, err error) { return w.answerThrough(math.MaxUint64) }
@@ -116,7 +122,7 @@ func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 	for more := true; more && err == nil; {
 		more, err = w.answerThrough(revision)
 	}
-	return w.ended || w.store.Through() >= revision, err
+	return w.ended || w.store.Through() >= revision && !w.beginsAfter(revision), err
 }
 
 // answerThrough is answer with the events up to a revision.
