@@ -92,7 +92,7 @@ func TestTable(t *testing.T) {
 
 func TestTargets(t *testing.T) {
 	text := example().Targets()
-	require.Contains(t, text, "| put, 64 callers | 2.5× | ≥ 2.5× | yes | 8.0× | ≥ 8.0× | no |")
+	require.Contains(t, text, "| put, 64 callers | 2.5× | ≥ 2.5× | yes | 7.999× | ≥ 8.0× | no |")
 	require.Contains(t, text, "| put, 1 caller | 0.28× | ≤ 0.28× | yes | 0.70× | ≤ 0.28× | no |")
 	require.Contains(t, text, "to that at the fewest keys | – | ≥ 0.85× | not measured | 0.79× | ≥ 0.85× | no |")
 }

@@ -20,7 +20,7 @@ func (d *Data) Markdown(plots string) string {
 	b.WriteString(d.Setting() + "\nEach value is followed by its ratio to etcd through its Go client in the same row.\n\n" + d.Table())
 	b.WriteString("\nWhat Trivet is to reach, as ratios to etcd through its Go client:\n\n" + d.Targets())
 	if redis := d.RedisTargets(); redis != "" {
-		b.WriteString("\n" + redis)
+		b.WriteString("\nAnd beside one Redis:\n\n" + redis)
 	}
 	for _, p := range d.Plots() {
 		fmt.Fprintf(&b, "\n![%s](%s)\n", p.Title, path.Join(plots, p.Name))

@@ -100,11 +100,13 @@ func verdictText(row rows.Row, ratio, target float64, measured bool) string {
 	if !measured {
 		return fmt.Sprintf(" – | %s %s× | not measured |", sign, Ratio(target))
 	}
-	verdict := "no"
+	text, verdict := Ratio(ratio), "no"
 	if Reached(row, ratio, target) {
 		verdict = "yes"
+	} else if text == Ratio(target) { // the miss must show
+		text = fmt.Sprintf("%.4g", ratio)
 	}
-	return fmt.Sprintf(" %s× | %s %s× | %s |", Ratio(ratio), sign, Ratio(target), verdict)
+	return fmt.Sprintf(" %s× | %s %s× | %s |", text, sign, Ratio(target), verdict)
 }
 
 // Reached says whether a ratio is as good as a target.
