@@ -14,7 +14,7 @@ import (
 )
 
 // togetherBytes is the most bytes of events in an answer with more than one revision. grpc-go clears a MiB for each message of more than
-// 32 KiB (the sizes of its buffers are in its mem/buffer_pool.go).
+// 32 KiB (its package mem has no buffers of a size in between).
 const togetherBytes = 32<<10 - watchHeadBytes
 
 // turnRevisions is the most revisions that a watch looks at in one turn: its filters may leave out a whole history.
