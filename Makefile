@@ -98,6 +98,10 @@ bench: build ## measure the store, the write path, and a cluster of real process
 bench-peers: build ## the same work against Trivet, etcd, PostgreSQL and Redis: bench/README.md (ARGS="-quick")
 	cd bench && $(GO) build -o ../bin/bench-peers . && ../bin/bench-peers $(ARGS)
 
+.PHONY: bench-turns
+bench-turns: build ## compare builds or systems in short turns: bench/README.md (ARGS="redis:go trivet:go")
+	cd bench && $(GO) run ./turns $(ARGS)
+
 .PHONY: pgo
 pgo: build ## profile the servers under the loads of bench-peers, for the compiler (cmd/trivet/default.pgo); five minutes
 	cd bench && $(GO) build -o ../bin/bench-peers . && ../bin/bench-peers -systems trivet -rounds 1 -warmup 1s -measure 3s \
