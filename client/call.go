@@ -129,12 +129,11 @@ func (a *call) free() {
 	}
 	a.result, a.node, a.timeline, a.err = nil, "", nil, nil
 	a.page, a.keysOnly = nil, false
-	a.messages.item.Value, a.messages.result.Problem = nil, nil // the value belongs to the caller
-	if a.messages.put.Prev != nil {
-		a.messages.put.Prev = nil
-	}
-	if a.kind == txnCall && a.txn != nil {
-		a.messages.result.Result = nil
+	a.messages.result.Result, a.messages.result.Problem = nil, nil
+	switch {
+	case a.kind == getCall:
+		a.messages.item.Key, a.messages.item.Value = nil, nil // they belong to the caller
+	case a.kind == txnCall && a.txn != nil:
 		a.txn.forget()
 	}
 	a.state.Store(notSent)

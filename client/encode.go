@@ -1,22 +1,23 @@
 package client
 
 import (
+	"encoding/binary"
 	"slices"
 	"sync"
 	"unsafe"
+
+	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/trivetpb"
 )
 
 // Encoding of calls and their options into the messages of trivet.proto, for a batch.
 
-// opMessages are the protobuf messages that the most frequent calls are encoded from, so that they allocate none. They are not
+// opMessages are the protobuf messages that puts with options and txns are encoded from, so that they allocate none. They are not
 // part of a call: while that waits, its memory leaves the processor's cache, and these are needed only for a moment.
 type opMessages struct {
 	batchOp trivetpb.BatchOp
 	op      trivetpb.Op
-	opGet   trivetpb.Op_Get
-	get     trivetpb.GetOp
 	opPut   trivetpb.Op_Put
 	put     trivetpb.PutOp
 }
@@ -43,15 +44,35 @@ var (
 )
 
 func (a *call) encodeGet(key string) {
-	m := emptyOpMessages.Get().(*opMessages)
-	a.key, m.get.Key = key, bytesOf(key)
-	m.opGet.Get, m.op.Op = &m.get, &m.opGet
-	a.encodeMessages(m, nil)
+	a.key = key
+	a.encodePlain(3, nil) // Op.get
+}
+
+// encodePlain encodes an operation in the given field of an Op that has nothing but the call's key and perhaps a value, as most have. That
+// takes a third of the time that it takes with messages.
+func (a *call) encodePlain(field byte, value []byte) {
+	const bytesType = byte(protowire.BytesType)
+	size := 1 + protowire.SizeBytes(len(a.key))
+	if len(value) > 0 {
+		size += 1 + protowire.SizeBytes(len(value))
+	}
+	op := 1 + protowire.SizeBytes(size)
+	b := slices.Grow(a.wire[:0], 1+protowire.SizeBytes(op))
+	b = binary.AppendUvarint(append(b, 1<<3|bytesType), uint64(op)) // BatchOp.op
+	b = binary.AppendUvarint(append(b, field<<3|bytesType), uint64(size))
+	b = append(binary.AppendUvarint(append(b, 1<<3|bytesType), uint64(len(a.key))), a.key...)
+	if len(value) > 0 {
+		b = append(binary.AppendUvarint(append(b, 2<<3|bytesType), uint64(len(value))), value...)
+	}
+	a.wire = b
 }
 
 func (a *call) encodePut(key string, value []byte, p *params) {
+	if a.key = key; p == &noParams {
+		a.encodePlain(1, value) // Op.put
+		return
+	}
 	m := emptyOpMessages.Get().(*opMessages)
-	a.key = key
 	(&Op{key: key, value: value, params: p}).fillPut(&m.put)
 	m.put.Precondition = p.condition.proto()
 	m.opPut.Put, m.op.Op = &m.put, &m.opPut

@@ -9,20 +9,21 @@ import (
 	"trivet/trivetpb"
 )
 
+var errMalformedResults = errors.New("the batch of results is malformed")
+
 // results decodes the BatchResponse to the first asked calls, each result into memory of its call.
 // It also returns the highest revision in it.
 func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb.Result, err error) {
-	malformed := errors.New("the batch of results is malformed")
 	list = b.decoded[:0]
 	for len(body) > 0 {
 		tag, n := binary.Uvarint(body)
 		if n <= 0 {
-			return 0, nil, malformed
+			return 0, nil, errMalformedResults
 		}
 		body = body[n:]
 		number, n := binary.Uvarint(body)
 		if n <= 0 {
-			return 0, nil, malformed
+			return 0, nil, errMalformedResults
 		}
 		body = body[n:]
 		switch tag {
@@ -30,14 +31,14 @@ func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb
 			newest = max(newest, number)
 		case 2<<3 | 2: // BatchResponse.results
 			if number > uint64(len(body)) {
-				return 0, nil, malformed
+				return 0, nil, errMalformedResults
 			}
 			if len(list) == asked {
 				return 0, nil, fmt.Errorf("the batch has %d operations, the answer more results", asked)
 			}
 			res := b.calls[len(list)].decode(body[:number])
 			if res == nil {
-				return 0, nil, malformed
+				return 0, nil, errMalformedResults
 			}
 			newest = max(newest, res.Revision)
 			list = append(list, res)
@@ -45,11 +46,11 @@ func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb
 		default:
 			if tag&7 == 2 { // from a newer server
 				if number > uint64(len(body)) {
-					return 0, nil, malformed
+					return 0, nil, errMalformedResults
 				}
 				body = body[number:]
 			} else if tag&7 != 0 {
-				return 0, nil, malformed
+				return 0, nil, errMalformedResults
 			}
 		}
 	}
@@ -71,22 +72,77 @@ func (a *call) decode(data []byte) *trivetpb.Result {
 		return a.decodeList(data)
 	case a.kind == txnCall && hasField(data, 8) && !hasField(data, 2): // Result.txn, and no problem
 		return a.decodeTxn(data)
-	case a.kind == getCall && hasField(data, 5): // Result.get
-		it := &s.item
-		it.Key, it.Value = it.Key[:0], nil
-		it.CreateRevision, it.ModRevision, it.Version, it.Lease = 0, 0, 0, 0
-		s.get.Item, s.oneofGet.Get, s.result.Result = it, &s.get, &s.oneofGet
-	case a.kind == putCall && hasField(data, 3): // Result.put
-		s.put.Version, s.put.Created, s.put.Prev = 0, false, nil
-		s.oneofPut.Put, s.result.Result = &s.put, &s.oneofPut
+	case a.kind == getCall && a.decodeGet(data), a.kind == putCall && a.decodePut(data):
+		return &s.result
 	}
 	if s.result.UnmarshalVT(data) != nil {
 		return nil
 	}
-	if it := &s.item; s.result.Result == &s.oneofGet && it.ModRevision == 0 && len(it.Key) == 0 {
-		s.get.Item = nil
-	}
 	return &s.result
+}
+
+// decodeGet decodes the usual result of a get. It leaves any other to the generated decoder, by returning false.
+func (a *call) decodeGet(data []byte) bool {
+	s := &a.messages
+	revision, get, ok := plainResult(data, 5) // Result.get
+	if !ok {
+		return false
+	}
+	if s.get.Item = nil; len(get) > 0 {
+		var raw rawItem
+		field, _, item, rest, _ := protoField(get)
+		if field != 1 || item == nil || len(rest) > 0 { // GetResult.item
+			return false
+		}
+		if err, lacks := raw.read(item); err != nil || lacks != nil || string(raw.key) != a.key {
+			return false
+		}
+		value := make([]byte, len(raw.value))
+		copy(value, raw.value)
+		it := &s.item
+		s.get.Item, it.Key, it.Value = it, bytesOf(a.key), value // nobody writes to the key
+		it.CreateRevision, it.ModRevision, it.Version, it.Lease = raw.CreateRevision, raw.ModRevision, raw.Version, raw.Lease
+	}
+	s.result.Revision, s.result.Result, s.oneofGet.Get = revision, &s.oneofGet, &s.get
+	return true
+}
+
+// decodePut is decodeGet for a put.
+func (a *call) decodePut(data []byte) bool {
+	s := &a.messages
+	return decodePlainPut(data, &s.result, &s.oneofPut, &s.put)
+}
+
+// decodePlainPut decodes the result of a put that has no previous item and is no repeat. It returns false for any other, and has not changed
+// result then.
+func decodePlainPut(data []byte, result *trivetpb.Result, oneof *trivetpb.Result_Put, put *trivetpb.PutResult) bool {
+	revision, rest, ok := plainResult(data, 3) // Result.put
+	put.Version, put.Created = 0, false
+	for ok && len(rest) > 0 {
+		field, number, content, after, _ := protoField(rest)
+		switch rest = after; {
+		case field == 1 && content == nil:
+			put.Version = number
+		case field == 2 && content == nil:
+			put.Created = number != 0
+		default:
+			ok = false
+		}
+	}
+	if ok {
+		result.Revision, result.Result, oneof.Put = revision, oneof, put
+	}
+	return ok
+}
+
+// plainResult takes a Result apart that has its revision, a message in the given field, and nothing else.
+func plainResult(data []byte, in int) (revision uint64, message []byte, ok bool) {
+	field, revision, content, data, _ := protoField(data)
+	if field != 1 || content != nil {
+		return 0, nil, false
+	}
+	field, _, message, data, _ = protoField(data)
+	return revision, message, field == in && message != nil && len(data) == 0
 }
 
 // decodeList decodes the result of a successful list.

@@ -21,6 +21,8 @@ func FuzzResults(f *testing.F) {
 	item := &trivetpb.Item{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 3, Lease: 4}
 	get := &trivetpb.Result{Revision: 8, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{Item: item}}}
 	put := &trivetpb.Result{Revision: 7, Replayed: true, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 3, Created: true, Prev: item}}}
+	plain := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 1, Created: true}}}
+	add(get, plain, &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Results: []*trivetpb.Result{plain, put, plain}}}})
 	add(get, put)
 	add(put, get)
 	add(&trivetpb.Result{Revision: 8, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}}, &trivetpb.Result{Revision: 7})
@@ -44,7 +46,7 @@ func FuzzResults(f *testing.F) {
 	dirty, err := (&trivetpb.BatchResponse{Results: []*trivetpb.Result{get, put, txn}}).MarshalVT()
 	require.NoError(f, err)
 	f.Fuzz(func(t *testing.T, body []byte) {
-		calls := []*call{{kind: getCall}, {kind: putCall}, {kind: txnCall}}
+		calls := []*call{{kind: getCall, key: "k"}, {kind: putCall}, {kind: txnCall}}
 		b := &batch{calls: calls}
 		_, _, err := b.results(dirty, 3)
 		require.NoError(t, err)
@@ -61,21 +63,37 @@ func FuzzResults(f *testing.F) {
 			return
 		}
 		for i, res := range got {
-			w := want.Results[i]
-			require.Equal(t, w.Revision, res.Revision)
-			require.Equal(t, w.Replayed, res.Replayed)
-			require.Equal(t, w.Problem.GetCode(), res.Problem.GetCode())
-			require.Equal(t, w.GetPut().GetVersion(), res.GetPut().GetVersion())
-			require.Equal(t, w.GetPut().GetPrev().GetValue(), res.GetPut().GetPrev().GetValue())
-			require.Equal(t, w.GetAdd().GetValue(), res.GetAdd().GetValue())
-			if i == 2 {
-				require.True(t, proto.Equal(w, res), "%v\nand not %v", res, w)
-			}
-			if it := w.GetGet().GetItem(); it != nil && it.ModRevision != 0 {
-				require.Equal(t, string(it.Value), string(res.GetGet().GetItem().GetValue()))
-				require.Equal(t, it.ModRevision, res.GetGet().GetItem().GetModRevision())
-				require.Equal(t, it.Lease, res.GetGet().GetItem().GetLease())
-			}
+			require.True(t, proto.Equal(known(t, want.Results[i]), known(t, res)), "%v\nand not %v", res, want.Results[i])
 		}
 	})
+}
+
+// known returns a copy without the fields of a later version.
+func known(t *testing.T, r *trivetpb.Result) *trivetpb.Result {
+	data, err := r.MarshalVT()
+	require.NoError(t, err)
+	without := &trivetpb.Result{}
+	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(data, without) != nil {
+		return r // a text that is no UTF-8
+	}
+	return without
+}
+
+// What the usual results are decoded into is there already, but for the value of a get, which is its caller's.
+func TestUsualResultsAllocateOnlyValues(t *testing.T) {
+	item := &trivetpb.Item{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 3}
+	put := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 1, Created: true}}}
+	body, err := (&trivetpb.BatchResponse{Results: []*trivetpb.Result{
+		{Revision: 8, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{Item: item}}},
+		{Revision: 8, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}},
+		put,
+		{Revision: 7, Result: &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Succeeded: true, Results: []*trivetpb.Result{put, put}}}},
+	}}).MarshalVT()
+	require.NoError(t, err)
+	b := &batch{calls: []*call{{kind: getCall, key: "k"}, {kind: getCall, key: "k"}, {kind: putCall}, {kind: txnCall}}}
+	var results []*trivetpb.Result
+	require.EqualValues(t, 1, testing.AllocsPerRun(10, func() { _, results, err = b.results(body, len(b.calls)) }))
+	require.NoError(t, err)
+	clear(body)
+	require.True(t, proto.Equal(item, results[0].GetGet().GetItem()))
 }

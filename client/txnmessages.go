@@ -79,10 +79,7 @@ func (m *txnMessages) decode(data []byte) bool {
 			m.result.Succeeded = number != 0
 		case field == 2 && content != nil: // TxnResult.results
 			r := m.next()
-			if hasField(content, 3) { // Result.put
-				r.oneofPut.Put, r.result.Result = &r.put, &r.oneofPut
-			}
-			if r.result.UnmarshalVT(content) != nil {
+			if !decodePlainPut(content, &r.result, &r.oneofPut, &r.put) && r.result.UnmarshalVT(content) != nil {
 				return false
 			}
 			m.result.Results = append(m.result.Results, &r.result)

@@ -127,21 +127,8 @@ type batchRun struct {
 	store *store.Store
 	// readBytes is the size of the results of the reads so far.
 	readBytes int
-	// fetched holds the items of the next gets, which are read several at a time. getsDone counts
-	// the gets that are answered.
-	fetched struct {
-		items    [store.Together]store.Item
-		revision uint64
-	}
-	getsDone int
-	// getResult is the result of the current get. It is reused for the next one, because four
-	// allocations would be a third of the cost of a get.
-	getResult struct {
-		result trivetpb.Result
-		oneof  trivetpb.Result_Get
-		get    trivetpb.GetResult
-		item   trivetpb.Item
-	}
+	// gets is for the reads if there is no view.
+	gets batchGets
 }
 
 // batchCommand holds the parts of one command, so that they take one allocation.
@@ -354,40 +341,13 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 	if b.view != nil {
 		r = b.view.Do(b.ops[place].Op)
 	} else {
-		r = b.get()
+		r = b.nextGetResult()
 		if p := c.mayDo(b.ops[place].Op); p != nil { // after the read: see may
 			r = &trivetpb.Result{Problem: p}
 		}
 	}
 	b.readBytes += r.SizeVT()
 	return r
-}
-
-// get returns the result of the next read if all reads are gets. The result is valid until the next
-// call.
-func (b *batchRun) get() *trivetpb.Result {
-	at := b.getsDone % len(b.fetched.items)
-	if at == 0 {
-		var keys [store.Together][]byte
-		n := 0
-		for _, place := range b.reads[b.getsDone:min(b.getsDone+len(keys), len(b.reads))] {
-			keys[n] = b.ops[place].Op.GetGet().GetKey()
-			n++
-		}
-		b.fetched.revision = b.store.Gets(keys[:n], b.fetched.items[:])
-	}
-	key := b.ops[b.reads[b.getsDone]].Op.GetGet().GetKey()
-	b.getsDone++
-	g, it := &b.getResult, &b.fetched.items[at]
-	g.result.Revision, g.result.Result = b.fetched.revision, &g.oneof
-	g.oneof.Get = &g.get
-	if g.get.Item = nil; it.Version > 0 {
-		g.get.Item = &g.item
-		g.item.Key, g.item.Value = key, it.Value
-		g.item.CreateRevision, g.item.ModRevision = it.CreateRevision, it.ModRevision
-		g.item.Version, g.item.Lease = it.Version, it.Lease
-	}
-	return &g.result
 }
 
 func (b *batchRun) writeJSON(c *call) {
@@ -420,26 +380,30 @@ func (b *batchRun) writeProto(c *call) {
 	doc.buf.b = protowire.AppendTag(doc.buf.b, revisionField, protowire.VarintType)
 	doc.buf.b = protowire.AppendVarint(doc.buf.b, c.shownRevision())
 	for i, op := range b.ops {
-		ranged := op.Op.GetRange()
-		if ranged != nil && b.view != nil && b.results[i] == nil && pageBytes > 0 && !ranged.CountOnly && store.PlainRange(ranged) && b.readBytes < answerBytes {
+		// The frequent reads are encoded without messages.
+		read, ranged := b.results[i] == nil && b.readBytes < answerBytes, op.Op.GetRange()
+		switch {
+		case read && b.view == nil:
+			doc.buf.b = b.appendNextGet(c, doc.buf.b, op.Op)
+		case read && ranged != nil && pageBytes > 0 && !ranged.CountOnly && store.PlainRange(ranged):
 			doc.buf.b = b.appendRanged(doc.buf.b, ranged, pageBytes)
-			if !doc.spill() {
-				break
-			}
-			continue
-		}
-		r := b.result(c, i)
-		size := r.SizeVT()
-		doc.buf.b = protowire.AppendTag(doc.buf.b, resultsField, protowire.BytesType)
-		doc.buf.b = protowire.AppendVarint(doc.buf.b, uint64(size))
-		doc.buf.b = append(doc.buf.b, make([]byte, size)...)
-		if _, err := r.MarshalToSizedBufferVT(doc.buf.b[len(doc.buf.b)-size:]); err != nil {
-			// Marshalling a complete message cannot fail.
-			panic(err)
+		default:
+			doc.buf.b = appendProtoResult(doc.buf.b, b.result(c, i))
 		}
 		if !doc.spill() {
 			break
 		}
 	}
 	doc.end()
+}
+
+// appendProtoResult appends one of the results of a BatchResponse.
+func appendProtoResult(to []byte, r *trivetpb.Result) []byte {
+	size := r.SizeVT()
+	to = appendLen(to, resultsField, size)
+	to = slices.Grow(to, size)[:len(to)+size]
+	if _, err := r.MarshalToSizedBufferVT(to[len(to)-size:]); err != nil {
+		panic(err) // cannot fail for a complete message
+	}
+	return to
 }

@@ -177,7 +177,7 @@ func TestBatchAnswersAreBounded(t *testing.T) {
 }
 
 // protoBatch sends a batch as protobuf and reads the answer as such.
-func (d *door) protoBatch(ops []*trivetpb.Op) *trivetpb.BatchResponse {
+func (d *door) protoBatch(ops []*trivetpb.Op, headers ...string) *trivetpb.BatchResponse {
 	d.t.Helper()
 	req := &trivetpb.BatchRequest{}
 	for _, op := range ops {
@@ -185,7 +185,7 @@ func (d *door) protoBatch(ops []*trivetpb.Op) *trivetpb.BatchResponse {
 	}
 	body, err := req.MarshalVT()
 	require.NoError(d.t, err)
-	r := d.do("POST", "/v1/batch", string(body), "Content-Type: application/x-protobuf")
+	r := d.do("POST", "/v1/batch", string(body), append(headers, "Content-Type: application/x-protobuf")...)
 	require.Equal(d.t, 200, r.status, r.body)
 	require.Equal(d.t, protobuf, r.header.Get("Content-Type"))
 	resp := &trivetpb.BatchResponse{}

@@ -56,7 +56,7 @@
 //   - What a request says beside its body: query.go, precondition.go, media.go, read.go; identity.go
 //     and guard.go for writes.
 //   - Keys: kv.go, range.go, cursor.go, stream.go.
-//   - Many operations at once: ops.go (operations as JSON), txn.go, batchdoc.go, batch.go, wire.go.
+//   - Many operations at once: ops.go (operations as JSON), txn.go, batchdoc.go, batch.go, batchgets.go, wire.go.
 //   - Leases, locks and sessions: documents.go, durations.go, leases.go, locks.go, lockwait.go,
 //     sessions.go.
 //   - Pools: pools.go, poolinstances.go, pooldrain.go, poolfollowers.go, pooldocs.go, poolnames.go.

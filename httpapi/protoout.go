@@ -19,8 +19,9 @@ const (
 
 	pageRevision, pageItems, pageCount, pageNext, pagePrefixes = 1, 2, 3, 4, 5
 
-	resultRevision, resultRange          = 1, 6
-	rangedItems, rangedCount, rangedMore = 1, 2, 3
+	resultRevision, resultGet, resultRange = 1, 5, 6
+	gotItem                                = 1
+	rangedItems, rangedCount, rangedMore   = 1, 2, 3
 )
 
 // sizeUint returns the number of bytes that appendUint appends.

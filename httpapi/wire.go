@@ -20,9 +20,22 @@ import (
 
 // wireForm describes a message that a request may contain.
 type wireForm struct {
-	name   protoreflect.Name
-	fields map[protowire.Number]wireField
+	name protoreflect.Name
+	// fields is indexed by number. Those that the message does not have are without a name.
+	fields []wireField
+	limit  wireLimit
 }
+
+// wireLimit says which limit a message counts against.
+type wireLimit uint8
+
+const (
+	asOperation wireLimit = iota + 1
+	asElement
+	asDepth
+)
+
+var wireLimits = map[protoreflect.Name]wireLimit{"BatchOp": asOperation, "Op": asElement, "Compare": asElement, "Guard": asElement, "TxnOp": asDepth}
 
 type wireField struct {
 	name protoreflect.Name
@@ -38,13 +51,16 @@ func newWireForm(d protoreflect.MessageDescriptor, made map[protoreflect.FullNam
 	if f := made[d.FullName()]; f != nil {
 		return f
 	}
-	form := &wireForm{name: d.Name(), fields: map[protowire.Number]wireField{}}
+	form := &wireForm{name: d.Name(), limit: wireLimits[d.Name()]}
 	made[d.FullName()] = form
 	for i := range d.Fields().Len() {
 		fd := d.Fields().Get(i)
 		field := wireField{name: fd.Name(), kind: wireType(fd.Kind())}
 		if fd.Message() != nil {
 			field.form = newWireForm(fd.Message(), made)
+		}
+		for len(form.fields) <= int(fd.Number()) {
+			form.fields = append(form.fields, wireField{})
 		}
 		form.fields[fd.Number()] = field
 	}
@@ -85,10 +101,10 @@ func (w *wireCheck) message(form *wireForm, data []byte, txns int) *trivetpb.Pro
 			return badRequest("the body is no %s: a tag is malformed", form.name)
 		}
 		data = data[n:]
-		field, ok := form.fields[number]
-		if !ok {
+		if int(number) >= len(form.fields) || form.fields[number].name == "" {
 			return badRequest("%s has an unknown field %d", form.name, number)
 		}
+		field := &form.fields[number]
 		if kind != field.kind {
 			return badRequest("field %s of %s has the wrong wire type", field.name, form.name)
 		}
@@ -116,16 +132,16 @@ func (w *wireCheck) message(form *wireForm, data []byte, txns int) *trivetpb.Pro
 
 // submessage counts a message inside another one, and then checks it.
 func (w *wireCheck) submessage(form *wireForm, data []byte, txns int) *trivetpb.Problem {
-	switch form.name {
-	case "BatchOp":
+	switch form.limit {
+	case asOperation:
 		if w.ops++; w.ops > maxBatchOps {
 			return tooManyOps()
 		}
-	case "Op", "Compare", "Guard":
+	case asElement:
 		if w.elements++; w.elements > maxElements {
 			return tooManyElements()
 		}
-	case "TxnOp":
+	case asDepth:
 		if txns++; txns > store.MaxTxnDepth {
 			return badRequest("txns may be %d deep in each other, and these are deeper", store.MaxTxnDepth)
 		}

@@ -89,11 +89,10 @@ func (p *answerPage) answer(i uint64) *trivetpb.Result {
 	return r
 }
 
-// put remembers a result as the i-th answer, which must be free.
-func (p *answerPage) put(i uint64, r *trivetpb.Result, bytes uint64) {
+// put remembers a result as the i-th answer, which must be free. size is its textSize.
+func (p *answerPage) put(i uint64, r *trivetpb.Result, bytes uint64, size int) {
 	a := &p.of[i]
 	a.bytes = bytes
-	size := textSize(r)
 	if size == 0 {
 		a.result = r
 		return
@@ -151,6 +150,14 @@ func (st *state) countOf(r *trivetpb.Result) uint64 {
 	return answerBytes(r)
 }
 
+// countOfText is countOf for an answer whose textSize is known: that of a txn is not measured again.
+func (st *state) countOfText(r *trivetpb.Result, text int) uint64 {
+	if text > 0 && r.GetTxn() != nil {
+		return answerOverheadBytes + uint64(text)
+	}
+	return st.countOf(r)
+}
+
 // answerHash covers which answer is remembered and its size, but not its content: that follows from
 // the entries, as the items do, which are hashed.
 func answerHash(session, seq, bytes uint64) uint64 {
@@ -178,8 +185,8 @@ func (s *answers) page(number uint64) int {
 	return sort.Search(n, func(i int) bool { return s.pages[i].number >= number })
 }
 
-// addAnswer remembers the answer to a seq that has none. The session must belong to the writer.
-func (st *state) addAnswer(s *session, seq uint64, r *trivetpb.Result, bytes uint64) {
+// addAnswer remembers the answer to a seq that has none; text is its textSize. The session must belong to the writer.
+func (st *state) addAnswer(s *session, seq uint64, r *trivetpb.Result, bytes uint64, text int) {
 	number := seq / pageAnswers
 	i := s.page(number)
 	switch {
@@ -193,7 +200,7 @@ func (st *state) addAnswer(s *session, seq uint64, r *trivetpb.Result, bytes uin
 		st.ownPage(&s.pages[i])
 	}
 	p := s.pages[i]
-	p.put(seq%pageAnswers, r, bytes)
+	p.put(seq%pageAnswers, r, bytes, text)
 	p.used++
 	s.count++
 	s.bytes += bytes

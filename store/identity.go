@@ -162,7 +162,8 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 			return nil
 		}
 	}
-	bytes := a.countOf(result)
+	text := textSize(result)
+	bytes := a.countOfText(result, text)
 	if len(c.IdempotencyKey) > 0 {
 		if p := a.roomForKeyed(c, bytes); p != nil {
 			return p
@@ -185,10 +186,10 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 	if p := a.roomForAnswer(s, bytes); p != nil {
 		return p
 	}
-	if textSize(result) == 0 {
+	if text == 0 {
 		result = keepAnswer(result)
 	}
-	a.addAnswer(s, c.Seq, result, bytes)
+	a.addAnswer(s, c.Seq, result, bytes, text)
 	return nil
 }
 

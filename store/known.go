@@ -43,7 +43,7 @@ func knownCommand(c *trivetpb.Command) error {
 	if c == nil {
 		return errEmpty
 	}
-	if hasUnknown(c) {
+	if c.HasUnknown() {
 		return errField
 	}
 	for _, g := range c.Guards {
@@ -145,7 +145,7 @@ func knownOpIn(op *trivetpb.Op, txns int) error {
 	if op == nil {
 		return errEmpty
 	}
-	if hasUnknown(op) {
+	if op.HasUnknown() {
 		return errField
 	}
 	var of proto.Message
@@ -193,7 +193,7 @@ func knownOpIn(op *trivetpb.Op, txns int) error {
 }
 
 func knownTxn(t *trivetpb.TxnOp, txns int) error {
-	if hasUnknown(t) {
+	if t.HasUnknown() {
 		return errField
 	}
 	if txns > MaxTxnDepth {
@@ -218,7 +218,7 @@ func knownCompare(c *trivetpb.Compare) error {
 	switch {
 	case c == nil:
 		return errEmpty
-	case hasUnknown(c), c.Range != nil && hasUnknown(c.Range):
+	case c.HasUnknown(), c.Range != nil && hasUnknown(c.Range):
 		return errField
 	case c.Target < 0 || c.Target > trivetpb.Compare_LEASE,
 		c.Relation < 0 || c.Relation > trivetpb.Compare_GREATER_OR_EQUAL:
@@ -229,4 +229,9 @@ func knownCompare(c *trivetpb.Compare) error {
 
 // hasUnknown reports whether the decoder found fields in m that are not in the schema. m must not
 // be nil.
-func hasUnknown(m proto.Message) bool { return len(m.ProtoReflect().GetUnknown()) != 0 }
+func hasUnknown(m proto.Message) bool {
+	if m, ok := m.(interface{ HasUnknown() bool }); ok {
+		return m.HasUnknown()
+	}
+	return len(m.ProtoReflect().GetUnknown()) != 0
+}

@@ -24,7 +24,7 @@ func TestApplyKeepsNothingOfOperations(t *testing.T) {
 		if i%5 == 0 {
 			put.GetPut().TtlMs = 1000 + i
 		}
-		cas := txnOp(put, putOp(fmt.Sprint("new", i), "x"), getOp(key+"x"), deleteOp(fmt.Sprint("new", i-20)))
+		cas := txnOp(put, putOp(fmt.Sprint("new", i), "x"), getOp(key+"x"), getOp(key), deleteOp(fmt.Sprint("new", i-20)))
 		cas.GetTxn().If = []*trivetpb.Compare{{Key: []byte(key), Target: trivetpb.Compare_VERSION, Relation: trivetpb.Compare_GREATER}}
 		cas.GetTxn().Else = []*trivetpb.Op{put}
 		e := entryOf(i, addOp("n", 1), put, cas, getOp(key), rangeOp("key", "kez"), putOp(strings.Repeat("k", 1000)+key, "long key"))

@@ -16,11 +16,12 @@ import (
 //     put is five messages, a txn of a compare and two puts fifteen: to allocate and
 //     collect them costs more than to decode them.
 //
-// Only what is common is decoded here: puts, and txns of compares and puts. All else,
+// Only what is common is decoded here: puts, gets, and txns of these and of compares. All else,
 // and whatever is not as it should be, is left to UnmarshalVT, which copies, and says
 // what is wrong. The zero value is ready for use, by one goroutine at a time.
 type Decoder struct {
 	puts     arena[putMessages]
+	gets     arena[getMessages]
 	txns     arena[txnMessages]
 	compares arena[Compare]
 	commands arena[commandMessages]
@@ -44,6 +45,12 @@ type putMessages struct {
 	op    Op
 	opPut Op_Put
 	put   PutOp
+}
+
+type getMessages struct {
+	op    Op
+	opGet Op_Get
+	get   GetOp
 }
 
 type txnMessages struct {
@@ -71,7 +78,10 @@ const (
 	batchOpSeq protowire.Number = 2
 
 	opPut protowire.Number = 1
+	opGet protowire.Number = 3
 	opTxn protowire.Number = 6
+
+	getKey protowire.Number = 1
 
 	putKey          protowire.Number = 1
 	putValue        protowire.Number = 2
@@ -235,6 +245,7 @@ func (d *Decoder) batchOp(m *BatchOp, data []byte) bool {
 // Reset takes back all messages. Nothing of what was decoded is kept.
 func (d *Decoder) Reset() {
 	d.puts.reset()
+	d.gets.reset()
 	d.txns.reset()
 	d.compares.reset()
 	d.commands.reset()
@@ -259,6 +270,14 @@ func (d *Decoder) op(data []byte, inTxn bool) *Op {
 			return nil
 		}
 		m.opPut.Put, m.op.Op = &m.put, &m.opPut
+		return &m.op
+	case opGet:
+		key, rest := nextField(f.bytes)
+		if len(rest) > 0 || key.number != getKey || key.kind != protowire.BytesType {
+			return nil
+		}
+		m := d.gets.next()
+		m.get.Key, m.opGet.Get, m.op.Op = key.bytes, &m.get, &m.opGet
 		return &m.op
 	case opTxn:
 		if inTxn {

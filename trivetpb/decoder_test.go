@@ -25,6 +25,8 @@ func allOps() []*Op {
 	get := &Op{Op: &Op_Get{Get: &GetOp{Key: []byte("k")}}}
 	return []*Op{
 		{}, {Op: &Op_Put{Put: &PutOp{}}}, put("k", "v"), full, put("long", string(make([]byte, 3000))), get,
+		{Op: &Op_Get{Get: &GetOp{}}}, {Op: &Op_Get{Get: &GetOp{Key: []byte("k"), unknownFields: []byte{2 << 3, 1}}}},
+		{Op: &Op_Get{Get: &GetOp{unknownFields: []byte{0x82, 0x01, 1, 'k'}}}}, put("longer", string(make([]byte, 1<<14))),
 		{Op: &Op_Delete{Delete: &DeleteOp{Range: &KeyRange{Start: []byte("a")}}}},
 		{Op: &Op_Add{Add: &AddOp{Key: []byte("k"), Delta: -1}}},
 		{Op: &Op_Range{Range: &RangeOp{Range: &KeyRange{}, Limit: 3}}},
@@ -147,6 +149,19 @@ func TestDecoderClipsCapacities(t *testing.T) {
 	_ = append(got.Then[0].GetPut().Key, '!')
 	require.True(t, proto.Equal(op.GetTxn(), got))
 	require.Equal(t, before, data)
+}
+
+func TestCommonOperationsAreDecodedWithoutAllocation(t *testing.T) {
+	get := &Op{Op: &Op_Get{Get: &GetOp{Key: []byte("k")}}}
+	both := txn(&TxnOp{If: []*Compare{{Key: []byte("k"), Number: 1 << 40}}, Then: []*Op{put("k", string(make([]byte, 1<<14))), get}})
+	data := encoded(t, &BatchRequest{Session: 1 << 50, Ops: []*BatchOp{{Op: get}, {Op: put("k", "v"), Seq: 300}, {Op: both, Seq: 301}}})
+	var d Decoder
+	var err error
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		_, err = d.Batch(data)
+		d.Reset()
+	}))
+	require.NoError(t, err)
 }
 
 func FuzzDecoder(f *testing.F) {

@@ -13,28 +13,31 @@ type field struct {
 // noField is of no kind that is decoded here.
 var noField = field{kind: protowire.EndGroupType}
 
-// nextField cuts a field from the front.
+// nextField cuts a field from the front. Those with a number above 15, whose tags have more than a byte, are not for here.
 func nextField(data []byte) (f field, rest []byte) {
-	number, kind, n := protowire.ConsumeTag(data)
-	if n < 0 {
+	if len(data) < 2 || data[0] < 1<<3 || data[0] >= 0x80 {
 		return noField, nil
 	}
-	data = data[n:]
-	f.number, f.kind = number, kind
-	switch kind {
-	case protowire.BytesType:
-		size, n := protowire.ConsumeVarint(data)
-		if n < 0 || size > uint64(len(data)-n) {
+	f.number, f.kind = protowire.Number(data[0]>>3), protowire.Type(data[0]&7)
+	// A number or a length follows, mostly of one byte or two.
+	number, end := uint64(data[1]), 2
+	switch {
+	case number < 0x80:
+	case len(data) > 2 && data[2] < 0x80:
+		number, end = number&0x7f|uint64(data[2])<<7, 3
+	default:
+		if number, end = protowire.ConsumeVarint(data[1:]); end < 0 {
 			return noField, nil
 		}
-		end := n + int(size)
-		f.bytes = data[n:end:end]
-		return f, data[end:]
-	case protowire.VarintType:
-		if f.varint, n = protowire.ConsumeVarint(data); n < 0 {
-			return noField, nil
-		}
-		return f, data[n:]
+		end++
+	}
+	switch data = data[end:]; {
+	case f.kind == protowire.VarintType:
+		f.varint = number
+		return f, data
+	case f.kind == protowire.BytesType && number <= uint64(len(data)):
+		f.bytes = data[:number:number]
+		return f, data[number:]
 	}
 	return noField, nil
 }

@@ -1,0 +1,77 @@
+package httpapi
+
+import (
+	"unsafe"
+
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// batchGets is the reads of a batch if all of them are gets. They are done several at a time, while the answer is written.
+type batchGets struct {
+	done int // how many are answered
+	// items are those of the present group, as of revision.
+	items    [store.Together]store.Item
+	revision uint64
+	// The messages of nextGetResult. Four allocations would be a third of the cost of a get.
+	result trivetpb.Result
+	oneof  trivetpb.Result_Get
+	get    trivetpb.GetResult
+	item   trivetpb.Item
+}
+
+// nextGet returns the item of the next read and the revision at which it was read. The item is nil if the key does not exist, and valid
+// until the next call.
+func (b *batchRun) nextGet() (*store.Item, uint64) {
+	g := &b.gets
+	at := g.done % store.Together
+	if at == 0 {
+		var keys [store.Together][]byte
+		n := min(len(keys), len(b.reads)-g.done)
+		for i := range n {
+			keys[i] = b.keyOfRead(g.done + i)
+		}
+		g.revision = b.store.Gets(keys[:n], g.items[:])
+	}
+	it, key := &g.items[at], b.keyOfRead(g.done)
+	if g.done++; it.Version == 0 {
+		return nil, g.revision
+	}
+	it.Key = unsafe.String(unsafe.SliceData(key), len(key)) // the request's memory stays until it is answered
+	return it, g.revision
+}
+
+func (b *batchRun) keyOfRead(i int) []byte { return b.ops[b.reads[i]].Op.GetGet().GetKey() }
+
+// nextGetResult is nextGet as a message, which is valid until the next call.
+func (b *batchRun) nextGetResult() *trivetpb.Result {
+	it, revision := b.nextGet()
+	g := &b.gets
+	g.result.Revision, g.result.Result, g.oneof.Get, g.get.Item = revision, &g.oneof, &g.get, nil
+	if it != nil {
+		g.get.Item, g.item.Key, g.item.Value = &g.item, b.keyOfRead(g.done-1), it.Value
+		g.item.CreateRevision, g.item.ModRevision, g.item.Version, g.item.Lease = it.CreateRevision, it.ModRevision, it.Version, it.Lease
+	}
+	return &g.result
+}
+
+// appendNextGet does the next read, which is op, and appends its result to a BatchResponse.
+func (b *batchRun) appendNextGet(c *call, to []byte, op *trivetpb.Op) []byte {
+	it, revision := b.nextGet()
+	if p := c.mayDo(op); p != nil { // after the read: see may
+		refused := &trivetpb.Result{Problem: p}
+		b.readBytes += refused.SizeVT()
+		return appendProtoResult(to, refused)
+	}
+	get := 0
+	if it != nil {
+		get = sizeLen(sizeItem(it, false))
+	}
+	size := sizeUint(revision) + sizeLen(get)
+	b.readBytes += size
+	to = appendLen(appendUint(appendLen(to, resultsField, size), resultRevision, revision), resultGet, get)
+	if it == nil {
+		return to
+	}
+	return appendItemField(to, gotItem, it, false)
+}
