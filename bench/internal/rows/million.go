@@ -2,22 +2,18 @@ package rows
 
 import (
 	"context"
-	"io"
 	"sync"
 	"time"
 
 	"trivet/bench/internal/systems"
 )
 
-const (
-	snapshotCallers = 16
-	// restarts is how often a cluster is stopped and started.
-	restarts = 3
-)
+// restarts is how often a cluster is stopped and started.
+const restarts = 3
 
 // million measures what depends on how much is stored.
 func (r *Runner) million(ctx context.Context, s systems.System) error {
-	ids := r.wanted("memory", "restart", "snapshot")
+	ids := r.wanted("memory", "restart", "snapshot", "own-snapshot")
 	if len(ids) == 0 {
 		return nil
 	}
@@ -37,6 +33,9 @@ func (r *Runner) million(ctx context.Context, s systems.System) error {
 			if r.wants("snapshot") {
 				m.tell(ctx, "snapshot", m.snapshot)
 			}
+		}
+		if m.way = s.Ways()[0]; r.wants("own-snapshot") {
+			m.tell(ctx, "own-snapshot", m.ownSnapshot)
 		}
 		return ctx.Err()
 	})
@@ -108,51 +107,4 @@ func (m measurement) restart(ctx context.Context) (Result, error) {
 	result.Value = Median(result.Samples)
 	result.Details = map[string]float64{"all_nodes_s": Median(all)}
 	return result, nil
-}
-
-// snapshot compares the p99 of writes while backups are taken, one after the other,
-// with that before.
-func (m measurement) snapshot(ctx context.Context) (Result, error) {
-	var written countingWriter
-	if err := m.cluster.Snapshot(ctx, &written); err != nil {
-		return Result{}, err
-	}
-	without, err := m.run(ctx, systems.Options{}, snapshotCallers, nil, m.put)
-	if err != nil {
-		return Result{Load: &without}, err
-	}
-	backing, stop := context.WithCancel(ctx)
-	backups := 0
-	var failed error
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for backing.Err() == nil {
-			if err := m.cluster.Snapshot(backing, io.Discard); err != nil {
-				if backing.Err() == nil {
-					failed = err
-				}
-				return
-			}
-			backups++
-		}
-	})
-	with, err := m.run(ctx, systems.Options{}, snapshotCallers, nil, m.put)
-	stop()
-	wg.Wait()
-	if err == nil {
-		err = failed
-	}
-	return Result{Load: &with, Value: with.P99.Seconds() / without.P99.Seconds(), Details: map[string]float64{
-		"p99_without_ms": without.P99.Seconds() * 1000, "p99_with_ms": with.P99.Seconds() * 1000,
-		"puts_per_second_without": without.OpsPerSecond, "puts_per_second_with": with.OpsPerSecond,
-		"backups": float64(backups), "backup_bytes": float64(written),
-	}}, err
-}
-
-// countingWriter counts what is written to it.
-type countingWriter int64
-
-func (w *countingWriter) Write(p []byte) (int, error) {
-	*w += countingWriter(len(p))
-	return len(p), nil
 }

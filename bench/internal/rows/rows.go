@@ -81,6 +81,8 @@ func List(p Plan) []Row {
 		{ID: "restart", Title: "restart to the first linearizable read, " + Count(p.Million) + " keys", Unit: "s", Lower: true, Targets: map[string]float64{"http": 0.25}},
 		{ID: "snapshot", Title: "put p99 while a backup of " + Count(p.Million) + " keys is taken, to p99 without, 16 callers", Unit: "times", Lower: true,
 			Targets: both(1.1, 1.1), Own: true},
+		{ID: "own-snapshot", Title: "put p99 while a member writes a snapshot of " + Count(p.Million) + " keys, to p99 without, 16 callers", Unit: "times", Lower: true,
+			Targets: map[string]float64{"http": 1.1}, Own: true},
 	}
 	for i, n := range p.Sizes {
 		for _, kind := range []string{"put", "get"} {

@@ -14,7 +14,7 @@ import (
 // from every report without a word.
 func TestEveryRowIsMeasuredByWhatItNames(t *testing.T) {
 	for _, p := range []Plan{Full(), Quick()} {
-		measured := append(Loops(), "failover", "memory", "restart", "snapshot")
+		measured := append(Loops(), "failover", "memory", "restart", "snapshot", "own-snapshot")
 		for _, n := range p.Sizes {
 			measured = append(measured, sizeID("put", n), sizeID("get", n))
 		}

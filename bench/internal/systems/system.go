@@ -59,6 +59,12 @@ type Cluster interface {
 	Close()
 }
 
+// TellsSnapshots is a Cluster whose members write snapshots by themselves, and of which it can be seen when.
+type TellsSnapshots interface {
+	// SnapshotsUnderWay returns a name for each that is being written.
+	SnapshotsUnderWay() []string
+}
+
 // Options says how a client is opened.
 type Options struct {
 	// ValueBytes is how long every value is; a read that finds another length

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -54,6 +55,7 @@ func (t Trivet) Version(ctx context.Context) (string, error) {
 type trivetCluster struct {
 	*processes
 	api, etcd []int // ports
+	dir       string
 }
 
 func (c *trivetCluster) etcdClient(nodes []int) (*clientv3.Client, error) {
@@ -61,7 +63,7 @@ func (c *trivetCluster) etcdClient(nodes []int) (*clientv3.Client, error) {
 }
 
 func (t Trivet) Start(ctx context.Context, env Env) (Cluster, error) {
-	c := &trivetCluster{}
+	c := &trivetCluster{dir: env.Dir}
 	var peers, profiled []string
 	for i := range clusterNodes {
 		api, err := env.Port()
@@ -187,6 +189,12 @@ func (c *trivetCluster) Load(ctx context.Context, from, to, valueBytes int) erro
 		_, err := cl.Txn().Then(ops...).Commit(ctx)
 		return err
 	})
+}
+
+// SnapshotsUnderWay goes by the name that hashicorp/raft gives the folder of an unfinished snapshot.
+func (c *trivetCluster) SnapshotsUnderWay() []string {
+	names, _ := fs.Glob(os.DirFS(c.dir), "n*/snapshots/*.tmp") // the error is of the pattern
+	return names
 }
 
 func (c *trivetCluster) Snapshot(ctx context.Context, w io.Writer) error {
