@@ -326,7 +326,7 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 		name = n.url
 	}
 	var worst *Error
-	final := b.final[:0]
+	final := slices.Grow(b.final[:0], asked)
 	i := -1
 	tl := a.timeline
 	b.keep(func(a *call) bool {

@@ -199,8 +199,8 @@ func (br *batcher) take(completed *batch) *batch {
 		br.senders--
 		return nil
 	}
-	b := &batch{batcher: br}
 	size, n, most := 0, 0, br.mostCalls()
+	b := &batch{batcher: br, calls: make([]*call, 0, min(br.waiting, most))}
 	for _, a := range br.queue {
 		if a.wire == nil {
 			n++ // canceled

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"trivet/trivetpb"
@@ -14,7 +15,7 @@ var errMalformedResults = errors.New("the batch of results is malformed")
 // results decodes the BatchResponse to the first asked calls, each result into memory of its call.
 // It also returns the highest revision in it.
 func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb.Result, err error) {
-	list = b.decoded[:0]
+	list = slices.Grow(b.decoded[:0], asked)
 	for len(body) > 0 {
 		tag, n := binary.Uvarint(body)
 		if n <= 0 {

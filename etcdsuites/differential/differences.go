@@ -91,6 +91,10 @@ var Differences = []Difference{
 		Why: "so more of them arrive in the same time",
 	},
 	{
+		Etcd: "a progress request is answered if all watches of its stream are up to date", Trivet: "not for a second after one of them was ended with a reason, such as a revoked token: ask again",
+		Why: "etcd's Go client panics if the two answers follow each other closely",
+	},
+	{
 		Etcd: "a watch whose caller reads slowly has a queue of answers", Trivet: "it has only its place in the history, and so may end as compacted sooner",
 		Why: "watches that are not read must not fill the memory",
 	},
