@@ -104,7 +104,7 @@ func (b *batch) attempt(ctx context.Context, n *node, r *request, timeout time.D
 		if len(part) == 0 {
 			return nil
 		}
-		if b.session != nil && (b.tried && b.session.mayBeExpired() || b.session.timeline != c.timeline()) {
+		if b.session != nil && (b.tried && b.session.spent() || b.session.timeline != c.timeline()) {
 			if part = b.maybeSent(); len(part) == 0 {
 				var e *Error
 				if b.session, e = c.sessions.reassignSeqs(ctx, b, b.session); e != nil {
@@ -352,8 +352,9 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 			b.maxPart = asked / 2
 			return true
 		}
-		if !r.retries(e) || e.Code == "upgrading" {
-			// An upgrade may take hours, and a batch that is retried keeps other calls waiting.
+		if !r.retries(e) || e.Code == "upgrading" || a.unknown && b.session.filledBy(e) {
+			// A batch that is retried keeps other calls waiting. An upgrade may take hours, and a write
+			// that may yet be applied cannot leave its session.
 			a.err = e
 			final = append(final, a)
 			return false

@@ -34,7 +34,7 @@ type call struct {
 	session *session
 	seq     uint64
 	// unknown and maybeSent belong to the sender. unknown: an attempt may have been applied, or may
-	// yet be. maybeSent: some byte may have been sent.
+	// yet be. maybeSent: some byte may have been sent, and no refusal has freed it of its seq (noteRefused).
 	unknown, maybeSent bool
 	// past sums up the attempts so far, for the error of a canceled call.
 	past atomic.Pointer[attemptLog]
@@ -263,11 +263,12 @@ func (a *call) failed(e *Error) {
 	}
 }
 
-// noteRefused records that a node has refused the token of a write. The cluster may remember that
-// refusal as the answer to the write's seq, and the seq's session may belong to another name than the
-// next token. So the write may get a new seq, unless an earlier attempt may have been applied.
+// noteRefused lets a write get a new seq after a refusal that its session may be the cause of, unless
+// an earlier attempt may have been applied. Either the session is full, or the token was refused: the
+// cluster may remember that as the answer to the write's seq, and the seq's session may belong to
+// another name than the next token.
 func (a *call) noteRefused(e *Error) {
-	if e != nil && e.Code == codeUnauthenticated && !a.unknown {
+	if e != nil && (e.Code == codeUnauthenticated || a.session.filledBy(e)) && !a.unknown {
 		a.maybeSent = false
 	}
 }

@@ -123,8 +123,8 @@ func appendOps(list []*trivetpb.Op, ops []Op, puts []putMessages) ([]*trivetpb.O
 	return list, puts
 }
 
-// bytesOf returns a key as bytes without copying it. They are the string's memory: use them only to
-// encode a message, and do not keep them.
+// bytesOf returns a key as bytes without copying it. They are the string's memory: nobody may write to
+// them.
 func bytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
 // encode encodes an operation.

@@ -171,6 +171,10 @@ func (it *rawItem) read(b []byte) (err, lacks error) {
 			return errMalformed, nil
 		}
 		b = rest
+		// protoField negates the numbers of fields of a fixed size.
+		if n := max(field, -field); n <= 6 && (field < 0 || (n <= 2) != (data != nil)) {
+			return errMalformed, nil // it has the wrong wire type
+		}
 		switch field {
 		case 1: // in a tag with more bytes than needed
 			it.key = data

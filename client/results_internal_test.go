@@ -1,6 +1,7 @@
 package client
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -66,6 +67,21 @@ func FuzzResults(f *testing.F) {
 			require.True(t, proto.Equal(known(t, want.Results[i]), known(t, res)), "%v\nand not %v", res, want.Results[i])
 		}
 	})
+}
+
+// A field of another type than the schema says is no empty value, and no lease 0.
+func TestItemsWithWrongWireTypesAreMalformed(t *testing.T) {
+	item, err := (&trivetpb.Item{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 3}).MarshalVT()
+	require.NoError(t, err)
+	for field := range byte(7) {
+		for _, more := range [][]byte{{0, 7}, {2, 1, 'k'}, {5, 1, 2, 3, 4}} { // a wire type, and what follows its tag
+			more[0] |= (field + 1) << 3
+			wrong := slices.Concat(item, more)
+			result := append([]byte{1 << 3, 9, 5<<3 | 2, byte(len(wrong) + 2), 1<<3 | 2, byte(len(wrong))}, wrong...)
+			valid := new(trivetpb.Result).UnmarshalVT(result) == nil
+			require.Equal(t, valid, (&call{kind: getCall, key: "k"}).decode(result) != nil, "%x", more)
+		}
+	}
 }
 
 // known returns a copy without the fields of a later version.

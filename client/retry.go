@@ -70,11 +70,11 @@ func (c *Client) runInSession(ctx context.Context, r *request) error {
 	return err
 }
 
-// reassignSeq gives such a write a seq of a new session if the old session may have expired and no
-// byte of the write was ever sent.
+// reassignSeq gives such a write a seq of a new session if the old session is spent, and the write
+// was never sent or was refused for that session (noteRefused).
 func (c *Client) reassignSeq(ctx context.Context, r *request) *Error {
 	a := r.numbered
-	if a == nil || a.session == nil || a.maybeSent || !a.session.mayBeExpired() {
+	if a == nil || a.session == nil || a.maybeSent || !a.session.spent() {
 		return nil
 	}
 	fresh, e := c.sessions.reassignSeqs(ctx, &batch{calls: []*call{a}}, a.session)

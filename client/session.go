@@ -2,6 +2,7 @@ package client
 
 import (
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -17,9 +18,10 @@ import (
 // acknowledged: Resolve needs it to ask what became of the write, and after an ack the cluster
 // would have forgotten.
 //
-// The cluster limits how far seqs may be ahead of the last ack. So if an old write is still in
-// flight or held back, the session's window can fill up. Then the session is retired: it keeps its
-// writes, and new ones get a new session. So no write ever waits for another one's outcome.
+// The cluster limits how far seqs may be ahead of the last ack, and how large their answers are
+// together. So if an old write is still in flight or held back, the session can fill up. Then it is
+// retired: it keeps its writes, and new ones get a new session. So no write ever waits for another
+// one's outcome.
 
 const (
 	sessionsPath = "/v1/sessions"
@@ -65,13 +67,15 @@ type session struct {
 	contact time.Time
 	// over: the cluster no longer knows the session, or is being told to forget it.
 	over bool
+	// full: the cluster has had no room for an answer, and no ack can make any while a seq is held back.
+	full bool
 }
 
 // assignSeqs gives each call a seq. It returns false if the window has no room for all of them.
 func (s *session) assignSeqs(list []*call) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over || s.next+uint64(len(list)) > s.acked+windowSeqs {
+	if s.over || s.full || s.next+uint64(len(list)) > s.acked+windowSeqs {
 		return false
 	}
 	for _, a := range list {
@@ -217,6 +221,30 @@ func (s *session) sinceContact() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return max(time.Since(s.contact), time.Now().Round(0).Sub(s.contact.Round(0)))
+}
+
+// noRoomForAnswer is how the cluster's refusal begins if a session's answers are too large together.
+// Its code is that of any full queue, for which another session would not help.
+const noRoomForAnswer = "the answers of session "
+
+// filledBy reports whether the refusal of a write means that the session is full, and notes that.
+// s may be nil.
+func (s *session) filledBy(e *Error) bool {
+	if s == nil || e.Code != "overloaded" || !strings.HasPrefix(e.Detail, noRoomForAnswer) {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.full = s.full || len(s.held) > 0
+	return s.full
+}
+
+// spent reports whether writes that can take the seq of another session should.
+func (s *session) spent() bool {
+	s.mu.Lock()
+	full := s.full
+	s.mu.Unlock()
+	return full || s.mayBeExpired()
 }
 
 // mayBeExpired reports whether the cluster may no longer know the session when a request arrives:

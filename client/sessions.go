@@ -47,8 +47,8 @@ func (s *sessions) assignSeqs(ctx context.Context, b *batch) (*session, *Error) 
 	}
 }
 
-// reassignSeqs gives the calls of a batch seqs of a new session, because the cluster may have
-// forgotten the old one. It is only for calls of which no byte was ever sent. With the old seqs the
+// reassignSeqs gives the calls of a batch seqs of a new session, because the old one is full, or the
+// cluster may have forgotten it. It is only for calls that no attempt can have applied. With the old seqs the
 // cluster would refuse them, and the client could not tell whether it refused a write that was
 // never applied or one whose answer it has forgotten. A call that may have been sent keeps its seq,
 // because with a second one it could be applied twice. An error is final.
