@@ -40,11 +40,14 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	c.header()
 	c.set("Content-Type", octetStream)
 	c.set("Content-Disposition", fmt.Sprintf(`attachment; filename="trivet-%s-%d.snapshot"`, fileName(s.node.ClusterID()), v.Revision()))
+	c.writeHead(http.StatusOK)
 	if c.r.Method == http.MethodHead {
-		c.writeHead(http.StatusOK)
 		return nil
 	}
-	w := &chunkWriter{c: c, buf: make([]byte, 0, snapshotChunk)}
+	// The head goes at once. Callers take a node that does not begin for one that hangs, and a busy one may need seconds for the first
+	// chunk of values that compress well.
+	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
+	w := &chunkWriter{c: c, buf: make([]byte, 0, snapshotChunk), err: c.flush()}
 	err := v.WriteSnapshot(s.node.Pace(w))
 	if err == nil {
 		err = w.flush()
@@ -52,9 +55,6 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	switch {
 	case err == nil:
 		return nil
-	case !c.started:
-		c.unset("Content-Disposition")
-		return s.problemOf(err, false)
 	case w.err == nil:
 		s.cfg.Logger.Error("httpapi: a snapshot could not be written", "error", err)
 	}
@@ -100,9 +100,6 @@ func (w *chunkWriter) Write(p []byte) (int, error) {
 func (w *chunkWriter) flush() error {
 	if w.err != nil {
 		return w.err
-	}
-	if !w.c.started {
-		w.c.writeHead(http.StatusOK)
 	}
 	w.c.setWriteDeadline(time.Now().Add(w.c.srv.cfg.WriteTimeout))
 	w.err = w.c.write(w.buf)

@@ -83,6 +83,24 @@ func TestSnapshotsThatAreCut(t *testing.T) {
 	require.Empty(t, d.log.String())
 }
 
+// A caller learns that the node has begun before any of the snapshot is written, which a busy node may take long over.
+func TestSnapshotBeginsAtOnce(t *testing.T) {
+	node := newSoloNode()
+	begun := make(chan struct{})
+	node.onPace = func(w io.Writer) io.Writer {
+		<-begun
+		return w
+	}
+	d := openDoor(t, node, Config{})
+	client := http.Client{Transport: d.client.Transport, Timeout: 20 * time.Second}
+	resp, err := client.Get("http://" + d.addr + "/v1/snapshot")
+	close(begun)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	_, err = store.VerifySnapshot(resp.Body)
+	require.NoError(t, err)
+}
+
 // All of a snapshot is written at the pace that the node allows.
 func TestSnapshotGivesWay(t *testing.T) {
 	node := newSoloNode()

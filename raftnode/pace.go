@@ -95,6 +95,12 @@ func (n *Node) Pace(w io.Writer) io.Writer {
 	return newPacer(w, n.served, nil, n.contention.High.Load, n.ctx.Done())
 }
 
+// PaceLog is Pace for a copy of the log. That has to keep up with the writes, so its rests
+// do not grow on contended processors.
+func (n *Node) PaceLog(w io.Writer) io.Writer {
+	return newPacer(w, n.served, nil, func() bool { return false }, n.ctx.Done())
+}
+
 // served counts what this node does for others: entries applied, reads proven.
 func (n *Node) served() uint64 {
 	count := n.store.Index()

@@ -18,8 +18,8 @@ const (
 	snapshotCallers = 16
 	// backupTurns is how many turns there are with a backup, and how many without. Each takes 1/turnsPerLoop of a loop's time.
 	backupTurns, turnsPerLoop = 16, 8
-	// ownSnapshots is how many snapshots of members are waited for, and ownSnapshotsWithin for how long.
-	ownSnapshots, ownSnapshotsWithin = 6, 15 * time.Minute
+	// ownSnapshotsWithin is how long the snapshots of members are waited for.
+	ownSnapshotsWithin = 15 * time.Minute
 	// afterSnapshot is how long a snapshot counts after its file is complete: the member then removes what it no longer needs.
 	afterSnapshot = time.Second
 )
@@ -131,27 +131,43 @@ func (m measurement) snapshot(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	turn := m.Plan.Measure / turnsPerLoop
-	return m.inPhases(ctx, func(ctx context.Context, p *phased) (err error) {
+	var streamed countingWriter
+	result, err := m.inPhases(ctx, func(ctx context.Context, p *phased) (err error) {
 		for i := 0; i < backupTurns && err == nil; i++ {
 			if err = p.pass(ctx, without, turn); err == nil {
 				p.enter(with)
-				err = m.backUpFor(ctx, turn)
+				err = m.backUpFor(ctx, turn, &streamed)
 			}
 			if err == nil { // the server takes a moment to notice that nobody reads
 				err = p.pass(ctx, uncounted, turn/4)
 			}
 		}
+		if err == nil && streamed == 0 {
+			err = errors.New("no byte of a backup arrived within a turn: give -measure more time")
+		}
 		return err
 	})
+	if err == nil {
+		result.Details["backup_bytes_per_second"] = float64(streamed) / (backupTurns * turn.Seconds())
+	}
+	return result, err
+}
+
+// countingWriter counts what is written to it.
+type countingWriter int64
+
+func (w *countingWriter) Write(p []byte) (int, error) {
+	*w += countingWriter(len(p))
+	return len(p), nil
 }
 
 // backUpFor takes backups, one after the other, and breaks the last one off.
-func (m measurement) backUpFor(ctx context.Context, d time.Duration) error {
+func (m measurement) backUpFor(ctx context.Context, d time.Duration, w io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer time.AfterFunc(d, cancel).Stop() // a deadline would be the server's too
 	for {
-		if err := m.cluster.Snapshot(ctx, io.Discard); ctx.Err() != nil {
+		if err := m.cluster.Snapshot(ctx, w); ctx.Err() != nil {
 			return nil
 		} else if err != nil {
 			return err
@@ -160,13 +176,14 @@ func (m measurement) backUpFor(ctx context.Context, d time.Duration) error {
 }
 
 // ownSnapshot compares the p99 of puts while any member writes a snapshot to its disk with that while none does. Members have
-// their defaults, so this lasts until the puts have made enough log; they have the usual, longer values for that.
+// their defaults, so this lasts until the puts have made enough log for two snapshots a round; they have the usual, longer values for that.
 func (m measurement) ownSnapshot(ctx context.Context) (Result, error) {
 	cluster, ok := m.cluster.(systems.TellsSnapshots)
 	if !ok {
 		return Result{}, systems.ErrUnsupported
 	}
 	m.valueBytes = m.Plan.ValueBytes
+	wanted := m.Plan.Rounds * 2
 	return m.inPhases(ctx, func(ctx context.Context, p *phased) error {
 		const look = 20 * time.Millisecond
 		seen, began := map[string]bool{}, time.Now()
@@ -174,13 +191,13 @@ func (m measurement) ownSnapshot(ctx context.Context) (Result, error) {
 			for _, name := range cluster.SnapshotsUnderWay() {
 				if !seen[name] {
 					seen[name] = true
-					m.Log("%s: snapshot %d of %d", m.system.Name(), len(seen), ownSnapshots)
+					m.Log("%s: snapshot %d of %d", m.system.Name(), len(seen), wanted)
 				}
 				last = time.Now()
 			}
 			in := with
 			if time.Since(last) > afterSnapshot {
-				if in = without; len(seen) >= ownSnapshots {
+				if in = without; len(seen) >= wanted {
 					return nil
 				}
 			}
