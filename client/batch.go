@@ -352,7 +352,7 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 			b.maxPart = asked / 2
 			return true
 		}
-		if !r.retries(e) || e.Code == "upgrading" || a.unknown && b.session.filledBy(e) {
+		if !r.retries(e) || e.Code == "upgrading" || a.unknown && e.noRoomForAnswer() && b.session.isFull() {
 			// A batch that is retried keeps other calls waiting. An upgrade may take hours, and a write
 			// that may yet be applied cannot leave its session.
 			a.err = e

@@ -36,6 +36,8 @@ type call struct {
 	// unknown and maybeSent belong to the sender. unknown: an attempt may have been applied, or may
 	// yet be. maybeSent: some byte may have been sent, and no refusal has freed it of its seq (noteRefused).
 	unknown, maybeSent bool
+	// noRoomAt belongs to the sender too. It is one more than the session's ack when there was last no room for the answer; 0 for never.
+	noRoomAt uint64
 	// past sums up the attempts so far, for the error of a canceled call.
 	past atomic.Pointer[attemptLog]
 	// ticket lets Resolve find out what became of a canceled write.
@@ -120,7 +122,7 @@ func (a *call) free() {
 	}
 	a.key, a.keys, a.wire = "", KeyRange{}, wire
 	a.deadline, a.noDeadline = time.Time{}, false
-	a.session, a.seq, a.unknown, a.maybeSent = nil, 0, false, false
+	a.session, a.seq, a.unknown, a.maybeSent, a.noRoomAt = nil, 0, false, false, 0
 	if a.past.Load() != nil {
 		a.past.Store(nil)
 	}
@@ -268,7 +270,11 @@ func (a *call) failed(e *Error) {
 // cluster may remember that as the answer to the write's seq, and the seq's session may belong to
 // another name than the next token.
 func (a *call) noteRefused(e *Error) {
-	if e != nil && (e.Code == codeUnauthenticated || a.session.filledBy(e)) && !a.unknown {
+	if e == nil {
+		return
+	}
+	full := a.session != nil && e.noRoomForAnswer() && a.session.noteNoRoom(a)
+	if (full || e.Code == codeUnauthenticated) && !a.unknown {
 		a.maybeSent = false
 	}
 }

@@ -32,8 +32,8 @@ const (
 	// 65,536, and 16 MiB for the answers; a small answer takes a quarter of a kilobyte.
 	windowSeqs = 16384
 	// A session holds back at most maxHeld seqs, each for at most heldFor, and a client has at most
-	// maxRetired retired sessions. Beyond any of these limits the oldest is given up: the outcome
-	// of its writes stays unknown for good.
+	// maxRetired retired sessions, of which one may be full of answers. Beyond any of these limits
+	// the oldest is given up: the outcome of its writes stays unknown for good.
 	maxHeld    = 1024
 	heldFor    = 10 * time.Minute
 	maxRetired = 8
@@ -67,7 +67,7 @@ type session struct {
 	contact time.Time
 	// over: the cluster no longer knows the session, or is being told to forget it.
 	over bool
-	// full: the cluster has had no room for an answer, and no ack can make any while a seq is held back.
+	// full: the cluster has had no room for an answer, and no ack makes any.
 	full bool
 }
 
@@ -223,29 +223,35 @@ func (s *session) sinceContact() time.Duration {
 	return max(time.Since(s.contact), time.Now().Round(0).Sub(s.contact.Round(0)))
 }
 
-// noRoomForAnswer is how the cluster's refusal begins if a session's answers are too large together.
-// Its code is that of any full queue, for which another session would not help.
-const noRoomForAnswer = "the answers of session "
+// noRoomForAnswer reports whether a write was refused because its session's answers are too large
+// together. The code is that of any full queue, for which another session would not help.
+func (e *Error) noRoomForAnswer() bool {
+	return e.Code == "overloaded" && strings.HasPrefix(e.Detail, "the answers of session ")
+}
 
-// filledBy reports whether the refusal of a write means that the session is full, and notes that.
-// s may be nil.
-func (s *session) filledBy(e *Error) bool {
-	if s == nil || e.Code != "overloaded" || !strings.HasPrefix(e.Detail, noRoomForAnswer) {
+// noteNoRoom records that refusal of a call, and reports whether the session is full. It is unless
+// an ack can make room: it cannot if a seq is held back, and it has not if the call was refused
+// before at the same ack.
+func (s *session) noteNoRoom(a *call) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.full = s.full || len(s.held) > 0 || a.noRoomAt == s.acked+1
+	a.noRoomAt = s.acked + 1
+	return s.full
+}
+
+// isFull returns false for nil.
+func (s *session) isFull() bool {
+	if s == nil {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.full = s.full || len(s.held) > 0
 	return s.full
 }
 
 // spent reports whether writes that can take the seq of another session should.
-func (s *session) spent() bool {
-	s.mu.Lock()
-	full := s.full
-	s.mu.Unlock()
-	return full || s.mayBeExpired()
-}
+func (s *session) spent() bool { return s.isFull() || s.mayBeExpired() }
 
 // mayBeExpired reports whether the cluster may no longer know the session when a request arrives:
 // it has said so, it has not heard from the session for most of the ttl, or the client has moved to

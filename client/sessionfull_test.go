@@ -15,44 +15,96 @@ import (
 	"trivet/trivettest"
 )
 
-// While a write of unknown outcome holds back the ack, the cluster keeps all later answers of its session. If those are large, they
-// fill it long before its seqs do. Writes then go on in another session, each once, and the unknown one can still be resolved.
+// While an earlier write holds back the ack, the cluster keeps all later answers of its session. If those are large, they fill it long
+// before its seqs do.
+
+// fillingWrites is how many largeAnswers are more than a session has room for.
+const fillingWrites = store.MaxSessionAnswerBytes/store.DefaultMaxValueBytes + 2
+
+// withLargeValue runs a test with a client for which largeAnswer works, and requires that this was applied so many times.
+func withLargeValue(t *testing.T, writes int, test func(*testing.T, *trivettest.Cluster, *client.Client)) {
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		c := cluster.Client()
+		_, err := c.Put(t.Context(), "large", bytes.Repeat([]byte{'v'}, store.DefaultMaxValueBytes))
+		require.NoError(t, err)
+		test(t, cluster, c)
+		n, err := c.Add(t.Context(), "n", 0)
+		require.NoError(t, err)
+		require.EqualValues(t, writes, n)
+	})
+}
+
+func largeAnswer(t *testing.T, c *client.Client) {
+	_, err := c.Txn().Then(client.OpAdd("n", 1), client.OpGet("large")).Commit(t.Context())
+	assert.NoError(t, err)
+}
+
+// unknownWrite returns the error of a write that was applied.
+func unknownWrite(t *testing.T, cluster *trivettest.Cluster, c *client.Client) error {
+	cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.Times(1000))
+	defer cluster.Heal()
+	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	_, err := c.Add(short, "unknown", 1)
+	requireError(t, err, client.Unknown)
+	time.Sleep(time.Second) // virtual; its batch has ended
+	return err
+}
+
 func TestLargeAnswersBehindAnUnknownWriteDelayNoOther(t *testing.T) {
 	t.Parallel()
-	const valueBytes = store.DefaultMaxValueBytes
-	const fill = store.MaxSessionAnswerBytes/valueBytes + 2
-	for name, callers := range map[string]int{"one by one": 1, "in one batch": fill} {
+	for name, callers := range map[string]int{"one by one": 1, "in one batch": fillingWrites} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
-				c, ctx := cluster.Client(), t.Context()
-				_, err := c.Put(ctx, "large", bytes.Repeat([]byte{'v'}, valueBytes))
-				require.NoError(t, err)
-
-				cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.Times(1000))
-				short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-				defer cancel()
-				_, unknown := c.Add(short, "unknown", 1)
-				requireError(t, unknown, client.Unknown)
-				time.Sleep(time.Second) // virtual; its batch has ended
-				cluster.Heal()
-
+			withLargeValue(t, fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+				unknown := unknownWrite(t, cluster, c)
 				var wg sync.WaitGroup
 				for range callers {
 					wg.Go(func() {
-						for range fill / callers {
-							_, err := c.Txn().Then(client.OpAdd("n", 1), client.OpGet("large")).Commit(ctx)
-							assert.NoError(t, err)
+						for range fillingWrites / callers {
+							largeAnswer(t, c)
 						}
 					})
 				}
 				wg.Wait()
-				n, err := c.Add(ctx, "n", 0)
-				require.NoError(t, err)
-				require.EqualValues(t, fill, n)
-				resolved, err := c.Resolve(ctx, unknown)
+				resolved, err := c.Resolve(t.Context(), unknown)
 				require.NoError(t, err)
 				require.True(t, resolved.Applied)
 			})
 		})
 	}
+}
+
+// The slow write finds no room itself, and its own seq is what holds back the ack.
+func TestLargeAnswersBehindASlowWriteDelayNoOther(t *testing.T) {
+	t.Parallel()
+	withLargeValue(t, 1+fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		cluster.Fail(trivettest.AnyMember, trivettest.Delay(300*time.Millisecond))
+		var slow sync.WaitGroup
+		slow.Go(func() { largeAnswer(t, c) })
+		time.Sleep(50 * time.Millisecond) // virtual
+		for range fillingWrites {
+			largeAnswer(t, c)
+		}
+		slow.Wait()
+	})
+}
+
+// One client's full sessions do not use up the room that the cluster has for the answers of all. The last unknown write can still be resolved.
+func TestLargeAnswersOfFullSessionsAreGivenUp(t *testing.T) {
+	t.Parallel()
+	const sessions = store.MaxAnswerBytes/store.MaxSessionAnswerBytes + 1
+	withLargeValue(t, sessions*fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		var unknown []error
+		for range sessions {
+			unknown = append(unknown, unknownWrite(t, cluster, c))
+			for range fillingWrites {
+				largeAnswer(t, c)
+			}
+		}
+		_, err := c.Resolve(t.Context(), unknown[0])
+		require.ErrorIs(t, err, client.ErrUnknown)
+		resolved, err := c.Resolve(t.Context(), unknown[sessions-1])
+		require.NoError(t, err)
+		require.True(t, resolved.Applied)
+	})
 }

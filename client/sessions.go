@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -55,7 +56,7 @@ func (s *sessions) assignSeqs(ctx context.Context, b *batch) (*session, *Error) 
 func (s *sessions) reassignSeqs(ctx context.Context, b *batch, old *session) (*session, *Error) {
 	old.conclude(b.calls) // they were not applied, and with these seqs never will be
 	for _, a := range b.calls {
-		a.session, a.seq = nil, 0
+		a.session, a.seq, a.noRoomAt = nil, 0, 0
 	}
 	fresh, e := s.assignSeqs(ctx, b)
 	if e != nil {
@@ -187,7 +188,18 @@ func (s *sessions) retire(full *session) {
 func (s *sessions) rotateLocked() {
 	cur := s.current
 	s.current = nil
-	if cur == nil || !cur.outstanding(time.Now()) {
+	switch {
+	case cur == nil:
+		return
+	case cur.isFull():
+		// It takes an eighth of the room that the cluster has for the answers of all clients. So it is
+		// closed in any case (maintain), and only the last such session is kept.
+		if i := slices.IndexFunc(s.retired, (*session).isFull); i >= 0 {
+			older := s.retired[i]
+			s.retired = slices.Delete(s.retired, i, i+1)
+			_ = s.c.background(func() { s.c.closeSession(s.c.ctx, older) }) // otherwise it ends after its ttl
+		}
+	case !cur.outstanding(time.Now()):
 		return
 	}
 	s.retired = append(s.retired, cur)

@@ -122,7 +122,7 @@ func (a *applier) roomForAnswer(s *session, bytes uint64) *trivetpb.Problem {
 		most = MaxNodeAnswerBytes
 	}
 	switch {
-	case s.bytes+bytes > most:
+	case s.bytes+bytes > most: // the Go client knows this refusal by its first four words
 		return problemf(trivetpb.Code_OVERLOADED, "the answers of session %d that were not acknowledged count %d bytes, and may count %d", s.id, s.bytes, most)
 	case !s.node && a.clientBytes+bytes > MaxAnswerBytes:
 		return problemf(trivetpb.Code_OVERLOADED, "the answers of all sessions that were not acknowledged count %d bytes, and may count %d", a.clientBytes, MaxAnswerBytes)
