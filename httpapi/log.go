@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
@@ -29,7 +28,6 @@ const (
 type logNode interface {
 	ReadLog(index uint64, visit func(raftnode.LogEntry) bool) (next uint64, err error)
 	AwaitApplied(ctx context.Context, index uint64) error
-	PaceLog(w io.Writer) io.Writer
 }
 
 var _ logNode = (*raftnode.Node)(nil)
@@ -119,7 +117,7 @@ func (w *logWriter) full() bool { return w.err != nil || w.sent+len(w.buf) >= ma
 // gather reads what is applied, from next on, and sends it whenever there is enough for a chunk. The error is
 // ReadLog's.
 func (w *logWriter) gather(node logNode, next *uint64) (err error) {
-	paced := node.PaceLog(w)
+	paced := w.c.srv.node.Pace(w)
 	*next, err = node.ReadLog(*next, func(e raftnode.LogEntry) bool {
 		entry := logstream.Entry{Index: e.Index, At: e.At, Kind: logstream.Other}
 		if e.Command {
@@ -157,7 +155,7 @@ func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error 
 	return nil
 }
 
-// Write sends what was gathered. It has this form for PaceLog, which makes its caller rest between two pieces of work.
+// Write sends what was gathered. It has this form for Pace, which makes its caller rest between two pieces of work.
 func (w *logWriter) Write([]byte) (int, error) {
 	w.flush()
 	return 0, w.err

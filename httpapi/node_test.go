@@ -114,8 +114,6 @@ func (n *soloNode) applyNow(commands []*trivetpb.Command) ([]*trivetpb.Result, e
 	return results, err
 }
 
-func (n *soloNode) PaceLog(w io.Writer) io.Writer { return w }
-
 func (n *soloNode) ReadLog(index uint64, visit func(raftnode.LogEntry) bool) (uint64, error) {
 	n.mu.Lock()
 	first, log := n.logFirst, n.log

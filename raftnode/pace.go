@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// A snapshot of a million keys takes a second of a core, or several. Written in one go
-// it takes that core from whoever waits for an answer: on small machines the slowest
-// writes took four to eight times as long meanwhile. So it is written in pieces
-// shorter than a write, and while the node has other work each is followed by a rest
-// of three times its length, or seven if the processors are contended. A node that has
-// nothing else to do does not rest, and one that has rests for two minutes in all at
-// most, or until the log that the snapshot is to take the place of has grown by as
-// much again: a snapshot always ends.
+// A snapshot of a million keys takes a second of a core, or several. Written in
+// one go it takes that core from whoever waits for an answer: on small machines
+// the slowest writes took four to eight times as long meanwhile. So it is written
+// in pieces shorter than a write, and while the node has other work each is
+// followed by a rest of three times its length. A node that has nothing else to
+// do does not rest, and one that has rests for two minutes in all at most, or
+// until the log that the snapshot is to take the place of has grown by as much
+// again: a snapshot always ends.
 const (
 	// pacePiece is the least work between two rests: some records and a block of
 	// the compressor.
@@ -22,10 +22,6 @@ const (
 	paceLongest = 4 * time.Millisecond
 	// paceRest is how often a piece's length a rest lasts.
 	paceRest = 3
-	// paceContendedRest is that on contended processors, where all of a piece's time is
-	// taken from others. It is for the first paceContendedMost of the rests, so that most
-	// of paceMost is left for a large state.
-	paceContendedRest, paceContendedMost = 7, paceMost / 4
 	// paceBusy is how long a node is taken to be busy after it did something.
 	paceBusy = 250 * time.Millisecond
 	// paceMost bounds the rests of one snapshot together.
@@ -38,10 +34,10 @@ type pacer struct {
 	w io.Writer
 	// served counts what the node does for others: if it moves, the node is
 	// busy. hurry says that there is no time for rests; nil: never. Nothing rests
-	// once done is closed. contended says whether the processors are.
-	served           func() uint64
-	hurry, contended func() bool
-	done             <-chan struct{}
+	// once done is closed.
+	served func() uint64
+	hurry  func() bool
+	done   <-chan struct{}
 
 	seen   uint64
 	moved  time.Time     // when served was last seen to move; zero: not yet
@@ -49,8 +45,8 @@ type pacer struct {
 	rested time.Duration // in all
 }
 
-func newPacer(w io.Writer, served func() uint64, hurry, contended func() bool, done <-chan struct{}) *pacer {
-	return &pacer{w: w, served: served, hurry: hurry, contended: contended, done: done, seen: served(), since: time.Now()}
+func newPacer(w io.Writer, served func() uint64, hurry func() bool, done <-chan struct{}) *pacer {
+	return &pacer{w: w, served: served, hurry: hurry, done: done, seen: served(), since: time.Now()}
 }
 
 func (p *pacer) Write(b []byte) (int, error) {
@@ -75,11 +71,7 @@ func (p *pacer) giveWay() {
 	if p.moved.IsZero() || now.Sub(p.moved) >= paceBusy || p.rested >= paceMost || (p.hurry != nil && p.hurry()) {
 		return
 	}
-	times := time.Duration(paceRest)
-	if p.rested < paceContendedMost && p.contended() {
-		times = paceContendedRest
-	}
-	rest := time.NewTimer(times * min(worked, paceLongest))
+	rest := time.NewTimer(paceRest * min(worked, paceLongest))
 	select {
 	case <-rest.C:
 	case <-p.done:
@@ -92,13 +84,7 @@ func (p *pacer) giveWay() {
 // Pace returns a writer to write a snapshot of the node's state to, which makes
 // that give way to the node's other work and passes on to w what is written.
 func (n *Node) Pace(w io.Writer) io.Writer {
-	return newPacer(w, n.served, nil, n.contention.High.Load, n.ctx.Done())
-}
-
-// PaceLog is Pace for a copy of the log. That has to keep up with the writes, so its rests
-// do not grow on contended processors.
-func (n *Node) PaceLog(w io.Writer) io.Writer {
-	return newPacer(w, n.served, nil, func() bool { return false }, n.ctx.Done())
+	return newPacer(w, n.served, nil, n.ctx.Done())
 }
 
 // served counts what this node does for others: entries applied, reads proven.

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"io"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,18 +14,15 @@ import (
 func TestPacedWorkGivesWay(t *testing.T) {
 	const pieces = 1000 // of a millisecond
 	for _, c := range []struct {
-		name      string
-		busy      func(piece int) bool
-		hurry     func() bool
-		stopped   bool
-		contended bool
-		least     time.Duration
-		most      time.Duration
+		name    string
+		busy    func(piece int) bool
+		hurry   func() bool
+		stopped bool
+		least   time.Duration
+		most    time.Duration
 	}{
 		{name: "idle", busy: func(int) bool { return false }, least: time.Second, most: time.Second},
 		{name: "busy", busy: func(int) bool { return true }, least: 3900 * time.Millisecond, most: 4 * time.Second},
-		{name: "contended", busy: func(int) bool { return true }, contended: true, least: 7900 * time.Millisecond, most: 8 * time.Second},
-		{name: "contended by others", busy: func(int) bool { return false }, contended: true, least: time.Second, most: time.Second},
 		{name: "now and then", busy: func(i int) bool { return i%50 == 0 }, least: 3900 * time.Millisecond, most: 4 * time.Second},
 		{name: "only at first", busy: func(i int) bool { return i == 0 }, least: time.Second + paceBusy/2, most: time.Second + paceBusy},
 		{name: "in a hurry", busy: func(int) bool { return true }, hurry: func() bool { return true }, least: time.Second, most: time.Second},
@@ -44,7 +40,7 @@ func TestPacedWorkGivesWay(t *testing.T) {
 				p := newPacer(writerFunc(func(b []byte) (int, error) {
 					written += len(b)
 					return len(b), nil
-				}), func() uint64 { return served }, c.hurry, func() bool { return c.contended }, done)
+				}), func() uint64 { return served }, c.hurry, done)
 				for i := range pieces {
 					if c.busy(i) {
 						served++
@@ -69,7 +65,7 @@ func TestPacedWorkEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served uint64
 		p := newPacer(writerFunc(func(b []byte) (int, error) { return len(b), nil }),
-			func() uint64 { served++; return served }, nil, func() bool { return true }, nil)
+			func() uint64 { served++; return served }, nil, nil)
 		start := time.Now()
 		const pieces, each = 100_000, 10 * time.Millisecond
 		for range pieces {
@@ -80,24 +76,6 @@ func TestPacedWorkEnds(t *testing.T) {
 		rests := time.Since(start) - pieces*each
 		require.GreaterOrEqual(t, rests, paceMost)
 		require.Less(t, rests, paceMost+paceRest*paceLongest)
-	})
-}
-
-// The long rests of contended processors do not use up what a large snapshot needs to give way until its end.
-func TestLongPacedWorkRestsToItsEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var served uint64
-		p := newPacer(io.Discard, func() uint64 { served++; return served }, nil, func() bool { return true }, nil)
-		const work, each = 30 * time.Second, 2 * time.Millisecond
-		var rest time.Duration
-		for range work / each {
-			time.Sleep(each)
-			began := time.Now()
-			_, err := p.Write(nil)
-			require.NoError(t, err)
-			rest = time.Since(began)
-		}
-		require.Equal(t, paceRest*each, rest)
 	})
 }
 

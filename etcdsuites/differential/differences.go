@@ -91,8 +91,8 @@ var Differences = []Difference{
 		Why: "so more of them arrive in the same time",
 	},
 	{
-		Etcd: "a progress request is answered if all watches of its stream are up to date", Trivet: "not for a second after one of them was ended with a reason, such as a revoked token: ask again",
-		Why: "etcd's Go client panics if the two answers follow each other closely",
+		Etcd: "a progress request is answered if all watches of its stream are up to date", Trivet: "it gets no answer during the second after a watch was canceled with a reason, such as a revoked token: ask again",
+		Why: "etcd's Go client panics if that answer closely follows the cancellation",
 	},
 	{
 		Etcd: "a watch whose caller reads slowly has a queue of answers", Trivet: "it has only its place in the history, and so may end as compacted sooner",
