@@ -73,7 +73,7 @@ func (a *call) decode(data []byte) *trivetpb.Result {
 		return a.decodeList(data)
 	case a.kind == txnCall && hasField(data, 8) && !hasField(data, 2): // Result.txn, and no problem
 		return a.decodeTxn(data)
-	case a.kind == getCall && a.decodeGet(data), a.kind == putCall && a.decodePut(data):
+	case a.kind == getCall && a.decodeGet(data), a.kind == putCall && decodePlainPut(data, &s.result, &s.oneofPut, &s.put):
 		return &s.result
 	}
 	if s.result.UnmarshalVT(data) != nil {
@@ -106,12 +106,6 @@ func (a *call) decodeGet(data []byte) bool {
 	}
 	s.result.Revision, s.result.Result, s.oneofGet.Get = revision, &s.oneofGet, &s.get
 	return true
-}
-
-// decodePut is decodeGet for a put.
-func (a *call) decodePut(data []byte) bool {
-	s := &a.messages
-	return decodePlainPut(data, &s.result, &s.oneofPut, &s.put)
 }
 
 // decodePlainPut decodes the result of a put that has no previous item and is no repeat. It returns false for any other, and has not changed

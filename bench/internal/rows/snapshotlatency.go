@@ -6,7 +6,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"trivet/bench/internal/load"
@@ -25,7 +24,7 @@ const (
 )
 
 // phase is what goes on beside the puts.
-type phase int32
+type phase int
 
 const (
 	uncounted phase = iota // between the others
@@ -36,9 +35,8 @@ const (
 
 // phased counts latencies by the phase in which a request ends.
 type phased struct {
-	now atomic.Int32
-
 	mu      sync.Mutex
+	now     phase
 	since   time.Time
 	lasted  [phases]time.Duration
 	counted [phases]histogram.Histogram
@@ -48,8 +46,8 @@ func (p *phased) enter(next phase) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
-	p.lasted[p.now.Swap(int32(next))] += now.Sub(p.since)
-	p.since = now
+	p.lasted[p.now] += now.Sub(p.since)
+	p.now, p.since = next, now
 }
 
 // pass spends some time in a phase.
@@ -65,7 +63,7 @@ func (p *phased) count(request load.Request) load.Request {
 		if took := time.Since(began); err == nil {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.counted[p.now.Load()].Add(took)
+			p.counted[p.now].Add(took)
 		}
 		return err
 	}
