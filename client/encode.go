@@ -48,8 +48,8 @@ func (a *call) encodeGet(key string) {
 	a.encodePlain(3, nil) // Op.get
 }
 
-// encodePlain encodes an operation in the given field of an Op that has nothing but the call's key and perhaps a value, as most have. That
-// takes a third of the time that it takes with messages.
+// encodePlain encodes an operation in the given field of an Op that has nothing but the call's key and perhaps a value, as most have. It
+// needs no messages.
 func (a *call) encodePlain(field byte, value []byte) {
 	const bytesType = byte(protowire.BytesType)
 	size := 1 + protowire.SizeBytes(len(a.key))

@@ -1,7 +1,7 @@
 package trivetpb
 
-// Every member asks each message of each write whether it has fields that are not in the schema. By reflection that is a twentieth of
-// what it takes to apply a put, so the most frequent messages tell it themselves.
+// Every member asks each message of each write whether it has fields that are not in the schema. Reflection is slow for
+// that, so the most frequent messages tell it themselves.
 
 // HasUnknown reports whether the message was decoded with fields that are not in the schema. Messages in it do not count. x must not be nil.
 func (x *Command) HasUnknown() bool { return len(x.unknownFields) != 0 }
