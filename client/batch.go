@@ -111,7 +111,10 @@ func (b *batch) attempt(ctx context.Context, n *node, r *request, timeout time.D
 					return e
 				}
 				r.in(b.session)
-				part = b.calls
+				b.dropCanceled() // see reassignSeqs
+				if part = b.calls; len(part) == 0 {
+					return nil
+				}
 			}
 		}
 		most := b.maxPart

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -27,10 +28,13 @@ type call struct {
 	noDeadline bool
 
 	state atomic.Uint32
+	// unsending is held to change state from sent back to notSent, and while cancel makes the ticket
+	// of a call that is sent. So that ticket has the seq that the call was sent with.
+	unsending sync.Mutex
 	// ready gets a value when result, err or cancelErr is set.
 	ready chan struct{}
 
-	// session and seq identify a write. They are set before state first becomes sent.
+	// session and seq identify a write. They do not change while state is sent.
 	session *session
 	seq     uint64
 	// unknown and maybeSent belong to the sender. unknown: an attempt may have been applied, or may
@@ -188,6 +192,8 @@ func (a *call) wait(ctx context.Context) *Error {
 // cancel ends the call for its caller, and returns the caller's error. It returns nil if the call
 // has ended or was already canceled.
 func (a *call) cancel(cause error) *Error {
+	a.unsending.Lock()
+	defer a.unsending.Unlock()
 	for {
 		switch a.state.Load() {
 		case notSent:
@@ -261,8 +267,15 @@ func (a *call) failed(e *Error) {
 	}
 	a.noteRefused(e)
 	if !a.unknown {
-		a.state.CompareAndSwap(sent, notSent)
+		a.unsend()
 	}
+}
+
+// unsend lets the caller withdraw a call again, which no attempt can have applied.
+func (a *call) unsend() {
+	a.unsending.Lock()
+	defer a.unsending.Unlock()
+	a.state.CompareAndSwap(sent, notSent)
 }
 
 // noteRefused lets a write get a new seq after a refusal that its session may be the cause of, unless

@@ -53,9 +53,12 @@ func (s *sessions) assignSeqs(ctx context.Context, b *batch) (*session, *Error) 
 // cluster would refuse them, and the client could not tell whether it refused a write that was
 // never applied or one whose answer it has forgotten. A call that may have been sent keeps its seq,
 // because with a second one it could be applied twice. An error is final.
+//
+// A call that is canceled when this returns must not be sent: its ticket may have the old seq.
 func (s *sessions) reassignSeqs(ctx context.Context, b *batch, old *session) (*session, *Error) {
 	old.conclude(b.calls) // they were not applied, and with these seqs never will be
 	for _, a := range b.calls {
+		a.unsend() // markSent may have marked it for a request that did not go out
 		a.session, a.seq, a.noRoomAt = nil, 0, 0
 	}
 	fresh, e := s.assignSeqs(ctx, b)
