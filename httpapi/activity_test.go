@@ -67,6 +67,17 @@ func TestALeaderThatDiedIsMissed(t *testing.T) {
 	require.Empty(t, sumUp(members, 0, 7000).Events, "nobody is known to lead")
 }
 
+// The first leader may have handed over between two samples, so it cannot be said that the leader stayed.
+func TestALeaderAfterTheClusterBeganTookOver(t *testing.T) {
+	members := map[string][]*trivetpb.ActivitySample{
+		"n1": {{Time: 2000}, {Time: 4000, Term: 3}},
+		"n2": {{Time: 2000}, {Time: 4000, Term: 3, Leads: true}},
+	}
+	require.Equal(t, []activityEvent{{4000, "leads", "n2", 3}}, sumUp(members, 0, 5000).Events)
+	members["n2"][0] = &trivetpb.ActivitySample{Time: 2000, Term: 3, Leads: true}
+	require.Empty(t, sumUp(members, 0, 5000).Events, "n1 has only joined")
+}
+
 func TestANodeRemembersTenMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newSoloNode()

@@ -131,11 +131,7 @@ func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample
 	silent := map[string]bool{}
 	for i, t := range all {
 		now := leaderIn(times[t])
-		for _, s := range times[t] {
-			if s.Term > 0 {
-				earliest = min(earliest, s.Term)
-			}
-		}
+		earliest = min(earliest, lowestTerm(times[t]))
 		if now == "" {
 			continue
 		}
@@ -165,6 +161,17 @@ func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample
 		silent = quiet
 	}
 	return events
+}
+
+// lowestTerm returns the lowest term of the samples of one time. It is 0 only before the cluster has begun: a node that is still
+// joining has no term, and says nothing about who led.
+func lowestTerm(samples map[string]*trivetpb.ActivitySample) (term uint64) {
+	for _, s := range samples {
+		if s.Term > 0 && (term == 0 || s.Term < term) {
+			term = s.Term
+		}
+	}
+	return term
 }
 
 // leaderIn returns who led, by the newest term; "" if nobody did.
