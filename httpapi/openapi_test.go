@@ -270,10 +270,11 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		mediaType := described.Value.Content.Get(r.header.Get("Content-Type"))
 		require.NotNil(t, mediaType, "%s %s: %s is not described", call.method, call.target, r.header.Get("Content-Type"))
 		if strings.Contains(r.header.Get("Content-Type"), "json") {
-			for line := range strings.Lines(r.body) {
-				if r.header.Get("Content-Type") != ndjsonType {
-					line = r.body
-				}
+			documents := []string{r.body}
+			if r.header.Get("Content-Type") == ndjsonType {
+				documents = slices.Collect(strings.Lines(r.body))
+			}
+			for _, line := range documents {
 				var v any
 				require.NoError(t, json.Unmarshal([]byte(line), &v))
 				require.NoError(t, mediaType.Schema.Value.VisitJSON(v, openapi3.EnableJSONSchema2020()), "%s %s: %s", call.method, call.target, line)

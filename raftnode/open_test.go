@@ -336,8 +336,9 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 			path := filepath.Join(dir, "raft", "log.db")
 			b, err := os.ReadFile(path)
 			require.NoError(t, err)
+			value := bytes.Repeat([]byte("x"), 120)
 			for at := range b { // in every copy that old pages hold
-				if strings.HasPrefix(string(b[at:]), strings.Repeat("x", 120)) {
+				if bytes.HasPrefix(b[at:], value) {
 					flip(t, path, int64(at)+50, 2)
 				}
 			}
