@@ -8,7 +8,7 @@ import (
 // A snapshot of a million keys takes a second of a core, or several. Written in
 // one go it takes that core from whoever waits for an answer: on small machines
 // the slowest writes took four to eight times as long meanwhile. So it is written
-// in pieces shorter than a write, and while the node has other work each is
+// in short pieces, and while the node has other work each is
 // followed by a rest of three times its length. A node that has nothing else to
 // do does not rest, and one that has rests for two minutes in all at most, or
 // until the log that the snapshot is to take the place of has grown by as much
