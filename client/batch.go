@@ -106,15 +106,11 @@ func (b *batch) attempt(ctx context.Context, n *node, r *request, timeout time.D
 		}
 		if b.session != nil && (b.tried && b.session.spent() || b.session.timeline != c.timeline()) {
 			if part = b.maybeSent(); len(part) == 0 {
-				var e *Error
-				if b.session, e = c.sessions.reassignSeqs(ctx, b, b.session); e != nil {
+				if e := b.moveToNewSession(ctx); e != nil || len(b.calls) == 0 {
 					return e
 				}
 				r.in(b.session)
-				b.dropCanceled() // see reassignSeqs
-				if part = b.calls; len(part) == 0 {
-					return nil
-				}
+				part = b.calls
 			}
 		}
 		most := b.maxPart
@@ -185,6 +181,15 @@ func (b *batch) attempt(ctx context.Context, n *node, r *request, timeout time.D
 			b.failFirst(e, 1)
 		}
 	}
+}
+
+// moveToNewSession gives the calls new seqs (reassignSeqs), and drops those that are canceled by then:
+// their tickets may have the old ones.
+func (b *batch) moveToNewSession(ctx context.Context) (e *Error) {
+	if b.session, e = b.batcher.c.sessions.reassignSeqs(ctx, b, b.session); e == nil {
+		b.dropCanceled()
+	}
+	return e
 }
 
 // maybeSent returns the calls of which some byte may have been sent, and moves them to the front of

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 // movingWrite is a put that was marked as sent for a request that did not go out, and whose session is full.
 type movingWrite struct {
 	*call
+	batch   *batch
 	attempt func() *Error
 	// opening is called while the next session is being opened.
 	opening func()
@@ -58,7 +58,7 @@ func newMovingWrite(t *testing.T) *movingWrite {
 	var e *Error
 	b.session, e = c.sessions.assignSeqs(t.Context(), b)
 	require.Nil(t, e)
-	b.session.full = true
+	w.batch, b.session.full = b, true
 	require.True(t, markSent(b.calls))
 	w.attempt = func() *Error {
 		r := &request{op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType, write: true}
@@ -76,19 +76,17 @@ func TestAWriteThatIsCanceledBetweenTwoSessionsIsNotSent(t *testing.T) {
 	require.Zero(t, w.sentIn.Load())
 }
 
-// Otherwise Resolve would ask the wrong session, and say that the write was not applied. The race detector finds what chance does not.
-func TestATicketHasTheSessionThatItsWriteWasSentIn(t *testing.T) {
-	for range 100 {
-		w := newMovingWrite(t)
-		var canceled *Error
-		var wg sync.WaitGroup
-		wg.Go(func() { canceled = w.cancel(context.Canceled) })
-		require.Nil(t, w.attempt())
-		wg.Wait()
-		if session := w.sentIn.Load(); session != 0 && canceled != nil {
-			require.Equal(t, Unknown, canceled.Outcome)
-			require.NotNil(t, canceled.ticket)
-			require.Equal(t, session, canceled.ticket.session.id)
-		}
-	}
+// Its ticket has the old session. If it were sent in the new one, Resolve would say that it was not applied although it was.
+func TestAWriteThatIsCanceledRightBeforeItMovesIsNotSent(t *testing.T) {
+	w := newMovingWrite(t)
+	old := w.session
+	canceled := w.cancel(context.Canceled)
+	require.Equal(t, Unknown, canceled.Outcome)
+	require.Nil(t, w.batch.moveToNewSession(t.Context()))
+	require.Empty(t, w.batch.calls)
+	resolved, err := w.client.Resolve(t.Context(), canceled)
+	require.NoError(t, err)
+	require.False(t, resolved.Applied)
+	require.Zero(t, w.sentIn.Load())
+	require.False(t, old.outstanding(time.Now()) || w.batch.session.outstanding(time.Now()), "a seq holds back an ack")
 }
