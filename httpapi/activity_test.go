@@ -74,7 +74,7 @@ func TestALeaderAfterTheClusterBeganTookOver(t *testing.T) {
 		"n2": {{Time: 2000}, {Time: 4000, Term: 3, Leads: true}},
 	}
 	require.Equal(t, []activityEvent{{4000, "leads", "n2", 3}}, sumUp(members, 0, 5000).Events)
-	members["n2"][0] = &trivetpb.ActivitySample{Time: 2000, Term: 3, Leads: true}
+	members["n2"] = members["n2"][1:]
 	require.Empty(t, sumUp(members, 0, 5000).Events, "n1 has only joined")
 }
 

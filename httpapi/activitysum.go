@@ -129,15 +129,23 @@ func (a *activitySeries) add(samples map[string]*trivetpb.ActivitySample) {
 func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample) (events []activityEvent) {
 	term, earliest := uint64(0), uint64(math.MaxUint64) // the newest leader's term, and the lowest that was seen
 	silent := map[string]bool{}
+	// Nodes that had no term yet. If one of them leads later, it has taken over; about other leaders a node that joins says nothing.
+	began := map[string]bool{}
 	for i, t := range all {
 		now := leaderIn(times[t])
-		earliest = min(earliest, lowestTerm(times[t]))
+		for id, s := range times[t] {
+			if s.Term > 0 {
+				earliest = min(earliest, s.Term)
+			} else {
+				began[id] = true
+			}
+		}
 		if now == "" {
 			continue
 		}
 		s := times[t][now]
 		if s.Term > term {
-			if s.Term > earliest {
+			if s.Term > earliest || began[now] {
 				events = append(events, activityEvent{T: t, Kind: "leads", Node: now, Term: s.Term})
 			}
 			term = s.Term
@@ -161,17 +169,6 @@ func eventsIn(all []uint64, times map[uint64]map[string]*trivetpb.ActivitySample
 		silent = quiet
 	}
 	return events
-}
-
-// lowestTerm returns the lowest term of the samples of one time. It is 0 only before the cluster has begun: a node that is still
-// joining has no term, and says nothing about who led.
-func lowestTerm(samples map[string]*trivetpb.ActivitySample) (term uint64) {
-	for _, s := range samples {
-		if s.Term > 0 && (term == 0 || s.Term < term) {
-			term = s.Term
-		}
-	}
-	return term
 }
 
 // leaderIn returns who led, by the newest term; "" if nobody did.

@@ -1,10 +1,13 @@
 package uitest
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -23,7 +26,12 @@ func TestTheClusterSaysHowItIs(t *testing.T) {
 	c := start(t)
 	p := open(t, c.url(1)+"/ui/")
 	p.until(`document.querySelector('h1')?.textContent === 'All three members are well.' && document.querySelectorAll('.members tbody tr').length === 3`)
-	p.until(`/^Nothing since|took over/.test(document.querySelector('.events').textContent)`) // it knows who led, and may have seen the first one take over
+	well := time.Now().UnixMilli()
+	require.Eventually(t, func() bool {
+		var activity struct{ T []int64 }
+		return json.Unmarshal([]byte(c.do("GET", "/v1/activity", "")), &activity) == nil && len(activity.T) > 0 && slices.Max(activity.T) > well
+	}, time.Minute, 100*time.Millisecond, "no sample says who leads")
+	p.until(`/^Nothing since|took over/.test(document.querySelector('.events').textContent)`) // it may have seen the first one take over
 	p.yes()
 	p.change("tr:not(.leader)", "Make it the leader")
 	p.until(`document.querySelector('.members .leader b')?.textContent === member && asked.at(-1).startsWith('Make ' + member + ' the leader?')`)
