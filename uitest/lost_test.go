@@ -3,6 +3,8 @@ package uitest
 import (
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
 	"os/exec"
 	"regexp"
@@ -51,10 +53,27 @@ func (c *cluster) loseLeader() {
 	c.t.Helper()
 	leader := c.leader()
 	if leader == 1 {
-		c.do("POST", "/v1/cluster/transfer", `{"to":"n2"}`)
+		c.transferTo("n2")
 		leader = 2
 	}
 	c.kill(leader)
+}
+
+// transferTo makes a node the leader. A transfer is an election, which another node may win: then the answer is 504, and it is tried again.
+func (c *cluster) transferTo(id string) {
+	c.t.Helper()
+	for attempt := 1; ; attempt++ {
+		resp, err := http.Post(c.url(1)+"/v1/cluster/transfer", "application/json", strings.NewReader(`{"to":"`+id+`"}`))
+		require.NoError(c.t, err)
+		body, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		require.NoError(c.t, err)
+		if resp.StatusCode != http.StatusGatewayTimeout || attempt == 3 {
+			require.Less(c.t, resp.StatusCode, 300, "%s", body)
+			return
+		}
+		c.t.Logf("transfer to %s: %s", id, body)
+	}
 }
 
 // kill ends a node without warning, and starts it again when the test is over.
