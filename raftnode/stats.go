@@ -52,7 +52,7 @@ type Stats struct {
 	// those that went back to the queue to go out again.
 	Forwards, Forwarded, Received, Retried uint64
 	// Held counts the groups of writes that were held back for callers of the one before,
-	// who were expected to ask again (groupcommit/delay.go).
+	// who were expected to ask again (groupcommit/delay.go and loop.go).
 	Held uint64
 	// Crowded says that what can run in this process waits for processors for a good part
 	// of the time that it runs, so that one group of writes is under way at a time

@@ -80,9 +80,27 @@ func (q *Queue) largeWaits() bool {
 // cpuContended says that the processors are.
 func (q *Queue) cpuContended() bool { return q.CPUContended != nil && q.CPUContended() }
 
+// A holder holds the queue for callers that are about to come: a batchDelay or a callerLoop.
+type holder interface {
+	// hold returns for how long, unless more come before; 0 once that is over.
+	hold(now time.Time) time.Duration
+	// enough reports whether those who are waited for have come.
+	enough() bool
+	// drop ends the wait, and learns nothing from it.
+	drop()
+}
+
+// entryHolder returns who decides when the next entry leaves.
+func (q *Queue) entryHolder() holder {
+	if q.loop.waits {
+		return &q.loop
+	}
+	return &q.afterEntry
+}
+
 // delay returns how much longer the queue waits for the callers of the last batch (r); 0 if it does not. held is
 // what it waited for when the dispatcher last looked; nil for nothing.
-func (q *Queue) delay(r, held *batchDelay) time.Duration {
+func (q *Queue) delay(r, held holder) time.Duration {
 	if q.closed != nil || q.largeWaits() || !q.cpuContended() {
 		r.drop()
 		return 0
@@ -104,11 +122,24 @@ func (q *Queue) completed(r *batchDelay, g *Batch, before int) {
 	}
 	now := time.Now()
 	fit := q.pending+int64(g.count) <= maxBatchCommands && q.bytes+int64(g.bytes) <= maxBatchBytes
-	loop := r.completed(q.answered-before, len(q.queue), fit, now.Sub(g.sentAt), now)
+	callers, took := q.answered-before, now.Sub(g.sentAt)
 	// Callers that ask several members may come back elsewhere, and be held there.
-	if loop && r == &q.afterEntry && !slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
-		r.extend(len(q.queue))
+	if !fit || r != &q.afterEntry || slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
+		q.loop.end()
+	} else if q.loop.completed(callers+q.unanswered(), len(q.queue), took, now) {
+		r.drop()
+		return
 	}
+	r.completed(callers, len(q.queue), fit, took, now)
+}
+
+// unanswered is how many proposals wait or are in entries, or parts of them.
+func (q *Queue) unanswered() int {
+	n := len(q.queue)
+	for _, g := range q.entries {
+		n += len(g.segments)
+	}
+	return n
 }
 
 // batchSize is how many proposals, or parts of them, and how many commands a batch has.

@@ -28,7 +28,8 @@ import "time"
 // delayMost, and after a time in which most waits were in vain, one in a hundred does unless there is a crowd. A write that is forwarded can
 // meet that at its own member and at the leader.
 //
-// A Queue has one for its entries and one for its forwards; Queue.mu guards both.
+// A Queue has one for its entries and one for its forwards; Queue.mu guards both. For entries, callerLoop decides instead while it has
+// found a loop.
 type batchDelay struct {
 	callers int           // who are waited for, as far as they have to come; 0: nobody is
 	came    int           // since the batch completed
@@ -45,10 +46,6 @@ type batchDelay struct {
 	// absent.
 	waited bool
 	absent int
-	// usual is when the wait would end if it were not extended.
-	usual time.Time
-	// fromFirst says that the limits count from when the first caller is back.
-	fromFirst bool
 	// crowd says that it waits for whoever comes, and learns nothing from it.
 	crowd bool
 }
@@ -66,10 +63,6 @@ const (
 	delayRest = 128
 	// A wait in vain costs as much as two that paid have saved.
 	paidMost, paidCost = 8, 2
-	// loopCallers is so many that they hardly come back by chance.
-	loopCallers = 8
-	// loopLate is how long the first of them may take to come back.
-	loopLate = 20 * time.Millisecond
 	// A crowd is from crowdFrom to crowdUntil callers who came during one batch, one every crowdEvery or faster. It grows by as
 	// many as that batch had, up to crowdBatch.
 	crowdFrom, crowdUntil, crowdBatch = 8, 64, 96
@@ -77,9 +70,8 @@ const (
 )
 
 // completed notes that a batch is completed that took so long and had so many callers, while
-// so many others wait. fit says whether all of them fit into a batch. It returns whether they seem to write in a
-// loop, and nobody else writes: many came back, most waits paid, and no stranger has arrived meanwhile.
-func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duration, now time.Time) (loop bool) {
+// so many others wait. fit says whether all of them fit into a batch.
+func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duration, now time.Time) {
 	waited := r.waited
 	r.drop()
 	switch {
@@ -99,25 +91,14 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 			r.rested = 0
 		}
 		r.begin(callers, took, now)
-		return waited && waiting <= r.absent && callers >= loopCallers && r.paid > paidMost/2
 	}
-	return false
 }
 
 // begin begins to wait for so many callers, after a batch that took so long.
 func (r *batchDelay) begin(callers int, took time.Duration, now time.Time) {
-	r.callers, r.came, r.last, r.fromFirst = callers, 0, now, false
+	r.callers, r.came, r.last = callers, 0, now
 	r.pause = min(pauseTimes*took, delayPause)
 	r.until = now.Add(min(lastsTimes*took, delayMost))
-	r.usual = r.until
-}
-
-// extend makes the wait that has just begun as long as any may be. It is for callers that write in a loop: if they are late,
-// their process is held up, as by its garbage collector, and a batch without them would part them in halves again. A wait that
-// needs this does not count as one that paid, so it stays the exception. If nobody is waiting, its limits count from when the
-// first is back: until then it holds nobody.
-func (r *batchDelay) extend(waiting int) {
-	r.pause, r.until, r.fromFirst = delayPause, r.last.Add(delayMost), waiting == 0
 }
 
 // drop has nobody waited for, and learns nothing from it.
@@ -126,20 +107,19 @@ func (r *batchDelay) drop() { r.callers, r.waited, r.crowd = 0, false, false }
 // inVain has nobody waited for, for a while, and for twice as long each time in a row.
 func (r *batchDelay) inVain() {
 	r.missing, r.met = 0, 0
-	r.rested = min(max(2*r.rested, delayMet), delayRest)
+	r.rested = longerRest(r.rested)
 	r.rest = r.rested
 }
+
+// longerRest returns for how many batches nobody is waited for, if a rest of so many has not helped.
+func longerRest(last int) int { return min(max(2*last, delayMet), delayRest) }
 
 // returned notes that somebody has come.
 func (r *batchDelay) returned() {
 	if r.callers == 0 {
 		return
 	}
-	now := time.Now()
-	if r.fromFirst && r.came == 0 && now.Sub(r.last) < loopLate {
-		r.last, r.until = now, now.Add(delayMost)
-	}
-	if now.Before(r.end()) {
+	if now := time.Now(); now.Before(r.end()) {
 		r.came++
 		r.last = now
 	}
@@ -174,8 +154,6 @@ func (r *batchDelay) hold(now time.Time) time.Duration {
 	}
 	r.waited, r.absent = true, max(0, r.callers-r.came)
 	switch {
-	case r.enough() && r.last.After(r.usual):
-		r.paid--
 	case r.enough():
 		r.paid = min(r.paid+1, paidMost)
 		if r.met++; r.met == delayMet {
