@@ -98,8 +98,8 @@ func (q *Queue) entryHolder() holder {
 	return &q.afterEntry
 }
 
-// delay returns how much longer the queue waits for the callers of the last batch (r); 0 if it does not. held is
-// what it waited for when the dispatcher last looked; nil for nothing.
+// delay returns how much longer the queue waits for the callers that r expects; 0 if it does not. held is
+// who held it when the dispatcher last looked; nil for nothing.
 func (q *Queue) delay(r, held holder) time.Duration {
 	if q.closed != nil || q.largeWaits() || !q.cpuContended() {
 		r.drop()

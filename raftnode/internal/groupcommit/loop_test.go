@@ -11,7 +11,7 @@ import (
 // lastingLoop returns a loop with all credit, whose last batch has just completed while so many were queued.
 func lastingLoop(t *testing.T, queued int) *callerLoop {
 	l := &callerLoop{}
-	for range loopCreditMost {
+	for range loopSeen + loopCreditMost {
 		l.completed(loopCallers, queued, batchTime, time.Now())
 	}
 	require.True(t, l.completed(loopCallers, queued, batchTime, time.Now()))
@@ -67,6 +67,7 @@ func TestTheWaitForALoopCountsFromWhenSomebodyIsHeld(t *testing.T) {
 			time.Sleep(c.late)
 			l.returned()
 			require.Equal(t, c.held, l.hold(time.Now()), name)
+			require.Equal(t, c.late < loopLate, l.credit > 0, name)
 		})
 	}
 }
@@ -77,14 +78,15 @@ func TestALoopEnds(t *testing.T) {
 		late    time.Duration
 		rounds  int // that are waited for
 	}{
-		"a caller has left":     {callers: loopCallers - 1, rounds: 3},
+		"a caller has left":     {callers: loopCallers - 1, rounds: 2},
 		"a stranger writes too": {callers: loopCallers + 1, rounds: 3},
-		"one keeps all waiting": {callers: loopCallers, late: 3 * batchTime, rounds: loopCreditMost},
+		"one keeps all waiting": {callers: loopCallers, late: 2 * batchTime, rounds: loopCreditMost},
+		"and for longer":        {callers: loopCallers, late: 4 * batchTime, rounds: 3},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			l := lastingLoop(t, 0)
 			for range 100 {
-				require.True(t, l.round(loopCallers, 2*batchTime), name)
+				require.True(t, l.round(loopCallers, batchTime), name)
 			}
 			for range c.rounds - 1 {
 				require.True(t, l.round(c.callers, c.late), name)
@@ -115,34 +117,61 @@ func TestALoopThatDoesNotLastIsLookedForLessOften(t *testing.T) {
 	})
 }
 
-// The queue waits longer for callers in a loop than for others, unless they may come back at another member, the processors are not
-// contended, or the term is another.
+// The queue waits longer for callers in a loop than for others, unless they may come back at another member, are too much for a batch,
+// or the term is another. A wait does not begin again that has ended because the processors were not contended.
 func TestTheQueueWaitsForALoop(t *testing.T) {
 	for name, c := range map[string]struct {
-		forwarded bool
+		forwarded bool // the last batch
+		size      int  // of a write that comes meanwhile; 0 for none
 		then      func(*fakeQueue)
 		held      time.Duration
+		ends      bool
 	}{
-		"in a loop":     {held: delayPause},
-		"forwarded":     {forwarded: true, held: pauseTimes * batchTime},
-		"not contended": {then: func(d *fakeQueue) { d.CPUContended = nil }},
-		"a new term":    {then: func(d *fakeQueue) { d.StepDown(0); d.lead(4) }},
+		"in a loop":  {held: delayPause},
+		"a stranger": {size: 10, held: delayPause},
+		"too large":  {size: maxBatchBytes, ends: true},
+		"forwarded":  {forwarded: true, held: pauseTimes * batchTime, ends: true},
+		"a new term": {then: func(d *fakeQueue) { d.StepDown(0); d.lead(4) }, ends: true},
+		"not contended": {then: func(d *fakeQueue) {
+			d.CPUContended, d.InFlight = nil, MaxInFlight
+			d.submit(commandsOf(1, 10), false)
+			d.dispatchAll()
+			d.CPUContended = func() bool { return true }
+		}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d := newDelayedQueue(t, 0)
-			for i := range loopSeen {
+			for i := range loopCreditMost {
+				last := i == loopCreditMost-1
 				for range loopCallers {
-					d.submit(commandsOf(1, 10), c.forwarded)
+					d.submit(commandsOf(1, 10), last && c.forwarded)
 				}
 				require.Zero(t, d.dispatchAll(), name)
+				if last && c.size > 0 {
+					d.submit(commandsOf(1, c.size), false)
+				}
 				time.Sleep(batchTime)
 				d.commit(t, i, uint64(10+i), loopCallers)
 			}
 			if c.then != nil {
 				c.then(d)
 			}
-			d.submit(commandsOf(1, 10), c.forwarded)
+			d.submit(commandsOf(1, 10), false)
 			require.Equal(t, c.held, d.dispatchAll(), name)
+			require.Equal(t, c.ends, d.loop.credit == 0, name)
 		})
 	}
+}
+
+// Two single writes may be under way together. The caller of the other one is present too.
+func TestCallersInOtherEntriesArePresent(t *testing.T) {
+	d := newDelayedQueue(t, 0)
+	d.InFlight = MaxInFlight
+	for range loopCallers {
+		d.submit(commandsOf(1, 10), false)
+		d.dispatchAll()
+	}
+	require.Len(t, d.entries, 2)
+	d.commit(t, 0, 10, 1)
+	require.Equal(t, loopCallers, d.loop.size)
 }

@@ -3,6 +3,7 @@ package groupcommit
 import (
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -94,16 +95,32 @@ func TestCallersThatAreLateTogetherStayInOneEntry(t *testing.T) {
 }
 
 // Callers that are away for times of their own, longer than a batch takes, are no loop, although all of them are present now and then. To
-// wait for the slowest of them would make each write take three batches' time or more.
+// wait for the slowest of them would make each write take two and a half batches' time or more.
 func TestCallersWithWorkOfTheirOwnAreNotKeptTogether(t *testing.T) {
-	for _, callers := range []int{loopCallers, 2 * loopCallers} {
-		tr := simulate(t, callers, func(tr *traffic, r *rand.Rand) {
+	for name, away := range map[string]func(*rand.Rand) time.Duration{
+		"exponential": func(r *rand.Rand) time.Duration { return around(r, batchTime*3/2) },
+		"uniform":     func(r *rand.Rand) time.Duration { return time.Duration(r.Int64N(int64(4 * batchTime))) },
+	} {
+		tr := simulate(t, loopCallers, func(tr *traffic, r *rand.Rand) {
 			tr.write()
-			time.Sleep(around(r, 2*batchTime))
+			time.Sleep(away(r))
 		})
-		require.Less(t, tr.mean(), batchTime*9/4, callers)
-		require.LessOrEqual(t, tr.longest, 2*batchTime+delayMost, callers)
+		require.Less(t, tr.mean(), batchTime*23/10, name)
+		require.LessOrEqual(t, tr.longest, 2*batchTime+delayMost, name)
 	}
+}
+
+// A caller that always comes just after the wait has ended is present when the batch completes. That does not make the wait pay.
+func TestOneSlowCallerDoesNotSetThePaceOfALoop(t *testing.T) {
+	var slowOne atomic.Pointer[rand.Rand]
+	tr := simulate(t, 2*loopCallers, func(tr *traffic, r *rand.Rand) {
+		tr.write()
+		time.Sleep(around(r, batchTime/50))
+		if slowOne.CompareAndSwap(nil, r); slowOne.Load() == r {
+			time.Sleep(delayPause + batchTime/5)
+		}
+	})
+	require.Less(t, tr.mean(), 2*batchTime)
 }
 
 // A write that comes at a random time waits for half a batch on average, and then takes one.
