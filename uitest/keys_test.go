@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -74,16 +75,17 @@ func TestALateAnswerAboutAnotherKey(t *testing.T) {
 
 func TestPuttingAnOldValueBack(t *testing.T) {
 	c := shared(t)
-	c.do("PUT", "/v1/kv/back/a", "good")
-	c.do("PUT", "/v1/kv/back/a", "bad")
-	c.do("DELETE", "/v1/kv/back/a", "")
-	p := open(t, c.url(1)+"/ui/keys?key=back/a")
+	key := fmt.Sprintf("back/%d", time.Now().UnixNano()) // the cluster keeps the history of an earlier run
+	c.do("PUT", "/v1/kv/"+key, "good")
+	c.do("PUT", "/v1/kv/"+key, "bad")
+	c.do("DELETE", "/v1/kv/"+key, "")
+	p := open(t, c.url(1)+"/ui/keys?key="+key)
 	p.until(`document.querySelector('.gone')?.textContent === 'This key does not exist.' && document.querySelectorAll('.history button').length === 3`)
 	c.loseLeader()
 	p.until(`document.querySelectorAll('.history button')[2].click() ?? document.querySelector('pre.content')?.textContent === 'good'`)
 	p.until(`[...document.querySelectorAll('.acts button')].find(b => b.textContent === 'Put this back')?.click() ?? true`)
 	p.until(`document.querySelector('pre.content')?.textContent === 'good' && !document.querySelector('.asof')`)
-	require.Equal(t, "good", c.do("GET", "/v1/kv/back/a", ""))
+	require.Equal(t, "good", c.do("GET", "/v1/kv/"+key, ""))
 }
 
 func TestDeletingAFolderNamesTheNumberOfKeys(t *testing.T) {
