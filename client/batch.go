@@ -68,7 +68,7 @@ func (b *batch) send(ctx context.Context) {
 	defer end()
 	r := &request{
 		op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType,
-		write: b.batcher.write, nodeTimeout: batchTimeout,
+		write: b.batcher.write, nodeTimeout: batchTimeout, stays: true,
 	}
 	if !b.batcher.write {
 		r.query = b.batcher.fresh.query(c.Revision())

@@ -52,6 +52,8 @@ type members struct {
 	timeline atomic.Pointer[timeline]
 	// near is how many nodes reads are spread over; see nearest.go.
 	near atomic.Int32
+	// stay is where batches of reads go for now.
+	stay stay
 }
 
 func newMembers(endpoints []*url.URL) *members {
@@ -181,7 +183,10 @@ func (m *members) alone() bool {
 // order returns all nodes in the order in which to ask them. The first is the leader for a write,
 // and the one that pick returns for a read. Then come the members in turn, then the other
 // endpoints, and last the nodes that failed a short while ago.
-func (m *members) order(write bool) []*node {
+func (m *members) order(write bool) []*node { return m.orderStaying(write, false) }
+
+// orderStaying is order. With stays, a read may go to the node of the last such read (see stay).
+func (m *members) orderStaying(write, stays bool) []*node {
 	turn := int(m.turn.Add(1) - 1)
 	now := int64(time.Since(m.start))
 	m.mu.Lock()
@@ -197,7 +202,7 @@ func (m *members) order(write bool) []*node {
 	}
 	first := m.leader
 	if !write {
-		first = m.pick(turn, now)
+		first = m.pick(turn, now, stays)
 	}
 	if first != nil {
 		add(first)

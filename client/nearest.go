@@ -1,6 +1,8 @@
 package client
 
 import (
+	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -76,7 +78,7 @@ func (l *load) dueForMeasure() bool {
 }
 
 // pick returns the node for a read; nil if every node has failed lately. The caller must hold mu.
-func (m *members) pick(turn int, now int64) *node {
+func (m *members) pick(turn int, now int64, stays bool) *node {
 	nodes := m.known
 	if len(nodes) == 0 {
 		nodes = m.endpoints
@@ -109,9 +111,35 @@ func (m *members) pick(turn int, now int64) *node {
 	}
 	first, second := well[turn%near], well[(turn+1)%near]
 	if second.inFlight.Load() < first.inFlight.Load() {
-		return second
+		first = second
+	}
+	if stays {
+		return m.stay.choose(first, well[:near], now)
 	}
 	return first
+}
+
+// stay keeps batches of reads that follow each other at one node for a while. A node that has just served a batch serves the next one
+// with less work than one that has slept meanwhile, and a client with one batch in flight gains nothing from other nodes.
+type stay struct {
+	at    *node
+	until int64 // in nanoseconds since members.start
+}
+
+// maxStay is the longest stay. Each is shorter by chance, so that clients that began together do not move together, and no longer than
+// the client is old, so that short-lived ones do not all read from the first node.
+const maxStay = 500 * time.Millisecond
+
+// choose returns the node of the stay if that is near and has nothing of this client in flight. Otherwise it returns next, where a new
+// stay begins if the last one is over.
+func (s *stay) choose(next *node, near []*node, now int64) *node {
+	if now >= s.until || !slices.Contains(near, s.at) {
+		s.at, s.until = next, now+rand.Int64N(min(now, int64(maxStay))+1)
+	}
+	if s.at.inFlight.Load() > 0 {
+		return next
+	}
+	return s.at
 }
 
 // maxCandidates is how many nodes pick considers; clusters have about five members.

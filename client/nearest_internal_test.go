@@ -120,3 +120,48 @@ func TestWaitsForALockDoNotMakeANodeLookSlow(t *testing.T) {
 		require.NoError(t, c.Close())
 	})
 }
+
+// Batches of reads that follow each other stay at one node, and over time all near nodes get their share. They leave a node that is busy,
+// has failed or is far.
+func TestBatchesOfReadsStayAtANodeForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMembers([]*url.URL{{Scheme: "http", Host: "n0"}, {Scheme: "http", Host: "n1"}, {Scheme: "http", Host: "n2"}})
+		next := func() *node {
+			n := m.orderStaying(false, true)[0]
+			n.noteLatency(time.Millisecond)
+			return n
+		}
+		young := map[*node]bool{next(): true, next(): true, next(): true}
+		require.Len(t, young, 3, "a new client does not stay")
+
+		const batches, every = 30_000, 10 * time.Millisecond
+		counts, moves := map[*node]int{}, 0
+		var at *node
+		for range batches {
+			time.Sleep(every)
+			if n := next(); n != at {
+				at, moves = n, moves+1
+			}
+			counts[at]++
+		}
+		require.Less(t, moves, batches/10)
+		for _, n := range m.endpoints {
+			require.InEpsilon(t, batches/3, counts[n], 0.3)
+		}
+
+		m.stay.until += int64(time.Hour)
+		at.inFlight.Add(1)
+		require.Len(t, map[*node]bool{at: true, next(): true, next(): true, next(): true}, 3, "the other two")
+		at.inFlight.Add(-1)
+		require.Same(t, at, next())
+		at.avoidUntil.Store(m.stay.until)
+		require.NotSame(t, at, next())
+
+		at, m.stay.until = m.stay.at, m.stay.until+int64(time.Hour)
+		at.noteLatency(time.Second)
+		for _, n := range m.endpoints {
+			n.avoidUntil.Store(0)
+		}
+		require.NotSame(t, at, next())
+	})
+}
