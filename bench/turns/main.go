@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -48,7 +47,7 @@ func run(ctx context.Context, args []string) error {
 		fmt.Fprint(set.Output(), usage)
 		set.PrintDefaults()
 	}
-	list := set.String("rows", "put-64", "the loops, separated by commas: "+strings.Join(rows.Loops(), ", "))
+	list := set.String("rows", "put-64", "the loops, separated by commas: "+strings.Join(rows.Loops(), ", ")+";\nor one of them with other callers, "+rows.ShapeUsage)
 	turns := set.Int("turns", 20, "how many turns each contestant has at each row")
 	set.DurationVar(&plan.Warmup, "warmup", 100*time.Millisecond, "warming up of each turn")
 	set.DurationVar(&plan.Measure, "measure", 400*time.Millisecond, "measured time of each turn")
@@ -63,8 +62,8 @@ func run(ctx context.Context, args []string) error {
 	}
 	loops := strings.Split(*list, ",")
 	for _, row := range loops {
-		if !slices.Contains(rows.Loops(), row) {
-			return fmt.Errorf("-rows: %q is none of %s", row, strings.Join(rows.Loops(), ", "))
+		if err := rows.CheckLoop(row); err != nil {
+			return fmt.Errorf("-rows: %w", err)
 		}
 	}
 	switch {

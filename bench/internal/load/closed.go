@@ -20,6 +20,9 @@ type Config struct {
 	Callers int
 	// Warmup is not counted. Measure is counted and comes after it; above 0.
 	Warmup, Measure time.Duration
+	// Think is the mean time for which a caller sleeps after each answer, distributed
+	// exponentially. It is no part of a latency.
+	Think time.Duration
 	// Attempt bounds each request. 0: a request has 10 s.
 	Attempt time.Duration
 	// PIDs returns the processes whose CPU seconds are those of the servers. It is
@@ -55,7 +58,7 @@ func Run(ctx context.Context, cfg Config) (Summary, error) {
 	callers := make([]caller, cfg.Callers)
 	var wg sync.WaitGroup
 	for i := range callers {
-		wg.Go(func() { callers[i].run(ctx, requests[i], cfg.Attempt, start, end) })
+		wg.Go(func() { callers[i].run(ctx, requests[i], cfg, start, end) })
 	}
 	servers, own, err := cpuBetween(ctx, cfg.PIDs, cfg.Observe, start, end)
 	wg.Wait()
@@ -87,9 +90,9 @@ type caller struct {
 
 // run counts what ends between start and end; what is under way then is waited for
 // and not counted.
-func (c *caller) run(ctx context.Context, request Request, attempt time.Duration, start, end time.Time) {
+func (c *caller) run(ctx context.Context, request Request, cfg Config, start, end time.Time) {
 	r := rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
-	bound := bound{attempt: attempt, cancel: func() {}}
+	bound := bound{attempt: cfg.Attempt, cancel: func() {}}
 	defer func() { bound.cancel() }()
 	for began := time.Now(); began.Before(end) && ctx.Err() == nil; {
 		err := request(bound.context(ctx, began), r)
@@ -101,7 +104,10 @@ func (c *caller) run(ctx context.Context, request Request, attempt time.Duration
 				c.err = err
 			}
 		}
-		began = now
+		if began = now; cfg.Think > 0 {
+			time.Sleep(time.Duration(r.ExpFloat64() * float64(cfg.Think)))
+			began = time.Now()
+		}
 	}
 }
 

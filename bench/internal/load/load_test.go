@@ -57,6 +57,23 @@ func TestRunCountsTheMeasuredTimeAlone(t *testing.T) {
 	})
 }
 
+func TestThinkTimeIsNoPartOfALatency(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := Run(t.Context(), Config{
+			Callers: 4, Measure: time.Minute, Think: 30 * time.Millisecond,
+			Caller: func(int) (Request, error) {
+				return func(context.Context, *rand.Rand) error {
+					time.Sleep(10 * time.Millisecond)
+					return nil
+				}, nil
+			},
+		})
+		require.NoError(t, err)
+		require.InEpsilon(t, 100, s.OpsPerSecond, 0.1)
+		require.Equal(t, 10*time.Millisecond, s.Max)
+	})
+}
+
 func TestRunFailsWhereRequestsDo(t *testing.T) {
 	boom := errors.New("boom")
 	for _, failing := range []int{1, 2} { // of a thousand

@@ -185,19 +185,8 @@ func brief(r Result) string {
 	return text
 }
 
-// run runs a closed loop over the way.
-func (m measurement) run(ctx context.Context, o systems.Options, callers int, observe func(), request func(systems.Caller) load.Request) (load.Summary, error) {
-	o.ValueBytes = m.valueBytes
-	client, err := m.cluster.Open(ctx, m.way, o)
-	if err != nil {
-		return load.Summary{}, err
-	}
-	defer client.Close()
-	return m.runOn(ctx, client, callers, observe, request)
-}
-
-// runOn is run with a client that is open.
-func (m measurement) runOn(ctx context.Context, client systems.Client, callers int, observe func(), request func(systems.Caller) load.Request) (load.Summary, error) {
+// run runs a closed loop with clients that are open.
+func (m measurement) run(ctx context.Context, all clients, s shape, observe func(), request func(systems.Caller) load.Request) (load.Summary, error) {
 	var open []systems.Caller
 	defer func() {
 		for _, c := range open {
@@ -205,7 +194,8 @@ func (m measurement) runOn(ctx context.Context, client systems.Client, callers i
 		}
 	}()
 	return load.Run(ctx, load.Config{
-		Callers: callers, Warmup: m.Plan.Warmup, Measure: m.Plan.Measure, PIDs: func() []int { return systems.AllPIDs(m.cluster) },
+		Callers: s.callers, Think: s.think, Warmup: m.Plan.Warmup, Measure: m.Plan.Measure,
+		PIDs: func() []int { return systems.AllPIDs(m.cluster) },
 		Observe: func() {
 			if observe != nil {
 				observe()
@@ -215,7 +205,7 @@ func (m measurement) runOn(ctx context.Context, client systems.Client, callers i
 			}
 		},
 		Caller: func(i int) (load.Request, error) {
-			c, err := client.Caller(i)
+			c, err := all.caller(i)
 			if err != nil {
 				return nil, err
 			}

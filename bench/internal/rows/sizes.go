@@ -2,6 +2,7 @@ package rows
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -13,10 +14,7 @@ const sizeCallers = 64
 
 // sizedRows are the closed loops that run with several numbers of keys, by the names
 // that sizeID takes.
-var sizedRows = []timedRow{
-	{"put", sizeCallers, false, measurement.put},
-	{"get", sizeCallers, false, measurement.get},
-}
+var sizedRows = []string{"put", "get"}
 
 // sizeWays is how many of a system's ways are measured: plain HTTP and its own Go client. Slower clients hide what the keys cost.
 const sizeWays = 2
@@ -49,10 +47,10 @@ func (r *Runner) sizes(ctx context.Context, s systems.System) error {
 		}
 		for round := 1; round <= r.Plan.Rounds; round++ {
 			for _, way := range s.Ways()[:min(len(s.Ways()), sizeWays)] {
-				for _, t := range sizedRows {
+				for _, kind := range sizedRows {
 					for _, m := range turns {
 						m.way, m.round = way, round
-						if err := m.sized(ctx, t, clusters); err != nil {
+						if err := m.sized(ctx, kind, clusters); err != nil {
 							return err
 						}
 					}
@@ -65,15 +63,15 @@ func (r *Runner) sizes(ctx context.Context, s systems.System) error {
 }
 
 // sized runs one loop with one number of keys, once all clusters are at rest.
-func (m measurement) sized(ctx context.Context, t timedRow, clusters []systems.Cluster) error {
-	t.id = sizeID(t.id, m.keys)
-	if !m.wants(t.id) {
+func (m measurement) sized(ctx context.Context, kind string, clusters []systems.Cluster) error {
+	id := sizeID(kind, m.keys)
+	if !m.wants(id) {
 		return nil
 	}
 	if err := m.rest(ctx, m.system, clusters); err != nil {
 		return err
 	}
-	m.tell(ctx, t.id, func(ctx context.Context) (Result, error) { return m.timed(ctx, t) })
+	m.tell(ctx, id, func(ctx context.Context) (Result, error) { return m.loop(ctx, fmt.Sprintf("%s-%d", kind, sizeCallers)) })
 	return nil
 }
 

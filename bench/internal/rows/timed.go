@@ -3,45 +3,24 @@ package rows
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 
 	"trivet/bench/internal/load"
 	"trivet/bench/internal/systems"
 )
 
-// timedRow is a closed loop.
-type timedRow struct {
-	id      string
-	callers int
-	// latency: it is the median that is compared, not the rate.
-	latency bool
-	request func(m measurement, c systems.Caller) load.Request
+// requests are what the callers of a closed loop send, by the first word of its name.
+var requests = map[string]func(measurement, systems.Caller) load.Request{
+	"put": measurement.put, "get": measurement.get, "stale": measurement.stale,
+	"mix": measurement.mix, "scan": measurement.scan, "txn": measurement.txn,
 }
 
 // scanKeys is how many keys a scan reads.
 const scanKeys = 100
 
-var timed = []timedRow{
-	{"put-1", 1, true, measurement.put},
-	{"put-64", 64, false, measurement.put},
-	{"put-256", 256, false, measurement.put},
-	{"get-1", 1, true, measurement.get},
-	{"get-64", 64, false, measurement.get},
-	{"get-256", 256, false, measurement.get},
-	{"stale-256", 256, false, measurement.stale},
-	{"mix-64", 64, false, measurement.mix},
-	{"scan-16", 16, false, measurement.scan},
-	{"txn-64", 64, false, measurement.txn},
-}
-
 // Loops returns the ids of the rows that are closed loops, which each round measures.
 func Loops() []string {
-	var ids []string
-	for _, t := range timed {
-		ids = append(ids, t.id)
-	}
-	return append(ids, "watch", "watch-each")
+	return []string{"put-1", "put-64", "put-256", "get-1", "get-64", "get-256", "stale-256", "mix-64", "scan-16", "txn-64", "watch", "watch-each"}
 }
 
 func (m measurement) put(c systems.Caller) load.Request {
@@ -82,28 +61,27 @@ func (m measurement) txn(c systems.Caller) load.Request {
 	}
 }
 
-// loop measures one of Loops.
-func (m measurement) loop(ctx context.Context, row string) (Result, error) {
-	if row == "watch" || row == "watch-each" {
-		return m.watch(ctx, row == "watch-each")
+// loop measures a loop that CheckLoop accepts. Its value is the rate, or for a lone caller the median latency.
+func (m measurement) loop(ctx context.Context, name string) (Result, error) {
+	if name == "watch" || name == "watch-each" {
+		return m.watch(ctx, name == "watch-each")
 	}
-	for _, t := range timed {
-		if t.id == row {
-			return m.timed(ctx, t)
-		}
+	kind, s, err := parseLoop(name)
+	if err != nil {
+		return Result{}, err
 	}
-	return Result{}, fmt.Errorf("%q is none of %v", row, Loops())
-}
-
-// timed runs a closed loop.
-func (m measurement) timed(ctx context.Context, t timedRow) (Result, error) {
-	s, err := m.run(ctx, systems.Options{}, t.callers, nil, func(c systems.Caller) load.Request { return t.request(m, c) })
+	all, err := m.open(ctx, s)
+	if err != nil {
+		return Result{}, err
+	}
+	defer all.close()
+	summary, err := m.run(ctx, all, s, nil, func(c systems.Caller) load.Request { return requests[kind](m, c) })
 	if errors.Is(err, systems.ErrUnsupported) {
 		return Result{}, err
 	}
-	result := Result{Load: &s, Value: s.OpsPerSecond}
-	if t.latency {
-		result.Value = s.P50.Seconds() * 1000
+	result := Result{Load: &summary, Value: summary.OpsPerSecond}
+	if s.callers == 1 {
+		result.Value = summary.P50.Seconds() * 1000
 	}
 	return result, err
 }

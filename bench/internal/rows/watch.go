@@ -65,7 +65,7 @@ func (m measurement) watch(ctx context.Context, each bool) (Result, error) {
 	}
 
 	var counts []int64
-	s, err := m.runOn(ctx, client, watchWriters, func() { counts = append(counts, arrived.Load()) }, m.put)
+	s, err := m.run(ctx, clients{client}, shape{callers: watchWriters}, func() { counts = append(counts, arrived.Load()) }, m.put)
 	if ctx.Err() != nil { // a watcher failed
 		return Result{}, context.Cause(ctx)
 	}

@@ -73,6 +73,8 @@ type Options struct {
 	// Nodes are those that are spoken to, writes too. Nil: all, and writes go to
 	// the leader.
 	Nodes []int
+	// HTTP2 has the way nethttp speak HTTP/2. The other ways have no choice.
+	HTTP2 bool
 }
 
 // Client speaks to a Cluster in one way.

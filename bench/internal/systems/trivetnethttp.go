@@ -25,6 +25,10 @@ const netHTTPConnections = 1024
 func openTrivetNetHTTP(ctx context.Context, c *trivetCluster, o Options) (Client, error) {
 	s, err := newSpread(ctx, c, o)
 	transport := &http.Transport{MaxIdleConnsPerHost: netHTTPConnections}
+	if o.HTTP2 {
+		transport.Protocols = new(http.Protocols)
+		transport.Protocols.SetUnencryptedHTTP2(true)
+	}
 	return &trivetNetHTTP{trivetHTTP: trivetHTTP{cluster: c, spread: s, options: o}, client: &http.Client{Transport: transport}}, err
 }
 
