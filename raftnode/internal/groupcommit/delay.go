@@ -21,11 +21,8 @@ import "time"
 //   - whether other callers arrive at their own pace. They would be gathered in larger and larger batches, each of
 //     them delayed, for no gain. If many wait as a batch is completed, there is no waiting for a while either.
 //
-// The exception is a crowd: so many arrive that they keep the processors busy, and one by one, as from a client whose
-// callers take turns at one connection. They are gathered within the same time limits, because the time that fewer batches save is theirs.
-//
 // A single caller is not waited for, unless others shared its last batch. No batch waits for longer than
-// delayMost, and after a time in which most waits were in vain, one in a hundred does unless there is a crowd. A write that is forwarded can
+// delayMost, and after a time in which most waits were in vain, one in a hundred does. A write that is forwarded can
 // meet that at its own member and at the leader.
 //
 // A Queue has one for its entries and one for its forwards; Queue.mu guards both. For entries, callerLoop decides instead while it has
@@ -46,8 +43,6 @@ type batchDelay struct {
 	// absent.
 	waited bool
 	absent int
-	// crowd says that it waits for whoever comes, and learns nothing from it.
-	crowd bool
 }
 
 const (
@@ -63,10 +58,6 @@ const (
 	delayRest = 128
 	// A wait in vain costs as much as two that paid have saved.
 	paidMost, paidCost = 8, 2
-	// A crowd is from crowdFrom to crowdUntil callers who came during one batch, one every crowdEvery or faster. It grows by as
-	// many as that batch had, up to crowdBatch.
-	crowdFrom, crowdUntil, crowdBatch = 8, 64, 96
-	crowdEvery                        = 125 * time.Microsecond
 )
 
 // completed notes that a batch is completed that took so long and had so many callers, while
@@ -76,9 +67,6 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 	r.drop()
 	switch {
 	case callers < 2:
-	case fit && waiting >= max(crowdFrom, int(took/crowdEvery)) && waiting < crowdUntil && (r.rest > 0 || waiting > callers/3):
-		r.rest, r.crowd = max(r.rest-1, 0), true
-		r.begin(min(callers, crowdBatch-waiting), took, now)
 	case r.rest > 0:
 		r.rest--
 	case !fit:
@@ -90,19 +78,14 @@ func (r *batchDelay) completed(callers, waiting int, fit bool, took time.Duratio
 		if waited {
 			r.rested = 0
 		}
-		r.begin(callers, took, now)
+		r.callers, r.came, r.last = callers, 0, now
+		r.pause = min(pauseTimes*took, delayPause)
+		r.until = now.Add(min(lastsTimes*took, delayMost))
 	}
 }
 
-// begin begins to wait for so many callers, after a batch that took so long.
-func (r *batchDelay) begin(callers int, took time.Duration, now time.Time) {
-	r.callers, r.came, r.last = callers, 0, now
-	r.pause = min(pauseTimes*took, delayPause)
-	r.until = now.Add(min(lastsTimes*took, delayMost))
-}
-
 // drop has nobody waited for, and learns nothing from it.
-func (r *batchDelay) drop() { r.callers, r.waited, r.crowd = 0, false, false }
+func (r *batchDelay) drop() { r.callers, r.waited = 0, false }
 
 // inVain has nobody waited for, for a while, and for twice as long each time in a row.
 func (r *batchDelay) inVain() {
@@ -145,13 +128,6 @@ func (r *batchDelay) hold(now time.Time) time.Duration {
 		return 0
 	}
 	left, part := r.end().Sub(now), r.part()
-	if r.crowd {
-		if left > 0 && !r.enough() {
-			return left
-		}
-		r.drop()
-		return 0
-	}
 	r.waited, r.absent = true, max(0, r.callers-r.came)
 	switch {
 	case r.enough():

@@ -341,7 +341,7 @@ func TestOnlyWhoFitsIntoABatchIsWaitedFor(t *testing.T) {
 		r.returned()
 		require.Zero(t, r.hold(now))
 		r.completed(2, 1, true, time.Millisecond, now)
-		require.NotZero(t, r.hold(now), "one more is no crowd")
+		require.NotZero(t, r.hold(now), "one more is not many")
 	})
 	for _, c := range []struct {
 		completed, waiting, commands, size int
@@ -405,30 +405,5 @@ func arriveInTheirOwnTime(t *testing.T, each int) {
 		require.Greater(t, committed, groups*9/10)
 		close(stop)
 		time.Sleep(time.Minute)
-	})
-}
-
-// Many that arrive one by one are gathered, up to a size and for a bounded time.
-func TestACrowdIsGathered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const took = time.Millisecond
-		// batch returns how many the next batch has and how long it is held, if one comes every so often.
-		batch := func(waiting int, every time.Duration) (int, time.Duration) {
-			r, began := batchDelay{rest: delayRest}, time.Now()
-			for r.completed(crowdBatch, waiting, true, took, began); r.hold(time.Now()) > 0; waiting++ {
-				time.Sleep(every)
-				r.returned()
-			}
-			require.Equal(t, delayRest-1, r.rest, "nothing is learned from it")
-			return waiting, time.Since(began)
-		}
-		size, _ := batch(30, took/30)
-		require.Equal(t, crowdBatch, size)
-		_, held := batch(crowdFrom, took/crowdFrom)
-		require.Equal(t, lastsTimes*took, held)
-		for _, waiting := range []int{crowdFrom - 1, crowdUntil} {
-			_, held = batch(waiting, took/30)
-			require.Zero(t, held)
-		}
 	})
 }
