@@ -167,7 +167,7 @@ func (c *conn) exchange(req *http.Request) (*http.Response, error) {
 	// Even if sending has failed, there may be an answer.
 	for range maxInterim {
 		c.limit.left = MaxAnswerHeader
-		resp, err := http.ReadResponse(c.r, req)
+		resp, err := readResponse(c.r, req)
 		switch {
 		case err != nil && failed != nil:
 			return nil, failed
@@ -192,7 +192,7 @@ func (c *conn) write(req *http.Request) (failed, err error) {
 		out.Grow(size) // instead of doubling again and again
 	}
 	defer out.Reset()
-	if err := req.Write(out); err != nil {
+	if err := writeRequest(out, req); err != nil {
 		return nil, err
 	}
 	_, failed = c.conn.Write(out.Bytes())

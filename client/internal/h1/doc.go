@@ -5,8 +5,8 @@
 //
 // Reading order: sent.go (was a byte sent?), transport.go (net/http's connections, made to count),
 // body.go (bodies of requests and answers), conns.go (connections for batches, without net/http's
-// goroutines), stale_unix.go (has the other end closed an idle
+// goroutines), head.go (plain heads, without net/http), stale_unix.go (has the other end closed an idle
 // connection?).
 //
-// Tests: sent_test.go, conns_test.go.
+// Tests: sent_test.go, conns_test.go, head_test.go.
 package h1
