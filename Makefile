@@ -37,8 +37,8 @@ demo-pool: build ## a pool behind a real HAProxy: instances come, leave, die and
 test check race: export GOFLAGS := $(shell $(GO) env GOFLAGS) -pgo=off
 
 .PHONY: test
-test: ## run all tests
-	$(GO) test ./...
+test: ## run all tests (`make check` vets them)
+	$(GO) test -vet=off ./...
 
 .PHONY: check
 check: ## gofmt, vet, staticcheck, go.mod, the import rule
