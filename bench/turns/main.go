@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -35,7 +36,8 @@ func main() {
 
 const usage = `usage: turns [flags] CONTESTANT…
 
-A contestant is SYSTEM:WAY, as redis:go or etcd:go. For Trivet, :PATH of its program may follow, and :PATH of another build of
+A contestant is SYSTEM:WAY, one of trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http,
+postgres:go and redis:go. For Trivet, :PATH of its program may follow, and :PATH of another build of
 turns, whose clients it then uses. Ratios are to the first contestant.
 
 `
@@ -47,7 +49,7 @@ func run(ctx context.Context, args []string) error {
 		fmt.Fprint(set.Output(), usage)
 		set.PrintDefaults()
 	}
-	list := set.String("rows", "put-64", "the loops, separated by commas: "+strings.Join(rows.Loops(), ", ")+";\nor one of them with other callers, "+rows.ShapeUsage)
+	list := set.String("rows", "put-64", "the loops, separated by commas: "+strings.Join(rows.Loops(), ", ")+".\n"+rows.ShapeUsage)
 	turns := set.Int("turns", 20, "how many turns each contestant has at each row")
 	set.DurationVar(&plan.Warmup, "warmup", 100*time.Millisecond, "warming up of each turn")
 	set.DurationVar(&plan.Measure, "measure", 400*time.Millisecond, "measured time of each turn")
@@ -69,6 +71,8 @@ func run(ctx context.Context, args []string) error {
 	switch {
 	case set.NArg() == 0:
 		return errors.New("name the contestants, as in `turns redis:go trivet:go`; -h says more")
+	case slices.ContainsFunc(set.Args(), func(arg string) bool { return strings.HasPrefix(arg, "-") }):
+		return errors.New("put the flags before the contestants")
 	case *turns < 1 || plan.Measure <= 0 || plan.Warmup < 0 || plan.Keys <= 100 || plan.ValueBytes < 1:
 		return errors.New("-turns, -measure and -value must be above 0, -keys above 100, and -warmup must not be negative")
 	}
@@ -102,6 +106,9 @@ func measure(row string, all []*contestant, turns int) ([][]rows.Result, error) 
 				i = len(all) - 1 - i
 			}
 			result, err := all[i].turn(row)
+			if err == nil && result.Load.Ops == 0 {
+				err = errors.New("no call was answered in a turn: raise -measure")
+			}
 			if err != nil {
 				return nil, fmt.Errorf("%s, %s: %w", all[i].name, row, err)
 			}

@@ -105,7 +105,7 @@ func (c *caller) run(ctx context.Context, request Request, cfg Config, start, en
 			}
 		}
 		if began = now; cfg.Think > 0 {
-			time.Sleep(time.Duration(r.ExpFloat64() * float64(cfg.Think)))
+			time.Sleep(min(time.Duration(r.ExpFloat64()*float64(cfg.Think)), end.Sub(now)))
 			began = time.Now()
 		}
 	}

@@ -74,6 +74,18 @@ func TestThinkTimeIsNoPartOfALatency(t *testing.T) {
 	})
 }
 
+func TestThinkTimeEndsWithTheRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		_, err := Run(t.Context(), Config{
+			Callers: 4, Measure: time.Second, Think: time.Hour,
+			Caller: func(int) (Request, error) { return func(context.Context, *rand.Rand) error { return nil }, nil },
+		})
+		require.NoError(t, err)
+		require.Equal(t, time.Second, time.Since(began))
+	})
+}
+
 func TestRunFailsWhereRequestsDo(t *testing.T) {
 	boom := errors.New("boom")
 	for _, failing := range []int{1, 2} { // of a thousand

@@ -21,9 +21,13 @@ type shape struct {
 	think   time.Duration // load.Config.Think
 }
 
-// ShapeUsage says how CheckLoop reads a name.
-const ShapeUsage = "as put-16 or put-64+think=1ms+clients=8+spread+h2: any number of callers, who sleep for so long on average " +
-	"after each answer, are divided among so many clients, write to all nodes, and (the way nethttp) speak HTTP/2"
+// ShapeUsage says how CheckLoop reads a name, in several lines.
+const ShapeUsage = `All but those of watches may have other callers, as in put-16 or mix-64+clients=8+think=1ms:
+  -N               N callers
+  +clients=N       divided among N clients
+  +think=DURATION  each sleeps after each answer, for so long on average
+  +spread          writes go to all nodes
+  +h2              over HTTP/2, for trivet:nethttp`
 
 // CheckLoop returns an error unless name is one of Loops, or such a loop with other callers (ShapeUsage).
 func CheckLoop(name string) error {
@@ -39,40 +43,42 @@ func parseLoop(name string) (kind string, s shape, err error) {
 	words := strings.Split(name, "+")
 	kind, callers, _ := strings.Cut(words[0], "-")
 	if s.callers, err = strconv.Atoi(callers); requests[kind] == nil || err != nil || s.callers < 1 {
-		return "", s, fmt.Errorf("%q is none of %s, nor a loop with other callers, %s", name, strings.Join(Loops(), ", "), ShapeUsage)
+		return "", s, fmt.Errorf("%q is none of %s.\n%s", name, strings.Join(Loops(), ", "), ShapeUsage)
 	}
 	for _, word := range words[1:] {
-		if !s.set(word) {
-			return "", s, fmt.Errorf("%q in %q is none of think=DURATION, clients=1 to %d, spread and h2", word, name, s.callers)
+		if err := s.set(word); err != nil {
+			return "", s, fmt.Errorf("%q in %q: %w", word, name, err)
 		}
 	}
 	return kind, s, nil
 }
 
-// set applies a word of a loop's name, and reports whether it is valid.
-func (s *shape) set(word string) bool {
-	var err error
-	switch word {
-	case "spread":
+// set applies a word of a loop's name.
+func (s *shape) set(word string) (err error) {
+	switch key, value, _ := strings.Cut(word, "="); {
+	case key == "think":
+		if s.think, err = time.ParseDuration(value); err != nil || s.think < 0 {
+			return errors.New("give a time with its unit, as in think=1ms")
+		}
+	case key == "clients":
+		if s.clients, err = strconv.Atoi(value); err != nil || s.clients < 1 || s.clients > s.callers {
+			return fmt.Errorf("give a number from 1 to %d, since each client needs a caller", s.callers)
+		}
+	case word == "spread":
 		s.spread = true
-		return true
-	case "h2":
+	case word == "h2":
 		s.http2 = true
-		return true
+	default:
+		return errors.New("the options are clients=N, think=DURATION, spread and h2")
 	}
-	switch key, value, _ := strings.Cut(word, "="); key {
-	case "think":
-		s.think, err = time.ParseDuration(value)
-		return err == nil && s.think >= 0
-	case "clients":
-		s.clients, err = strconv.Atoi(value)
-		return err == nil && s.clients >= 1 && s.clients <= s.callers
-	}
-	return false
+	return nil
 }
 
 // open opens the clients of a shape.
 func (m measurement) open(ctx context.Context, s shape) (clients, error) {
+	if s.http2 && m.way != "nethttp" {
+		return nil, errors.New("only trivet:nethttp can do a loop with +h2")
+	}
 	o := systems.Options{ValueBytes: m.valueBytes, HTTP2: s.http2}
 	if s.spread {
 		for i := range m.cluster.Nodes() {
@@ -93,8 +99,11 @@ func (m measurement) open(ctx context.Context, s shape) (clients, error) {
 // clients share the callers of a loop.
 type clients []systems.Client
 
-// caller returns what caller i calls.
-func (all clients) caller(i int) (systems.Caller, error) { return all[i%len(all)].Caller(i) }
+// caller returns what caller i calls. The callers of each client are numbered in a row, because ways choose a node by that number.
+func (all clients) caller(i int) (systems.Caller, error) {
+	client := i % len(all)
+	return all[client].Caller(client + i/len(all))
+}
 
 func (all clients) close() (err error) {
 	for _, c := range all {

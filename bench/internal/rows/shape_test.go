@@ -22,7 +22,13 @@ func TestNamesOfLoops(t *testing.T) {
 	for _, name := range []string{"", "put", "put-0", "pu-1", "watch-4", "watch+spread"} {
 		require.ErrorContains(t, CheckLoop(name), "is none of put-1, ", name)
 	}
-	for _, word := range []string{"", "think", "think=-1s", "think=1", "clients=0", "clients=5", "spread=no"} {
-		require.ErrorContains(t, CheckLoop("put-4+"+word), "clients=1 to 4", word)
+	for advice, words := range map[string][]string{
+		"with its unit":   {"think", "think=-1s", "think=1"},
+		"from 1 to 4":     {"clients=0", "clients=5"},
+		"the options are": {"", "spread=no"},
+	} {
+		for _, word := range words {
+			require.ErrorContains(t, CheckLoop("put-4+"+word), advice, word)
+		}
 	}
 }
