@@ -113,7 +113,8 @@ func (m *members) pick(turn int, now int64, stays bool) *node {
 	if second.inFlight.Load() < first.inFlight.Load() {
 		first = second
 	}
-	if stays {
+	// A stay at a far node would keep a near one from being measured.
+	if stays && !slices.Contains(estimates[:n], 0) {
 		return m.stay.choose(first, well[:near], now)
 	}
 	return first

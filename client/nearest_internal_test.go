@@ -165,3 +165,23 @@ func TestBatchesOfReadsStayAtANodeForAWhile(t *testing.T) {
 		require.NotSame(t, at, next())
 	})
 }
+
+// A client that was idle has no latencies any more. It measures all nodes before it stays at one.
+func TestReadsDoNotStayAtAFarNodeAfterARest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMembers([]*url.URL{{Scheme: "http", Host: "n0"}, {Scheme: "http", Host: "n1"}, {Scheme: "http", Host: "n2"}})
+		for range 20 {
+			time.Sleep(2 * maxLatencyAge)
+			far := 0
+			for range 50 {
+				n, took := m.orderStaying(false, true)[0], time.Millisecond
+				if n != m.endpoints[0] {
+					far, took = far+1, 30*time.Millisecond
+				}
+				time.Sleep(took)
+				n.noteLatency(took)
+			}
+			require.LessOrEqual(t, far, 2)
+		}
+	})
+}
