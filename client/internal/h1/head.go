@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -16,7 +17,8 @@ import (
 
 var errBodyLength = errors.New("the body of the request has not the length that was announced")
 
-// writeRequest writes what req.Write would, but for the order of the headers.
+// writeRequest writes what req.Write would. The order of the headers matters too: a node does not parse them again if their
+// bytes are those of the request before.
 func writeRequest(out *bytes.Buffer, req *http.Request) error {
 	head, plain := appendPlainHead(out.AvailableBuffer(), req)
 	if !plain {
@@ -40,12 +42,20 @@ func appendPlainHead(b []byte, req *http.Request) (_ []byte, plain bool) {
 	}
 	b = append(append(append(b, "POST "...), target...), " HTTP/1.1\r\n"...)
 	b = appendHeader(b, "Host", req.Host)
+	b = appendHeader(b, "User-Agent", req.Header["User-Agent"][0])
 	b = append(strconv.AppendInt(append(b, "Content-Length: "...), req.ContentLength, 10), "\r\n"...)
+	names := make([]string, 0, 8) // on the stack
 	for name, values := range req.Header {
 		if len(values) != 1 || !plainHeader(name, values[0]) || name == "Content-Length" {
 			return nil, false
 		}
-		b = appendHeader(b, name, values[0])
+		if name != "User-Agent" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		b = appendHeader(b, name, req.Header[name][0])
 	}
 	return append(b, "\r\n"...), true
 }

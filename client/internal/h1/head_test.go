@@ -6,7 +6,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
 
@@ -18,7 +17,8 @@ const usualAnswer = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\nContent-Type: appli
 func batchRequest(host, query, name, value, body string) *http.Request {
 	return &http.Request{
 		Method: http.MethodPost, URL: &url.URL{Scheme: "http", Host: "node", Path: "/v1/batch", RawQuery: query}, Host: host,
-		Header: http.Header{"User-Agent": {"test"}, name: {value}}, Body: NewBody([]byte(body)), ContentLength: int64(len(body)),
+		Header: http.Header{"User-Agent": {"test"}, "Content-Type": {"a/b"}, "Trivet-Part-Bytes": {"1"}, name: {value}},
+		Body:   NewBody([]byte(body)), ContentLength: int64(len(body)),
 	}
 }
 
@@ -62,13 +62,7 @@ func FuzzRequestsAreThoseOfNetHTTP(f *testing.F) {
 			return
 		}
 		require.NoError(t, err)
-		parts := func(b *bytes.Buffer) []string {
-			head, body, _ := strings.Cut(b.String(), "\r\n\r\n")
-			lines := strings.Split(head, "\r\n")
-			slices.Sort(lines[1:])
-			return append(lines, body)
-		}
-		require.Equal(t, parts(&want), parts(&got))
+		require.Equal(t, want.String(), got.String())
 	})
 }
 
