@@ -131,6 +131,9 @@ func TestBatchesOfReadsStayAtANodeForAWhile(t *testing.T) {
 			n.noteLatency(time.Millisecond)
 			return n
 		}
+		for range m.endpoints {
+			next() // so that all are measured
+		}
 		young := map[*node]bool{next(): true, next(): true, next(): true}
 		require.Len(t, young, 3, "a new client does not stay")
 

@@ -125,7 +125,7 @@ func TestOneSlowCallerDoesNotSetThePaceOfALoop(t *testing.T) {
 
 // A write that comes at a random time waits for half a batch on average, and then takes one.
 func TestWritesAtRandomTimesAreHardlyHeld(t *testing.T) {
-	for _, every := range []time.Duration{2 * batchTime, batchTime / 2, batchTime / 10} {
+	for _, every := range []time.Duration{2 * batchTime, batchTime / 2, batchTime / 3, batchTime / 10} {
 		tr := simulate(t, 1, func(tr *traffic, r *rand.Rand) {
 			go tr.write()
 			time.Sleep(around(r, every))
