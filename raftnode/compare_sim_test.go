@@ -37,9 +37,17 @@ func corrupting(t *testing.T, n int, f func(s *sim, corrupt func(ids ...string))
 			for _, id := range ids {
 				victims.Store(id, true)
 			}
-			require.Nil(t, simPut(s.leader(), "corrupt", "v", time.Second))
-			time.Sleep(100 * time.Millisecond) // virtual: everybody that is there applies it
-			victims.Clear()                    // what is read back from the log is right
+			leader := s.leader()
+			require.Nil(t, simPut(leader, "corrupt", "v", time.Second))
+			index := leader.store.Index()
+			began := time.Now()
+			for _, n := range s.up() {
+				for n.store.Index() < index {
+					require.Less(t, time.Since(began), 5*time.Second, "%s does not apply it", n.ID())
+					time.Sleep(time.Millisecond) // virtual
+				}
+			}
+			victims.Clear() // what is read back from the log is right
 		})
 	})
 }
