@@ -48,6 +48,10 @@ func TestEveryLineIsALogLine(t *testing.T) {
 	require.Error(t, put(ctx, t, url+"/nowhere", "k", "v"))
 	n2 = start(1, "boltdb")
 	require.NoError(t, put(ctx, t, url, "k", "v"))
+	// Without an election n2 has had little to say since its start. Now it has snapshots to write.
+	for i := range 50 {
+		require.NoError(t, put(ctx, t, url, fmt.Sprint("k", i), strings.Repeat("v", 2000)))
+	}
 	for _, p := range []*process{n1, n2} {
 		p.signal(syscall.SIGTERM)
 	}
