@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"sync"
 	"time"
 )
@@ -27,8 +26,11 @@ type alarm struct {
 
 // after calls f after d. All alarms that are due are called in the same goroutine, so f must not
 // block.
-func (s *alarms) after(d time.Duration, f func()) *alarm {
-	a := &alarm{at: time.Now().Add(d), f: f}
+func (s *alarms) after(d time.Duration, f func()) *alarm { return s.at(time.Now().Add(d), f) }
+
+// at is after for a point in time.
+func (s *alarms) at(t time.Time, f func()) *alarm {
+	a := &alarm{at: t, f: f}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a.index = len(s.list)
@@ -105,32 +107,4 @@ func (s *alarms) close() {
 	if s.next = (time.Time{}); s.timer != nil {
 		s.timer.Stop()
 	}
-}
-
-// withDeadline is context.WithDeadline with an alarm instead of a timer. A context derived from it
-// has the cause context.DeadlineExceeded after the deadline, but the error context.Canceled.
-func (c *Client) withDeadline(ctx context.Context, deadline time.Time) (_ context.Context, end func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	a := c.alarms.after(time.Until(deadline), func() { cancel(context.DeadlineExceeded) })
-	return deadlineContext{ctx, deadline}, func() {
-		c.alarms.stop(a)
-		cancel(nil)
-	}
-}
-
-// deadlineContext is a context that an alarm ends.
-type deadlineContext struct {
-	context.Context
-	deadline time.Time
-}
-
-func (c deadlineContext) Deadline() (time.Time, bool) { return c.deadline, true }
-
-// Err returns what a context of context.WithDeadline would.
-func (c deadlineContext) Err() error {
-	err := c.Context.Err()
-	if err != nil && context.Cause(c.Context) == context.DeadlineExceeded {
-		return context.DeadlineExceeded
-	}
-	return err
 }

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -62,31 +61,5 @@ func TestAlarmsShareATimer(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		require.Zero(t, s.next, "the timer goes on with nothing to fire for")
-	})
-}
-
-// A context with an alarm behaves like one of context.WithDeadline.
-func TestDeadlinesOfAlarms(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := &Client{}
-		defer c.alarms.close()
-		at := time.Now().Add(time.Second)
-		ctx, end := c.withDeadline(t.Context(), at)
-		defer end()
-		deadline, ok := ctx.Deadline()
-		require.True(t, ok)
-		require.Equal(t, at, deadline)
-		child, cancel := context.WithCancel(ctx)
-		defer cancel()
-		require.NoError(t, ctx.Err())
-		<-child.Done()
-		require.Equal(t, at, time.Now())
-		require.Equal(t, context.DeadlineExceeded, ctx.Err())
-		require.Equal(t, context.DeadlineExceeded, context.Cause(child), "of which its error says nothing")
-
-		ended, end := c.withDeadline(t.Context(), at.Add(time.Second))
-		end()
-		require.Equal(t, context.Canceled, ended.Err())
-		require.Empty(t, c.alarms.list)
 	})
 }

@@ -95,7 +95,7 @@ type request struct {
 // repeatable reports whether the request may be sent again, whether or not it was applied.
 func (r *request) repeatable() bool { return !r.write || r.identified || r.idempotent }
 
-// answer is a complete response.
+// answer is a complete response. Its header is valid only while it is decoded.
 type answer struct {
 	timeline *timeline
 	status   int
@@ -182,11 +182,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 		}
 		body.Upload = r.upload
 	}
-	transport := c.transport
-	if c.batchConns != nil && r.op == "batch" && r.repeatable() {
-		transport = c.batchConns
-	}
-	resp, err := transport.RoundTrip(c.httpRequest(ctx, n, r, body, left))
+	resp, err := c.transport.RoundTrip(c.httpRequest(ctx, n, r, body, left))
 	body.Detach()
 	if err == nil && resp == nil {
 		err = errors.New("the Transport returned neither an answer nor an error")
@@ -236,25 +232,15 @@ func (c *Client) httpRequest(ctx context.Context, n *node, r *request, body *h1.
 	// only if it is an encoding of Path.
 	u.RawPath = n.base.EscapedPath() + r.path
 	u.Path, _ = url.PathUnescape(u.RawPath)
-	q := append(r.query[:len(r.query):len(r.query)], "timeout="+serverTimeout(left))
-	u.RawQuery = q.String()
+	u.RawQuery = r.queryWithin(left, nil).String()
 
 	req := &http.Request{
 		Method: r.method, URL: &u, Host: u.Host,
 		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Header: http.Header{"User-Agent": {"trivet-client-go"}},
+		Header: http.Header{},
 	}
-	for name, values := range r.header {
-		req.Header[name] = values
-	}
-	if r.numbered != nil && r.numbered.session != nil {
-		req.Header["Trivet-Session"] = []string{r.numbered.session.header(r.numbered.seq)}
-	}
-	if r.shown = c.credentialFor(r); c.shows(r.shown, n) {
-		req.Header["Authorization"] = r.shown.header
-	}
-	if r.contentType != "" {
-		req.Header["Content-Type"] = []string{r.contentType}
+	for _, f := range c.headerFor(n, r, nil) {
+		req.Header[f.Name] = append(req.Header[f.Name], f.Value)
 	}
 	if r.upload != nil {
 		req.Body, req.ContentLength = body, r.upload.size
@@ -265,6 +251,32 @@ func (c *Client) httpRequest(ctx context.Context, n *node, r *request, body *h1.
 		req.Body = http.NoBody // so that Content-Length: 0 is sent
 	}
 	return req.WithContext(ctx)
+}
+
+// headerFor appends the header of the request for one node to h, and notes which token it shows.
+func (c *Client) headerFor(n *node, r *request, h []h1.Field) []h1.Field {
+	add := func(name, value string) { h = append(h, h1.Field{Name: name, Value: value}) }
+	add("User-Agent", "trivet-client-go")
+	for name, values := range r.header {
+		for _, value := range values {
+			add(name, value)
+		}
+	}
+	if r.numbered != nil && r.numbered.session != nil {
+		add("Trivet-Session", r.numbered.session.header(r.numbered.seq))
+	}
+	if r.shown = c.credentialFor(r); c.shows(r.shown, n) {
+		add("Authorization", r.shown.header)
+	}
+	if r.contentType != "" {
+		add("Content-Type", r.contentType)
+	}
+	return h
+}
+
+// queryWithin appends to q the query of the request, for a node that has this much time left.
+func (r *request) queryWithin(left time.Duration, q queryOf) queryOf {
+	return append(append(q, r.query...), "timeout="+serverTimeout(left))
 }
 
 // serverTimeout is how long the node may take. It is a little less than the time left, so that the
@@ -286,12 +298,14 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 	if a.timeline, e = c.timelineOf(r, n, resp); e != nil {
 		return e
 	}
-	buf := new(bytes.Buffer)
-	if own, ok := resp.Body.(*h1.Answer); ok && r.reusesBody {
+	var buf *bytes.Buffer
+	if own, ok := resp.Body.(*h1.Exchange); ok && r.reusesBody {
 		buf = own.Buffer(resp.ContentLength)
 	} else if r.reusesBody {
 		buf = h1.GetBuffer()
 		defer h1.PutBuffer(buf)
+	} else {
+		buf = new(bytes.Buffer)
 	}
 	var err error
 	if a.body, err = h1.ReadAtMost(buf, resp.Body, resp.ContentLength, c.cfg.MaxResponseBytes); err != nil {

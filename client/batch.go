@@ -46,6 +46,7 @@ type batch struct {
 	tried    bool // it was attempted since its writes got their seqs
 	size     int  // estimate of the body's size
 	deadline time.Time
+	ctx      batchContext
 	// session is the one that the writes have their seqs from; nil if they have none.
 	session *session
 	// maxPart is how many calls go in one request; 0 for all.
@@ -60,12 +61,12 @@ type batch struct {
 // connection.
 var errWithdrawn = errors.New("a call was withdrawn before it was sent")
 
-// send sends the batch, again if need be, until all its calls have ended. It gives up when the
-// context ends, or answerGrace after the last of the calls' deadlines.
-func (b *batch) send(ctx context.Context) {
-	c := b.batcher.c
-	ctx, end := c.withDeadline(ctx, b.deadline.Add(answerGrace))
-	defer end()
+// send sends the batch, again if need be, until all its calls have ended. It gives up when the client
+// is closed, when b.ctx is canceled, or answerGrace after the last of the calls' deadlines.
+func (b *batch) send() {
+	c, ctx := b.batcher.c, &b.ctx
+	ctx.begin(c, b.deadline.Add(answerGrace))
+	defer ctx.end()
 	r := &request{
 		op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType,
 		write: b.batcher.write, nodeTimeout: batchTimeout, stays: true,
@@ -85,8 +86,8 @@ func (b *batch) send(ctx context.Context) {
 		}
 		r.in(b.session)
 	}
-	r.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
-		return b.attempt(ctx, n, r, timeout)
+	r.attemptFunc = func(_ context.Context, n *node, timeout time.Duration) *Error {
+		return b.attempt(n, r, timeout)
 	}
 	err := c.run(ctx, r)
 	if b.answered = err == nil; err != nil {
@@ -96,8 +97,8 @@ func (b *batch) send(ctx context.Context) {
 
 // attempt sends the remaining calls to one node, in several requests if one is too large. It
 // returns nil if no call is left, else the error that says most about why.
-func (b *batch) attempt(ctx context.Context, n *node, r *request, timeout time.Duration) *Error {
-	c := b.batcher.c
+func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
+	c, ctx := b.batcher.c, &b.ctx
 	for {
 		b.dropCanceled()
 		part := b.calls
@@ -138,9 +139,9 @@ func (b *batch) attempt(ctx context.Context, n *node, r *request, timeout time.D
 		n.inFlight.Add(1)
 		var late *alarm
 		if !b.batcher.write {
-			late = c.alarms.after(max(lateAfter, lateFactor*n.estimate()), func() { b.batcher.markLate(b) })
+			late = c.alarms.at(began.Add(max(lateAfter, lateFactor*n.estimate())), func() { b.batcher.markLate(b) })
 		}
-		e := c.exchange(ctx, n, r, limit)
+		e := b.exchange(n, r, limit)
 		b.tried = true
 		if late != nil {
 			c.alarms.stop(late)

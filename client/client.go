@@ -102,7 +102,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		if cfg.DialContext == nil {
 			// It cannot be checked whether the other end has closed a connection that the caller
 			// made.
-			c.batchConns = h1.NewConns(cfg.conns(), c.ownTransport)
+			c.batchConns = h1.NewConns(c.ctx, cfg.conns(), c.ownTransport)
 		}
 		c.streams = newStreams(c.ctx, cfg)
 	}

@@ -27,7 +27,7 @@ const lookEvery = 3 * time.Second
 // credential is a token in the form in which requests show it; nil if there is none. It is never
 // changed. Two are the same token only if they are the same pointer.
 type credential struct {
-	header []string // the values of Authorization
+	header string // the value of Authorization
 	// ofCluster: it is an API token, and not something that a proxy in front of the nodes asks for.
 	ofCluster bool
 }
@@ -36,7 +36,7 @@ func newCredential(token string) *credential {
 	if token == "" {
 		return nil
 	}
-	return &credential{[]string{"Bearer " + token}, isSecret(token)}
+	return &credential{"Bearer " + token, isSecret(token)}
 }
 
 // shows reports whether a request to the node shows the token. With Config.TLS, a token of the cluster is
@@ -105,7 +105,7 @@ func (cs *credentials) look() {
 	}
 	cs.complained = false
 	next := newCredential(token)
-	if old := cs.present.Load(); old.header[0] != next.header[0] {
+	if old := cs.present.Load(); old.header != next.header {
 		cs.present.Store(next)
 		cs.log.Info("trivet: the token has changed", "file", cs.file)
 	}

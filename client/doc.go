@@ -144,6 +144,7 @@
 //     inline.go: when its caller sends it instead. writepause.go: when writes wait for callers that
 //     are reading. timeouts.go: the end of Config.Timeout.
 //   - batch.go: the request that calls share. encode.go, txnmessages.go, results.go: its protobuf.
+//     batchcontext.go: when it ends. batchexchange.go: its short way to a node.
 //   - credentials.go, tokenfile.go: the token that requests show.
 //   - session.go, sessions.go: what identifies a write. resolve.go: what became of one.
 //   - retry.go: what is tried again, and where. attempt.go: one request to one node.

@@ -1,9 +1,6 @@
 package client
 
-import (
-	"context"
-	"time"
-)
+import "context"
 
 // If no call waits and none is in flight, the caller sends its own call, inline. Then no goroutine
 // has to be woken to send the request, nor another when the answer has arrived. For a single caller
@@ -69,15 +66,13 @@ func (br *batcher) newInlineBatch(a *call) *batch {
 func (br *batcher) sendInline(caller context.Context, b *batch, noDeadline bool) {
 	defer br.dispatchAfter(b)
 	if br.c.runTracked(func() {
-		ctx, cut := context.WithCancelCause(br.c.ctx)
-		defer cut(nil)
 		if noDeadline {
-			defer br.c.alarms.stop(br.c.alarms.after(time.Until(b.deadline), func() { br.cancelInline(b, context.DeadlineExceeded, cut) }))
+			defer br.c.alarms.stop(br.c.alarms.at(b.deadline, func() { br.cancelInline(b, context.DeadlineExceeded) }))
 		}
 		if caller.Done() != nil {
-			defer context.AfterFunc(caller, func() { br.cancelInline(b, context.Cause(caller), cut) })()
+			defer context.AfterFunc(caller, func() { br.cancelInline(b, context.Cause(caller)) })()
 		}
-		b.send(ctx)
+		b.send()
 	}) != nil {
 		b.failClosed()
 	}
@@ -85,7 +80,7 @@ func (br *batcher) sendInline(caller context.Context, b *batch, noDeadline bool)
 
 // cancelInline cancels the call of an inline batch, and ends the batch. It may come too late, when
 // the call has ended and is already used for another operation: then it is no longer in the batch.
-func (br *batcher) cancelInline(b *batch, cause error, end context.CancelCauseFunc) {
+func (br *batcher) cancelInline(b *batch, cause error) {
 	br.mu.Lock()
 	defer br.mu.Unlock()
 	for _, a := range b.calls {
@@ -93,7 +88,7 @@ func (br *batcher) cancelInline(b *batch, cause error, end context.CancelCauseFu
 			a.cancelErr = e
 			a.ready <- struct{}{}
 			b.canceled = true
-			end(cause)
+			b.ctx.cancel(cause)
 		}
 	}
 }

@@ -62,7 +62,9 @@ func newMovingWrite(t *testing.T) *movingWrite {
 	require.True(t, markSent(b.calls))
 	w.attempt = func() *Error {
 		r := &request{op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType, write: true}
-		return b.attempt(t.Context(), c.members.order(true)[0], r, time.Hour)
+		b.ctx.begin(c, b.deadline)
+		defer b.ctx.end()
+		return b.attempt(c.members.order(true)[0], r, time.Hour)
 	}
 	return w
 }

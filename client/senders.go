@@ -32,7 +32,7 @@ func (br *batcher) run() {
 			br.dispatch() // the other half
 		}
 		began := time.Now()
-		b.send(br.c.ctx)
+		b.send()
 		took := time.Since(began)
 		br.awaitCallers(b.initial, took/callerWaitDivisor)
 		if br.write {

@@ -53,7 +53,7 @@ func (t *timeouts) schedule(c *Client, deadline time.Time) {
 	defer t.mu.Unlock()
 	if !t.scheduled && c.ctx.Err() == nil {
 		t.scheduled = true
-		c.alarms.after(time.Until(deadline), func() { _ = c.background(c.sweepTimeouts) })
+		c.alarms.at(deadline, func() { _ = c.background(c.sweepTimeouts) })
 	}
 }
 

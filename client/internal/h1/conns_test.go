@@ -74,32 +74,32 @@ func (s *scripted) answer(conn net.Conn, script []string) {
 const fine = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nfine"
 
 // newConns returns connections with this configuration.
-func newConns(t *testing.T, cfg Config) *Conns {
+func newConns(t *testing.T, cfg Config) *Conns { return newConnsUntil(t.Context(), t, cfg) }
+
+func newConnsUntil(ctx context.Context, t *testing.T, cfg Config) *Conns {
 	cfg.PerNode = cmp.Or(cfg.PerNode, 512)
-	ctx, cancel := context.WithCancel(t.Context())
-	transport := NewTransport(ctx, cfg)
-	cs := NewConns(cfg, transport)
+	cs := NewConns(ctx, cfg, NewTransport(ctx, cfg))
 	t.Cleanup(func() {
 		cs.Close()
-		transport.CloseIdleConnections()
-		cancel()
-		require.Empty(t, cs.count, "all connections are accounted for")
+		require.Empty(t, cs.nodes, "all connections are accounted for")
 	})
 	return cs
 }
 
-func post(ctx context.Context, where, body string) *http.Request {
+func post(where, body string) *Post {
 	u, err := url.Parse(where)
 	if err != nil {
 		panic(err)
 	}
-	req := &http.Request{Method: http.MethodPost, URL: u, Host: u.Host, Header: http.Header{}, ContentLength: int64(len(body)), Body: NewBody([]byte(body))}
-	return req.WithContext(ctx)
+	return &Post{Base: &url.URL{Scheme: u.Scheme, Host: u.Host}, Path: cmp.Or(u.Path, "/"), Body: []byte(body)}
 }
 
 // exchangeOn makes a request and reads the whole answer.
-func exchangeOn(cs *Conns, req *http.Request) (string, error) {
-	resp, err := cs.RoundTrip(req)
+func exchangeOn(cs *Conns, p *Post) (string, error) { return complete(new(Exchange), cs, p) }
+
+// complete is exchangeOn with a given exchange.
+func complete(x *Exchange, cs *Conns, p *Post) (string, error) {
+	resp, err := x.Do(cs, p)
 	if err != nil {
 		return "", err
 	}
@@ -113,15 +113,15 @@ func TestConnsAreReused(t *testing.T) {
 	s := serveScript(t, []string{fine, fine, fine, fine})
 	cs := newConns(t, Config{})
 	for _, text := range []string{"one", "two", strings.Repeat("large", 1<<20)} {
-		answer, err := exchangeOn(cs, post(t.Context(), "http://"+s.address+"/v1/batch", text))
+		answer, err := exchangeOn(cs, post("http://"+s.address+"/v1/batch", text))
 		require.NoError(t, err)
 		require.Equal(t, "fine", answer)
 		require.Equal(t, text, <-s.requests)
 	}
 	require.EqualValues(t, 1, s.conns.Load())
-	under, err := cs.RoundTrip(post(t.Context(), "http://"+s.address+"/", ""))
+	under, err := new(Exchange).Do(cs, post("http://"+s.address+"/", ""))
 	require.NoError(t, err)
-	_, err = exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", ""))
+	_, err = exchangeOn(cs, post("http://"+s.address+"/", ""))
 	require.NoError(t, err)
 	require.EqualValues(t, 2, s.conns.Load())
 	require.NoError(t, under.Body.Close())
@@ -133,12 +133,12 @@ func TestAClosedIdleConnIsNotReused(t *testing.T) {
 	s := serveScript(t, []string{fine})
 	cs := newConns(t, Config{})
 	for i, want := range []int32{1, 2, 3} {
-		answer, err := exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "x"))
+		answer, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 		require.NoError(t, err, i)
 		require.Equal(t, "fine", answer)
 		require.Equal(t, want, s.conns.Load(), "asked on a connection that is closed")
-		for key := range cs.idle {
-			for _, c := range cs.idle[key] { // wait until the connection is closed here too
+		for _, node := range cs.nodes {
+			for _, c := range node.idle { // wait until the connection is closed here too
 				_ = c.raw.SetReadDeadline(time.Now().Add(time.Minute))
 				sys, err := c.raw.(*countedConn).Conn.(*net.TCPConn).SyscallConn()
 				require.NoError(t, err)
@@ -161,7 +161,7 @@ func TestAnUncleanConnIsNotReused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := serveScript(t, []string{text, fine}, []string{fine})
 			cs := newConns(t, Config{})
-			resp, err := cs.RoundTrip(post(t.Context(), "http://"+s.address+"/", "x"))
+			resp, err := new(Exchange).Do(cs, post("http://"+s.address+"/", "x"))
 			require.NoError(t, err)
 			_, err = io.ReadFull(resp.Body, make([]byte, 4))
 			require.NoError(t, err)
@@ -170,7 +170,7 @@ func TestAnUncleanConnIsNotReused(t *testing.T) {
 				require.Equal(t, io.EOF, err)
 			}
 			require.NoError(t, resp.Body.Close())
-			answer, err := exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "x"))
+			answer, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 			require.NoError(t, err)
 			require.Equal(t, "fine", answer)
 			require.EqualValues(t, 2, s.conns.Load())
@@ -182,9 +182,9 @@ func TestAnUncleanConnIsNotReused(t *testing.T) {
 func TestASwitchedConnIsNotReused(t *testing.T) {
 	s := serveScript(t, []string{"HTTP/1.1 101 Switching Protocols\r\n\r\n", fine}, []string{fine})
 	cs := newConns(t, Config{})
-	_, err := exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "x"))
+	_, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 	require.NoError(t, err)
-	_, err = exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "x"))
+	_, err = exchangeOn(cs, post("http://"+s.address+"/", "x"))
 	require.NoError(t, err)
 	require.EqualValues(t, 2, s.conns.Load())
 }
@@ -202,97 +202,128 @@ func TestMalformedAnswersFail(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := serveScript(t, []string{text}, []string{fine})
 			cs := newConns(t, Config{})
-			_, err := exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "x"))
+			_, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 			require.Error(t, err)
 			require.Equal(t, name == "an endless line", errors.Is(err, errHeaderTooLarge), err)
-			answer, err := exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "x"))
+			answer, err := exchangeOn(cs, post("http://"+s.address+"/", "x"))
 			require.NoError(t, err)
 			require.Equal(t, "fine", answer)
 			require.EqualValues(t, 2, s.conns.Load())
 		})
 	}
 	s := serveScript(t, []string{"HTTP/1.1 102 Processing\r\n\r\n" + fine})
-	answer, err := exchangeOn(newConns(t, Config{}), post(t.Context(), "http://"+s.address+"/", "x"))
+	answer, err := exchangeOn(newConns(t, Config{}), post("http://"+s.address+"/", "x"))
 	require.NoError(t, err)
 	require.Equal(t, "fine", answer)
 }
 
-// An attempt ends when its context does, wherever it is, with the context's cause.
-func TestAnAttemptEndsWithItsContext(t *testing.T) {
+// An exchange ends when it is interrupted or the context of the connections ends, wherever it is, with that cause.
+func TestAnExchangeEndsWhenItIsInterrupted(t *testing.T) {
 	mine := errors.New("mine")
 	for name, text := range map[string]string{
 		"before the answer": "",
 		"in the header":     "HTTP/1.1 200 OK\r\n",
 		"in the body":       "HTTP/1.1 200 OK\r\nContent-Length: 40\r\n\r\npart",
 	} {
-		t.Run(name, func(t *testing.T) {
-			ln, err := net.Listen("tcp", "127.0.0.1:0")
-			require.NoError(t, err)
-			defer ln.Close()
-			cs := newConns(t, Config{})
-			ctx, cancel := context.WithCancelCause(t.Context())
-			go func() {
-				conn, err := ln.Accept()
-				if err != nil {
-					return
-				}
-				defer conn.Close()
-				_, _ = http.ReadRequest(bufio.NewReader(conn))
-				_, _ = io.WriteString(conn, text)
-				cancel(mine)
-				_, _ = io.Copy(io.Discard, conn)
-			}()
-			_, err = exchangeOn(cs, post(ctx, "http://"+ln.Addr().String()+"/", "x"))
-			require.ErrorIs(t, err, mine)
-			require.Empty(t, cs.idle)
-		})
+		for _, all := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", all: ", all), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					ctx, end := context.WithCancelCause(t.Context())
+					defer end(nil)
+					x := new(Exchange)
+					if !all {
+						end = x.Interrupt
+					}
+					cs := newConnsUntil(ctx, t, Config{DialContext: func(context.Context, string, string) (net.Conn, error) {
+						conn, other := net.Pipe()
+						go func() {
+							_, _ = http.ReadRequest(bufio.NewReader(other))
+							_, _ = io.WriteString(other, text)
+							synctest.Wait()
+							end(mine)
+							end(errors.New("a later one"))
+						}()
+						return conn, nil
+					}})
+					_, err := complete(x, cs, post("http://a.test/", "x"))
+					require.ErrorIs(t, err, mine)
+					require.True(t, x.Sent())
+					require.Empty(t, cs.nodes)
+				})
+			})
+		}
 	}
 }
 
-// If the context ends after the answer was read, the connection can still be used for the next
-// request.
-func TestAConnOutlivesTheContextOfItsRequest(t *testing.T) {
+// An exchange that is interrupted before it begins sends nothing, and one that is over cannot be interrupted. Neither harms
+// the connection, which another one may have by then.
+func TestAnInterruptionOutsideAnExchangeLeavesTheConn(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	cs := newConns(t, Config{})
-	ctx, cancel := context.WithCancel(t.Context())
-	_, err := exchangeOn(cs, post(ctx, "http://"+s.address+"/", "x"))
+	mine := errors.New("mine")
+	tooEarly := func() {
+		x := new(Exchange)
+		x.Interrupt(mine)
+		_, err := complete(x, cs, post("http://"+s.address+"/", "interrupted"))
+		require.ErrorIs(t, err, mine)
+		require.False(t, x.Sent())
+	}
+	tooEarly()
+	over := new(Exchange)
+	_, err := complete(over, cs, post("http://"+s.address+"/", "first"))
 	require.NoError(t, err)
-	cancel()
-	_, err = exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "x"))
+	tooEarly()
+	next := post("http://"+s.address+"/", "second")
+	next.OnConn = func() bool {
+		over.Interrupt(mine)
+		return true
+	}
+	_, err = exchangeOn(cs, next)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, s.conns.Load())
+	require.Equal(t, []string{"first", "second"}, []string{<-s.requests, <-s.requests})
+}
+
+// An interruption that comes when the answer has been read, but is not closed yet, has spoilt the connection.
+func TestAnInterruptedConnIsNotReused(t *testing.T) {
+	s := serveScript(t, []string{fine, fine})
+	cs := newConns(t, Config{})
+	x := new(Exchange)
+	resp, err := x.Do(cs, post("http://"+s.address+"/", "x"))
+	require.NoError(t, err)
+	_, err = io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	x.Interrupt(context.Canceled)
+	require.NoError(t, resp.Body.Close())
+	_, err = exchangeOn(cs, post("http://"+s.address+"/", "x"))
+	require.NoError(t, err)
+	require.EqualValues(t, 2, s.conns.Load())
 }
 
 // Conns and the Transport together make no more connections than Config allows. A batch that finds
-// no free one in Conns uses the Transport.
+// no free one in Conns is left to the Transport.
 func TestConnsAndTransportShareOneLimit(t *testing.T) {
 	for most, own := range map[int]int{1: 0, 2: 1, 6: 3} {
 		s := serveScript(t, []string{fine, fine})
-		cs := newConns(t, Config{PerNode: most})
-		require.Equal(t, most-own, cs.fallback.(*http.Transport).MaxConnsPerHost)
+		cfg := Config{PerNode: most}
+		transport := NewTransport(t.Context(), cfg)
+		cs := NewConns(t.Context(), cfg, transport)
+		require.Equal(t, most-own, transport.MaxConnsPerHost)
 		var under []*http.Response
-		for range most {
-			resp, err := cs.RoundTrip(post(t.Context(), "http://"+s.address+"/", "x"))
+		for range own {
+			resp, err := new(Exchange).Do(cs, post("http://"+s.address+"/", "x"))
 			require.NoError(t, err)
 			under = append(under, resp)
 		}
-		require.EqualValues(t, most, s.conns.Load())
-		require.Equal(t, own, cs.count["http://"+s.address])
-		ctx, cancel := context.WithCancel(t.Context())
-		go func() {
-			for range most {
-				<-s.requests
-			}
-			cancel() // before or while one more request waits
-		}()
-		_, err := cs.RoundTrip(post(ctx, "http://"+s.address+"/", "x"))
-		require.ErrorIs(t, err, context.Canceled)
-		require.EqualValues(t, most, s.conns.Load())
+		x := new(Exchange)
+		_, err := x.Do(cs, post("http://"+s.address+"/", "x"))
+		require.Equal(t, ErrUseTransport, err)
+		require.False(t, x.Sent())
+		require.EqualValues(t, own, s.conns.Load())
 		for _, resp := range under {
-			_, err := io.Copy(io.Discard, resp.Body)
-			require.NoError(t, err)
 			require.NoError(t, resp.Body.Close())
 		}
+		require.Empty(t, cs.nodes)
 	}
 }
 
@@ -301,20 +332,21 @@ func TestConnsAndTransportShareOneLimit(t *testing.T) {
 func TestNothingIsSentOverARefusedConn(t *testing.T) {
 	s := serveScript(t, []string{fine, fine})
 	cs := newConns(t, Config{})
-	_, err := exchangeOn(cs, post(t.Context(), "http://"+s.address+"/", "first"))
-	require.NoError(t, err)
-	for range 2 { // over an idle connection, and over a new one
-		watched := &SendTracker{OnConn: func() bool { return false }}
-		_, err = exchangeOn(cs, post(watched.Watch(t.Context()), "http://"+s.address+"/", "withdrawn"))
-		require.Error(t, err)
-		require.True(t, watched.Refused())
-		require.True(t, watched.NothingSent())
+	for _, text := range []string{"first", "second"} { // over a new connection, and over an idle one
+		x, p := new(Exchange), post("http://"+s.address+"/", "withdrawn")
+		p.OnConn = func() bool { return false }
+		_, err := complete(x, cs, p)
+		require.Equal(t, ErrRefused, err)
+		require.False(t, x.Sent())
+
+		x, p = new(Exchange), post("http://"+s.address+"/", text)
+		p.OnConn = func() bool { return true }
+		_, err = complete(x, cs, p)
+		require.NoError(t, err)
+		require.True(t, x.Sent())
+		require.Equal(t, text, <-s.requests)
 	}
-	agreed := &SendTracker{OnConn: func() bool { return true }}
-	_, err = exchangeOn(cs, post(agreed.Watch(t.Context()), "http://"+s.address+"/", "second"))
-	require.NoError(t, err)
-	require.False(t, agreed.NothingSent())
-	require.Equal(t, []string{"first", "second"}, []string{<-s.requests, <-s.requests})
+	require.EqualValues(t, 1, s.conns.Load())
 }
 
 // Dial gets the port as a number, as from net/http.
@@ -327,15 +359,14 @@ func TestDialGetsANumericPort(t *testing.T) {
 			dialled = address
 			return nil, errors.New("not today")
 		}})
-		_, err := exchangeOn(cs, post(t.Context(), where+"/", "x"))
+		_, err := exchangeOn(cs, post(where+"/", "x"))
 		require.ErrorContains(t, err, "not today")
 		require.Equal(t, want, dialled)
 	}
 }
 
-// The deadline ends a request over TLS even if the node does not read. The error is that of a
-// deadline, not of a cancellation, and closing TLS takes no extra time.
-func TestAnAttemptOverTLSEndsAtItsDeadline(t *testing.T) {
+// An interruption ends a request over TLS even if the node does not read, and closing TLS takes no extra time.
+func TestAnExchangeOverTLSIsInterruptedAtOnce(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	certificates := server.TLS.Certificates
 	server.Close()
@@ -353,9 +384,10 @@ func TestAnAttemptOverTLSEndsAtItsDeadline(t *testing.T) {
 					},
 				})
 				began := time.Now()
-				ctx, end := context.WithDeadline(t.Context(), began.Add(time.Second))
-				defer end()
-				_, err := exchangeOn(cs, post(ctx, "https://a.test/", "x"))
+				x := new(Exchange)
+				time.AfterFunc(time.Second, func() { x.Interrupt(context.DeadlineExceeded) })
+				_, err := complete(x, cs, post("https://a.test/", "x"))
+				require.Equal(t, greets, x.Sent())
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 				require.NotErrorIs(t, err, context.Canceled)
 				require.Equal(t, time.Second, time.Since(began))
@@ -378,7 +410,7 @@ func TestIdleConnsAreClosed(t *testing.T) {
 			return conn, nil
 		}})
 		use := func() {
-			_, err := exchangeOn(cs, post(t.Context(), "http://a.test/", "x"))
+			_, err := exchangeOn(cs, post("http://a.test/", "x"))
 			require.NoError(t, err)
 		}
 		use()
@@ -390,7 +422,7 @@ func TestIdleConnsAreClosed(t *testing.T) {
 		time.Sleep(idleTimeout/2 + 2*time.Second)
 		synctest.Wait()
 		require.EqualValues(t, 1, ended.Load())
-		require.Empty(t, cs.count)
+		require.Empty(t, cs.nodes)
 		use()
 		time.Sleep(2 * idleTimeout)
 		synctest.Wait()
@@ -411,17 +443,17 @@ func TestTLSCertificatesAreChecked(t *testing.T) {
 
 	cs := newConns(t, Config{TLS: &tls.Config{RootCAs: roots}})
 	for range 2 {
-		answer, err := exchangeOn(cs, post(t.Context(), server.URL, "hello"))
+		answer, err := exchangeOn(cs, post(server.URL, "hello"))
 		require.NoError(t, err)
 		require.Equal(t, "hello", answer)
 	}
-	require.Equal(t, 1, cs.count[server.URL])
+	require.Equal(t, 1, cs.nodes[address{"https", server.Listener.Addr().String()}].count)
 
 	for name, cfg := range map[string]*tls.Config{
 		"nobody vouches for it": nil,
 		"of another host":       {RootCAs: roots, ServerName: "other.test"},
 	} {
-		_, err := exchangeOn(newConns(t, Config{TLS: cfg}), post(t.Context(), server.URL, "x"))
+		_, err := exchangeOn(newConns(t, Config{TLS: cfg}), post(server.URL, "x"))
 		require.Error(t, err, name)
 		var verify *tls.CertificateVerificationError
 		require.ErrorAs(t, err, &verify, name)
@@ -439,9 +471,9 @@ func TestAConnKeepsItsAnswerBuffer(t *testing.T) {
 	cs := newConns(t, Config{})
 	var caps []int
 	for _, want := range answers {
-		resp, err := cs.RoundTrip(post(t.Context(), "http://"+s.address+"/v1/batch", ""))
+		resp, err := new(Exchange).Do(cs, post("http://"+s.address+"/v1/batch", ""))
 		require.NoError(t, err)
-		own := resp.Body.(*Answer)
+		own := resp.Body.(*Exchange)
 		buf, conn := own.Buffer(resp.ContentLength), own.c
 		body, err := ReadAtMost(buf, resp.Body, resp.ContentLength, 1<<30)
 		require.NoError(t, err)
@@ -470,19 +502,19 @@ func TestFewConnsKeepLongBuffers(t *testing.T) {
 	kept := func(at int) (bytes int) {
 		var open []*http.Response
 		for range at {
-			resp, err := cs.RoundTrip(post(t.Context(), "http://"+s.address+"/v1/batch", ""))
+			resp, err := new(Exchange).Do(cs, post("http://"+s.address+"/v1/batch", ""))
 			require.NoError(t, err)
 			<-s.requests
 			open = append(open, resp)
 		}
 		for _, resp := range open {
-			_, err := ReadAtMost(resp.Body.(*Answer).Buffer(resp.ContentLength), resp.Body, resp.ContentLength, 1<<30)
+			_, err := ReadAtMost(resp.Body.(*Exchange).Buffer(resp.ContentLength), resp.Body, resp.ContentLength, 1<<30)
 			require.NoError(t, err)
 			require.NoError(t, resp.Body.Close())
 		}
-		for _, conns := range cs.idle {
-			require.Len(t, conns, at)
-			for _, c := range conns {
+		for _, node := range cs.nodes {
+			require.Len(t, node.idle, at)
+			for _, c := range node.idle {
 				if c.in != nil {
 					bytes += c.in.Cap()
 				}

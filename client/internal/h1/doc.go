@@ -5,7 +5,8 @@
 //
 // Reading order: sent.go (was a byte sent?), transport.go (net/http's connections, made to count),
 // body.go (bodies of requests and answers), conns.go (connections for batches, without net/http's
-// goroutines), head.go (plain heads, without net/http), stale_unix.go (has the other end closed an idle
+// goroutines), exchange.go (one request over them), head.go (plain heads, without net/http),
+// connbuffer.go (the memory that answers are read into), stale_unix.go (has the other end closed an idle
 // connection?).
 //
 // Tests: sent_test.go, conns_test.go, head_test.go.

@@ -3,7 +3,6 @@ package h1
 import (
 	"bufio"
 	"bytes"
-	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -11,101 +10,131 @@ import (
 	"strings"
 )
 
-// net/http takes a sixth of what a lone call costs the client to write the head of its request and to read that of its answer. So plain
-// heads, which are all that a client and a node usually exchange, are written and read here. Everything else is left to net/http, and
-// head_test.go holds both ways to the same results.
+// Plain heads, which are all that a client and a node usually exchange, are written and read here: net/http would take longer over them
+// than the kernel over the request. Everything else is left to net/http, and head_test.go holds both ways to the same results.
 
-var errBodyLength = errors.New("the body of the request has not the length that was announced")
-
-// writeRequest writes what req.Write would. The order of the headers matters too: a node does not parse them again if their
-// bytes are those of the request before.
-func writeRequest(out *bytes.Buffer, req *http.Request) error {
-	head, plain := appendPlainHead(out.AvailableBuffer(), req)
-	if !plain {
-		return req.Write(out)
-	}
-	out.Write(head)
-	defer req.Body.Close()
-	n, err := out.ReadFrom(req.Body)
-	if err == nil && n != req.ContentLength {
-		err = errBodyLength
-	}
-	return err
+// plain reports whether nothing in the head has to be cleaned, encoded or left out.
+func (p *Post) plain() bool {
+	return plainHost(p.Base.Host) && plainTarget(p.Base.EscapedPath()) && plainTarget(p.Path) &&
+		!slices.ContainsFunc(p.Query, func(q string) bool { return !plainTarget(q) }) &&
+		!slices.ContainsFunc(p.Header, func(f Field) bool { return !plainHeader(f.Name, f.Value) || f.Name == "Content-Length" })
 }
 
-// appendPlainHead appends the head of a POST with a body of known length, in which nothing has to be cleaned, encoded or added.
-func appendPlainHead(b []byte, req *http.Request) (_ []byte, plain bool) {
-	target := req.URL.RequestURI()
-	if req.Method != http.MethodPost || req.Body == nil || req.ContentLength <= 0 || req.Close || req.TransferEncoding != nil ||
-		!plainHost(req.Host) || !plainValue(target) || len(req.Header["User-Agent"]) != 1 {
-		return nil, false
+// appendHead appends the head, which must be plain.
+func (p *Post) appendHead(b []byte) []byte {
+	b = append(append(append(b, "POST "...), p.Base.EscapedPath()...), p.Path...)
+	separator := byte('?')
+	for _, q := range p.Query {
+		b, separator = append(append(b, separator), q...), '&'
 	}
-	b = append(append(append(b, "POST "...), target...), " HTTP/1.1\r\n"...)
-	b = appendHeader(b, "Host", req.Host)
-	b = appendHeader(b, "User-Agent", req.Header["User-Agent"][0])
-	b = append(strconv.AppendInt(append(b, "Content-Length: "...), req.ContentLength, 10), "\r\n"...)
-	names := make([]string, 0, 8) // on the stack
-	for name, values := range req.Header {
-		if len(values) != 1 || !plainHeader(name, values[0]) || name == "Content-Length" {
-			return nil, false
-		}
-		if name != "User-Agent" {
-			names = append(names, name)
-		}
+	b = appendHeader(append(b, " HTTP/1.1\r\n"...), "Host", p.Base.Host)
+	b = append(strconv.AppendInt(append(b, "Content-Length: "...), int64(len(p.Body)), 10), "\r\n"...)
+	for _, f := range p.Header {
+		b = appendHeader(b, f.Name, f.Value)
 	}
-	slices.Sort(names)
-	for _, name := range names {
-		b = appendHeader(b, name, req.Header[name][0])
-	}
-	return append(b, "\r\n"...), true
+	return append(b, "\r\n"...)
 }
 
 func appendHeader(b []byte, name, value string) []byte {
 	return append(append(append(append(b, name...), ": "...), value...), "\r\n"...)
 }
 
-// readResponse returns what http.ReadResponse would.
-func readResponse(r *bufio.Reader, req *http.Request) (*http.Response, error) {
+// headReader reads the heads of the answers on one connection. These have the same names in the same order, and few of their
+// values change. So it keeps the last Header, and replaces those values.
+type headReader struct {
+	// header has a slice of values for each of names; nil if there was no plain head, or the last one was none.
+	header        http.Header
+	names, values []string
+	resp          http.Response
+	body          sizedBody
+}
+
+// read returns what http.ReadResponse would for a POST. That is valid until the next call.
+func (h *headReader) read(r *bufio.Reader) (*http.Response, error) {
 	if _, err := r.Peek(1); err == io.EOF {
 		return nil, io.ErrUnexpectedEOF
 	} else if err != nil {
 		return nil, err
 	}
-	if resp := readPlainResponse(r, req); resp != nil {
-		return resp, nil
+	if h.readPlain(r) {
+		return &h.resp, nil
 	}
-	return http.ReadResponse(r, req)
+	return http.ReadResponse(r, nil)
 }
 
-// readPlainResponse reads the head of a 200 with a Content-Length, if r has all of that head in its buffer. Otherwise it reads
-// nothing, and returns nil.
-func readPlainResponse(r *bufio.Reader, req *http.Request) *http.Response {
+// readPlain reads the head of a 200 with a Content-Length, if r has all of that head in its buffer. Otherwise it reads
+// nothing, and returns false.
+func (h *headReader) readPlain(r *bufio.Reader) bool {
 	const status = "HTTP/1.1 200 OK\r\n"
 	buffered, _ := r.Peek(r.Buffered())
-	end := bytes.Index(buffered, []byte("\r\n\r\n"))
-	if end < len(status) || string(buffered[:len(status)]) != status || req.Method == http.MethodHead {
-		return nil
+	rest, ok := bytes.CutPrefix(buffered, []byte(status))
+	if !ok {
+		return false
 	}
-	lines := string(buffered[len(status):end]) // one allocation for all names and values
-	count := strings.Count(lines, "\n") + 1
-	header, values := make(http.Header, count), make([]string, 0, count)
-	for line := range strings.SplitSeq(lines, "\r\n") {
-		name, value, _ := strings.Cut(line, ": ")
-		if !plainHeader(name, value) {
-			return nil
+	size := h.update(rest)
+	if size == 0 {
+		if size = h.parse(rest); size == 0 {
+			return false
 		}
-		values = append(values, value)
-		header[name] = values[len(values)-1 : len(values) : len(values)]
 	}
-	length, err := strconv.ParseUint(header.Get("Content-Length"), 10, 63)
-	if err != nil || len(header) != count { // or a name is there twice
-		return nil
+	length, err := strconv.ParseUint(h.header.Get("Content-Length"), 10, 63)
+	if err != nil {
+		return false
 	}
-	_, _ = r.Discard(end + len("\r\n\r\n")) // which is in the buffer
-	return &http.Response{
+	_, _ = r.Discard(len(status) + size) // which is in the buffer
+	h.body = sizedBody{r, int64(length)}
+	h.resp = http.Response{
 		Status: "200 OK", StatusCode: http.StatusOK, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Header: header, ContentLength: int64(length), Body: &sizedBody{r, int64(length)}, Request: req,
+		Header: h.header, ContentLength: int64(length), Body: &h.body,
 	}
+	return true
+}
+
+// update takes the values of the header with which b begins, if that has the names of the last one. It returns its size
+// with the empty line, or else 0.
+func (h *headReader) update(b []byte) (size int) {
+	if h.header == nil {
+		return 0
+	}
+	for i, name := range h.names {
+		line := b[size:]
+		end, from := bytes.IndexByte(line, '\n')-1, len(name)+len(": ")
+		if end < from || line[end] != '\r' || string(line[:len(name)]) != name || string(line[len(name):from]) != ": " {
+			return 0
+		}
+		if string(line[from:end]) != h.values[i] {
+			value := string(line[from:end])
+			if !plainValue(value) {
+				return 0
+			}
+			h.values[i] = value
+		}
+		size += end + len("\r\n")
+	}
+	if !bytes.HasPrefix(b[size:], []byte("\r\n")) {
+		return 0
+	}
+	return size + len("\r\n")
+}
+
+// parse is update for any plain header.
+func (h *headReader) parse(b []byte) (size int) {
+	*h = headReader{}
+	end := bytes.Index(b, []byte("\r\n\r\n"))
+	if end < 0 {
+		return 0
+	}
+	lines := strings.Split(string(b[:end]), "\r\n")
+	header, names, values := make(http.Header, len(lines)), make([]string, len(lines)), make([]string, len(lines))
+	for i, line := range lines {
+		names[i], values[i], _ = strings.Cut(line, ": ")
+		if !plainHeader(names[i], values[i]) || header[names[i]] != nil {
+			return 0
+		}
+		header[names[i]] = values[i : i+1 : i+1]
+	}
+	h.header, h.names, h.values = header, names, values
+	return end + len("\r\n\r\n")
 }
 
 // sizedBody is the body of an answer with a Content-Length.
@@ -127,7 +156,7 @@ func (b *sizedBody) Read(p []byte) (n int, err error) {
 	return n, err
 }
 
-// Close leaves the rest unread: Answer.Close closes the connection then.
+// Close leaves the rest unread: Exchange.Close closes the connection then.
 func (b *sizedBody) Close() error { return nil }
 
 // plainHeader reports whether net/http would take a header as it is: its name is canonical, and none that it acts on.
@@ -153,6 +182,16 @@ func plainValue(s string) bool {
 		}
 	}
 	return s != "" && s[0] != ' ' && s[len(s)-1] != ' '
+}
+
+// plainTarget reports whether s is printable ASCII without a space.
+func plainTarget(s string) bool {
+	for i := range len(s) {
+		if s[i] <= ' ' || s[i] > '~' {
+			return false
+		}
+	}
+	return true
 }
 
 // plainHost reports whether s is a name or an address without a zone, perhaps with a port.

@@ -14,59 +14,85 @@ import (
 
 const usualAnswer = "HTTP/1.1 200 OK\r\nContent-Length: 4\r\nContent-Type: application/x-protobuf\r\nTrivet-Revision: 7\r\n\r\nbody"
 
-func batchRequest(host, query, name, value, body string) *http.Request {
-	return &http.Request{
-		Method: http.MethodPost, URL: &url.URL{Scheme: "http", Host: "node", Path: "/v1/batch", RawQuery: query}, Host: host,
-		Header: http.Header{"User-Agent": {"test"}, "Content-Type": {"a/b"}, "Trivet-Part-Bytes": {"1"}, name: {value}},
-		Body:   NewBody([]byte(body)), ContentLength: int64(len(body)),
+func batchPost(host, prefix, query, name, value, body string) *Post {
+	return &Post{
+		Base: &url.URL{Scheme: "http", Host: host, Path: prefix}, Path: "/v1/batch", Query: []string{"a=b", query},
+		Header: []Field{{"Content-Type", "a/b"}, {name, value}, {"User-Agent", "test"}}, Body: []byte(body),
 	}
 }
 
 func TestUsualHeadsArePlain(t *testing.T) {
 	for _, host := range []string{"127.0.0.1:7100", "[::1]:7100", "trivet-0.example"} {
-		req := batchRequest(host, "timeout=900ms", "Authorization", "Bearer a.b_c", "body")
-		_, plain := appendPlainHead(nil, req)
-		require.True(t, plain, host)
+		require.True(t, batchPost(host, "/a b", "timeout=900ms", "Authorization", "Bearer a.b_c", "body").plain(), host)
 	}
-	r := bufio.NewReader(strings.NewReader(usualAnswer))
-	resp, err := readResponse(r, &http.Request{})
+	resp, err := new(headReader).read(bufio.NewReader(strings.NewReader(usualAnswer)))
 	require.NoError(t, err)
 	require.IsType(t, &sizedBody{}, resp.Body)
 }
 
-func TestABodyOfAnotherLengthIsNotSent(t *testing.T) {
-	for _, length := range []int64{3, 5} {
-		req := batchRequest("node", "", "Accept", "*/*", "body")
-		req.ContentLength = length
-		require.ErrorIs(t, writeRequest(new(bytes.Buffer), req), errBodyLength)
-	}
+func TestAHeadThatIsNotPlainIsLeftToTheTransport(t *testing.T) {
+	_, err := new(Exchange).Do(newConns(t, Config{}), batchPost("a.test", "", "", "Authorization", "a\r\nHost: b", "body"))
+	require.Equal(t, ErrUseTransport, err)
 }
 
+func TestARepeatedHeadTakesNoMemory(t *testing.T) {
+	var h headReader
+	text := strings.NewReader("")
+	r := bufio.NewReader(text)
+	require.Zero(t, testing.AllocsPerRun(10, func() {
+		text.Reset(usualAnswer)
+		r.Reset(text)
+		if _, err := h.read(r); err != nil {
+			t.Fatal(err)
+		}
+	}))
+}
+
+// A server makes the same of a plain request as of the one that net/http would write.
 func FuzzRequestsAreThoseOfNetHTTP(f *testing.F) {
 	for _, host := range []string{"node:1", "", "[fe80::1%eth0]:1", "bücher.example", "a b", "a/b"} {
-		f.Add(host, "timeout=1ms", "Accept", "*/*", "body")
+		f.Add(host, "", "timeout=1ms", "Accept", "*/*", "body")
 	}
-	for _, name := range []string{"accept", "A B", "", "Host", "Content-Length", "Transfer-Encoding", "Trailer", "Connection", "User-Agent"} {
-		f.Add("node", "", name, "1", "body")
+	for _, name := range []string{"accept", "A B", "", "Host", "Content-Length", "Content-Type", "Transfer-Encoding", "Trailer", "Connection"} {
+		f.Add("node", "", "", name, "1", "body")
 	}
-	for _, text := range []string{"", " a", "a ", "a\tb", "a\r\nHost: b", "é"} {
-		f.Add("node", text, "Accept", "*/*", "body")
-		f.Add("node", "", "User-Agent", text, "body")
-		f.Add("node", "", "Accept", "*/*", text)
+	for _, text := range []string{"", " a", "a ", "a\tb", "a\r\nHost: b", "é", "a?b#c"} {
+		f.Add("node", text, "", "Accept", "*/*", "body")
+		f.Add("node", "", text, "Accept", "*/*", "body")
+		f.Add("node", "", "", "Accept", text, "body")
+		f.Add("node", "", "", "Accept", "*/*", text)
 	}
-	f.Fuzz(func(t *testing.T, host, query, name, value, body string) {
-		var got, want bytes.Buffer
-		err := writeRequest(&got, batchRequest(host, query, name, value, body))
-		if batchRequest(host, query, name, value, body).Write(&want) != nil {
-			require.Error(t, err)
+	f.Fuzz(func(t *testing.T, host, prefix, query, name, value, body string) {
+		p := batchPost(host, "/"+prefix, query, name, value, body)
+		if !p.plain() || name == "User-Agent" { // of which net/http writes only one
 			return
 		}
-		require.NoError(t, err)
-		require.Equal(t, want.String(), got.String())
+		req := &http.Request{
+			Method: http.MethodPost, URL: &url.URL{Host: host, Path: "/" + prefix + "/v1/batch", RawQuery: "a=b&" + query},
+			Header: http.Header{}, ContentLength: int64(len(body)), Body: http.NoBody,
+		}
+		if body != "" {
+			req.Body = NewBody(p.Body)
+		}
+		for _, f := range p.Header {
+			req.Header[f.Name] = append(req.Header[f.Name], f.Value)
+		}
+		var want bytes.Buffer
+		require.NoError(t, req.Write(&want))
+		served := func(sent []byte) []any {
+			r := bufio.NewReader(bytes.NewReader(sent))
+			req, err := http.ReadRequest(r)
+			require.NoError(t, err)
+			body, _ := io.ReadAll(req.Body)
+			rest, _ := io.ReadAll(r)
+			return []any{req.Method, req.RequestURI, req.Proto, req.Host, req.Header, body, rest}
+		}
+		require.Equal(t, served(want.Bytes()), served(append(p.appendHead(nil), body...)))
 	})
 }
 
-// The answer arrives in two pieces, of which the first has so many bytes.
+// The answer arrives in two pieces, of which the first has so many bytes. It is read as the first of a connection, after the usual
+// one, and before that.
 func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
 	for n := range len(usualAnswer) + 1 {
 		f.Add(usualAnswer, uint(n))
@@ -77,6 +103,7 @@ func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
 		{": 4", ": 0"}, {": 4", ": 04"}, {": 4", ": +4"}, {": 4", ": 4 "}, {": 4", ":4"}, {": 4", ": 9223372036854775808"},
 		{"Content-Length", "Content-length"}, {"Content-Length", "Content-Size"}, {"Trivet-Revision", "Content-Length"},
 		{"Trivet-Revision", "Content-Type"}, {"Trivet-Revision", " Trivet"}, {"Trivet-Revision", "trivet"}, {": 7", ": 7\n\n8"}, {": 7", ""},
+		{": 7", ": 8"}, {": 7", ": "}, {": 7", ":  7"}, {": 7", ": 7\r8"}, {": 7\r", ": 77"}, {": 7", ": 7\r\nDate: today"}, {"Trivet-Revision: 7\r\n", ""}, {"Revision", "Revisiom"},
 		{"Trivet-Revision: 7", "Connection: close"}, {"Trivet-Revision: 7", "Transfer-Encoding: chunked"}, {"Trivet-Revision: 7", "Pragma: no-cache"},
 	} {
 		answer := strings.ReplaceAll(usualAnswer, change[0], change[1])
@@ -89,9 +116,9 @@ func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
 			err        error
 		}
 		first %= uint(len(answer) + 1)
-		read := func(how func(*bufio.Reader, *http.Request) (*http.Response, error)) (o outcome) {
+		read := func(answer string, first uint, how func(*bufio.Reader) (*http.Response, error)) (o outcome) {
 			r := bufio.NewReader(io.MultiReader(strings.NewReader(answer[:first]), strings.NewReader(answer[first:])))
-			resp, err := how(r, &http.Request{Method: http.MethodPost})
+			resp, err := how(r)
 			if err != nil {
 				return outcome{err: err}
 			}
@@ -100,6 +127,11 @@ func FuzzAnswersAreThoseOfNetHTTP(f *testing.F) {
 			o.resp, o.resp.Body = *resp, nil
 			return o
 		}
-		require.Equal(t, read(http.ReadResponse), read(readResponse))
+		netHTTP := func(r *bufio.Reader) (*http.Response, error) { return http.ReadResponse(r, nil) }
+		var h headReader
+		for range 2 {
+			require.Equal(t, read(answer, first, netHTTP), read(answer, first, h.read))
+			require.Equal(t, read(usualAnswer, 0, netHTTP), read(usualAnswer, 0, h.read))
+		}
 	})
 }
