@@ -42,7 +42,7 @@ type NewMember struct {
 type MemberChange struct {
 	// Index is the log entry of the configuration that holds now.
 	Index uint64
-	// Changed is unset if it was so before.
+	// Changed is unset if it was so before. If an answer of the leader was lost, "before" is what this node knew when it was asked.
 	Changed bool
 	// CatchingUp says that a member that was added to be a voter does not vote
 	// yet. It asks to be made one by itself, once it has caught up and as long as
@@ -136,6 +136,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 		return MemberChange{}, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED,
 			Detail: fmt.Sprintf("%d changes of the membership wait here already", maxChanging)}
 	}
+	before, _, _ := n.confs.Now()
 	maybe := false // an attempt may have got through
 	for {
 		if err := n.stopped(); err != nil {
@@ -145,16 +146,21 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 			return MemberChange{}, withOutcome(err.(*trivetpb.Problem), maybe)
 		}
 		signal := n.changes()
-		r := n.askForChange(ctx, req)
+		r, lost := n.askForChange(ctx, req)
+		maybe = maybe || lost
 		p := r.GetProblem()
 		switch {
 		case p == nil:
+			if maybe && !r.Changed && !r.UnknownMember {
+				// The leader may have found done what an attempt without an answer did.
+				step, _ := n.decide(req, before)
+				r.Changed = step != nil && !r.CatchingUp
+			}
 			n.awaitConfiguration(ctx, r.Index)
 			return memberChange(r), nil
 		case !groupcommit.LookAgain(p):
 			return MemberChange{}, withOutcome(p, maybe)
 		}
-		maybe = maybe || p.Unknown
 		n.awaitChange(ctx, signal)
 		if ctx.Err() != nil {
 			code := trivetpb.Code_NO_LEADER
@@ -200,11 +206,13 @@ func withOutcome(p *trivetpb.Problem, maybe bool) *trivetpb.Problem {
 
 // askForChange makes one attempt: here, at the leader, or through any member
 // that knows the leader if this one does not. One that has moved may be
-// unknown to all but those that it calls (admission.go).
-func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest) *trivetpb.MembershipReply {
+// unknown to all but those that it calls (admission.go). lost says that a member
+// was asked which gave no final answer, and may have acted.
+func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest) (_ *trivetpb.MembershipReply, lost bool) {
 	leader := n.leaderID()
 	if leader == n.cfg.ID {
-		return n.changeHere(ctx, req)
+		r := n.changeHere(ctx, req)
+		return r, r.GetProblem().GetUnknown()
 	}
 	targets := []string{leader}
 	passOn := false
@@ -212,12 +220,11 @@ func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest
 		targets, passOn = n.others(), true
 	}
 	problem := &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "no leader is known"}
-	unknown := false
 	for _, id := range targets {
 		r, err := n.callChange(ctx, id, req, passOn)
 		switch {
 		case err == nil && !groupcommit.LookAgain(r.GetProblem()):
-			return r
+			return r, lost
 		case err == nil:
 			problem = r.Problem
 		case errors.Is(err, peer.ErrNotSent):
@@ -225,12 +232,12 @@ func (n *Node) askForChange(ctx context.Context, req *trivetpb.MembershipRequest
 		default: // it may have been acted on
 			problem = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Unknown: true, Detail: err.Error()}
 		}
-		unknown = unknown || problem.Unknown
+		lost = lost || problem.Unknown
 		if ctx.Err() != nil {
 			break
 		}
 	}
-	return &trivetpb.MembershipReply{Problem: withOutcome(problem, unknown)}
+	return &trivetpb.MembershipReply{Problem: problem}, lost
 }
 
 // callChange asks another member, which has a little less time than there is, so

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -155,6 +156,40 @@ func TestSimRemovedLeader(t *testing.T) {
 			s.converge()
 		}
 	})
+}
+
+// A removal says that it has removed the member, also if it is its repetition that is answered.
+func TestSimARemovalIsToldWhateverMessageIsLost(t *testing.T) {
+	for _, self := range []bool{false, true} {
+		for at, more := int64(1), true; more; at++ {
+			runSim(t, 3, nil, func(s *sim) {
+				s.leader()
+				s.converge()
+				via, gone := s.followers()[0], s.followers()[1]
+				if self {
+					gone = via
+				}
+				var writes atomic.Int64
+				s.net.Mu.Lock()
+				s.net.OnWrite = func(*memnet.Conn) memnet.WriteFate {
+					if writes.Add(1) == at {
+						return memnet.Lost
+					}
+					return memnet.Delivered
+				}
+				s.net.Mu.Unlock()
+				ctx, cancel := within(20 * time.Second)
+				defer cancel()
+				c, err := via.RemoveMember(ctx, gone.ID())
+				more = writes.Load() >= at
+				if p, _ := err.(*trivetpb.Problem); p.GetCode() == trivetpb.Code_MEMBER_CONFLICT && !p.Unknown {
+					return // the leader has not heard that enough voters are well
+				}
+				require.NoError(t, err, "message %d", at)
+				require.True(t, c.Changed, "message %d", at)
+			})
+		}
+	}
 }
 
 // A member that lost its disk is refused by the others, because it could vote twice or help to

@@ -162,8 +162,8 @@ func already(text string) func(*clusterFlags, *cobra.Command, string) (string, e
 func alreadyRemoved(f *clusterFlags, cmd *cobra.Command, id string) (string, error) {
 	members, alike, err := findSimilarMember(f, cmd, id)
 	switch {
-	case err != nil:
-		return "", err
+	case err != nil: // the node that was asked may be the removed one, and has stopped
+		return id + " is no member", nil
 	case alike != "":
 		return "", unknownMember(f, cmd, id)
 	}
