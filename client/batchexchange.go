@@ -7,8 +7,8 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// exchange is Client.exchange for a batch. It uses the client's own connections if it can: without net/http and its
-// contexts, a request takes about half of the processor time.
+// exchange is Client.exchange for a batch. It uses the client's own connections if it can: net/http and the
+// contexts that it needs would cost more than the kernel's work on a short request.
 func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 	c := b.batcher.c
 	if c.batchConns != nil && r.repeatable() {

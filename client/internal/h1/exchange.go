@@ -50,8 +50,8 @@ type Post struct {
 // Field is one line of a header. Name is in its canonical form.
 type Field struct{ Name, Value string }
 
-// Exchange is one request over Conns and its answer, and the body of that answer. It stands in for a context,
-// which with all that has to be told of its end costs a third as much as the rest of a short request.
+// Exchange is one request over Conns and its answer, and the body of that answer. It has Interrupt in place of a
+// context, because to wait for the end of one is a large part of what a short request costs.
 //
 // The zero value is ready for one use. Any goroutine may call Interrupt at any time; everything else belongs
 // to the one that calls Do.
