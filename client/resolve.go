@@ -122,11 +122,12 @@ type Resolution struct {
 // again.
 //
 // The answer is kept for 10 minutes, for up to 1,024 such writes at a time, and only as long as the
-// write's session lasts. The session ends with the Client's Close, after a minute without any
+// write's session lasts. The session ends after a minute without any
 // contact with the cluster, or when it and then a later one were filled with 16 MiB of answers that
 // could not be acknowledged. After that the error matches ErrUnknown for good, and
-// ErrSessionExpired. The error is ErrBadRequest if err does not belong to an identified write of
-// this Client.
+// ErrSessionExpired. It also ends with the Client's Close; then the error matches ErrUnknown, and
+// ErrClosed or ErrSessionExpired. The error is ErrBadRequest if err does not belong to an identified
+// write of this Client.
 func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	var failed *Error
 	if !errors.As(err, &failed) || failed.ticket == nil || failed.ticket.session.client != c {

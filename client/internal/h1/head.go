@@ -42,7 +42,7 @@ func appendHeader(b []byte, name, value string) []byte {
 // headReader reads the heads of the answers on one connection. These have the same names in the same order, and few of their
 // values change. So it keeps the last Header, and replaces those values.
 type headReader struct {
-	// header has a slice of values for each of names; nil if there was no plain head, or the last one was none.
+	// header has a slice of values for each of names; nil if there is none to update.
 	header        http.Header
 	names, values []string
 	resp          http.Response
@@ -197,7 +197,7 @@ func plainTarget(s string) bool {
 // plainHost reports whether s is a name or an address without a zone, perhaps with a port.
 func plainHost(s string) bool {
 	for i := range len(s) {
-		if c := s[i]; !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.IndexByte(".:-[]", c) >= 0) {
+		if c := s[i]; !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.IndexByte(".:-_[]", c) >= 0) {
 			return false
 		}
 	}

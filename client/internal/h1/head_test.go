@@ -22,7 +22,7 @@ func batchPost(host, prefix, query, name, value, body string) *Post {
 }
 
 func TestUsualHeadsArePlain(t *testing.T) {
-	for _, host := range []string{"127.0.0.1:7100", "[::1]:7100", "trivet-0.example"} {
+	for _, host := range []string{"127.0.0.1:7100", "[::1]:7100", "trivet-0.example", "stack_trivet"} {
 		require.True(t, batchPost(host, "/a b", "timeout=900ms", "Authorization", "Bearer a.b_c", "body").plain(), host)
 	}
 	resp, err := new(headReader).read(bufio.NewReader(strings.NewReader(usualAnswer)))
@@ -50,7 +50,7 @@ func TestARepeatedHeadTakesNoMemory(t *testing.T) {
 
 // A server makes the same of a plain request as of the one that net/http would write.
 func FuzzRequestsAreThoseOfNetHTTP(f *testing.F) {
-	for _, host := range []string{"node:1", "", "[fe80::1%eth0]:1", "bücher.example", "a b", "a/b"} {
+	for _, host := range []string{"node:1", "a_b", "", "[fe80::1%eth0]:1", "bücher.example", "a b", "a/b"} {
 		f.Add(host, "", "timeout=1ms", "Accept", "*/*", "body")
 	}
 	for _, name := range []string{"accept", "A B", "", "Host", "Content-Length", "Content-Type", "Transfer-Encoding", "Trailer", "Connection"} {

@@ -1,0 +1,64 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"net"
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A call that is withdrawn while its batch waits for a connection is not sent. The other calls go out at once, as if nothing had failed.
+func TestABatchGoesWithoutACallThatIsWithdrawnWhileItConnects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, err := Open(t.Context(), Config{Endpoints: []string{"http://a.test"}, DisableDiscovery: true})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, c.Close()) }()
+		connected, arrived := make(chan struct{}), make(chan int, 10)
+		c.batchConns.Dial = func(context.Context, string, string) (net.Conn, error) {
+			<-connected
+			conn, other := net.Pipe()
+			go func() {
+				for r := bufio.NewReader(other); ; {
+					req, err := http.ReadRequest(r)
+					if err != nil {
+						return
+					}
+					calls, resp := answerGets(req)
+					arrived <- calls
+					_ = resp.Write(other)
+				}
+			}()
+			return conn, nil
+		}
+		br := c.batchers.reads
+		br.senders = batchesPerNode // so that both calls wait, and share a batch
+		ctx, withdraw := context.WithCancel(t.Context())
+		ended := make(chan error, 2)
+		for _, ctx := range []context.Context{ctx, t.Context()} {
+			go func() {
+				_, err := c.Get(ctx, "k")
+				ended <- err
+			}()
+		}
+		synctest.Wait()
+		br.mu.Lock()
+		br.senders = 0
+		br.mu.Unlock()
+		br.dispatch()
+		synctest.Wait()
+
+		began := time.Now()
+		withdraw()
+		require.ErrorIs(t, <-ended, context.Canceled)
+		close(connected)
+		require.ErrorIs(t, <-ended, ErrNotFound)
+		require.Equal(t, 1, <-arrived)
+		require.Empty(t, arrived)
+		require.Zero(t, time.Since(began), "it has paused as after a failure")
+	})
+}
