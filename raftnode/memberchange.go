@@ -40,7 +40,8 @@ import (
 func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) *trivetpb.MembershipReply {
 	maybe, changed := false, false
 	refuse := func(p *trivetpb.Problem) *trivetpb.MembershipReply {
-		return &trivetpb.MembershipReply{Problem: withOutcome(p, maybe)}
+		// A voter is added in two steps, and a refusal of the second must not deny the first.
+		return &trivetpb.MembershipReply{Problem: withOutcome(p, maybe || changed)}
 	}
 	if req.Change == trivetpb.MembershipRequest_TRANSFER {
 		if p := n.transferTo(ctx, req.Id); p != nil {

@@ -61,6 +61,35 @@ func TestSimMembersJoin(t *testing.T) {
 	})
 }
 
+// An addition says that it has added the member, although another leader answers it. Its repetition says that nothing was left to change.
+func TestSimAnAdditionIsToldThoughTheLeaderChanges(t *testing.T) {
+	for name, replace := range map[string]func(*sim, *Node){
+		"it crashes":    func(s *sim, leader *Node) { s.crash(leader.ID()) },
+		"it hands over": func(_ *sim, leader *Node) { _ = leader.TransferLeadership(context.Background(), "") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			runSimWith(t, 5, 1, nil, func(s *sim) {
+				s.converge()
+				via := s.followers()[0]
+				for _, first := range []bool{true, false} {
+					if s.leader() == via {
+						s.makeLead(s.followers()[0])
+					}
+					leader := s.leader()
+					time.AfterFunc(time.Second, func() { replace(s, leader) }) // while it waits for the member to catch up
+					ctx, cancel := within(8 * time.Second)
+					c, err := via.AddMember(ctx, NewMember{ID: "n6", Peer: "n6:1"})
+					cancel()
+					require.NoError(t, err)
+					require.NotSame(t, leader, s.leader())
+					require.True(t, c.CatchingUp)
+					require.Equal(t, first, c.Changed)
+				}
+			})
+		})
+	}
+}
+
 // A change can be requested again. It succeeds, and says that nothing was left to change.
 func TestSimMembershipChangesCanBeRepeated(t *testing.T) {
 	runSimWith(t, 3, 1, nil, func(s *sim) {

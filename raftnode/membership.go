@@ -154,7 +154,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 			if maybe && !r.Changed && !r.UnknownMember {
 				// The leader may have found done what an attempt without an answer did.
 				step, _ := n.decide(req, before)
-				r.Changed = step != nil && !r.CatchingUp
+				r.Changed = step != nil && !(step.catchUp && r.CatchingUp) // or that step is still to come
 			}
 			n.awaitConfiguration(ctx, r.Index)
 			return memberChange(r), nil

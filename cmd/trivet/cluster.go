@@ -163,7 +163,7 @@ func alreadyRemoved(f *clusterFlags, cmd *cobra.Command, id string) (string, err
 	members, alike, err := findSimilarMember(f, cmd, id)
 	switch {
 	case err != nil: // the node that was asked may be the removed one, and has stopped
-		return id + " is no member", nil
+		return id + " is no member; no node tells who the members are: check with trivet status at another one", nil
 	case alike != "":
 		return "", unknownMember(f, cmd, id)
 	}
@@ -215,7 +215,8 @@ folder.
 
 To remove a member again is a success: the cluster remembers for ten minutes who
 was removed. Exit status 1 where there is no such member otherwise, or too few of
-the voters that would be left answer.`,
+the voters that would be left answer. Name another member in --endpoints: the
+removed one cannot repeat an answer that was lost.`,
 		Example: `  trivet cluster remove n2`,
 	}, http.MethodDelete, "", " was removed", alreadyRemoved)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // A node that was asked for its own removal stops right after its answer, and cannot say who the members are then.
-func TestARemovalSucceedsThoughTheNodeAnswersNothingMore(t *testing.T) {
+func TestARemovalSucceedsThoughTheMembersCannotBeListed(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodDelete {
 			http.NotFound(w, r)
@@ -24,5 +24,5 @@ func TestARemovalSucceedsThoughTheNodeAnswersNothingMore(t *testing.T) {
 	var stdout, stderr strings.Builder
 	status := run(t.Context(), []string{"cluster", "remove", "n1", "--endpoints", node.URL}, nil, &stdout, &stderr)
 	require.Zero(t, status, stderr.String())
-	require.Equal(t, "n1 is no member\n", stdout.String())
+	require.Contains(t, stdout.String(), "n1 is no member; no node tells who the members are")
 }
