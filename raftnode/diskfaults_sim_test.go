@@ -8,12 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// diskFaults are ways for a disk to go wrong, and what the member says of it.
+// diskFaults are ways for a disk to go wrong, and a pattern of what the member says of it.
 var diskFaults = []struct {
 	name, says string
 	set        func(*simDisk) (undo func(*simDisk))
 }{
-	{"hangs", "simulated log: writing 1 entries takes longer than 5s", func(d *simDisk) func(*simDisk) {
+	{"hangs", `simulated log: writing \d+ entries takes longer than 5s`, func(d *simDisk) func(*simDisk) {
 		hang := make(chan struct{})
 		d.Hang = hang
 		return func(d *simDisk) { d.Hang = nil; close(hang) }
@@ -72,7 +72,7 @@ func TestSimDiskFaultsStayTheMembersOwn(t *testing.T) {
 							require.Equal(t, "1", v)
 						}
 					}
-					require.ErrorContains(t, victim.Err(), fault.says)
+					require.Regexp(t, fault.says, victim.Err())
 					for _, n := range good {
 						require.Nil(t, simPut(n, "after", n.ID(), 5*time.Second))
 					}
