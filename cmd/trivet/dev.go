@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"trivet/raftnode"
 )
 
 const (
@@ -261,7 +263,11 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 			o.node.seen = o
 		case e := <-c.exits:
 			e.node.process = nil
-			return fmt.Errorf("%s did not start (%s): %s", e.node.id, e.how, e.node.lastOutput())
+			why := e.node.lastOutput()
+			if strings.Contains(why, raftnode.ErrRemoved.Error()) {
+				why += "; --fresh deletes this cluster and begins anew, --dir keeps it and begins one in another folder"
+			}
+			return fmt.Errorf("%s did not start (%s): %s", e.node.id, e.how, why)
 		case <-deadline.C:
 			return fmt.Errorf("%s cannot serve after %v: %s (its log is %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)
 		case <-c.signals:
