@@ -1,10 +1,8 @@
 package client
 
 import (
-	"bufio"
 	"context"
 	"net"
-	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -21,19 +19,7 @@ func TestABatchGoesWithoutACallThatIsWithdrawnWhileItConnects(t *testing.T) {
 		connected, arrived := make(chan struct{}), make(chan int, 10)
 		c.batchConns.Dial = func(context.Context, string, string) (net.Conn, error) {
 			<-connected
-			conn, other := net.Pipe()
-			go func() {
-				for r := bufio.NewReader(other); ; {
-					req, err := http.ReadRequest(r)
-					if err != nil {
-						return
-					}
-					calls, resp := answerGets(req)
-					arrived <- calls
-					_ = resp.Write(other)
-				}
-			}()
-			return conn, nil
+			return pipeToNode(func(calls int) bool { arrived <- calls; return true }), nil
 		}
 		br := c.batchers.reads
 		br.senders = batchesPerNode // so that both calls wait, and share a batch

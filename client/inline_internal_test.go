@@ -26,6 +26,23 @@ func untilIdle(t *testing.T, br *batcher) {
 	}, time.Minute, time.Millisecond)
 }
 
+// pipeToNode returns a connection to a node without keys. arrived is told how many gets each request has, and says whether to answer it.
+func pipeToNode(arrived func(calls int) bool) net.Conn {
+	conn, other := net.Pipe()
+	go func() {
+		for r := bufio.NewReader(other); ; {
+			req, err := http.ReadRequest(r)
+			if err != nil {
+				return
+			}
+			if calls, resp := answerGets(req); arrived(calls) {
+				_ = resp.Write(other)
+			}
+		}
+	}()
+	return conn
+}
+
 // A single call is sent by its caller. A call that comes while that is in flight is sent by a
 // sender goroutine.
 func TestASingleCallIsSentByItsCaller(t *testing.T) {
@@ -98,19 +115,7 @@ func TestAnInlineCallEndsAtTheTimeout(t *testing.T) {
 		defer func() { require.NoError(t, c.Close()) }()
 		var hangs atomic.Bool
 		c.batchConns.Dial = func(context.Context, string, string) (net.Conn, error) {
-			conn, other := net.Pipe()
-			go func() {
-				for r := bufio.NewReader(other); ; {
-					req, err := http.ReadRequest(r)
-					if err != nil {
-						return
-					}
-					if _, resp := answerGets(req); !hangs.Load() {
-						_ = resp.Write(other)
-					}
-				}
-			}()
-			return conn, nil
+			return pipeToNode(func(int) bool { return !hangs.Load() }), nil
 		}
 		_, err = c.Get(context.Background(), "k")
 		require.ErrorIs(t, err, ErrNotFound)
