@@ -3,6 +3,7 @@
 GO         ?= go
 BIN        := bin
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+VERSITYGW  := github.com/versity/versitygw/cmd/versitygw@v1.8.0
 BUF        := github.com/bufbuild/buf/cmd/buf@v1.75.0
 FUZZTIME   ?= 10s
 SEEDS      ?= 1000+200
@@ -136,6 +137,11 @@ bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side
 	cd bench && $(GO) run $(STATICCHECK) ./...
 	cd bench && $(GO) mod tidy -diff
 	cd bench && $(GO) test ./scaling ./turns ./internal/load ./internal/rows ./internal/report ./internal/samples
+
+.PHONY: s3-check
+s3-check: ## test backups against a real S3 service, which it builds (versitygw)
+	GOBIN=$(abspath $(BIN)) $(GO) install $(VERSITYGW)
+	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./internal/backup/target
 
 .PHONY: etcd-check
 etcd-check: build ## the same requests to a real etcd and to Trivet, in under a minute: etcdsuites/README.md (ARGS="-seed 7 -requests 100000")

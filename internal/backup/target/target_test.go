@@ -22,7 +22,7 @@ import (
 func startVersitygw(t *testing.T) (endpoint string) {
 	program := os.Getenv("TRIVET_TEST_VERSITYGW")
 	if program == "" {
-		t.Skip("TRIVET_TEST_VERSITYGW is not set, to the path of a versitygw")
+		t.Skip("needs a versitygw, which `make s3-check` builds and names in TRIVET_TEST_VERSITYGW")
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
