@@ -19,6 +19,7 @@ type shape struct {
 	spread  bool          // writes go to all nodes
 	http2   bool          // systems.Options.HTTP2
 	think   time.Duration // load.Config.Think
+	readers int           // further callers, who only get, and are not counted
 }
 
 // ShapeUsage says how CheckLoop reads a name, in several lines.
@@ -26,6 +27,7 @@ const ShapeUsage = `All but those of watches may have other callers, as in put-1
   -N               N callers
   +clients=N       divided among N clients
   +think=DURATION  each sleeps after each answer, for so long on average
+  +readers=N       beside N more who only get, and are not counted
   +spread          writes go to all nodes
   +h2              over HTTP/2, for trivet:nethttp`
 
@@ -64,12 +66,16 @@ func (s *shape) set(word string) (err error) {
 		if s.clients, err = strconv.Atoi(value); err != nil || s.clients < 1 || s.clients > s.callers {
 			return fmt.Errorf("give a number from 1 to %d, since each client needs a caller", s.callers)
 		}
+	case key == "readers":
+		if s.readers, err = strconv.Atoi(value); err != nil || s.readers < 1 {
+			return errors.New("give a number from 1, as in readers=32")
+		}
 	case word == "spread":
 		s.spread = true
 	case word == "h2":
 		s.http2 = true
 	default:
-		return errors.New("the options are clients=N, think=DURATION, spread and h2")
+		return errors.New("the options are clients=N, think=DURATION, readers=N, spread and h2")
 	}
 	return nil
 }
@@ -94,6 +100,24 @@ func (m measurement) open(ctx context.Context, s shape) (clients, error) {
 		all = append(all, c)
 	}
 	return all, nil
+}
+
+// startReaders starts the readers of a shape, with a client of their own, for as long as a loop takes. The function that it returns waits for their end.
+func (m measurement) startReaders(ctx context.Context, s shape) (wait func() error, err error) {
+	if s.readers == 0 {
+		return func() error { return nil }, nil
+	}
+	readers := shape{callers: s.readers, http2: s.http2}
+	all, err := m.open(ctx, readers)
+	if err != nil {
+		return nil, err
+	}
+	ended := make(chan error, 1)
+	go func() {
+		_, err := m.run(ctx, all, readers, nil, m.get)
+		ended <- errors.Join(err, all.close())
+	}()
+	return func() error { return <-ended }, nil
 }
 
 // clients share the callers of a loop.

@@ -13,10 +13,10 @@ func TestNamesOfLoops(t *testing.T) {
 		_, _, err := parseLoop(row)
 		require.Equal(t, strings.HasPrefix(row, "watch"), err != nil, row)
 	}
-	kind, s, err := parseLoop("txn-16+spread+think=2ms+clients=4+h2")
+	kind, s, err := parseLoop("txn-16+spread+think=2ms+clients=4+h2+readers=3")
 	require.NoError(t, err)
 	require.Equal(t, "txn", kind)
-	require.Equal(t, shape{callers: 16, clients: 4, spread: true, http2: true, think: 2 * time.Millisecond}, s)
+	require.Equal(t, shape{callers: 16, clients: 4, spread: true, http2: true, think: 2 * time.Millisecond, readers: 3}, s)
 
 	require.NoError(t, CheckLoop("watch-each"))
 	for _, name := range []string{"", "put", "put-0", "pu-1", "watch-4", "watch+spread"} {
@@ -25,6 +25,7 @@ func TestNamesOfLoops(t *testing.T) {
 	for advice, words := range map[string][]string{
 		"with its unit":   {"think", "think=-1s", "think=1"},
 		"from 1 to 4":     {"clients=0", "clients=5"},
+		"number from 1,":  {"readers", "readers=0"},
 		"the options are": {"", "spread=no"},
 	} {
 		for _, word := range words {

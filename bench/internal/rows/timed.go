@@ -75,7 +75,12 @@ func (m measurement) loop(ctx context.Context, name string) (Result, error) {
 		return Result{}, err
 	}
 	defer all.close()
+	awaitReaders, err := m.startReaders(ctx, s)
+	if err != nil {
+		return Result{}, err
+	}
 	summary, err := m.run(ctx, all, s, nil, func(c systems.Caller) load.Request { return requests[kind](m, c) })
+	err = errors.Join(err, awaitReaders())
 	if errors.Is(err, systems.ErrUnsupported) {
 		return Result{}, err
 	}
