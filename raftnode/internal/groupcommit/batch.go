@@ -80,7 +80,7 @@ func (q *Queue) largeWaits() bool {
 // cpuContended says that the processors are.
 func (q *Queue) cpuContended() bool { return q.CPUContended != nil && q.CPUContended() }
 
-// A holder holds the queue for callers that are about to come: a batchDelay or a callerLoop.
+// A holder holds the queue for callers that are about to come: a batchDelay, a callerLoop or a readPause.
 type holder interface {
 	// hold returns for how long, unless more come before; 0 once that is over.
 	hold(now time.Time) time.Duration
@@ -92,8 +92,11 @@ type holder interface {
 
 // entryHolder returns who decides when the next entry leaves.
 func (q *Queue) entryHolder() holder {
-	if q.loop.waits {
+	switch {
+	case q.loop.waits:
 		return &q.loop
+	case q.pause.waits:
+		return &q.pause
 	}
 	return &q.afterEntry
 }
@@ -124,11 +127,20 @@ func (q *Queue) completed(r *batchDelay, g *Batch, before int) {
 	fit := q.pending+int64(g.count) <= maxBatchCommands && q.bytes+int64(g.bytes) <= maxBatchBytes
 	callers, took := q.answered-before, now.Sub(g.sentAt)
 	// Callers that ask several members may come back elsewhere, and be held there.
-	if !fit || r != &q.afterEntry || slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
+	entry := r == &q.afterEntry
+	if !fit || !entry || slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
 		q.loop.end()
 	} else if q.loop.completed(callers+q.unanswered(), len(q.queue), took, now) {
 		r.drop()
+		q.pause.drop()
 		return
+	}
+	if entry && q.Reads != nil {
+		small := fit && g.count < largeProposal
+		if q.pause.completed(q.Reads(), len(g.segments), len(q.queue), small, took, now) {
+			r.drop()
+			return
+		}
 	}
 	r.completed(callers, len(q.queue), fit, took, now)
 }

@@ -24,6 +24,7 @@ const (
 type traffic struct {
 	queue *fakeQueue
 	began time.Time
+	reads atomic.Uint64
 
 	mu              sync.Mutex
 	entries, writes int
@@ -35,6 +36,7 @@ func simulate(t *testing.T, callers int, caller func(*traffic, *rand.Rand)) (tr 
 	synctest.Test(t, func(t *testing.T) {
 		d := newDelayedQueue(t, 0)
 		tr = &traffic{queue: d, began: time.Now()}
+		d.Reads = tr.reads.Load
 		d.Apply = func(l raft.Log) {
 			tr.entries++
 			l.Index = uint64(10 + tr.entries)
@@ -71,6 +73,12 @@ func (tr *traffic) write() {
 	defer tr.mu.Unlock()
 	took := time.Since(began)
 	tr.writes, tr.total, tr.longest = tr.writes+1, tr.total+took, max(tr.longest, took)
+}
+
+// read reads, which takes about so long.
+func (tr *traffic) read(r *rand.Rand, takes time.Duration) {
+	time.Sleep(around(r, takes))
+	tr.reads.Add(1)
 }
 
 func (tr *traffic) perEntry() float64   { return float64(tr.writes) / float64(tr.entries) }
