@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -15,8 +16,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-
-	"trivet/raftnode"
 )
 
 const (
@@ -59,7 +58,8 @@ leader changes or a node goes or comes back. To see what a failure does, kill a
 node by its process id: it is not started again unless --restart is given.
 
 Ctrl-C stops all of them gracefully, a second one kills them. Started again, dev
-goes on with the data it finds; --fresh begins anew.
+goes on with the data it finds, without nodes that were removed from the cluster;
+--fresh begins anew.
 
 What serve can be told by environment variables (TRIVET_QUOTA, TRIVET_LOG_LEVEL
 and so on) reaches all nodes. Of TRIVET_PPROF n1 has the port, n2 the next, and
@@ -238,7 +238,7 @@ func (n *devNode) serveArgs() []string {
 	return args
 }
 
-// begin starts the nodes, waits until all of them can serve, and prints that.
+// begin starts the nodes, waits until all of them can serve, and prints that. It goes on without one that was removed from the cluster.
 func (c *devCluster) begin(ctx, watching context.Context) error {
 	for _, n := range c.nodes {
 		if err := n.start(c.starter, c.program, c.exits); err != nil {
@@ -250,7 +250,7 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 	defer deadline.Stop()
 	for {
 		var waiting *devNode
-		for _, n := range c.nodes {
+		for _, n := range c.running() {
 			if !n.seen.ready {
 				waiting = n
 			}
@@ -260,14 +260,18 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 		}
 		select {
 		case o := <-c.seen:
-			o.node.seen = o
-		case e := <-c.exits:
-			e.node.process = nil
-			why := e.node.lastOutput()
-			if strings.Contains(why, raftnode.ErrRemoved.Error()) {
-				why += "; --fresh deletes this cluster and begins anew, --dir keeps it and begins one in another folder"
+			if o.node.process != nil {
+				o.node.seen = o
 			}
-			return fmt.Errorf("%s did not start (%s): %s", e.node.id, e.how, why)
+		case e := <-c.exits:
+			n := e.node
+			n.ended()
+			if !n.wasRemoved() {
+				return fmt.Errorf("%s did not start (%s): %s", n.id, e.how, n.lastOutput())
+			}
+			if len(c.running()) == 0 {
+				return fmt.Errorf("all nodes of folder %s were removed from the cluster; --fresh deletes them and begins anew, --dir keeps them and begins in another folder", c.dir.path)
+			}
 		case <-deadline.C:
 			return fmt.Errorf("%s cannot serve after %v: %s (its log is %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)
 		case <-c.signals:
@@ -280,25 +284,41 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 		return err
 	}
 	c.printNodes()
+	for _, n := range c.nodes {
+		if n.process == nil {
+			c.reportRemoved(n)
+		}
+	}
 	return nil
+}
+
+// running returns the nodes whose processes dev has started, and that have not ended.
+func (c *devCluster) running() []*devNode {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *devNode) bool { return n.process == nil })
+}
+
+// urlsOf returns the URLs of nodes, separated by commas.
+func urlsOf(nodes []*devNode) string {
+	var urls []string
+	for _, n := range nodes {
+		urls = append(urls, n.url)
+	}
+	return strings.Join(urls, ",")
 }
 
 // printNodes prints the nodes, and commands to try.
 func (c *devCluster) printNodes() {
 	c.leader = c.leaderID()
 	table := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
-	for _, n := range c.nodes {
+	nodes := c.running()
+	for _, n := range nodes {
 		fmt.Fprintf(table, "%s\t%s\tpid %d\t%s\n", n.id, n.url, n.process.Pid, n.seen.status.Role)
 	}
 	table.Flush()
-	first, last := c.nodes[0], c.nodes[len(c.nodes)-1]
+	first, last := nodes[0], nodes[len(nodes)-1]
 	endpoints := ""
-	if first.url != defaultEndpoints[0] || len(c.nodes) < len(defaultEndpoints) {
-		var urls []string
-		for _, n := range c.nodes {
-			urls = append(urls, n.url)
-		}
-		endpoints = " --endpoints " + strings.Join(urls, ",")
+	if first.url != defaultEndpoints[0] || len(nodes) < len(defaultEndpoints) {
+		endpoints = " --endpoints " + urlsOf(nodes)
 	}
 	status := shellLine([]string{c.called}) + " status" + endpoints
 	if os.Getenv(envName("certs")) != "" { // it is of another cluster, which the command would ask
@@ -318,7 +338,7 @@ Try:
 // etcdAddresses says where programs made for etcd are served.
 func (c *devCluster) etcdAddresses() string {
 	var addresses []string
-	for _, n := range c.nodes {
+	for _, n := range c.running() {
 		if n.etcd != "" {
 			addresses = append(addresses, n.etcd)
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"trivet/raftnode"
 )
 
 // devNode is one node of the local cluster. Its fields belong to the goroutine of dev (dev.go).
@@ -74,6 +76,17 @@ func (n *devNode) signal(s syscall.Signal) {
 	if n.process != nil {
 		_ = n.process.Signal(s)
 	}
+}
+
+// ended notes that the node's process has ended.
+func (n *devNode) ended() {
+	n.process, n.died, n.absent = nil, time.Now(), true
+	n.seen = observation{node: n}
+}
+
+// wasRemoved reports whether the process has ended because the node is no member of the cluster any more.
+func (n *devNode) wasRemoved() bool {
+	return strings.Contains(n.lastOutput(), raftnode.ErrRemoved.Error())
 }
 
 // lastOutput returns the last line that the node's process has logged.

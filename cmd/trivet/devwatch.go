@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"time"
-
-	"trivet/raftnode"
 )
 
 const (
@@ -117,16 +115,14 @@ func (c *devCluster) handleObservation(o observation) error {
 // handleExit handles the end of a process.
 func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 	n := e.node
-	n.process, n.died, n.absent = nil, time.Now(), true
-	n.seen = observation{node: n}
+	if n.ended(); n.wasRemoved() {
+		c.reportRemoved(n)
+		return c.checkAnyLeft()
+	}
 	why := e.how
 	// If a signal ended the process, its log does not say why.
 	if strings.HasPrefix(e.how, "exit status") {
 		why += ": " + n.lastOutput()
-	}
-	if strings.Contains(why, raftnode.ErrRemoved.Error()) {
-		c.reportRemoved(n)
-		return c.checkAnyLeft()
 	}
 	if c.restart {
 		n.backoff = min(max(2*n.backoff, devBackoff), devBackoffMost)
@@ -146,16 +142,10 @@ func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 // reportRemoved prints that a node ended because it was removed from the cluster. It is not
 // restarted, because with the same data folder it would end again.
 func (c *devCluster) reportRemoved(n *devNode) {
-	var urls []string
-	for _, other := range c.nodes {
-		if other.process != nil {
-			urls = append(urls, other.url)
-		}
-	}
 	fmt.Fprintf(c.out, "%s  is gone: it was removed from the cluster\n", n.id)
-	if len(urls) > 0 {
+	if others := c.running(); len(others) > 0 {
 		fmt.Fprintf(c.out, "    with an empty folder it can join again: remove %s, then\n    %s\n", shellLine([]string{n.data}),
-			shellLine(append([]string{c.called}, append(n.serveArgs(), "--join", strings.Join(urls, ","))...)))
+			shellLine(append([]string{c.called}, append(n.serveArgs(), "--join", urlsOf(others))...)))
 	}
 }
 
