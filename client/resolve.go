@@ -127,7 +127,8 @@ type Resolution struct {
 // could not be acknowledged. After that the error matches ErrUnknown for good, and
 // ErrSessionExpired. It also ends with the Client's Close; then the error matches ErrUnknown, and
 // ErrClosed or ErrSessionExpired. The error is ErrBadRequest if err does not belong to an identified
-// write of this Client.
+// write of this Client. A write that has not arrived cannot be resolved while its session has no room
+// for another answer; the error then matches ErrUnknown.
 func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	var failed *Error
 	if !errors.As(err, &failed) || failed.ticket == nil || failed.ticket.session.client != c {
