@@ -266,11 +266,8 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 		case e := <-c.exits:
 			n := e.node
 			n.ended()
-			if !n.wasRemoved() {
+			if !n.wasRemoved() || len(c.running()) == 0 {
 				return fmt.Errorf("%s did not start (%s): %s", n.id, e.how, n.lastOutput())
-			}
-			if len(c.running()) == 0 {
-				return fmt.Errorf("all nodes of folder %s were removed from the cluster; --fresh deletes them and begins anew, --dir keeps them and begins in another folder", c.dir.path)
 			}
 		case <-deadline.C:
 			return fmt.Errorf("%s cannot serve after %v: %s (its log is %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)

@@ -112,6 +112,7 @@ func (m measurement) startReaders(ctx context.Context, s shape) (wait func() err
 	if err != nil {
 		return nil, err
 	}
+	m.Observe = nil // the loop beside them calls it
 	ended := make(chan error, 1)
 	go func() {
 		_, err := m.run(ctx, all, readers, nil, m.get)

@@ -92,7 +92,6 @@ func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Probl
 	}
 	q.queue = append(q.queue, segment{p, 0, len(commands)})
 	q.loop.returned()
-	q.pause.returned()
 	q.afterEntry.returned()
 	q.afterForward.returned()
 	if q.heldFor == nil || q.heldFor.enough() {

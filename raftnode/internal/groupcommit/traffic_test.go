@@ -75,12 +75,6 @@ func (tr *traffic) write() {
 	tr.writes, tr.total, tr.longest = tr.writes+1, tr.total+took, max(tr.longest, took)
 }
 
-// read reads, which takes about so long.
-func (tr *traffic) read(r *rand.Rand, takes time.Duration) {
-	time.Sleep(around(r, takes))
-	tr.reads.Add(1)
-}
-
 func (tr *traffic) perEntry() float64   { return float64(tr.writes) / float64(tr.entries) }
 func (tr *traffic) mean() time.Duration { return tr.total / time.Duration(tr.writes) }
 
