@@ -33,7 +33,6 @@ func TestSimAskersAckSavesTheRound(t *testing.T) {
 			leader := s.leader()
 			s.converge()
 			ack, round := toldBy(leader)
-			others := leader.counters.readRequests() - ack
 			for _, f := range s.followers() {
 				for range 3 {
 					v, err := simGet(f, "end", time.Second)
@@ -49,7 +48,6 @@ func TestSimAskersAckSavesTheRound(t *testing.T) {
 			}
 			w, r := toldBy(leader)
 			require.Equal(t, ack, w, "%d members", members)
-			require.Equal(t, others+ack, leader.counters.readRequests(), "what the gaps between entries go by")
 			require.Equal(t, round, r, "%d members", members)
 		})
 	}

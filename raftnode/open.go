@@ -223,7 +223,6 @@ func (n *Node) openRaft(ln net.Listener) error {
 			n.counters.entryBytes.observe(uint64(bytes))
 		},
 		Leader:  func() string { return n.leaderID() },
-		Reads:   n.counters.readRequests,
 		Forward: n.forward,
 		Apply:   func(l raft.Log) { n.raft.ApplyLog(l, 0) },
 	}

@@ -52,7 +52,7 @@ type Stats struct {
 	// those that went back to the queue to go out again.
 	Forwards, Forwarded, Received, Retried uint64
 	// Held counts the groups of writes that were held back for callers of the one before,
-	// who were expected to ask again, or for reads (groupcommit/delay.go, loop.go and gap.go).
+	// who were expected to ask again (groupcommit/delay.go and loop.go).
 	Held uint64
 	// Crowded says that what can run in this process waits for processors for a good part
 	// of the time that it runs, so that one group of writes is under way at a time
@@ -193,16 +193,6 @@ func (c *counters) appended(start time.Time, logs []*raft.Log) {
 		size += len(l.Data) + len(l.Extensions)
 	}
 	c.appendedBytes.Add(uint64(size))
-}
-
-// readRequests returns how many requests have read here, and how many of followers this member has answered at once, for all reads
-// that waited there.
-func (c *counters) readRequests() uint64 {
-	count := c.confirmedByAsker.Load()
-	for i := range c.reads {
-		count += c.reads[i].Load()
-	}
-	return count
 }
 
 // read counts a read that was let through or refused.

@@ -80,7 +80,7 @@ func (q *Queue) largeWaits() bool {
 // cpuContended says that the processors are.
 func (q *Queue) cpuContended() bool { return q.CPUContended != nil && q.CPUContended() }
 
-// A holder holds the queue for callers that are about to come: a batchDelay, a callerLoop or an entryGap.
+// A holder holds the queue for callers that are about to come: a batchDelay or a callerLoop.
 type holder interface {
 	// hold returns for how long, unless more come before; 0 once that is over.
 	hold(now time.Time) time.Duration
@@ -92,11 +92,8 @@ type holder interface {
 
 // entryHolder returns who decides when the next entry leaves.
 func (q *Queue) entryHolder() holder {
-	switch {
-	case q.loop.waits:
+	if q.loop.waits {
 		return &q.loop
-	case q.gap.waits():
-		return &q.gap
 	}
 	return &q.afterEntry
 }
@@ -126,22 +123,10 @@ func (q *Queue) completed(r *batchDelay, g *Batch, before int) {
 	now := time.Now()
 	fit := q.pending+int64(g.count) <= maxBatchCommands && q.bytes+int64(g.bytes) <= maxBatchBytes
 	callers, took := q.answered-before, now.Sub(g.sentAt)
-	entry := r == &q.afterEntry
-	if entry && q.Reads != nil {
-		q.gap.completed(q.Reads(), len(g.segments), len(q.queue), took, now)
-	}
-	if !fit || g.count >= largeProposal { // larger entries would save little
-		q.gap.drop()
-	}
 	// Callers that ask several members may come back elsewhere, and be held there.
-	if !fit || !entry || slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
+	if !fit || r != &q.afterEntry || slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
 		q.loop.end()
 	} else if q.loop.completed(callers+q.unanswered(), len(q.queue), took, now) {
-		r.drop()
-		q.gap.drop()
-		return
-	}
-	if entry && q.gap.waits() {
 		r.drop()
 		return
 	}

@@ -26,7 +26,7 @@ import "time"
 // meet that at its own member and at the leader.
 //
 // A Queue has one for its entries and one for its forwards; Queue.mu guards both. For entries, callerLoop decides instead while it has
-// found a loop, and entryGap during a gap.
+// found a loop.
 type batchDelay struct {
 	callers int           // who are waited for, as far as they have to come; 0: nobody is
 	came    int           // since the batch completed

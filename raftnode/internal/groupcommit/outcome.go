@@ -244,7 +244,7 @@ func (q *Queue) Serve(l *Leadership) {
 	if l == nil || l.Term > q.over {
 		q.lead = l
 		q.afterEntry.drop()
-		q.loop, q.gap = callerLoop{}, entryGap{}
+		q.loop = callerLoop{}
 		q.forwardTo("") // what went to the leader before goes out from here
 	}
 	q.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 // Every command that this member is asked to write waits in one queue, whether a caller of its own or another
 // member asks. One goroutine, the dispatcher, takes what waits and makes a batch of it. While that is under way
 // the next commands gather, so batches grow with the load, and a single command leaves at once. Only if the
-// processors are contended does the queue wait for callers to come back (delay.go), or leave time for reads (gap.go).
+// processors are contended does the queue wait for callers to come back (delay.go).
 
 // Leadership is a term that this member leads, from when the term's marker is applied.
 type Leadership struct {
@@ -51,9 +51,6 @@ type Config struct {
 	// CPUContended says that the processors are contended: then there is one batch under way at a time,
 	// and it waits for callers that come back (batchDelay), with the exceptions of mustWait. nil: never.
 	CPUContended func() bool
-	// Reads returns how many requests have read since the member started, as far as it knows. If the processors are contended,
-	// entries leave time for them (entryGap). It is called under the Queue's lock. nil: nobody reads.
-	Reads func() uint64
 	// Apply gives raft an entry; it returns when raft has taken it or is gone.
 	Apply func(raft.Log)
 	// Forward sends a batch to a member and calls Forwarded in the end.
@@ -92,10 +89,9 @@ type Queue struct {
 	// answered counts proposals whose caller has all results.
 	answered int
 	// afterEntry and afterForward make the queue wait for the callers of the last entry, or forward, and loop for
-	// callers that write in a loop, gap for those that are reading. heldFor is the one of them that the dispatcher sleeps for.
+	// callers that write in a loop. heldFor is the one of them that the dispatcher sleeps for.
 	afterEntry, afterForward batchDelay
 	loop                     callerLoop
-	gap                      entryGap
 	heldFor                  holder
 	// paused is the term in which nothing is proposed, because leadership is handed over; 0 for none.
 	// emptied is closed once none of this member's entries is under way.
@@ -141,7 +137,7 @@ type proposerStats struct {
 	Forwarded uint64 // commands in them
 	Received  uint64 // commands that other members forwarded
 	Retried   uint64 // commands put back, to go out again
-	Held      uint64 // batches that were held for callers that come back, or for a gap
+	Held      uint64 // batches that were held for callers that come back
 	// Pending and PendingBytes are the commands that wait or are under way now, and what
 	// they count for.
 	Pending, PendingBytes int64

@@ -24,7 +24,6 @@ const (
 type traffic struct {
 	queue *fakeQueue
 	began time.Time
-	reads atomic.Uint64
 
 	mu              sync.Mutex
 	entries, writes int
@@ -36,7 +35,6 @@ func simulate(t *testing.T, callers int, caller func(*traffic, *rand.Rand)) (tr 
 	synctest.Test(t, func(t *testing.T) {
 		d := newDelayedQueue(t, 0)
 		tr = &traffic{queue: d, began: time.Now()}
-		d.Reads = tr.reads.Load
 		d.Apply = func(l raft.Log) {
 			tr.entries++
 			l.Index = uint64(10 + tr.entries)
