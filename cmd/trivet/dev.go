@@ -241,7 +241,9 @@ func (n *devNode) serveArgs() []string {
 // begin starts the nodes, waits until all of them can serve, and prints that. It goes on without one that was removed from the cluster.
 func (c *devCluster) begin(ctx, watching context.Context) error {
 	for _, n := range c.nodes {
-		if err := n.start(c.starter, c.program, c.exits); err != nil {
+		if c.dir.isRemoved(n.id) && c.dir.checkData(n.id) != nil {
+			n.ended()
+		} else if err := n.start(c.starter, c.program, c.exits); err != nil {
 			return err
 		}
 		go observe(watching, n, c.seen)
@@ -249,6 +251,9 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 	deadline := time.NewTimer(devReadyTime)
 	defer deadline.Stop()
 	for {
+		if len(c.running()) == 0 {
+			return fmt.Errorf("all nodes of folder %s were removed from the cluster; --fresh deletes them and begins anew, --dir begins in another folder", c.dir.path)
+		}
 		var waiting *devNode
 		for _, n := range c.running() {
 			if !n.seen.ready {
@@ -266,7 +271,8 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 		case e := <-c.exits:
 			n := e.node
 			n.ended()
-			if !n.wasRemoved() || len(c.running()) == 0 {
+			// One that was removed earlier fails in another way if it has begun to join, and was not let in.
+			if !n.wasRemoved() && !c.dir.isRemoved(n.id) {
 				return fmt.Errorf("%s did not start (%s): %s", n.id, e.how, n.lastOutput())
 			}
 		case <-deadline.C:
@@ -282,6 +288,9 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 	}
 	c.printNodes()
 	for _, n := range c.nodes {
+		if err := c.dir.markRemoved(n.id, n.process == nil); err != nil {
+			return err
+		}
 		if n.process == nil {
 			c.reportRemoved(n)
 		}
@@ -314,7 +323,7 @@ func (c *devCluster) printNodes() {
 	table.Flush()
 	first, last := nodes[0], nodes[len(nodes)-1]
 	endpoints := ""
-	if first.url != defaultEndpoints[0] || len(nodes) < len(defaultEndpoints) {
+	if first.url != defaultEndpoints[0] || len(nodes) < max(len(defaultEndpoints), len(c.nodes)) {
 		endpoints = " --endpoints " + urlsOf(nodes)
 	}
 	status := shellLine([]string{c.called}) + " status" + endpoints

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -43,6 +44,8 @@ type devState struct {
 	// and must not be created again: the node would have forgotten what it acknowledged, and would
 	// still count as a voter.
 	Begun bool `json:"begun"`
+	// Removed has the ids of nodes that were removed from the cluster, and have not served since. Their data folders may be missing.
+	Removed []string `json:"removed,omitempty"`
 }
 
 const (
@@ -149,11 +152,32 @@ func (d *devDir) load(wants devOptions) error {
 		return d.checkForeignFiles()
 	}
 	for i := range s.Nodes {
-		if _, err := os.Stat(filepath.Join(d.data(devID(i)), "member.json")); s.Begun && err != nil {
+		if err := d.checkData(devID(i)); s.Begun && err != nil && !d.isRemoved(devID(i)) {
 			return fmt.Errorf("the data of %s are missing from folder %s: %w (--fresh begins anew)", devID(i), d.path, err)
 		}
 	}
 	return nil
+}
+
+// checkData returns an error unless a node has its data folder.
+func (d *devDir) checkData(id string) error {
+	_, err := os.Stat(filepath.Join(d.data(id), "member.json"))
+	return err
+}
+
+func (d *devDir) isRemoved(id string) bool { return slices.Contains(d.state.Removed, id) }
+
+// markRemoved records that a node was removed from the cluster, or that it is a member again.
+func (d *devDir) markRemoved(id string, removed bool) error {
+	switch i := slices.Index(d.state.Removed, id); {
+	case removed && i < 0:
+		d.state.Removed = append(d.state.Removed, id)
+	case !removed && i >= 0:
+		d.state.Removed = slices.Delete(d.state.Removed, i, i+1)
+	default:
+		return nil
+	}
+	return d.save()
 }
 
 // checkForeignFiles returns an error if the new cluster needs a name that is in use by a file or

@@ -102,6 +102,9 @@ func (c *devCluster) handleObservation(o observation) error {
 		}
 	case !silent && o.ready && n.absent:
 		n.absent, n.backoff = false, 0
+		if err := c.dir.markRemoved(n.id, false); err != nil {
+			return err
+		}
 		pid := ""
 		if n.process != nil {
 			pid = fmt.Sprintf("pid %d  ", n.process.Pid)
@@ -116,6 +119,9 @@ func (c *devCluster) handleObservation(o observation) error {
 func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 	n := e.node
 	if n.ended(); n.wasRemoved() {
+		if err := c.dir.markRemoved(n.id, true); err != nil {
+			return err
+		}
 		c.reportRemoved(n)
 		return c.checkAnyLeft()
 	}
@@ -146,6 +152,7 @@ func (c *devCluster) reportRemoved(n *devNode) {
 	if others := c.running(); len(others) > 0 {
 		fmt.Fprintf(c.out, "    with an empty folder it can join again: remove %s, then\n    %s\n", shellLine([]string{n.data}),
 			shellLine(append([]string{c.called}, append(n.serveArgs(), "--join", urlsOf(others))...)))
+		fmt.Fprintln(c.out, "    in another shell, while dev runs; stop that node yourself before you start dev again")
 	}
 }
 
