@@ -119,7 +119,7 @@ func askCluster(ctx context.Context, c *rawClient, endpoints []string, patience 
 			more = append(more, m.API)
 		default:
 			nowhere = append(nowhere, nodeRow{Node: m.ID, Health: healthUnreachable, member: m, Reasons: []string{
-				"no member that answers knows its address, because it has not run since they were started"}})
+				"no member that answers knows its address; start it, or name it in --endpoints if it runs"}})
 		}
 	}
 	s.Nodes = append(append(s.Nodes, askAll(ctx, c, more)...), nowhere...)
