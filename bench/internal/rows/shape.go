@@ -112,7 +112,9 @@ func (m measurement) startReaders(ctx context.Context, s shape) (wait func() err
 	if err != nil {
 		return nil, err
 	}
-	m.Observe = nil // the loop beside them calls it
+	unobserved := *m.Runner
+	unobserved.Observe = nil // the loop beside them calls it
+	m.Runner = &unobserved
 	ended := make(chan error, 1)
 	go func() {
 		_, err := m.run(ctx, all, readers, nil, m.get)

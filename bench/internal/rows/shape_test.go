@@ -1,11 +1,16 @@
 package rows
 
 import (
+	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/bench/internal/systems"
 )
 
 func TestNamesOfLoops(t *testing.T) {
@@ -32,4 +37,45 @@ func TestNamesOfLoops(t *testing.T) {
 			require.ErrorContains(t, CheckLoop("put-4+"+word), advice, word)
 		}
 	}
+}
+
+// getCounter is a cluster that counts the gets of its callers.
+type getCounter struct {
+	fakeCluster
+	gets atomic.Int64
+}
+
+type countedClient struct {
+	fakeClient
+	gets *atomic.Int64
+}
+
+type countedCaller struct {
+	fakeCaller
+	gets *atomic.Int64
+}
+
+func (c *getCounter) Open(context.Context, string, systems.Options) (systems.Client, error) {
+	return countedClient{gets: &c.gets}, nil
+}
+
+func (c countedClient) Caller(int) (systems.Caller, error) { return countedCaller{gets: c.gets}, nil }
+
+func (c countedCaller) Get(context.Context, int) error {
+	c.gets.Add(1)
+	return answer()
+}
+
+// Each call takes a millisecond.
+func TestReadersRunBesideALoopAndAreNotCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var observed atomic.Int64
+		cluster := &getCounter{}
+		r := &Runner{Plan: Plan{Measure: time.Second}, Observe: func() { observed.Add(1) }}
+		result, err := measurement{Runner: r, cluster: cluster, keys: 10}.loop(t.Context(), "put-2+readers=3")
+		require.NoError(t, err)
+		require.InDelta(t, 2000, result.Value, 10)
+		require.InDelta(t, 3000, cluster.gets.Load(), 10)
+		require.EqualValues(t, 2, observed.Load(), "at the beginning and the end of the loop alone")
+	})
 }
