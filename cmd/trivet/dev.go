@@ -271,10 +271,14 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 		case e := <-c.exits:
 			n := e.node
 			n.ended()
-			// One that was removed earlier fails in another way if it has begun to join, and was not let in.
-			if !n.wasRemoved() && !c.dir.isRemoved(n.id) {
-				return fmt.Errorf("%s did not start (%s): %s", n.id, e.how, n.lastOutput())
+			if n.wasRemoved() {
+				continue
 			}
+			err := fmt.Errorf("%s did not start (%s): %s", n.id, e.how, n.lastOutput())
+			if !c.dir.isRemoved(n.id) {
+				return err
+			}
+			fmt.Fprintln(c.out, err) // as when it has begun to join again, and was not let in
 		case <-deadline.C:
 			return fmt.Errorf("%s cannot serve after %v: %s (its log is %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)
 		case <-c.signals:
