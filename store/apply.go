@@ -328,8 +328,7 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	v := keyindex.NewVersion(old, mod, uint32(a.history.changes.n-a.mark), n, value)
 	a.totals.bytes += itemBytes(key, v)
 	a.totals.sum += keepHash(key, v)
-	c.Head.Store(v) // Only now, because Views may read v from here on.
-	a.history.changes.push(change{c, v}, old)
+	a.history.changes.push(c, v) // Only now, because Views may read v from here on.
 	return v
 }
 
@@ -342,16 +341,16 @@ func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
 	a.totals.keys--
 	a.totals.bytes -= itemBytes(c.Key(), old)
 	a.totals.sum -= hashOf(c.Key(), old)
-	c.Head.Store(v)
+	a.history.changes.push(c, v)
 	a.addTombstone(c)
-	a.history.changes.push(change{c, v}, old)
 }
 
 // undo undoes all changes of the current command, the last one first.
 func (a *applier) undo() {
 	changes := &a.history.changes
 	for i := changes.n - 1; i >= a.mark; i-- {
-		c, v := changes.at(i).chain, changes.at(i).v
+		undone := changes.at(i)
+		c, v := undone.chain, undone.v
 		if is, was := leaseOf(v), leaseOf(v.Prev()); is|was != 0 {
 			a.moveLease(c.Key(), is, was)
 		}

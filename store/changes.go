@@ -2,6 +2,7 @@ package store
 
 import (
 	"sort"
+	"sync/atomic"
 
 	"trivet/store/internal/keyindex"
 )
@@ -15,43 +16,116 @@ type changeList struct {
 	first, n int
 }
 
-// With the word that the allocator puts before memory with pointers, a block has 16 KiB and its
-// previous versions 8, both size classes of the allocator.
-const changeBlockLen = 1023
+// With the word that the allocator puts before memory with pointers, a block and each of its
+// arrays of versions just fit into 8 KiB, a size class of the allocator.
+const changeBlockLen = 1019
 
+// changeBlock has a third of its size while all of its changes have made new keys that nobody has written since, as after an import.
 type changeBlock struct {
-	changes [changeBlockLen]change
+	chains [changeBlockLen]*keyindex.Chain
+	// versions has the version of each change. While it is nil, each of them is the head of its chain and has none before it. So the
+	// writer sets it before it replaces such a head, and a View that loads a head and then still finds nil here has the right one.
+	versions atomic.Pointer[blockVersions]
 	// previous has v.Prev of each change. The garbage collector does not see that pointer, so this
 	// one keeps the version alive; nobody reads it. It is nil while all changes have made new keys.
-	previous *[changeBlockLen]*keyindex.Version
+	previous *blockVersions
+	// mod and sub are those of the change at index 0, also after that was popped. Only the writer reads them.
+	mod uint64
+	sub uint32
 }
 
-func (l *changeList) at(i int) *change {
-	i += l.first
-	return &l.blocks[i/changeBlockLen].changes[i%changeBlockLen]
+type blockVersions [changeBlockLen]*keyindex.Version
+
+// listVersions returns the block's versions, which it sets if they are not. Only the writer calls it.
+func (b *changeBlock) listVersions() *blockVersions {
+	versions := b.versions.Load()
+	if versions == nil {
+		versions = new(blockVersions)
+		for i, c := range &b.chains {
+			versions[i] = c.Newest()
+		}
+		b.versions.Store(versions)
+	}
+	return versions
+}
+
+// place returns the block of a change, and its index there.
+func (l *changeList) place(i int) (*changeBlock, uint) {
+	at := uint(i + l.first)
+	return l.blocks[at/changeBlockLen], at % changeBlockLen
+}
+
+func (l *changeList) at(i int) change {
+	b, at := l.place(i)
+	c := b.chains[at]
+	versions := b.versions.Load()
+	if versions == nil {
+		head := c.Newest()
+		if versions = b.versions.Load(); versions == nil {
+			return change{c, head}
+		}
+	}
+	return change{c, versions[at]}
+}
+
+// push makes v the head of the chain, and adds that change. Views may read v from then on.
+func (l *changeList) push(c *keyindex.Chain, v *keyindex.Version) {
+	prev := c.Newest()
+	if prev != nil && prev.Prev() == nil {
+		l.willReplace(prev)
+	}
+	if l.first+l.n == len(l.blocks)*changeBlockLen {
+		l.blocks = append(l.blocks, new(changeBlock))
+	}
+	c.Head.Store(v)
+	l.n++
+	l.set(l.n-1, change{c, v}, prev)
+}
+
+// willReplace makes sure that the change of a version, if that is in the list, no longer finds it as the head of its chain.
+func (l *changeList) willReplace(head *keyindex.Version) {
+	used := l.blocks[:(l.first+l.n+changeBlockLen-1)/changeBlockLen]
+	if len(used) == 0 || head.Mod < used[0].mod {
+		return
+	}
+	next := sort.Search(len(used), func(i int) bool {
+		b := used[i]
+		return b.mod > head.Mod || b.mod == head.Mod && b.sub > head.Sub
+	})
+	if next > 0 {
+		used[next-1].listVersions()
+	}
 }
 
 // set sets a change, whose v.Prev is prev. Whoever makes a version the head of a chain must hold on
 // to the previous one until it is here.
 func (l *changeList) set(i int, c change, prev *keyindex.Version) {
-	i += l.first
-	b := l.blocks[i/changeBlockLen]
-	b.changes[i%changeBlockLen] = c
-	if b.previous == nil {
-		if prev == nil {
-			return
-		}
-		b.previous = new([changeBlockLen]*keyindex.Version)
+	b, at := l.place(i)
+	if at == 0 {
+		b.mod, b.sub = c.v.Mod, c.v.Sub
 	}
-	b.previous[i%changeBlockLen] = prev
+	b.chains[at] = c.chain
+	if b.versions.Load() != nil || prev != nil || c.v != c.chain.Newest() {
+		b.listVersions()[at] = c.v
+	}
+	if prev != nil {
+		if b.previous == nil {
+			b.previous = new(blockVersions)
+		}
+		b.previous[at] = prev
+	}
 }
 
-func (l *changeList) push(c change, prev *keyindex.Version) {
-	if l.first+l.n == len(l.blocks)*changeBlockLen {
-		l.blocks = append(l.blocks, new(changeBlock))
+// clear lets go of what a change points to, because its block may be kept for much longer.
+func (l *changeList) clear(i int) {
+	b, at := l.place(i)
+	b.chains[at] = nil
+	if versions := b.versions.Load(); versions != nil {
+		versions[at] = nil
 	}
-	l.n++
-	l.set(l.n-1, c, prev)
+	if b.previous != nil {
+		b.previous[at] = nil
+	}
 }
 
 // newChangeList returns a list of n changes, which must still be set.
@@ -63,10 +137,9 @@ func newChangeList(n int) changeList {
 	return l
 }
 
-// pop removes the first change. It clears its memory, because the block may be kept for much
-// longer.
+// pop removes the first change.
 func (l *changeList) pop() {
-	l.set(0, change{}, nil)
+	l.clear(0)
 	l.first++
 	l.n--
 	if l.first == changeBlockLen {
@@ -78,13 +151,13 @@ func (l *changeList) pop() {
 // truncate removes all changes after the first n.
 func (l *changeList) truncate(n int) {
 	for ; l.n > n; l.n-- {
-		l.set(l.n-1, change{}, nil)
+		l.clear(l.n - 1)
 	}
 }
 
 // after returns the changes after the revision. The result does not change if later changes are
-// pushed to l, or earlier ones popped from it, and may be read meanwhile: it shares no memory that
-// is written to.
+// pushed to l, or earlier ones popped from it, and may be read meanwhile: of the memory that it reads, only
+// the heads of chains and the blocks' pointers to their versions are written to, which are atomic.
 func (l *changeList) after(revision uint64) changeList {
 	i := sort.Search(l.n, func(i int) bool { return l.at(i).v.Mod > revision })
 	if i == l.n {

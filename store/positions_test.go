@@ -84,12 +84,12 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 	require.Equal(t, len(want), h.changes.n)
 	require.Equal(t, bytes, h.bytes)
 	for i, c := range want {
-		require.Equal(t, c, *h.changes.at(i))
+		require.Equal(t, c, h.changes.at(i))
 		if c.v.Prev() != nil {
 			require.Same(t, c.v.Prev(), h.changes.blocks[i/changeBlockLen].previous[i%changeBlockLen], "it is kept alive")
 		}
 	}
-	h.changes.push(change{v: keyindex.NewTombstone(nil, compact+revisions+1, 0, false)}, nil)
+	h.changes.push(keyindex.NewChain("new"), keyindex.NewVersion(nil, compact+revisions+1, 0, keyindex.Numbers{Create: compact + revisions + 1, Number: 1}, nil))
 	require.EqualValues(t, compact+revisions+1, h.changes.at(len(want)).v.Mod)
 }
 

@@ -24,7 +24,7 @@ type Event struct {
 // the compact one: cut, which clears Prev, runs under the write lock, and only for versions that
 // are not newer than the compact revision. The previous version itself never changes except for its
 // own Prev, which no Event uses.
-func newEvent(c *change) Event { return Event{Key: c.chain.Key(), v: c.v, prev: c.v.Prev()} }
+func newEvent(c change) Event { return Event{Key: c.chain.Key(), v: c.v, prev: c.v.Prev()} }
 
 // Deleted reports whether the key was deleted; otherwise it got a value.
 func (e *Event) Deleted() bool { return !e.v.Live() }
