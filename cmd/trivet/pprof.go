@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/pprof"
 	"net/url"
+	"runtime"
 	"strconv"
 	"time"
 )
@@ -16,6 +17,7 @@ import (
 // machine alone, also on a node that is closed to strangers: the port asks nobody who they are.
 func servePprof(ctx context.Context, address string, log *slog.Logger) (end func(), err error) {
 	if address == "" {
+		runtime.MemProfileRate = 0 // nobody could read the samples, whose table takes a MiB
 		return func() {}, nil
 	}
 	host, _, err := net.SplitHostPort(address)
