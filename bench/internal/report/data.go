@@ -158,6 +158,9 @@ func (d *Data) ratio(row rows.Row, c Column) (float64, bool) {
 
 // ratioTo is ratio with any column as the base.
 func (d *Data) ratioTo(row rows.Row, c, to Column) (float64, bool) {
+	if row.Base != "" {
+		return d.ratioInRounds(row, c)
+	}
 	var ratios []float64
 	if !row.Own {
 		for i := range d.Runs {
@@ -170,6 +173,29 @@ func (d *Data) ratioTo(row rows.Row, c, to Column) (float64, bool) {
 		return d.ratioOfMedians(row, c, to)
 	}
 	return rows.Median(ratios), true
+}
+
+// ratioInRounds is the ratio of a row to its base row: the median of that in each round, in which the two follow each other. Their
+// own medians may be of different rounds, between which the machine has changed by more than the rows differ.
+func (d *Data) ratioInRounds(row rows.Row, c Column) (float64, bool) {
+	type round struct{ run, round int }
+	values := func(id string) map[round]float64 {
+		found := map[round]float64{}
+		for _, r := range d.Results {
+			if r.Row == id && (Column{r.System, r.Way}) == c && !r.Unsupported && r.Error == "" {
+				found[round{r.Run, r.Round}] = r.Value
+			}
+		}
+		return found
+	}
+	var ratios []float64
+	base := values(row.Base)
+	for in, value := range values(row.ID) {
+		if base[in] != 0 {
+			ratios = append(ratios, value/base[in])
+		}
+	}
+	return rows.Median(ratios), len(ratios) > 0
 }
 
 // run is d with the results of one run only, which counts from 1.
@@ -188,11 +214,8 @@ func (d *Data) ratioOfMedians(row rows.Row, c, to Column) (float64, bool) {
 		return v.value, true
 	}
 	base := d.cell(row.ID, to)
-	if row.Base != "" {
-		base = d.cell(row.Base, c)
-	}
 	// Memory and restart are measured once for a system, not for each of its ways.
-	if base.n == 0 && row.Base == "" {
+	if base.n == 0 {
 		base = d.cell(row.ID, Column{to.System, "http"})
 	}
 	if base.n == 0 || base.value == 0 {

@@ -43,8 +43,8 @@ func example() *Data {
 	for _, at := range []string{"put-at-1000", "put-at-2000"} {
 		add("etcd", "go", at, 10)
 	}
-	add("trivet", "go", "put-at-1000", 1000)
-	add("trivet", "go", "put-at-2000", 790)
+	add("trivet", "go", "put-at-1000", 1000, 2000, 500) // the machine changes from round to round
+	add("trivet", "go", "put-at-2000", 700, 1580, 450)
 	d.Results = append(d.Results,
 		rows.Result{System: "etcd", Way: "http", Row: "watch", Round: 1, Unsupported: true},
 		rows.Result{System: "trivet", Way: "go", Row: "watch", Round: 1, Error: "it\nbroke"})
@@ -64,7 +64,7 @@ func TestRatios(t *testing.T) {
 		{"put-1", "go", 0.7, false},        //
 		{"memory", "http", 0.6, false},     // to the one way that it was measured by
 		{"snapshot", "go", 1.05, true},     // to nothing
-		{"put-at-2000", "go", 0.79, false}, // to itself with fewer keys
+		{"put-at-2000", "go", 0.79, false}, // to itself with fewer keys, round by round
 	} {
 		for _, row := range d.Rows {
 			if row.ID != test.row {
@@ -94,7 +94,7 @@ func TestTargets(t *testing.T) {
 	text := example().Targets()
 	require.Contains(t, text, "| put, 64 callers | 2.5× | ≥ 2.5× | yes | 7.999× | ≥ 8.0× | no |")
 	require.Contains(t, text, "| put, 1 caller | 0.28× | ≤ 0.28× | yes | 0.70× | ≤ 0.28× | no |")
-	require.Contains(t, text, "to that at the fewest keys | – | ≥ 0.85× | not measured | 0.79× | ≥ 0.85× | no |")
+	require.Contains(t, text, "to that at the fewest keys in the same round | – | ≥ 0.85× | not measured | 0.79× | ≥ 0.85× | no |")
 }
 
 func TestTargetsBesideRedis(t *testing.T) {

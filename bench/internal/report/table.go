@@ -57,7 +57,7 @@ func (d *Data) Targets() string {
 		}
 		title := row.Title
 		if row.Base != "" {
-			title += ", to that at the fewest keys"
+			title += ", to that at the fewest keys in the same round"
 		}
 		fmt.Fprintf(&b, "| %s |", title)
 		for _, way := range []string{"http", "go", "nethttp", "etcd"} {
