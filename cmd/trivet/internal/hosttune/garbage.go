@@ -2,6 +2,7 @@ package hosttune
 
 import (
 	"context"
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -13,9 +14,9 @@ import (
 // of what lives in the heap. The runtime's own share, 100 %, is twice the memory
 // for a node that holds a gigabyte of keys, whether it is busy or not; a small one
 // has a busy node collect all the time. So a node that does little has the small
-// one, and where collecting takes more than a few percent of the processors, the
-// share grows up to the runtime's own: no more processor time goes there than
-// did. The share is a matter of this process alone; no answer depends on it.
+// one, and where collecting would take more than a few percent of the processors, the
+// share grows up to the runtime's own. The share is a matter of this process alone; no
+// answer depends on it.
 //
 // Where GOGC or GOMEMLIMIT is set, the runtime does as it says, and nothing here.
 const (
@@ -32,11 +33,12 @@ const (
 	busyGarbage = 128 << 20
 	// mostFreeGarbage bounds the share that comes of freeGarbage.
 	mostFreeGarbage = 400
-	// busyCollecting and idleCollecting are the parts of the processors' time that
-	// collecting took, above which the share grows, and below which it shrinks. Up to
-	// busyGarbage, which is not much, a quarter of each will do (frugal).
-	busyCollecting, idleCollecting = 0.04, 0.01
-	frugal                         = 4
+	// busyCollecting is the part of the processors' time that collecting is to take at most, and
+	// frugalCollecting that part up to busyGarbage, which is not much.
+	busyCollecting, frugalCollecting = 0.02, 0.005
+	// rateKept is how much of a node's rate of allocation still counts a look later, so that
+	// a short lull does not start a collection.
+	rateKept = 0.9
 	// idleAllocation is how many bytes a second a node allocates at most that does
 	// nothing, and quietLooks how many looks in a row make it idle.
 	idleAllocation = 1 << 20
@@ -69,7 +71,7 @@ func BoundGarbage(ctx context.Context, restoring, started func() bool) {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
-	share := garbageShare{percent: leastGarbage}
+	var share garbageShare
 	debug.SetGCPercent(startShare(heapState{}, heapState{}))
 	// The node may use fewer later on (processors.go): what collecting takes is
 	// measured by those that there are.
@@ -163,14 +165,14 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, restori
 	}
 }
 
-// garbageShare finds the share.
+// garbageShare finds the share from what a collection costs and how fast the node allocates. So
+// it is right a second after a load has begun: to find it by trial would take a large heap
+// several collections of seconds each, in every burst.
 type garbageShare struct {
-	percent int
-	// seen is the heap at the last look, and since the seconds from the last look
-	// that saw a collection, which atCollection is the heap of.
-	seen, atCollection heapState
-	since              float64
-	quiet              int // looks in a row that saw next to nothing allocated
+	seen  heapState // at the last look
+	cost  float64   // of the last collection, in seconds of processor time
+	rate  float64   // bytes a second: the most of the last looks, less by rateKept for each since
+	quiet int       // looks in a row that saw next to nothing allocated
 }
 
 // look takes what the heap is some seconds after the last look. It returns the share
@@ -178,48 +180,34 @@ type garbageShare struct {
 // and in free memory that the system does not have back: nothing collects on an idle
 // node, and the runtime gives back by and by what it has collected.
 //
-// What collecting costs is known of whole collections: those of a large heap take
-// seconds and are far apart, and to take the time between two of them for a time
-// without any would have the share swing to and fro. For the same reason it
-// is not the want of collections that makes a node idle.
+// It is not the want of collections that makes a node idle: those of a large heap are far apart.
 func (g *garbageShare) look(heap heapState, seconds float64, processors int) (percent int, giveBack bool) {
-	if g.quiet++; float64(heap.allocated-g.seen.allocated) > idleAllocation*seconds {
+	rate := float64(heap.allocated-g.seen.allocated) / seconds
+	if g.quiet++; rate > idleAllocation {
 		g.quiet = 0
 	}
 	idle := g.quiet >= quietLooks
-	g.since += seconds
-	switch {
-	case heap.collections != g.atCollection.collections:
-		g.adjust((heap.collecting-g.atCollection.collecting)/(g.since*float64(processors)), heap.live)
-		g.atCollection, g.since = heap, 0
-	case idle:
-		g.adjust(0, heap.live)
+	if g.rate = max(rate, g.rate*rateKept); idle {
+		g.rate = 0
 	}
-	g.seen = heap
+	g.saw(heap)
+
+	// If this much may gather, collecting takes that part of the processors.
+	garbageFor := func(part float64) float64 { return g.cost * g.rate / (part * float64(processors)) }
+	live := float64(max(heap.live, leastHeap))
+	garbage := max(live*leastGarbage/100, min(freeGarbage, live*mostFreeGarbage/100),
+		min(garbageFor(frugalCollecting), busyGarbage), min(garbageFor(busyCollecting), live*mostGarbage/100))
+	percent = int(math.Round(100 * garbage / live))
 	// Steps of 5, so that a heap that breathes does not set it each second.
-	free := min(mostFreeGarbage, int(100*freeGarbage/max(heap.live, 1<<20)))
-	return max(g.percent, free-free%5), idle && heap.held > heap.live+max(heap.live*leastGarbage/100, freeGarbage)
+	return percent - percent%5, idle && heap.held > heap.live+max(heap.live*leastGarbage/100, freeGarbage)
 }
 
-// saw has the next collections count from this heap on.
-func (g *garbageShare) saw(heap heapState) { g.seen, g.atCollection, g.since = heap, heap, 0 }
-
-// adjust changes the share by the part of the processors' time that collecting took, in a
-// heap where so much lives. It doubles at once and shrinks by a quarter at a time.
-func (g *garbageShare) adjust(collecting float64, live uint64) {
-	enough := int(100 * busyGarbage / max(live, leastHeap))
-	most := max(mostGarbage, enough)
-	g.percent = min(g.percent, most) // the heap has grown
-	switch {
-	case collecting > busyCollecting:
-		g.percent = min(2*g.percent, most)
-	case g.percent > enough && collecting < idleCollecting:
-		g.percent = max(3*g.percent/4, enough, leastGarbage)
-	case g.percent <= enough && frugal*collecting > busyCollecting:
-		g.percent = min(2*g.percent, enough)
-	case g.percent <= enough && frugal*collecting < idleCollecting:
-		g.percent = max(3*g.percent/4, leastGarbage)
+// saw has the next look count from this heap on.
+func (g *garbageShare) saw(heap heapState) {
+	if n := heap.collections - g.seen.collections; n > 0 {
+		g.cost = (heap.collecting - g.seen.collecting) / float64(n)
 	}
+	g.seen = heap
 }
 
 type heapState struct {

@@ -16,93 +16,71 @@ type heapOf struct {
 	heapState
 }
 
-// collect lets so many seconds pass, of which the last ends a collection that took
-// a part of them all.
-func (h *heapOf) collect(seconds int, part float64) (percent int) {
-	for i := range seconds {
-		h.allocated += 100 << 20
-		if i == seconds-1 {
-			h.collections++
-			h.collecting += part * float64(seconds)
-		}
-		percent, _ = h.look(h.heapState, 1, 1)
-	}
+// newHeap returns one whose last collection took so many seconds.
+func newHeap(live, held uint64, cost float64) *heapOf {
+	h := &heapOf{heapState: heapState{live: live, held: held, collections: 1, collecting: cost}}
+	h.saw(h.heapState)
+	return h
+}
+
+// second lets a second pass in which so many bytes are allocated.
+func (h *heapOf) second(bytes uint64) (percent int) {
+	h.allocated += bytes
+	percent, _ = h.look(h.heapState, 1, 1)
 	return percent
 }
 
 // rest lets a second pass in which nothing happens.
 func (h *heapOf) rest() (percent int, giveBack bool) { return h.look(h.heapState, 1, 1) }
 
-func newHeap(live, held uint64) *heapOf {
-	return &heapOf{garbageShare{percent: leastGarbage}, heapState{live: live, held: held}}
+// The share is right in the first second of a load, without a collection.
+func TestGarbageFollowsWhatCollectingWouldCost(t *testing.T) {
+	const mib = 1 << 20
+	for name, test := range map[string]struct {
+		live, rate uint64
+		cost       float64
+		percent    int
+	}{
+		"does little":                    {1000 * mib, 2 * mib, 1, leastGarbage},
+		"a collection every 50 s is 2 %": {1000 * mib, 12 * mib, 1, 60},
+		"busy":                           {1000 * mib, 100 * mib, 1, mostGarbage},
+		"busy, and cheap to collect":     {1000 * mib, 100 * mib, 0.01, leastGarbage},
+		"small, every 4 s is 0.5 %":      {64 * mib, 24 * mib, 0.02, 150},
+		"small and busy":                 {64 * mib, 100 * mib, 0.1, 100 * busyGarbage / (64 * mib)},
+		"small, and does little":         {32 * mib, 2 * mib, 0.01, 100 * freeGarbage / (32 * mib)},
+		"empty":                          {0, 2 * mib, 0.001, mostFreeGarbage},
+	} {
+		require.Equal(t, test.percent, newHeap(test.live, test.live, test.cost).second(test.rate), name)
+	}
 }
 
-// The least where little is done, the runtime's own where collecting takes much, and
-// as before in between.
-func TestGarbageFollowsWhatCollectingCosts(t *testing.T) {
-	h := newHeap(1<<30, 1<<30)
-	require.Equal(t, leastGarbage, h.collect(1, 0))
-	require.Equal(t, 2*leastGarbage, h.collect(1, 0.05))
-	require.Equal(t, 2*leastGarbage, h.collect(1, 0.02))
-	for range 3 {
-		h.collect(1, 0.5)
+// The cost is that of the last collections, also if a look sees several, and stays while there are none.
+func TestGarbageFollowsTheLastCollections(t *testing.T) {
+	h := newHeap(1000<<20, 1000<<20, 5)
+	h.collections, h.collecting = h.collections+2, h.collecting+2
+	for range 60 {
+		require.Equal(t, 60, h.second(12<<20))
 	}
-	require.Equal(t, mostGarbage, h.collect(1, 0.5))
-	// Collections that are far apart: what they took counts over all the time.
-	require.Equal(t, mostGarbage, h.collect(60, 0.5))
-	require.Equal(t, mostGarbage, h.collect(60, 0.02))
-	require.Equal(t, 3*mostGarbage/4, h.collect(60, 0.005))
-	for range 10 {
-		h.collect(1, 0)
-	}
-	require.Equal(t, leastGarbage, h.collect(1, 0))
+}
 
-	// A busy node with a small heap has a number of bytes, which does not grow with it.
-	h = newHeap(64<<20, 64<<20)
-	for range 10 {
-		h.collect(1, 0.5)
+// A lull starts no collection, and a burst does not keep its share for ever on a node that is never idle.
+func TestGarbageOfABurstFades(t *testing.T) {
+	h := newHeap(1000<<20, 1000<<20, 1)
+	require.Equal(t, mostGarbage, h.second(30<<20))
+	for range quietLooks - 1 {
+		require.Equal(t, mostGarbage, h.second(0))
 	}
-	require.Equal(t, 100*busyGarbage/(64<<20), h.collect(1, 0.5))
-	// It has them for less than a larger share takes, and keeps them.
-	require.Equal(t, 100*busyGarbage/(64<<20), h.collect(1, 0.005))
-	require.Less(t, h.collect(1, 0.002), 100*busyGarbage/(64<<20))
-	require.Equal(t, 100*busyGarbage/(64<<20), h.collect(1, 0.011))
-	h.live *= 4
-	require.Equal(t, mostGarbage, h.collect(1, 0.02))
-	require.Equal(t, mostGarbage, h.collect(1, 0.02))
-
-	// With less garbage collecting takes more: the share comes to rest all the same, and
-	// goes beyond those bytes where the larger part is taken alone.
-	for live := uint64(32 << 20); live < 2<<30; live += 8 << 20 {
-		for _, atFull := range []float64{0.001, 0.006, 0.009, 0.02, 0.05} { // with as much again as lives
-			h := newHeap(live, live)
-			percent, changes := leastGarbage, 0
-			for range 40 {
-				p := h.collect(1, atFull*100/float64(percent))
-				if changes++; p == percent {
-					changes = 0
-				}
-				percent = p
-			}
-			require.Zero(t, changes, "%d MiB, %g: %d %%", live>>20, atFull, percent)
-			if atFull*100/leastGarbage <= busyCollecting {
-				require.LessOrEqual(t, uint64(percent)*live/100, max(uint64(busyGarbage), live/4))
-			}
-		}
+	for range 20 {
+		h.second(2 * idleAllocation)
 	}
-
-	// A small heap is collected by bytes, whatever collecting costs.
-	require.Equal(t, mostFreeGarbage, newHeap(0, 0).collect(1, 0))
-	require.Equal(t, 75, newHeap(32<<20, 0).collect(1, 0))
-	require.Equal(t, leastGarbage, newHeap(freeGarbage*100/leastGarbage, 0).collect(1, 0))
+	require.Equal(t, leastGarbage, h.second(2*idleAllocation))
 }
 
 // Once next to nothing has been allocated for a while, and only if there is
 // something to give. A busy node whose collections are far apart is not idle: each
 // time it gives memory back its whole heap is collected.
 func TestAnIdleNodeGivesMemoryBack(t *testing.T) {
-	h := newHeap(400<<20, 501<<20)
-	h.percent = mostGarbage
+	h := newHeap(400<<20, 501<<20, 5)
 	for range 60 {
 		h.allocated += 2 * idleAllocation
 		percent, giveBack := h.rest()
@@ -115,17 +93,17 @@ func TestAnIdleNodeGivesMemoryBack(t *testing.T) {
 	}
 	percent, giveBack := h.rest()
 	require.True(t, giveBack)
-	require.Less(t, percent, mostGarbage)
+	require.Equal(t, leastGarbage, percent)
 	h.held = 500 << 20
 	_, giveBack = h.rest()
 	require.False(t, giveBack, "nothing is left to give")
 	h.held = 501 << 20
 	_, giveBack = h.rest()
 	require.True(t, giveBack, "more has gathered")
-	h.collect(1, 0)
+	h.second(2 * idleAllocation)
 	_, giveBack = h.rest()
 	require.False(t, giveBack, "it was busy a moment ago")
-	small := newHeap(1<<20, 20<<20)
+	small := newHeap(1<<20, 20<<20, 0)
 	for range 2 * quietLooks {
 		_, giveBack = small.rest()
 		require.False(t, giveBack)
