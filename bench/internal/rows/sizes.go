@@ -68,27 +68,48 @@ func (m measurement) sized(ctx context.Context, kind string, clusters []systems.
 	if !m.wants(id) {
 		return nil
 	}
-	if err := m.rest(ctx, m.system, clusters); err != nil {
-		return err
-	}
-	m.tell(ctx, id, func(ctx context.Context) (Result, error) { return m.loop(ctx, fmt.Sprintf("%s-%d", kind, sizeCallers)) })
-	return nil
+	others := slices.DeleteFunc(slices.Clone(clusters), func(c systems.Cluster) bool { return c == m.cluster })
+	m.tell(ctx, id, func(ctx context.Context) (result Result, err error) {
+		for range sizeTries {
+			if err = m.rest(ctx, m.system, clusters); err != nil {
+				break
+			}
+			var alone bool
+			alone, err = undisturbed(len(others), spentBy(others), func() (err error) {
+				result, err = m.loop(ctx, fmt.Sprintf("%s-%d", kind, sizeCallers))
+				return err
+			})
+			if alone || err != nil {
+				break
+			}
+			m.Log("%s %s %s: another cluster was busy meanwhile", m.system.Name(), m.way, id)
+		}
+		return result, err
+	})
+	return ctx.Err()
 }
 
-const (
-	// restWindow is how long servers are watched before they are said to be at rest,
-	// restCores how many processors those of a cluster may take meanwhile: with nothing to
-	// do, they have heartbeats.
-	restWindow = 3 * time.Second
-	restCores  = 0.2
-	// restAtMost is how long they are waited for.
-	restAtMost = 3 * time.Minute
-)
+// sizeTries is how often a loop is run if other clusters are busy meanwhile; the last one counts. Go collects an idle member's heap every two
+// minutes, and the seconds that this takes with many keys would count against a cluster with few.
+const sizeTries = 3
 
-// rest waits until all clusters are at rest: none has its turn while another is busy with
-// what its own has left.
-func (r *Runner) rest(ctx context.Context, s systems.System, clusters []systems.Cluster) error {
-	rested, err := atRest(ctx, len(clusters), func() (float64, error) {
+// undisturbed runs a loop, and reports whether so many other clusters, whose CPU seconds spent returns, were at rest meanwhile.
+func undisturbed(clusters int, spent func() (float64, error), loop func() error) (bool, error) {
+	began := time.Now()
+	before, err := spent()
+	if err != nil {
+		return false, err
+	}
+	if err := loop(); err != nil {
+		return false, err
+	}
+	after, err := spent()
+	return after-before <= float64(clusters)*besideCores*time.Since(began).Seconds(), err
+}
+
+// spentBy returns a function for the CPU seconds that the clusters have spent so far.
+func spentBy(clusters []systems.Cluster) func() (float64, error) {
+	return func() (float64, error) {
 		return load.CPUSeconds(func() []int {
 			var pids []int
 			for _, c := range clusters {
@@ -96,7 +117,26 @@ func (r *Runner) rest(ctx context.Context, s systems.System, clusters []systems.
 			}
 			return pids
 		})
-	})
+	}
+}
+
+const (
+	// Servers are at rest after restWindows in a row in which those of a cluster have taken at most
+	// restCores processors: with nothing to do, they have heartbeats. One window is not enough, since a
+	// member collects its garbage when it has been idle for that long.
+	restWindows = 2
+	restWindow  = 3 * time.Second
+	restCores   = 0.2
+	// besideCores is restCores during the loop of another cluster, which is longer than a window.
+	besideCores = 0.1
+	// restAtMost is how long they are waited for.
+	restAtMost = 3 * time.Minute
+)
+
+// rest waits until all clusters are at rest: none has its turn while another is busy with
+// what its own has left.
+func (r *Runner) rest(ctx context.Context, s systems.System, clusters []systems.Cluster) error {
+	rested, err := atRest(ctx, len(clusters), spentBy(clusters))
 	if err == nil && !rested {
 		r.Log("%s: still busy after %v", s.Name(), restAtMost)
 	}
@@ -112,6 +152,7 @@ func atRest(ctx context.Context, clusters int, spent func() (float64, error)) (b
 	if err != nil {
 		return false, err
 	}
+	quiet := 0
 	for began := time.Now(); time.Since(began) < restAtMost; {
 		if err := sleep(ctx, restWindow); err != nil {
 			return false, err
@@ -120,7 +161,9 @@ func atRest(ctx context.Context, clusters int, spent func() (float64, error)) (b
 		if err != nil {
 			return false, err
 		}
-		if now-before <= float64(clusters)*restCores*restWindow.Seconds() {
+		if now-before > float64(clusters)*restCores*restWindow.Seconds() {
+			quiet = 0
+		} else if quiet++; quiet == restWindows {
 			return true, nil
 		}
 		before = now

@@ -100,7 +100,15 @@ func TestAtRest(t *testing.T) {
 		rested, err := atRest(t.Context(), 1, busyFor(10*time.Second))
 		require.NoError(t, err)
 		require.True(t, rested)
-		require.Equal(t, 15*time.Second, time.Since(began), "the first window without work ends then")
+		require.Equal(t, 18*time.Second, time.Since(began), "the second window without work ends then")
+
+		began = time.Now()
+		rested, err = atRest(t.Context(), 1, func() (float64, error) { // busy from second 4 to 6
+			return min(max(time.Since(began).Seconds()-4, 0), 2), nil
+		})
+		require.NoError(t, err)
+		require.True(t, rested)
+		require.Equal(t, 12*time.Second, time.Since(began), "the window before the work does not count")
 
 		rested, err = atRest(t.Context(), 1, busyFor(time.Hour))
 		require.NoError(t, err)
@@ -108,5 +116,19 @@ func TestAtRest(t *testing.T) {
 
 		_, err = atRest(t.Context(), 1, func() (float64, error) { return 0, io.ErrUnexpectedEOF })
 		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+	})
+}
+
+func TestALoopBesideABusyClusterIsDisturbed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for seconds, want := range map[float64]bool{0.5: true, 2: false} {
+			spent := 100.0
+			alone, err := undisturbed(1, func() (float64, error) { return spent, nil }, func() error {
+				spent += seconds
+				return sleep(t.Context(), 10*time.Second)
+			})
+			require.NoError(t, err)
+			require.Equal(t, want, alone, "%g s of CPU", seconds)
+		}
 	})
 }
