@@ -39,6 +39,9 @@ const (
 	// rateKept is how much of a node's rate of allocation still counts a look later, so that
 	// a short lull does not start a collection.
 	rateKept = 0.9
+	// cheapCollection is the processor time, in seconds, up to which an idle node collects once more for the sake of its
+	// pools. Those of a larger heap are little beside it, and go with the runtime's own collection, two minutes later.
+	cheapCollection = 0.5
 	// idleAllocation is how many bytes a second a node allocates at most that does
 	// nothing, and quietLooks how many looks in a row make it idle.
 	idleAllocation = 1 << 20
@@ -99,7 +102,9 @@ func BoundGarbage(ctx context.Context, restoring, started func() bool) {
 				set = percent
 			}
 			if giveBack {
-				runtime.GC() // what lies in a sync.Pool outlives one collection
+				if share.cost < cheapCollection {
+					runtime.GC() // what lies in a sync.Pool outlives one collection
+				}
 				debug.FreeOSMemory()
 				share.saw(readHeap())
 			}
