@@ -41,7 +41,12 @@ func largeAnswer(t *testing.T, c *client.Client) {
 
 // unknownWrite returns the error of a write that was applied.
 func unknownWrite(t *testing.T, cluster *trivettest.Cluster, c *client.Client) error {
-	cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.Times(1000))
+	return failedWrite(t, cluster, c, trivettest.LoseAnswer())
+}
+
+// failedWrite returns the error of a write whose outcome the fault makes unknown.
+func failedWrite(t *testing.T, cluster *trivettest.Cluster, c *client.Client, fault trivettest.Fault) error {
+	cluster.Fail(trivettest.AnyMember, fault, trivettest.Times(1000))
 	defer cluster.Heal()
 	short, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -72,6 +77,20 @@ func TestLargeAnswersBehindAnUnknownWriteDelayNoOther(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A write that never arrived is resolved behind large answers as long as its session has room for the probe's small one.
+func TestAWriteThatNeverArrivedIsResolvedBehindLargeAnswers(t *testing.T) {
+	t.Parallel()
+	withLargeValue(t, fillingWrites, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		unknown := failedWrite(t, cluster, c, trivettest.LoseRequest())
+		for range fillingWrites {
+			largeAnswer(t, c)
+		}
+		resolved, err := c.Resolve(t.Context(), unknown)
+		require.NoError(t, err)
+		require.False(t, resolved.Applied)
+	})
 }
 
 // The slow write finds no room itself, and its own seq is what holds back the ack.

@@ -118,8 +118,7 @@ func askCluster(ctx context.Context, c *rawClient, endpoints []string, patience 
 		case m.API != "":
 			more = append(more, m.API)
 		default:
-			nowhere = append(nowhere, nodeRow{Node: m.ID, Health: healthUnreachable, member: m, Reasons: []string{
-				"no member that answers knows its address; start it, or name it in --endpoints if it runs"}})
+			nowhere = append(nowhere, nodeRow{Node: m.ID, Health: healthUnreachable, member: m, Reasons: []string{noAddress(s.Nodes, members)}})
 		}
 	}
 	s.Nodes = append(append(s.Nodes, askAll(ctx, c, more)...), nowhere...)
@@ -153,6 +152,21 @@ func askCluster(ctx context.Context, c *rawClient, endpoints []string, patience 
 	}
 	slices.SortStableFunc(s.Nodes, func(a, b nodeRow) int { return strings.Compare(a.name(), b.name()) })
 	return s
+}
+
+// noAddress returns the reason in the row of a member whose address is unknown. An endpoint that did not answer has a row too, and
+// nobody can tell whether that is the same node.
+func noAddress(asked []nodeRow, members []member) string {
+	var silent []string
+	for _, n := range asked {
+		if n.Status == nil && !slices.ContainsFunc(members, func(m member) bool { return m.API == n.Endpoint }) {
+			silent = append(silent, n.Endpoint)
+		}
+	}
+	if len(silent) == 0 {
+		return "no member that answers knows its address; start it, or name it in --endpoints if it runs"
+	}
+	return "no member that answers knows its address, which may be " + strings.Join(silent, " or ") + "; start it, or name it in --endpoints if it runs elsewhere"
 }
 
 // askAll asks all endpoints at the same time.
