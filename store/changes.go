@@ -17,8 +17,9 @@ type changeList struct {
 }
 
 // With the word that the allocator puts before memory with pointers, a block and each of its
-// arrays of versions just fit into 8 KiB, a size class of the allocator.
-const changeBlockLen = 1019
+// arrays of versions just fit into 1 KiB, a size class of the allocator. Blocks are this small
+// because each write of an entry may have to list the versions of another one.
+const changeBlockLen = 123
 
 // changeBlock has a third of its size while all of its changes have made new keys that nobody has written since, as after an import.
 type changeBlock struct {

@@ -7,9 +7,11 @@ import "math"
 // blocks: to let a slice grow to millions takes more time, for memory that is moved and touched,
 // than to read its content.
 type positions struct {
-	blocks []*[changeBlockLen]position
+	blocks []*[positionBlockLen]position
 	n      int
 }
+
+const positionBlockLen = 1024
 
 // position is that of one version: the number of its revision after the compact one, and its sub.
 // It has 32 bits for each, because a restore needs this memory only for a while.
@@ -22,17 +24,17 @@ func (p *positions) add(revision uint64, sub uint32) bool {
 	if revision > math.MaxUint32 {
 		return false
 	}
-	if p.n == len(p.blocks)*changeBlockLen {
-		p.blocks = append(p.blocks, new([changeBlockLen]position))
+	if p.n == len(p.blocks)*positionBlockLen {
+		p.blocks = append(p.blocks, new([positionBlockLen]position))
 	}
-	p.blocks[p.n/changeBlockLen][p.n%changeBlockLen] = position{uint32(revision), sub}
+	p.blocks[p.n/positionBlockLen][p.n%positionBlockLen] = position{uint32(revision), sub}
 	p.n++
 	return true
 }
 
 func (p *positions) all(yield func(position) bool) {
 	for i := range p.n {
-		if !yield(p.blocks[i/changeBlockLen][i%changeBlockLen]) {
+		if !yield(p.blocks[i/positionBlockLen][i%positionBlockLen]) {
 			return
 		}
 	}

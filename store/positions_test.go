@@ -73,7 +73,7 @@ func TestHistoryIsFilledInOrder(t *testing.T) {
 			bytes += itemBytes(c.Key(), v)
 		}
 	}
-	require.Greater(t, len(want), changeBlockLen, "the scenario")
+	require.Greater(t, len(want), positionBlockLen, "the scenario")
 	for _, i := range rand.Perm(len(want)) {
 		require.True(t, p.add(want[i].v.Mod-compact, want[i].v.Sub))
 	}
