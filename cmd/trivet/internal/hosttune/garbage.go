@@ -39,9 +39,6 @@ const (
 	// rateKept is how much of a node's rate of allocation still counts a look later, so that
 	// a short lull does not start a collection.
 	rateKept = 0.9
-	// cheapCollection is the processor time, in seconds, up to which an idle node collects once more for the sake of its
-	// pools. Those of a larger heap are little beside it, and go with the runtime's own collection, two minutes later.
-	cheapCollection = 0.5
 	// idleAllocation is how many bytes a second a node allocates at most that does
 	// nothing, and quietLooks how many looks in a row make it idle.
 	idleAllocation = 1 << 20
@@ -102,9 +99,7 @@ func BoundGarbage(ctx context.Context, restoring, started func() bool) {
 				set = percent
 			}
 			if giveBack {
-				if share.cost < cheapCollection {
-					runtime.GC() // what lies in a sync.Pool outlives one collection
-				}
+				runtime.GC() // what lies in a sync.Pool outlives one collection
 				debug.FreeOSMemory()
 				share.saw(readHeap())
 			}
@@ -145,6 +140,7 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, restori
 			return set
 		}
 		heap := read()
+		g.saw(heap)
 		percent := noCollection
 		if was := paused; !restoring() {
 			if paused = false; was {
@@ -164,7 +160,6 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, restori
 			second = heap
 		}
 		if !paused && (quiet || started()) {
-			g.saw(heap)
 			return set
 		}
 	}
@@ -203,7 +198,7 @@ func (g *garbageShare) look(heap heapState, seconds float64, processors int) (pe
 	garbage := max(live*leastGarbage/100, min(freeGarbage, live*mostFreeGarbage/100),
 		min(garbageFor(frugalCollecting), busyGarbage), min(garbageFor(busyCollecting), live*mostGarbage/100))
 	percent = int(math.Round(100 * garbage / live))
-	// Steps of 5, so that a heap that breathes does not set it each second.
+	// Steps of 5, so that it is not set each second on a node that does little.
 	return percent - percent%5, idle && heap.held > heap.live+max(heap.live*leastGarbage/100, freeGarbage)
 }
 

@@ -54,6 +54,29 @@ func TestGarbageFollowsWhatCollectingWouldCost(t *testing.T) {
 	}
 }
 
+// More processors afford more collections, and a look that comes late has seen more than a second.
+func TestGarbageCountsProcessorsAndSeconds(t *testing.T) {
+	h := newHeap(1000<<20, 1000<<20, 1)
+	h.allocated += 2 * 3 * 12 << 20
+	percent, _ := h.look(h.heapState, 2, 3)
+	require.Equal(t, 60, percent)
+}
+
+// The first collections of a start, of a small heap, say nothing about the next ones.
+func TestAStartLeavesTheCostOfItsLastCollection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer debug.SetGCPercent(debug.SetGCPercent(100))
+		var heap heapState
+		var share garbageShare
+		share.start(t.Context(), func() heapState {
+			heap.collections++
+			heap.collecting += float64(heap.collections)
+			return heap
+		}, never, func() bool { return heap.collections == 5 })
+		require.Equal(t, 5.0, share.cost)
+	})
+}
+
 // The cost is that of the last collections, also if a look sees several, and stays while there are none.
 func TestGarbageFollowsTheLastCollections(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 5)
