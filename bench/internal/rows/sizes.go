@@ -69,22 +69,10 @@ func (m measurement) sized(ctx context.Context, kind string, clusters []systems.
 		return nil
 	}
 	others := slices.DeleteFunc(slices.Clone(clusters), func(c systems.Cluster) bool { return c == m.cluster })
-	m.tell(ctx, id, func(ctx context.Context) (result Result, err error) {
-		for range sizeTries {
-			if err = m.rest(ctx, m.system, clusters); err != nil {
-				break
-			}
-			var alone bool
-			alone, err = undisturbed(len(others), spentBy(others), func() (err error) {
-				result, err = m.loop(ctx, fmt.Sprintf("%s-%d", kind, sizeCallers))
-				return err
-			})
-			if alone || err != nil {
-				break
-			}
-			m.Log("%s %s %s: another cluster was busy meanwhile", m.system.Name(), m.way, id)
-		}
-		return result, err
+	m.tell(ctx, id, func(ctx context.Context) (Result, error) {
+		return undisturbed(len(others), spentBy(others),
+			func() error { return m.rest(ctx, m.system, clusters) },
+			func() (Result, error) { return m.loop(ctx, fmt.Sprintf("%s-%d", kind, sizeCallers)) })
 	})
 	return ctx.Err()
 }
@@ -93,18 +81,34 @@ func (m measurement) sized(ctx context.Context, kind string, clusters []systems.
 // minutes, and the seconds that this takes with many keys would count against a cluster with few.
 const sizeTries = 3
 
-// undisturbed runs a loop, and reports whether so many other clusters, whose CPU seconds spent returns, were at rest meanwhile.
-func undisturbed(clusters int, spent func() (float64, error), loop func() error) (bool, error) {
-	began := time.Now()
-	before, err := spent()
-	if err != nil {
-		return false, err
+// undisturbed runs a loop after a rest, and again if so many other clusters, whose CPU seconds spent returns, were busy meanwhile. The result's
+// details say how many of the tries were disturbed, if any.
+func undisturbed(clusters int, spent func() (float64, error), rest func() error, loop func() (Result, error)) (result Result, err error) {
+	disturbed := 0
+	for ; disturbed < sizeTries; disturbed++ {
+		if err := rest(); err != nil {
+			return Result{}, err
+		}
+		began := time.Now()
+		before, err := spent()
+		if err != nil {
+			return Result{}, err
+		}
+		if result, err = loop(); err != nil {
+			return result, err
+		}
+		after, err := spent()
+		if err != nil {
+			return result, err
+		}
+		if after-before <= float64(clusters)*besideCores*time.Since(began).Seconds() {
+			break
+		}
 	}
-	if err := loop(); err != nil {
-		return false, err
+	if disturbed > 0 {
+		result.Details = map[string]float64{"disturbed_tries": float64(disturbed)}
 	}
-	after, err := spent()
-	return after-before <= float64(clusters)*besideCores*time.Since(began).Seconds(), err
+	return result, nil
 }
 
 // spentBy returns a function for the CPU seconds that the clusters have spent so far.

@@ -119,16 +119,23 @@ func TestAtRest(t *testing.T) {
 	})
 }
 
-func TestALoopBesideABusyClusterIsDisturbed(t *testing.T) {
+func TestALoopBesideABusyClusterIsRunAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for seconds, want := range map[float64]bool{0.5: true, 2: false} {
-			spent := 100.0
-			alone, err := undisturbed(1, func() (float64, error) { return spent, nil }, func() error {
-				spent += seconds
-				return sleep(t.Context(), 10*time.Second)
-			})
+		for disturbed, tries := range []int{1, 2, 3, 3} {
+			spent, rests, loops := 100.0, 0, 0
+			result, err := undisturbed(1, func() (float64, error) { return spent, nil },
+				func() error { rests++; spent += 5; return nil },
+				func() (Result, error) {
+					if spent += 0.5; loops < disturbed {
+						spent += 2
+					}
+					loops++
+					return Result{Value: float64(loops)}, sleep(t.Context(), 10*time.Second)
+				})
 			require.NoError(t, err)
-			require.Equal(t, want, alone, "%g s of CPU", seconds)
+			require.Equal(t, tries, rests)
+			require.EqualValues(t, tries, result.Value, "the last one counts")
+			require.EqualValues(t, disturbed, result.Details["disturbed_tries"])
 		}
 	})
 }
