@@ -164,9 +164,9 @@ func noAddress(asked []nodeRow, members []member) string {
 		}
 	}
 	if len(silent) == 0 {
-		return "no member that answers knows its address; start it, or name it in --endpoints if it runs"
+		return "no member that answers knows the address of its API; start it, or name it in --endpoints if it runs"
 	}
-	return "no member that answers knows its address, which may be " + strings.Join(silent, " or ") + "; start it, or name it in --endpoints if it runs elsewhere"
+	return "no member that answers knows the address of its API, which may be " + strings.Join(silent, " or ") + "; start it, or name it in --endpoints if it runs elsewhere"
 }
 
 // askAll asks all endpoints at the same time.
@@ -248,11 +248,14 @@ func (n nodeRow) cluster() string {
 // gone says which voters do not work, and what that means; "" if all do.
 func (s clusterStatus) gone() string {
 	var says []string
-	voters, gone := map[string]int{}, map[string][]string{}
+	voters, well, gone := map[string]int{}, map[string]int{}, map[string][]string{}
 	for _, n := range s.Nodes {
 		if m := n.member; m != nil && m.Role == "voter" {
 			voters[m.cluster]++
-			if n.Health == healthUnreachable || n.Health == healthFailed {
+			switch n.Health {
+			case healthOK:
+				well[m.cluster]++
+			case healthUnreachable, healthFailed:
 				gone[m.cluster] = append(gone[m.cluster], n.name())
 			}
 		}
@@ -263,6 +266,8 @@ func (s clusterStatus) gone() string {
 		switch left := all - lost; {
 		case left <= all/2:
 			what = "the others are no majority, and take no writes: start it again, or see trivet recover"
+		case well[cluster] == 0:
+			what = "none of the others is ready now; trivet status says why below its table"
 		case left-1 <= all/2:
 			what = "the others go on, and none of them may fail: start it again, or replace it"
 		}
