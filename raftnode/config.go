@@ -76,6 +76,8 @@ type Config struct {
 	// snapshot and the next, at most: members draw by chance up to a quarter less,
 	// so that not all take theirs at the same moment. After a snapshot of more than
 	// 256 MiB it is as many as that has, if those are more. Default 256 MiB.
+	// From the default up, heavy writes put a snapshot off until the log is as large
+	// as the state (store.Stats.Bytes), if the disk has room.
 	SnapshotBytes int64
 	// QueueBytes bounds the commands that wait in the queue and those that are
 	// under way; past it Propose answers OVERLOADED. Default 64 MiB.
@@ -293,7 +295,7 @@ func (c Config) withDefaults() (Config, error) {
 		v    *int64
 		def  int64
 	}{
-		{"snapshot bytes", &c.SnapshotBytes, 256 << 20},
+		{"snapshot bytes", &c.SnapshotBytes, defaultSnapshotBytes},
 		{"queue bytes", &c.QueueBytes, 64 << 20},
 		{"disk timeout", (*int64)(&c.DiskTimeout), int64(5 * time.Second)},
 		{"history", (*int64)(&c.History), int64(5 * time.Minute)},

@@ -240,7 +240,7 @@ func (n *Node) fail(err error) {
 // Close stops the member. Until the context ends it first stops gracefully: a
 // leader hands its leadership over (Resign), then new writes are refused
 // (DRAINING), and those that wait or are under way are finished; then it takes a
-// snapshot if that is worth it (snapshots.go). Then everything is closed;
+// snapshot if that is worth it (snapshotter.go). Then everything is closed;
 // what was still under way ends with outcome unknown. Close waits until no
 // goroutine and no file of the node is left, unless its disk hangs. It returns
 // why the stop was not graceful, nil if it was. Only the first call counts;

@@ -172,7 +172,7 @@ func (n *Node) openRaft(ln net.Listener) error {
 	rc.NoLegacyTelemetry = true
 	rc.ShutdownOnRemove = false
 	rc.Logger = newRaftLog(n.log, &n.raftQuiet)
-	// Snapshots are taken by bytes (snapshots.go), never by raft's count.
+	// Snapshots are taken by bytes (snapshotter.go), never by raft's count.
 	rc.SnapshotInterval = 24 * time.Hour
 	rc.SnapshotThreshold = math.MaxUint64
 	// raft blocks in its main loop if this is full; followLeadership reads

@@ -98,40 +98,6 @@ func TestSnapshotsAreStaggered(t *testing.T) {
 	require.Greater(t, len(at), 3)
 }
 
-// TestALargeSnapshotPutsOffTheNext: until as much was applied as it has bytes, whether this
-// member took it or got it, while one that is less than large has nothing to say.
-func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
-	const limit, large = 1 << 20, 4 * largeSnapshot
-	after := func(s *snapshotter) (bytes int64) {
-		for due := false; !due; bytes, due = s.due() {
-			s.applied(limit / 8)
-		}
-		return bytes
-	}
-	s := newSnapshotter(limit)
-	require.LessOrEqual(t, after(s), int64(limit))
-	for _, size := range []int64{large, largeSnapshot, large} {
-		bytes, _ := s.due()
-		s.taken(bytes, size)
-		most := int64(limit)
-		if size > largeSnapshot {
-			most = size
-		}
-		before := after(s)
-		require.LessOrEqual(t, before, most)
-		require.GreaterOrEqual(t, before, 3*most/4)
-		require.False(t, s.late(), "while the next is written there is time")
-		s.applied(int(most + most/4))
-		require.True(t, s.late())
-	}
-	s.restored(large)
-	require.GreaterOrEqual(t, after(s), int64(3*large/4))
-
-	s = newSnapshotter(2 * large)
-	s.restored(large)
-	require.GreaterOrEqual(t, after(s), int64(3*large/2), "who wants fewer has fewer")
-}
-
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }

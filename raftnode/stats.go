@@ -82,6 +82,9 @@ type Stats struct {
 	SnapshotBytes                       int64
 	// SnapshotCopiedBytes counts what snapshots have copied from the one before, because it had not changed.
 	SnapshotCopiedBytes uint64
+	// BytesSinceSnapshot is the size of the entries that were applied after the newest snapshot, which a start would apply again.
+	// It also begins at 0 after a snapshot that has failed.
+	BytesSinceSnapshot int64
 
 	// Confirmations counts the read index rounds of the leader that succeeded,
 	// ConfirmationsFailed the others; Asks and AsksFailed the requests of a
@@ -257,6 +260,7 @@ func (n *Node) Stats() Stats {
 			s.Voters++
 		}
 	}
+	s.BytesSinceSnapshot, _ = n.snapshots.due()
 	s.DiskFree, s.DiskSize = n.space.Bytes()
 
 	lead, st := q.Counted()

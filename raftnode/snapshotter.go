@@ -1,0 +1,272 @@
+package raftnode
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"trivet/store"
+)
+
+// snapshotter decides when this member takes a snapshot: once it has applied a
+// given number of bytes since the last one. raft counts entries, of which one
+// may hold a command or a thousand.
+//
+// What a snapshot costs grows with the state, and not with what was written: one of
+// ten million keys takes ten seconds of a core. So a large one waits for as much log as
+// it has bytes itself (span), and under heavy writes for more (waitForLull). The price is
+// more log to apply after a crash.
+//
+// All members apply the same, and would take their snapshots at the same moment,
+// with nobody left to do the work. So each draws by chance how much less than
+// the number it waits for, up to a quarter.
+type snapshotter struct {
+	wake  chan struct{} // has room for one
+	limit int64
+
+	mu         sync.Mutex
+	patient    bool  // it may wait for a lull: whoever has lowered the limit wants a short log
+	size       int64 // of the newest snapshot
+	next       int64 // of span, for the next snapshot
+	bytes      int64 // applied since the last snapshot
+	putOff     int64 // how many of them were applied before the lull that the next has waited for
+	restoreErr error // why the last restore failed
+	stopping   bool  // the snapshot that is taken is the node's last
+}
+
+func newSnapshotter(limit int64) *snapshotter {
+	s := &snapshotter{limit: limit, patient: limit >= defaultSnapshotBytes, wake: make(chan struct{}, 1)}
+	s.draw(0)
+	return s
+}
+
+// defaultSnapshotBytes is the default of Config.SnapshotBytes.
+const defaultSnapshotBytes = 256 << 20
+
+// largeSnapshot is the size above which a snapshot puts off the next. Below it is as
+// the configuration says: that is two million keys or more, and soon written.
+const largeSnapshot = 256 << 20
+
+// span is how much is applied between two snapshots at most.
+func (s *snapshotter) span() int64 {
+	if s.size > largeSnapshot {
+		return max(s.limit, s.size)
+	}
+	return s.limit
+}
+
+// draw draws when the next snapshot is due, after one of size bytes.
+func (s *snapshotter) draw(size int64) {
+	s.size, s.putOff = size, 0
+	s.next = s.span() - rand.N(s.span()/4+1)
+}
+
+func (s *snapshotter) applied(bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes += int64(bytes)
+	if s.bytes >= s.next {
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// restored is told when the state was replaced by a snapshot of size bytes.
+func (s *snapshotter) restored(size int64) {
+	s.mu.Lock()
+	s.bytes = 0
+	s.draw(size)
+	s.mu.Unlock()
+}
+
+func (s *snapshotter) failed(err error) {
+	s.mu.Lock()
+	s.restoreErr = err
+	s.mu.Unlock()
+}
+
+func (s *snapshotter) lastError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.restoreErr
+}
+
+// taken resets the count to what was applied since the snapshot began. The newest has
+// size bytes now.
+func (s *snapshotter) taken(before, size int64) {
+	s.mu.Lock()
+	s.bytes = max(0, s.bytes-before) // the state may have been replaced meanwhile
+	s.draw(size)
+	s.mu.Unlock()
+}
+
+// late says, while a snapshot is taken, that there is no time to give way: what has
+// been applied since would be enough for another, or the node waits for it to stop.
+func (s *snapshotter) late() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stopping || s.bytes-s.putOff >= 2*s.span()
+}
+
+// last says whether a node that stops is to take a snapshot first.
+func (s *snapshotter) last(stateBytes uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopping = s.bytes >= s.limit/stopShare && stateBytes <= maxStopBytes
+	return s.stopping
+}
+
+// due returns what was applied since the last snapshot, and whether that is
+// enough for another.
+func (s *snapshotter) due() (bytes int64, due bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bytes, s.bytes >= s.next
+}
+
+// Writes are heavy while heavyLog bytes or more are applied in each lullWindow: some 8,000 small puts a second. The window outlasts a collection or an election.
+const (
+	lullWindow = 3 * time.Second
+	heavyLog   = 3 << 20
+)
+
+// waitForLull puts off a snapshot that is due while writes are heavy, or until done is closed. Many small keys make a small file that takes
+// long to write, and by span alone a node under full load would spend a third of its time on that. Under lighter writes it has the
+// time, and a short log is worth more. state returns Stats.Bytes of the store, and free the room on the disk.
+//
+// Only a lull excuses what was applied meanwhile. Without one the snapshot is mostly late, and does not rest: beside a full load that
+// ends it in half the time, and writes are about as slow either way while it lasts.
+func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64) {
+	window := time.NewTicker(lullWindow)
+	defer window.Stop()
+	before, _ := s.due()
+	for s.mayWait(state(), free()) {
+		select {
+		case <-window.C:
+		case <-done:
+			return
+		}
+		now, _ := s.due()
+		if now-before < heavyLog { // also if the state was replaced
+			s.mu.Lock()
+			s.putOff = max(0, s.bytes-s.next)
+			s.mu.Unlock()
+			return
+		}
+		before = now
+	}
+}
+
+// mayWait says whether the log may grow further: to the size of the state, less the share that was drawn, and only while the disk has
+// room for the snapshot and to spare.
+func (s *snapshotter) mayWait(state, free uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	most := float64(state) * float64(s.next) / float64(s.span())
+	return s.patient && float64(s.bytes) < most && free >= 2*state
+}
+
+// takeSnapshots runs until the node stops.
+func (n *Node) takeSnapshots() {
+	for {
+		select {
+		case <-n.snapshots.wake:
+		case <-n.ctx.Done():
+			return
+		}
+		if _, due := n.snapshots.due(); due {
+			n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes)
+		}
+		before, due := n.snapshots.due()
+		if !due || n.ctx.Err() != nil {
+			continue
+		}
+		n.reuseLogFiles()
+		start := time.Now()
+		err := n.snapshot()
+		switch {
+		case err == nil:
+			n.counters.snapshots.took(start)
+		case n.ctx.Err() == nil:
+			n.counters.snapshotFailures.Add(1)
+			n.log.Warn("no snapshot was taken; it is tried again as the log grows", "error", err)
+		}
+		n.snapshots.taken(before, n.snaps.bytes.Load())
+	}
+}
+
+func (n *Node) stateBytes() uint64 { return n.store.Stats().Bytes }
+
+// freeBytes is the room in the data folder; 0 if that is not known.
+func (n *Node) freeBytes() uint64 {
+	free, _ := n.space.Bytes()
+	return free
+}
+
+// reuseLogFiles has the log keep the files that the next snapshots free, once the level says that nobody can go back to the
+// first release anyway.
+func (n *Node) reuseLogFiles() {
+	if n.storage.reuseLogFiles == nil || n.store.Level() < store.LevelEtcd {
+		return
+	}
+	if err := n.storage.reuseLogFiles(); err != nil {
+		n.log.Warn("the log makes new files instead of using old ones again; it is tried again with the next snapshot", "error", err)
+		return
+	}
+	n.storage.reuseLogFiles = nil
+}
+
+// A node that stops takes a snapshot if that is soon done and saves the next
+// start more: to apply a log takes three times as long as to read a snapshot of
+// what came of it, and whoever stops a node is mostly about to start it again.
+const (
+	// stopShare is how much of SnapshotBytes must have been applied since the last
+	// one: less is applied again in a moment.
+	stopShare = 16
+	// maxStopBytes is the largest state, by Stats.Bytes, that is written: a second
+	// or two. A larger one would not be written in the time that a stop has.
+	maxStopBytes = 512 << 20
+)
+
+// snapshotLast takes a node's last snapshot, until the context ends. Nothing rests
+// on it: without it the next start applies more of the log.
+func (n *Node) snapshotLast(ctx context.Context) {
+	if !n.snapshots.last(n.stateBytes()) {
+		return
+	}
+	taken := make(chan error, 1)
+	start := time.Now()
+	go func() { taken <- n.snapshot() }() // ends with raft, if not before
+	select {
+	case err := <-taken:
+		if err != nil {
+			n.log.Info("no snapshot was taken before the stop", "error", err)
+			return
+		}
+		n.counters.snapshots.took(start)
+	case <-ctx.Done():
+		n.log.Info("the snapshot before the stop was given up", "after", time.Since(start))
+	}
+}
+
+// snapshot takes one now, and drops the log before it but for a quarter of
+// SnapshotBytes, so that a follower that was away shortly needs no snapshot.
+func (n *Node) snapshot() error {
+	rc := n.raft.ReloadableConfig()
+	rc.TrailingLogs = n.logs.Trailing(n.cfg.SnapshotBytes / 4)
+	if err := n.raft.ReloadConfig(rc); err != nil {
+		return err
+	}
+	done := make(chan error, 1)
+	f := n.raft.Snapshot()
+	go func() { done <- f.Error() }()
+	select {
+	case err := <-done:
+		return err
+	case <-n.raftStopped:
+		return errStopped // the future may hang
+	}
+}

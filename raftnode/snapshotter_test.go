@@ -1,0 +1,156 @@
+package raftnode
+
+import (
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/disk"
+)
+
+// TestALargeSnapshotPutsOffTheNext: until as much was applied as it has bytes, whether this
+// member took it or got it, while one that is less than large has nothing to say.
+func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
+	const limit, large = 1 << 20, 4 * largeSnapshot
+	after := func(s *snapshotter) (bytes int64) {
+		for due := false; !due; bytes, due = s.due() {
+			s.applied(limit / 8)
+		}
+		return bytes
+	}
+	s := newSnapshotter(limit)
+	require.LessOrEqual(t, after(s), int64(limit))
+	for _, size := range []int64{large, largeSnapshot, large} {
+		bytes, _ := s.due()
+		s.taken(bytes, size)
+		most := int64(limit)
+		if size > largeSnapshot {
+			most = size
+		}
+		before := after(s)
+		require.LessOrEqual(t, before, most)
+		require.GreaterOrEqual(t, before, 3*most/4)
+		require.False(t, s.late(), "while the next is written there is time")
+		s.applied(int(most + most/4))
+		require.True(t, s.late())
+	}
+	s.restored(large)
+	require.GreaterOrEqual(t, after(s), int64(3*large/4))
+
+	s = newSnapshotter(2 * large)
+	s.restored(large)
+	require.GreaterOrEqual(t, after(s), int64(3*large/2), "who wants fewer has fewer")
+}
+
+func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
+	const (
+		limit = defaultSnapshotBytes
+		heavy = 8 << 20 // a second
+		state = 4 * limit
+		full  = 3 * limit / heavy * time.Second // until the log is as large as the state
+	)
+	always := func(rate int) func(time.Duration) int { return func(time.Duration) int { return rate } }
+	until := func(end time.Duration) func(time.Duration) int {
+		return func(at time.Duration) int {
+			if at < end {
+				return heavy
+			}
+			return 1000
+		}
+	}
+	for _, c := range []struct {
+		name               string
+		limit, state, free int64
+		rate               func(at time.Duration) int
+		stops              time.Duration
+		least, most        time.Duration
+		late               bool
+	}{
+		{name: "without end", limit: limit, state: state, free: 10 * state, rate: always(heavy), least: full, most: full + lullWindow, late: true},
+		{name: "until a lull", limit: limit, state: state, free: 10 * state, rate: until(time.Minute), least: time.Minute, most: time.Minute + 2*lullWindow},
+		{name: "light writes", limit: limit, state: state, free: 10 * state, rate: always(heavyLog / 4), most: lullWindow},
+		{name: "a stall of a second is no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
+			rate: func(at time.Duration) int { return int(at/time.Second) % 2 * heavy }},
+		{name: "until the disk is short of room", limit: limit, state: state, free: 2*state + 10*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + lullWindow},
+		{name: "until the node stops", limit: limit, state: state, free: 10 * state, rate: always(heavy), stops: time.Second, least: time.Second, most: time.Second},
+		{name: "the room is not known", limit: limit, state: state, rate: always(heavy)},
+		{name: "a small state", limit: limit, state: limit, free: 10 * state, rate: always(heavy)},
+		{name: "a lowered limit", limit: limit - 1, state: state, free: 10 * state, rate: always(heavy)},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSnapshotter(c.limit)
+				s.next = c.limit
+				s.applied(int(c.limit))
+				began, stopped, done := time.Now(), make(chan struct{}), make(chan struct{})
+				defer close(done)
+				if c.stops > 0 {
+					time.AfterFunc(c.stops, func() { close(stopped) })
+				}
+				go func() {
+					for next := time.Second / 2; ; next = time.Second { // between two looks
+						select {
+						case <-time.After(next):
+							s.applied(c.rate(time.Since(began)))
+						case <-done:
+							return
+						}
+					}
+				}()
+				s.waitForLull(stopped, func() uint64 { return uint64(c.state) }, func() uint64 {
+					bytes, _ := s.due()
+					return uint64(max(0, c.free-(bytes-c.limit)))
+				})
+				require.GreaterOrEqual(t, time.Since(began), c.least)
+				require.LessOrEqual(t, time.Since(began), c.most)
+				require.Equal(t, c.late, s.late())
+
+				// The next one has no excuse left.
+				bytes, _ := s.due()
+				s.taken(bytes, 0)
+				s.applied(int(2 * c.limit))
+				require.True(t, s.late())
+			})
+		})
+	}
+}
+
+// Members wait for different amounts under heavy writes too.
+func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
+	const state = 8 * defaultSnapshotBytes
+	s := newSnapshotter(defaultSnapshotBytes)
+	s.next = defaultSnapshotBytes * 3 / 4
+	s.applied(state*3/4 - 1)
+	require.True(t, s.mayWait(state, 2*state))
+	s.applied(1)
+	require.False(t, s.mayWait(state, 2*state))
+}
+
+// A member takes no snapshot during heavy writes, takes one after them without another write, and says how much log is behind it.
+func TestSimASnapshotWaitsForALull(t *testing.T) {
+	const valueBytes, keys, overwritten = 256 << 10, 64, 40
+	runSim(t, 1, func(c *Config) { c.SnapshotBytes = 1 << 20 }, func(s *sim) {
+		n, value := s.leader(), string(make([]byte, valueBytes))
+		write := func(keys int) {
+			for i := range keys {
+				require.Nil(t, simPut(n, strconv.Itoa(i), value, time.Second))
+				time.Sleep(200 * time.Millisecond) // virtual
+			}
+		}
+		write(keys)
+		n.snapshots.mu.Lock()
+		n.snapshots.patient, n.space = true, disk.SpaceOf(s.t.TempDir())
+		n.snapshots.mu.Unlock()
+		taken := n.Stats().SnapshotSeconds.Count
+
+		write(overwritten)
+		require.Equal(t, taken, n.Stats().SnapshotSeconds.Count)
+		require.Greater(t, n.Stats().BytesSinceSnapshot, int64(overwritten*valueBytes))
+		time.Sleep(2 * lullWindow) // virtual
+		require.Equal(t, taken+1, n.Stats().SnapshotSeconds.Count)
+		require.Less(t, n.Stats().BytesSinceSnapshot, int64(valueBytes))
+	})
+}
