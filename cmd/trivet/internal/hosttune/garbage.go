@@ -35,7 +35,7 @@ const (
 	mostFreeGarbage = 400
 	// busyCollecting is the part of the processors' time that collecting is to take at most, and
 	// frugalCollecting that part up to busyGarbage, which is not much.
-	busyCollecting, frugalCollecting = 0.02, 0.005
+	busyCollecting, frugalCollecting = 0.01, 0.005
 	// rateKept is how much of a node's rate of allocation still counts a look later, so that
 	// a short lull does not start a collection.
 	rateKept = 0.9
@@ -65,9 +65,19 @@ const (
 	leastHeap = 4 << 20
 )
 
-// BoundGarbage sets the share until the context ends. restoring says whether the node
-// restores a snapshot, started whether it has started; one that does nothing has, too.
-func BoundGarbage(ctx context.Context, restoring, started func() bool) {
+// Phase is how far a node's start has come.
+type Phase int
+
+// The phases. Opening comes both before and after Restoring.
+const (
+	Opening    Phase = iota // it reads and checks its folder, which allocates little however long it takes
+	Restoring               // it restores a snapshot
+	CatchingUp              // it applies the log, or waits for other members
+	Started
+)
+
+// BoundGarbage sets the share until the context ends. A node that is CatchingUp and does nothing counts as Started.
+func BoundGarbage(ctx context.Context, phase func() Phase) {
 	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
@@ -77,7 +87,7 @@ func BoundGarbage(ctx context.Context, restoring, started func() bool) {
 	// measured by those that there are.
 	all := runtime.GOMAXPROCS(0)
 	go func() {
-		set := share.start(ctx, readHeap, restoring, started)
+		set := share.start(ctx, readHeap, phase)
 		if ctx.Err() != nil {
 			return
 		}
@@ -122,7 +132,7 @@ func startShare(heap, restored heapState) int {
 // start sets the share of a node that starts until it has, and returns what it set
 // last. The share is of what the last collection found, so it is set anew soon after
 // each.
-func (g *garbageShare) start(ctx context.Context, read func() heapState, restoring, started func() bool) int {
+func (g *garbageShare) start(ctx context.Context, read func() heapState, phase func() Phase) int {
 	tick := time.NewTicker(startEvery)
 	defer tick.Stop()
 	second := read() // the heap at the beginning of this one
@@ -139,10 +149,10 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, restori
 			}
 			return set
 		}
-		heap := read()
+		now, heap := phase(), read()
 		g.saw(heap)
 		percent := noCollection
-		if was := paused; !restoring() {
+		if was := paused; now != Restoring {
 			if paused = false; was {
 				restored = heap
 			}
@@ -159,7 +169,7 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, restori
 			quiet = heap.allocated-second.allocated < idleAllocation
 			second = heap
 		}
-		if !paused && (quiet || started()) {
+		if now == Started || now == CatchingUp && quiet {
 			return set
 		}
 	}

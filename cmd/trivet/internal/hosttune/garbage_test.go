@@ -41,14 +41,14 @@ func TestGarbageFollowsWhatCollectingWouldCost(t *testing.T) {
 		cost       float64
 		percent    int
 	}{
-		"does little":                    {1000 * mib, 2 * mib, 1, leastGarbage},
-		"a collection every 50 s is 2 %": {1000 * mib, 12 * mib, 1, 60},
-		"busy":                           {1000 * mib, 100 * mib, 1, mostGarbage},
-		"busy, and cheap to collect":     {1000 * mib, 100 * mib, 0.01, leastGarbage},
-		"small, every 4 s is 0.5 %":      {64 * mib, 24 * mib, 0.02, 150},
-		"small and busy":                 {64 * mib, 100 * mib, 0.1, 100 * busyGarbage / (64 * mib)},
-		"small, and does little":         {32 * mib, 2 * mib, 0.01, 100 * freeGarbage / (32 * mib)},
-		"empty":                          {0, 2 * mib, 0.001, mostFreeGarbage},
+		"does little":                     {1000 * mib, 2 * mib, 1, leastGarbage},
+		"a collection every 100 s is 1 %": {1000 * mib, 6 * mib, 1, 60},
+		"busy":                            {1000 * mib, 100 * mib, 1, mostGarbage},
+		"busy, and cheap to collect":      {1000 * mib, 100 * mib, 0.01, leastGarbage},
+		"small, every 4 s is 0.5 %":       {64 * mib, 24 * mib, 0.02, 150},
+		"small and busy":                  {64 * mib, 100 * mib, 0.1, 100 * busyGarbage / (64 * mib)},
+		"small, and does little":          {32 * mib, 2 * mib, 0.01, 100 * freeGarbage / (32 * mib)},
+		"empty":                           {0, 2 * mib, 0.001, mostFreeGarbage},
 	} {
 		require.Equal(t, test.percent, newHeap(test.live, test.live, test.cost).second(test.rate), name)
 	}
@@ -57,7 +57,7 @@ func TestGarbageFollowsWhatCollectingWouldCost(t *testing.T) {
 // More processors afford more collections, and a look that comes late has seen more than a second.
 func TestGarbageCountsProcessorsAndSeconds(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 1)
-	h.allocated += 2 * 3 * 12 << 20
+	h.allocated += 2 * 3 * 6 << 20
 	percent, _ := h.look(h.heapState, 2, 3)
 	require.Equal(t, 60, percent)
 }
@@ -72,7 +72,7 @@ func TestAStartLeavesTheCostOfItsLastCollection(t *testing.T) {
 			heap.collections++
 			heap.collecting += float64(heap.collections)
 			return heap
-		}, never, func() bool { return heap.collections == 5 })
+		}, func() Phase { return startedIf(heap.collections == 4) })
 		require.Equal(t, 5.0, share.cost)
 	})
 }
@@ -82,7 +82,7 @@ func TestGarbageFollowsTheLastCollections(t *testing.T) {
 	h := newHeap(1000<<20, 1000<<20, 5)
 	h.collections, h.collecting = h.collections+2, h.collecting+2
 	for range 60 {
-		require.Equal(t, 60, h.second(12<<20))
+		require.Equal(t, 60, h.second(6<<20))
 	}
 }
 
@@ -160,10 +160,15 @@ func TestGarbageBehindASnapshotIsBounded(t *testing.T) {
 }
 
 // never: no snapshot is restored.
-func never() bool { return false }
+func startedIf(is bool) Phase {
+	if is {
+		return Started
+	}
+	return CatchingUp
+}
 
 // Nothing is collected while a snapshot is restored, and the start is not over, however
-// little is allocated meanwhile.
+// little is allocated meanwhile, or while the files are checked before.
 func TestNothingIsCollectedWhileASnapshotIsRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := debug.SetGCPercent(100)
@@ -175,12 +180,17 @@ func TestNothingIsCollectedWhileASnapshotIsRestored(t *testing.T) {
 		}
 		heap := heapState{objects: 1 << 30}
 		began := time.Now()
-		restoring := func() bool {
-			d := time.Since(began)
-			require.True(t, d <= startEvery || percent() == -1)
-			return d < 5*time.Second
+		phase := func() Phase {
+			switch d := time.Since(began); {
+			case d < 3*time.Second:
+				return Opening
+			case d < 5*time.Second:
+				require.True(t, d <= 3*time.Second || percent() == -1)
+				return Restoring
+			}
+			return Started
 		}
-		last := (&garbageShare{}).start(t.Context(), func() heapState { return heap }, restoring, func() bool { return true })
+		last := (&garbageShare{}).start(t.Context(), func() heapState { return heap }, phase)
 		require.Equal(t, 5*time.Second, time.Since(began))
 		require.Equal(t, startShare(heap, heap), last)
 		require.Equal(t, last, percent())
@@ -195,29 +205,29 @@ func TestGarbageOfAStartEnds(t *testing.T) {
 		var heap heapState
 		read := func() heapState { return heap }
 		looks := 0
-		(&garbageShare{}).start(t.Context(), read, never, func() bool { looks++; return looks == 7 })
+		(&garbageShare{}).start(t.Context(), read, func() Phase { looks++; return startedIf(looks == 7) })
 		require.Equal(t, 7, looks)
 
 		// It allocates for three seconds, and then no more than an idle node does.
 		began := time.Now()
-		(&garbageShare{}).start(t.Context(), read, never, func() bool {
+		(&garbageShare{}).start(t.Context(), read, func() Phase {
 			if time.Since(began) < 3*time.Second {
 				heap.allocated += idleAllocation
 			}
-			return false
+			return CatchingUp
 		})
 		require.Equal(t, 4*time.Second, time.Since(began))
 
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		looks = 0
-		(&garbageShare{}).start(ctx, read, never, func() bool { looks++; return false })
+		(&garbageShare{}).start(ctx, read, func() Phase { looks++; return CatchingUp })
 		require.LessOrEqual(t, looks, 1)
 
 		// A node that is told to stop while it restores collects again.
 		ctx, cancel = context.WithTimeout(t.Context(), 3*startEvery+startEvery/2)
 		defer cancel()
-		require.Equal(t, leastGarbage, (&garbageShare{}).start(ctx, read, func() bool { return true }, func() bool { return false }))
+		require.Equal(t, leastGarbage, (&garbageShare{}).start(ctx, read, func() Phase { return Restoring }))
 		require.Equal(t, leastGarbage, debug.SetGCPercent(100))
 	})
 }
