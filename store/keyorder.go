@@ -22,7 +22,7 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 		return nil, nil, corruptf("record %d, a version of revision %d: %s", in.records-1, m.ModRevision, what)
 	}
 	switch {
-	case hasUnknown(m):
+	case m.HasUnknown():
 		return bad("a field is not known")
 	case len(key) == 0 || len(key) > MaxKeyBytes:
 		return bad("the key's length")

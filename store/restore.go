@@ -219,32 +219,45 @@ func corruptf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrSnapshotCorrupt}, args...)...)
 }
 
-// next reads the next record into m, replacing all its fields.
-func (in *snapshotReader) next(m *trivetpb.SnapshotRecord) error {
+// nextBytes returns the bytes of the next record, which are valid until more is read.
+func (in *snapshotReader) nextBytes() ([]byte, error) {
+	// Nearly all are whole in the buffer, and need no copy. Neither Peek nor Discard can fail on what is there.
+	buffered, _ := in.in.Peek(in.in.Buffered())
+	if size, n := binary.Uvarint(buffered); n > 0 && size <= uint64(len(buffered)-n) {
+		_, _ = in.in.Discard(n + int(size))
+		return buffered[n:][:size], nil
+	}
 	size, err := binary.ReadUvarint(in.in)
 	if err != nil {
-		return fmt.Errorf("the length of record %d: %w", in.records, err)
+		return nil, fmt.Errorf("the length of record %d: %w", in.records, err)
 	}
 	if size > maxRecordBytes {
-		return corruptf("record %d has %d bytes", in.records, size)
+		return nil, corruptf("record %d has %d bytes", in.records, size)
 	}
 	if uint64(cap(in.buf)) < size {
 		in.buf = make([]byte, max(size, 4096))
 	}
-	in.buf = in.buf[:size]
-	if _, err := io.ReadFull(in.in, in.buf); err != nil {
-		return fmt.Errorf("record %d: %w", in.records, err)
+	if _, err := io.ReadFull(in.in, in.buf[:size]); err != nil {
+		return nil, fmt.Errorf("record %d: %w", in.records, err)
+	}
+	return in.buf[:size], nil
+}
+
+// next reads the next record into m, replacing all its fields.
+func (in *snapshotReader) next(m *trivetpb.SnapshotRecord) error {
+	record, err := in.nextBytes()
+	if err != nil {
+		return err
 	}
 	// The decoder reuses an existing version, and the memory of its key and value. That saves
-	// allocating these and the two messages around them for millions of records.
-	version, reuse := m.Record.(*trivetpb.SnapshotRecord_Version)
-	m.Reset()
-	if reuse {
+	// allocating these and the two messages around them for millions of records. Reset would also
+	// prepare the messages for reflection.
+	if version, ok := m.Record.(*trivetpb.SnapshotRecord_Version); ok {
 		v := version.Version
-		key, value := v.Key[:0], v.Value[:0]
-		v.Reset()
-		v.Key, v.Value = key, value
-		m.Record = version
+		*v = trivetpb.SnapshotVersion{Key: v.Key[:0], Value: v.Value[:0]}
+		*m = trivetpb.SnapshotRecord{Record: version}
+	} else {
+		m.Reset()
 	}
 	// A backup that is nested too deeply is refused from the level on where all members do so.
 	// Below that level, some members may have restored it, and then their snapshots have it too.
@@ -252,10 +265,10 @@ func (in *snapshotReader) next(m *trivetpb.SnapshotRecord) error {
 	if in.bounds.strict {
 		decode = m.UnmarshalVT
 	}
-	if err := decode(in.buf); err != nil {
+	if err := decode(record); err != nil {
 		return fmt.Errorf("record %d: %w", in.records, err)
 	}
-	if hasUnknown(m) {
+	if m.HasUnknown() {
 		return corruptf("record %d has a field that is not known", in.records)
 	}
 	in.records++
