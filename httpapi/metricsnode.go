@@ -118,7 +118,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	counter("trivet_snapshot_copied_bytes_total", "Bytes that snapshots have copied from the one before, because their keys had not changed.", func(f *nodeFigures) uint64 { return f.SnapshotCopiedBytes })
 	counter("trivet_snapshot_failures_total", "Snapshots that could not be taken.", func(f *nodeFigures) uint64 { return f.SnapshotFailures })
 	counter("trivet_snapshots_restored_total", "Times that the state was replaced by a snapshot, at the start or by the leader's.", func(f *nodeFigures) uint64 { return f.SnapshotsRestored })
-	gauge("trivet_log_since_snapshot_bytes", "Bytes of the entries applied since the last snapshot, or the last that failed. A start applies them again.", func(f *nodeFigures) float64 { return float64(f.BytesSinceSnapshot) })
+	gauge("trivet_log_since_snapshot_bytes", "Bytes of the entries applied since the newest snapshot. A start applies them again.", func(f *nodeFigures) float64 { return float64(f.BytesSinceSnapshot) })
 	gauge("trivet_snapshot_size_bytes", "Size of the newest snapshot on disk.", func(f *nodeFigures) float64 { return float64(f.SnapshotBytes) })
 
 	outcome := func(name, help string, done, failed func(*nodeFigures) uint64) {

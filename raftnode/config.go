@@ -74,10 +74,9 @@ type Config struct {
 	LogStore string
 	// SnapshotBytes is how many bytes of log entries are applied between one
 	// snapshot and the next, at most: members draw by chance up to a quarter less,
-	// so that not all take theirs at the same moment. After a snapshot of more than
-	// 256 MiB it is as many as that has, if those are more. Default 256 MiB.
-	// From the default up, heavy writes put a snapshot off until the log is as large
-	// as the state (store.Stats.Bytes), if the disk has room.
+	// so that not all take theirs at the same moment. Default 256 MiB.
+	// Unless it is below the default, a large state waits for more: for as much as
+	// its newest snapshot has, and under heavy writes for store.Stats.Bytes.
 	SnapshotBytes int64
 	// QueueBytes bounds the commands that wait in the queue and those that are
 	// under way; past it Propose answers OVERLOADED. Default 64 MiB.

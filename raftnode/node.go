@@ -13,7 +13,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/raftnode/internal/cpu"
-	"trivet/raftnode/internal/disk"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
@@ -66,7 +65,7 @@ type Node struct {
 	liveness     *liveness
 	introduce    introductions
 	contention   cpu.Contention
-	space        *disk.Space // of the data folder
+	space        func() (free, size uint64) // of the data folder's disk
 
 	silence silence
 	// concededUntil is until when this voter leaves an election to one that is

@@ -41,7 +41,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		store:        store.NewOfLevel(level),
 		counters:     newCounters(),
 		contention:   cpu.Contention{Tasks: cpu.OwnThreads},
-		space:        disk.SpaceOf(cfg.DataDir),
+		space:        disk.SpaceOf(cfg.DataDir).Bytes,
 		compare:      comparison{peers: map[string]peerReport{}},
 		snapshots:    newSnapshotter(cfg.SnapshotBytes),
 		beganLeading: make(chan struct{}, 1),

@@ -11,8 +11,7 @@ import (
 // in short pieces, and while the node has other work each is
 // followed by a rest of three times its length. A node that has nothing else to
 // do does not rest, and one that has rests for two minutes in all at most, or
-// until the log that the snapshot is to take the place of has grown by as much
-// again: a snapshot always ends.
+// until the log has grown too much (snapshotter.late): a snapshot always ends.
 const (
 	// pacePiece is the least work between two rests: some records and a block of
 	// the compressor.

@@ -16,7 +16,7 @@ import (
 // What a snapshot costs grows with the state, and not with what was written: one of
 // ten million keys takes ten seconds of a core. So a large one waits for as much log as
 // it has bytes itself (span), and under heavy writes for more (waitForLull). The price is
-// more log to apply after a crash.
+// more log to apply at a start. Whoever has lowered the limit wants a short log, and gets neither.
 //
 // All members apply the same, and would take their snapshots at the same moment,
 // with nobody left to do the work. So each draws by chance how much less than
@@ -26,11 +26,12 @@ type snapshotter struct {
 	limit int64
 
 	mu         sync.Mutex
-	patient    bool  // it may wait for a lull: whoever has lowered the limit wants a short log
+	patient    bool  // a large state may wait for more than the limit
 	size       int64 // of the newest snapshot
 	next       int64 // of span, for the next snapshot
-	bytes      int64 // applied since the last snapshot
-	putOff     int64 // how many of them were applied before the lull that the next has waited for
+	bytes      int64 // applied since the last snapshot, also one that has failed
+	unsaved    int64 // applied before that, since the last one that has not failed
+	putOff     int64 // how many of bytes were applied between being due and the lull
 	restoreErr error // why the last restore failed
 	stopping   bool  // the snapshot that is taken is the node's last
 }
@@ -48,9 +49,9 @@ const defaultSnapshotBytes = 256 << 20
 // the configuration says: that is two million keys or more, and soon written.
 const largeSnapshot = 256 << 20
 
-// span is how much is applied between two snapshots at most.
+// span is how much is applied at most until the next snapshot is due.
 func (s *snapshotter) span() int64 {
-	if s.size > largeSnapshot {
+	if s.patient && s.size > largeSnapshot {
 		return max(s.limit, s.size)
 	}
 	return s.limit
@@ -77,7 +78,7 @@ func (s *snapshotter) applied(bytes int) {
 // restored is told when the state was replaced by a snapshot of size bytes.
 func (s *snapshotter) restored(size int64) {
 	s.mu.Lock()
-	s.bytes = 0
+	s.bytes, s.unsaved = 0, 0
 	s.draw(size)
 	s.mu.Unlock()
 }
@@ -94,17 +95,27 @@ func (s *snapshotter) lastError() error {
 	return s.restoreErr
 }
 
-// taken resets the count to what was applied since the snapshot began. The newest has
-// size bytes now.
-func (s *snapshotter) taken(before, size int64) {
+// ended resets the count to what was applied since a snapshot began. The newest has size bytes now.
+func (s *snapshotter) ended(before, size int64, err error) {
 	s.mu.Lock()
-	s.bytes = max(0, s.bytes-before) // the state may have been replaced meanwhile
+	defer s.mu.Unlock()
+	before = min(before, s.bytes) // the state may have been replaced meanwhile
+	s.bytes -= before
+	if s.unsaved += before; err == nil {
+		s.unsaved = 0
+	}
 	s.draw(size)
-	s.mu.Unlock()
+}
+
+// behind returns what was applied since the newest snapshot.
+func (s *snapshotter) behind() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unsaved + s.bytes
 }
 
 // late says, while a snapshot is taken, that there is no time to give way: what has
-// been applied since would be enough for another, or the node waits for it to stop.
+// been applied since it was due, but for the wait for a lull that came, would be enough for another. Or the node waits for it to stop.
 func (s *snapshotter) late() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,7 +135,7 @@ func (s *snapshotter) last(stateBytes uint64) bool {
 func (s *snapshotter) due() (bytes int64, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.bytes, s.bytes >= s.next
+	return s.bytes, s.bytes >= s.next && !s.stopping
 }
 
 // Writes are heavy while heavyLog bytes or more are applied in each lullWindow: some 8,000 small puts a second. The window outlasts a collection or an election.
@@ -137,13 +148,14 @@ const (
 // long to write, and by span alone a node under full load would spend a third of its time on that. Under lighter writes it has the
 // time, and a short log is worth more. state returns Stats.Bytes of the store, and free the room on the disk.
 //
-// Only a lull excuses what was applied meanwhile. Without one the snapshot is mostly late, and does not rest: beside a full load that
+// A snapshot that has waited for a whole span more and found no lull is late, and does not rest: beside a full load that
 // ends it in half the time, and writes are about as slow either way while it lasts.
 func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64) {
 	window := time.NewTicker(lullWindow)
 	defer window.Stop()
 	before, _ := s.due()
-	for s.mayWait(state(), free()) {
+	first := state() // new keys add more to it than to the log, which would never catch up
+	for s.mayWait(min(first, state()), free()) {
 		select {
 		case <-window.C:
 		case <-done:
@@ -166,7 +178,7 @@ func (s *snapshotter) mayWait(state, free uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	most := float64(state) * float64(s.next) / float64(s.span())
-	return s.patient && float64(s.bytes) < most && free >= 2*state
+	return s.patient && float64(s.unsaved+s.bytes) < most && free >= 2*state
 }
 
 // takeSnapshots runs until the node stops.
@@ -177,12 +189,16 @@ func (n *Node) takeSnapshots() {
 		case <-n.ctx.Done():
 			return
 		}
+		woke := time.Now()
 		if _, due := n.snapshots.due(); due {
 			n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes)
 		}
 		before, due := n.snapshots.due()
 		if !due || n.ctx.Err() != nil {
 			continue
+		}
+		if waited := time.Since(woke); waited >= 2*lullWindow {
+			n.log.Info("taking a snapshot that heavy writes have put off", "waited", waited.Round(time.Second), "log_bytes", n.snapshots.behind())
 		}
 		n.reuseLogFiles()
 		start := time.Now()
@@ -194,16 +210,16 @@ func (n *Node) takeSnapshots() {
 			n.counters.snapshotFailures.Add(1)
 			n.log.Warn("no snapshot was taken; it is tried again as the log grows", "error", err)
 		}
-		n.snapshots.taken(before, n.snaps.bytes.Load())
+		n.snapshots.ended(before, n.snaps.bytes.Load(), err)
 	}
 }
 
 func (n *Node) stateBytes() uint64 { return n.store.Stats().Bytes }
 
-// freeBytes is the room in the data folder; 0 if that is not known.
+// freeBytes is the room in the data folder, but for the disk's last tenth, at which people are alerted; 0 if that is not known.
 func (n *Node) freeBytes() uint64 {
-	free, _ := n.space.Bytes()
-	return free
+	free, size := n.space()
+	return free - min(free, size/10)
 }
 
 // reuseLogFiles has the log keep the files that the next snapshots free, once the level says that nobody can go back to the

@@ -7,14 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"trivet/raftnode/internal/disk"
 )
 
 // TestALargeSnapshotPutsOffTheNext: until as much was applied as it has bytes, whether this
 // member took it or got it, while one that is less than large has nothing to say.
 func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
-	const limit, large = 1 << 20, 4 * largeSnapshot
+	const limit, large = defaultSnapshotBytes, 4 * largeSnapshot
 	after := func(s *snapshotter) (bytes int64) {
 		for due := false; !due; bytes, due = s.due() {
 			s.applied(limit / 8)
@@ -25,7 +23,7 @@ func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
 	require.LessOrEqual(t, after(s), int64(limit))
 	for _, size := range []int64{large, largeSnapshot, large} {
 		bytes, _ := s.due()
-		s.taken(bytes, size)
+		s.ended(bytes, size, nil)
 		most := int64(limit)
 		if size > largeSnapshot {
 			most = size
@@ -43,6 +41,10 @@ func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
 	s = newSnapshotter(2 * large)
 	s.restored(large)
 	require.GreaterOrEqual(t, after(s), int64(3*large/2), "who wants fewer has fewer")
+
+	s = newSnapshotter(limit / 2)
+	s.restored(large)
+	require.LessOrEqual(t, after(s), int64(limit/2), "who wants more has more")
 }
 
 func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
@@ -50,7 +52,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 		limit = defaultSnapshotBytes
 		heavy = 8 << 20 // a second
 		state = 4 * limit
-		full  = 3 * limit / heavy * time.Second // until the log is as large as the state
+		full  = 3 * limit / heavy * time.Second // from the limit until the log is as large as the state
 	)
 	always := func(rate int) func(time.Duration) int { return func(time.Duration) int { return rate } }
 	until := func(end time.Duration) func(time.Duration) int {
@@ -65,11 +67,14 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 		name               string
 		limit, state, free int64
 		rate               func(at time.Duration) int
-		stops              time.Duration
+		grows              bool // the state, faster than the log
+		stops, restored    time.Duration
 		least, most        time.Duration
 		late               bool
 	}{
 		{name: "without end", limit: limit, state: state, free: 10 * state, rate: always(heavy), least: full, most: full + lullWindow, late: true},
+		{name: "new keys", limit: limit, state: state, grows: true, free: 10 * state, rate: always(heavy), least: full, most: full + lullWindow, late: true},
+		{name: "until the state is replaced", limit: limit, state: state, free: 10 * state, rate: always(heavy), restored: time.Second, least: lullWindow, most: lullWindow},
 		{name: "until a lull", limit: limit, state: state, free: 10 * state, rate: until(time.Minute), least: time.Minute, most: time.Minute + 2*lullWindow},
 		{name: "light writes", limit: limit, state: state, free: 10 * state, rate: always(heavyLog / 4), most: lullWindow},
 		{name: "a stall of a second is no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
@@ -90,6 +95,9 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 				if c.stops > 0 {
 					time.AfterFunc(c.stops, func() { close(stopped) })
 				}
+				if c.restored > 0 {
+					time.AfterFunc(c.restored, func() { s.restored(0) })
+				}
 				go func() {
 					for next := time.Second / 2; ; next = time.Second { // between two looks
 						select {
@@ -100,17 +108,21 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 						}
 					}
 				}()
-				s.waitForLull(stopped, func() uint64 { return uint64(c.state) }, func() uint64 {
-					bytes, _ := s.due()
-					return uint64(max(0, c.free-(bytes-c.limit)))
-				})
+				s.waitForLull(stopped, func() uint64 {
+					if c.grows {
+						return uint64(c.state + 2*(s.behind()-c.limit))
+					}
+					return uint64(c.state)
+				}, func() uint64 { return uint64(max(0, c.free-(s.behind()-c.limit))) })
 				require.GreaterOrEqual(t, time.Since(began), c.least)
 				require.LessOrEqual(t, time.Since(began), c.most)
 				require.Equal(t, c.late, s.late())
+				s.applied(int(c.limit))
+				require.Equal(t, c.restored == 0, s.late(), "enough for another has come while it was written")
 
 				// The next one has no excuse left.
 				bytes, _ := s.due()
-				s.taken(bytes, 0)
+				s.ended(bytes, 0, nil)
 				s.applied(int(2 * c.limit))
 				require.True(t, s.late())
 			})
@@ -129,28 +141,75 @@ func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
 	require.False(t, s.mayWait(state, 2*state))
 }
 
-// A member takes no snapshot during heavy writes, takes one after them without another write, and says how much log is behind it.
-func TestSimASnapshotWaitsForALull(t *testing.T) {
-	const valueBytes, keys, overwritten = 256 << 10, 64, 40
-	runSim(t, 1, func(c *Config) { c.SnapshotBytes = 1 << 20 }, func(s *sim) {
-		n, value := s.leader(), string(make([]byte, valueBytes))
-		write := func(keys int) {
-			for i := range keys {
-				require.Nil(t, simPut(n, strconv.Itoa(i), value, time.Second))
-				time.Sleep(200 * time.Millisecond) // virtual
-			}
-		}
-		write(keys)
-		n.snapshots.mu.Lock()
-		n.snapshots.patient, n.space = true, disk.SpaceOf(s.t.TempDir())
-		n.snapshots.mu.Unlock()
-		taken := n.Stats().SnapshotSeconds.Count
+// What a snapshot has failed to save still counts, so its retry is not put off as long again.
+func TestAFailedSnapshotLeavesTheLogBehind(t *testing.T) {
+	const state = 4 * defaultSnapshotBytes
+	s := newSnapshotter(defaultSnapshotBytes)
+	s.applied(state + 1)
+	s.ended(state, 0, errStopped)
+	_, due := s.due()
+	require.False(t, due, "it is not tried again at once")
+	require.EqualValues(t, state+1, s.behind())
+	require.False(t, s.mayWait(state, 10*state))
+	s.ended(1, 0, nil)
+	require.Zero(t, s.behind())
 
-		write(overwritten)
-		require.Equal(t, taken, n.Stats().SnapshotSeconds.Count)
-		require.Greater(t, n.Stats().BytesSinceSnapshot, int64(overwritten*valueBytes))
-		time.Sleep(2 * lullWindow) // virtual
-		require.Equal(t, taken+1, n.Stats().SnapshotSeconds.Count)
-		require.Less(t, n.Stats().BytesSinceSnapshot, int64(valueBytes))
-	})
+	s.applied(state)
+	s.ended(state, 0, errStopped)
+	s.restored(0)
+	require.Zero(t, s.behind())
+}
+
+func TestNoSnapshotIsDueBesideTheLast(t *testing.T) {
+	s := newSnapshotter(1 << 20)
+	s.applied(1 << 20)
+	require.True(t, s.last(0))
+	_, due := s.due()
+	require.False(t, due)
+}
+
+// A member takes no snapshot during heavy writes, and says how much log is behind its newest.
+func TestSimASnapshotWaitsForALull(t *testing.T) {
+	const valueBytes, keys, overwritten, diskSize = 256 << 10, 32, 20, 1 << 40
+	for _, c := range []struct {
+		name string
+		free uint64
+		then func(s *sim, n *Node, taken func() uint64)
+	}{
+		{"a lull", diskSize, func(s *sim, n *Node, taken func() uint64) {
+			require.Zero(s.t, taken())
+			require.Greater(s.t, n.Stats().BytesSinceSnapshot, int64(overwritten*valueBytes))
+			time.Sleep(2 * lullWindow) // virtual
+			require.EqualValues(s.t, 1, taken())
+			require.Less(s.t, n.Stats().BytesSinceSnapshot, int64(valueBytes))
+		}},
+		{"a crash", diskSize, func(s *sim, n *Node, taken func() uint64) {
+			began := time.Now()
+			s.crash(n.ID())
+			require.Less(s.t, time.Since(began), lullWindow/10, "the wait holds up no stop")
+			require.Zero(s.t, taken())
+		}},
+		{"a disk near its last tenth", diskSize/10 + keys*valueBytes, func(s *sim, _ *Node, taken func() uint64) {
+			require.Greater(s.t, taken(), uint64(2))
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			runSim(t, 1, func(c *Config) { c.SnapshotBytes = 1 << 20 }, func(s *sim) {
+				n, value := s.leader(), string(make([]byte, valueBytes))
+				write := func(keys int) {
+					for i := range keys {
+						require.Nil(s.t, simPut(n, strconv.Itoa(i), value, time.Second))
+						time.Sleep(200 * time.Millisecond) // virtual
+					}
+				}
+				write(keys)
+				n.snapshots.mu.Lock()
+				n.snapshots.patient, n.space = true, func() (uint64, uint64) { return c.free, diskSize }
+				n.snapshots.mu.Unlock()
+				before := n.Stats().SnapshotSeconds.Count
+				write(overwritten)
+				c.then(s, n, func() uint64 { return n.Stats().SnapshotSeconds.Count - before })
+			})
+		})
+	}
 }

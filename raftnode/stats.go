@@ -83,7 +83,6 @@ type Stats struct {
 	// SnapshotCopiedBytes counts what snapshots have copied from the one before, because it had not changed.
 	SnapshotCopiedBytes uint64
 	// BytesSinceSnapshot is the size of the entries that were applied after the newest snapshot, which a start would apply again.
-	// It also begins at 0 after a snapshot that has failed.
 	BytesSinceSnapshot int64
 
 	// Confirmations counts the read index rounds of the leader that succeeded,
@@ -260,8 +259,8 @@ func (n *Node) Stats() Stats {
 			s.Voters++
 		}
 	}
-	s.BytesSinceSnapshot, _ = n.snapshots.due()
-	s.DiskFree, s.DiskSize = n.space.Bytes()
+	s.BytesSinceSnapshot = n.snapshots.behind()
+	s.DiskFree, s.DiskSize = n.space()
 
 	lead, st := q.Counted()
 	s.Pending, s.PendingBytes = st.Pending, st.PendingBytes

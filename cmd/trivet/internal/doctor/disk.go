@@ -75,6 +75,7 @@ func short(d time.Duration) time.Duration {
 }
 
 // Space compares the free space with what the member may need: its log and three snapshots. snapshotBytes is --snapshot-bytes.
+// The longer log of a member under heavy writes does not count: it takes that only if there is room.
 func Space(dir string, snapshotBytes int64) []Finding {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(existing(dir), &s); err != nil {
@@ -98,7 +99,7 @@ func Space(dir string, snapshotBytes int64) []Finding {
 	})
 	needed := max(snapshotBytes, newest)*5/4 + 3*newest - used
 	free := int64(s.Bavail) * int64(s.Bsize)
-	findings := []Finding{judged("disk space", fmt.Sprintf("%s free; log and snapshots may take %s more", bytes(free), bytes(max(needed, 0))),
+	findings := []Finding{judged("disk space", fmt.Sprintf("%s free; log and snapshots may need %s more", bytes(free), bytes(max(needed, 0))),
 		free < needed, "make space, or use a larger disk: a member whose disk is full stops")}
 	if s.Files > 0 {
 		findings = append(findings, judged("inodes", fmt.Sprintf("%d free (at least 1000)", s.Ffree), s.Ffree < 1000, "delete small files on that file system"))

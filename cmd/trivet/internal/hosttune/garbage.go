@@ -14,7 +14,7 @@ import (
 // of what lives in the heap. The runtime's own share, 100 %, is twice the memory
 // for a node that holds a gigabyte of keys, whether it is busy or not; a small one
 // has a busy node collect all the time. So a node that does little has the small
-// one, and where collecting would take more than a few percent of the processors, the
+// one, and where collecting would take more than a percent of the processors, the
 // share grows up to the runtime's own. The share is a matter of this process alone; no
 // answer depends on it.
 //

@@ -159,7 +159,6 @@ func TestGarbageBehindASnapshotIsBounded(t *testing.T) {
 	}
 }
 
-// never: no snapshot is restored.
 func startedIf(is bool) Phase {
 	if is {
 		return Started
