@@ -134,8 +134,8 @@
 //   - watch.go, watchrun.go (one node after the other), watchshare.go (watches of the same keys),
 //     watchframes.go.
 //   - cache.go, cachesync.go (how fresh it is), cacheindex.go.
-//   - pool.go (with poolrequest.go), poolmember.go, poolownership.go, poolroute.go, poolview.go,
-//     poolleave.go: pools of instances.
+//   - pool.go (with poolrequest.go), poolmember.go, poolownership.go, poolroute.go (with
+//     poolroutebody.go), poolview.go, poolleave.go: pools of instances.
 //
 // The way of a call to a node and back:
 //

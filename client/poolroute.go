@@ -1,14 +1,13 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httputil"
 	"strconv"
+	"sync/atomic"
 	"time"
 )
 
@@ -26,9 +25,6 @@ const (
 	// routeQuiet: if no request was forwarded to a leaving instance for this long, the others know
 	// that it is leaving.
 	routeQuiet = 250 * time.Millisecond
-	// routeBody is the longest body that is kept to be sent again. A request with a longer one is
-	// sent once.
-	routeBody = 256 << 10
 )
 
 type ownershipKey struct{}
@@ -54,13 +50,15 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // If an owner breaks off, the request is sent again if nothing of it was sent, or if a repeat does
 // no harm. That is so for GET, HEAD and OPTIONS, and for requests with an Idempotency-Key, which
 // the service must pass on with its writes. Such a harmless request is also sent again if its owner
-// does not answer and meanwhile loses the partition. Otherwise the answer is 502. It is 503 if the
-// partition had no owner for 15 s.
+// does not answer and meanwhile loses the partition. A body of more than 256 KiB is not kept: it is
+// sent when the owner has accepted the request, or after 1 s, and never again. Otherwise the answer
+// is 502. It is 503 if the partition had no owner for 15 s.
 func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) http.Handler {
 	transport := &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
-		MaxIdleConnsPerHost: 64,
-		IdleConnTimeout:     time.Minute,
+		DialContext:           (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
+		MaxIdleConnsPerHost:   64,
+		IdleConnTimeout:       time.Minute,
+		ExpectContinueTimeout: routeContinue,
 	}
 	// A leaving instance may close its connections at any moment, so each request to it gets a new
 	// one.
@@ -97,9 +95,8 @@ type routing struct {
 	w                http.ResponseWriter
 	r                *http.Request
 	key              string
-	// body is the request's body, if bodyKept is set: it was short enough to be kept.
-	body     []byte
-	bodyKept bool
+	// body is nil until the request is forwarded.
+	body *routedBody
 }
 
 func (t *routing) serve() {
@@ -108,7 +105,7 @@ func (t *routing) serve() {
 	for {
 		if own, ok := t.m.Owner(t.r.Context(), t.key); ok {
 			defer own.Done()
-			t.next.ServeHTTP(t.w, t.request().WithContext(context.WithValue(own.Context(), ownershipKey{}, own)))
+			t.serveAs(own)
 			return
 		}
 		owner, changed := t.m.ownerOf(t.key)
@@ -135,49 +132,32 @@ func (t *routing) serve() {
 	}
 }
 
-// request returns the request, with its body from the beginning.
-func (t *routing) request() *http.Request {
-	if t.bodyKept {
-		r := t.r.Clone(t.r.Context())
-		r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(t.body)), nil }
-		r.Body, _ = r.GetBody()
-		return r
+// serveAs serves the request here.
+func (t *routing) serveAs(own *Ownership) {
+	r := t.r
+	if t.body != nil {
+		r, _ = t.body.lendTo(r)
+	} else if r.Header.Get(routeHeader) != "" {
+		askForBody(r)
 	}
-	return t.r
-}
-
-// keepBody reads the body if it is short.
-func (t *routing) keepBody() error {
-	if t.bodyKept || t.r.ContentLength > routeBody {
-		return nil
-	}
-	b, err := io.ReadAll(io.LimitReader(t.r.Body, routeBody+1))
-	if err != nil {
-		return err
-	}
-	if len(b) <= routeBody {
-		t.body, t.bodyKept = b, true
-		return nil
-	}
-	rest := t.r.Body
-	t.r.Body = struct {
-		io.Reader
-		io.Closer
-	}{io.MultiReader(bytes.NewReader(b), rest), rest}
-	return nil
+	t.next.ServeHTTP(t.w, r.WithContext(context.WithValue(own.Context(), ownershipKey{}, own)))
 }
 
 var errNotOwner = errors.New("the instance does not own the partition")
 
 // forward sends the request to the owner. It returns false if the request should be tried again.
 func (t *routing) forward(owner poolOwner) bool {
-	if err := t.keepBody(); err != nil {
-		http.Error(t.w, "the request did not come whole", http.StatusBadRequest)
-		return true
+	if t.body == nil {
+		var err error
+		if t.body, err = readRoutedBody(t.r); err != nil {
+			http.Error(t.w, "the request did not come whole", http.StatusBadRequest)
+			return true
+		}
 	}
-	request, repeatable := t.request(), t.bodyKept || t.r.Body == http.NoBody
-	answered := make(chan struct{}) // closed when the answer has begun
-	if repeatable && t.idempotent() {
+	request, takeBack := t.body.lendTo(t.r)
+	// Either the answer begins or the wait for it is given up, whichever sets this first.
+	var decided atomic.Bool
+	if !t.body.long() && t.idempotent() {
 		// If the owner hangs, the request waits only as long as that instance owns the partition.
 		ctx, cancel := context.WithCancelCause(request.Context())
 		defer cancel(nil)
@@ -185,8 +165,9 @@ func (t *routing) forward(owner poolOwner) bool {
 		go func() {
 			select {
 			case <-replaced:
-				cancel(errNotOwner)
-			case <-answered:
+				if decided.CompareAndSwap(false, true) {
+					cancel(errNotOwner)
+				}
 			case <-ctx.Done():
 			}
 		}()
@@ -209,10 +190,10 @@ func (t *routing) forward(owner poolOwner) bool {
 			p.Out.Header.Set(routeHeader, strconv.FormatUint(owner.token, 10))
 		},
 		ModifyResponse: func(a *http.Response) error {
-			if a.StatusCode == http.StatusMisdirectedRequest && a.Header.Get(notOwnerHeader) != "" {
+			refused := a.StatusCode == http.StatusMisdirectedRequest && a.Header.Get(notOwnerHeader) != ""
+			if refused || !decided.CompareAndSwap(false, true) {
 				return errNotOwner
 			}
-			close(answered)
 			return nil
 		},
 		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) { failed = err },
@@ -220,13 +201,16 @@ func (t *routing) forward(owner poolOwner) bool {
 	if owner.leaving {
 		proxy.Transport = t.fresh
 	}
+	if t.body.long() {
+		proxy.Transport = askingFirst{proxy.Transport}
+	}
 	proxy.ServeHTTP(t.w, request)
 	if failed == nil {
 		return true
 	}
 	var dial *net.OpError
 	unsent := errors.Is(failed, errNotOwner) || errors.As(failed, &dial) && dial.Op == "dial"
-	if t.r.Context().Err() == nil && repeatable && (unsent || t.idempotent()) {
+	if t.r.Context().Err() == nil && (unsent || t.idempotent()) && takeBack() {
 		return false
 	}
 	http.Error(t.w, "the instance that owns the partition broke off", http.StatusBadGateway)

@@ -3,10 +3,14 @@ package client_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
+	"net/http/httptrace"
+	"net/textproto"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
@@ -31,6 +36,8 @@ type routed struct {
 	breaks atomic.Int64
 	// hangs, if set, makes a request hang until its caller is gone.
 	hangs atomic.Pointer[chan struct{}]
+	// delay, if set, is called once, with the next request, before Route sees it.
+	delay atomic.Pointer[func()]
 }
 
 func startRouted(t *testing.T, p *client.Pool) *routed {
@@ -40,7 +47,14 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 	in := &routed{url: "http://" + l.Addr().String()}
 	in.PoolMember, err = p.Join(t.Context(), client.Instance{Address: l.Addr().String(), Linger: -1})
 	require.NoError(t, err)
-	in.server = &http.Server{Handler: in.Route(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	route := in.Route(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("sum") {
+			w.WriteHeader(http.StatusAccepted)
+			sum := sha256.New()
+			_, _ = io.Copy(sum, r.Body)
+			fmt.Fprintf(w, "%s %x", in.ID(), sum.Sum(nil))
+			return
+		}
 		body, _ := io.ReadAll(r.Body)
 		in.served.Add(1)
 		if hangs := in.hangs.Load(); hangs != nil {
@@ -60,7 +74,13 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 			partition = own.Partition()
 		}
 		fmt.Fprintf(w, "%s %d %d %s", in.ID(), partition, len(body), r.Header.Get("X-Forwarded-For")+r.Header.Get("X-Forwarded-Proto"))
-	}), func(r *http.Request) string { return r.URL.Query().Get("key") })}
+	}), func(r *http.Request) string { return r.URL.Query().Get("key") })
+	in.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if delay := in.delay.Swap(nil); delay != nil {
+			(*delay)()
+		}
+		route.ServeHTTP(w, r)
+	})}
 	go func() { _ = in.server.Serve(l) }()
 	t.Cleanup(func() { in.server.Close() })
 	return in
@@ -210,4 +230,65 @@ func TestRequestsFindTheirOwner(t *testing.T) {
 	}
 	stop.Store(true)
 	wg.Wait()
+}
+
+// twoRouted returns two instances, and a key that the second owns, as both know.
+func twoRouted(t *testing.T) (one, two *routed, key string) {
+	t.Helper()
+	p := pool(t, open(t, trivettest.Start(t).Config()), client.PoolSettings{Partitions: 2, Settle: -1, TTL: 30 * time.Second})
+	one, two = startRouted(t, p), startRouted(t, p)
+	require.Eventually(t, func() bool {
+		for _, key = range partitionKeys(2) {
+			if _, text := one.post(t, key, "x"); strings.HasPrefix(text, two.ID()) {
+				return true
+			}
+		}
+		return false
+	}, 20*time.Second, time.Millisecond)
+	return one, two, key
+}
+
+func TestLongBodyFollowsItsPartition(t *testing.T) {
+	client.WaitForContinue(t, time.Hour)
+	body := make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+	for name, reader := range map[string]func() io.Reader{
+		"with a length": func() io.Reader { return bytes.NewReader(body) },
+		"in chunks":     func() io.Reader { return io.MultiReader(bytes.NewReader(body)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			one, two, key := twoRouted(t)
+			requireServedBy := func(owner *routed) {
+				t.Helper()
+				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+				defer cancel()
+				ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
+					return fmt.Errorf("the caller did not ask for the answer %d", status)
+				}})
+				req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?sum&key="+key, reader())
+				require.NoError(t, err)
+				resp, err := http.DefaultClient.Do(req)
+				require.NoError(t, err)
+				defer resp.Body.Close()
+				text, err := io.ReadAll(resp.Body)
+				require.NoError(t, err)
+				require.Equal(t, fmt.Sprintf("%s %x", owner.ID(), sha256.Sum256(body)), string(text))
+			}
+			requireServedBy(two)
+
+			// The partition moves while the request is on its way.
+			drain := func() { assert.NoError(t, two.Drain(t.Context())) }
+			two.delay.Store(&drain)
+			requireServedBy(one)
+		})
+	}
+}
+
+func TestLongBodyIsSentOnlyOnce(t *testing.T) {
+	one, two, key := twoRouted(t)
+	served := two.served.Load()
+	two.breaks.Store(1)
+	status, _ := one.post(t, key, strings.Repeat("x", 1<<20), "Idempotency-Key", "k")
+	require.Equal(t, http.StatusBadGateway, status)
+	require.EqualValues(t, 1, two.served.Load()-served)
 }
