@@ -294,7 +294,7 @@ func (c Config) withDefaults() (Config, error) {
 		v    *int64
 		def  int64
 	}{
-		{"snapshot bytes", &c.SnapshotBytes, defaultSnapshotBytes},
+		{"snapshot bytes", &c.SnapshotBytes, DefaultSnapshotBytes},
 		{"queue bytes", &c.QueueBytes, 64 << 20},
 		{"disk timeout", (*int64)(&c.DiskTimeout), int64(5 * time.Second)},
 		{"history", (*int64)(&c.History), int64(5 * time.Minute)},

@@ -37,13 +37,13 @@ type snapshotter struct {
 }
 
 func newSnapshotter(limit int64) *snapshotter {
-	s := &snapshotter{limit: limit, patient: limit >= defaultSnapshotBytes, wake: make(chan struct{}, 1)}
+	s := &snapshotter{limit: limit, patient: limit >= DefaultSnapshotBytes, wake: make(chan struct{}, 1)}
 	s.draw(0)
 	return s
 }
 
-// defaultSnapshotBytes is the default of Config.SnapshotBytes.
-const defaultSnapshotBytes = 256 << 20
+// DefaultSnapshotBytes is the default of Config.SnapshotBytes. Below it, no snapshot is put off.
+const DefaultSnapshotBytes = 256 << 20
 
 // largeSnapshot is the size above which a snapshot puts off the next. Below it is as
 // the configuration says: that is two million keys or more, and soon written.
@@ -126,7 +126,7 @@ func (s *snapshotter) late() bool {
 func (s *snapshotter) last(stateBytes uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stopping = s.bytes >= s.limit/stopShare && stateBytes <= maxStopBytes
+	s.stopping = s.unsaved+s.bytes >= s.limit/stopShare && stateBytes <= maxStopBytes
 	return s.stopping
 }
 
@@ -146,39 +146,46 @@ const (
 
 // waitForLull puts off a snapshot that is due while writes are heavy, or until done is closed. Many small keys make a small file that takes
 // long to write, and by span alone a node under full load would spend a third of its time on that. Under lighter writes it has the
-// time, and a short log is worth more. state returns Stats.Bytes of the store, and free the room on the disk.
+// time, and a short log is worth more. state returns Stats.Bytes of the store, and free the room on the disk. It reports
+// whether only a lack of room has ended the wait.
 //
 // A snapshot that has waited for a whole span more and found no lull is late, and does not rest: beside a full load that
 // ends it in half the time, and writes are about as slow either way while it lasts.
-func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64) {
+func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64) (shortOfRoom bool) {
 	window := time.NewTicker(lullWindow)
 	defer window.Stop()
 	before, _ := s.due()
 	first := state() // new keys add more to it than to the log, which would never catch up
-	for s.mayWait(min(first, state()), free()) {
+	for {
+		size := min(first, state())
+		if !s.mayWait(size) {
+			return false
+		}
+		if free() < 2*size { // for the snapshot, and to spare
+			return true
+		}
 		select {
 		case <-window.C:
 		case <-done:
-			return
+			return false
 		}
 		now, _ := s.due()
 		if now-before < heavyLog { // also if the state was replaced
 			s.mu.Lock()
 			s.putOff = max(0, s.bytes-s.next)
 			s.mu.Unlock()
-			return
+			return false
 		}
 		before = now
 	}
 }
 
-// mayWait says whether the log may grow further: to the size of the state, less the share that was drawn, and only while the disk has
-// room for the snapshot and to spare.
-func (s *snapshotter) mayWait(state, free uint64) bool {
+// mayWait says whether the log may grow further: to the size of the state, less the share that was drawn.
+func (s *snapshotter) mayWait(state uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	most := float64(state) * float64(s.next) / float64(s.span())
-	return s.patient && float64(s.unsaved+s.bytes) < most && free >= 2*state
+	return s.patient && float64(s.unsaved+s.bytes) < most
 }
 
 // takeSnapshots runs until the node stops.
@@ -190,8 +197,9 @@ func (n *Node) takeSnapshots() {
 			return
 		}
 		woke := time.Now()
-		if _, due := n.snapshots.due(); due {
-			n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes)
+		if _, due := n.snapshots.due(); due && n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes) {
+			n.log.Info("the disk has no room to put off a snapshot; if heavy writes are slow, free twice the state's size and a tenth of the disk",
+				"state_bytes", n.stateBytes(), "usable_bytes", n.freeBytes())
 		}
 		before, due := n.snapshots.due()
 		if !due || n.ctx.Err() != nil {

@@ -12,7 +12,7 @@ import (
 // TestALargeSnapshotPutsOffTheNext: until as much was applied as it has bytes, whether this
 // member took it or got it, while one that is less than large has nothing to say.
 func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
-	const limit, large = defaultSnapshotBytes, 4 * largeSnapshot
+	const limit, large = DefaultSnapshotBytes, 4 * largeSnapshot
 	after := func(s *snapshotter) (bytes int64) {
 		for due := false; !due; bytes, due = s.due() {
 			s.applied(limit / 8)
@@ -49,7 +49,7 @@ func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
 
 func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 	const (
-		limit = defaultSnapshotBytes
+		limit = DefaultSnapshotBytes
 		heavy = 8 << 20 // a second
 		state = 4 * limit
 		full  = 3 * limit / heavy * time.Second // from the limit until the log is as large as the state
@@ -70,7 +70,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 		grows              bool // the state, faster than the log
 		stops, restored    time.Duration
 		least, most        time.Duration
-		late               bool
+		late, shortOfRoom  bool
 	}{
 		{name: "without end", limit: limit, state: state, free: 10 * state, rate: always(heavy), least: full, most: full + lullWindow, late: true},
 		{name: "new keys", limit: limit, state: state, grows: true, free: 10 * state, rate: always(heavy), least: full, most: full + lullWindow, late: true},
@@ -79,9 +79,9 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 		{name: "light writes", limit: limit, state: state, free: 10 * state, rate: always(heavyLog / 4), most: lullWindow},
 		{name: "a stall of a second is no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
 			rate: func(at time.Duration) int { return int(at/time.Second) % 2 * heavy }},
-		{name: "until the disk is short of room", limit: limit, state: state, free: 2*state + 10*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + lullWindow},
+		{name: "until the disk is short of room", limit: limit, state: state, free: 2*state + 10*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + lullWindow, shortOfRoom: true},
 		{name: "until the node stops", limit: limit, state: state, free: 10 * state, rate: always(heavy), stops: time.Second, least: time.Second, most: time.Second},
-		{name: "the room is not known", limit: limit, state: state, rate: always(heavy)},
+		{name: "the room is not known", limit: limit, state: state, rate: always(heavy), shortOfRoom: true},
 		{name: "a small state", limit: limit, state: limit, free: 10 * state, rate: always(heavy)},
 		{name: "a lowered limit", limit: limit - 1, state: state, free: 10 * state, rate: always(heavy)},
 	} {
@@ -108,7 +108,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 						}
 					}
 				}()
-				s.waitForLull(stopped, func() uint64 {
+				shortOfRoom := s.waitForLull(stopped, func() uint64 {
 					if c.grows {
 						return uint64(c.state + 2*(s.behind()-c.limit))
 					}
@@ -116,6 +116,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 				}, func() uint64 { return uint64(max(0, c.free-(s.behind()-c.limit))) })
 				require.GreaterOrEqual(t, time.Since(began), c.least)
 				require.LessOrEqual(t, time.Since(began), c.most)
+				require.Equal(t, c.shortOfRoom, shortOfRoom)
 				require.Equal(t, c.late, s.late())
 				s.applied(int(c.limit))
 				require.Equal(t, c.restored == 0, s.late(), "enough for another has come while it was written")
@@ -132,25 +133,26 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 
 // Members wait for different amounts under heavy writes too.
 func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
-	const state = 8 * defaultSnapshotBytes
-	s := newSnapshotter(defaultSnapshotBytes)
-	s.next = defaultSnapshotBytes * 3 / 4
+	const state = 8 * DefaultSnapshotBytes
+	s := newSnapshotter(DefaultSnapshotBytes)
+	s.next = DefaultSnapshotBytes * 3 / 4
 	s.applied(state*3/4 - 1)
-	require.True(t, s.mayWait(state, 2*state))
+	require.True(t, s.mayWait(state))
 	s.applied(1)
-	require.False(t, s.mayWait(state, 2*state))
+	require.False(t, s.mayWait(state))
 }
 
 // What a snapshot has failed to save still counts, so its retry is not put off as long again.
 func TestAFailedSnapshotLeavesTheLogBehind(t *testing.T) {
-	const state = 4 * defaultSnapshotBytes
-	s := newSnapshotter(defaultSnapshotBytes)
+	const state = 4 * DefaultSnapshotBytes
+	s := newSnapshotter(DefaultSnapshotBytes)
 	s.applied(state + 1)
 	s.ended(state, 0, errStopped)
 	_, due := s.due()
 	require.False(t, due, "it is not tried again at once")
 	require.EqualValues(t, state+1, s.behind())
-	require.False(t, s.mayWait(state, 10*state))
+	require.False(t, s.mayWait(state))
+	require.True(t, s.last(1), "a stop saves it")
 	s.ended(1, 0, nil)
 	require.Zero(t, s.behind())
 
