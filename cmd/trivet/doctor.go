@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/doctor"
+	"trivet/raftnode"
 )
 
 func newDoctor() *cobra.Command {
@@ -77,7 +78,10 @@ func examine(cmd *cobra.Command, f *clusterFlags, data string, snapshotBytes int
 	var live uint64
 	var both sync.WaitGroup
 	if data != "" {
-		both.Go(func() { disk = append([]doctor.Finding{doctor.Syncs(data)}, doctor.Space(data, snapshotBytes)...) })
+		lowered := snapshotBytes < raftnode.DefaultSnapshotBytes
+		both.Go(func() {
+			disk = append([]doctor.Finding{doctor.Syncs(data)}, doctor.Space(data, snapshotBytes, lowered)...)
+		})
 	}
 	err := f.check()
 	var endpoints []string

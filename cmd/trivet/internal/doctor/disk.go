@@ -74,9 +74,10 @@ func short(d time.Duration) time.Duration {
 	return d.Round(10 * time.Microsecond)
 }
 
-// Space compares the free space with what the member may need: its log and three snapshots. snapshotBytes is --snapshot-bytes.
+// Space compares the free space with what the member may need: its log and three snapshots. snapshotBytes is --snapshot-bytes,
+// and lowered says that it is below its default, which makes it a bound for large states too.
 // The longer log of a member under heavy writes does not count: it takes that only if there is room.
-func Space(dir string, snapshotBytes int64) []Finding {
+func Space(dir string, snapshotBytes int64, lowered bool) []Finding {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(existing(dir), &s); err != nil {
 		return nil // Syncs says why
@@ -97,7 +98,7 @@ func Space(dir string, snapshotBytes int64) []Finding {
 		}
 		return nil // what cannot be read counts as nothing
 	})
-	needed := max(snapshotBytes, newest)*5/4 + 3*newest - used
+	needed := spaceNeeded(snapshotBytes, newest, lowered) - used
 	free := int64(s.Bavail) * int64(s.Bsize)
 	findings := []Finding{judged("disk space", fmt.Sprintf("%s free; log and snapshots may need %s more", bytes(free), bytes(max(needed, 0))),
 		free < needed, "make space, or use a larger disk: a member whose disk is full stops")}
@@ -105,6 +106,15 @@ func Space(dir string, snapshotBytes int64) []Finding {
 		findings = append(findings, judged("inodes", fmt.Sprintf("%d free (at least 1000)", s.Ffree), s.Ffree < 1000, "delete small files on that file system"))
 	}
 	return findings
+}
+
+// spaceNeeded is the size of the log and of three snapshots like the newest.
+func spaceNeeded(snapshotBytes, newest int64, lowered bool) int64 {
+	log := snapshotBytes
+	if !lowered {
+		log = max(log, newest)
+	}
+	return log*5/4 + 3*newest
 }
 
 func bytes(n int64) string {

@@ -26,8 +26,10 @@ func TestSyncs(t *testing.T) {
 
 func TestSpace(t *testing.T) {
 	dir := t.TempDir()
-	for _, f := range Space(dir, 1) {
+	for _, f := range Space(dir, 1, true) {
 		require.Equal(t, OK, f.Level, f.Found)
 	}
-	require.Equal(t, Warning, Space(dir, 1<<60)[0].Level, "no disk has room for such a log")
+	require.Equal(t, Warning, Space(dir, 1<<60, false)[0].Level, "no disk has room for such a log")
+	require.EqualValues(t, 5<<30+12<<30, spaceNeeded(256<<20, 4<<30, false), "a large state waits for as much log")
+	require.EqualValues(t, 5<<20+12<<30, spaceNeeded(4<<20, 4<<30, true), "unless the flag is lowered")
 }

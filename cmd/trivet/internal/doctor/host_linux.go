@@ -133,7 +133,7 @@ func (m machine) memory(pid int, live uint64) (findings []Finding) {
 	}
 	const fixed = 200 << 20
 	if needed := live*5/2 + fixed; limit > 0 && live > 0 {
-		findings = append(findings, judged("memory", fmt.Sprintf("%s has %s; two and a half times the data and 200 MB are %s", by, bytes(int64(limit)), bytes(int64(needed))),
+		findings = append(findings, judged("memory", fmt.Sprintf("%s has %s; two and a half times the data and 200 MiB are %s", by, bytes(int64(limit)), bytes(int64(needed))),
 			needed > limit, "give it more memory, or see docs/operations.md for GOMEMLIMIT"))
 	}
 	if status := numbers(m.read("proc", strconv.Itoa(pid), "status")); len(status) > 0 {
