@@ -51,10 +51,10 @@ var (
 	// ErrNotElected says that the target stood for election and did not win in
 	// time. This node may lead on, or another one by now.
 	ErrNotElected = errors.New("the target was not elected")
+	// ErrNoSuccessor says that each voter that could take over is dead, has failed or is
+	// stopping, as when a whole cluster is stopped. It wraps ErrNotCaughtUp.
+	ErrNoSuccessor = fmt.Errorf("%w: nobody is there to take over: dead, failed or stopping", ErrNotCaughtUp)
 )
-
-// errAllGone is the end of a transfer that nobody is there to take.
-var errAllGone = fmt.Errorf("%w: nobody is there to take over: dead, failed or stopping", ErrNotCaughtUp)
 
 // TransferLeadership gives leadership to the voter named to; "" is the one with
 // the longest log of those that answer. It returns nil once this node does not
@@ -142,7 +142,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 			break
 		}
 		if gone == len(voters) {
-			return errAllGone
+			return ErrNoSuccessor
 		}
 		select {
 		case <-time.After(groupcommit.RetryPause):
@@ -340,7 +340,7 @@ func (n *Node) handOver(ctx context.Context) error {
 		if err == nil || errors.Is(err, ErrNotLeader) {
 			return nil
 		}
-		if ctx.Err() != nil || n.ctx.Err() != nil || errors.Is(err, ErrNotVoter) || errors.Is(err, errAllGone) {
+		if ctx.Err() != nil || n.ctx.Err() != nil || errors.Is(err, ErrNotVoter) || errors.Is(err, ErrNoSuccessor) {
 			return err
 		}
 		n.log.Debug("leadership was not handed over yet", "error", err)

@@ -242,8 +242,8 @@ func (n *Node) fail(err error) {
 // snapshot if that is worth it (snapshotter.go). Then everything is closed;
 // what was still under way ends with outcome unknown. Close waits until no
 // goroutine and no file of the node is left, unless its disk hangs. It returns
-// why the stop was not graceful, nil if it was. Only the first call counts;
-// later ones wait for it.
+// why the stop was not graceful, nil if it was: ErrNoSuccessor only if
+// nothing else went wrong. Only the first call counts; later ones wait for it.
 func (n *Node) Close(ctx context.Context) error {
 	n.failMu.Lock()
 	again := n.stopping
@@ -261,14 +261,10 @@ func (n *Node) Close(ctx context.Context) error {
 		// leader, and so does what comes.
 		err = n.Resign(ctx)
 		n.proposer.Close(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node is stopping"})
-		if derr := n.drain(ctx); err == nil {
-			err = derr
-		}
+		err = graver(err, n.drain(ctx))
 		// Nobody else may have been able to lead meanwhile.
 		if n.leads() != 0 && len(n.otherVoters()) > 0 {
-			if herr := n.handOver(ctx); err == nil {
-				err = herr
-			}
+			err = graver(err, n.handOver(ctx))
 		}
 	}
 	n.closeErr = err
@@ -299,7 +295,18 @@ func (n *Node) Close(ctx context.Context) error {
 	select {
 	case <-stopped:
 	case <-hung.C:
-		n.closeErr = errors.Join(errors.New("raftnode: the node did not stop; its disk seems to hang"), n.closeErr)
+		n.closeErr = graver(n.closeErr, errors.New("raftnode: the node did not stop; its disk seems to hang"))
 	}
 	return n.closeErr
+}
+
+// graver returns the errors of two steps of a stop as one. ErrNoSuccessor is in it only if there is no other.
+func graver(first, then error) error {
+	switch {
+	case then == nil || first != nil && errors.Is(then, ErrNoSuccessor):
+		return first
+	case first == nil || errors.Is(first, ErrNoSuccessor):
+		return then
+	}
+	return errors.Join(first, then)
 }

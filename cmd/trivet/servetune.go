@@ -1,0 +1,36 @@
+package main
+
+import (
+	"context"
+	"sync/atomic"
+
+	"trivet/cmd/trivet/internal/hosttune"
+	"trivet/raftnode"
+)
+
+// tuneHost adapts the garbage collector and the number of processors to the node of cfg, until the
+// context ends. Call opened with that node once it is open.
+func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.Node)) {
+	var serving atomic.Pointer[raftnode.Node]
+	var restoring atomic.Bool
+	hosttune.BoundGarbage(ctx, func() hosttune.Phase {
+		switch node := serving.Load(); {
+		case restoring.Load():
+			return hosttune.Restoring
+		case node == nil:
+			return hosttune.Opening
+		case len(node.Ready(0)) > 0:
+			return hosttune.CatchingUp
+		}
+		return hosttune.Started
+	})
+	cfg.Restoring = func(int64) (done func()) {
+		restoring.Store(true)
+		return func() { restoring.Store(false) }
+	}
+	hosttune.BoundProcessors(ctx, func() bool {
+		node := serving.Load()
+		return node != nil && !node.LogDirect()
+	})
+	return serving.Store
+}
