@@ -1,10 +1,5 @@
 package client
 
-import (
-	"testing"
-	"time"
-)
-
 // StreamConns returns the number of connections for watches.
 func (c *Client) StreamConns() int {
 	c.streams.mu.Lock()
@@ -14,11 +9,3 @@ func (c *Client) StreamConns() int {
 
 // FollowKeys is how the client itself follows the keys of a pool.
 var FollowKeys = (*Client).followKeys
-
-// WaitForContinue sets how long Route holds back a long body, until the end of a test that must not
-// be parallel.
-func WaitForContinue(t *testing.T, d time.Duration) {
-	was := routeContinue
-	routeContinue = d
-	t.Cleanup(func() { routeContinue = was })
-}

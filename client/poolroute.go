@@ -25,6 +25,9 @@ const (
 	// routeQuiet: if no request was forwarded to a leaving instance for this long, the others know
 	// that it is leaving.
 	routeQuiet = 250 * time.Millisecond
+	// routeContinue is how long a body waits for the owner's "100 Continue", if the caller waits
+	// for that too. Then it is sent anyway, as with http.DefaultTransport.
+	routeContinue = time.Second
 )
 
 type ownershipKey struct{}
@@ -40,9 +43,12 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // any instance may serve it.
 //
 // If this instance owns the partition, next serves the request; OwnershipOf finds the ownership in
-// its context. Otherwise the request is forwarded to the owner, once: no instance forwards a
-// request that was already forwarded. While a partition moves from one owner to the next, its
-// requests wait, usually for some milliseconds.
+// its context. Otherwise the request is forwarded to the owner. While a partition moves from one
+// owner to the next, its requests wait, usually for some milliseconds.
+//
+// A body of up to 256 KiB is kept: a former owner refuses the request, and it is sent to the next.
+// A longer body is streamed, as is one of unknown length with "Expect: 100-continue". It is sent
+// only once, so a former owner forwards the request itself.
 //
 // Forwarded requests have the header Trivet-Routed. The load balancer must remove it from requests
 // that come from outside.
@@ -50,9 +56,8 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // If an owner breaks off, the request is sent again if nothing of it was sent, or if a repeat does
 // no harm. That is so for GET, HEAD and OPTIONS, and for requests with an Idempotency-Key, which
 // the service must pass on with its writes. Such a harmless request is also sent again if its owner
-// does not answer and meanwhile loses the partition. A body of more than 256 KiB is not kept: it is
-// sent when the owner has accepted the request, or after 1 s, and never again. Otherwise the answer
-// is 502. It is 503 if the partition had no owner for 15 s.
+// does not answer and meanwhile loses the partition. Both need a kept body. Otherwise the answer is
+// 502. It is 503 if the partition had no owner for 15 s.
 func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) http.Handler {
 	transport := &http.Transport{
 		DialContext:           (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
@@ -109,13 +114,7 @@ func (t *routing) serve() {
 			return
 		}
 		owner, changed := t.m.ownerOf(t.key)
-		if from := t.r.Header.Get(routeHeader); from != "" {
-			if token, _ := strconv.ParseUint(from, 10, 64); owner.token > token || owner.token == token && !owner.mine {
-				t.w.Header().Set(notOwnerHeader, "true")
-				http.Error(t.w, "this instance does not own the partition", http.StatusMisdirectedRequest)
-				return
-			}
-		} else if owner.address != "" && t.forward(owner) {
+		if t.handOn(owner) {
 			return
 		}
 		retry := time.NewTimer(routeRetry)
@@ -136,11 +135,29 @@ func (t *routing) serve() {
 func (t *routing) serveAs(own *Ownership) {
 	r := t.r
 	if t.body != nil {
-		r, _ = t.body.lendTo(r)
-	} else if r.Header.Get(routeHeader) != "" {
-		askForBody(r)
+		r = t.body.in(r)
 	}
 	t.next.ServeHTTP(t.w, r.WithContext(context.WithValue(own.Context(), ownershipKey{}, own)))
+}
+
+// handOn forwards or refuses a request that this instance cannot serve. It returns false if the
+// request should wait for news about the owner.
+func (t *routing) handOn(owner poolOwner) bool {
+	from := t.r.Header.Get(routeHeader)
+	if from == "" {
+		return owner.address != "" && t.forward(owner)
+	}
+	token, _ := strconv.ParseUint(from, 10, 64)
+	switch {
+	case owner.token < token || owner.token == token && owner.mine:
+		return false // the sender knows more than this instance so far
+	case mayBeStreamed(t.r) && t.m.life.Err() == nil:
+		// With each step the token grows, so no request goes in a circle.
+		return owner.token > token && owner.address != "" && t.forward(owner)
+	}
+	t.w.Header().Set(notOwnerHeader, "true")
+	http.Error(t.w, "this instance does not own the partition", http.StatusMisdirectedRequest)
+	return true
 }
 
 var errNotOwner = errors.New("the instance does not own the partition")
@@ -154,10 +171,10 @@ func (t *routing) forward(owner poolOwner) bool {
 			return true
 		}
 	}
-	request, takeBack := t.body.lendTo(t.r)
+	request := t.body.in(t.r)
 	// Either the answer begins or the wait for it is given up, whichever sets this first.
 	var decided atomic.Bool
-	if !t.body.long() && t.idempotent() {
+	if t.body.kept() && t.idempotent() {
 		// If the owner hangs, the request waits only as long as that instance owns the partition.
 		ctx, cancel := context.WithCancelCause(request.Context())
 		defer cancel(nil)
@@ -187,6 +204,9 @@ func (t *routing) forward(owner poolOwner) bool {
 					p.Out.Header[name] = said
 				}
 			}
+			if t.body.kept() {
+				p.Out.Header.Del("Expect") // the caller has had its "100 Continue"
+			}
 			p.Out.Header.Set(routeHeader, strconv.FormatUint(owner.token, 10))
 		},
 		ModifyResponse: func(a *http.Response) error {
@@ -201,16 +221,14 @@ func (t *routing) forward(owner poolOwner) bool {
 	if owner.leaving {
 		proxy.Transport = t.fresh
 	}
-	if t.body.long() {
-		proxy.Transport = askingFirst{proxy.Transport}
-	}
 	proxy.ServeHTTP(t.w, request)
 	if failed == nil {
 		return true
 	}
 	var dial *net.OpError
-	unsent := errors.Is(failed, errNotOwner) || errors.As(failed, &dial) && dial.Op == "dial"
-	if t.r.Context().Err() == nil && (unsent || t.idempotent()) && takeBack() {
+	unsent := errors.As(failed, &dial) && dial.Op == "dial" // and nothing of the body was read
+	harmless := errors.Is(failed, errNotOwner) || t.idempotent()
+	if t.r.Context().Err() == nil && (unsent || harmless && t.body.kept()) {
 		return false
 	}
 	http.Error(t.w, "the instance that owns the partition broke off", http.StatusBadGateway)

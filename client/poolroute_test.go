@@ -48,8 +48,11 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 	in.PoolMember, err = p.Join(t.Context(), client.Instance{Address: l.Addr().String(), Linger: -1})
 	require.NoError(t, err)
 	route := in.Route(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Has("refuse") {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+			return
+		}
 		if r.URL.Query().Has("sum") {
-			w.WriteHeader(http.StatusAccepted)
 			sum := sha256.New()
 			_, _ = io.Copy(sum, r.Body)
 			fmt.Fprintf(w, "%s %x", in.ID(), sum.Sum(nil))
@@ -132,7 +135,7 @@ func TestRequestsFindTheirOwner(t *testing.T) {
 	}
 	require.Equal(t, map[string]int{one.ID(): 4, two.ID(): 4}, byOwner)
 
-	// A request that was already forwarded is not forwarded again.
+	// A short request that was already forwarded is not forwarded again.
 	var theirs string
 	for _, key := range keys {
 		if _, ok := one.Owner(canceled(), key); !ok {
@@ -237,6 +240,7 @@ func twoRouted(t *testing.T) (one, two *routed, key string) {
 	t.Helper()
 	p := pool(t, open(t, trivettest.Start(t).Config()), client.PoolSettings{Partitions: 2, Settle: -1, TTL: 30 * time.Second})
 	one, two = startRouted(t, p), startRouted(t, p)
+	two.server.SetKeepAlivesEnabled(false) // so that its end is seen as a refused connection
 	require.Eventually(t, func() bool {
 		for _, key = range partitionKeys(2) {
 			if _, text := one.post(t, key, "x"); strings.HasPrefix(text, two.ID()) {
@@ -249,38 +253,72 @@ func twoRouted(t *testing.T) (one, two *routed, key string) {
 }
 
 func TestLongBodyFollowsItsPartition(t *testing.T) {
-	client.WaitForContinue(t, time.Hour)
 	body := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
-	for name, reader := range map[string]func() io.Reader{
-		"with a length": func() io.Reader { return bytes.NewReader(body) },
-		"in chunks":     func() io.Reader { return io.MultiReader(bytes.NewReader(body)) },
+	// Each of these has the partition move while a request is on its way to the owner.
+	for name, move := range map[string]func(t *testing.T, owner *routed){
+		"the owner drains": func(t *testing.T, owner *routed) {
+			drain := func() { assert.NoError(t, owner.Drain(t.Context())) }
+			owner.delay.Store(&drain)
+		},
+		"the owner is dead": func(t *testing.T, owner *routed) {
+			require.NoError(t, owner.server.Close())
+			drained := make(chan struct{})
+			t.Cleanup(func() { <-drained })
+			go func() {
+				defer close(drained)
+				_ = owner.Drain(t.Context())
+			}()
+		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			one, two, key := twoRouted(t)
-			requireServedBy := func(owner *routed) {
-				t.Helper()
-				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-				defer cancel()
-				ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
-					return fmt.Errorf("the caller did not ask for the answer %d", status)
-				}})
-				req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?sum&key="+key, reader())
-				require.NoError(t, err)
-				resp, err := http.DefaultClient.Do(req)
-				require.NoError(t, err)
-				defer resp.Body.Close()
-				text, err := io.ReadAll(resp.Body)
-				require.NoError(t, err)
-				require.Equal(t, fmt.Sprintf("%s %x", owner.ID(), sha256.Sum256(body)), string(text))
-			}
-			requireServedBy(two)
+		for length, reader := range map[string]func() io.Reader{
+			"with a length": func() io.Reader { return bytes.NewReader(body) },
+			"in chunks":     func() io.Reader { return io.MultiReader(bytes.NewReader(body)) },
+		} {
+			t.Run(name+", "+length, func(t *testing.T) {
+				one, two, key := twoRouted(t)
+				requireServedBy := func(owner *routed) {
+					t.Helper()
+					resp, err := http.Post(one.url+"/?sum&key="+key, "text/plain", reader())
+					require.NoError(t, err)
+					defer resp.Body.Close()
+					text, err := io.ReadAll(resp.Body)
+					require.NoError(t, err)
+					require.Equal(t, fmt.Sprintf("%s %x", owner.ID(), sha256.Sum256(body)), string(text))
+				}
+				requireServedBy(two)
+				move(t, two)
+				requireServedBy(one)
+			})
+		}
+	}
+}
 
-			// The partition moves while the request is on its way.
-			drain := func() { assert.NoError(t, two.Drain(t.Context())) }
-			two.delay.Store(&drain)
-			requireServedBy(one)
-		})
+// A caller that asks first is told to continue once, and only if the owner wants the body.
+func TestTheOwnerAnswersExpectContinue(t *testing.T) {
+	one, _, key := twoRouted(t)
+	for _, c := range []struct {
+		name, query string
+		length      int64
+		want        []int
+	}{
+		{"short", "sum", 1, []int{100, 200}},
+		{"long, refused", "refuse", 1 << 20, []int{413}},
+		{"in chunks, refused", "refuse", -1, []int{413}},
+	} {
+		var got []int
+		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
+			got = append(got, status)
+			return nil
+		}})
+		req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?"+c.query+"&key="+key, bytes.NewReader(make([]byte, max(c.length, 1))))
+		require.NoError(t, err)
+		req.ContentLength = c.length
+		req.Header.Set("Expect", "100-continue")
+		resp, err := (&http.Transport{ExpectContinueTimeout: time.Minute, DisableKeepAlives: true}).RoundTrip(req)
+		require.NoError(t, err, c.name)
+		resp.Body.Close()
+		require.Equal(t, c.want, append(got, resp.StatusCode), c.name)
 	}
 }
 

@@ -51,8 +51,8 @@ var (
 	// ErrNotElected says that the target stood for election and did not win in
 	// time. This node may lead on, or another one by now.
 	ErrNotElected = errors.New("the target was not elected")
-	// ErrNoSuccessor says that each voter that could take over is dead, has failed or is
-	// stopping, as when a whole cluster is stopped. It wraps ErrNotCaughtUp.
+	// ErrNoSuccessor says that each voter that could take over is stopping, has failed or
+	// refuses connections, as when a whole cluster is stopped. It wraps ErrNotCaughtUp.
 	ErrNoSuccessor = fmt.Errorf("%w: nobody is there to take over: dead, failed or stopping", ErrNotCaughtUp)
 )
 

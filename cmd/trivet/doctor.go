@@ -22,7 +22,7 @@ import (
 
 func newDoctor() *cobra.Command {
 	var data string
-	snapshotBytes := size(256 << 20)
+	snapshotBytes := size(raftnode.DefaultSnapshotBytes)
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Find what will make a member slow, or fail",
