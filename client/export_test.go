@@ -1,5 +1,10 @@
 package client
 
+import (
+	"testing"
+	"time"
+)
+
 // StreamConns returns the number of connections for watches.
 func (c *Client) StreamConns() int {
 	c.streams.mu.Lock()
@@ -9,3 +14,11 @@ func (c *Client) StreamConns() int {
 
 // FollowKeys is how the client itself follows the keys of a pool.
 var FollowKeys = (*Client).followKeys
+
+// WaitForContinue sets how long Route waits for an owner's "100 Continue", until the end of a test
+// that must not be parallel.
+func WaitForContinue(t *testing.T, d time.Duration) {
+	was := routeContinue
+	routeContinue = d
+	t.Cleanup(func() { routeContinue = was })
+}

@@ -41,7 +41,10 @@ func (c closingShared) Run() int {
 	return code
 }
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(closingShared{m}) }
+func TestMain(m *testing.M) {
+	// A server that has refused a body waits half a second before it closes the connection.
+	goleak.VerifyTestMain(closingShared{m}, goleak.IgnoreAnyFunction("net/http.(*conn).closeWriteAndWait"))
+}
 
 // emptied removes all keys and pools of the shared cluster, and returns its endpoints.
 func emptied() ([]string, error) {

@@ -25,9 +25,6 @@ const (
 	// routeQuiet: if no request was forwarded to a leaving instance for this long, the others know
 	// that it is leaving.
 	routeQuiet = 250 * time.Millisecond
-	// routeContinue is how long a body waits for the owner's "100 Continue", if the caller waits
-	// for that too. Then it is sent anyway, as with http.DefaultTransport.
-	routeContinue = time.Second
 )
 
 type ownershipKey struct{}
@@ -46,9 +43,9 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // its context. Otherwise the request is forwarded to the owner. While a partition moves from one
 // owner to the next, its requests wait, usually for some milliseconds.
 //
-// A body of up to 256 KiB is kept: a former owner refuses the request, and it is sent to the next.
-// A longer body is streamed, as is one of unknown length with "Expect: 100-continue". It is sent
-// only once, so a former owner forwards the request itself.
+// A body of up to 256 KiB is kept, so that it can be sent again. A longer one is streamed, as is one
+// of unknown length with "Expect: 100-continue". A former owner refuses a request, and the sender
+// tries the next owner; but if the body is long or of unknown length, it forwards the request itself.
 //
 // Forwarded requests have the header Trivet-Routed. The load balancer must remove it from requests
 // that come from outside.
@@ -60,10 +57,9 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // 502. It is 503 if the partition had no owner for 15 s.
 func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) http.Handler {
 	transport := &http.Transport{
-		DialContext:           (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
-		MaxIdleConnsPerHost:   64,
-		IdleConnTimeout:       time.Minute,
-		ExpectContinueTimeout: routeContinue,
+		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
+		MaxIdleConnsPerHost: 64,
+		IdleConnTimeout:     time.Minute,
 	}
 	// A leaving instance may close its connections at any moment, so each request to it gets a new
 	// one.
@@ -167,17 +163,21 @@ func (t *routing) forward(owner poolOwner) bool {
 	if t.body == nil {
 		var err error
 		if t.body, err = readRoutedBody(t.r); err != nil {
-			http.Error(t.w, "the request did not come whole", http.StatusBadRequest)
+			refuseBody(t.w, err)
 			return true
 		}
 	}
-	request := t.body.in(t.r)
+	ctx, cancel := context.WithCancelCause(t.r.Context())
+	defer cancel(nil)
+	request := t.body.in(t.r).WithContext(ctx)
 	// Either the answer begins or the wait for it is given up, whichever sets this first.
 	var decided atomic.Bool
-	if t.body.kept() && t.idempotent() {
+	var streamed *streamedBody
+	switch {
+	case !t.body.kept():
+		request, streamed = startStreaming(request)
+	case t.idempotent():
 		// If the owner hangs, the request waits only as long as that instance owns the partition.
-		ctx, cancel := context.WithCancelCause(request.Context())
-		defer cancel(nil)
 		replaced := t.m.replaced(t.key, owner.token)
 		go func() {
 			select {
@@ -188,31 +188,18 @@ func (t *routing) forward(owner poolOwner) bool {
 			case <-ctx.Done():
 			}
 		}()
-		request = request.WithContext(ctx)
 	}
 	var failed error
 	proxy := &httputil.ReverseProxy{
 		Transport: t.transport,
-		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host = "http", owner.address
-			p.Out.Host = p.In.Host
-			p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
-			p.SetXForwarded()
-			// Keep what the load balancer has said about the caller.
-			for _, name := range []string{"Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto"} {
-				if said := p.In.Header[name]; len(said) > 0 {
-					p.Out.Header[name] = said
-				}
-			}
-			if t.body.kept() {
-				p.Out.Header.Del("Expect") // the caller has had its "100 Continue"
-			}
-			p.Out.Header.Set(routeHeader, strconv.FormatUint(owner.token, 10))
-		},
+		Rewrite:   func(p *httputil.ProxyRequest) { t.address(p, owner) },
 		ModifyResponse: func(a *http.Response) error {
 			refused := a.StatusCode == http.StatusMisdirectedRequest && a.Header.Get(notOwnerHeader) != ""
 			if refused || !decided.CompareAndSwap(false, true) {
 				return errNotOwner
+			}
+			if streamed != nil {
+				streamed.answered(t.w, t.r, a.StatusCode)
 			}
 			return nil
 		},
@@ -222,17 +209,45 @@ func (t *routing) forward(owner poolOwner) bool {
 		proxy.Transport = t.fresh
 	}
 	proxy.ServeHTTP(t.w, request)
-	if failed == nil {
-		return true
+	switch {
+	case failed == nil:
+	case streamed != nil && streamed.failure() != nil:
+		refuseBody(t.w, streamed.failure())
+	case t.mayRepeat(failed):
+		return false
+	default:
+		http.Error(t.w, "the instance that owns the partition broke off", http.StatusBadGateway)
 	}
+	return true
+}
+
+// address makes the request that goes to the owner.
+func (t *routing) address(p *httputil.ProxyRequest, owner poolOwner) {
+	p.Out.URL.Scheme, p.Out.URL.Host = "http", owner.address
+	p.Out.Host = p.In.Host
+	p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
+	p.SetXForwarded()
+	// Keep what the load balancer has said about the caller.
+	for _, name := range []string{"Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto"} {
+		if said := p.In.Header[name]; len(said) > 0 {
+			p.Out.Header[name] = said
+		}
+	}
+	// The caller of a kept body has had its "100 Continue". For a streamed one the owner is asked,
+	// in lower case, so that the transport leaves the waiting to streamedBody.
+	p.Out.Header.Del("Expect")
+	if expect := p.In.Header["Expect"]; expect != nil && !t.body.kept() {
+		p.Out.Header["expect"] = expect
+	}
+	p.Out.Header.Set(routeHeader, strconv.FormatUint(owner.token, 10))
+}
+
+// mayRepeat reports whether the request can be sent again after this failure.
+func (t *routing) mayRepeat(failed error) bool {
 	var dial *net.OpError
 	unsent := errors.As(failed, &dial) && dial.Op == "dial" // and nothing of the body was read
 	harmless := errors.Is(failed, errNotOwner) || t.idempotent()
-	if t.r.Context().Err() == nil && (unsent || harmless && t.body.kept()) {
-		return false
-	}
-	http.Error(t.w, "the instance that owns the partition broke off", http.StatusBadGateway)
-	return true
+	return t.r.Context().Err() == nil && (unsent || harmless && t.body.kept())
 }
 
 func (t *routing) idempotent() bool {

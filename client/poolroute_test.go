@@ -53,6 +53,10 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 			return
 		}
 		if r.URL.Query().Has("sum") {
+			if r.URL.Query().Has("early") {
+				answer := http.NewResponseController(w)
+				_, _ = answer.EnableFullDuplex(), answer.Flush()
+			}
 			sum := sha256.New()
 			_, _ = io.Copy(sum, r.Body)
 			fmt.Fprintf(w, "%s %x", in.ID(), sum.Sum(nil))
@@ -82,7 +86,7 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 		if delay := in.delay.Swap(nil); delay != nil {
 			(*delay)()
 		}
-		route.ServeHTTP(w, r)
+		http.MaxBytesHandler(route, 2<<20).ServeHTTP(w, r)
 	})}
 	go func() { _ = in.server.Serve(l) }()
 	t.Cleanup(func() { in.server.Close() })
@@ -296,6 +300,7 @@ func TestLongBodyFollowsItsPartition(t *testing.T) {
 
 // A caller that asks first is told to continue once, and only if the owner wants the body.
 func TestTheOwnerAnswersExpectContinue(t *testing.T) {
+	client.WaitForContinue(t, time.Hour)
 	one, _, key := twoRouted(t)
 	for _, c := range []struct {
 		name, query string
@@ -303,11 +308,14 @@ func TestTheOwnerAnswersExpectContinue(t *testing.T) {
 		want        []int
 	}{
 		{"short", "sum", 1, []int{100, 200}},
+		{"long", "sum", 1 << 20, []int{100, 200}},
 		{"long, refused", "refuse", 1 << 20, []int{413}},
 		{"in chunks, refused", "refuse", -1, []int{413}},
 	} {
 		var got []int
-		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
 			got = append(got, status)
 			return nil
 		}})
@@ -320,6 +328,40 @@ func TestTheOwnerAnswersExpectContinue(t *testing.T) {
 		resp.Body.Close()
 		require.Equal(t, c.want, append(got, resp.StatusCode), c.name)
 	}
+}
+
+func TestAnOwnerMayAnswerBeforeItReads(t *testing.T) {
+	client.WaitForContinue(t, time.Hour)
+	one, two, key := twoRouted(t)
+	body := make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+	for _, expect := range []string{"", "100-continue"} {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		// The last bytes are sent when the answer has begun.
+		rest, sendRest := io.Pipe()
+		context.AfterFunc(ctx, func() { rest.Close() })
+		req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?sum&early&key="+key, io.MultiReader(bytes.NewReader(body[:len(body)-1000]), rest))
+		require.NoError(t, err)
+		if expect != "" {
+			req.Header["expect"] = []string{expect} // a caller that asks, and does not wait
+		}
+		resp, err := (&http.Transport{}).RoundTrip(req)
+		require.NoError(t, err)
+		_, err = sendRest.Write(body[len(body)-1000:])
+		require.NoError(t, err)
+		sendRest.Close()
+		text, err := io.ReadAll(resp.Body)
+		resp.Body.Close()
+		require.NoError(t, err)
+		require.Equal(t, fmt.Sprintf("%s %x", two.ID(), sha256.Sum256(body)), string(text))
+	}
+}
+
+func TestABodyPastTheServicesLimitIsNotTheOwnersFault(t *testing.T) {
+	one, _, key := twoRouted(t)
+	status, text := one.post(t, key, strings.Repeat("x", 2<<20+1))
+	require.Equal(t, http.StatusRequestEntityTooLarge, status, text)
 }
 
 func TestLongBodyIsSentOnlyOnce(t *testing.T) {
