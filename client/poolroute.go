@@ -60,6 +60,7 @@ func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) ht
 		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
 		MaxIdleConnsPerHost: 64,
 		IdleConnTimeout:     time.Minute,
+		DisableCompression:  true, // only the caller asks for an encoding
 	}
 	// A leaving instance may close its connections at any moment, so each request to it gets a new
 	// one.
@@ -192,7 +193,12 @@ func (t *routing) forward(owner poolOwner) bool {
 	var failed error
 	proxy := &httputil.ReverseProxy{
 		Transport: t.transport,
-		Rewrite:   func(p *httputil.ProxyRequest) { t.address(p, owner) },
+		Rewrite: func(p *httputil.ProxyRequest) {
+			t.address(p, owner)
+			if streamed != nil {
+				streamed.trailerOut = p.Out.Trailer
+			}
+		},
 		ModifyResponse: func(a *http.Response) error {
 			refused := a.StatusCode == http.StatusMisdirectedRequest && a.Header.Get(notOwnerHeader) != ""
 			if refused || !decided.CompareAndSwap(false, true) {
@@ -225,6 +231,8 @@ func (t *routing) forward(owner poolOwner) bool {
 func (t *routing) address(p *httputil.ProxyRequest, owner poolOwner) {
 	p.Out.URL.Scheme, p.Out.URL.Host = "http", owner.address
 	p.Out.Host = p.In.Host
+	// ReverseProxy drops what net/url cannot parse. The owner must find the same key in the query.
+	p.Out.URL.RawQuery = p.In.URL.RawQuery
 	p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
 	p.SetXForwarded()
 	// Keep what the load balancer has said about the caller.

@@ -52,6 +52,12 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}
+		if r.URL.Query().Has("echo") {
+			sum := sha256.New()
+			_, err := io.Copy(sum, r.Body)
+			fmt.Fprintf(w, "%s %s %q %x %v %v", in.ID(), r.RequestURI, r.Header["Accept-Encoding"], sum.Sum(nil), err, r.Trailer)
+			return
+		}
 		if r.URL.Query().Has("sum") {
 			if r.URL.Query().Has("early") {
 				answer := http.NewResponseController(w)
@@ -88,6 +94,9 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 		}
 		http.MaxBytesHandler(route, 2<<20).ServeHTTP(w, r)
 	})}
+	in.server.Protocols = new(http.Protocols)
+	in.server.Protocols.SetHTTP1(true)
+	in.server.Protocols.SetUnencryptedHTTP2(true)
 	go func() { _ = in.server.Serve(l) }()
 	t.Cleanup(func() { in.server.Close() })
 	return in
@@ -294,6 +303,34 @@ func TestLongBodyFollowsItsPartition(t *testing.T) {
 				move(t, two)
 				requireServedBy(one)
 			})
+		}
+	}
+}
+
+func TestTheOwnerGetsWhatTheCallerSent(t *testing.T) {
+	one, two, key := twoRouted(t)
+	// net/url cannot parse the last two parameters, but a handler may.
+	target := "/a%2Fb?key=" + key + "&echo&c=1;d=2&e=100%"
+	for protocol, allow := range map[string]func(*http.Protocols, bool){
+		"HTTP/1": (*http.Protocols).SetHTTP1,
+		"HTTP/2": (*http.Protocols).SetUnencryptedHTTP2,
+	} {
+		transport := &http.Transport{Protocols: new(http.Protocols), DisableCompression: true}
+		defer transport.CloseIdleConnections()
+		allow(transport.Protocols, true)
+		for _, size := range []int{1, 1 << 20} {
+			body := make([]byte, size)
+			_, _ = rand.NewChaCha8([32]byte{}).Read(body)
+			req, err := http.NewRequestWithContext(t.Context(), "POST", one.url+target, io.MultiReader(bytes.NewReader(body)))
+			require.NoError(t, err)
+			req.Trailer = http.Header{"Checksum": {"1234"}}
+			resp, err := transport.RoundTrip(req)
+			require.NoError(t, err)
+			text, err := io.ReadAll(resp.Body)
+			resp.Body.Close()
+			require.NoError(t, err)
+			want := fmt.Sprintf("%s %s [] %x <nil> %v", two.ID(), target, sha256.Sum256(body), req.Trailer)
+			assert.Equal(t, want, string(text), "%s, %d bytes", protocol, size)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
@@ -83,11 +84,14 @@ type streamedBody struct {
 	over   context.Context
 	// end is what the body has ended with: io.EOF if it came whole.
 	end atomic.Pointer[error]
+	// The server fills in trailerIn at the body's end, and the transport then sends trailerOut. They
+	// cannot be one map: the server may read the body to its end while the transport is at the header.
+	trailerIn, trailerOut http.Header
 }
 
 // startStreaming returns a copy of r whose body is streamed. The context of r must end with the forwarding.
 func startStreaming(r *http.Request) (*http.Request, *streamedBody) {
-	s := &streamedBody{body: r.Body, wanted: make(chan struct{}), over: r.Context()}
+	s := &streamedBody{body: r.Body, wanted: make(chan struct{}), over: r.Context(), trailerIn: r.Trailer}
 	s.want = sync.OnceFunc(func() { close(s.wanted) })
 	if r.Header.Get("Expect") == "" {
 		s.want()
@@ -116,6 +120,9 @@ func (s *streamedBody) Read(p []byte) (int, error) {
 		return 0, s.over.Err()
 	}
 	n, err := s.body.Read(p)
+	if err == io.EOF {
+		maps.Copy(s.trailerOut, s.trailerIn)
+	}
 	if err != nil {
 		end := err
 		s.end.Store(&end)
