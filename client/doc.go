@@ -135,7 +135,7 @@
 //     watchframes.go.
 //   - cache.go, cachesync.go (how fresh it is), cacheindex.go.
 //   - pool.go (with poolrequest.go), poolmember.go, poolownership.go, poolroute.go (with
-//     poolroutebody.go), poolview.go, poolleave.go: pools of instances.
+//     poolforward.go and poolroutebody.go), poolview.go, poolleave.go: pools of instances.
 //
 // The way of a call to a node and back:
 //

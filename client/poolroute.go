@@ -2,12 +2,9 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/http"
-	"net/http/httputil"
 	"strconv"
-	"sync/atomic"
 	"time"
 )
 
@@ -43,9 +40,11 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // its context. Otherwise the request is forwarded to the owner. While a partition moves from one
 // owner to the next, its requests wait, usually for some milliseconds.
 //
-// A body of up to 256 KiB is kept, so that it can be sent again. A longer one is streamed, as is one
-// of unknown length with "Expect: 100-continue". A former owner refuses a request, and the sender
-// tries the next owner; but if the body is long or of unknown length, it forwards the request itself.
+// A forwarded request passes key, and the handlers around Route, at both instances. key must leave
+// the body to be read: Request.FormValue does not.
+//
+// A body of up to 256 KiB is read to its end and kept, so that it can be sent again. A longer one is
+// streamed, as is one of unknown length that comes over HTTP/1 with "Expect: 100-continue".
 //
 // Forwarded requests have the header Trivet-Routed. The load balancer must remove it from requests
 // that come from outside.
@@ -69,11 +68,7 @@ func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) ht
 	context.AfterFunc(m.life, transport.CloseIdleConnections)
 	m.routing.Do(func() { _ = m.p.c.background(m.followPool) })
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case <-m.leaving:
-			w.Header().Set("Connection", "close")
-		default:
-		}
+		m.closeIfLeaving(w)
 		if r.Header.Get(routeHeader) != "" {
 			now := time.Now()
 			m.lastRouted.Store(&now)
@@ -86,6 +81,15 @@ func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) ht
 		route := &routing{m: m, next: next, transport: transport, fresh: fresh, w: w, r: r, key: k}
 		route.serve()
 	})
+}
+
+// closeIfLeaving has the connection closed after the answer if this instance is leaving.
+func (m *PoolMember) closeIfLeaving(w http.ResponseWriter) {
+	select {
+	case <-m.leaving:
+		w.Header().Set("Connection", "close")
+	default:
+	}
 }
 
 // routing is one request on its way to the owner.
@@ -139,6 +143,9 @@ func (t *routing) serveAs(own *Ownership) {
 
 // handOn forwards or refuses a request that this instance cannot serve. It returns false if the
 // request should wait for news about the owner.
+//
+// A former owner refuses a request, so that the sender tries the next owner. If the sender may be
+// unable to send the body again, the former owner forwards it instead, until it has left the pool.
 func (t *routing) handOn(owner poolOwner) bool {
 	from := t.r.Header.Get(routeHeader)
 	if from == "" {
@@ -155,113 +162,4 @@ func (t *routing) handOn(owner poolOwner) bool {
 	t.w.Header().Set(notOwnerHeader, "true")
 	http.Error(t.w, "this instance does not own the partition", http.StatusMisdirectedRequest)
 	return true
-}
-
-var errNotOwner = errors.New("the instance does not own the partition")
-
-// forward sends the request to the owner. It returns false if the request should be tried again.
-func (t *routing) forward(owner poolOwner) bool {
-	if t.body == nil {
-		var err error
-		if t.body, err = readRoutedBody(t.r); err != nil {
-			refuseBody(t.w, err)
-			return true
-		}
-	}
-	ctx, cancel := context.WithCancelCause(t.r.Context())
-	defer cancel(nil)
-	request := t.body.in(t.r).WithContext(ctx)
-	// Either the answer begins or the wait for it is given up, whichever sets this first.
-	var decided atomic.Bool
-	var streamed *streamedBody
-	switch {
-	case !t.body.kept():
-		request, streamed = startStreaming(request)
-	case t.idempotent():
-		// If the owner hangs, the request waits only as long as that instance owns the partition.
-		replaced := t.m.replaced(t.key, owner.token)
-		go func() {
-			select {
-			case <-replaced:
-				if decided.CompareAndSwap(false, true) {
-					cancel(errNotOwner)
-				}
-			case <-ctx.Done():
-			}
-		}()
-	}
-	var failed error
-	proxy := &httputil.ReverseProxy{
-		Transport: t.transport,
-		Rewrite: func(p *httputil.ProxyRequest) {
-			t.address(p, owner)
-			if streamed != nil {
-				streamed.trailerOut = p.Out.Trailer
-			}
-		},
-		ModifyResponse: func(a *http.Response) error {
-			refused := a.StatusCode == http.StatusMisdirectedRequest && a.Header.Get(notOwnerHeader) != ""
-			if refused || !decided.CompareAndSwap(false, true) {
-				return errNotOwner
-			}
-			if streamed != nil {
-				streamed.answered(t.w, t.r, a.StatusCode)
-			}
-			return nil
-		},
-		ErrorHandler: func(_ http.ResponseWriter, _ *http.Request, err error) { failed = err },
-	}
-	if owner.leaving {
-		proxy.Transport = t.fresh
-	}
-	proxy.ServeHTTP(t.w, request)
-	switch {
-	case failed == nil:
-	case streamed != nil && streamed.failure() != nil:
-		refuseBody(t.w, streamed.failure())
-	case t.mayRepeat(failed):
-		return false
-	default:
-		http.Error(t.w, "the instance that owns the partition broke off", http.StatusBadGateway)
-	}
-	return true
-}
-
-// address makes the request that goes to the owner.
-func (t *routing) address(p *httputil.ProxyRequest, owner poolOwner) {
-	p.Out.URL.Scheme, p.Out.URL.Host = "http", owner.address
-	p.Out.Host = p.In.Host
-	// ReverseProxy drops what net/url cannot parse. The owner must find the same key in the query.
-	p.Out.URL.RawQuery = p.In.URL.RawQuery
-	p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
-	p.SetXForwarded()
-	// Keep what the load balancer has said about the caller.
-	for _, name := range []string{"Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto"} {
-		if said := p.In.Header[name]; len(said) > 0 {
-			p.Out.Header[name] = said
-		}
-	}
-	// The caller of a kept body has had its "100 Continue". For a streamed one the owner is asked,
-	// in lower case, so that the transport leaves the waiting to streamedBody.
-	p.Out.Header.Del("Expect")
-	if expect := p.In.Header["Expect"]; expect != nil && !t.body.kept() {
-		p.Out.Header["expect"] = expect
-	}
-	p.Out.Header.Set(routeHeader, strconv.FormatUint(owner.token, 10))
-}
-
-// mayRepeat reports whether the request can be sent again after this failure.
-func (t *routing) mayRepeat(failed error) bool {
-	var dial *net.OpError
-	unsent := errors.As(failed, &dial) && dial.Op == "dial" // and nothing of the body was read
-	harmless := errors.Is(failed, errNotOwner) || t.idempotent()
-	return t.r.Context().Err() == nil && (unsent || harmless && t.body.kept())
-}
-
-func (t *routing) idempotent() bool {
-	switch t.r.Method {
-	case http.MethodGet, http.MethodHead, http.MethodOptions:
-		return true
-	}
-	return t.r.Header.Get("Idempotency-Key") != ""
 }

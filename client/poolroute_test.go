@@ -32,6 +32,8 @@ type routed struct {
 	server *http.Server
 	url    string
 	served atomic.Int64
+	// hungUp counts the upgraded connections that the other end has closed.
+	hungUp atomic.Int64
 	// breaks is how many more requests break off after they were served.
 	breaks atomic.Int64
 	// hangs, if set, makes a request hang until its caller is gone.
@@ -52,16 +54,33 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
 		}
+		if r.URL.Query().Has("upgrade") {
+			in.served.Add(1)
+			conn, _, err := http.NewResponseController(w).Hijack()
+			if assert.NoError(t, err) {
+				defer conn.Close()
+				fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", r.URL.Query().Get("upgrade"))
+				_, _ = io.Copy(conn, conn)
+				in.hungUp.Add(1)
+			}
+			return
+		}
 		if r.URL.Query().Has("echo") {
+			w.Header()["Content-Type"] = nil
 			sum := sha256.New()
 			_, err := io.Copy(sum, r.Body)
 			fmt.Fprintf(w, "%s %s %q %x %v %v", in.ID(), r.RequestURI, r.Header["Accept-Encoding"], sum.Sum(nil), err, r.Trailer)
 			return
 		}
 		if r.URL.Query().Has("sum") {
-			if r.URL.Query().Has("early") {
+			if status, err := strconv.Atoi(r.URL.Query().Get("early")); err == nil {
 				answer := http.NewResponseController(w)
-				_, _ = answer.EnableFullDuplex(), answer.Flush()
+				_ = answer.EnableFullDuplex()
+				if r.URL.Query().Has("length") {
+					w.Header().Set("Content-Length", fmt.Sprint(len(in.ID())+1+2*sha256.Size))
+				}
+				w.WriteHeader(status)
+				_ = answer.Flush()
 			}
 			sum := sha256.New()
 			_, _ = io.Copy(sum, r.Body)
@@ -92,7 +111,15 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 		if delay := in.delay.Swap(nil); delay != nil {
 			(*delay)()
 		}
-		http.MaxBytesHandler(route, 2<<20).ServeHTTP(w, r)
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+		handler := http.MaxBytesHandler(route, 2<<20)
+		if limit, err := strconv.ParseInt(r.URL.Query().Get("limit"), 10, 64); err == nil {
+			handler = http.MaxBytesHandler(route, limit)
+		}
+		if strings.HasPrefix(r.URL.Path, "/api/") {
+			handler = http.StripPrefix("/api", handler)
+		}
+		handler.ServeHTTP(w, r)
 	})}
 	in.server.Protocols = new(http.Protocols)
 	in.server.Protocols.SetHTTP1(true)
@@ -307,10 +334,12 @@ func TestLongBodyFollowsItsPartition(t *testing.T) {
 	}
 }
 
-func TestTheOwnerGetsWhatTheCallerSent(t *testing.T) {
+func TestForwardingChangesNeitherRequestNorAnswer(t *testing.T) {
 	one, two, key := twoRouted(t)
+	long := make([]byte, 1<<20)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(long)
 	// net/url cannot parse the last two parameters, but a handler may.
-	target := "/a%2Fb?key=" + key + "&echo&c=1;d=2&e=100%"
+	query := "key=" + key + "&echo&c=1;d=2&e=100%"
 	for protocol, allow := range map[string]func(*http.Protocols, bool){
 		"HTTP/1": (*http.Protocols).SetHTTP1,
 		"HTTP/2": (*http.Protocols).SetUnencryptedHTTP2,
@@ -318,24 +347,68 @@ func TestTheOwnerGetsWhatTheCallerSent(t *testing.T) {
 		transport := &http.Transport{Protocols: new(http.Protocols), DisableCompression: true}
 		defer transport.CloseIdleConnections()
 		allow(transport.Protocols, true)
-		for _, size := range []int{1, 1 << 20} {
-			body := make([]byte, size)
-			_, _ = rand.NewChaCha8([32]byte{}).Read(body)
-			req, err := http.NewRequestWithContext(t.Context(), "POST", one.url+target, io.MultiReader(bytes.NewReader(body)))
-			require.NoError(t, err)
-			req.Trailer = http.Header{"Checksum": {"1234"}}
-			resp, err := transport.RoundTrip(req)
-			require.NoError(t, err)
-			text, err := io.ReadAll(resp.Body)
-			resp.Body.Close()
-			require.NoError(t, err)
-			want := fmt.Sprintf("%s %s [] %x <nil> %v", two.ID(), target, sha256.Sum256(body), req.Trailer)
-			assert.Equal(t, want, string(text), "%s, %d bytes", protocol, size)
+		for _, c := range []struct {
+			path   string
+			size   int
+			length int64
+		}{
+			{"/api/a%2Fb", 1, -1},
+			{"/a%2Fb|c", 1, 1},
+			{"//a", len(long), -1},
+			{"/", len(long), int64(len(long))},
+		} {
+			ask := func(in *routed) (http.Header, string) {
+				req, err := http.NewRequestWithContext(t.Context(), "POST", in.url+"/?"+query, bytes.NewReader(long[:c.size]))
+				require.NoError(t, err)
+				if req.URL.Path = c.path; !strings.HasPrefix(c.path, "//") {
+					req.URL.Opaque = c.path
+				}
+				req.ContentLength, req.Trailer = c.length, http.Header{"Checksum": {"1234"}}
+				resp, err := transport.RoundTrip(req)
+				require.NoError(t, err)
+				defer resp.Body.Close()
+				text, err := io.ReadAll(resp.Body)
+				require.NoError(t, err)
+				resp.Header.Del("Date")
+				return resp.Header, string(text)
+			}
+			wantHeader, want := ask(two)
+			require.Contains(t, want, fmt.Sprintf("%s %s?%s [] %x <nil>", two.ID(), c.path, query, sha256.Sum256(long[:c.size])))
+			header, text := ask(one)
+			assert.Equal(t, want, text, "%s, %v", protocol, c)
+			assert.Equal(t, wantHeader, header, "%s, %v", protocol, c)
 		}
 	}
 }
 
-// A caller that asks first is told to continue once, and only if the owner wants the body.
+func TestAnUpgradeIsForwardedOnce(t *testing.T) {
+	one, two, key := twoRouted(t)
+	served := two.served.Load()
+	upgrade := func(answer string) *http.Response {
+		req, err := http.NewRequestWithContext(t.Context(), "GET", one.url+"/?upgrade="+answer+"&key="+key, nil)
+		require.NoError(t, err)
+		req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"echo"}}
+		resp, err := http.DefaultClient.Do(req)
+		require.NoError(t, err)
+		return resp
+	}
+	resp := upgrade("echo")
+	require.Equal(t, http.StatusSwitchingProtocols, resp.StatusCode)
+	_, err := io.WriteString(resp.Body.(io.Writer), "x")
+	require.NoError(t, err)
+	back, err := io.ReadAll(io.LimitReader(resp.Body, 1))
+	require.NoError(t, err)
+	require.Equal(t, "x", string(back))
+	resp.Body.Close()
+
+	resp = upgrade("another")
+	resp.Body.Close()
+	require.Equal(t, http.StatusBadGateway, resp.StatusCode)
+	require.EqualValues(t, 2, two.served.Load()-served)
+	require.Eventually(t, func() bool { return two.hungUp.Load() == 2 }, 20*time.Second, time.Millisecond)
+}
+
+// As long as the body waits for the owner, a caller that asks first is told to continue once, and only if the owner wants it.
 func TestTheOwnerAnswersExpectContinue(t *testing.T) {
 	client.WaitForContinue(t, time.Hour)
 	one, _, key := twoRouted(t)
@@ -368,36 +441,50 @@ func TestTheOwnerAnswersExpectContinue(t *testing.T) {
 }
 
 func TestAnOwnerMayAnswerBeforeItReads(t *testing.T) {
-	client.WaitForContinue(t, time.Hour)
 	one, two, key := twoRouted(t)
 	body := make([]byte, 1<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(body)
-	for _, expect := range []string{"", "100-continue"} {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		defer cancel()
-		// The last bytes are sent when the answer has begun.
-		rest, sendRest := io.Pipe()
-		context.AfterFunc(ctx, func() { rest.Close() })
-		req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?sum&early&key="+key, io.MultiReader(bytes.NewReader(body[:len(body)-1000]), rest))
-		require.NoError(t, err)
-		if expect != "" {
-			req.Header["expect"] = []string{expect} // a caller that asks, and does not wait
-		}
-		resp, err := (&http.Transport{}).RoundTrip(req)
-		require.NoError(t, err)
-		_, err = sendRest.Write(body[len(body)-1000:])
-		require.NoError(t, err)
-		sendRest.Close()
-		text, err := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		require.NoError(t, err)
-		require.Equal(t, fmt.Sprintf("%s %x", two.ID(), sha256.Sum256(body)), string(text))
+	for _, c := range []struct {
+		name, query string
+		// asks is for a caller that sends "Expect: 100-continue", and does not wait. Its body waits so long at the first instance.
+		asks time.Duration
+	}{
+		{"success", "early=200", 0},
+		{"success with a length", "early=200&length", 0},
+		{"success to a caller that asks", "early=200", time.Hour},
+		{"refusal", "early=409", 0},
+		{"refusal to a caller that asks", "early=409", time.Millisecond},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			client.WaitForContinue(t, c.asks)
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			// The last bytes are sent when the answer has begun.
+			rest, sendRest := io.Pipe()
+			context.AfterFunc(ctx, func() { rest.Close() })
+			req, err := http.NewRequestWithContext(ctx, "POST", one.url+"/?sum&"+c.query+"&key="+key, io.MultiReader(bytes.NewReader(body[:len(body)-1000]), rest))
+			require.NoError(t, err)
+			if c.asks > 0 {
+				req.Header["expect"] = []string{"100-continue"}
+			}
+			resp, err := (&http.Transport{}).RoundTrip(req)
+			require.NoError(t, err)
+			defer resp.Body.Close()
+			_, err = sendRest.Write(body[len(body)-1000:])
+			require.NoError(t, err)
+			sendRest.Close()
+			text, err := io.ReadAll(resp.Body)
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprintf("%s %x", two.ID(), sha256.Sum256(body)), string(text))
+		})
 	}
 }
 
 func TestABodyPastTheServicesLimitIsNotTheOwnersFault(t *testing.T) {
 	one, _, key := twoRouted(t)
 	status, text := one.post(t, key, strings.Repeat("x", 2<<20+1))
+	require.Equal(t, http.StatusRequestEntityTooLarge, status, text)
+	status, text = one.post(t, key+"&limit=1", "xx")
 	require.Equal(t, http.StatusRequestEntityTooLarge, status, text)
 }
 

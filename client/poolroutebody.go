@@ -96,7 +96,8 @@ func startStreaming(r *http.Request) (*http.Request, *streamedBody) {
 	if r.Header.Get("Expect") == "" {
 		s.want()
 	} else {
-		time.AfterFunc(routeContinue, s.want)
+		timer := time.AfterFunc(routeContinue, s.want)
+		context.AfterFunc(s.over, func() { timer.Stop() })
 	}
 	r = r.WithContext(httptrace.WithClientTrace(r.Context(), &httptrace.ClientTrace{
 		Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
@@ -132,13 +133,12 @@ func (s *streamedBody) Read(p []byte) (int, error) {
 
 // answered is called before the owner's answer is passed on to w.
 func (s *streamedBody) answered(w http.ResponseWriter, r *http.Request, status int) {
-	if status >= http.StatusMultipleChoices {
-		return // the owner has no use for the rest
+	if status < http.StatusMultipleChoices {
+		s.want()
 	}
-	s.want()
 	// To keep a connection of HTTP/1, net/http discards what it can of the body when the answer
-	// begins. An owner that still reads would miss those bytes, and might not notice.
-	if s.end.Load() == nil && r.ProtoMajor == 1 && status != http.StatusSwitchingProtocols {
+	// begins. An owner that still reads, whatever its status, would miss those bytes, and might not notice.
+	if s.end.Load() == nil && r.ProtoMajor == 1 {
 		w.Header().Set("Connection", "close")
 	}
 }

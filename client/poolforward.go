@@ -1,0 +1,174 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync/atomic"
+)
+
+var errNotOwner = errors.New("the instance does not own the partition")
+
+// forwarding is one attempt to have a request served by another instance. The owner is to get the
+// request, and the caller the answer, as if nobody were between them.
+type forwarding struct {
+	*routing
+	owner poolOwner
+	// streamed is nil if the body is kept.
+	streamed *streamedBody
+	// Either the answer begins or the wait for it is given up, whichever sets decided first.
+	decided atomic.Bool
+	// answer is set once it has begun.
+	answer *http.Response
+}
+
+// forward sends the request to the owner. It returns false if the request should be tried again.
+func (t *routing) forward(owner poolOwner) bool {
+	if t.body == nil {
+		var err error
+		if t.body, err = readRoutedBody(t.r); err != nil {
+			refuseBody(t.w, err)
+			return true
+		}
+	}
+	f := &forwarding{routing: t, owner: owner}
+	err := f.exchange()
+	switch {
+	case err == nil:
+	case f.streamed != nil && f.streamed.failure() != nil:
+		refuseBody(t.w, f.streamed.failure())
+	case f.answer != nil:
+		// Only an upgrade fails so late, and ReverseProxy then leaves its connection open.
+		_ = f.answer.Body.Close()
+		http.Error(t.w, "the connection could not be upgraded: "+err.Error(), http.StatusBadGateway)
+	case t.mayRepeat(err):
+		return false
+	default:
+		http.Error(t.w, "the instance that owns the partition broke off", http.StatusBadGateway)
+	}
+	return true
+}
+
+// exchange sends the request and passes the answer on. After an error, no answer has been written.
+func (f *forwarding) exchange() (failed error) {
+	ctx, cancel := context.WithCancelCause(f.r.Context())
+	defer cancel(nil)
+	request := f.body.in(f.r).WithContext(ctx)
+	proxy := &httputil.ReverseProxy{
+		Transport:      f.transport,
+		Rewrite:        f.rewrite,
+		ModifyResponse: f.accept,
+		ErrorHandler:   func(_ http.ResponseWriter, _ *http.Request, err error) { failed = err },
+	}
+	if f.owner.leaving {
+		proxy.Transport = f.fresh
+	}
+	switch {
+	case !f.body.kept():
+		request, f.streamed = startStreaming(request)
+		proxy.FlushInterval = -1 // the caller may wait for the answer before it sends the rest
+	case f.idempotent():
+		// If the owner hangs, the request waits only as long as that instance owns the partition.
+		replaced := f.m.replaced(f.key, f.owner.token)
+		go func() {
+			select {
+			case <-replaced:
+				if f.decided.CompareAndSwap(false, true) {
+					cancel(errNotOwner)
+				}
+			case <-ctx.Done():
+			}
+		}()
+	}
+	proxy.ServeHTTP(f.w, request)
+	return failed
+}
+
+// rewrite makes the request that goes to the owner.
+func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
+	p.Out.URL = targetAsSent(p.In)
+	p.Out.URL.Scheme, p.Out.URL.Host = "http", f.owner.address
+	p.Out.Host = p.In.Host
+	p.Out.Header["X-Forwarded-For"] = p.In.Header["X-Forwarded-For"]
+	p.SetXForwarded()
+	// Keep what the load balancer has said about the caller.
+	for _, name := range []string{"Forwarded", "X-Forwarded-Host", "X-Forwarded-Proto"} {
+		if said := p.In.Header[name]; len(said) > 0 {
+			p.Out.Header[name] = said
+		}
+	}
+	p.Out.Header.Set(routeHeader, strconv.FormatUint(f.owner.token, 10))
+	if len(p.Out.Trailer) > 0 && p.Out.Body != nil {
+		// HTTP/1 has trailers only behind chunks; a caller over HTTP/2 may have given a length too.
+		p.Out.ContentLength, p.Out.TransferEncoding = -1, []string{"chunked"}
+	}
+	// The caller of a kept body has had its "100 Continue". For a streamed one the owner is asked,
+	// in lower case, so that the transport leaves the waiting to streamedBody.
+	p.Out.Header.Del("Expect")
+	if f.streamed != nil {
+		p.Out.Header["expect"] = p.In.Header["Expect"]
+		f.streamed.trailerOut = p.Out.Trailer
+	}
+}
+
+// targetAsSent returns the path and query that the caller wrote. r.URL may have others: handlers around
+// Route change it, as they will again at the owner, and net/url spells some paths in its own way.
+func targetAsSent(r *http.Request) *url.URL {
+	target := strings.ReplaceAll(r.RequestURI, " ", "%20") // only HTTP/2 lets a space through
+	u, err := url.ParseRequestURI(target)
+	if err != nil { // the request is not a server's
+		own := *r.URL
+		return &own
+	}
+	// Opaque is sent as it is, unless it begins with two slashes.
+	if path, _, _ := strings.Cut(target, "?"); strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "//") {
+		u.Opaque = path
+	}
+	return u
+}
+
+// accept prepares for passing the owner's answer on, or keeps it back with an error.
+func (f *forwarding) accept(a *http.Response) error {
+	refused := a.StatusCode == http.StatusMisdirectedRequest && a.Header.Get(notOwnerHeader) != ""
+	if refused || !f.decided.CompareAndSwap(false, true) {
+		return errNotOwner
+	}
+	f.answer = a
+	header := f.w.Header()
+	// What handlers around Route have set, they have set at the owner too.
+	for name := range a.Header {
+		delete(header, name)
+	}
+	if a.StatusCode == http.StatusSwitchingProtocols {
+		return nil
+	}
+	if a.Header["Content-Type"] == nil {
+		header["Content-Type"] = nil // or net/http would guess one
+	}
+	f.m.closeIfLeaving(f.w) // ReverseProxy clears the header after an answer of 1xx
+	if f.streamed != nil {
+		f.streamed.answered(f.w, f.r, a.StatusCode)
+	}
+	return nil
+}
+
+// mayRepeat reports whether the request can be sent again after this failure.
+func (t *routing) mayRepeat(failed error) bool {
+	var dial *net.OpError
+	unsent := errors.As(failed, &dial) && dial.Op == "dial" // and nothing of the body was read
+	harmless := errors.Is(failed, errNotOwner) || t.idempotent()
+	return t.r.Context().Err() == nil && (unsent || harmless && t.body.kept())
+}
+
+func (t *routing) idempotent() bool {
+	switch t.r.Method {
+	case http.MethodGet, http.MethodHead, http.MethodOptions:
+		return true
+	}
+	return t.r.Header.Get("Idempotency-Key") != ""
+}
