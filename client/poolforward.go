@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -23,7 +24,8 @@ type forwarding struct {
 	streamed *streamedBody
 	// Either the answer begins or the wait for it is given up, whichever sets decided first.
 	decided atomic.Bool
-	// answer is set once it has begun.
+	// made is set once the request for the owner is made, and answer once that has begun.
+	made   bool
 	answer *http.Response
 }
 
@@ -42,8 +44,12 @@ func (t *routing) forward(owner poolOwner) bool {
 	case err == nil:
 	case f.streamed != nil && f.streamed.failure() != nil:
 		refuseBody(t.w, f.streamed.failure())
+	case !f.made:
+		http.Error(t.w, "the request cannot be forwarded: "+err.Error(), http.StatusBadRequest)
+	case f.answer != nil && f.answer.Body == nil:
+		// The caller has gone during an upgrade. ReverseProxy has taken both connections, and closes them.
 	case f.answer != nil:
-		// Only an upgrade fails so late, and ReverseProxy then leaves its connection open.
+		// An upgrade has failed before that, and ReverseProxy leaves the owner's connection open.
 		_ = f.answer.Body.Close()
 		http.Error(t.w, "the connection could not be upgraded: "+err.Error(), http.StatusBadGateway)
 	case t.mayRepeat(err):
@@ -91,6 +97,7 @@ func (f *forwarding) exchange() (failed error) {
 
 // rewrite makes the request that goes to the owner.
 func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
+	f.made = true
 	p.Out.URL = targetAsSent(p.In)
 	p.Out.URL.Scheme, p.Out.URL.Host = "http", f.owner.address
 	p.Out.Host = p.In.Host
@@ -119,16 +126,17 @@ func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 // targetAsSent returns the path and query that the caller wrote. r.URL may have others: handlers around
 // Route change it, as they will again at the owner, and net/url spells some paths in its own way.
 func targetAsSent(r *http.Request) *url.URL {
-	target := strings.ReplaceAll(r.RequestURI, " ", "%20") // only HTTP/2 lets a space through
-	u, err := url.ParseRequestURI(target)
-	if err != nil { // the request is not a server's
+	u, err := url.ParseRequestURI(r.RequestURI)
+	if err != nil || u.Opaque != "" { // the request is not a server's, or is a CONNECT to a host
 		own := *r.URL
 		return &own
 	}
-	// Opaque is sent as it is, unless it begins with two slashes.
-	if path, _, _ := strings.Cut(target, "?"); strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "//") {
+	// Opaque is sent as it is, unless it begins with two slashes. Only HTTP/2 lets spaces through.
+	path, _, _ := strings.Cut(r.RequestURI, "?")
+	if strings.HasPrefix(path, "/") && !strings.HasPrefix(path, "//") && !strings.Contains(path, " ") {
 		u.Opaque = path
 	}
+	u.RawQuery = strings.ReplaceAll(u.RawQuery, " ", "%20")
 	return u
 }
 
@@ -140,14 +148,21 @@ func (f *forwarding) accept(a *http.Response) error {
 	}
 	f.answer = a
 	header := f.w.Header()
-	// What handlers around Route have set, they have set at the owner too.
-	for name := range a.Header {
-		delete(header, name)
-	}
 	if a.StatusCode == http.StatusSwitchingProtocols {
+		delete(header, "Connection")
 		return nil
 	}
-	if a.Header["Content-Type"] == nil {
+	// Handlers around Route have run at both instances. Where both have set a header, the owner's counts.
+	for name, values := range a.Header {
+		switch name {
+		case "Content-Encoding": // what both encode is encoded twice
+		case "Set-Cookie": // the owner may have been told of a cookie that was made here
+			header[name] = slices.DeleteFunc(slices.Clone(header[name]), func(v string) bool { return slices.Contains(values, v) })
+		default:
+			delete(header, name)
+		}
+	}
+	if len(header["Content-Type"])+len(a.Header["Content-Type"]) == 0 {
 		header["Content-Type"] = nil // or net/http would guess one
 	}
 	f.m.closeIfLeaving(f.w) // ReverseProxy clears the header after an answer of 1xx

@@ -40,8 +40,9 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // its context. Otherwise the request is forwarded to the owner. While a partition moves from one
 // owner to the next, its requests wait, usually for some milliseconds.
 //
-// A forwarded request passes key, and the handlers around Route, at both instances. key must leave
-// the body to be read: Request.FormValue does not.
+// A request is forwarded with the path and query that its caller sent (Request.RequestURI), so
+// Instance.Address must serve the same handlers as the way in. The request passes them, and key, at
+// both instances. key must leave the body to be read: Request.FormValue does not.
 //
 // A body of up to 256 KiB is read to its end and kept, so that it can be sent again. A longer one is
 // streamed, as is one of unknown length that comes over HTTP/1 with "Expect: 100-continue".

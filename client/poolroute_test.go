@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"crypto/sha256"
@@ -32,7 +33,7 @@ type routed struct {
 	server *http.Server
 	url    string
 	served atomic.Int64
-	// hungUp counts the upgraded connections that the other end has closed.
+	// hungUp counts the upgraded connections that have ended.
 	hungUp atomic.Int64
 	// breaks is how many more requests break off after they were served.
 	breaks atomic.Int64
@@ -67,6 +68,8 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 		}
 		if r.URL.Query().Has("echo") {
 			w.Header()["Content-Type"] = nil
+			w.Header().Add("Set-Cookie", "cart=1")
+			w.Header().Set("Cache-Control", "private")
 			sum := sha256.New()
 			_, err := io.Copy(sum, r.Body)
 			fmt.Fprintf(w, "%s %s %q %x %v %v", in.ID(), r.RequestURI, r.Header["Accept-Encoding"], sum.Sum(nil), err, r.Trailer)
@@ -112,6 +115,18 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 			(*delay)()
 		}
 		w.Header().Set("Access-Control-Allow-Origin", "*")
+		w.Header().Set("Cache-Control", "no-store")
+		if r.Header.Get("Cookie") == "" {
+			r.Header.Set("Cookie", "session=new")
+			w.Header().Add("Set-Cookie", "session=new")
+		}
+		if r.URL.Query().Has("encode") {
+			w.Header().Set("Content-Encoding", "own")
+		}
+		if r.URL.Query().Has("gone") && r.Header.Get("Trivet-Routed") == "" {
+			w = callerGone{w}
+			defer func() { assert.Nil(t, recover()); in.hungUp.Add(1) }()
+		}
 		handler := http.MaxBytesHandler(route, 2<<20)
 		if limit, err := strconv.ParseInt(r.URL.Query().Get("limit"), 10, 64); err == nil {
 			handler = http.MaxBytesHandler(route, limit)
@@ -127,6 +142,17 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 	go func() { _ = in.server.Serve(l) }()
 	t.Cleanup(func() { in.server.Close() })
 	return in
+}
+
+// callerGone is a ResponseWriter whose connection is closed as it is hijacked.
+type callerGone struct{ http.ResponseWriter }
+
+func (w callerGone) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffered, err := http.NewResponseController(w.ResponseWriter).Hijack()
+	if err == nil {
+		err = conn.Close()
+	}
+	return conn, buffered, err
 }
 
 func (in *routed) post(t *testing.T, key, body string, header ...string) (status int, text string) {
@@ -381,6 +407,24 @@ func TestForwardingChangesNeitherRequestNorAnswer(t *testing.T) {
 	}
 }
 
+// send writes a request with this first line and these headers to the instance.
+func (in *routed) send(t *testing.T, line string, header ...string) (*http.Response, error) {
+	t.Helper()
+	conn, err := net.Dial("tcp", strings.TrimPrefix(in.url, "http://"))
+	require.NoError(t, err)
+	t.Cleanup(func() { conn.Close() })
+	_, err = fmt.Fprintf(conn, "%s HTTP/1.1\r\n%s\r\n\r\n", line, strings.Join(append(header, "Host: shop.test"), "\r\n"))
+	require.NoError(t, err)
+	return http.ReadResponse(bufio.NewReader(conn), nil)
+}
+
+func TestAnAnswerThatIsEncodedTwiceSaysSo(t *testing.T) {
+	one, _, key := twoRouted(t)
+	resp, err := one.send(t, "GET /?encode&key="+key)
+	require.NoError(t, err)
+	require.Equal(t, []string{"own", "own"}, resp.Header["Content-Encoding"])
+}
+
 func TestAnUpgradeIsForwardedOnce(t *testing.T) {
 	one, two, key := twoRouted(t)
 	served := two.served.Load()
@@ -405,7 +449,14 @@ func TestAnUpgradeIsForwardedOnce(t *testing.T) {
 	resp.Body.Close()
 	require.Equal(t, http.StatusBadGateway, resp.StatusCode)
 	require.EqualValues(t, 2, two.served.Load()-served)
-	require.Eventually(t, func() bool { return two.hungUp.Load() == 2 }, 20*time.Second, time.Millisecond)
+
+	resp, err = one.send(t, "GET /?upgrade=echo&key="+key, "Connection: Upgrade", "Upgrade: é")
+	require.NoError(t, err)
+	require.Equal(t, http.StatusBadRequest, resp.StatusCode)
+
+	_, err = one.send(t, "GET /?gone&upgrade=echo&key="+key, "Connection: Upgrade", "Upgrade: echo")
+	require.Error(t, err)
+	require.Eventually(t, func() bool { return one.hungUp.Load() == 1 && two.hungUp.Load() == 3 }, 20*time.Second, time.Millisecond)
 }
 
 // As long as the body waits for the owner, a caller that asks first is told to continue once, and only if the owner wants it.
