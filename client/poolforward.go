@@ -24,8 +24,9 @@ type forwarding struct {
 	streamed *streamedBody
 	// Either the answer begins or the wait for it is given up, whichever sets decided first.
 	decided atomic.Bool
-	// made is set once the request for the owner is made, and answer once that has begun.
-	made   bool
+	// made says that ReverseProxy has come as far as making the request for the owner.
+	made bool
+	// answer is the owner's, once it is accepted.
 	answer *http.Response
 }
 
