@@ -50,7 +50,19 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 	in := &routed{url: "http://" + l.Addr().String()}
 	in.PoolMember, err = p.Join(t.Context(), client.Instance{Address: l.Addr().String(), Linger: -1})
 	require.NoError(t, err)
-	route := in.Route(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	route := in.Route(in.service(t), func(r *http.Request) string { return r.URL.Query().Get("key") })
+	in.server = &http.Server{Handler: in.around(t, route)}
+	in.server.Protocols = new(http.Protocols)
+	in.server.Protocols.SetHTTP1(true)
+	in.server.Protocols.SetUnencryptedHTTP2(true)
+	go func() { _ = in.server.Serve(l) }()
+	t.Cleanup(func() { in.server.Close() })
+	return in
+}
+
+// service returns the handler inside Route. A request's query says how it is to answer.
+func (in *routed) service(t *testing.T) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Has("refuse") {
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 			return
@@ -109,8 +121,12 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 			partition = own.Partition()
 		}
 		fmt.Fprintf(w, "%s %d %d %s", in.ID(), partition, len(body), r.Header.Get("X-Forwarded-For")+r.Header.Get("X-Forwarded-Proto"))
-	}), func(r *http.Request) string { return r.URL.Query().Get("key") })
-	in.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	}
+}
+
+// around puts before route what services put there: limits, headers, a session, a prefix.
+func (in *routed) around(t *testing.T, route http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
 		if delay := in.delay.Swap(nil); delay != nil {
 			(*delay)()
 		}
@@ -135,13 +151,7 @@ func startRouted(t *testing.T, p *client.Pool) *routed {
 			handler = http.StripPrefix("/api", handler)
 		}
 		handler.ServeHTTP(w, r)
-	})}
-	in.server.Protocols = new(http.Protocols)
-	in.server.Protocols.SetHTTP1(true)
-	in.server.Protocols.SetUnencryptedHTTP2(true)
-	go func() { _ = in.server.Serve(l) }()
-	t.Cleanup(func() { in.server.Close() })
-	return in
+	}
 }
 
 // callerGone is a ResponseWriter whose connection is closed as it is hijacked.
