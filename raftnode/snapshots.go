@@ -41,6 +41,8 @@ type snapshotStore struct {
 	bytes atomic.Int64
 	// begun is the greatest index of one that was begun. Beyond what is applied, it is the leader's. It changes under mu.
 	begun atomic.Uint64
+	// writing counts those that were begun and are neither closed nor cancelled.
+	writing atomic.Int32
 
 	mu     sync.Mutex
 	err    error                // the last failure, for Open's message: raft logs it and drops it
@@ -188,7 +190,9 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	s.mu.Lock()
 	s.begun.Store(max(index, s.begun.Load()))
 	s.mu.Unlock()
-	return &snapshotSink{SnapshotSink: sink, stopped: s.stopped, states: s.states, closed: func(size int64) {
+	s.writing.Add(1)
+	ended := sync.OnceFunc(func() { s.writing.Add(-1) }) // raft closes a sink again that was closed or cancelled
+	return &snapshotSink{SnapshotSink: sink, stopped: s.stopped, states: s.states, ended: ended, closed: func(size int64) {
 		s.bytes.Store(size)
 		s.taken(index, term)
 	}}, nil
@@ -220,7 +224,8 @@ type snapshotSink struct {
 	size    int64
 	stopped <-chan struct{}
 	states  func() (shrink func())
-	closed  func(size int64)
+	ended   func()           // after Close and Cancel, whatever came of them
+	closed  func(size int64) // after a Close that has succeeded
 }
 
 func (s *snapshotSink) Write(p []byte) (int, error) {
@@ -234,7 +239,13 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	return n, err
 }
 
+func (s *snapshotSink) Cancel() error {
+	defer s.ended()
+	return s.SnapshotSink.Cancel()
+}
+
 func (s *snapshotSink) Close() error {
+	defer s.ended()
 	shrink := s.states()
 	err := s.SnapshotSink.Close() // removes the oldest one
 	shrink()

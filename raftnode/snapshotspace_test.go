@@ -13,6 +13,25 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// TestASnapshotIsBeingWrittenUntilItsSinkEnds: raft closes a sink that was closed or cancelled, and may take the leader's beside its own.
+func TestASnapshotIsBeingWrittenUntilItsSinkEnds(t *testing.T) {
+	dir := t.TempDir()
+	inner, err := openSnapshots(dir, slog.New(slog.DiscardHandler), hclog.NewNullLogger())
+	require.NoError(t, err)
+	n := &Node{snaps: &snapshotStore{SnapshotStore: inner, where: filepath.Join(dir, "snapshots"), taken: func(uint64, uint64) {}}}
+	require.False(t, n.WritesSnapshot())
+	own, err := n.snaps.Create(1, 1, 1, raft.Configuration{}, 0, nil)
+	require.NoError(t, err)
+	require.True(t, n.WritesSnapshot())
+	leaders, err := n.snaps.Create(1, 2, 1, raft.Configuration{}, 0, nil)
+	require.NoError(t, err)
+	require.NoError(t, own.Close())
+	require.NoError(t, own.Close())
+	require.True(t, n.WritesSnapshot())
+	require.NoError(t, leaders.Cancel())
+	require.False(t, n.WritesSnapshot())
+}
+
 // TestOnlyRemovedSnapshotsLoseTheirSpace: the space of old ones is given back a little at a time, and all that are kept stay whole.
 func TestOnlyRemovedSnapshotsLoseTheirSpace(t *testing.T) {
 	dir := t.TempDir()

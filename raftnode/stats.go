@@ -221,6 +221,9 @@ func (n *Node) LogDirect() bool {
 	return ok && log.Direct()
 }
 
+// WritesSnapshot reports whether a snapshot is being written to the node's disk: one of its own, or the leader's. It takes no lock.
+func (n *Node) WritesSnapshot() bool { return n.snaps.writing.Load() > 0 }
+
 // Stats returns what the node has counted. It takes a few microseconds and no
 // lock for long.
 func (n *Node) Stats() Stats {

@@ -30,7 +30,7 @@ func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.
 	}
 	hosttune.BoundProcessors(ctx, func() bool {
 		node := serving.Load()
-		return node != nil && !node.LogDirect()
+		return node != nil && (!node.LogDirect() || node.WritesSnapshot())
 	})
 	return serving.Store
 }

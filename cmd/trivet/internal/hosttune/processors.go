@@ -43,8 +43,8 @@ const (
 var available = runtime.GOMAXPROCS(0)
 
 // BoundProcessors sets the number until the context ends. While held says that the node makes long system
-// calls, it has two at least: such a call keeps one of them until the runtime's monitor takes it away
-// (monitor.go), and nothing else would run meanwhile.
+// calls or computes for long, it has two at least: either keeps one of them until the runtime's monitor takes
+// it away (monitor.go), and nothing else would run meanwhile. The node need not look busy then, as it may wait for its disk.
 func BoundProcessors(ctx context.Context, held func() bool) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
