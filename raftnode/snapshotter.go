@@ -138,10 +138,16 @@ func (s *snapshotter) due() (bytes int64, due bool) {
 	return s.bytes, s.bytes >= s.next && !s.stopping
 }
 
-// Writes are heavy while heavyLog bytes or more are applied in each lullWindow: some 8,000 small puts a second. The window outlasts a collection or an election.
+// Writes are heavy in a lullWindow in which heavyLog bytes or more are applied: some 8,000 small puts a second. A lull is lightWindows in a row
+// that are not, or a single one with less than idleLog, which outlasts an election.
+//
+// One light window says nothing of the callers. While the leader collects the garbage of ten million keys, for two to four seconds, a
+// full load gets a quarter as far or less. All members would take that for a lull at once, and write their snapshots together beside the load.
 const (
-	lullWindow = 3 * time.Second
-	heavyLog   = 3 << 20
+	lullWindow   = 3 * time.Second
+	heavyLog     = 3 << 20
+	idleLog      = heavyLog / 32
+	lightWindows = 4
 )
 
 // waitForLull puts off a snapshot that is due while writes are heavy, or until done is closed. Many small keys make a small file that takes
@@ -156,6 +162,7 @@ func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint6
 	defer window.Stop()
 	before, _ := s.due()
 	first := state() // new keys add more to it than to the log, which would never catch up
+	light := 0       // windows in a row
 	for {
 		size := min(first, state())
 		if !s.mayWait(size) {
@@ -170,7 +177,10 @@ func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint6
 			return false
 		}
 		now, _ := s.due()
-		if now-before < heavyLog { // also if the state was replaced
+		if light++; now-before >= heavyLog {
+			light = 0
+		}
+		if light == lightWindows || now-before < idleLog { // also if the state was replaced
 			s.mu.Lock()
 			s.putOff = max(0, s.bytes-s.next)
 			s.mu.Unlock()
@@ -205,7 +215,7 @@ func (n *Node) takeSnapshots() {
 		if !due || n.ctx.Err() != nil {
 			continue
 		}
-		if waited := time.Since(woke); waited >= 2*lullWindow {
+		if waited := time.Since(woke); waited > (lightWindows+1)*lullWindow {
 			n.log.Info("taking a snapshot that heavy writes have put off", "waited", waited.Round(time.Second), "log_bytes", n.snapshots.behind())
 		}
 		n.reuseLogFiles()
