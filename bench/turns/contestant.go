@@ -85,7 +85,7 @@ func (c *contestant) close() {
 }
 
 // takeTurns is the contestant's side.
-func takeTurns(ctx context.Context, name string, plan rows.Plan) error {
+func takeTurns(ctx context.Context, name string, plan rows.Plan, freeze bool) error {
 	system, way, trivet, _, err := parts(name)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func takeTurns(ctx context.Context, name string, plan rows.Plan) error {
 	}
 	out := json.NewEncoder(os.Stdout)
 	r := rows.Runner{Plan: plan, Dir: dir, Port: systems.Ports(0), Log: func(string, ...any) {}, Result: func(r rows.Result) { _ = out.Encode(r) }}
-	return r.Turns(ctx, all[at], way, func(yield func(string) bool) {
+	return r.Turns(ctx, all[at], way, freeze, func(yield func(string) bool) {
 		r.Result(rows.Result{})
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan() && yield(lines.Text()) && ctx.Err() == nil; {
 		}

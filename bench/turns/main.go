@@ -4,7 +4,7 @@
 //	go run ./turns -rows put-64,txn-64 redis:go trivet:go:/tmp/old/trivet trivet:go:../bin/trivet
 //
 // Each contestant has its callers in a process of its own (contestant.go), so that the heap of one does not set the pace of
-// another's collector. summary.go has the ratios. ../README.md says what the method hides.
+// another's collector. options.go has the flags, summary.go the ratios. ../README.md says what the method hides.
 package main
 
 import (
@@ -14,8 +14,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -34,86 +32,69 @@ func main() {
 	}
 }
 
-const usage = `usage: turns [flags] CONTESTANT…
-
-A contestant is SYSTEM:WAY, one of trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http,
-postgres:go and redis:go. For Trivet, :PATH of its program may follow, and :PATH of another build of
-turns, whose clients it then uses. Ratios are to the first contestant.
-
-`
-
 func run(ctx context.Context, args []string) error {
-	plan := rows.Full()
-	set := flag.NewFlagSet("turns", flag.ContinueOnError)
-	set.Usage = func() {
-		fmt.Fprint(set.Output(), usage)
-		set.PrintDefaults()
-	}
-	list := set.String("rows", "put-64", "the loops, separated by commas: "+strings.Join(rows.Loops(), ", ")+".\n"+rows.ShapeUsage)
-	turns := set.Int("turns", 20, "how many turns each contestant has at each row")
-	set.DurationVar(&plan.Warmup, "warmup", 100*time.Millisecond, "warming up of each turn")
-	set.DurationVar(&plan.Measure, "measure", 400*time.Millisecond, "measured time of each turn")
-	set.IntVar(&plan.Keys, "keys", plan.Keys, "how many keys there are")
-	set.IntVar(&plan.ValueBytes, "value", plan.ValueBytes, "bytes of each value")
-	compete := set.String("compete", "", "be this contestant, for another process of turns")
-	if err := set.Parse(args); err != nil {
+	o, err := parseOptions(args, os.Stderr)
+	if err != nil {
 		return err
 	}
-	if *compete != "" {
-		return takeTurns(ctx, *compete, plan)
-	}
-	loops := strings.Split(*list, ",")
-	for _, row := range loops {
-		if err := rows.CheckLoop(row); err != nil {
-			return fmt.Errorf("-rows: %w", err)
-		}
-	}
-	switch {
-	case set.NArg() == 0:
-		return errors.New("name the contestants, as in `turns redis:go trivet:go`; -h says more")
-	case slices.ContainsFunc(set.Args(), func(arg string) bool { return strings.HasPrefix(arg, "-") }):
-		return errors.New("put the flags before the contestants")
-	case *turns < 1 || plan.Measure <= 0 || plan.Warmup < 0 || plan.Keys <= 100 || plan.ValueBytes < 1:
-		return errors.New("-turns, -measure and -value must be above 0, -keys above 100, and -warmup must not be negative")
+	if o.compete != "" {
+		return takeTurns(ctx, o.compete, o.plan, o.freeze)
 	}
 	var all []*contestant
-	for _, name := range set.Args() {
-		fmt.Fprintln(os.Stderr, "starting", name)
-		c, err := start(name, args[:len(args)-set.NArg()])
+	for i, label := range o.labels() {
+		fmt.Fprintln(os.Stderr, "starting", label)
+		c, err := start(o.contestants[i], o.flagsOf(i))
 		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			return fmt.Errorf("%s: %w", label, err)
 		}
 		defer c.close()
 		all = append(all, c)
 	}
-	for _, row := range loops {
-		fmt.Fprintf(os.Stderr, "%s: %v\n", row, time.Duration(*turns*len(all))*(plan.Warmup+plan.Measure))
-		results, err := measure(row, all, *turns)
+	for _, row := range o.loops {
+		fmt.Fprintf(os.Stderr, "%s: %v\n", row, time.Duration(o.turns*len(all))*o.turnTime())
+		results, took, err := measure(ctx, row, all, o)
 		if err != nil {
 			return err
 		}
-		fmt.Print(table(row, set.Args(), results))
+		fmt.Print(table(row, o.labels(), results))
+		if o.freeze {
+			fmt.Print(overruns(o.labels(), took, o.turnTime()))
+		}
 	}
 	return nil
 }
 
-// measure returns the turns of each contestant. Every other round goes backwards, so that nobody always follows the same one.
-func measure(row string, all []*contestant, turns int) ([][]rows.Result, error) {
-	results := make([][]rows.Result, len(all))
-	for turn := range turns {
+// progressEvery is how often a long row says how it stands.
+const progressEvery = time.Minute
+
+// measure returns the turns of each contestant, and how long each took. Every other round goes backwards, so that nobody always follows
+// the same one; but not with -freeze, where the first and the last would stand still for twice as long.
+func measure(ctx context.Context, row string, all []*contestant, o options) (results [][]rows.Result, took [][]time.Duration, err error) {
+	results, took = make([][]rows.Result, len(all)), make([][]time.Duration, len(all))
+	toldAt, toldTurns := time.Now(), 0
+	for turn := range o.turns {
 		for i := range all {
-			if turn%2 == 1 {
+			if turn%2 == 1 && !o.freeze {
 				i = len(all) - 1 - i
 			}
+			if ctx.Err() != nil {
+				return nil, nil, context.Cause(ctx)
+			}
+			began := time.Now()
 			result, err := all[i].turn(row)
-			if err == nil && result.Load.Ops == 0 {
+			// Under -freeze a turn is short enough for a stall to fill it, and that is to count.
+			if err == nil && result.Load.Ops == 0 && !o.freeze {
 				err = errors.New("no call was answered in a turn: raise -measure")
 			}
 			if err != nil {
-				return nil, fmt.Errorf("%s, %s: %w", all[i].name, row, err)
+				return nil, nil, fmt.Errorf("%s, %s: %w", o.labels()[i], row, err)
 			}
-			results[i] = append(results[i], result)
+			results[i], took[i] = append(results[i], result), append(took[i], time.Since(began))
+		}
+		if time.Since(toldAt) >= progressEvery {
+			fmt.Fprintf(os.Stderr, "turns %d to %d of %d: %s\n", toldTurns+1, turn+1, o.turns, meansFrom(toldTurns, results))
+			toldAt, toldTurns = time.Now(), turn+1
 		}
 	}
-	return results, nil
+	return results, took, nil
 }

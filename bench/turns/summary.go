@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"trivet/bench/internal/rows"
 )
@@ -46,5 +47,39 @@ func table(row string, names []string, results [][]rows.Result) string {
 			names[i], value/n, r, stderr, p50/n*1e3, p99/n*1e3, servers/ops*1e6, client/ops*1e6, (servers+client)/seconds)
 	}
 	w.Flush()
+	return text.String()
+}
+
+// meansFrom returns each contestant's mean of the row's value, without its first turns.
+func meansFrom(first int, results [][]rows.Result) string {
+	var means []string
+	for _, turns := range results {
+		sum := 0.0
+		for _, t := range turns[first:] {
+			sum += t.Value
+		}
+		means = append(means, fmt.Sprintf("%.6g", sum/float64(len(turns)-first)))
+	}
+	return strings.Join(means, ", ")
+}
+
+// longOverrun is how much longer than planned a turn may take before the frozen members of the others may miss their leader.
+const longOverrun = 50 * time.Millisecond
+
+// overruns returns a line for each contestant on how much longer its turns took than planned. Its servers run in that time, and nothing is
+// counted, so a stall at the end of a turn is partly hidden.
+func overruns(names []string, took [][]time.Duration, planned time.Duration) string {
+	var text strings.Builder
+	for i, turns := range took {
+		var over time.Duration
+		long := 0
+		for _, d := range turns {
+			if over += d - planned; d-planned > longOverrun {
+				long++
+			}
+		}
+		fmt.Fprintf(&text, "%s: turns took %.1f %% longer than planned, %d of %d by more than %v\n",
+			names[i], 100*over.Seconds()/(planned.Seconds()*float64(len(turns))), long, len(turns), longOverrun)
+	}
 	return text.String()
 }

@@ -2,8 +2,11 @@ package main
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/bench/internal/rows"
 )
 
 func TestWhatChangesForAllIsNoError(t *testing.T) {
@@ -23,4 +26,14 @@ func TestNamesOfContestants(t *testing.T) {
 	require.Equal(t, "../bin/trivet", trivet)
 	_, _, _, _, err = parts("redis")
 	require.ErrorContains(t, err, "SYSTEM:WAY")
+}
+
+func TestOverruns(t *testing.T) {
+	const ms = time.Millisecond
+	require.Equal(t, "a: turns took 40.0 % longer than planned, 1 of 2 by more than 50ms\n",
+		overruns([]string{"a"}, [][]time.Duration{{110 * ms, 170 * ms}}, 100*ms))
+}
+
+func TestProgressIsOfTheLatestTurns(t *testing.T) {
+	require.Equal(t, "3, 30", meansFrom(1, [][]rows.Result{{{Value: 100}, {Value: 2}, {Value: 4}}, {{Value: 100}, {Value: 20}, {Value: 40}}}))
 }

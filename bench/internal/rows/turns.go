@@ -2,16 +2,22 @@ package rows
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
+	"syscall"
+	"time"
 
 	"trivet/bench/internal/systems"
 )
 
 // Turns starts a system, loads its keys, and measures one closed loop for each row that turns yields. So the caller decides when
 // the system works, and can have others work in between. A loop that fails is a Result with an Error.
-func (r *Runner) Turns(ctx context.Context, s systems.System, way string, turns iter.Seq[string]) error {
+//
+// With freeze the servers stand still after each turn until the next, so what they do in the background slows their own turns and nobody
+// else's. Their clocks go on: see LongestFreeze.
+func (r *Runner) Turns(ctx context.Context, s systems.System, way string, freeze bool, turns iter.Seq[string]) error {
 	if !slices.Contains(s.Ways(), way) {
 		return fmt.Errorf("%s has the ways %v, and not %q", s.Name(), s.Ways(), way)
 	}
@@ -24,9 +30,44 @@ func (r *Runner) Turns(ctx context.Context, s systems.System, way string, turns 
 		return err
 	}
 	m := measurement{Runner: r, cluster: c, system: s, way: way, keys: r.Plan.Keys, valueBytes: r.Plan.ValueBytes}
+	loop := m.loop
+	if freeze {
+		loop = m.thawed
+		defer signalAll(c, syscall.SIGCONT) // for those that stop in order; if it fails, they are killed
+	}
 	for row := range turns {
 		m.round++
-		m.tell(ctx, row, func(ctx context.Context) (Result, error) { return m.loop(ctx, row) })
+		m.tell(ctx, row, func(ctx context.Context) (Result, error) { return loop(ctx, row) })
 	}
 	return ctx.Err()
+}
+
+// LongestFreeze is how long servers may stand still. Trivet's members miss their leader after 250 ms, and have last heard of it up to
+// 50 ms before they were stopped. The rest is for opening and closing the clients of the other turns.
+const LongestFreeze = 150 * time.Millisecond
+
+// A frozen turn that fails is run again after thawPause, for thawTime at most: if another's turn has overrun, the members may be electing a leader.
+const thawPause, thawTime = 10 * time.Millisecond, 5 * time.Second
+
+// thawed is loop for servers that run only meanwhile. They stand still again before it returns, and so before another's turn begins.
+func (m measurement) thawed(ctx context.Context, row string) (Result, error) {
+	if err := signalAll(m.cluster, syscall.SIGCONT); err != nil {
+		return Result{}, err
+	}
+	giveUp := time.Now().Add(thawTime)
+	result, err := m.loop(ctx, row)
+	for err != nil && !errors.Is(err, systems.ErrUnsupported) && time.Now().Before(giveUp) && sleep(ctx, thawPause) == nil {
+		result, err = m.loop(ctx, row)
+	}
+	return result, errors.Join(err, signalAll(m.cluster, syscall.SIGSTOP))
+}
+
+// signalAll signals every process of a cluster, but for those that have ended since they were listed.
+func signalAll(c systems.Cluster, signal syscall.Signal) error {
+	for _, pid := range systems.AllPIDs(c) {
+		if err := syscall.Kill(pid, signal); err != nil && !errors.Is(err, syscall.ESRCH) {
+			return fmt.Errorf("signalling server process %d: %w", pid, err)
+		}
+	}
+	return nil
 }

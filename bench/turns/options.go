@@ -1,0 +1,115 @@
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"trivet/bench/internal/rows"
+)
+
+const usage = `usage: turns [flags] CONTESTANT…
+
+A contestant is SYSTEM:WAY, one of trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http,
+postgres:go and redis:go. For Trivet, :PATH of its program may follow, and :PATH of another build of
+turns, whose clients it then uses. Ratios are to the first contestant.
+
+`
+
+// options are what the command line says.
+type options struct {
+	plan        rows.Plan // its Keys are the first of keys
+	keys        []int     // one number for all contestants, or one for each
+	loops       []string
+	turns       int
+	freeze      bool
+	compete     string   // if this process is a contestant, its name
+	flags       []string // as they were typed
+	contestants []string
+}
+
+// parseOptions reads and checks the arguments. It writes the help to help.
+func parseOptions(args []string, help io.Writer) (options, error) {
+	o := options{plan: rows.Full()}
+	set := flag.NewFlagSet("turns", flag.ContinueOnError)
+	set.SetOutput(help)
+	set.Usage = func() {
+		fmt.Fprint(help, usage)
+		set.PrintDefaults()
+	}
+	loops := set.String("rows", "put-64", "the loops, separated by commas: "+strings.Join(rows.Loops(), ", ")+".\n"+rows.ShapeUsage)
+	set.IntVar(&o.turns, "turns", 20, "how many turns each contestant has at each row")
+	set.DurationVar(&o.plan.Warmup, "warmup", 100*time.Millisecond, "warming up of each turn")
+	set.DurationVar(&o.plan.Measure, "measure", 400*time.Millisecond, "measured time of each turn")
+	keys := set.String("keys", strconv.Itoa(o.plan.Keys), "how many keys there are; or a number for each contestant, separated by commas")
+	set.IntVar(&o.plan.ValueBytes, "value", o.plan.ValueBytes, "bytes of each value")
+	set.BoolVar(&o.freeze, "freeze", false, fmt.Sprintf(
+		"stop each contestant's servers during the others' turns, which may take %v together: snapshots and collections then count against their own", rows.LongestFreeze))
+	set.StringVar(&o.compete, "compete", "", "be this contestant, for another process of turns")
+	if err := set.Parse(args); err != nil {
+		return o, err
+	}
+	o.loops, o.flags, o.contestants = strings.Split(*loops, ","), args[:len(args)-set.NArg()], set.Args()
+	for text := range strings.SplitSeq(*keys, ",") {
+		n, err := strconv.Atoi(strings.TrimSpace(text))
+		if err != nil || n <= 100 {
+			return o, fmt.Errorf("-keys: %q is no number above 100; write it in digits alone, as 100000", text)
+		}
+		o.keys = append(o.keys, n)
+	}
+	o.plan.Keys = o.keys[0]
+	if o.compete != "" {
+		return o, nil // the process that started it has checked the rest
+	}
+	return o, o.check()
+}
+
+func (o options) check() error {
+	for _, row := range o.loops {
+		if err := rows.CheckLoop(row); err != nil {
+			return fmt.Errorf("-rows: %w", err)
+		}
+	}
+	others := time.Duration(len(o.contestants) - 1)
+	switch {
+	case len(o.contestants) == 0:
+		return errors.New("name the contestants, as in `turns redis:go trivet:go`; -h says more")
+	case slices.ContainsFunc(o.contestants, func(arg string) bool { return strings.HasPrefix(arg, "-") }):
+		return errors.New("put the flags before the contestants")
+	case o.turns < 1 || o.plan.Measure <= 0 || o.plan.Warmup < 0 || o.plan.ValueBytes < 1:
+		return errors.New("-turns, -measure and -value must be above 0, and -warmup must not be negative")
+	case len(o.keys) > 1 && len(o.keys) != len(o.contestants):
+		return fmt.Errorf("-keys has %d numbers: give one for all contestants, or one for each (%d)", len(o.keys), len(o.contestants))
+	case o.freeze && others*o.turnTime() > rows.LongestFreeze:
+		each := (rows.LongestFreeze / others).Truncate(5 * time.Millisecond)
+		return fmt.Errorf("-freeze: members that stand still for %v may elect another leader; shorten the turns, as with -warmup %v -measure %v",
+			others*o.turnTime(), each/5, each-each/5)
+	}
+	return nil
+}
+
+func (o options) turnTime() time.Duration { return o.plan.Warmup + o.plan.Measure }
+
+// flagsOf returns the flags of the process of contestant i.
+func (o options) flagsOf(i int) []string {
+	if len(o.keys) == 1 {
+		return o.flags
+	}
+	return slices.Concat(o.flags, []string{"-keys", strconv.Itoa(o.keys[i])}) // the last one holds
+}
+
+// labels returns what the contestants are called in the table.
+func (o options) labels() []string {
+	labels := slices.Clone(o.contestants)
+	if len(o.keys) > 1 {
+		for i, n := range o.keys {
+			labels[i] += ", " + rows.Count(n) + " keys"
+		}
+	}
+	return labels
+}

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"io"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func parse(line string) (options, error) { return parseOptions(strings.Fields(line), io.Discard) }
+
+func TestEachContestantGetsItsKeys(t *testing.T) {
+	o, err := parse("-keys 1000,2000000 -value 64 trivet:go trivet:http")
+	require.NoError(t, err)
+	require.Equal(t, []string{"trivet:go, 1 thousand keys", "trivet:http, 2 million keys"}, o.labels())
+	for i, keys := range []int{1000, 2_000_000} {
+		own, err := parseOptions(append([]string{"-compete", o.contestants[i]}, o.flagsOf(i)...), io.Discard)
+		require.NoError(t, err)
+		require.Equal(t, []int{keys, 64}, []int{own.plan.Keys, own.plan.ValueBytes})
+	}
+
+	o, err = parse("-keys 1000 trivet:go trivet:http")
+	require.NoError(t, err)
+	require.Equal(t, []string{"trivet:go", "trivet:http"}, o.labels())
+	require.Equal(t, []string{"-keys", "1000"}, o.flagsOf(1))
+}
+
+func TestWhatIsRefused(t *testing.T) {
+	for line, says := range map[string]string{
+		"":                              "name the contestants",
+		"redis:go -turns 3":             "flags before",
+		"-turns 0 redis:go":             "above 0",
+		"-keys 1e6 redis:go":            `"1e6" is no number above 100`,
+		"-keys 100,000 redis:go":        `"100" is no number above 100`,
+		"-keys 1000,2000 redis:go":      "-keys has 2 numbers",
+		"-freeze redis:go trivet:go":    "stand still for 500ms",
+		"-rows nothing-64 redis:go":     "-rows",
+		"-keys 1000, redis:go redis:go": `"" is no number`,
+	} {
+		_, err := parse(line)
+		require.ErrorContains(t, err, says, line)
+	}
+}
+
+func TestTheTurnsThatARefusalProposesAreAccepted(t *testing.T) {
+	for n := 2; n <= 9; n++ {
+		contestants := strings.Repeat(" trivet:go", n)
+		_, err := parse("-freeze" + contestants)
+		require.Error(t, err)
+		proposed := regexp.MustCompile(`-warmup \S+ -measure \S+`).FindString(err.Error())
+		_, err = parse("-freeze " + proposed + contestants)
+		require.NoError(t, err, proposed)
+	}
+}
