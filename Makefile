@@ -101,7 +101,7 @@ bench-peers: build ## the same work against Trivet, etcd, PostgreSQL and Redis: 
 
 .PHONY: bench-turns
 bench-turns: build ## compare builds or systems in short turns: bench/README.md (ARGS="redis:go trivet:go")
-	cd bench && $(GO) run ./turns $(ARGS)
+	cd bench && $(GO) build -o ../bin/bench-turns ./turns && exec ../bin/bench-turns $(ARGS)
 
 .PHONY: pgo
 pgo: build ## profile the servers under the loads of bench-peers, for the compiler (cmd/trivet/default.pgo); five minutes

@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -25,6 +26,12 @@ func main() {
 	systems.RunIfNode()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx, os.Args[1:])
+	if ctx.Err() != nil {
+		err = errors.New("interrupted") // whatever else has failed by that
+		if slices.Contains(os.Args, "-compete") {
+			err = nil // the process that started this one says it
+		}
+	}
 	stop()
 	if err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, "turns:", err)
@@ -56,9 +63,14 @@ func run(ctx context.Context, args []string) error {
 		if err != nil {
 			return err
 		}
+		for i, turns := range results {
+			if !slices.ContainsFunc(turns, func(r rows.Result) bool { return r.Load.Ops > 0 }) {
+				return fmt.Errorf("%s, %s: no call was answered in any turn; without -freeze the error says why", o.labels()[i], row)
+			}
+		}
 		fmt.Print(table(row, o.labels(), results))
 		if o.freeze {
-			fmt.Print(overruns(o.labels(), took, o.turnTime()))
+			fmt.Print(overruns(o.labels(), took, o.turnTime()), failures(o.labels(), results))
 		}
 	}
 	return nil

@@ -55,6 +55,7 @@ func parseOptions(args []string, help io.Writer) (options, error) {
 		return o, err
 	}
 	o.loops, o.flags, o.contestants = strings.Split(*loops, ","), args[:len(args)-set.NArg()], set.Args()
+	o.flags = slices.DeleteFunc(slices.Clone(o.flags), func(arg string) bool { return arg == "--" }) // flagsOf adds more
 	for text := range strings.SplitSeq(*keys, ",") {
 		n, err := strconv.Atoi(strings.TrimSpace(text))
 		if err != nil || n <= 100 {
@@ -86,7 +87,7 @@ func (o options) check() error {
 	case len(o.keys) > 1 && len(o.keys) != len(o.contestants):
 		return fmt.Errorf("-keys has %d numbers: give one for all contestants, or one for each (%d)", len(o.keys), len(o.contestants))
 	case o.freeze && others*o.turnTime() > rows.LongestFreeze:
-		each := (rows.LongestFreeze / others).Truncate(5 * time.Millisecond)
+		each := (rows.LongestFreeze / others).Truncate(100 * time.Microsecond)
 		return fmt.Errorf("-freeze: members that stand still for %v may elect another leader; shorten the turns, as with -warmup %v -measure %v",
 			others*o.turnTime(), each/5, each-each/5)
 	}

@@ -12,7 +12,7 @@ import (
 func parse(line string) (options, error) { return parseOptions(strings.Fields(line), io.Discard) }
 
 func TestEachContestantGetsItsKeys(t *testing.T) {
-	o, err := parse("-keys 1000,2000000 -value 64 trivet:go trivet:http")
+	o, err := parse("-keys 1000,2000000 -value 64 -- trivet:go trivet:http")
 	require.NoError(t, err)
 	require.Equal(t, []string{"trivet:go, 1 thousand keys", "trivet:http, 2 million keys"}, o.labels())
 	for i, keys := range []int{1000, 2_000_000} {
@@ -45,7 +45,7 @@ func TestWhatIsRefused(t *testing.T) {
 }
 
 func TestTheTurnsThatARefusalProposesAreAccepted(t *testing.T) {
-	for n := 2; n <= 9; n++ {
+	for n := 2; n <= 40; n++ {
 		contestants := strings.Repeat(" trivet:go", n)
 		_, err := parse("-freeze" + contestants)
 		require.Error(t, err)

@@ -83,3 +83,18 @@ func overruns(names []string, took [][]time.Duration, planned time.Duration) str
 	}
 	return text.String()
 }
+
+// failures returns a line for each contestant of which calls have failed.
+func failures(names []string, results [][]rows.Result) string {
+	var text strings.Builder
+	for i, turns := range results {
+		var failed, answered uint64
+		for _, t := range turns {
+			failed, answered = failed+t.Load.Failed, answered+t.Load.Ops
+		}
+		if failed > 0 {
+			fmt.Fprintf(&text, "%s: %d of %d calls failed, and are not counted\n", names[i], failed, failed+answered)
+		}
+	}
+	return text.String()
+}

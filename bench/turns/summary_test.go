@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/bench/internal/load"
 	"trivet/bench/internal/rows"
 )
 
@@ -36,4 +37,9 @@ func TestOverruns(t *testing.T) {
 
 func TestProgressIsOfTheLatestTurns(t *testing.T) {
 	require.Equal(t, "3, 30", meansFrom(1, [][]rows.Result{{{Value: 100}, {Value: 2}, {Value: 4}}, {{Value: 100}, {Value: 20}, {Value: 40}}}))
+}
+
+func TestFailedCallsAreTold(t *testing.T) {
+	results := [][]rows.Result{{{Load: &load.Summary{Ops: 5}}}, {{Load: &load.Summary{Ops: 5}}, {Load: &load.Summary{Ops: 1, Failed: 2}}}}
+	require.Equal(t, "b: 2 of 8 calls failed, and are not counted\n", failures([]string{"a", "b"}, results))
 }

@@ -84,6 +84,9 @@ func (m measurement) loop(ctx context.Context, name string) (Result, error) {
 	if errors.Is(err, systems.ErrUnsupported) {
 		return Result{}, err
 	}
+	if summary.Ops == 0 { // a stall has filled it, which must not look like no latency at all
+		summary.P50, summary.P99 = m.Plan.Measure, m.Plan.Measure
+	}
 	result := Result{Load: &summary, Value: summary.OpsPerSecond}
 	if s.callers == 1 {
 		result.Value = summary.P50.Seconds() * 1000

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -19,7 +21,8 @@ import (
 type oneProcess struct {
 	fakeSystem
 	fakeCluster
-	pid    int
+	pid    int // 0 for none
+	client systems.Client
 	opened func() error // before each loop
 }
 
@@ -28,13 +31,15 @@ func (s *oneProcess) Start(context.Context, systems.Env) (systems.Cluster, error
 	return s, nil
 }
 
-func (s *oneProcess) PIDs(int) []int { return []int{s.pid} }
+func (s *oneProcess) PIDs(int) []int {
+	return slices.DeleteFunc([]int{s.pid}, func(pid int) bool { return pid == 0 })
+}
 
 func (s *oneProcess) Open(_ context.Context, _ string, o systems.Options) (systems.Client, error) {
 	if o.Nodes != nil { // a look whether a node serves
 		return fakeClient{}, nil
 	}
-	return fakeClient{}, s.opened()
+	return s.client, s.opened()
 }
 
 func (s *oneProcess) stopped() bool {
@@ -46,7 +51,7 @@ func TestFrozenServersRunInTheirTurnsAlone(t *testing.T) {
 	server := exec.Command("sleep", "600")
 	require.NoError(t, server.Start())
 	defer func() { _, _ = server.Process.Kill(), server.Wait() }()
-	s, loops := &oneProcess{pid: server.Process.Pid}, 0
+	s, loops := &oneProcess{pid: server.Process.Pid, client: fakeClient{}}, 0
 	s.opened = func() error {
 		require.False(t, s.stopped())
 		if loops++; loops == 2 {
@@ -67,4 +72,47 @@ func TestFrozenServersRunInTheirTurnsAlone(t *testing.T) {
 	}))
 	require.Equal(t, 3, loops)
 	require.False(t, s.stopped(), "it can stop in order")
+}
+
+// stalled is a client and its callers, each of whose puts fails but the first, by which a loop tries its callers.
+type stalled struct {
+	fakeCaller
+	puts int
+}
+
+func (*stalled) Caller(int) (systems.Caller, error) { return &stalled{}, nil }
+func (*stalled) Watch(context.Context, int, func(), func(int)) error {
+	return systems.ErrUnsupported
+}
+func (s *stalled) Put(context.Context, int, []byte) error {
+	if s.puts++; s.puts == 1 {
+		return nil
+	}
+	return errors.Join(answer(), errors.New("no leader"))
+}
+
+func TestAFrozenTurnThatGoesWrong(t *testing.T) {
+	turn := func(opening error) (result Result, tries int, took time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			s := &oneProcess{client: &stalled{}, opened: func() error { tries++; return opening }}
+			r := Runner{Plan: Plan{Keys: 1000, Measure: 100 * time.Millisecond}, Log: t.Logf, Result: func(r Result) { result = r }}
+			began := time.Now()
+			require.NoError(t, r.Turns(t.Context(), s, "http", true, slices.Values([]string{"put-1"})))
+			took = time.Since(began)
+		})
+		return result, tries, took
+	}
+	result, tries, _ := turn(nil)
+	require.Empty(t, result.Error)
+	require.Equal(t, 1, tries, "it counts")
+	require.Positive(t, result.Load.Failed)
+	require.EqualValues(t, 100, result.Value, "its latency is its length")
+
+	result, _, took := turn(errors.New("no node leads"))
+	require.Contains(t, result.Error, "no node leads")
+	require.InDelta(t, thawTime, took, float64(thawPause)) // virtual
+
+	result, tries, _ = turn(systems.ErrUnsupported)
+	require.True(t, result.Unsupported)
+	require.Equal(t, 1, tries)
 }

@@ -69,11 +69,11 @@ func (m measurement) watch(ctx context.Context, each bool) (Result, error) {
 	if ctx.Err() != nil { // a watcher failed
 		return Result{}, context.Cause(ctx)
 	}
-	if err != nil {
+	if err != nil && s.Failed == 0 {
 		return Result{Load: &s}, err
 	}
 	return Result{
 		Load: &s, Value: float64(counts[1]-counts[0]) / s.Seconds,
 		Details: map[string]float64{"puts_per_second": s.OpsPerSecond},
-	}, nil
+	}, err
 }
