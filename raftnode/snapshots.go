@@ -191,7 +191,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	s.begun.Store(max(index, s.begun.Load()))
 	s.mu.Unlock()
 	s.writing.Add(1)
-	ended := sync.OnceFunc(func() { s.writing.Add(-1) }) // raft closes a sink again that was closed or cancelled
+	ended := sync.OnceFunc(func() { s.writing.Add(-1) }) // raft closes or cancels a sink once more
 	return &snapshotSink{SnapshotSink: sink, stopped: s.stopped, states: s.states, ended: ended, closed: func(size int64) {
 		s.bytes.Store(size)
 		s.taken(index, term)

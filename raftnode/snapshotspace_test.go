@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestASnapshotIsBeingWrittenUntilItsSinkEnds: raft closes a sink that was closed or cancelled, and may take the leader's beside its own.
+// TestASnapshotIsBeingWrittenUntilItsSinkEnds: raft ends a sink that has ended already, and may take the leader's beside its own.
 func TestASnapshotIsBeingWrittenUntilItsSinkEnds(t *testing.T) {
 	dir := t.TempDir()
 	inner, err := openSnapshots(dir, slog.New(slog.DiscardHandler), hclog.NewNullLogger())
@@ -29,7 +29,9 @@ func TestASnapshotIsBeingWrittenUntilItsSinkEnds(t *testing.T) {
 	require.NoError(t, own.Close())
 	require.True(t, n.WritesSnapshot())
 	require.NoError(t, leaders.Cancel())
+	require.NoError(t, leaders.Cancel())
 	require.False(t, n.WritesSnapshot())
+	require.Zero(t, n.snaps.writing.Load())
 }
 
 // TestOnlyRemovedSnapshotsLoseTheirSpace: the space of old ones is given back a little at a time, and all that are kept stay whole.

@@ -139,7 +139,7 @@ func (s *snapshotter) due() (bytes int64, due bool) {
 }
 
 // Writes are heavy in a lullWindow in which heavyLog bytes or more are applied: some 8,000 small puts a second. A lull is lightWindows in a row
-// that are not, or a single one with less than idleLog, which outlasts an election.
+// that are not, or a single one with less than idleLog. A window outlasts an election.
 //
 // One light window says nothing of the callers. While the leader collects the garbage of ten million keys, for two to four seconds, a
 // full load gets a quarter as far or less. All members would take that for a lull at once, and write their snapshots together beside the load.

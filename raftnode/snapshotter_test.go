@@ -77,7 +77,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 		{name: "until the state is replaced", limit: limit, state: state, free: 10 * state, rate: always(heavy), restored: time.Second, least: lullWindow, most: lullWindow},
 		{name: "until a lull", limit: limit, state: state, free: 10 * state, rate: until(time.Minute), least: time.Minute, most: time.Minute + 2*lullWindow},
 		{name: "light writes", limit: limit, state: state, free: 10 * state, rate: always(heavyLog / 4), least: 12 * time.Second, most: 12 * time.Second},
-		{name: "hardly any writes", limit: limit, state: state, free: 10 * state, rate: always(idleLog / 4), most: lullWindow},
+		{name: "hardly any writes", limit: limit, state: state, free: 10 * state, rate: always(30 << 10), most: lullWindow},
 		{name: "collections of ten seconds are no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
 			rate: func(at time.Duration) int { return max(heavyLog/16, int(at/(10*time.Second))%2*heavy) }},
 		{name: "a stall of a second is no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,

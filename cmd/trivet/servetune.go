@@ -30,7 +30,16 @@ func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.
 	}
 	hosttune.BoundProcessors(ctx, func() bool {
 		node := serving.Load()
-		return node != nil && (!node.LogDirect() || node.WritesSnapshot())
+		return node != nil && holdsAProcessor(node)
 	})
 	return serving.Store
 }
+
+// diskUser is what a raftnode.Node says of how it writes.
+type diskUser interface {
+	LogDirect() bool
+	WritesSnapshot() bool
+}
+
+// holdsAProcessor reports whether syncs of the log, or a snapshot, keep a processor from the node's other work for milliseconds at a time.
+func holdsAProcessor(node diskUser) bool { return !node.LogDirect() || node.WritesSnapshot() }
