@@ -19,7 +19,6 @@ import (
 // contestant is a process with a system and its callers. It writes an empty rows.Result when it is ready, and then one for each line with
 // the id of a row that it reads. It ends with its input.
 type contestant struct {
-	name    string
 	cmd     *exec.Cmd
 	rows    io.WriteCloser
 	results *json.Decoder
@@ -42,7 +41,7 @@ func start(name string, flags []string) (*contestant, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &contestant{name: name, cmd: exec.Command(program, append([]string{"-compete", name}, flags...)...)}
+	c := &contestant{cmd: exec.Command(program, append([]string{"-compete", name}, flags...)...)}
 	c.cmd.Stderr = os.Stderr
 	if c.rows, err = c.cmd.StdinPipe(); err != nil {
 		return nil, err
