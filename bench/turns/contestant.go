@@ -35,6 +35,24 @@ func parts(name string) (system, way, trivet, turns string, err error) {
 	return p[0], p[1], p[2], p[3], err
 }
 
+// systemOf returns the system of a contestant's name, and the way in which it is spoken to.
+func systemOf(name string) (systems.System, string, error) {
+	system, way, trivet, _, err := parts(name)
+	if err != nil {
+		return nil, "", err
+	}
+	for _, s := range append(systems.All(trivet), systems.Floor{}) {
+		switch {
+		case s.Name() != system:
+		case slices.Contains(s.Ways(), way):
+			return s, way, nil
+		default:
+			return nil, "", fmt.Errorf("%s has the ways %s, and not %q", system, strings.Join(s.Ways(), ", "), way)
+		}
+	}
+	return nil, "", fmt.Errorf("%q is none of trivet, etcd, postgres, redis and floor", system)
+}
+
 // start starts a contestant with these flags, and returns when it is ready.
 func start(name string, flags []string) (*contestant, error) {
 	_, _, _, program, err := parts(name)
@@ -85,14 +103,9 @@ func (c *contestant) close() {
 
 // takeTurns is the contestant's side.
 func takeTurns(ctx context.Context, name string, plan rows.Plan, freeze bool) error {
-	system, way, trivet, _, err := parts(name)
+	system, way, err := systemOf(name)
 	if err != nil {
 		return err
-	}
-	all := systems.All(trivet)
-	at := slices.IndexFunc(all, func(s systems.System) bool { return s.Name() == system })
-	if at < 0 {
-		return fmt.Errorf("%q is none of trivet, etcd, postgres and redis", system)
 	}
 	dir, err := os.MkdirTemp("", "trivet-turns")
 	if err != nil {
@@ -104,7 +117,7 @@ func takeTurns(ctx context.Context, name string, plan rows.Plan, freeze bool) er
 	}
 	out := json.NewEncoder(os.Stdout)
 	r := rows.Runner{Plan: plan, Dir: dir, Port: systems.Ports(0), Log: func(string, ...any) {}, Result: func(r rows.Result) { _ = out.Encode(r) }}
-	return r.Turns(ctx, all[at], way, freeze, func(yield func(string) bool) {
+	return r.Turns(ctx, system, way, freeze, func(yield func(string) bool) {
 		r.Result(rows.Result{})
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan() && yield(lines.Text()) && ctx.Err() == nil; {
 		}

@@ -61,6 +61,7 @@ func run(ctx context.Context, args []string) error {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", row, time.Duration(o.turns*len(all))*o.turnTime())
 		results, took, err := measure(ctx, row, all, o)
 		if err != nil {
+			fmt.Print(partialTable(row, o.labels(), results))
 			return err
 		}
 		for i, turns := range results {
@@ -79,8 +80,8 @@ func run(ctx context.Context, args []string) error {
 // progressEvery is how often a long row says how it stands.
 const progressEvery = time.Minute
 
-// measure returns the turns of each contestant, and how long each took. Every other round goes backwards, so that nobody always follows
-// the same one; but not with -freeze, where the first and the last would stand still for twice as long.
+// measure returns the turns of each contestant, and how long each took; with an error, those until then. Every other round goes backwards,
+// so that nobody always follows the same one; but not with -freeze, where the first and the last would stand still for twice as long.
 func measure(ctx context.Context, row string, all []*contestant, o options) (results [][]rows.Result, took [][]time.Duration, err error) {
 	results, took = make([][]rows.Result, len(all)), make([][]time.Duration, len(all))
 	toldAt, toldTurns := time.Now(), 0
@@ -90,7 +91,7 @@ func measure(ctx context.Context, row string, all []*contestant, o options) (res
 				i = len(all) - 1 - i
 			}
 			if ctx.Err() != nil {
-				return nil, nil, context.Cause(ctx)
+				return results, took, context.Cause(ctx)
 			}
 			began := time.Now()
 			result, err := all[i].turn(row)
@@ -99,7 +100,7 @@ func measure(ctx context.Context, row string, all []*contestant, o options) (res
 				err = errors.New("no call was answered in a turn: raise -measure")
 			}
 			if err != nil {
-				return nil, nil, fmt.Errorf("%s, %s: %w", o.labels()[i], row, err)
+				return results, took, fmt.Errorf("%s, %s: %w", o.labels()[i], row, err)
 			}
 			results[i], took[i] = append(results[i], result), append(took[i], time.Since(began))
 		}

@@ -11,13 +11,16 @@ import (
 	"time"
 
 	"trivet/bench/internal/rows"
+	"trivet/bench/internal/systems"
 )
 
 const usage = `usage: turns [flags] CONTESTANT…
 
 A contestant is SYSTEM:WAY, one of trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http,
-postgres:go and redis:go. For Trivet, :PATH of its program may follow, and :PATH of another build of
+postgres:go, redis:go and floor:go. For Trivet, :PATH of its program may follow, and :PATH of another build of
 turns, whose clients it then uses. Ratios are to the first contestant.
+
+floor:go is three processes that only pass a put on and sync it: the least that -rows put-1 can take.
 
 `
 
@@ -90,6 +93,15 @@ func (o options) check() error {
 		each := (rows.LongestFreeze / others).Truncate(100 * time.Microsecond)
 		return fmt.Errorf("-freeze: members that stand still for %v may elect another leader; shorten the turns, as with -warmup %v -measure %v",
 			others*o.turnTime(), each/5, each-each/5)
+	}
+	for _, name := range o.contestants {
+		system, _, err := systemOf(name)
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if system == (systems.Floor{}) && slices.ContainsFunc(o.loops, func(row string) bool { return row != "put-1" }) {
+			return fmt.Errorf("%s: %w", name, systems.ErrFloorRow)
+		}
 	}
 	return nil
 }

@@ -38,6 +38,11 @@ func TestWhatIsRefused(t *testing.T) {
 		"-freeze redis:go trivet:go":    "stand still for 500ms",
 		"-rows nothing-64 redis:go":     "-rows",
 		"-keys 1000, redis:go redis:go": `"" is no number`,
+		"redis:go redis":                "SYSTEM:WAY",
+		"redis:go consul:go":            `"consul" is none of`,
+		"redis:go etcd:nethttp":         "etcd has the ways",
+		"redis:go floor:go":             "use -rows put-1",
+		"-rows put-1,get-1 floor:go":    "use -rows put-1",
 	} {
 		_, err := parse(line)
 		require.ErrorContains(t, err, says, line)

@@ -15,5 +15,5 @@
 // HTTP client of the ways without a library, which sends prepared requests and
 // looks at no more of an answer than it must. Then a file a system, or two:
 // trivet.go, trivethttp.go, trivetgo.go, etcd.go, etcdnode.go, etcdhttp.go,
-// etcdgo.go, postgres.go, redis.go.
+// etcdgo.go, postgres.go, redis.go, floor.go, floornode.go.
 package systems

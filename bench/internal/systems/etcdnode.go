@@ -2,7 +2,6 @@ package systems
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/url"
 	"os"
 	"os/signal"
@@ -22,21 +21,6 @@ type etcdNode struct {
 	Dir            string
 	Client, Peer   string // URLs
 	InitialCluster string
-}
-
-// RunIfNode runs a node of etcd, and does not return, where this process was started
-// to be one: the program that measures starts itself again for each node. It comes
-// first in main, and in the TestMain of this package.
-func RunIfNode() {
-	text, ok := os.LookupEnv(etcdNodeEnv)
-	if !ok {
-		return
-	}
-	if err := runEtcdNode(text); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	os.Exit(0)
 }
 
 func runEtcdNode(text string) error {

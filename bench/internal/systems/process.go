@@ -20,6 +20,23 @@ const (
 	pollPause = 5 * time.Millisecond
 )
 
+// RunIfNode runs a node of etcd or of the floor, and does not return, if this process was started
+// to be one: the program that measures starts itself again for each node. It comes
+// first in main, and in the TestMain of this package.
+func RunIfNode() {
+	for variable, run := range map[string]func(string) error{etcdNodeEnv: runEtcdNode, floorNodeEnv: runFloorNode} {
+		text, ok := os.LookupEnv(variable)
+		if !ok {
+			continue
+		}
+		if err := run(text); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+}
+
 // process is a server's.
 type process struct {
 	cmd  *exec.Cmd

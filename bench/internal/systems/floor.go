@@ -1,0 +1,111 @@
+package systems
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+
+	"trivet/bench/internal/floor"
+	"trivet/bench/internal/load"
+)
+
+// Floor is three processes that only pass a put on and sync it (package floor). It is no store, and so not among All: it has no
+// reads, and takes the puts of one caller.
+type Floor struct{}
+
+func (Floor) Name() string                            { return "floor" }
+func (Floor) Ways() []string                          { return []string{"go"} }
+func (Floor) Version(context.Context) (string, error) { return "devel", nil }
+
+// floorCluster has the followers first, and then the leader.
+type floorCluster struct {
+	*processes
+	leader string // its address
+}
+
+func (Floor) Start(ctx context.Context, env Env) (Cluster, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+	addresses := make([]string, 3)
+	for i := range addresses {
+		port, err := env.Port()
+		if err != nil {
+			return nil, err
+		}
+		addresses[i] = fmt.Sprintf("127.0.0.1:%d", port)
+	}
+	c := &floorCluster{leader: addresses[2]}
+	c.processes, err = startAll(len(addresses), func(i int) (*process, error) {
+		n := floorNode{File: filepath.Join(env.Dir, fmt.Sprintf("n%d", i+1)), Address: addresses[i]}
+		if n.Address == c.leader {
+			n.Followers = addresses[:i]
+		}
+		return n.start(ctx, self)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *floorCluster) Leader(context.Context) (int, error)       { return c.Nodes() - 1, nil }
+func (c *floorCluster) Snapshot(context.Context, io.Writer) error { return ErrUnsupported }
+
+// Load has nothing to do, since no keys are kept.
+func (c *floorCluster) Load(context.Context, int, int, int) error { return nil }
+
+func (c *floorCluster) Open(_ context.Context, way string, _ Options) (Client, error) {
+	if way != "go" {
+		return nil, fmt.Errorf("floor is not spoken to by %q", way)
+	}
+	return floorClient(c.leader), nil
+}
+
+// floorClient is the address of the leader.
+type floorClient string
+
+func (floorClient) Close() error                                        { return nil }
+func (floorClient) Watch(context.Context, int, func(), func(int)) error { return ErrFloorRow }
+
+// ErrFloorRow is the error of whatever Floor is asked for and does not do.
+var ErrFloorRow = errors.New("floor takes only the puts of one caller: use -rows put-1")
+
+func (c floorClient) Caller(i int) (Caller, error) {
+	if i > 0 {
+		return nil, ErrFloorRow
+	}
+	conn, err := net.Dial("tcp", string(c))
+	if err != nil {
+		return nil, err
+	}
+	return &floorCaller{conn: conn}, nil
+}
+
+type floorCaller struct {
+	conn        net.Conn
+	key, buffer []byte
+}
+
+func (c *floorCaller) Put(ctx context.Context, key int, value []byte) (err error) {
+	deadline, _ := ctx.Deadline()
+	if err := c.conn.SetDeadline(deadline); err != nil {
+		return err
+	}
+	c.key = load.AppendKey(c.key[:0], key)
+	if c.buffer, err = floor.Put(c.conn, c.buffer, c.key, value); errors.Is(err, os.ErrDeadlineExceeded) {
+		c.conn.Close() // its answer would be taken for that of the next put
+	}
+	return err
+}
+
+func (c *floorCaller) Close() error                                   { return c.conn.Close() }
+func (*floorCaller) Get(context.Context, int) error                   { return ErrFloorRow }
+func (*floorCaller) StaleGet(context.Context, int) error              { return ErrFloorRow }
+func (*floorCaller) Scan(context.Context, int, int) error             { return ErrFloorRow }
+func (*floorCaller) Txn(context.Context, int, int, int, []byte) error { return ErrFloorRow }
