@@ -41,16 +41,18 @@ func systemOf(name string) (systems.System, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	for _, s := range append(systems.All(trivet), systems.Floor{}) {
+	for _, s := range append(systems.All(trivet), systems.Floor{Copies: 2}, systems.Floor{Copies: 3}) {
 		switch {
 		case s.Name() != system:
-		case slices.Contains(s.Ways(), way):
-			return s, way, nil
+		case !slices.Contains(s.Ways(), way):
+			return nil, "", fmt.Errorf("there is no such way; use %s:%s", system, strings.Join(s.Ways(), " or "+system+":"))
+		case system != "trivet" && strings.Count(name, ":") > 1:
+			return nil, "", errors.New("only trivet takes a path; leave it out")
 		default:
-			return nil, "", fmt.Errorf("%s has the ways %s, and not %q", system, strings.Join(s.Ways(), ", "), way)
+			return s, way, nil
 		}
 	}
-	return nil, "", fmt.Errorf("%q is none of trivet, etcd, postgres, redis and floor", system)
+	return nil, "", fmt.Errorf("%q is none of trivet, etcd, postgres, redis, floor2 and floor3", system)
 }
 
 // start starts a contestant with these flags, and returns when it is ready.
@@ -109,7 +111,7 @@ func takeTurns(ctx context.Context, name string, plan rows.Plan, freeze bool) er
 	}
 	dir, err := os.MkdirTemp("", "trivet-turns")
 	if err != nil {
-		return err
+		return fmt.Errorf("set TMPDIR to a folder for the servers' data: %w", err)
 	}
 	defer os.RemoveAll(dir)
 	if err := os.Chmod(dir, 0o755); err != nil { // PostgreSQL runs as another user if this is root

@@ -8,10 +8,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"slices"
@@ -60,19 +62,28 @@ func run(ctx context.Context, args []string) error {
 	for _, row := range o.loops {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", row, time.Duration(o.turns*len(all))*o.turnTime())
 		results, took, err := measure(ctx, row, all, o)
-		if err != nil {
-			fmt.Print(partialTable(row, o.labels(), results))
+		if err := cmp.Or(err, report(os.Stdout, row, o, results, took)); err != nil {
 			return err
 		}
-		for i, turns := range results {
-			if !slices.ContainsFunc(turns, func(r rows.Result) bool { return r.Load.Ops > 0 }) {
-				return fmt.Errorf("%s, %s: no call was answered in any turn; without -freeze the error says why", o.labels()[i], row)
-			}
+	}
+	return nil
+}
+
+// report writes the table of a row. If that has ended early, it has the turns that all contestants have had.
+func report(w io.Writer, row string, o options, results [][]rows.Result, took [][]time.Duration) error {
+	n := len(slices.MinFunc(results, func(a, b []rows.Result) int { return len(a) - len(b) }))
+	for i := range results {
+		results[i], took[i] = results[i][:n], took[i][:n]
+		if !slices.ContainsFunc(results[i], func(r rows.Result) bool { return r.Load.Ops > 0 }) {
+			return fmt.Errorf("%s, %s: no call was answered in any turn; without -freeze the error says why", o.labels()[i], row)
 		}
-		fmt.Print(table(row, o.labels(), results))
-		if o.freeze {
-			fmt.Print(overruns(o.labels(), took, o.turnTime()), failures(o.labels(), results))
-		}
+	}
+	if n < o.turns {
+		row = fmt.Sprintf("%s, %d of %d turns", row, n, o.turns)
+	}
+	fmt.Fprint(w, table(row, o.labels(), results))
+	if o.freeze {
+		fmt.Fprint(w, overruns(o.labels(), took, o.turnTime()), failures(o.labels(), results))
 	}
 	return nil
 }

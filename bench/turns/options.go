@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"trivet/bench/internal/floor"
 	"trivet/bench/internal/rows"
 	"trivet/bench/internal/systems"
 )
@@ -17,12 +18,16 @@ import (
 const usage = `usage: turns [flags] CONTESTANT…
 
 A contestant is SYSTEM:WAY, one of trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http,
-postgres:go, redis:go and floor:go. For Trivet, :PATH of its program may follow, and :PATH of another build of
-turns, whose clients it then uses. Ratios are to the first contestant.
+postgres:go, redis:go, floor2:go and floor3:go. For Trivet, :PATH of its program may follow, and :PATH of
+another build of turns, whose clients it then uses. Ratios are to the first contestant.
 
-floor:go is three processes that only pass a put on and sync it: the least that -rows put-1 can take.
+floor2 and floor3 are two and three processes that only pass a put on and sync it. With -rows put-1 they
+show how much of its time is the machine's.
 
 `
+
+// maxValueBytes is what Trivet takes by default, and the floor. maxLoadBytes, of all values together, is etcd's quota.
+const maxValueBytes, maxLoadBytes = floor.MaxValue, 8 << 30
 
 // options are what the command line says.
 type options struct {
@@ -49,8 +54,8 @@ func parseOptions(args []string, help io.Writer) (options, error) {
 	set.IntVar(&o.turns, "turns", 20, "how many turns each contestant has at each row")
 	set.DurationVar(&o.plan.Warmup, "warmup", 100*time.Millisecond, "warming up of each turn")
 	set.DurationVar(&o.plan.Measure, "measure", 400*time.Millisecond, "measured time of each turn")
-	keys := set.String("keys", strconv.Itoa(o.plan.Keys), "how many keys there are; or a number for each contestant, separated by commas")
-	set.IntVar(&o.plan.ValueBytes, "value", o.plan.ValueBytes, "bytes of each value")
+	keys := set.String("keys", strconv.Itoa(o.plan.Keys), "how many keys there are, more than 100; or a number for each contestant, separated by commas")
+	set.IntVar(&o.plan.ValueBytes, "value", o.plan.ValueBytes, "bytes of each value, up to 1 MiB")
 	set.BoolVar(&o.freeze, "freeze", false, fmt.Sprintf(
 		"stop each contestant's servers during the others' turns, which may take %v together: snapshots and collections then count against their own", rows.LongestFreeze))
 	set.StringVar(&o.compete, "compete", "", "be this contestant, for another process of turns")
@@ -89,21 +94,29 @@ func (o options) check() error {
 		return errors.New("-turns, -measure and -value must be above 0, and -warmup must not be negative")
 	case len(o.keys) > 1 && len(o.keys) != len(o.contestants):
 		return fmt.Errorf("-keys has %d numbers: give one for all contestants, or one for each (%d)", len(o.keys), len(o.contestants))
+	case o.plan.ValueBytes > maxValueBytes:
+		return fmt.Errorf("lower -value to %d or less", maxValueBytes)
+	case slices.Max(o.keys) > maxLoadBytes/o.plan.ValueBytes:
+		return fmt.Errorf("the values would have more than %d GiB together: lower -value, or -keys to %d or less", maxLoadBytes>>30, maxLoadBytes/o.plan.ValueBytes)
 	case o.freeze && others*o.turnTime() > rows.LongestFreeze:
 		each := (rows.LongestFreeze / others).Truncate(100 * time.Microsecond)
 		return fmt.Errorf("-freeze: members that stand still for %v may elect another leader; shorten the turns, as with -warmup %v -measure %v",
 			others*o.turnTime(), each/5, each-each/5)
 	}
 	for _, name := range o.contestants {
-		system, _, err := systemOf(name)
-		if err != nil {
+		if err := o.checkContestant(name); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
-		}
-		if system == (systems.Floor{}) && slices.ContainsFunc(o.loops, func(row string) bool { return row != "put-1" }) {
-			return fmt.Errorf("%s: %w", name, systems.ErrFloorRow)
 		}
 	}
 	return nil
+}
+
+func (o options) checkContestant(name string) error {
+	system, _, err := systemOf(name)
+	if _, isFloor := system.(systems.Floor); isFloor && slices.ContainsFunc(o.loops, func(row string) bool { return row != "put-1" }) {
+		return systems.ErrFloorRow
+	}
+	return err
 }
 
 func (o options) turnTime() time.Duration { return o.plan.Warmup + o.plan.Measure }

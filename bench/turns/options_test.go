@@ -29,20 +29,23 @@ func TestEachContestantGetsItsKeys(t *testing.T) {
 
 func TestWhatIsRefused(t *testing.T) {
 	for line, says := range map[string]string{
-		"":                              "name the contestants",
-		"redis:go -turns 3":             "flags before",
-		"-turns 0 redis:go":             "above 0",
-		"-keys 1e6 redis:go":            `"1e6" is no number above 100`,
-		"-keys 100,000 redis:go":        `"100" is no number above 100`,
-		"-keys 1000,2000 redis:go":      "-keys has 2 numbers",
-		"-freeze redis:go trivet:go":    "stand still for 500ms",
-		"-rows nothing-64 redis:go":     "-rows",
-		"-keys 1000, redis:go redis:go": `"" is no number`,
-		"redis:go redis":                "SYSTEM:WAY",
-		"redis:go consul:go":            `"consul" is none of`,
-		"redis:go etcd:nethttp":         "etcd has the ways",
-		"redis:go floor:go":             "use -rows put-1",
-		"-rows put-1,get-1 floor:go":    "use -rows put-1",
+		"":                                     "name the contestants",
+		"redis:go -turns 3":                    "flags before",
+		"-turns 0 redis:go":                    "above 0",
+		"-keys 1e6 redis:go":                   `"1e6" is no number above 100`,
+		"-keys 100,000 redis:go":               `"100" is no number above 100`,
+		"-keys 1000,2000 redis:go":             "-keys has 2 numbers",
+		"-freeze redis:go trivet:go":           "stand still for 500ms",
+		"-rows nothing-64 redis:go":            "-rows",
+		"-keys 1000, redis:go redis:go":        `"" is no number`,
+		"redis:go redis":                       "SYSTEM:WAY",
+		"-rows put-1 -value 2000000 floor2:go": "lower -value",
+		"-value 500000 redis:go":               "-keys to 17179 or less",
+		"redis:go:/bin/redis":                  "only trivet takes a path",
+		"redis:go consul:go":                   `"consul" is none of`,
+		"redis:go etcd:nethttp":                "use etcd:http or etcd:go",
+		"redis:go floor3:go":                   "use -rows put-1",
+		"-rows put-1,get-1 floor3:go":          "use -rows put-1",
 	} {
 		_, err := parse(line)
 		require.ErrorContains(t, err, says, line)

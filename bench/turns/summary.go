@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -49,19 +48,6 @@ func table(row string, names []string, results [][]rows.Result) string {
 	}
 	w.Flush()
 	return text.String()
-}
-
-// partialTable is table for a row that has ended early, with the turns that all contestants have had; "" if there is none.
-func partialTable(row string, names []string, results [][]rows.Result) string {
-	n := len(slices.MinFunc(results, func(a, b []rows.Result) int { return len(a) - len(b) }))
-	if n == 0 {
-		return ""
-	}
-	shared := make([][]rows.Result, len(results))
-	for i, turns := range results {
-		shared[i] = turns[:n]
-	}
-	return table(fmt.Sprintf("%s, until turn %d", row, n), names, shared)
 }
 
 // meansFrom returns each contestant's mean of the row's value, without its first turns.

@@ -43,14 +43,3 @@ func TestFailedCallsAreTold(t *testing.T) {
 	results := [][]rows.Result{{{Load: &load.Summary{Ops: 5}}}, {{Load: &load.Summary{Ops: 5}}, {Load: &load.Summary{Ops: 1, Failed: 2}}}}
 	require.Equal(t, "b: 2 of 8 calls failed, and are not counted\n", failures([]string{"a", "b"}, results))
 }
-
-func TestARowThatEndsEarlyCountsTheTurnsThatAllHaveHad(t *testing.T) {
-	turn := func(value float64) rows.Result {
-		return rows.Result{Value: value, Load: &load.Summary{Ops: 1, Seconds: 1}}
-	}
-	names := []string{"a", "b"}
-	require.Empty(t, partialTable("put-1", names, [][]rows.Result{{turn(10)}, nil}))
-	require.Equal(t,
-		table("put-1, until turn 1", names, [][]rows.Result{{turn(10)}, {turn(20)}}),
-		partialTable("put-1", names, [][]rows.Result{{turn(10)}, {turn(20), turn(90)}}))
-}

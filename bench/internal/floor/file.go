@@ -2,8 +2,8 @@ package floor
 
 import (
 	"errors"
-	"fmt"
 	"os"
+	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,11 +23,20 @@ type File struct {
 	end     int
 }
 
+// ErrNoDisk says that a folder is in memory, or takes no direct writes.
+var ErrNoDisk = errors.New("floor needs direct writes to a disk: set TMPDIR to a folder on ext4 or XFS")
+
 // Create creates a file, or empties it. It must be closed.
 func Create(path string) (*File, error) {
+	var folder unix.Statfs_t
+	if unix.Statfs(filepath.Dir(path), &folder) == nil && folder.Type == unix.TMPFS_MAGIC { // which takes such writes, and syncs nothing
+		return nil, ErrNoDisk
+	}
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC|unix.O_DIRECT|unix.O_DSYNC, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("floor needs direct writes; set TMPDIR to a folder on ext4 or XFS: %w", err)
+	if errors.Is(err, unix.EINVAL) {
+		return nil, ErrNoDisk
+	} else if err != nil {
+		return nil, err
 	}
 	content, err := unix.Mmap(-1, 0, fileBytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
 	if err != nil {
@@ -40,7 +49,7 @@ func Create(path string) (*File, error) {
 	return f, nil
 }
 
-// Append writes at most MaxPut bytes, and returns once they are synced.
+// Append writes no more than the longest put, and returns once they are synced.
 func (f *File) Append(b []byte) error {
 	if f.end+len(b) > fileBytes {
 		f.end = 0

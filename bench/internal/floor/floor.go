@@ -1,10 +1,12 @@
-// Package floor does no more for a put than any store with three synced copies must: it shows how much of a lone put's time is the machine's.
+// Package floor does no more for a put than pass it on and sync it: it shows how much of a lone put's time is the machine's.
 //
-// A leader passes the bytes of a put to two followers, and all three write them to their disks. It answers once its own copy and one other are
-// synced. There is no protocol to parse, no election, no checksum and no state, and nothing is ever read back. Each process is one loop of
-// blocking system calls, so Go's scheduler has no part in it either. It serves one caller.
+// A leader sends the bytes of a put to its followers, and all write them to their disks. It answers once its own copy and one other are
+// synced. There is no HTTP, no election, no checksum and no state, and nothing is ever read back. Each process is one loop of blocking
+// system calls, without Go's network poller and without a hand-over between goroutines. It serves one caller, and tolerates no fault:
+// a follower that hangs or dies ends the service.
 //
-// A put is its length in four bytes and as many others; its answer is one byte. A follower's answer is eight bytes: how many it has synced.
+// A put is a length of four bytes, and then that many bytes; its answer is one byte. A follower answers with a number of eight bytes: how
+// many bytes it has synced.
 //
 // floor.go has the loops, file.go the writes, socket.go the connections.
 package floor
@@ -18,15 +20,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MaxPut is the most bytes of a put, with its length.
-const MaxPut = 1 << 20
+// MaxKey and MaxValue are the most bytes of a key and of a value.
+const MaxKey, MaxValue = 1 << 10, 1 << 20
 
-const lengthBytes, ackBytes = 4, 8
+const (
+	lengthBytes, ackBytes = 4, 8
+	maxPut                = lengthBytes + MaxKey + MaxValue
+)
 
 // Put sends a key and a value to a leader, and returns once they are synced. buffer is memory for the message, and is returned for the next call.
 func Put(leader io.ReadWriter, buffer, key, value []byte) ([]byte, error) {
-	if size := lengthBytes + len(key) + len(value); size > MaxPut {
-		return buffer, fmt.Errorf("floor: a put has %d bytes, and may have %d: use a shorter value", size, MaxPut)
+	if len(key) > MaxKey || len(value) > MaxValue {
+		return buffer, fmt.Errorf("floor: a key may have %d bytes and a value %d: use shorter ones", MaxKey, MaxValue)
 	}
 	buffer = binary.BigEndian.AppendUint32(buffer[:0], uint32(len(key)+len(value)))
 	buffer = append(append(buffer, key...), value...)
@@ -39,7 +44,7 @@ func Put(leader io.ReadWriter, buffer, key, value []byte) ([]byte, error) {
 
 // Follow writes what the leader sends, until that closes the connection.
 func Follow(leader Socket, file *File) error {
-	buffer, synced := make([]byte, MaxPut), uint64(0)
+	buffer, synced := make([]byte, maxPut), uint64(0)
 	for {
 		n, err := leader.Read(buffer)
 		if err == io.EOF {
@@ -68,7 +73,7 @@ type Leader struct {
 
 // NewLeader returns a leader that writes to the file and to the followers. They stay the caller's to close.
 func NewLeader(file *File, followers ...Socket) *Leader {
-	l := &Leader{file: file, buffer: make([]byte, MaxPut)}
+	l := &Leader{file: file, buffer: make([]byte, maxPut)}
 	for _, s := range followers {
 		l.followers = append(l.followers, unix.PollFd{Fd: int32(s), Events: unix.POLLIN})
 	}
@@ -96,7 +101,7 @@ func (l *Leader) Serve(caller Socket) error {
 func (l *Leader) receive(caller Socket) (put []byte, ok bool) {
 	n, err := io.ReadAtLeast(caller, l.buffer, lengthBytes)
 	size := lengthBytes + int(binary.BigEndian.Uint32(l.buffer))
-	if err != nil || size > MaxPut || n > size {
+	if err != nil || size > maxPut || n > size {
 		return nil, false
 	}
 	_, err = io.ReadFull(caller, l.buffer[n:size])

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -23,6 +24,7 @@ func connect(t *testing.T) (Socket, Socket) {
 		require.NoError(t, err)
 		s, err := Detach(conn)
 		require.NoError(t, err)
+		require.NoError(t, s.SetTimeout(time.Minute)) // so that a test fails instead of hanging
 		t.Cleanup(func() { s.Close() })
 		return s
 	}
@@ -35,7 +37,7 @@ func shutDown(t *testing.T, s Socket) { require.NoError(t, unix.Shutdown(int(s),
 func create(t *testing.T) (*File, func() []byte) {
 	path := filepath.Join(t.TempDir(), "log")
 	file, err := Create(path)
-	if errors.Is(err, unix.EINVAL) {
+	if errors.Is(err, ErrNoDisk) {
 		t.Skip(err)
 	}
 	require.NoError(t, err)
@@ -57,7 +59,7 @@ func start(f func() error) func() error {
 func TestAnAnsweredPutIsOnTwoDisks(t *testing.T) {
 	caller, served := connect(t)
 	toFollower, toLeader := connect(t)
-	toSilent, _ := connect(t)
+	toSilent, silent := connect(t)
 	own, readOwn := create(t)
 	other, readOther := create(t)
 	followed := start(func() error { return Follow(toLeader, other) })
@@ -72,6 +74,10 @@ func TestAnAnsweredPutIsOnTwoDisks(t *testing.T) {
 		require.Equal(t, want, readOwn()[:len(want)])
 		require.Equal(t, want, readOther()[:len(want)])
 	}
+	sent := make([]byte, len(want))
+	_, err := io.ReadFull(silent, sent)
+	require.NoError(t, err)
+	require.Equal(t, want, sent)
 	shutDown(t, caller)
 	require.NoError(t, led())
 	shutDown(t, toFollower)
@@ -98,10 +104,33 @@ func TestAnAnswerAboutLessDoesNotCount(t *testing.T) {
 	require.ErrorIs(t, put(), io.EOF)
 }
 
+func TestTheLongestPutArrives(t *testing.T) {
+	caller, served := connect(t)
+	toFollower, toLeader := connect(t)
+	own, _ := create(t)
+	other, readOther := create(t)
+	followed := start(func() error { return Follow(toLeader, other) })
+	led := start(func() error { return NewLeader(own, toFollower).Serve(served) })
+	_, err := Put(caller, nil, bytes.Repeat([]byte("x"), MaxKey), bytes.Repeat([]byte("x"), MaxValue))
+	require.NoError(t, err)
+	require.Equal(t, MaxKey+MaxValue, bytes.Count(readOther(), []byte("x")))
+	shutDown(t, caller)
+	require.NoError(t, led())
+	shutDown(t, toFollower)
+	require.NoError(t, followed())
+}
+
+func TestWritesAreDirectAndSynced(t *testing.T) {
+	file, _ := create(t)
+	flags, err := unix.FcntlInt(file.file.Fd(), unix.F_GETFL, 0)
+	require.NoError(t, err)
+	require.Equal(t, unix.O_DIRECT|unix.O_DSYNC, flags&(unix.O_DIRECT|unix.O_DSYNC))
+}
+
 func TestAFullFileBeginsAgain(t *testing.T) {
 	file, read := create(t)
-	for range fileBytes / MaxPut {
-		require.NoError(t, file.Append(bytes.Repeat([]byte("o"), MaxPut)))
+	for range fileBytes / MaxValue {
+		require.NoError(t, file.Append(bytes.Repeat([]byte("o"), MaxValue)))
 	}
 	require.NoError(t, file.Append([]byte("new")))
 	content := read()
@@ -111,7 +140,7 @@ func TestAFullFileBeginsAgain(t *testing.T) {
 
 func TestALongPutIsRefused(t *testing.T) {
 	var sent bytes.Buffer
-	_, err := Put(&sent, nil, []byte("k"), make([]byte, MaxPut-lengthBytes))
-	require.ErrorContains(t, err, "use a shorter value")
+	_, err := Put(&sent, nil, []byte("k"), make([]byte, MaxValue+1))
+	require.ErrorContains(t, err, "use shorter ones")
 	require.Zero(t, sent.Len())
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,6 +28,14 @@ func Detach(conn *net.TCPConn) (Socket, error) {
 		return 0, errors.Join(os.NewSyscallError("fcntl", err), unix.Close(fd))
 	}
 	return Socket(fd), nil
+}
+
+// SetTimeout makes each read and write fail that has waited for so long.
+func (s Socket) SetTimeout(d time.Duration) error {
+	limit := unix.NsecToTimeval(d.Nanoseconds())
+	return os.NewSyscallError("setsockopt", errors.Join(
+		unix.SetsockoptTimeval(int(s), unix.SOL_SOCKET, unix.SO_RCVTIMEO, &limit),
+		unix.SetsockoptTimeval(int(s), unix.SOL_SOCKET, unix.SO_SNDTIMEO, &limit)))
 }
 
 // Read implements io.Reader.

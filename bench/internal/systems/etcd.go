@@ -137,7 +137,7 @@ func (c *etcdCluster) Load(ctx context.Context, from, to, valueBytes int) error 
 	}
 	defer cl.Close()
 	// 128 is the most operations that a txn has by default.
-	return loadBatches(ctx, from, to, 128, func(ctx context.Context, from, to int) error {
+	return loadBatches(ctx, from, to, batchKeys(128, valueBytes), func(ctx context.Context, from, to int) error {
 		ops := make([]clientv3.Op, 0, to-from)
 		for i := from; i < to; i++ {
 			ops = append(ops, clientv3.OpPut(load.Key(i), string(load.Value(valueBytes))))

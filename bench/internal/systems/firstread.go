@@ -2,20 +2,19 @@ package systems
 
 import (
 	"context"
-	"errors"
 	"time"
 )
 
 // FirstRead waits until a node answers a linearizable read of key 0, and returns
 // when it has: at once where it serves. Floor has no reads, and is not waited for.
 func FirstRead(ctx context.Context, c Cluster, way string, node, valueBytes int) error {
+	if _, ok := c.(*floorCluster); ok {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
 	for {
 		err := tryRead(ctx, c, way, node, valueBytes)
-		if errors.Is(err, ErrFloorRow) {
-			return nil
-		}
 		if err == nil || ctx.Err() != nil {
 			return err
 		}

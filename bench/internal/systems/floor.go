@@ -8,16 +8,20 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"time"
 
 	"trivet/bench/internal/floor"
 	"trivet/bench/internal/load"
 )
 
-// Floor is three processes that only pass a put on and sync it (package floor). It is no store, and so not among All: it has no
+// Floor is processes that only pass a put on and sync it (package floor). It is no store, and so not among All: it has no
 // reads, and takes the puts of one caller.
-type Floor struct{}
+type Floor struct {
+	// Copies is how many processes write each put, two or more. Two of three members are enough to commit one.
+	Copies int
+}
 
-func (Floor) Name() string                            { return "floor" }
+func (f Floor) Name() string                          { return fmt.Sprintf("floor%d", f.Copies) }
 func (Floor) Ways() []string                          { return []string{"go"} }
 func (Floor) Version(context.Context) (string, error) { return "devel", nil }
 
@@ -27,12 +31,12 @@ type floorCluster struct {
 	leader string // its address
 }
 
-func (Floor) Start(ctx context.Context, env Env) (Cluster, error) {
+func (f Floor) Start(ctx context.Context, env Env) (Cluster, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	addresses := make([]string, 3)
+	addresses := make([]string, f.Copies)
 	for i := range addresses {
 		port, err := env.Port()
 		if err != nil {
@@ -40,7 +44,7 @@ func (Floor) Start(ctx context.Context, env Env) (Cluster, error) {
 		}
 		addresses[i] = fmt.Sprintf("127.0.0.1:%d", port)
 	}
-	c := &floorCluster{leader: addresses[2]}
+	c := &floorCluster{leader: addresses[f.Copies-1]}
 	c.processes, err = startAll(len(addresses), func(i int) (*process, error) {
 		n := floorNode{File: filepath.Join(env.Dir, fmt.Sprintf("n%d", i+1)), Address: addresses[i]}
 		if n.Address == c.leader {
@@ -80,31 +84,35 @@ func (c floorClient) Caller(i int) (Caller, error) {
 	if i > 0 {
 		return nil, ErrFloorRow
 	}
-	conn, err := net.Dial("tcp", string(c))
+	leader, err := detached(net.Dial("tcp", string(c)))
 	if err != nil {
 		return nil, err
 	}
-	return &floorCaller{conn: conn}, nil
+	if err := leader.SetTimeout(floorTime); err != nil {
+		return nil, errors.Join(err, leader.Close())
+	}
+	return &floorCaller{leader: leader}, nil
 }
+
+// floorTime is how long a caller waits for the leader. Its calls block, and so do not see the end of their context.
+const floorTime = 10 * time.Second
 
 type floorCaller struct {
-	conn        net.Conn
+	leader      floor.Socket
 	key, buffer []byte
+	// failed is final: a late answer would be taken for that of the next put.
+	failed error
 }
 
-func (c *floorCaller) Put(ctx context.Context, key int, value []byte) (err error) {
-	deadline, _ := ctx.Deadline()
-	if err := c.conn.SetDeadline(deadline); err != nil {
-		return err
+func (c *floorCaller) Put(_ context.Context, key int, value []byte) error {
+	if c.failed == nil {
+		c.key = load.AppendKey(c.key[:0], key)
+		c.buffer, c.failed = floor.Put(c.leader, c.buffer, c.key, value)
 	}
-	c.key = load.AppendKey(c.key[:0], key)
-	if c.buffer, err = floor.Put(c.conn, c.buffer, c.key, value); errors.Is(err, os.ErrDeadlineExceeded) {
-		c.conn.Close() // its answer would be taken for that of the next put
-	}
-	return err
+	return c.failed
 }
 
-func (c *floorCaller) Close() error                                   { return c.conn.Close() }
+func (c *floorCaller) Close() error                                   { return c.leader.Close() }
 func (*floorCaller) Get(context.Context, int) error                   { return ErrFloorRow }
 func (*floorCaller) StaleGet(context.Context, int) error              { return ErrFloorRow }
 func (*floorCaller) Scan(context.Context, int, int) error             { return ErrFloorRow }

@@ -9,14 +9,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/bench/internal/floor"
 	"trivet/bench/internal/load"
 )
 
 // Each turn has a caller of its own.
 func TestFloorServesOneCallerAfterTheOther(t *testing.T) {
 	env := testEnv(t)
-	c, err := Floor{}.Start(t.Context(), env)
-	if err != nil && strings.Contains(err.Error(), "needs direct writes") {
+	c, err := Floor{Copies: 3}.Start(t.Context(), env)
+	if err != nil && strings.Contains(err.Error(), floor.ErrNoDisk.Error()) {
 		t.Skip(err)
 	}
 	require.NoError(t, err)

@@ -90,7 +90,7 @@ func (c *redisCluster) Load(ctx context.Context, from, to, valueBytes int) error
 		return err
 	}
 	defer client.Close()
-	return loadBatches(ctx, from, to, 500, func(ctx context.Context, from, to int) error {
+	return loadBatches(ctx, from, to, batchKeys(500, valueBytes), func(ctx context.Context, from, to int) error {
 		set := client.B().Mset().KeyValue()
 		for i := from; i < to; i++ {
 			set = set.KeyValue(load.Key(i), rueidis.BinaryString(load.Value(valueBytes)))

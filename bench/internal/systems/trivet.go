@@ -181,7 +181,7 @@ func (c *trivetCluster) Load(ctx context.Context, from, to, valueBytes int) erro
 		return err
 	}
 	defer cl.Close()
-	return loadBatches(ctx, from, to, 500, func(ctx context.Context, from, to int) error {
+	return loadBatches(ctx, from, to, batchKeys(500, valueBytes), func(ctx context.Context, from, to int) error {
 		ops := make([]client.Op, 0, to-from)
 		for i := from; i < to; i++ {
 			ops = append(ops, client.OpPut(load.Key(i), load.Value(valueBytes)))
@@ -212,6 +212,9 @@ func (c *trivetCluster) Snapshot(ctx context.Context, w io.Writer) error {
 
 // loaders is how many batches are written at a time when keys are loaded.
 const loaders = 8
+
+// batchKeys returns how many keys are loaded together: most, or as many as have a MiB of values, since etcd takes no request of more than 1.5.
+func batchKeys(most, valueBytes int) int { return min(most, max(1, 1<<20/max(1, valueBytes))) }
 
 // loadBatches calls write for all of from to to, in parts of at most step keys,
 // several at a time, until all are written or one has failed.
