@@ -7,6 +7,9 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"runtime"
+
+	"golang.org/x/sys/unix"
 
 	"trivet/bench/internal/floor"
 )
@@ -28,7 +31,7 @@ func (n floorNode) start(ctx context.Context, program string) (*process, error) 
 	}
 	cmd := exec.Command(program)
 	cmd.Env = append(os.Environ(), floorNodeEnv+"="+string(text))
-	p, err := startProcess(cmd, n.File+".log")
+	p, err := startCalm(cmd, n.File+".log")
 	if err != nil {
 		return nil, err
 	}
@@ -36,6 +39,21 @@ func (n floorNode) start(ctx context.Context, program string) (*process, error) 
 		return nil, errors.Join(err, p.kill())
 	}
 	return p, nil
+}
+
+// calmSlack is the timer slack of the floor's processes, in nanoseconds. It keeps the monitor thread of Go's runtime from waking every
+// 20 µs, as Trivet's members do (docs/design/performance-decisions.md, "A slower monitor thread").
+const calmSlack = 4_000_000
+
+// startCalm is startProcess with calmSlack, which a process gets from the thread that starts it.
+func startCalm(cmd *exec.Cmd, log string) (*process, error) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, calmSlack, 0, 0, 0); err != nil {
+		return nil, os.NewSyscallError("prctl", err)
+	}
+	defer unix.Prctl(unix.PR_SET_TIMERSLACK, 0, 0, 0, 0) // 0 is the thread's default
+	return startProcess(cmd, log)
 }
 
 func runFloorNode(text string) error {
