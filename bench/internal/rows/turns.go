@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
 	"syscall"
 	"time"
 
@@ -13,14 +12,11 @@ import (
 )
 
 // Turns starts a system, loads its keys, and measures one closed loop for each row that turns yields. So the caller decides when
-// the system works, and can have others work in between. A loop that fails is a Result with an Error.
+// the system works, and can have others work in between. A loop that fails is a Result with an Error. way must be one of the system's.
 //
 // With freeze the servers stand still after each turn until the next, so what they do in the background slows their own turns and nobody
 // else's. Their clocks go on: see LongestFreeze.
 func (r *Runner) Turns(ctx context.Context, s systems.System, way string, freeze bool, turns iter.Seq[string]) error {
-	if !slices.Contains(s.Ways(), way) {
-		return fmt.Errorf("%s has the ways %v, and not %q", s.Name(), s.Ways(), way)
-	}
 	c, err := s.Start(ctx, systems.Env{Dir: r.Dir, Port: r.Port})
 	if err != nil {
 		return err
