@@ -10,9 +10,23 @@ import (
 	"trivet/bench/internal/rows"
 )
 
-// ratio returns the ratio of the sums of two series of turns, and its standard error by how much the pairs of turns differ from it.
+// stretches is into how many parts a long series of turns is cut for its standard error. Turns that follow each other are alike, as
+// when one snapshot lasts for hundreds of them, so to take each by itself would make the error too small (the method of batch means).
+const stretches = 20
+
+// stretchSums returns the sums of the stretches, whose lengths differ by one turn at most. Up to that many turns stay as they are.
+func stretchSums(turns []float64) []float64 {
+	sums := make([]float64, min(len(turns), stretches))
+	for i, value := range turns {
+		sums[i*len(sums)/len(turns)] += value
+	}
+	return sums
+}
+
+// ratio returns the ratio of the sums of two series of turns, and its standard error by how much their stretches differ from it.
 // The error is 0 for a single turn.
 func ratio(turns, base []float64) (r, stderr float64) {
+	turns, base = stretchSums(turns), stretchSums(base)
 	var sum, baseSum, squares float64
 	for i := range turns {
 		sum, baseSum = sum+turns[i], baseSum+base[i]

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -16,6 +17,18 @@ func TestWhatChangesForAllIsNoError(t *testing.T) {
 	// Beside a steady base it is the standard error of the mean.
 	r, stderr = ratio([]float64{10, 30}, []float64{10, 10})
 	require.Equal(t, []float64{2, 1}, []float64{r, stderr})
+}
+
+func TestCuttingARunIntoShorterTurnsDoesNotShrinkItsError(t *testing.T) {
+	// Half of the run is at a third of the speed of the other half.
+	errorWith := func(n int) float64 {
+		turns := slices.Concat(slices.Repeat([]float64{10}, n/2), slices.Repeat([]float64{30}, n/2))
+		r, stderr := ratio(turns, slices.Repeat([]float64{10}, n))
+		require.Equal(t, 2.0, r)
+		return stderr
+	}
+	require.InDelta(t, 0.23, errorWith(20), 0.01)
+	require.InDelta(t, errorWith(20), errorWith(5510), 0.01)
 }
 
 func TestNamesOfContestants(t *testing.T) {
