@@ -205,11 +205,24 @@ type bench struct {
 
 func (b *bench) key(i int) string { return fmt.Sprintf("%s%08d", b.prefix, i) }
 
-// value returns random bytes, which cannot be compressed.
-func (b *bench) value() []byte {
-	v := make([]byte, b.valueBytes)
-	crand.Read(v) // never fails
-	return v
+// benchValues makes the values of one goroutine. Each has random bytes of its own: copies of one value
+// would compress to almost nothing, and make snapshots look cheaper than they are.
+type benchValues struct {
+	source *rand.ChaCha8
+	size   int
+}
+
+func (b *bench) values() benchValues {
+	var seed [32]byte
+	crand.Read(seed[:]) // never fails
+	return benchValues{source: rand.NewChaCha8(seed), size: int(b.valueBytes)}
+}
+
+// next returns a value. It overwrites room if that is large enough.
+func (v benchValues) next(room []byte) []byte {
+	value := slices.Grow(room[:0], v.size)[:v.size]
+	_, _ = v.source.Read(value) // never fails
+	return value
 }
 
 const (
@@ -236,7 +249,7 @@ func (b *bench) load(ctx context.Context, progress io.Writer) error {
 	var wg sync.WaitGroup
 	for range loaders {
 		wg.Go(func() {
-			value := b.value()
+			values := b.values()
 			for ctx.Err() == nil {
 				from := int(next.Add(int64(step))) - step
 				if from >= b.keys {
@@ -244,7 +257,7 @@ func (b *bench) load(ctx context.Context, progress io.Writer) error {
 				}
 				var ops []client.Op
 				for i := from; i < min(from+step, b.keys); i++ {
-					ops = append(ops, client.OpPut(b.key(i), value))
+					ops = append(ops, client.OpPut(b.key(i), values.next(nil)))
 				}
 				// It does no harm if this is applied twice.
 				_, err := b.client.Txn().Then(ops...).Commit(ctx)
@@ -311,19 +324,24 @@ func (b *bench) run(ctx context.Context) benchResult {
 // work sends the requests of one client. Those that began before start only warm up, and are not
 // counted.
 func (b *bench) work(ctx context.Context, w *benchWorker, start time.Time) {
-	value := b.value()
+	values := b.values()
+	var value []byte
 	for ctx.Err() == nil {
 		key := b.key(rand.IntN(b.keys))
-		h := &w.puts
-		began := time.Now()
+		var h *histogram.Histogram
+		var began time.Time
 		var err error
 		// The request does not use ctx: one that is under way at the end must finish, within
 		// --timeout.
 		if rand.IntN(100) < b.mix.getPercent {
-			h = &w.gets
+			h, began = &w.gets, time.Now()
 			err = b.get(context.WithoutCancel(ctx), key)
 		} else {
-			err = b.put(context.WithoutCancel(ctx), key, value)
+			value = values.next(value) // is no part of the latency
+			h, began = &w.puts, time.Now()
+			if err = b.put(context.WithoutCancel(ctx), key, value); err != nil {
+				value = nil // net/http may still be sending it
+			}
 		}
 		took := time.Since(began)
 		switch failed := (*client.Error)(nil); {

@@ -8,5 +8,5 @@
 // processes and of this one are read from the kernel.
 //
 // closed.go has the loop, summary.go what comes of it, cpu.go the CPU seconds,
-// keys.go the keys and values.
+// keys.go the keys, values.go the values.
 package load

@@ -1,9 +1,6 @@
 package load
 
-import (
-	"crypto/rand"
-	"strconv"
-)
+import "strconv"
 
 const (
 	// Prefix is what every key starts with.
@@ -26,10 +23,3 @@ func AppendKey(b []byte, i int) []byte {
 
 // Key returns key i.
 func Key(i int) string { return string(AppendKey(make([]byte, 0, KeyBytes), i)) }
-
-// Value returns n random bytes: nothing on the way can make less of them.
-func Value(n int) []byte {
-	v := make([]byte, n)
-	rand.Read(v) // never fails
-	return v
-}

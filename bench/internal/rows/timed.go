@@ -24,8 +24,9 @@ func Loops() []string {
 }
 
 func (m measurement) put(c systems.Caller) load.Request {
-	value := load.Value(m.valueBytes)
-	return func(ctx context.Context, r *rand.Rand) error { return c.Put(ctx, r.IntN(m.keys), value) }
+	return load.Writes(m.valueBytes, func(ctx context.Context, r *rand.Rand, value []byte) error {
+		return c.Put(ctx, r.IntN(m.keys), value)
+	})
 }
 
 func (m measurement) get(c systems.Caller) load.Request {
@@ -53,12 +54,11 @@ func (m measurement) scan(c systems.Caller) load.Request {
 }
 
 func (m measurement) txn(c systems.Caller) load.Request {
-	value := load.Value(m.valueBytes)
-	return func(ctx context.Context, r *rand.Rand) error {
+	return load.Writes(m.valueBytes, func(ctx context.Context, r *rand.Rand, value []byte) error {
 		a := r.IntN(m.keys)
 		b := (a + 1 + r.IntN(m.keys-1)) % m.keys // another one
 		return c.Txn(ctx, r.IntN(m.keys), a, b, value)
-	}
+	})
 }
 
 // loop measures a loop that CheckLoop accepts. Its value is the rate, or for a lone caller the median latency.

@@ -90,7 +90,7 @@ type Client interface {
 }
 
 // Caller is one caller's requests, about keys by their numbers. It belongs to one
-// goroutine. Each request has succeeded exactly if its error is nil.
+// goroutine. Each request has succeeded exactly if its error is nil, and its value may then be changed.
 type Caller interface {
 	// Put writes a value durably.
 	Put(ctx context.Context, key int, value []byte) error
