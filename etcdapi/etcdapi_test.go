@@ -58,6 +58,23 @@ func TestATxnOfEtcd(t *testing.T) {
 	require.ErrorIs(t, err, rpctypes.ErrFutureRev)
 }
 
+// closeFollower notes that its node was told to follow closely. raftnode's tests show what comes of that.
+type closeFollower struct {
+	Node
+	told bool
+}
+
+func (n *closeFollower) FollowClosely() { n.told = true }
+
+func TestSerializableReadsAreKeptFresh(t *testing.T) {
+	t.Parallel()
+	node := &closeFollower{Node: serve(t, Config{}).node}
+	s, err := New(node, Config{})
+	require.NoError(t, err)
+	require.NoError(t, s.Shutdown(soon(t)))
+	require.True(t, node.told)
+}
+
 func TestAWatchOfEtcd(t *testing.T) {
 	t.Parallel()
 	c, ctx := serve(t, Config{MaxRequestBytes: 4096}).client(nil), soon(t)

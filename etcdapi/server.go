@@ -41,6 +41,8 @@ type Node interface {
 	// Ready returns the reasons why the node cannot serve, none if it can.
 	Ready(maxLag uint64) []string
 	Transfer(ctx context.Context, to string) (leader string, err error)
+	// FollowClosely keeps stale reads fresher from now on.
+	FollowClosely()
 }
 
 var _ Node = (*raftnode.Node)(nil)
@@ -139,7 +141,7 @@ type Server struct {
 	stopOnce sync.Once
 }
 
-// New returns the server of a node.
+// New returns the server of a node, and has that node [raftnode.Node.FollowClosely].
 func New(node Node, cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
 	s := &Server{
@@ -194,6 +196,8 @@ func New(node Node, cfg Config) (*Server, error) {
 		Handler: notFromPages(bodies.limit(gateway)), ReadHeaderTimeout: headerTime, IdleTimeout: idleTime,
 		ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
 	}
+	// etcd's leader tells of each commit at once, so programs expect a serializable read to see what they wrote elsewhere a moment ago.
+	node.FollowClosely()
 	return s, nil
 }
 

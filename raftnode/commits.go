@@ -85,6 +85,13 @@ func (c *commits) stored(last uint64) {
 	}
 }
 
+// lastHeld returns what stored was last told; 0 before that.
+func (c *commits) lastHeld() uint64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.held
+}
+
 func (c *commits) kick() {
 	select {
 	case c.wake <- struct{}{}:

@@ -57,7 +57,7 @@ type Node struct {
 	beganLeading chan struct{} // one notice for keepLevel
 	snapshots    *snapshotter
 	commits      *commits
-	news         commitNews
+	news         *commitNews
 	confs        *raftconf.Configurations
 	bootstrapper *bootstrapper
 	changing     chan struct{} // holds a place for each change of the membership that waits

@@ -46,7 +46,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		snapshots:    newSnapshotter(cfg.SnapshotBytes),
 		beganLeading: make(chan struct{}, 1),
 		commits:      &commits{wake: make(chan struct{}, 1)},
-		news:         commitNews{stored: make(chan struct{}, 1)},
+		news:         newCommitNews(),
 		raftStopped:  make(chan struct{}),
 		signal:       make(chan struct{}),
 		clockWake:    make(chan struct{}, 1),

@@ -187,7 +187,29 @@ func BenchmarkReadUnderTLS(b *testing.B) {
 	}
 }
 
+// BenchmarkLagAfterWrite measures how long after a write on the leader of an idle cluster a follower has it, if nobody waits for it there.
+func BenchmarkLagAfterWrite(b *testing.B) {
+	for _, closely := range []bool{false, true} {
+		b.Run(fmt.Sprintf("closely=%v", closely), func(b *testing.B) {
+			benchmarkAfterWrite(b, nil, func(follower *Node, revision uint64) error {
+				if closely {
+					follower.FollowClosely() // for the writes after the first
+				}
+				return follower.appliedRevision.wait(b.Context(), nil, revision)
+			})
+		})
+	}
+}
+
 func benchmarkReadAfterWrite(b *testing.B, change func(*Config)) {
+	benchmarkAfterWrite(b, change, func(follower *Node, _ uint64) error {
+		_, err := follower.AwaitRead(context.Background(), ReadOptions{})
+		return err
+	})
+}
+
+// benchmarkAfterWrite measures await, which returns once the follower has the revision of a write on the leader.
+func benchmarkAfterWrite(b *testing.B, change func(*Config), await func(follower *Node, revision uint64) error) {
 	nodes := realCluster(b, 3, change)
 	ctx := context.Background()
 	_, err := nodes[0].AwaitRead(ctx, ReadOptions{})
@@ -205,7 +227,7 @@ func benchmarkReadAfterWrite(b *testing.B, change func(*Config)) {
 			b.Fatal(err, rs)
 		}
 		start := time.Now()
-		if _, err := follower.AwaitRead(ctx, ReadOptions{}); err != nil {
+		if err := await(follower, rs[0].Revision); err != nil {
 			b.Fatal(err)
 		}
 		took = append(took, time.Since(start))
