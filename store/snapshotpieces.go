@@ -58,6 +58,7 @@ func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, 
 	err := v.writeFile(w, func(enc *zstd.Encoder, to io.Writer) error {
 		p.enc, p.out.w, p.file = enc, enc, frameWriter{w: to, offset: int64(snapshotPreludeBytes), sum: xxhash.New()}
 		enc.Reset(&p.file)
+		p.raw.w = &p.file
 		return v.writeAround(&p.out, func() { p.writeVersions(last, file) })
 	})
 	if err != nil {
@@ -71,10 +72,12 @@ type pieceWriter struct {
 	view   *View
 	most   int
 	layout *SnapshotLayout
-	// Records go through out and enc to file.
+	// Records go through out, and enc or raw, to file.
 	out  recordWriter
 	enc  *zstd.Encoder
+	raw  rawFrames
 	file frameWriter
+	runs rawRuns
 	// now is the piece that is being written.
 	now piece
 }
@@ -126,7 +129,9 @@ func (v *View) unchanged(p piece, revision uint64) bool {
 func (p *pieceWriter) encode(start, end string) {
 	p.view.eachRetained(start, end, func(key string, versions []*keyindex.Version) bool {
 		if p.now.keys++; p.now.keys == 1 {
-			p.now.first = key
+			if p.now.first = key; p.runs.take() {
+				p.out.w = &p.raw
+			}
 		}
 		p.now.last = key
 		p.now.records += uint64(len(versions))
@@ -142,8 +147,15 @@ func (p *pieceWriter) endPiece() {
 	if p.out.bytes == 0 || p.out.flush() != nil {
 		return
 	}
-	p.out.err = p.enc.Close()
-	p.enc.Reset(&p.file)
+	if p.out.w == &p.raw {
+		p.out.err, p.out.w = p.raw.Close(), p.enc
+	} else {
+		p.out.err = p.enc.Close()
+		p.enc.Reset(&p.file)
+		if p.out.bytes >= p.most/4 { // a small one says little
+			p.runs.compressed(int64(p.out.bytes), p.file.size)
+		}
+	}
 	// A tombstone is retained with the version before it, so a single record is of a live one.
 	p.endFrame(p.now, p.now.keys > 0 && p.now.records == p.now.keys && p.out.bytes >= p.most/4)
 	p.now, p.out.bytes = piece{}, 0

@@ -115,6 +115,12 @@ func (w *failsOnce) Write(p []byte) (int, error) {
 func TestASnapshotInPiecesReportsEachFailedWrite(t *testing.T) {
 	x := newSeries(t, "v")
 	do(t, x.s, putOp(pieceKey(500), "w"))
+	x.requireFailuresReported()
+}
+
+// requireFailuresReported has each write of the next snapshot fail in turn.
+func (x *series) requireFailuresReported() {
+	t := x.t
 	for after := 0; ; after++ {
 		w := &failsOnce{after}
 		_, err := view(t, x.s, 0).writePieces(w, x.layout, bytes.NewReader(x.file), 500)

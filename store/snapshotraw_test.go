@@ -1,0 +1,106 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/stretchr/testify/require"
+)
+
+func noise(source *rand.ChaCha8, n int) string {
+	b := make([]byte, n)
+	_, _ = source.Read(b)
+	return string(b)
+}
+
+func TestRawFramesAreZstd(t *testing.T) {
+	source := rand.NewChaCha8([32]byte{})
+	var file, want bytes.Buffer
+	frames := &rawFrames{w: &file}
+	for _, writes := range [][]int{{}, {0}, {1}, {rawBlockBytes}, {rawBlockBytes + 1, 0, 3 * rawBlockBytes, 70_000}} {
+		for _, size := range writes {
+			n, err := io.WriteString(io.MultiWriter(frames, &want), noise(source, size))
+			require.NoError(t, err)
+			require.Equal(t, size, n)
+		}
+		require.NoError(t, frames.Close())
+	}
+	dec, err := zstd.NewReader(&file, zstd.WithDecoderMaxWindow(maxWindowBytes))
+	require.NoError(t, err)
+	defer dec.Close()
+	got, err := io.ReadAll(dec)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(want.Bytes(), got))
+}
+
+// A piece has one key, whose value is text (t) or noise (n). Capital letters are the pieces that are written raw.
+func TestOnlyPiecesAfterThoseThatDidNotShrinkAreRaw(t *testing.T) {
+	raw := func(n int) string { return strings.Repeat("N", n) }
+	for name, want := range map[string]string{
+		"text":             "tttttttt",
+		"noise among text": "tnttntntntt",
+		"noise":            "nnNnNNNn" + raw(7) + "n" + raw(15) + "n" + raw(15) + "nN",
+		"text after noise": "nnNnNTTtttnttnnTt",
+	} {
+		t.Run(name, func(t *testing.T) {
+			x, source := &series{t: t, s: New()}, rand.NewChaCha8([32]byte{})
+			for i, kind := range strings.ToLower(want) {
+				value := strings.Repeat("text", 250)
+				if kind == 'n' {
+					value = noise(source, 1000)
+				}
+				do(t, x.s, putOp(pieceKey(i), value))
+			}
+			for _, copied := range []bool{false, true} {
+				require.Equal(t, copied, x.next() > 0)
+				got := []byte(strings.ToLower(want))
+				require.Len(t, x.layout.settled, len(got))
+				for i, p := range x.layout.settled {
+					if bytes.HasPrefix(x.file[p.offset:], []byte(rawFrameHeader)) {
+						got[i] -= 'n' - 'N'
+					}
+				}
+				require.Equal(t, want, string(got))
+			}
+		})
+	}
+}
+
+func TestRawPiecesReportEachFailedWrite(t *testing.T) {
+	x, source := &series{t: t, s: New()}, rand.NewChaCha8([32]byte{})
+	for i := range 6 {
+		do(t, x.s, putOp(pieceKey(i), noise(source, 1000)))
+	}
+	x.requireFailuresReported()
+}
+
+// BenchmarkSnapshotOfNoise writes 200,000 keys of 32 bytes with random values, all compressed and in pieces.
+func BenchmarkSnapshotOfNoise(b *testing.B) {
+	for _, valueBytes := range []int{64, 256, 1024} {
+		s, source := New(), rand.NewChaCha8([32]byte{})
+		for i := range 200_000 {
+			do(b, s, putOp(fmt.Sprintf("%032d", i), noise(source, valueBytes)))
+		}
+		v := view(b, s, 0)
+		for _, way := range []string{"whole", "pieces"} {
+			b.Run(fmt.Sprintf("value=%d/%s", valueBytes, way), func(b *testing.B) {
+				var file bytes.Buffer
+				for b.Loop() {
+					var err error
+					if file.Reset(); way == "whole" {
+						err = v.WriteSnapshot(&file)
+					} else {
+						_, err = v.WriteSnapshotAfter(&file, nil, nil)
+					}
+					require.NoError(b, err)
+				}
+				b.ReportMetric(float64(file.Len())/(1<<20), "MiB")
+			})
+		}
+	}
+}
