@@ -14,7 +14,7 @@ import (
 )
 
 // A snapshot need not encode and compress again what has not changed since the last one. Its versions are in pieces, each a range of keys in
-// a frame of zstd of its own, and a piece whose keys are as they were is copied from the last file. Frames that follow each other are one
+// frames of zstd of its own, and a piece whose keys are as they were is copied from the last file. Frames that follow each other are one
 // stream (RFC 8878, section 3), so the format is the same, and each file stands by itself.
 //
 // A piece is settled if each of its keys has a single record, of a live version. Say it was written at revision r. It is
@@ -39,7 +39,7 @@ type SnapshotLayout struct {
 type piece struct {
 	first, last   string
 	keys, records uint64
-	// Its frame in the file:
+	// Its frames in the file:
 	offset, size int64
 	sum          uint64
 }
@@ -56,9 +56,9 @@ func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, 
 		last = &SnapshotLayout{}
 	}
 	err := v.writeFile(w, func(enc *zstd.Encoder, to io.Writer) error {
-		p.enc, p.out.w, p.file = enc, enc, frameWriter{w: to, offset: int64(snapshotPreludeBytes), sum: xxhash.New()}
-		enc.Reset(&p.file)
-		p.raw.w = &p.file
+		p.file = frameWriter{w: to, offset: int64(snapshotPreludeBytes), sum: xxhash.New()}
+		p.coder = newPieceCoder(enc, &p.file)
+		p.out.w = p.coder
 		return v.writeAround(&p.out, func() { p.writeVersions(last, file) })
 	})
 	if err != nil {
@@ -72,12 +72,10 @@ type pieceWriter struct {
 	view   *View
 	most   int
 	layout *SnapshotLayout
-	// Records go through out, and enc or raw, to file.
-	out  recordWriter
-	enc  *zstd.Encoder
-	raw  rawFrames
-	file frameWriter
-	runs rawRuns
+	// Records go through out and coder to file.
+	out   recordWriter
+	coder *pieceCoder
+	file  frameWriter
 	// now is the piece that is being written.
 	now piece
 }
@@ -97,6 +95,7 @@ func (f *frameWriter) Write(b []byte) (int, error) {
 
 func (p *pieceWriter) writeVersions(last *SnapshotLayout, file io.ReaderAt) {
 	p.endPiece() // what comes before the versions
+	p.coder.forget()
 	from := ""
 	var frame []byte
 	for _, old := range last.settled {
@@ -129,9 +128,8 @@ func (v *View) unchanged(p piece, revision uint64) bool {
 func (p *pieceWriter) encode(start, end string) {
 	p.view.eachRetained(start, end, func(key string, versions []*keyindex.Version) bool {
 		if p.now.keys++; p.now.keys == 1 {
-			if p.now.first = key; p.runs.take() {
-				p.out.w = &p.raw
-			}
+			p.now.first = key
+			p.coder.begin()
 		}
 		p.now.last = key
 		p.now.records += uint64(len(versions))
@@ -147,15 +145,7 @@ func (p *pieceWriter) endPiece() {
 	if p.out.bytes == 0 || p.out.flush() != nil {
 		return
 	}
-	if p.out.w == &p.raw {
-		p.out.err, p.out.w = p.raw.Close(), p.enc
-	} else {
-		p.out.err = p.enc.Close()
-		p.enc.Reset(&p.file)
-		if p.out.bytes >= p.most/4 { // a small one says little
-			p.runs.compressed(int64(p.out.bytes), p.file.size)
-		}
-	}
+	p.out.err = p.coder.end(int64(p.out.bytes))
 	// A tombstone is retained with the version before it, so a single record is of a live one.
 	p.endFrame(p.now, p.now.keys > 0 && p.now.records == p.now.keys && p.out.bytes >= p.most/4)
 	p.now, p.out.bytes = piece{}, 0
@@ -164,6 +154,7 @@ func (p *pieceWriter) endPiece() {
 // copy writes the frame of an old piece.
 func (p *pieceWriter) copy(old piece, frame []byte) {
 	p.endPiece()
+	p.coder.forget()
 	for part := range slices.Chunk(frame, flushBytes) { // the caller may pause between two writes
 		if p.out.err == nil {
 			_, p.out.err = p.file.Write(part)

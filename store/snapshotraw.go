@@ -3,42 +3,94 @@ package store
 import (
 	"io"
 	"slices"
+
+	"github.com/klauspost/compress"
+	"github.com/klauspost/compress/zstd"
 )
 
-// Values that are encrypted, random or compressed already do not shrink, and to try takes more than half of a snapshot's time. So
-// after pieces that hardly shrank, the next ones are written as they are. They are frames of zstd all the same, which every release reads.
+// Values that are encrypted, random or compressed already do not shrink, and to try takes more than half of a snapshot's time. So such
+// pieces are written as they are, in frames of zstd all the same, which every release reads.
+//
+// A raw piece may be copied for as long as the process lives, so two things must say that it would not shrink. The pieces right before it did
+// not: that tells noise from copies of noise. And a sample of each of its blocks looks random: that finds text which follows noise.
 
 const (
 	// A piece has hardly shrunk if compression saved less than one part in worthPart.
 	worthPart = 6
 	// maxRawRun is the most pieces in a row that are not tried.
 	maxRawRun = 15
+	// A sample is sampleSpans spans of spanBytes. It looks random with randomBits of entropy in a byte; text has up to 6.
+	sampleSpans, spanBytes, randomBits = 128, 16, 7
 )
 
-// rawRuns decides which pieces are not compressed. A run of them is never longer than what has hardly shrunk, or was not tried, right
-// before it: 1, 3, 7 and then maxRawRun pieces, each run after one more that was tried. So a few large random values among
-// text change nothing.
-type rawRuns struct {
-	next int // the length of the next run
-	left int // of the present one
+// pieceCoder writes the frames of pieces to a file, compressed or raw. Runs of raw pieces are 1, 3, 7 and then maxRawRun long, each after one more
+// piece that was tried and hardly shrank.
+type pieceCoder struct {
+	file *frameWriter
+	enc  *zstd.Encoder
+	raw  rawFrames
+	// isRaw says that all of the present piece is raw so far.
+	isRaw bool
+	// left is how many more pieces the present run has, nextRun the length of the next.
+	left, nextRun int
 }
 
-// compressed notes that a piece of so many bytes was compressed to size.
-func (r *rawRuns) compressed(bytes, size int64) {
-	if bytes-size >= bytes/worthPart {
-		r.next = 0
-		return
-	}
-	r.left, r.next = r.next, min(2*r.next+1, maxRawRun)
+func newPieceCoder(enc *zstd.Encoder, file *frameWriter) *pieceCoder {
+	enc.Reset(file)
+	return &pieceCoder{file: file, enc: enc, raw: rawFrames{w: file}}
 }
 
-// take reports whether the next piece is to be raw.
-func (r *rawRuns) take() bool {
-	if r.left == 0 {
-		return false
+// begin begins a piece of versions. What is written without it is compressed.
+func (c *pieceCoder) begin() {
+	if c.isRaw = c.left > 0; c.isRaw {
+		c.left--
 	}
-	r.left--
-	return true
+}
+
+// Write adds records to the piece. From the first that do not look random on, it is compressed.
+func (c *pieceCoder) Write(records []byte) (int, error) {
+	if c.isRaw && !looksRandom(records) {
+		c.isRaw, c.left = false, 0
+		if err := c.raw.Close(); err != nil {
+			return 0, err
+		}
+	}
+	if c.isRaw {
+		return c.raw.Write(records)
+	}
+	return c.enc.Write(records)
+}
+
+// end ends a piece of so many bytes of records.
+func (c *pieceCoder) end(bytes int64) error {
+	if c.isRaw {
+		c.isRaw = false
+		return c.raw.Close()
+	}
+	err := c.enc.Close()
+	c.enc.Reset(c.file)
+	if bytes-c.file.size >= bytes/worthPart {
+		c.forget()
+	} else {
+		c.left, c.nextRun = c.nextRun, min(2*c.nextRun+1, maxRawRun)
+	}
+	return err
+}
+
+// forget is for when the pieces so far say nothing about the next one.
+func (c *pieceCoder) forget() { c.left, c.nextRun = 0, 0 }
+
+// looksRandom reports whether all values of a byte are about as frequent in a sample.
+func looksRandom(b []byte) bool {
+	if len(b) > sampleSpans*spanBytes {
+		sample := make([]byte, 0, sampleSpans*spanBytes)
+		for i := range sampleSpans {
+			at := i * (len(b) / sampleSpans)
+			sample = append(sample, b[at:at+spanBytes]...)
+		}
+		b = sample
+	}
+	return compress.ShannonEntropyBits(b) >= randomBits*len(b)
 }
 
 // rawBlockBytes is the most that a block of zstd may have.
@@ -66,8 +118,11 @@ func (f *rawFrames) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// Close ends the frame.
+// Close ends the frame, if one is begun.
 func (f *rawFrames) Close() error {
+	if !f.begun {
+		return nil
+	}
 	const lastBlock = 1
 	err := f.block(nil, lastBlock)
 	f.begun = false

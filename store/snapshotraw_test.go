@@ -10,6 +10,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
 )
 
 func noise(source *rand.ChaCha8, n int) string {
@@ -45,7 +47,7 @@ func TestOnlyPiecesAfterThoseThatDidNotShrinkAreRaw(t *testing.T) {
 		"text":             "tttttttt",
 		"noise among text": "tnttntntntt",
 		"noise":            "nnNnNNNn" + raw(7) + "n" + raw(15) + "n" + raw(15) + "nN",
-		"text after noise": "nnNnNTTtttnttnnTt",
+		"text after noise": "nnNnNttnnNnNtnnt",
 	} {
 		t.Run(name, func(t *testing.T) {
 			x, source := &series{t: t, s: New()}, rand.NewChaCha8([32]byte{})
@@ -71,11 +73,49 @@ func TestOnlyPiecesAfterThoseThatDidNotShrinkAreRaw(t *testing.T) {
 	}
 }
 
+// What would shrink is not left raw for good because of noise before it.
+func TestSnapshotsBesideNoiseStayNearTheirCompressedSize(t *testing.T) {
+	source := rand.NewChaCha8([32]byte{})
+	for name, value := range map[string]string{"text": strings.Repeat("text", 2500), "copies of noise": noise(source, 10_000)} {
+		t.Run(name, func(t *testing.T) {
+			s := New()
+			apply(t, s, settingsEntry(&trivetpb.Settings{HistoryMs: 1000, HistoryRevisions: 1}))
+			var last, whole bytes.Buffer
+			var layout *SnapshotLayout
+			first := 0
+			for round := range 6 {
+				for i := range 200 {
+					do(t, s, putOp("a/"+pieceKey(i), noise(source, 10_000)))
+				}
+				for i := range 200 {
+					do(t, s, putOp("b/"+pieceKey(200*round+i), value))
+				}
+				var file bytes.Buffer
+				var err error
+				v := view(t, s, 0)
+				layout, err = v.writePieces(&file, layout, bytes.NewReader(last.Bytes()), 256<<10)
+				require.NoError(t, err)
+				require.Contains(t, file.String(), rawFrameHeader)
+				require.NoError(t, New().Restore(bytes.NewReader(file.Bytes())))
+				if whole.Reset(); round == 0 {
+					first = file.Len()
+				}
+				require.NoError(t, v.WriteSnapshot(&whole))
+				if last = file; name == "text" {
+					require.Less(t, file.Len(), whole.Len()*21/20)
+				}
+			}
+			require.Less(t, last.Len(), first*5/4, "10 MB that shrink were added")
+		})
+	}
+}
+
 func TestRawPiecesReportEachFailedWrite(t *testing.T) {
 	x, source := &series{t: t, s: New()}, rand.NewChaCha8([32]byte{})
 	for i := range 6 {
 		do(t, x.s, putOp(pieceKey(i), noise(source, 1000)))
 	}
+	do(t, x.s, putOp(pieceKey(6), strings.Repeat("text", 250)))
 	x.requireFailuresReported()
 }
 
