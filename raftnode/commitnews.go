@@ -20,18 +20,21 @@ const (
 	// not come, it is asked for again, less and less often: the entry may not be committed yet.
 	newsPause     = time.Millisecond
 	newsPauseMost = 32 * time.Millisecond
-	// quietPause is how long a node that follows closely waits for another entry before it asks. Under load one comes sooner.
+	// quietPause is how long after it has synced an entry a node that follows closely waits for another, before it asks. Under load one comes
+	// sooner, unless the leader is that far away, or its disk that much slower.
 	quietPause = 5 * time.Millisecond
 )
 
 // commitNews has a follower ask for commits that raft is slow to tell of.
 type commitNews struct {
 	wanted chan struct{} // has room for one
-	// If closely is set, quiet expires quietPause after the last entry for which nobody waited.
-	closely atomic.Bool
-	quiet   *time.Timer
 	// waiting counts those that wait for a revision.
 	waiting atomic.Int64
+
+	// If closely is set, quiet expires quietPause after the entry with the index synced was synced.
+	closely atomic.Bool
+	synced  atomic.Uint64
+	quiet   *time.Timer
 }
 
 func newCommitNews() *commitNews {
@@ -41,7 +44,7 @@ func newCommitNews() *commitNews {
 }
 
 // FollowClosely keeps Stale reads fresher, until the node stops. Without it, a follower on which nobody waits or watches applies the last
-// write before a pause up to 100 ms late; with it, after 5 ms and a round trip to the leader. That round trip is the price of each such pause.
+// write before a pause up to 100 ms late. With it, the follower asks the leader after 5 ms, and every 5 ms until the write is committed.
 func (n *Node) FollowClosely() { n.news.closely.Store(true) }
 
 // newsWanted says whether anybody waits for changes of the state here.
@@ -52,14 +55,19 @@ func (n *Node) newsWanted() bool {
 // storedNews notes that entries were stored which are not committed yet, for all that is known.
 func (n *Node) storedNews() {
 	if !n.newsWanted() {
-		if n.news.closely.Load() && !mutant.On("no-quiet-news") {
-			n.news.quiet.Reset(quietPause)
-		}
 		return
 	}
 	select {
 	case n.news.wanted <- struct{}{}:
 	default:
+	}
+}
+
+// syncedNews notes that the entries up to an index are synced.
+func (n *Node) syncedNews(last uint64) {
+	if n.news.closely.Load() && !mutant.On("no-quiet-news") {
+		n.news.synced.Store(last)
+		n.news.quiet.Reset(quietPause)
 	}
 }
 
@@ -69,36 +77,43 @@ func (n *Node) askForNews() {
 	for {
 		select {
 		case <-n.news.wanted:
-			n.askUntilCommitted(newsPause)
+			n.askWhileWanted()
 		case <-n.news.quiet.C:
-			n.askUntilCommitted(0)
+			// If another entry has come, the timer is set when that is synced.
+			if last := n.news.synced.Load(); last == n.raft.LastIndex() && !n.askOnce(last) {
+				n.news.quiet.Reset(quietPause)
+			}
 		case <-n.ctx.Done():
 			return
 		}
 	}
 }
 
-// askUntilCommitted asks the leader, first after the pause, until what is stored now is known to be committed.
-func (n *Node) askUntilCommitted(pause time.Duration) {
+// askWhileWanted asks until what is stored now is known to be committed, or nobody waits any more.
+func (n *Node) askWhileWanted() {
 	last := n.lastStored()
-	for ; ; pause = min(max(2*pause, newsPause), newsPauseMost) {
+	for pause := newsPause; ; pause = min(2*pause, newsPauseMost) {
 		select {
 		case <-time.After(pause):
 		case <-n.ctx.Done():
 			return
 		}
 		last = min(last, n.lastStored()) // a new leader may have replaced the entries by fewer
-		leader := n.leaderID()
-		if n.raft.CommitIndex() >= last || leader == "" || leader == n.cfg.ID || mutant.On("no-news") {
-			return
-		}
-		ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.Election)
-		ri, err := n.askRounds.join(ctx)
-		cancel()
-		if err == nil && ri.index >= last {
+		if !n.newsWanted() || mutant.On("no-news") || n.askOnce(last) {
 			return
 		}
 	}
+}
+
+// askOnce asks the leader, unless the entry is known to be committed or there is nobody to ask. It returns false if that is to be repeated.
+func (n *Node) askOnce(entry uint64) (settled bool) {
+	if leader := n.leaderID(); n.raft.CommitIndex() >= entry || leader == "" || leader == n.cfg.ID {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.Election)
+	defer cancel()
+	ri, err := n.askRounds.join(ctx)
+	return err == nil && ri.index >= entry
 }
 
 // lastStored returns the index of the log's last entry. Raft counts an entry only after storedNews has told of it.

@@ -34,17 +34,58 @@ func TestSimIdleFollowersSoonHaveTheLastWrite(t *testing.T) {
 	}
 }
 
-// While entries follow each other, each brings the news of the one before, and nobody asks.
+// While entries follow each other, each brings the news of the one before, and nobody asks, however long the disks take for one.
 func TestSimBusyFollowersAskForNoNews(t *testing.T) {
+	for _, sync := range []time.Duration{0, 2 * quietPause} {
+		runSim(t, 3, nil, func(s *sim) {
+			leader, followers := s.leader(), followClosely(s.followers())
+			s.slow(sync, 100*time.Microsecond)
+			time.Sleep(time.Second) // virtual: idle
+			asked := asksOf(followers)
+			for i := range 100 {
+				require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
+				time.Sleep(quietPause / 2) // virtual
+			}
+			require.Equal(t, asked, asksOf(followers), "a sync takes %v", sync)
+		})
+	}
+}
+
+// If the leader's disk is slow, the first questions come before the commit.
+func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
-		leader, followers := s.leader(), followClosely(s.followers())
-		time.Sleep(time.Second) // virtual: idle
-		asked := asksOf(followers)
-		for i := range 100 {
+		leader, closely, watched := s.leader(), s.followers()[0], s.followers()[1]
+		closely.FollowClosely()
+		w, err := watched.store.Watch(nil, watched.store.Revision()+1)
+		require.NoError(t, err)
+		defer w.Close()
+		require.Nil(t, simPut(leader, "k", "v", time.Second)) // the first write takes two entries
+		time.Sleep(time.Second)                               // virtual: idle
+		s.onDisk(leader.ID(), func(d *simDisk) { d.Delay = func() time.Duration { return 12 * time.Millisecond } })
+		for i := range 10 {
+			time.Sleep(200 * time.Millisecond) // virtual
 			require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
-			time.Sleep(quietPause / 2) // virtual
+			time.Sleep(quietPause + 2*time.Millisecond) // virtual
+			require.Equal(t, leader.store.Revision(), closely.store.Revision())
+			require.Equal(t, leader.store.Revision(), watched.store.Revision())
 		}
-		require.Equal(t, asked, asksOf(followers))
+	})
+}
+
+// The log store tells of an entry before raft counts it, and a new leader may take it away again.
+func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		f := s.followers()[:1]
+		time.Sleep(time.Second) // virtual: idle
+		f[0].news.waiting.Add(1)
+		asked, last := asksOf(f), f[0].raft.LastIndex()
+		f[0].commits.stored(last + 1)
+		f[0].storedNews()
+		time.Sleep(2 * newsPause) // virtual
+		require.Equal(t, asked+1, asksOf(f))
+		f[0].commits.stored(last)
+		time.Sleep(10 * newsPauseMost) // virtual
+		require.Equal(t, asked+1, asksOf(f))
 	})
 }
 

@@ -143,7 +143,10 @@ func (n *Node) openRaft(ln net.Listener) error {
 	})
 	n.logs.Applied = n.store.Index
 	n.logs.MayQueue = n.sharesMajority
-	n.logs.Counted = n.counters.appended
+	n.logs.Counted = func(start time.Time, logs []*raft.Log) {
+		n.counters.appended(start, logs)
+		n.syncedNews(logs[len(logs)-1].Index)
+	}
 	n.logs.Configured = func(l *raft.Log) {
 		n.confs.Store(l.Index, l.Data)
 		n.reconfigured()

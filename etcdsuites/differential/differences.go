@@ -87,8 +87,8 @@ var Differences = []Difference{
 		Etcd: "a watch that asks for it hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
 	},
 	{
-		Etcd: "all members hear of a commit at once", Trivet: "a follower hears of it with the next write, or asks after 5 ms; until then a serializable read there misses a write that another member has answered",
-		Why: "under load that saves a message to each follower for each commit",
+		Etcd: "all members hear of a commit at once", Trivet: "a follower hears of it with the next write, or asks the leader if none comes for 5 ms; until then a serializable read there misses the write",
+		Why: "writes that follow each other closely then need no message for their commit",
 	},
 	{
 		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, each gets those of up to 16 ms together",
