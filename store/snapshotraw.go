@@ -50,7 +50,7 @@ func (c *pieceCoder) begin() {
 // Write adds records to the piece. From the first that do not look random on, it is compressed.
 func (c *pieceCoder) Write(records []byte) (int, error) {
 	if c.isRaw && !looksRandom(records) {
-		c.isRaw, c.left = false, 0
+		c.isRaw = false
 		if err := c.raw.Close(); err != nil {
 			return 0, err
 		}

@@ -84,7 +84,7 @@ func TestSnapshotsBesideNoiseStayNearTheirCompressedSize(t *testing.T) {
 			var layout *SnapshotLayout
 			first := 0
 			for round := range 6 {
-				for i := range 200 {
+				for i := range 8 * 27 { // eight whole pieces, after which a run begins
 					do(t, s, putOp("a/"+pieceKey(i), noise(source, 10_000)))
 				}
 				for i := range 200 {
