@@ -134,6 +134,9 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.n.proposer.Skipped(index)
 	f.n.appliedIndex.advance(index)
 	f.n.appliedRevision.advance(f.n.store.Revision())
+	if f.n.running() {
+		f.n.log.Info("restored the leader's snapshot", "index", index, "revision", f.n.store.Revision())
+	}
 	return nil
 }
 

@@ -1,6 +1,9 @@
 package raftnode
 
 import (
+	"log/slog"
+	"os"
+	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
@@ -49,6 +52,43 @@ func TestSimSnapshotByBytes(t *testing.T) {
 		v, err := simGet(s.leader(), "49", time.Second)
 		require.NoError(t, err)
 		require.Equal(t, value+"199", v)
+	})
+}
+
+// Both ends log a snapshot that is sent. Attempts to reach a member that is away, and a start from its own snapshot, are not logged as one.
+func TestSimSentSnapshotIsLogged(t *testing.T) {
+	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	defer file.Close()
+	logged := func() string {
+		text, err := os.ReadFile(file.Name())
+		require.NoError(t, err)
+		return string(text)
+	}
+	logger := slog.New(slog.NewTextHandler(file, nil))
+	runSimWith(t, 3, 1, func(c *Config) { c.SnapshotBytes, c.Logger = 4, logger }, func(s *sim) {
+		leader, away := s.leader(), s.followers()[0].ID()
+		s.converge()
+		s.crash(away)
+		before := len(logged())
+		for range 3 {
+			require.Nil(t, simPut(leader, "k", "v", time.Second))
+			time.Sleep(time.Second) // virtual: for a snapshot, and attempts to send it
+		}
+		require.NotContains(t, logged()[before:], "to="+away+" index=")
+
+		s.start(away)
+		s.converge()
+		time.Sleep(time.Second) // virtual: for the answer to reach the leader
+		text, index := logged()[before:], strconv.FormatUint(leader.store.Index(), 10)
+		require.Regexp(t, `msg="receiving a snapshot[^"]*" node=`+away+` from=`+leader.ID()+` index=`+index+` bytes=[1-9]`, text)
+		require.Contains(t, text, `msg="restored the leader's snapshot" node=`+away+` index=`+index+` revision=`)
+		require.Regexp(t, `msg="sent a snapshot" node=`+leader.ID()+` to=`+away+` index=`+index+` bytes=[1-9]\d* took=`, text)
+
+		s.crash(away)
+		before = len(logged())
+		require.Positive(t, s.start(away).Stats().SnapshotsRestored, "the scenario: it starts from the snapshot")
+		require.NotContains(t, logged()[before:], "the leader's snapshot")
 	})
 }
 

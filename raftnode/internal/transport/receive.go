@@ -24,6 +24,9 @@ func (t *Transport) pump() {
 				appending.Go(func() { rpc.Respond(t.accept(req, make(chan raft.RPCResponse, 1))) })
 				continue
 			}
+			if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
+				t.logger.Info("receiving a snapshot: the leader's log does not go back far enough", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
+			}
 			t.anyCandidate(rpc)
 			select {
 			case t.Out <- rpc:

@@ -3,6 +3,7 @@ package transport
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,6 +39,7 @@ type Transport struct {
 	id     raft.ServerID
 	stable *raftstore.Stable
 	log    *raftstore.Log
+	logger *slog.Logger
 	// state is raft's, once raft exists.
 	state atomic.Pointer[func() raft.RaftState]
 
@@ -63,11 +65,13 @@ type Transport struct {
 	done chan struct{}
 }
 
-// New returns the transport over a port that is not started yet. timeout is that of a short request.
-func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stable *raftstore.Stable, log *raftstore.Log) *Transport {
+// New returns the transport over a port that is not started yet. timeout is that of a short request. logger is told of snapshots
+// that are sent and received.
+func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stable *raftstore.Stable, log *raftstore.Log, logger *slog.Logger) *Transport {
 	t := &Transport{
 		appends:          &appendStreams{port: port, timeout: timeout, idle: map[raft.ServerID]*appendStream{}},
 		log:              log,
+		logger:           logger,
 		NetworkTransport: nt,
 		id:               raft.ServerID(port.ID),
 		portStop:         port.Stop,
@@ -300,11 +304,17 @@ func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 	return t.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), req, resp)
 }
 
+// InstallSnapshot logs only a success: raft tries again and again while the member is away, and warns of that by itself.
 func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := t.awaitBegin(); err != nil {
 		return err
 	}
-	return t.NetworkTransport.InstallSnapshot(id, raft.ServerAddress(id), req, resp, data)
+	began := time.Now()
+	err := t.NetworkTransport.InstallSnapshot(id, raft.ServerAddress(id), req, resp, data)
+	if err == nil && resp.Success {
+		t.logger.Info("sent a snapshot", "to", string(id), "index", req.LastLogIndex, "bytes", req.Size, "took", time.Since(began).Round(time.Millisecond))
+	}
+	return err
 }
 
 func (t *Transport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse) error {

@@ -46,7 +46,7 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 		require.NoError(t, stable.SetUint64(raftstore.KeyTerm, 5))
 		tr := New(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: peer.RaftStreams{Port: p}, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 500 * time.Millisecond, Logger: hclog.NewNullLogger(),
-		}), p, 500*time.Millisecond, stable, raftstore.NewLog(memdisk.New(), "the log", time.Second, func(err error) { t.Error(err) }, nil))
+		}), p, 500*time.Millisecond, stable, raftstore.NewLog(memdisk.New(), "the log", time.Second, func(err error) { t.Error(err) }, nil), slog.New(slog.DiscardHandler))
 		t.Cleanup(func() {
 			p.Cut()
 			tr.Close()
