@@ -509,9 +509,28 @@ func (g *Log) keepsApplied(from, to uint64) error {
 		return err
 	}
 	if from > first && to >= last && from <= g.Applied() {
-		return fmt.Errorf("log in %s: the leader has another entry %d than the one that was applied here: the cluster has lost acknowledged writes", g.Where, from)
+		return g.lostWrites(from)
 	}
 	return nil
+}
+
+// ConfirmApplied is told the term that the leader has for an entry that was applied here. If the log still has that entry, and of another
+// term, the cluster has lost acknowledged writes: it poisons the store and returns why. Only raft's goroutines may call it, as for GetLog.
+func (g *Log) ConfirmApplied(index, term uint64) error {
+	var l raft.Log
+	err := g.GetLog(index, &l)
+	switch {
+	case errors.Is(err, raft.ErrLogNotFound):
+		return nil
+	case err == nil && l.Term != term:
+		err = g.lostWrites(index)
+		g.poison(err)
+	}
+	return err
+}
+
+func (g *Log) lostWrites(index uint64) error {
+	return fmt.Errorf("log in %s: the leader has another entry %d than the one that was applied here: the cluster has lost acknowledged writes", g.Where, index)
 }
 
 // IsMonotonic says no: see above. raft-wal itself takes no gaps.

@@ -15,17 +15,18 @@ import (
 // pump hands raft what arrives by its own transport: votes, snapshots, and the entries of a leader of the first release.
 func (t *Transport) pump() {
 	defer close(t.done)
-	var appending sync.WaitGroup // one for each connection at most
-	defer appending.Wait()
+	var receiving sync.WaitGroup // one for each connection at most
+	defer receiving.Wait()
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
-				appending.Go(func() { rpc.Respond(t.accept(req, make(chan raft.RPCResponse, 1))) })
+				receiving.Go(func() { rpc.Respond(t.accept(req, make(chan raft.RPCResponse, 1))) })
 				continue
 			}
 			if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
-				t.logger.Info("receiving a snapshot: the leader's log does not go back far enough", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
+				receiving.Go(func() { t.receiveSnapshot(rpc, req) })
+				continue
 			}
 			t.anyCandidate(rpc)
 			select {
@@ -66,6 +67,7 @@ func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCRe
 		t.heardCommit.CompareAndSwap(heard, req.LeaderCommitIndex)
 	}
 	boundCommit(req)
+	t.skipCompacted(req)
 	if !t.Inject(req, reply) {
 		return nil, raft.ErrTransportShutdown
 	}

@@ -26,6 +26,7 @@ import (
 //   - A message commits nothing that lies beyond it (boundCommit).
 //   - A message that goes on right behind the newest snapshot is compared with
 //     that (matchSnapshot).
+//   - Entries and snapshots that this member has applied are acknowledged, and left out (applied.go).
 //   - A request for a vote is judged by its log alone, not by whether this member
 //     knows the candidate as a voter (anyCandidate).
 //   - Nothing is sent before the node knows its raft (begun).
@@ -45,6 +46,8 @@ type Transport struct {
 
 	// leads returns the term that raft leads, 0 for none; set with state.
 	leads atomic.Pointer[func() uint64]
+	// applied returns the index of the last entry that raft has passed to the state machine. It may be called once begun is closed.
+	applied func() uint64
 	// Configuration returns the newest stored one; set once raft exists.
 	Configuration atomic.Pointer[func() raft.Configuration]
 	portStop      <-chan struct{} // closed when the peer port is
@@ -167,9 +170,10 @@ func (t *Transport) Close() {
 	t.NetworkTransport.CloseStreams()
 }
 
-// SetState tells the transport how to ask for raft's state, and for the term that
-// it leads; once, when the node knows its raft.
-func (t *Transport) SetState(state func() raft.RaftState, leads func() uint64) {
+// SetState tells the transport how to ask for raft's state, for the term that it leads, and for the index
+// of the last entry that it has passed to the state machine; once, when the node knows its raft.
+func (t *Transport) SetState(state func() raft.RaftState, leads, applied func() uint64) {
+	t.applied = applied
 	t.state.Store(&state)
 	t.leads.Store(&leads)
 	close(t.begun)

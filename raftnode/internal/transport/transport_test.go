@@ -54,7 +54,7 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 		return tr
 	}
 	n1, n2 = make(p1), make(p2)
-	n2.SetState(func() raft.RaftState { return raft.Leader }, func() uint64 { return 0 })
+	n2.SetState(func() raft.RaftState { return raft.Leader }, func() uint64 { return 0 }, nil)
 	return n1, n2
 }
 
@@ -82,7 +82,7 @@ func TestNothingIsSentBeforeTheNodeKnowsItsRaft(t *testing.T) {
 				go func() { done <- send(n1) }()
 				time.Sleep(time.Minute) // virtual
 				require.Empty(t, done, "it was sent")
-				n1.SetState(func() raft.RaftState { return raft.Follower }, func() uint64 { return 0 })
+				n1.SetState(func() raft.RaftState { return raft.Follower }, func() uint64 { return 0 }, nil)
 				require.Error(t, <-done, "n2 does not listen")
 
 				closed, _ := heartbeatPair(t)
@@ -113,7 +113,7 @@ func TestHeartbeatsThatMayBypassRaftsMainGoroutine(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n1, n2 := heartbeatPair(t)
-				n1.SetState(func() raft.RaftState { return c.state }, func() uint64 { return 0 })
+				n1.SetState(func() raft.RaftState { return c.state }, func() uint64 { return 0 }, nil)
 				answer := func(rpc raft.RPC) { rpc.Respond(&raft.AppendEntriesResponse{Term: 5}, nil) }
 				bypassed := false
 				n1.SetHeartbeatHandler(func(rpc raft.RPC) {
@@ -158,7 +158,7 @@ func TestTransportSpeaksOfIDs(t *testing.T) {
 func TestNoMessageCommitsBeyondItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1, n2 := heartbeatPair(t)
-		n1.SetState(func() raft.RaftState { return raft.Follower }, func() uint64 { return 0 })
+		n1.SetState(func() raft.RaftState { return raft.Follower }, func() uint64 { return 0 }, nil)
 		commits := make(chan uint64, 1)
 		go func() { // in place of raft's main goroutine
 			for {
