@@ -1,8 +1,6 @@
 package raftnode
 
 import (
-	"bytes"
-	"io"
 	"strconv"
 	"testing"
 	"time"
@@ -19,35 +17,12 @@ func snapshotAndEmptyLog(t *testing.T, n *Node) {
 	require.NoError(t, n.raft.Snapshot().Error())
 }
 
-func headerOf(n *Node) raft.RPCHeader {
-	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.ID()), Addr: []byte(n.ID())}
-}
-
-// heldSnapshot is a leader's request to install its snapshot, which the network delivers when the test says so.
-type heldSnapshot struct {
-	from    *Node
-	request raft.InstallSnapshotRequest
-	state   []byte
-}
-
+// holdSnapshot has the leader take a snapshot, and returns its request to install that.
 func holdSnapshot(t *testing.T, leader *Node) *heldSnapshot {
 	require.NoError(t, leader.snapshot())
-	newest, err := leader.snaps.List()
+	held, err := newestSnapshot(leader, leader.Term())
 	require.NoError(t, err)
-	meta, file, err := leader.snaps.Open(newest[0].ID)
-	require.NoError(t, err)
-	defer file.Close()
-	state, err := io.ReadAll(file)
-	require.NoError(t, err)
-	return &heldSnapshot{from: leader, state: state, request: raft.InstallSnapshotRequest{
-		RPCHeader: headerOf(leader), SnapshotVersion: meta.Version, Term: leader.Term(), LastLogIndex: meta.Index, LastLogTerm: meta.Term,
-		Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex, Size: meta.Size,
-	}}
-}
-
-func (h *heldSnapshot) deliver(to *Node) (answer raft.InstallSnapshotResponse, err error) {
-	err = h.from.transport.InstallSnapshot(raft.ServerID(to.ID()), "", &h.request, &answer, bytes.NewReader(h.state))
-	return answer, err
+	return held
 }
 
 // A snapshot that was given up for lost may arrive after all, when the member is further. It does not set the member's state back.

@@ -31,6 +31,7 @@ func TestSimMembershipNemesis(t *testing.T) {
 				defer cancel()
 				wg := s.load(ctx, int64(seed), 8, 4)
 				defer wg.Wait()
+				defer s.stragglers(ctx, int64(seed)).Wait()
 				done := 0
 				for ctx.Err() == nil {
 					if rnd.Intn(3) == 0 {

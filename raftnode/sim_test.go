@@ -477,6 +477,7 @@ func TestSimNemesis(t *testing.T) {
 				defer cancel()
 				wg := s.load(ctx, int64(seed), 8, 4)
 				defer wg.Wait()
+				defer s.stragglers(ctx, int64(seed)).Wait()
 				for ctx.Err() == nil {
 					s.nemesis(rnd)
 				}
