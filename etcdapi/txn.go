@@ -3,7 +3,6 @@ package etcdapi
 import (
 	"context"
 	"math"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -34,9 +33,6 @@ func (s *Server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, er
 	} else {
 		result, err = s.proposeOp(ctx, caller, op)
 	}
-	if err == rpctypes.ErrGRPCFutureRev && readsBelowZero(r) {
-		err = rpctypes.ErrGRPCCompacted
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -63,14 +59,6 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 		return nil, errorOf(ctx, result.Problem)
 	}
 	return result, s.may(ctx, caller, func(t *access.Token) *trivetpb.Problem { return t.Op(op) })
-}
-
-// readsBelowZero reports whether a range in the txn has a negative revision. That was never there, as those that were compacted; but the
-// state machine knows only revisions that are too late for it (rangeOp).
-func readsBelowZero(r *pb.TxnRequest) bool {
-	return slices.ContainsFunc(slices.Concat(r.GetSuccess(), r.GetFailure()), func(op *pb.RequestOp) bool {
-		return op.GetRequestRange().GetRevision() < 0 || op.GetRequestTxn() != nil && readsBelowZero(op.GetRequestTxn())
-	})
 }
 
 // serializable reports whether all that the txn reads may be old.
@@ -157,7 +145,7 @@ var sorts = map[pb.RangeRequest_SortTarget]trivetpb.RangeOp_Sort{
 // sent than the caller gets; finish then does what only etcd does.
 func rangeOp(r *pb.RangeRequest) *trivetpb.Op {
 	op := &trivetpb.RangeOp{
-		Range: keyRange(r.Key, r.RangeEnd), CountOnly: r.CountOnly, KeysOnly: r.KeysOnly, Revision: uint64(r.Revision), // one below zero is far in the future
+		Range: keyRange(r.Key, r.RangeEnd), CountOnly: r.CountOnly, KeysOnly: r.KeysOnly, Revision: uint64(max(r.Revision, 0)),
 		MinModRevision: uint64(max(r.MinModRevision, 0)), MaxModRevision: uint64(max(r.MaxModRevision, 0)),
 		MinCreateRevision: uint64(max(r.MinCreateRevision, 0)), MaxCreateRevision: uint64(max(r.MaxCreateRevision, 0)),
 	}

@@ -69,6 +69,14 @@ var Differences = []Difference{
 		},
 	},
 	{
+		Etcd: "a range in a txn with a negative revision is refused as compacted, except for -1 before the first compaction", Trivet: "it reads the newest revision",
+		Why: "etcd's API reference says so, and etcd does so outside of txns",
+		shown: []step{put("a", "newest"), one("KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{
+			{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("a"), Revision: -1}}},
+		}})},
+		says: "newest",
+	},
+	{
 		Etcd: "a ttl of up to 285 years", Trivet: "ten years", Why: "all that comes from outside has a limit",
 		shown: []step{one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 1, TTL: 9_000_000_000})}, says: "too large lease TTL",
 	},

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -78,6 +79,15 @@ const shrinkTime = 20 * time.Second
 
 func TestAnswersAreEtcds(t *testing.T) {
 	p := pair{start(t, "etcd", *reference), start(t, "trivet", *compared)}
+	t.Run("NeverCompacted", func(t *testing.T) { // first, because every other sequence begins with a compaction
+		if strings.Contains(*reference+*compared, ":") {
+			t.Skip("it needs new clusters")
+		}
+		p.each(func(_ int, c *target) { c.now = 1 })
+		if m, _ := p.randomFromHere(t, *seed, math.MaxUint64); m != nil && !unanswered(m.answers[0]) && !unanswered(m.answers[1]) {
+			t.Errorf("seed %d: %s", *seed, m.report(p))
+		}
+	})
 	t.Run("Scenarios", func(t *testing.T) {
 		for _, name := range slices.Sorted(maps.Keys(scenarios)) {
 			steps := scenarios[name]
@@ -172,6 +182,11 @@ func (p pair) random(t *testing.T, seed, round uint64) (m *mismatch, sent int) {
 	if err := p.begin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	return p.randomFromHere(t, seed, round)
+}
+
+// randomFromHere is random for empty clusters that are at the same revision.
+func (p pair) randomFromHere(t *testing.T, seed, round uint64) (m *mismatch, sent int) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, round)), compacted: 1}
 	var steps []step
 	for i := range sequenceLength {

@@ -191,7 +191,9 @@ func (g *generator) op(depth int) *pb.RequestOp {
 	case n == 0:
 		return &pb.RequestOp{}
 	case n < 12:
-		return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: g.rangeRequest()}}
+		r := g.rangeRequest()
+		r.Revision = max(r.Revision, 0) // a negative one is among the Differences, and would end many sequences
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}
 	case n < 18:
 		r := g.deleteRequest()
 		if !g.deletesAll && string(r.RangeEnd) == "\x00" {
