@@ -1,12 +1,18 @@
 package raftnode
 
 import (
+	"errors"
+	"io"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/memdisk"
+	"trivet/raftnode/internal/raftconf"
 )
 
 // snapshotAndEmptyLog has a member take a snapshot, and keep no log behind it.
@@ -23,6 +29,22 @@ func holdSnapshot(t *testing.T, leader *Node) *heldSnapshot {
 	held, err := newestSnapshot(leader, leader.Term())
 	require.NoError(t, err)
 	return held
+}
+
+// entriesAfter returns a request with the leader's entries after one of its present term. It commits nothing.
+func entriesAfter(t *testing.T, leader *Node, index uint64) *raft.AppendEntriesRequest {
+	request := &raft.AppendEntriesRequest{RPCHeader: headerOf(leader), Term: leader.Term(), PrevLogEntry: index, PrevLogTerm: leader.Term()}
+	for index++; index <= leader.raft.LastIndex(); index++ {
+		entry := new(raft.Log)
+		require.NoError(t, leader.logs.GetLog(index, entry))
+		request.Entries = append(request.Entries, entry)
+	}
+	return request
+}
+
+func sendEntries(from, to *Node, request *raft.AppendEntriesRequest) (answer raft.AppendEntriesResponse, err error) {
+	err = from.transport.NetworkTransport.AppendEntries("", raft.ServerAddress(to.ID()), request, &answer)
+	return answer, err
 }
 
 // A snapshot that was given up for lost may arrive after all, when the member is further. It does not set the member's state back.
@@ -68,16 +90,175 @@ func TestSimLateSnapshotOfAnOldTerm(t *testing.T) {
 	})
 }
 
-// A snapshot that contradicts what a member has applied stops that member.
-func TestSimSnapshotOfAnotherHistory(t *testing.T) {
+// The leader sends its snapshot again if the answer was lost. It is acknowledged, once the member's disk has all of it.
+func TestSimSnapshotOfWhatIsAppliedButNotSynced(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
-		other := holdSnapshot(s.t, leader)
 		s.converge()
-		other.request.LastLogTerm--
-		_, err := other.deliver(follower)
+		time.Sleep(time.Second) // virtual
+		hang := make(chan struct{})
+		s.onDisk(follower.ID(), func(d *simDisk) { d.Hang = hang })
+		require.Nil(s.t, simPut(leader, "k", "v", time.Second))
+		_, err := simGet(follower, "k", time.Second)
+		require.NoError(s.t, err)
+		held := holdSnapshot(s.t, leader)
+		require.Equal(s.t, follower.store.Index(), held.request.LastLogIndex, "the scenario")
+		time.AfterFunc(100*time.Millisecond, func() {
+			s.onDisk(follower.ID(), func(d *simDisk) { d.Hang = nil })
+			close(hang)
+		})
+
+		answer, err := held.deliver(follower)
+		require.NoError(s.t, err)
+		require.True(s.t, answer.Success)
+		s.onDisk(follower.ID(), func(d *simDisk) { require.Equal(s.t, held.request.LastLogIndex, d.Last) })
+		require.Zero(s.t, follower.Stats().SnapshotsRestored)
+	})
+}
+
+// A member has a snapshot's entries in its log, not applied yet, and a configuration after them. It keeps that configuration.
+func TestSimSnapshotThatTheLogHas(t *testing.T) {
+	runSimWith(t, 3, 1, nil, func(s *sim) {
+		leader, follower := s.leader(), s.followers()[0]
+		s.converge()
+		s.isolate(follower.ID())
+		require.Nil(s.t, simPut(leader, "k", "v", time.Second))
+		late := holdSnapshot(s.t, leader)
+		ctx, cancel := within(100 * time.Millisecond)
+		defer cancel()
+		require.NoError(s.t, s.letIn(ctx, "n4", leader, true))
+		require.True(s.t, follower.transport.Inject(entriesAfter(s.t, leader, follower.raft.LastIndex()), nil))
+		time.Sleep(5 * time.Millisecond) // virtual
+		require.True(s.t, raftconf.HasServer(follower.configuration(), "n4"), "the scenario")
+		require.Less(s.t, follower.store.Index(), late.request.LastLogIndex, "the scenario")
+
+		s.heal()
+		answer, err := late.deliver(follower)
+		require.NoError(s.t, err)
+		require.True(s.t, answer.Success)
+		s.converge()
+		require.True(s.t, raftconf.HasServer(follower.configuration(), "n4"))
+	})
+}
+
+// What contradicts the entries that a member has applied stops that member, also if only its snapshot is left of them.
+func TestSimAnotherHistory(t *testing.T) {
+	for name, c := range map[string]struct {
+		compacted, asEntries bool
+		beforeEnd            uint64
+	}{
+		"a snapshot, beside the log":        {beforeEnd: 1},
+		"a snapshot, at the snapshot's end": {compacted: true},
+		"a snapshot, before that":           {compacted: true, beforeEnd: 1},
+		"entries, at the snapshot's end":    {compacted: true, asEntries: true},
+		"entries, before that":              {compacted: true, asEntries: true, beforeEnd: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runSim(t, 3, nil, func(s *sim) {
+				leader, follower := s.leader(), s.followers()[0]
+				s.converge()
+				s.converge()
+				other := holdSnapshot(s.t, leader)
+				if c.compacted {
+					snapshotAndEmptyLog(s.t, follower)
+				}
+				index, term := follower.store.Index()-c.beforeEnd, leader.Term()+1
+				var err error
+				if c.asEntries {
+					_, err = sendEntries(leader, follower, &raft.AppendEntriesRequest{
+						RPCHeader: headerOf(leader), Term: term, PrevLogEntry: index - 1, PrevLogTerm: term,
+						Entries: []*raft.Log{memdisk.Entry(index, term, term, "other")}, LeaderCommitIndex: index,
+					})
+				} else {
+					other.request.Term, other.request.LastLogIndex, other.request.LastLogTerm = term, index, term
+					_, err = other.deliver(follower)
+				}
+				require.Error(s.t, err)
+				require.ErrorContains(s.t, follower.failure(), "the cluster has lost acknowledged writes")
+			})
+		})
+	}
+}
+
+// A member that finds its log damaged when it looks for a snapshot's last entry stops, and leaves no snapshot half written.
+func TestSimSnapshotEndsAtADamagedEntry(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		leader, follower := s.leader(), s.followers()[0]
+		late := holdSnapshot(s.t, leader)
+		s.converge()
+		time.Sleep(time.Second) // virtual
+		s.onDisk(follower.ID(), func(d *simDisk) {
+			damaged := *d.Entries[late.request.LastLogIndex]
+			damaged.Data = []byte("damaged")
+			d.Entries[damaged.Index] = &damaged
+		})
+		follower.logs.Forget()
+		_, err := late.deliver(follower)
 		require.Error(s.t, err)
-		require.ErrorContains(s.t, follower.failure(), "the cluster has lost acknowledged writes")
+		time.Sleep(time.Second) // virtual
+		require.ErrorContains(s.t, follower.failure(), "log entry")
+		require.False(s.t, follower.WritesSnapshot())
+	})
+}
+
+// unopenable is a snapshot store whose Open fails while fails says so.
+type unopenable struct {
+	raft.SnapshotStore
+	fails func() bool
+}
+
+func (u unopenable) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	if u.fails() {
+		return nil, nil, errors.New("too many open files")
+	}
+	return u.SnapshotStore.Open(id)
+}
+
+// A member that has stored the leader's snapshot and cannot open it stops, and goes on from it after a start. A leader that cannot open its own does not stop.
+func TestSimSnapshotThatCannotBeOpened(t *testing.T) {
+	var at atomic.Value
+	configure := func(c *Config) {
+		c.storage.snapshots = unopenable{c.storage.snapshots, func() bool { return at.Load() == c.ID }}
+	}
+	runSim(t, 3, configure, func(s *sim) {
+		s.slow(time.Millisecond, time.Millisecond)
+		leader, id := s.leader(), s.followers()[0].ID()
+		s.converge()
+		s.crash(id)
+		for i := range 5 {
+			require.Nil(s.t, simPut(leader, "k", strconv.Itoa(i), time.Second))
+		}
+		snapshotAndEmptyLog(s.t, leader)
+		at.Store(leader.ID())
+		follower := s.start(id)
+		time.Sleep(time.Second) // virtual
+		require.Error(s.t, leader.snaps.lastError(), "the scenario")
+		require.NoError(s.t, leader.failure())
+
+		at.Store(id)
+		time.Sleep(15 * time.Second) // virtual: raft pauses between its attempts
+		require.ErrorContains(s.t, follower.failure(), "too many open files")
+		at.Store("")
+		s.crash(id)
+		s.start(id)
+		s.converge()
+	})
+}
+
+// Entries behind the end of a member's snapshot are stored, when they come with some that it has compacted.
+func TestSimEntriesAcrossTheEndOfASnapshot(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		leader, follower := s.leader(), s.followers()[0]
+		s.converge()
+		s.converge()
+		snapshotAndEmptyLog(s.t, follower)
+		end, term := follower.logs.SnapshotEnd()
+		request := entriesAfter(s.t, leader, end-1)
+		request.Entries = append(request.Entries, memdisk.Entry(end+1, term, term, "new"))
+		answer, err := sendEntries(leader, follower, request)
+		require.NoError(s.t, err)
+		require.True(s.t, answer.Success)
+		s.onDisk(follower.ID(), func(d *simDisk) { require.Equal(s.t, end+1, d.Last) })
 	})
 }
 
@@ -91,14 +272,11 @@ func TestSimResentEntriesThatAreCompacted(t *testing.T) {
 				s.converge()
 				snapshotAndEmptyLog(s.t, leader)
 				s.isolate(follower.ID())
-				request := &raft.AppendEntriesRequest{RPCHeader: headerOf(leader), Term: leader.Term(), PrevLogEntry: follower.raft.LastIndex(), PrevLogTerm: leader.Term()}
 				for i := range 3 {
 					require.Nil(s.t, simPut(leader, "k", strconv.Itoa(i), time.Second))
-					request.LeaderCommitIndex = request.PrevLogEntry + 1 + uint64(i)
-					entry := new(raft.Log)
-					require.NoError(s.t, leader.logs.GetLog(request.LeaderCommitIndex, entry))
-					request.Entries = append(request.Entries, entry)
 				}
+				request := entriesAfter(s.t, leader, follower.raft.LastIndex())
+				request.LeaderCommitIndex = leader.store.Index()
 				require.True(s.t, follower.transport.Inject(request, nil))
 				time.Sleep(50 * time.Millisecond) // virtual
 				require.Equal(s.t, leader.store.Index(), follower.store.Index(), "the scenario: it has applied them")
@@ -135,15 +313,15 @@ func TestSimWhichCompactedEntriesAreAcknowledged(t *testing.T) {
 			if change != nil {
 				change(request)
 			}
-			var answer raft.AppendEntriesResponse
-			require.NoError(s.t, leader.transport.NetworkTransport.AppendEntries("", raft.ServerAddress(follower.ID()), request, &answer))
+			answer, err := sendEntries(leader, follower, request)
+			require.NoError(s.t, err)
 			return answer.Success
 		}
 		require.True(s.t, acknowledges(end-1, end-1, nil), "committed")
 		require.False(s.t, acknowledges(end-1, end-2, nil), "not known as committed")
 		require.False(s.t, acknowledges(end-1, end, func(r *raft.AppendEntriesRequest) { r.Term-- }), "from a deposed leader")
 		require.True(s.t, acknowledges(end, 0, nil), "the snapshot's last entry")
-		require.False(s.t, acknowledges(end, end, func(r *raft.AppendEntriesRequest) { r.Entries[0].Term-- }), "another than the snapshot's last entry")
+		require.False(s.t, acknowledges(end, 0, func(r *raft.AppendEntriesRequest) { r.Entries[0].Term-- }), "another than the snapshot's last entry")
 		s.converge()
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"trivet/raftnode/internal/raftconf"
+	"trivet/raftnode/internal/transport"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -58,7 +59,7 @@ func (l *raftLog) Log(level hclog.Level, msg string, args ...any) {
 	case to != slog.LevelWarn:
 	case l.repeats(msg, args):
 		to = slog.LevelDebug
-	case missesEntry(msg, args):
+	case missesEntry(msg, args), len(args) > 0 && args[len(args)-1] == any(transport.ErrSnapshotNotNeeded):
 		to = slog.LevelInfo
 	}
 	if !l.to.Enabled(context.Background(), to) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"trivet/raftnode/internal/raftconf"
+	"trivet/raftnode/internal/transport"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
@@ -36,6 +37,8 @@ func TestRaftLog(t *testing.T) {
 
 		l.Error("failed to get log", "index", 7, "error", raft.ErrLogNotFound)
 		require.Contains(t, out.String(), `level=INFO msg="failed to get log"`)
+		l.Error("failed to copy snapshot", "error", transport.ErrSnapshotNotNeeded)
+		require.Contains(t, out.String(), `level=INFO msg="failed to copy snapshot"`)
 		out.Reset()
 
 		for range 100 {

@@ -49,6 +49,9 @@ func TestSimMembershipNemesis(t *testing.T) {
 				wg.Wait()
 				s.settleAll()
 				s.converge()
+				for _, n := range s.up() {
+					require.Equal(t, s.leader().configuration(), n.configuration(), "what raft goes by at %s", n.ID())
+				}
 				s.checkHistory(200)
 				s.checkCounter()
 				require.Greater(t, done, 3, "changes of membership")

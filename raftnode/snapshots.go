@@ -32,6 +32,8 @@ type snapshotStore struct {
 	where string
 	// taken is called with the end of each snapshot that is on disk.
 	taken func(index, term uint64)
+	// unopened is called with each error of Open; nil if there is no node.
+	unopened func(error)
 	// spawn runs f in a goroutine, or returns false if the node stops; nil if there is no node.
 	spawn func(f func()) bool
 	// stopped is closed when the node stops: what is being written then ends, and
@@ -119,11 +121,13 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	meta, r, err := s.SnapshotStore.Open(id)
 	if err != nil {
 		s.read(id, -1)
+		if err = fmt.Errorf("snapshot %s: %w", filepath.Join(s.where, id), err); s.unopened != nil {
+			s.unopened(err)
+		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		err = fmt.Errorf("snapshot %s: %w", filepath.Join(s.where, id), err)
 		s.err = err
 		return nil, nil, err
 	}

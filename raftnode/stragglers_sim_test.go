@@ -49,9 +49,7 @@ func heldRequest(from *Node, rnd *random) (deliver func(to *Node)) {
 			deliver = func(to *Node) { _, _ = held.deliver(to) }
 		}
 	} else if request, err := someEntries(from, term, rnd); err == nil {
-		deliver = func(to *Node) {
-			_ = from.transport.NetworkTransport.AppendEntries("", raft.ServerAddress(to.ID()), request, new(raft.AppendEntriesResponse))
-		}
+		deliver = func(to *Node) { _, _ = sendEntries(from, to, request) }
 	}
 	if from.leads() != term { // what was read may be another leader's
 		return nil

@@ -181,6 +181,17 @@ func (g *Log) Snapshot(index, term uint64) {
 	_ = g.DeleteRange(first, min(index, last)) // poisons if it fails
 }
 
+// SnapshotUnopened is told why the newest snapshot could not be opened. If that is the leader's, which was to be restored, it poisons the store:
+// the entries up to its end are gone, and raft would go on and panic when it misses them.
+func (g *Log) SnapshotUnopened(err error) {
+	g.mu.Lock()
+	running, end := g.running, g.snapshotIndex
+	g.mu.Unlock()
+	if running && end > g.Applied() && !mutant.On("snapshot-unopened") {
+		g.poison(fmt.Errorf("the leader's snapshot cannot be opened: %w", err))
+	}
+}
+
 // SnapshotEnd returns where the newest snapshot ends; 0 for none.
 func (g *Log) SnapshotEnd() (index, term uint64) {
 	g.mu.Lock()
@@ -238,7 +249,7 @@ func (g *Log) GetLog(index uint64, l *raft.Log) error {
 // ErrGone is what Read returns for an entry that a snapshot has taken the place of.
 var ErrGone = errors.New("the log entry is gone: a snapshot has taken its place")
 
-// Read is GetLog for readers beside raft, of entries that were applied here. It returns ErrGone for one that is
+// Read is GetLog for readers beside raft. It returns ErrGone for one that is
 // not in the log any more, and raft.ErrLogNotFound for one that is not there yet.
 // A damaged entry takes the node out of service, as for raft, but Read returns.
 func (g *Log) Read(index uint64, l *raft.Log) error {
@@ -514,19 +525,34 @@ func (g *Log) keepsApplied(from, to uint64) error {
 	return nil
 }
 
-// ConfirmApplied is told the term that the leader has for an entry that was applied here. If the log still has that entry, and of another
-// term, the cluster has lost acknowledged writes: it poisons the store and returns why. Only raft's goroutines may call it, as for GetLog.
+// ConfirmApplied is told the term of an entry that the leader knows as committed, and that was applied here. If the log or the snapshot's end
+// contradicts that, the cluster has lost acknowledged writes: it poisons the store and returns why. So it does for a damaged entry.
 func (g *Log) ConfirmApplied(index, term uint64) error {
-	var l raft.Log
-	err := g.GetLog(index, &l)
-	switch {
-	case errors.Is(err, raft.ErrLogNotFound):
-		return nil
-	case err == nil && l.Term != term:
-		err = g.lostWrites(index)
-		g.poison(err)
+	end, endTerm := g.SnapshotEnd()
+	differs := index == end && term != endTerm || index < end && term > endTerm // terms never fall
+	if !differs && index != end {
+		here, err := g.TermOf(index)
+		if err != nil {
+			return err
+		}
+		differs = here != 0 && here != term
 	}
+	if !differs {
+		return nil
+	}
+	err := g.lostWrites(index)
+	g.poison(err)
 	return err
+}
+
+// TermOf returns the term of an entry; 0 if it is not in the log. An error is as for Read.
+func (g *Log) TermOf(index uint64) (uint64, error) {
+	var l raft.Log
+	err := g.Read(index, &l)
+	if errors.Is(err, ErrGone) || errors.Is(err, raft.ErrLogNotFound) {
+		return 0, nil
+	}
+	return l.Term, err
 }
 
 func (g *Log) lostWrites(index uint64) error {

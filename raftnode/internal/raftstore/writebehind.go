@@ -14,9 +14,9 @@ import (
 // (Raft dissertation §10.2.1). raft takes them for stored, and can read them. That is safe as long as nothing is
 // committed on the strength of a copy that is not synced. raft counts copies in one place, the leader, and:
 //
-//   - A follower's copy is counted by its answer, which leaves after AwaitSynced (transport/receive.go). Until then it
-//     is like an answer that is slow on its way. This also holds for entries that the follower had before the request
-//     came, such as those that it queued when it led.
+//   - A follower's copy is counted by its answer, which leaves after AwaitSynced (transport/receive.go, and
+//     transport/applied.go for a snapshot that is left out). Until then it is like an answer that is slow on its way. This also
+//     holds for entries that the follower had before the request came, such as those that it queued when it led.
 //   - The leader's own copy is counted at once. But with two voters or more a majority has a follower in it, and raft gets
 //     a follower's answer only after AwaitSynced here (transport.Transport.AppendEntries). A sole voter queues nothing
 //     (Log.MayQueue). Configurations are never queued, and are written after all that is: so the voters do not change

@@ -9,36 +9,43 @@ import (
 	"trivet/internal/mutant"
 )
 
-// A follower may be sent what it has applied already: its answer was lost, or a request that the leader had given up arrives after all.
+// A follower may be sent what it has already: its answer was lost, or a request that the leader had given up arrives after all.
 // raft copes only with entries that are still in the log.
 //
 //   - It refuses entries if it has compacted the one before them. The leader then goes back ever further, and sends its snapshot.
 //   - It installs any snapshot, also one that is older than its state. Reads then miss acknowledged writes, and raft panics with
 //     "log not found" if the entries to apply again are compacted.
+//   - It then takes the snapshot's configuration for the newest, even if a later one is in its log, and never reads that one again.
 //
-// So both are acknowledged, and left out. What the leader knows as committed and this member has applied is the same (State Machine
-// Safety, figure 3 of the Raft paper), and to acknowledge it commits nothing new.
+// So these are acknowledged, and left out. What the leader knows as committed and this member has applied is the same (State Machine
+// Safety, figure 3 of the Raft paper), and to acknowledge it commits nothing new. A log that has a snapshot's last entry has all
+// of the snapshot (Log Matching), and is applied instead.
 
 // skipCompacted takes the entries that the newest snapshot covers out of a request, if the log does not go back far enough to compare them.
-func (t *Transport) skipCompacted(req *raft.AppendEntriesRequest) {
+// It fails if they are of another history.
+func (t *Transport) skipCompacted(req *raft.AppendEntriesRequest) error {
 	index, term := t.log.SnapshotEnd()
 	if req.PrevLogEntry >= index || len(req.Entries) == 0 || mutant.On("resent-compacted") {
-		return
+		return nil
 	}
 	if first, err := t.log.FirstIndex(); err != nil || first != 0 && first <= max(req.PrevLogEntry, 1) {
-		return
+		return nil // raft meets an error too
 	}
 	covered := min(index-req.PrevLogEntry, uint64(len(req.Entries)))
 	switch last := req.Entries[covered-1]; {
 	case last.Index == index && last.Term == term: // by Log Matching, those before it are the snapshot's too
 		req.PrevLogEntry, req.PrevLogTerm, req.Entries = index, term, req.Entries[covered:]
-	case last.Index < index && last.Index <= req.LeaderCommitIndex: // raft has only the term to judge
-		req.PrevLogEntry, req.PrevLogTerm, req.Entries, req.LeaderCommitIndex = 0, 0, nil, 0
+	case last.Index <= req.LeaderCommitIndex:
+		if err := t.log.ConfirmApplied(last.Index, last.Term); err != nil {
+			return err
+		}
+		req.PrevLogEntry, req.PrevLogTerm, req.Entries, req.LeaderCommitIndex = 0, 0, nil, 0 // raft has only the term to judge
 	}
+	return nil
 }
 
-// errApplied ends the installation of a snapshot before anything has changed.
-var errApplied = errors.New("it is not needed: this member has applied all of it")
+// ErrSnapshotNotNeeded ends the installation of a snapshot before anything has changed. raft logs it as a failure.
+var ErrSnapshotNotNeeded = errors.New("it is not needed: this member has all of it")
 
 // receiveSnapshot has raft install a leader's snapshot, unless this member is that far. It returns once it has answered, or the transport is closed.
 func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
@@ -53,8 +60,10 @@ func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotReque
 	}
 	select {
 	case answer := <-reply:
-		if errors.Is(answer.Error, errApplied) { // raft reads a snapshot only after it has accepted the term
-			answer.Response.(*raft.InstallSnapshotResponse).Success, answer.Error = true, nil
+		// raft also reads a snapshot whose term it refuses, to get it out of the way, but does not answer with the errors of that.
+		if errors.Is(answer.Error, ErrSnapshotNotNeeded) {
+			answer.Error = t.log.AwaitSynced(req.LastLogIndex)
+			answer.Response.(*raft.InstallSnapshotResponse).Success = answer.Error == nil
 		}
 		rpc.Respond(answer.Response, answer.Error)
 	case <-t.Stop:
@@ -83,15 +92,28 @@ func (s *arrivingSnapshot) Read(p []byte) (int, error) {
 // decide returns nil if the snapshot is to be installed.
 func (s *arrivingSnapshot) decide() error {
 	t, req := s.t, s.req
-	if req.LastLogIndex > t.applied() || mutant.On("late-snapshot") {
+	has, err := t.has(req.LastLogIndex, req.LastLogTerm)
+	if err != nil {
+		return err
+	}
+	if !has {
 		t.logger.Info("receiving a snapshot: the leader's log does not go back far enough", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
 		return nil
 	}
 	if _, err := io.Copy(io.Discard, s.data); err != nil { // the connection's next request comes behind it
 		return err
 	}
-	if err := t.log.ConfirmApplied(req.LastLogIndex, req.LastLogTerm); err != nil {
-		return err
+	return ErrSnapshotNotNeeded
+}
+
+// has reports whether this member has a committed entry and all before it, applied or in its log.
+func (t *Transport) has(index, term uint64) (bool, error) {
+	if mutant.On("late-snapshot") {
+		return false, nil
 	}
-	return errApplied
+	if index <= t.applied() {
+		return true, t.log.ConfirmApplied(index, term)
+	}
+	here, err := t.log.TermOf(index)
+	return here == term && !mutant.On("snapshot-of-log"), err
 }

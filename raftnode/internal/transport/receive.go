@@ -67,7 +67,9 @@ func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCRe
 		t.heardCommit.CompareAndSwap(heard, req.LeaderCommitIndex)
 	}
 	boundCommit(req)
-	t.skipCompacted(req)
+	if err := t.skipCompacted(req); err != nil {
+		return nil, err
+	}
 	if !t.Inject(req, reply) {
 		return nil, raft.ErrTransportShutdown
 	}
@@ -89,8 +91,8 @@ func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCRe
 	}
 }
 
-// awaitSynced waits until this member's disk has the entries that an answer acknowledges. raft counts no copy by any other
-// answer (updateLastAppended).
+// awaitSynced waits until this member's disk has the entries that an answer acknowledges. raft counts no copy by another
+// answer to entries (updateLastAppended).
 func (t *Transport) awaitSynced(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if !resp.Success || len(req.Entries) == 0 {
 		return nil

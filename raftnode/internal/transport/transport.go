@@ -26,7 +26,7 @@ import (
 //   - A message commits nothing that lies beyond it (boundCommit).
 //   - A message that goes on right behind the newest snapshot is compared with
 //     that (matchSnapshot).
-//   - Entries and snapshots that this member has applied are acknowledged, and left out (applied.go).
+//   - Entries and snapshots that this member has already are acknowledged, and left out (applied.go).
 //   - A request for a vote is judged by its log alone, not by whether this member
 //     knows the candidate as a voter (anyCandidate).
 //   - Nothing is sent before the node knows its raft (begun).
