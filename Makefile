@@ -58,6 +58,10 @@ race: ## run the tests under the race detector, with fewer simulated clusters
 sim: ## simulate clusters under random faults in virtual time (SEEDS=FIRST+COUNT)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis' ./raftnode
 
+.PHONY: sim-files
+sim-files: ## the same faults over real data folders in $TMPDIR (SEEDS=FIRST+COUNT)
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 0 -v -run 'TestSimOnFilesNemesis' ./raftnode
+
 .PHONY: calm
 calm: ## an hour of virtual time on a slow network, under load, without an election
 	TRIVET_SIM_CALM=1h $(GO) test -count=1 -timeout 10m -v -run 'TestSimSlowNetwork' ./raftnode

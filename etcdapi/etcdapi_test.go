@@ -58,6 +58,19 @@ func TestATxnOfEtcd(t *testing.T) {
 	require.ErrorIs(t, err, rpctypes.ErrFutureRev)
 }
 
+func TestANegativeRevisionInATxnIsTheNewest(t *testing.T) {
+	t.Parallel()
+	c, ctx := serve(t, Config{}).client(nil), soon(t)
+	_, err := c.Put(ctx, "a", "newest")
+	require.NoError(t, err)
+	negative := clientv3.OpGet("a", clientv3.WithRev(-2))
+	r, err := c.Txn(ctx).Then(negative).Commit()
+	require.NoError(t, err)
+	require.Equal(t, "newest", string(r.Responses[0].GetResponseRange().Kvs[0].Value))
+	_, err = c.Txn(ctx).Then(clientv3.OpGet("a", clientv3.WithRev(99))).Else(negative).Commit()
+	require.ErrorIs(t, err, rpctypes.ErrFutureRev)
+}
+
 // closeFollower notes that its node was told to follow closely. raftnode's tests show what comes of that.
 type closeFollower struct {
 	Node

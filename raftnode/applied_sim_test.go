@@ -74,19 +74,24 @@ func TestSimLateSnapshot(t *testing.T) {
 	}
 }
 
-// A snapshot that is not needed is acknowledged only to the leader of the present term.
+// A deposed leader's snapshot is refused, whether it is needed or not. Its sender is told the term, though it first sends more than buffers hold.
 func TestSimLateSnapshotOfAnOldTerm(t *testing.T) {
-	runSim(t, 3, nil, func(s *sim) {
+	logger, logged := logToFile(t)
+	runSim(t, 3, func(c *Config) { c.Logger = logger }, func(s *sim) {
 		leader, follower := s.leader(), s.followers()[0]
 		late := holdSnapshot(s.t, leader)
 		s.converge()
 		late.request.Term--
-		for range 2 { // the connection is used again
+		late.state = make([]byte, 8<<20)
+		late.request.Size = int64(len(late.state))
+		for _, ahead := range []uint64{0, 100} {
+			late.request.LastLogIndex += ahead
 			answer, err := late.deliver(follower)
 			require.NoError(s.t, err)
 			require.False(s.t, answer.Success)
 			require.Equal(s.t, leader.Term(), answer.Term)
 		}
+		require.NotContains(s.t, logged(), "receiving a snapshot")
 	})
 }
 

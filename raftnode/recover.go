@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/mutant"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/store"
@@ -113,6 +114,8 @@ type recovery struct {
 	last    uint64
 	term    uint64
 	before  raft.Configuration
+	// stale says that the log behind the snapshot is of another history (leaveOutStaleLog).
+	stale bool
 	// recoveries is how many the cluster has been through with this one.
 	recoveries int
 	failed     error // the first failure below raft, which drops it
@@ -147,7 +150,23 @@ func (r *recovery) open(c *Config) error {
 	if err := n.checkSnapshot(); err != nil {
 		return err
 	}
-	return n.checkLog()
+	if err := n.checkLog(); err != nil || len(metas) == 0 {
+		return err
+	}
+	return r.leaveOutStaleLog(metas[0])
+}
+
+// leaveOutStaleLog looks whether the entries behind a snapshot are a deposed leader's. They stay in the log until the next leader sends an entry
+// (raftstore/log.go). Terms never fall, so if they are of an earlier term than the snapshot, they were never committed. And raft would
+// take a snapshot that ends with them for the older one.
+//
+// Stale entries of a later term cannot be told from others. They are like all that nobody was told of.
+func (r *recovery) leaveOutStaleLog(snapshot *raft.SnapshotMeta) error {
+	next, err := r.logs.TermOf(snapshot.Index + 1)
+	if r.stale = next != 0 && next < snapshot.Term && !mutant.On("recover-stale-log"); r.stale {
+		r.before = snapshot.Configuration
+	}
+	return err
 }
 
 // plan replays everything, and says what is there.
@@ -193,7 +212,7 @@ func (r *recovery) replay() error {
 	if err != nil {
 		return err
 	}
-	for i := r.last + 1; i <= last; i++ {
+	for i := r.last + 1; i <= last && !r.stale; i++ {
 		var l raft.Log
 		if err := r.logs.GetLog(i, &l); err != nil {
 			return err
@@ -211,6 +230,15 @@ func (r *recovery) replay() error {
 // recover has raft write the state, as it is now, as a snapshot with the new
 // configuration, and empty the log.
 func (r *recovery) recover(id *identity, peers []Peer) error {
+	if r.stale {
+		last, err := r.logs.LastIndex()
+		if err == nil {
+			err = r.logs.DeleteRange(r.last+1, last)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	conf := recovered(r.before, id, peers)
 	r.store = store.New() // raft replays it once more
 	_, transport := raft.NewInmemTransport("")

@@ -99,8 +99,12 @@ func (s *sim) peers() []Peer {
 // start starts a member that is down, over the disk that it left.
 func (s *sim) start(id string) *Node {
 	s.t.Helper()
-	n, err := Open(s.config(id))
+	c := s.config(id)
+	n, err := Open(c)
 	require.NoError(s.t, err)
+	if c.DataDir != "" { // onFiles
+		s.onDisk(id, func(d *simDisk) { d.incarnation = n.storage.incarnation })
+	}
 	s.mu.Lock()
 	s.members[id].node = n
 	s.mu.Unlock()
@@ -460,40 +464,47 @@ func simSeeds(t *testing.T, count int) (first, seeds int) {
 func TestSimNemesis(t *testing.T) {
 	first, seeds := simSeeds(t, 8)
 	for seed := first; seed < first+seeds; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			members := 3
-			if seed%4 == 3 {
-				members = 5
-			}
-			// Snapshots all the time, some keeping hardly any log behind them.
-			snapshotBytes := int64(4<<10) << (seed % 5)
-			runSim(t, members, func(c *Config) { c.SnapshotBytes = snapshotBytes }, func(s *sim) {
-				rnd := newRandom(int64(seed))
-				s.net.Mu.Lock()
-				s.net.Latency = func() time.Duration { return time.Duration(50+rnd.Intn(300)) * time.Microsecond }
-				s.net.Mu.Unlock()
-				s.leader()
-				ctx, cancel := within(30 * time.Second)
-				defer cancel()
-				wg := s.load(ctx, int64(seed), 8, 4)
-				defer wg.Wait()
-				defer s.stragglers(ctx, int64(seed)).Wait()
-				for ctx.Err() == nil {
-					s.nemesis(rnd)
-				}
-				s.heal()
-				for _, id := range s.ids {
-					if s.node(id) == nil {
-						s.start(id)
-					}
-				}
-				wg.Wait()
-				s.converge()
-				s.checkHistory(500)
-				s.checkCounter()
-			})
-		})
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { testNemesis(t, seed, "") })
 	}
+}
+
+// testNemesis runs a seed over files, with a kind of log store, or with "" over disks in memory.
+func testNemesis(t *testing.T, seed int, logStore string) {
+	members := 3
+	if seed%4 == 3 {
+		members = 5
+	}
+	// Snapshots all the time, some keeping hardly any log behind them.
+	snapshotBytes := int64(4<<10) << (seed % 5)
+	change := func(c *Config) { c.SnapshotBytes = snapshotBytes }
+	if logStore != "" {
+		change = onFiles(t.TempDir(), logStore, change)
+	}
+	runSim(t, members, change, func(s *sim) {
+		rnd := newRandom(int64(seed))
+		s.net.Mu.Lock()
+		s.net.Latency = func() time.Duration { return time.Duration(50+rnd.Intn(300)) * time.Microsecond }
+		s.net.Mu.Unlock()
+		s.leader()
+		ctx, cancel := within(30 * time.Second)
+		defer cancel()
+		wg := s.load(ctx, int64(seed), 8, 4)
+		defer wg.Wait()
+		defer s.stragglers(ctx, int64(seed)).Wait()
+		for ctx.Err() == nil {
+			s.nemesis(rnd)
+		}
+		s.heal()
+		for _, id := range s.ids {
+			if s.node(id) == nil {
+				s.start(id)
+			}
+		}
+		wg.Wait()
+		s.converge()
+		s.checkHistory(500)
+		s.checkCounter()
+	})
 }
 
 // nemesis does one bad thing for a while, and ends it.

@@ -32,7 +32,7 @@ type snapshotStore struct {
 	where string
 	// taken is called with the end of each snapshot that is on disk.
 	taken func(index, term uint64)
-	// unopened is called with each error of Open; nil if there is no node.
+	// unopened is called if the newest of those cannot be opened; nil if there is no node.
 	unopened func(error)
 	// spawn runs f in a goroutine, or returns false if the node stops; nil if there is no node.
 	spawn func(f func()) bool
@@ -49,6 +49,9 @@ type snapshotStore struct {
 	mu     sync.Mutex
 	err    error                // the last failure, for Open's message: raft logs it and drops it
 	opened []*raft.SnapshotMeta // of the last ones opened
+	// newest is the id of the one with the greatest index that was written since the start.
+	newest      string
+	newestIndex uint64
 	// readers counts who reads a snapshot, by its id: it may be removed meanwhile.
 	readers map[string]int
 }
@@ -121,7 +124,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	meta, r, err := s.SnapshotStore.Open(id)
 	if err != nil {
 		s.read(id, -1)
-		if err = fmt.Errorf("snapshot %s: %w", filepath.Join(s.where, id), err); s.unopened != nil {
+		if err = fmt.Errorf("snapshot %s: %w", filepath.Join(s.where, id), err); s.unopened != nil && s.isNewest(id) {
 			s.unopened(err)
 		}
 	}
@@ -133,6 +136,12 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	}
 	s.opened = append(s.opened[max(0, len(s.opened)-7):], meta)
 	return meta, &snapshotReader{ReadCloser: r, closed: sync.OnceFunc(func() { s.read(id, -1) })}, nil
+}
+
+func (s *snapshotStore) isNewest(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return id == s.newest
 }
 
 // openState opens the file of a snapshot without checking it; nil if there is none. It may shrink while it is read.
@@ -197,6 +206,11 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	s.writing.Add(1)
 	ended := sync.OnceFunc(func() { s.writing.Add(-1) }) // raft closes or cancels a sink once more
 	return &snapshotSink{SnapshotSink: sink, stopped: s.stopped, states: s.states, ended: ended, closed: func(size int64) {
+		s.mu.Lock()
+		if index >= s.newestIndex {
+			s.newest, s.newestIndex = sink.ID(), index
+		}
+		s.mu.Unlock()
 		s.bytes.Store(size)
 		s.taken(index, term)
 	}}, nil

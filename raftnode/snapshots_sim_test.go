@@ -55,17 +55,21 @@ func TestSimSnapshotByBytes(t *testing.T) {
 	})
 }
 
-// Both ends log a snapshot that is sent. Attempts to reach a member that is away, and a start from its own snapshot, are not logged as one.
-func TestSimSentSnapshotIsLogged(t *testing.T) {
+// logToFile returns a logger, and a function that returns what it has logged.
+func logToFile(t *testing.T) (logger *slog.Logger, logged func() string) {
 	file, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)
-	defer file.Close()
-	logged := func() string {
+	t.Cleanup(func() { file.Close() })
+	return slog.New(slog.NewTextHandler(file, nil)), func() string {
 		text, err := os.ReadFile(file.Name())
 		require.NoError(t, err)
 		return string(text)
 	}
-	logger := slog.New(slog.NewTextHandler(file, nil))
+}
+
+// Both ends log a snapshot that is sent. Attempts to reach a member that is away, and a start from its own snapshot, are not logged as one.
+func TestSimSentSnapshotIsLogged(t *testing.T) {
+	logger, logged := logToFile(t)
 	runSimWith(t, 3, 1, func(c *Config) { c.SnapshotBytes, c.Logger = 4, logger }, func(s *sim) {
 		leader, away := s.leader(), s.followers()[0].ID()
 		s.converge()

@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/memdisk"
 )
 
 // TestASnapshotIsBeingWrittenUntilItsSinkEnds: raft ends a sink that has ended already, and may take the leader's beside its own.
@@ -73,4 +75,26 @@ func TestOnlyRemovedSnapshotsLoseTheirSpace(t *testing.T) {
 		require.NoError(t, err)
 		require.EqualValues(t, len(state), info.Size(), path)
 	}
+}
+
+// A deposed leader may still try to send its own snapshot while it restores a newer one.
+func TestOnlyTheNewestSnapshotIsReportedAsUnopened(t *testing.T) {
+	var reported []error
+	s := &snapshotStore{
+		SnapshotStore: unopenable{memdisk.Snapshots{Disk: memdisk.New()}, func() bool { return true }},
+		taken:         func(uint64, uint64) {}, unopened: func(err error) { reported = append(reported, err) },
+	}
+	var ids []string
+	for _, index := range []uint64{3, 9, 5} {
+		sink, err := s.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil)
+		require.NoError(t, err)
+		require.NoError(t, sink.Close())
+		ids = append(ids, sink.ID())
+	}
+	for _, id := range ids {
+		_, _, err := s.Open(id)
+		require.Error(t, err)
+	}
+	require.Len(t, reported, 1)
+	require.ErrorContains(t, reported[0], ids[1])
 }

@@ -84,7 +84,11 @@ func TestAnswersAreEtcds(t *testing.T) {
 			t.Skip("it needs new clusters")
 		}
 		p.each(func(_ int, c *target) { c.now = 1 })
-		if m, _ := p.randomFromHere(t, *seed, math.MaxUint64); m != nil && !unanswered(m.answers[0]) && !unanswered(m.answers[1]) {
+		switch m, _ := p.randomFromHere(t, *seed, math.MaxUint64); {
+		case m == nil:
+		case unanswered(m.answers[0]) || unanswered(m.answers[1]):
+			t.Skip("a request was not answered, and the clusters are not new any more")
+		default:
 			t.Errorf("seed %d: %s", *seed, m.report(p))
 		}
 	})

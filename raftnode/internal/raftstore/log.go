@@ -525,12 +525,13 @@ func (g *Log) keepsApplied(from, to uint64) error {
 	return nil
 }
 
-// ConfirmApplied is told the term of an entry that the leader knows as committed, and that was applied here. If the log or the snapshot's end
+// ConfirmApplied is told the term of an entry that the leader knows as committed, and that was applied here or is in the snapshot. If the log or the snapshot's end
 // contradicts that, the cluster has lost acknowledged writes: it poisons the store and returns why. So it does for a damaged entry.
 func (g *Log) ConfirmApplied(index, term uint64) error {
 	end, endTerm := g.SnapshotEnd()
 	differs := index == end && term != endTerm || index < end && term > endTerm // terms never fall
-	if !differs && index != end {
+	// Until the leader's snapshot is restored, the log may still have what that replaces.
+	if !differs && index != end && index <= g.Applied() {
 		here, err := g.TermOf(index)
 		if err != nil {
 			return err

@@ -210,3 +210,33 @@ func TestLogIsReadBesideRaft(t *testing.T) {
 		require.Error(t, *failed, "the disk returns other data than was written")
 	})
 }
+
+// beforeDelete is a disk that calls a function before it deletes.
+type beforeDelete struct {
+	*memdisk.Disk
+	call func()
+}
+
+func (d beforeDelete) DeleteRange(from, to uint64) error {
+	d.call()
+	return d.Disk.DeleteRange(from, to)
+}
+
+// Entries that the leader's snapshot is about to replace are no evidence against the leader.
+func TestLogComparesOnlyWhatWasApplied(t *testing.T) {
+	d := memdisk.New()
+	g, failed := guarded(d)
+	g.Applied = func() uint64 { return 2 }
+	for i := range uint64(6) {
+		require.NoError(t, g.StoreLog(memdisk.Entry(i+1, 2, 2, "stale from the third on")))
+	}
+	var read uint64
+	g.Inner = beforeDelete{d, func() {
+		read, _ = g.TermOf(4)
+		require.NoError(t, g.ConfirmApplied(4, 3))
+	}}
+	g.Forget()
+	g.Snapshot(5, 3)
+	require.EqualValues(t, 2, read, "the scenario")
+	require.NoError(t, *failed)
+}

@@ -81,6 +81,13 @@ func NewStable(inner raft.StableStore, where string, fail func(error)) (*Stable,
 	return s, nil
 }
 
+// CurrentTerm returns the term last written.
+func (s *Stable) CurrentTerm() uint64 {
+	s.gate.RLock()
+	defer s.gate.RUnlock()
+	return s.Term
+}
+
 // keyMember names the member whose term and vote these are.
 var keyMember = []byte("TrivetMember")
 

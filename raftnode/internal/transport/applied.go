@@ -60,7 +60,6 @@ func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotReque
 	}
 	select {
 	case answer := <-reply:
-		// raft also reads a snapshot whose term it refuses, to get it out of the way, but does not answer with the errors of that.
 		if errors.Is(answer.Error, ErrSnapshotNotNeeded) {
 			answer.Error = t.log.AwaitSynced(req.LastLogIndex)
 			answer.Response.(*raft.InstallSnapshotResponse).Success = answer.Error == nil
@@ -89,9 +88,12 @@ func (s *arrivingSnapshot) Read(p []byte) (int, error) {
 	return s.data.Read(p)
 }
 
-// decide returns nil if the snapshot is to be installed.
+// decide returns nil if raft is to have the snapshot.
 func (s *arrivingSnapshot) decide() error {
 	t, req := s.t, s.req
+	if req.Term < t.stable.CurrentTerm() {
+		return nil // raft has refused it, and reads it only because its sender hears no answer before it has sent all
+	}
 	has, err := t.has(req.LastLogIndex, req.LastLogTerm)
 	if err != nil {
 		return err
@@ -99,9 +101,6 @@ func (s *arrivingSnapshot) decide() error {
 	if !has {
 		t.logger.Info("receiving a snapshot: the leader's log does not go back far enough", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
 		return nil
-	}
-	if _, err := io.Copy(io.Discard, s.data); err != nil { // the connection's next request comes behind it
-		return err
 	}
 	return ErrSnapshotNotNeeded
 }

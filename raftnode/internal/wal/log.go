@@ -52,6 +52,8 @@ type Log struct {
 	direct   direct // what its files are written with; nil: none
 	// fellBack says that the newest file is not, or no longer, written with direct.
 	fellBack *atomic.Bool
+	// deleting keeps GetLog from DeleteRange. raft-wal may close a file under its reader, which would look like damage.
+	deleting sync.RWMutex
 }
 
 // Direct reports whether the log is written by io_uring, and not through the page cache.
@@ -115,6 +117,28 @@ func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{e
 
 func (l *Log) StoreLogs(logs []*raft.Log) error {
 	return l.rotation.instead(l.encoder.store(logs, l.WAL.StoreLogs))
+}
+
+// GetLog reads an entry, or returns raft.ErrLogNotFound. raft-wal itself still returns deleted ones while they are in the newest
+// segment (state.getLog, v0.4.2), and those that the leader's snapshot has replaced may never have been committed.
+func (l *Log) GetLog(index uint64, entry *raft.Log) error {
+	l.deleting.RLock()
+	defer l.deleting.RUnlock()
+	first, err := l.FirstIndex()
+	if err != nil {
+		return err
+	}
+	if index < first && !mutant.On("deleted-entries") {
+		return raft.ErrLogNotFound
+	}
+	return l.WAL.GetLog(index, entry)
+}
+
+// DeleteRange removes entries from either end.
+func (l *Log) DeleteRange(from, to uint64) error {
+	l.deleting.Lock()
+	defer l.deleting.Unlock()
+	return l.WAL.DeleteRange(from, to)
 }
 
 // Open opens the log in dir; its own bolt file may be damaged.
