@@ -56,7 +56,7 @@ race: ## run the tests under the race detector, with fewer simulated clusters
 
 .PHONY: sim
 sim: ## simulate clusters under random faults in virtual time (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis' ./raftnode
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis|TestSimQuietNemesis' ./raftnode
 
 .PHONY: sim-files
 sim-files: ## the same faults over real data folders in $TMPDIR (SEEDS=FIRST+COUNT)

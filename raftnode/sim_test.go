@@ -421,10 +421,13 @@ func (s *sim) converge() {
 		_, err := simGet(n, "end", 10*time.Second)
 		require.NoError(s.t, err)
 	}
-	a := s.up()[0].store.Stats()
 	for _, n := range s.up() {
-		b := n.store.Stats()
-		require.Equal(s.t, a.Hash, b.Hash)
+		a, b := s.up()[0].store.Stats(), n.store.Stats()
+		for i := 0; a.Index != b.Index && i < 1000; i++ { // the leader also writes by itself, as when a session ends
+			time.Sleep(time.Millisecond) // virtual
+			a, b = s.up()[0].store.Stats(), n.store.Stats()
+		}
+		require.Equal(s.t, a.Hash, b.Hash, "at entries %d and %d", a.Index, b.Index)
 		require.Equal(s.t, a.Revision, b.Revision)
 		require.Zero(s.t, n.Stats().HashMismatches, "a false alarm")
 		if conf, _, _ := n.confs.Now(); n.store.Level() >= raftconf.LevelFolders {
