@@ -59,7 +59,7 @@ sim: ## simulate clusters under random faults in virtual time (SEEDS=FIRST+COUNT
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis|TestSimQuietNemesis' ./raftnode
 
 .PHONY: sim-files
-sim-files: ## the same faults over real data folders in $TMPDIR (SEEDS=FIRST+COUNT)
+sim-files: ## simulate crashes and partitions over real data folders in $TMPDIR (SEEDS=FIRST+COUNT)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 0 -v -run 'TestSimOnFilesNemesis' ./raftnode
 
 .PHONY: calm

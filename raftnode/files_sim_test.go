@@ -135,3 +135,15 @@ func (s *sim) restartRecovered(id string) *Node {
 	}
 	return s.start(id)
 }
+
+func TestSimReadLogOfAStoppedMember(t *testing.T) {
+	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
+		s.converge()
+		n := s.leader()
+		s.crash(n.ID())
+		n.logs.Forget()
+		_, err := n.ReadLog(2, func(LogEntry) bool { return true })
+		require.ErrorIs(s.t, err, errStopped)
+		require.NoError(s.t, n.failure(), "its log is not damaged")
+	})
+}

@@ -287,6 +287,7 @@ func (n *Node) Close(ctx context.Context) error {
 		n.spawning = false
 		n.spawnMu.Unlock()
 		n.wg.Wait()
+		n.logs.Close(errStopped) // for callers of ReadLog
 		n.storage.close()
 		close(stopped)
 	}()

@@ -26,7 +26,7 @@ func TestSimQuietNemesis(t *testing.T) {
 	first, seeds := simSeeds(t, 6)
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			members, dir := 3+2*(seed/6%2), t.TempDir()
+			members, dir := []int{3, 3, 3, 5, 5}[seed%5], t.TempDir()
 			var change func(*Config)
 			if logStore := []string{"", LogStoreWAL, LogStoreBoltDB}[seed%3]; logStore != "" {
 				change = onFiles(dir, logStore, nil)
@@ -133,8 +133,13 @@ func (q *quiet) step() {
 	case 12:
 		q.reconfigure(q.leading())
 	}
-	if request := heldRequest(q.leading(), q.rnd); request != nil {
-		q.held = append(q.held, request)
+	from := q.leading()
+	if request := heldRequest(from, q.rnd); request != nil {
+		q.held = append(q.held, func(to *Node) {
+			if via := q.node(from.ID()); via != nil && via != to {
+				request(via, to)
+			}
+		})
 	}
 	for range min(len(q.held), q.rnd.Intn(3)) {
 		deliver, to := q.held[len(q.held)-1-q.rnd.Intn(len(q.held))>>q.rnd.Intn(5)], q.anyone()

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -16,6 +18,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/mutant"
+	"trivet/raftnode/internal/disk"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/store"
@@ -129,7 +132,11 @@ func (r *recovery) open(c *Config) error {
 	r.config.Logger = newRaftLog(r.log, new(atomic.Bool))
 	fail := func(err error) { r.failed = cmp.Or(r.failed, err) }
 	r.logs = raftstore.NewLog(s.log, s.logWhere, c.DiskTimeout, fail, nil)
-	r.logs.Configured = func(l *raft.Log) { r.before = raft.DecodeConfiguration(l.Data) }
+	r.logs.Configured = func(l *raft.Log) {
+		if l.Index > r.last { // after the snapshot, which a crash may have left beside the entries that it replaces
+			r.before = raft.DecodeConfiguration(l.Data)
+		}
+	}
 	var err error
 	if r.stable, err = raftstore.NewStable(s.stable, s.where, fail); err != nil {
 		return err
@@ -160,7 +167,7 @@ func (r *recovery) open(c *Config) error {
 // (raftstore/log.go). Terms never fall, so if they are of an earlier term than the snapshot, they were never committed. And raft would
 // take a snapshot that ends with them for the older one.
 //
-// Stale entries of a later term cannot be told from others. They are like all that nobody was told of.
+// Stale entries of a later term are not recognised. They are replayed without those that led to them; none of them was acknowledged.
 func (r *recovery) leaveOutStaleLog(snapshot *raft.SnapshotMeta) error {
 	next, err := r.logs.TermOf(snapshot.Index + 1)
 	if r.stale = next != 0 && next < snapshot.Term && !mutant.On("recover-stale-log"); r.stale {
@@ -244,7 +251,30 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 	_, transport := raft.NewInmemTransport("")
 	defer transport.Close()
 	err := raft.RecoverCluster(r.config, (*recoveryFSM)(r), r.logs, r.stable, r.snaps, transport, conf)
-	return cmp.Or(r.failed, err)
+	if err = cmp.Or(r.failed, err); err != nil {
+		return err
+	}
+	return r.removeRival()
+}
+
+// removeRival removes the old snapshot if a start would prefer it. If both end at the same entry, raft goes by the time in their names, and this
+// machine's clock may be behind the one that wrote the old one.
+func (r *recovery) removeRival() error {
+	metas, err := r.storage.snapshots.List()
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(metas, func(m *raft.SnapshotMeta) bool { return r.snaps.isNewest(m.ID) })
+	if at < 0 {
+		return fmt.Errorf("the snapshots in %s are dated later than this machine's clock: set the clock, and recover again", r.snaps.where)
+	}
+	for _, rival := range metas[:at] {
+		path := filepath.Join(r.snaps.where, rival.ID)
+		if err := os.Rename(path, path+".tmp"); err != nil { // in one step; the next start removes it
+			return err
+		}
+	}
+	return disk.SyncFolder(r.snaps.where)
 }
 
 // recovered is the new configuration. It has the folders that the old one had, so

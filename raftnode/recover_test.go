@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -182,4 +183,26 @@ func TestRecoverTakesNothingDamaged(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, stateReady, id.State)
 	d.close()
+}
+
+// The folder is recovered on a machine whose clock is behind, and has no log after its snapshot.
+func TestRecoverWithAClockThatIsBehind(t *testing.T) {
+	dir := written(t, 5, nil)
+	_, err := recoverAlone(t, dir)
+	require.NoError(t, err)
+	paths, err := filepath.Glob(filepath.Join(dir, "snapshots", "*"))
+	require.NoError(t, err)
+	require.Len(t, paths, 1)
+	name := filepath.Base(paths[0])
+	later := fmt.Sprint(name[:strings.LastIndex(name, "-")+1], time.Now().Add(time.Hour).UnixMilli())
+	meta, err := os.ReadFile(filepath.Join(paths[0], "meta.json"))
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(paths[0], "meta.json"), []byte(strings.ReplaceAll(string(meta), name, later)), 0o600))
+	require.NoError(t, os.Rename(paths[0], filepath.Join(dir, "snapshots", later)))
+
+	_, err = Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}, {"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
+	require.NoError(t, err)
+	again, err := Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}}, testLog(t), func(Recovery) error { return errors.New("only looking") })
+	require.EqualError(t, err, "only looking")
+	require.Len(t, again.Before, 2, "the configuration that the folder has now")
 }

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"trivet/raftnode/internal/raftconf"
 
 	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -211,5 +213,48 @@ func TestSimNotReadyWhileTheLogArrives(t *testing.T) {
 		}
 		require.GreaterOrEqual(t, behind.store.Index()+maxLag, uint64(entries))
 		require.Zero(t, behind.snaps.begun.Load(), "it has caught up by a snapshot")
+	})
+}
+
+// afterRead is a log that calls a function after each read.
+type afterRead struct {
+	raft.LogStore
+	call func(index uint64)
+}
+
+func (a afterRead) GetLog(index uint64, l *raft.Log) error {
+	defer a.call(index)
+	return a.LogStore.GetLog(index, l)
+}
+
+// The leader's log is compacted up to its snapshot's end while it reads the entries for a follower. That follower catches up all the same.
+func TestSimCompactionWhileEntriesAreRead(t *testing.T) {
+	var hook atomic.Pointer[func(id string, index uint64)]
+	hook.Store(new(func(string, uint64) {}))
+	configure := func(c *Config) {
+		c.storage.log = afterRead{c.storage.log, func(index uint64) { (*hook.Load())(c.ID, index) }}
+	}
+	runSim(t, 3, configure, func(s *sim) {
+		s.slow(time.Millisecond, time.Millisecond)
+		s.converge()
+		leader, away := s.leader(), s.followers()[0].ID()
+		s.crash(away)
+		for range 5 {
+			require.Nil(s.t, simPut(leader, "k", "before", time.Second))
+		}
+		require.NoError(s.t, leader.raft.Snapshot().Error()) // keeps the log
+		end, _ := leader.logs.SnapshotEnd()
+		require.Nil(s.t, simPut(leader, "k", "after", time.Second))
+		time.Sleep(100 * time.Millisecond) // virtual: until all is synced
+		leader.logs.Forget()
+		var compacted atomic.Bool
+		hook.Store(new(func(id string, index uint64) {
+			if id == leader.ID() && index == end-1 && !compacted.Swap(true) {
+				assert.NoError(s.t, leader.logs.DeleteRange(1, end))
+			}
+		}))
+		s.start(away)
+		s.converge()
+		require.True(s.t, compacted.Load(), "the scenario")
 	})
 }

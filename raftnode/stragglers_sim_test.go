@@ -29,7 +29,7 @@ func (s *sim) stragglers(ctx context.Context, seed int64) *sync.WaitGroup {
 				wg.Go(func() {
 					time.Sleep(delay) // virtual
 					if n := s.node(to); n != nil && ctx.Err() == nil {
-						deliver(n)
+						deliver(from, n)
 					}
 				})
 			}
@@ -38,18 +38,19 @@ func (s *sim) stragglers(ctx context.Context, seed int64) *sync.WaitGroup {
 	return &wg
 }
 
-// heldRequest returns a function that delivers one of the requests that a member could send now; nil if it does not lead.
-func heldRequest(from *Node, rnd *random) (deliver func(to *Node)) {
+// heldRequest returns a function that delivers one of the requests that a member could send now; nil if it does not lead. It goes
+// over a connection of via, which is that member, perhaps started again since.
+func heldRequest(from *Node, rnd *random) (deliver func(via, to *Node)) {
 	term := from.leads()
 	if term == 0 {
 		return nil
 	}
 	if rnd.Intn(2) == 0 {
 		if held, err := newestSnapshot(from, term); err == nil {
-			deliver = func(to *Node) { _, _ = held.deliver(to) }
+			deliver = func(via, to *Node) { _, _ = (&heldSnapshot{via, held.request, held.state}).deliver(to) }
 		}
 	} else if request, err := someEntries(from, term, rnd); err == nil {
-		deliver = func(to *Node) { _, _ = sendEntries(from, to, request) }
+		deliver = func(via, to *Node) { _, _ = sendEntries(via, to, request) }
 	}
 	if from.leads() != term { // what was read may be another leader's
 		return nil

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -120,6 +121,14 @@ func (g *Log) Start() {
 	g.mu.Unlock()
 }
 
+// Close makes every later call fail, before the store below is closed. That is no failure of the node.
+func (g *Log) Close(why error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.broken = cmp.Or(g.broken, why)
+	g.synced.Broadcast()
+}
+
 // poison makes every later call fail with err and takes the node out.
 func (g *Log) poison(err error) {
 	g.mu.Lock()
@@ -229,8 +238,8 @@ func (g *Log) GetLog(index uint64, l *raft.Log) error {
 			if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 				return err
 			}
-			// raft asks for its term. It can never take it for an entry to send
-			// or to apply: both come after the one before it, which is not there.
+			// A placeholder: raft asks for its term. It never applies it, since the state is that far. It takes it for an entry to send
+			// if the one before it was compacted after raft had read it; the transport refuses that request.
 			*l = raft.Log{Index: index, Term: term, Type: raft.LogNoop}
 			return nil
 		}

@@ -59,7 +59,7 @@ func (t *Transport) serveAppends(from peer.Caller, conn net.Conn) {
 // (raftstore/writebehind.go). reply is an empty channel with room for one; after an error it must not be used again.
 func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCResponse) (*raft.AppendEntriesResponse, error) {
 	for _, l := range req.Entries {
-		if len(l.Extensions) == 0 { // its leader would have stamped it (raftstore/log.go)
+		if unstamped(l) {
 			return nil, fmt.Errorf("raftnode: entry %d %w", l.Index, logentry.ErrNoMeta)
 		}
 	}

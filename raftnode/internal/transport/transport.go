@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -256,6 +257,11 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 		return err
 	}
 	cutRequest(req)
+	// The log was compacted while raft read it, and raft has got the placeholder for the snapshot's end (raftstore.Log.GetLog). The follower
+	// would refuse that for ever. After an error, raft makes a new request.
+	if i := slices.IndexFunc(req.Entries, unstamped); i >= 0 && !mutant.On("placeholder-sent") {
+		return fmt.Errorf("entry %d: %w", req.Entries[i].Index, raftstore.ErrGone)
+	}
 	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
 		boundCommit(req)
 		return t.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), req, resp)
@@ -284,6 +290,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 		}
 	}
 }
+
+// unstamped reports whether an entry lacks what its leader adds to each one that it stores (raftstore/log.go).
+func unstamped(l *raft.Log) bool { return len(l.Extensions) == 0 }
 
 // AppendEntriesPipeline refuses. The answers of a pipeline would reach raft before this member's own sync. It can also wedge on a
 // follower's log error (raft issues 611, 612), and leaves the end of a burst waiting for CommitTimeout.

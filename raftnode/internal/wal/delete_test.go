@@ -1,21 +1,20 @@
 package wal
 
 import (
-	"context"
 	"math/rand/v2"
-	"runtime"
-	"sync"
-	"sync/atomic"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/fs"
 	"github.com/hashicorp/raft-wal/metadb"
+	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
 
 	"trivet/raftnode/internal/memdisk"
 )
 
-// The simulations take memdisk for the log. So the two must answer alike, whatever is stored and deleted.
+// The simulations take memdisk for the log. So the two must answer alike, as entries are stored, and deleted from either end.
 func TestLogAnswersAsTheSimulatedOne(t *testing.T) {
 	dir, model, rnd := t.TempDir(), memdisk.New(), rand.New(rand.NewPCG(1, 2))
 	l := openSmallWAL(t, dir, &metadb.BoltMetaDB{})
@@ -72,32 +71,50 @@ func termsOf(t *testing.T, s raft.LogStore, to uint64) []uint64 {
 	return terms
 }
 
-// A read beside a deletion finds its entry or none. Any other error would be taken for damage. The race is rare: run it with -count.
-func TestReadsBesideDeletions(t *testing.T) {
-	l := openSmallWAL(t, t.TempDir(), &metadb.BoltMetaDB{})
-	defer l.Close()
-	l.ReuseFiles()
-	var doomed atomic.Uint64
-	var readers sync.WaitGroup
-	defer readers.Wait()
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	for range 2 {
-		readers.Go(func() {
-			for ctx.Err() == nil {
-				var e raft.Log
-				index := doomed.Load()
-				if err := l.GetLog(index, &e); err != raft.ErrLogNotFound && (err != nil || e.Index != index) {
-					t.Errorf("entry %d: got %d, %v", index, e.Index, err)
-					return
-				}
-				runtime.Gosched()
-			}
-		})
+// spiedFiles call a function when a file is read or closed.
+type spiedFiles struct {
+	types.VFS
+	reading, closing func()
+}
+
+type spiedFile struct {
+	types.WritableFile
+	of *spiedFiles
+}
+
+func (v *spiedFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	f, err := v.VFS.Create(dir, name, size)
+	return spiedFile{f, v}, err
+}
+
+func (f spiedFile) ReadAt(b []byte, at int64) (int, error) {
+	f.of.reading()
+	return f.WritableFile.ReadAt(b, at)
+}
+
+func (f spiedFile) Close() error {
+	f.of.closing()
+	return f.WritableFile.Close()
+}
+
+// A reader whose file was closed would report damage. The race is too rare to wait for, so this looks at the lock.
+func TestNoFileIsClosedWhileOneIsRead(t *testing.T) {
+	files := &spiedFiles{VFS: fs.New(), reading: func() {}, closing: func() {}}
+	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, smallSegment)
+	require.NoError(t, err)
+	require.NoError(t, l.StoreLog(walEntry(1)))
+	var reads, closes int
+	files.reading = func() {
+		reads++
+		require.False(t, l.closing.TryLock(), "a deletion could begin")
 	}
-	for index := uint64(1); index <= 30; index++ {
-		require.NoError(t, l.StoreLog(walEntry(index)))
-		doomed.Store(index)
-		require.NoError(t, l.DeleteRange(index, index))
+	files.closing = func() {
+		closes++
+		require.False(t, l.closing.TryRLock(), "a read could begin")
 	}
+	require.NoError(t, l.GetLog(1, new(raft.Log)))
+	require.NoError(t, l.DeleteRange(1, 1))
+	require.NoError(t, l.Close())
+	require.Positive(t, reads)
+	require.Equal(t, 2, closes)
 }

@@ -52,14 +52,16 @@ type Log struct {
 	direct   direct // what its files are written with; nil: none
 	// fellBack says that the newest file is not, or no longer, written with direct.
 	fellBack *atomic.Bool
-	// deleting keeps GetLog from DeleteRange. raft-wal may close a file under its reader, which would look like damage.
-	deleting sync.RWMutex
+	// closing keeps GetLog from DeleteRange and Close. raft-wal may close a file under its reader, which would look like damage.
+	closing sync.RWMutex
 }
 
 // Direct reports whether the log is written by io_uring, and not through the page cache.
 func (l *Log) Direct() bool { return l.direct != nil && !l.fellBack.Load() }
 
 func (l *Log) Close() error {
+	l.closing.Lock()
+	defer l.closing.Unlock()
 	err := l.WAL.Close()
 	l.removed.close()
 	if l.direct != nil {
@@ -122,8 +124,8 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 // GetLog reads an entry, or returns raft.ErrLogNotFound. raft-wal itself still returns deleted ones while they are in the newest
 // segment (state.getLog, v0.4.2), and those that the leader's snapshot has replaced may never have been committed.
 func (l *Log) GetLog(index uint64, entry *raft.Log) error {
-	l.deleting.RLock()
-	defer l.deleting.RUnlock()
+	l.closing.RLock()
+	defer l.closing.RUnlock()
 	first, err := l.FirstIndex()
 	if err != nil {
 		return err
@@ -136,8 +138,8 @@ func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 
 // DeleteRange removes entries from either end.
 func (l *Log) DeleteRange(from, to uint64) error {
-	l.deleting.Lock()
-	defer l.deleting.Unlock()
+	l.closing.Lock()
+	defer l.closing.Unlock()
 	return l.WAL.DeleteRange(from, to)
 }
 
