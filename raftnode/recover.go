@@ -164,7 +164,7 @@ func (r *recovery) open(c *Config) error {
 }
 
 // leaveOutStaleLog looks whether the entries behind a snapshot are a deposed leader's. They stay in the log until the next leader sends an entry
-// (raftstore/log.go). Terms never fall, so if they are of an earlier term than the snapshot, they were never committed. And raft would
+// (raftstore/snapshot.go). Terms never fall, so if they are of an earlier term than the snapshot, they were never committed. And raft would
 // take a snapshot that ends with them for the older one.
 //
 // Stale entries of a later term are not recognised. They are replayed without those that led to them; none of them was acknowledged.

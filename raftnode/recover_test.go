@@ -206,3 +206,19 @@ func TestRecoverWithAClockThatIsBehind(t *testing.T) {
 	require.EqualError(t, err, "only looking")
 	require.Len(t, again.Before, 2, "the configuration that the folder has now")
 }
+
+// A crash leaves a new snapshot beside the log that it replaces. The members are the snapshot's, not those of an entry before its end.
+func TestRecoverIgnoresConfigurationsThatASnapshotReplaces(t *testing.T) {
+	dir, ahead := written(t, 5, nil), filepath.Join(t.TempDir(), "ahead")
+	require.NoError(t, os.CopyFS(ahead, os.DirFS(dir)))
+	peers := []Peer{{"n1", "127.0.0.1:7171"}, {"n2", "127.0.0.1:7172"}}
+	whole, err := Recover(ahead, peers, testLog(t), func(Recovery) error { return nil })
+	require.NoError(t, err)
+	require.Len(t, whole.Before, 1, "what the log says")
+	require.NoError(t, os.CopyFS(filepath.Join(dir, "snapshots"), os.DirFS(filepath.Join(ahead, "snapshots"))))
+
+	resumed, err := Recover(dir, peers, testLog(t), func(Recovery) error { return nil })
+	require.NoError(t, err)
+	require.Len(t, resumed.Before, 2)
+	require.Equal(t, whole.NewCluster, resumed.NewCluster)
+}

@@ -20,7 +20,7 @@ import (
 // snapshotStore is raft's file snapshot store with four differences: what is
 // damaged is named and stops the node instead of being passed over, what a
 // crash left half-written is removed, the log is told of each snapshot
-// (raftstore/log.go says why), and old ones give their space back a little at a
+// (raftstore/snapshot.go says why), and old ones give their space back a little at a
 // time (disk/remove.go).
 //
 // raft falls back to an older snapshot if the newest cannot be read. But

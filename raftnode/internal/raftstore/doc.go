@@ -10,8 +10,8 @@
 //  3. An entry is stored only in the term that its proposer led.
 //  4. An entry is on the disk once AwaitSynced says so, and may be in memory alone until then.
 //
-// Reading order: log.go (the log; a snapshot in the middle of it), writebehind.go (raft does not wait
-// for the disk), cache.go (the newest entries, in memory),
+// Reading order: log.go (writes and deletions), read.go (reads and their checks), snapshot.go (a snapshot in the middle of the log),
+// applied.go (a leader that contradicts what was applied), writebehind.go (raft does not wait for the disk), cache.go (the newest entries, in memory),
 // stable.go (term and vote, and when a heartbeat may pass raft's main loop by).
 //
 // Tests: log_test.go, writebehind_test.go and stable_test.go, over memdisk.

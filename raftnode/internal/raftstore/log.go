@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -32,34 +31,8 @@ import (
 //   - A cache of the newest entries, so that replication and application read
 //     none of them back from disk.
 //   - A queue, so that raft goes on while the disk writes (writebehind.go).
-//   - What a snapshot that the leader sent does to the log, below.
-//
-// # A snapshot in the middle of the log
-//
-// A leader whose log is compacted sends a snapshot to a follower whose log ends
-// in entries of a deposed leader, and the snapshot may end before they do. raft
-// gets this wrong with either kind of log store. For one that takes no gaps
-// (IsMonotonic) it deletes the whole log and still remembers its last index: it
-// then refuses the leader's entries up to there, so that the snapshot is sent
-// again and again; or it takes a commit of entries that are gone, and panics.
-// For any other store it keeps the entries around the snapshot's end, and
-// refuses the leader's next ones because the entry there is of another term, or
-// missing. A snapshot of its own that ends after an installed one sets back
-// what raft remembers of it, to the same effect.
-//
-// So raft is told that gaps are fine, which makes it keep the log, and
-//
-//   - if the log has another entry than the snapshot at the snapshot's end, or
-//     none, everything up to there is deleted, at once: it may hold entries that
-//     were never committed, which this member would send to others if it came to
-//     lead;
-//   - the entry at the newest snapshot's end, asked for by index, is of the
-//     snapshot's term. What follows it in the log is compared with the leader's
-//     entries, and truncated if it differs, as always;
-//   - entries that come after a gap are taken if the snapshot covers the gap;
-//     what was before is deleted then;
-//   - a message that follows the snapshot's end is not compared with what raft
-//     remembers of the log (matchSnapshot in transport/transport.go).
+//   - What a snapshot that the leader sent does to the log (snapshot.go).
+//   - A refusal to go on if the leader contradicts what was applied (applied.go).
 //
 // A poisoned store fails every call from then on and tells the node, which
 // stops (Node.fail).
@@ -121,7 +94,8 @@ func (g *Log) Start() {
 	g.mu.Unlock()
 }
 
-// Close makes every later call fail, before the store below is closed. That is no failure of the node.
+// Close poisons the store without failing the node, before the store below is closed. Later calls fail with why, but GetLog still
+// answers from memory.
 func (g *Log) Close(why error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -162,52 +136,6 @@ func (g *Log) abandon() {
 	}
 }
 
-// Snapshot says where a snapshot that is on disk ends, and deletes what the log
-// has up to there if it is not what led to the snapshot. A crash in between
-// leaves that to the next start, which calls this too.
-func (g *Log) Snapshot(index, term uint64) {
-	g.mu.Lock()
-	newer := index > g.snapshotIndex
-	if newer {
-		g.snapshotIndex, g.snapshotTerm = index, term
-	}
-	g.mu.Unlock()
-	if !newer || mutant.On("snapshot-on-log") {
-		return
-	}
-	first, err := g.FirstIndex()
-	if err != nil {
-		return
-	}
-	last, err := g.LastIndex()
-	if err != nil || last == 0 || first > index {
-		return
-	}
-	var l raft.Log
-	if g.Inner.GetLog(index, &l) == nil && l.Term == term {
-		return // Log Matching: all before it is what the snapshot holds
-	}
-	_ = g.DeleteRange(first, min(index, last)) // poisons if it fails
-}
-
-// SnapshotUnopened is told why the newest snapshot could not be opened. If that is the leader's, which was to be restored, it poisons the store:
-// the entries up to its end are gone, and raft would go on and panic when it misses them.
-func (g *Log) SnapshotUnopened(err error) {
-	g.mu.Lock()
-	running, end := g.running, g.snapshotIndex
-	g.mu.Unlock()
-	if running && end > g.Applied() && !mutant.On("snapshot-unopened") {
-		g.poison(fmt.Errorf("the leader's snapshot cannot be opened: %w", err))
-	}
-}
-
-// SnapshotEnd returns where the newest snapshot ends; 0 for none.
-func (g *Log) SnapshotEnd() (index, term uint64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.snapshotIndex, g.snapshotTerm
-}
-
 func (g *Log) FirstIndex() (uint64, error) {
 	if err := g.awaitQueue(); err != nil {
 		return 0, err
@@ -220,96 +148,6 @@ func (g *Log) LastIndex() (uint64, error) {
 		return 0, err
 	}
 	return g.Inner.LastIndex()
-}
-
-// GetLog reads one entry. An entry that is not what was written poisons the
-// store and does not return while raft runs (abandon).
-func (g *Log) GetLog(index uint64, l *raft.Log) error {
-	g.mu.Lock()
-	broken, cached := g.broken, g.inMemory(index)
-	atSnapshot, term := index == g.snapshotIndex, g.snapshotTerm
-	g.mu.Unlock()
-	if atSnapshot && index > 1 && !mutant.On("snapshot-in-log") {
-		if cached == nil || cached.Term != term {
-			err := g.read(index, l)
-			if err == nil && l.Term == term {
-				return nil
-			}
-			if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
-				return err
-			}
-			// A placeholder: raft asks for its term. It never applies it, since the state is that far. It takes it for an entry to send
-			// if the one before it was compacted after raft had read it; the transport refuses that request.
-			*l = raft.Log{Index: index, Term: term, Type: raft.LogNoop}
-			return nil
-		}
-	}
-	if cached != nil {
-		*l = *cached
-		return nil
-	}
-	if broken != nil {
-		g.abandon()
-		return broken
-	}
-	return g.read(index, l)
-}
-
-// ErrGone is what Read returns for an entry that a snapshot has taken the place of.
-var ErrGone = errors.New("the log entry is gone: a snapshot has taken its place")
-
-// Read is GetLog for readers beside raft. It returns ErrGone for one that is
-// not in the log any more, and raft.ErrLogNotFound for one that is not there yet.
-// A damaged entry takes the node out of service, as for raft, but Read returns.
-func (g *Log) Read(index uint64, l *raft.Log) error {
-	g.mu.Lock()
-	broken, cached, covered := g.broken, g.inMemory(index), g.snapshotIndex
-	g.mu.Unlock()
-	switch {
-	case broken != nil:
-		return broken
-	case cached != nil:
-		*l = *cached
-		return nil
-	}
-	err := g.Inner.GetLog(index, l)
-	if errors.Is(err, raft.ErrLogNotFound) {
-		if first, ferr := g.Inner.FirstIndex(); ferr != nil {
-			return ferr
-		} else if index < first || index <= covered {
-			return ErrGone
-		}
-		return raft.ErrLogNotFound
-	}
-	if err == nil {
-		if _, err = logentry.Decode(l); err == nil && l.Index != index {
-			err = fmt.Errorf("is entry %d", l.Index)
-		}
-	}
-	if err != nil {
-		err = fmt.Errorf("log entry %d in %s: %w", index, g.Where, err)
-		g.poison(err)
-	}
-	return err
-}
-
-// read reads one entry from the store below and checks it.
-func (g *Log) read(index uint64, l *raft.Log) error {
-	err := g.Inner.GetLog(index, l)
-	if errors.Is(err, raft.ErrLogNotFound) {
-		return err
-	}
-	if err == nil {
-		if _, err = logentry.Decode(l); err == nil && l.Index != index {
-			err = fmt.Errorf("is entry %d", l.Index)
-		}
-	}
-	if err != nil {
-		err = fmt.Errorf("log entry %d in %s: %w", index, g.Where, err)
-		g.poison(err)
-		g.abandon()
-	}
-	return err
 }
 
 func (g *Log) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
@@ -454,32 +292,6 @@ func (g *Log) watch(entries int) (stop func()) {
 	}
 }
 
-// closeGap deletes the whole log if next does not follow its last entry, and
-// a snapshot covers what is missing.
-func (g *Log) closeGap(next uint64) error {
-	g.mu.Lock()
-	follows, covered := next == g.next, g.snapshotIndex
-	g.mu.Unlock()
-	if follows {
-		return nil
-	}
-	first, err := g.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := g.LastIndex()
-	if err != nil {
-		return err
-	}
-	switch {
-	case last == 0 && next > covered+1, last != 0 && next > last+1 && next > covered+1:
-		return fmt.Errorf("raftnode: entry %d after %d, and the newest snapshot ends at %d: not stored", next, last, covered)
-	case last != 0 && next > last+1:
-		return g.DeleteRange(first, last)
-	}
-	return nil
-}
-
 // DeleteRange removes entries from either end.
 func (g *Log) DeleteRange(from, to uint64) error {
 	if err := g.awaitQueue(); err != nil {
@@ -508,125 +320,6 @@ func (g *Log) DeleteRange(from, to uint64) error {
 	}
 	if to >= last && g.Truncated != nil {
 		g.Truncated(from)
-	}
-	return nil
-}
-
-// keepsApplied refuses to cut off what was applied: raft truncates a log where
-// the leader's differs, which can only be behind what is committed. If it is
-// not, the cluster has lost acknowledged writes (members came back with less than
-// they had), and to go on would hide it.
-func (g *Log) keepsApplied(from, to uint64) error {
-	if g.Applied == nil {
-		return nil
-	}
-	first, err := g.Inner.FirstIndex()
-	if err != nil {
-		return err
-	}
-	last, err := g.Inner.LastIndex()
-	if err != nil {
-		return err
-	}
-	if from > first && to >= last && from <= g.Applied() {
-		return g.lostWrites(from)
-	}
-	return nil
-}
-
-// ConfirmApplied is told the term of an entry that the leader knows as committed, and that was applied here or is in the snapshot. If the log or the snapshot's end
-// contradicts that, the cluster has lost acknowledged writes: it poisons the store and returns why. So it does for a damaged entry.
-func (g *Log) ConfirmApplied(index, term uint64) error {
-	end, endTerm := g.SnapshotEnd()
-	differs := index == end && term != endTerm || index < end && term > endTerm // terms never fall
-	// Until the leader's snapshot is restored, the log may still have what that replaces.
-	if !differs && index != end && index <= g.Applied() {
-		here, err := g.TermOf(index)
-		if err != nil {
-			return err
-		}
-		differs = here != 0 && here != term
-	}
-	if !differs {
-		return nil
-	}
-	err := g.lostWrites(index)
-	g.poison(err)
-	return err
-}
-
-// TermOf returns the term of an entry; 0 if it is not in the log. An error is as for Read.
-func (g *Log) TermOf(index uint64) (uint64, error) {
-	var l raft.Log
-	err := g.Read(index, &l)
-	if errors.Is(err, ErrGone) || errors.Is(err, raft.ErrLogNotFound) {
-		return 0, nil
-	}
-	return l.Term, err
-}
-
-func (g *Log) lostWrites(index uint64) error {
-	return fmt.Errorf("log in %s: the leader has another entry %d than the one that was applied here: the cluster has lost acknowledged writes", g.Where, index)
-}
-
-// IsMonotonic says no: see above. raft-wal itself takes no gaps.
-func (g *Log) IsMonotonic() bool { return mutant.On("snapshot-in-log") }
-
-// Verify reads every entry from after on and checks it, so that Open refuses a
-// damaged log before raft sees it. It returns the log's first and last index.
-func (g *Log) Verify() (first, last uint64, err error) {
-	if first, err = g.FirstIndex(); err != nil {
-		return 0, 0, fmt.Errorf("log in %s: %w", g.Where, err)
-	}
-	if last, err = g.LastIndex(); err != nil {
-		return 0, 0, fmt.Errorf("log in %s: %w", g.Where, err)
-	}
-	if last == 0 {
-		return 0, 0, nil
-	}
-	scan := g.scan
-	if s, ok := g.Inner.(Scanner); ok {
-		scan = s.Scan
-	}
-	next, term := first, uint64(0)
-	err = scan(first, last, func(l *raft.Log) error {
-		m, err := logentry.Decode(l)
-		switch {
-		case err != nil:
-			return fmt.Errorf("log entry %d in %s: %w", next, g.Where, err)
-		case l.Index != next, m.Term != l.Term, l.Term < term:
-			return fmt.Errorf("log entry %d in %s: is entry %d of term %d, proposed in %d, after one of term %d",
-				next, g.Where, l.Index, l.Term, m.Term, term)
-		}
-		next, term = l.Index+1, l.Term
-		g.sizes.add(l.Index, len(l.Data))
-		if l.Type == raft.LogConfiguration {
-			kept := *l
-			kept.Data, kept.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)
-			g.noteConfiguration(&kept)
-		}
-		return nil
-	})
-	return first, last, err
-}
-
-// Scanner is a log store that can read its entries one after the other at less
-// cost than one by one. The entry's Data and Extensions are visit's until it
-// returns. An error that is not visit's names the entry.
-type Scanner interface {
-	Scan(first, last uint64, visit func(*raft.Log) error) error
-}
-
-// scan is for log stores that are no Scanner.
-func (g *Log) scan(first, last uint64, visit func(*raft.Log) error) error {
-	for i := first; i <= last; i++ {
-		var l raft.Log
-		if err := g.Inner.GetLog(i, &l); err != nil {
-			return fmt.Errorf("log entry %d in %s: %w", i, g.Where, err)
-		}
-		if err := visit(&l); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -1,0 +1,157 @@
+package raftstore
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/internal/mutant"
+	"trivet/raftnode/internal/logentry"
+)
+
+// GetLog reads one entry. An entry that is not what was written poisons the
+// store and does not return while raft runs (abandon).
+func (g *Log) GetLog(index uint64, l *raft.Log) error {
+	g.mu.Lock()
+	broken, cached := g.broken, g.inMemory(index)
+	atSnapshot, term := index == g.snapshotIndex, g.snapshotTerm
+	g.mu.Unlock()
+	if atSnapshot && index > 1 && (cached == nil || cached.Term != term) && !mutant.On("snapshot-in-log") {
+		return g.readSnapshotEnd(index, term, l)
+	}
+	if cached != nil {
+		*l = *cached
+		return nil
+	}
+	if broken != nil {
+		g.abandon()
+		return broken
+	}
+	return g.read(index, l)
+}
+
+// ErrGone is what Read returns for an entry that a snapshot has taken the place of.
+var ErrGone = errors.New("the log entry is gone: a snapshot has taken its place")
+
+// Read is GetLog for readers beside raft. It returns ErrGone for one that is
+// not in the log any more, and raft.ErrLogNotFound for one that is not there yet.
+// A damaged entry takes the node out of service, as for raft, but Read returns.
+func (g *Log) Read(index uint64, l *raft.Log) error {
+	g.mu.Lock()
+	broken, cached, covered := g.broken, g.inMemory(index), g.snapshotIndex
+	g.mu.Unlock()
+	switch {
+	case broken != nil:
+		return broken
+	case cached != nil:
+		*l = *cached
+		return nil
+	}
+	err := g.Inner.GetLog(index, l)
+	if errors.Is(err, raft.ErrLogNotFound) {
+		if first, ferr := g.Inner.FirstIndex(); ferr != nil {
+			return ferr
+		} else if index < first || index <= covered {
+			return ErrGone
+		}
+		return raft.ErrLogNotFound
+	}
+	return g.check(index, l, err)
+}
+
+// read reads one entry from the store below and checks it.
+func (g *Log) read(index uint64, l *raft.Log) error {
+	err := g.Inner.GetLog(index, l)
+	if errors.Is(err, raft.ErrLogNotFound) {
+		return err
+	}
+	if err = g.check(index, l, err); err != nil {
+		g.abandon()
+	}
+	return err
+}
+
+// check poisons the store, and returns why, if the read of an entry has failed with err or has returned another than was written.
+func (g *Log) check(index uint64, l *raft.Log, err error) error {
+	if err == nil {
+		if _, err = logentry.Decode(l); err == nil && l.Index != index {
+			err = fmt.Errorf("is entry %d", l.Index)
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("log entry %d in %s: %w", index, g.Where, err)
+		g.poison(err)
+	}
+	return err
+}
+
+// TermOf returns the term of an entry; 0 if it is not in the log. An error is as for Read.
+func (g *Log) TermOf(index uint64) (uint64, error) {
+	var l raft.Log
+	err := g.Read(index, &l)
+	if errors.Is(err, ErrGone) || errors.Is(err, raft.ErrLogNotFound) {
+		return 0, nil
+	}
+	return l.Term, err
+}
+
+// Verify reads every entry from after on and checks it, so that Open refuses a
+// damaged log before raft sees it. It returns the log's first and last index.
+func (g *Log) Verify() (first, last uint64, err error) {
+	if first, err = g.FirstIndex(); err != nil {
+		return 0, 0, fmt.Errorf("log in %s: %w", g.Where, err)
+	}
+	if last, err = g.LastIndex(); err != nil {
+		return 0, 0, fmt.Errorf("log in %s: %w", g.Where, err)
+	}
+	if last == 0 {
+		return 0, 0, nil
+	}
+	scan := g.scan
+	if s, ok := g.Inner.(Scanner); ok {
+		scan = s.Scan
+	}
+	next, term := first, uint64(0)
+	err = scan(first, last, func(l *raft.Log) error {
+		m, err := logentry.Decode(l)
+		switch {
+		case err != nil:
+			return fmt.Errorf("log entry %d in %s: %w", next, g.Where, err)
+		case l.Index != next, m.Term != l.Term, l.Term < term:
+			return fmt.Errorf("log entry %d in %s: is entry %d of term %d, proposed in %d, after one of term %d",
+				next, g.Where, l.Index, l.Term, m.Term, term)
+		}
+		next, term = l.Index+1, l.Term
+		g.sizes.add(l.Index, len(l.Data))
+		if l.Type == raft.LogConfiguration {
+			kept := *l
+			kept.Data, kept.Extensions = bytes.Clone(l.Data), bytes.Clone(l.Extensions)
+			g.noteConfiguration(&kept)
+		}
+		return nil
+	})
+	return first, last, err
+}
+
+// Scanner is a log store that can read its entries one after the other at less
+// cost than one by one. The entry's Data and Extensions are visit's until it
+// returns. An error that is not visit's names the entry.
+type Scanner interface {
+	Scan(first, last uint64, visit func(*raft.Log) error) error
+}
+
+// scan is for log stores that are no Scanner.
+func (g *Log) scan(first, last uint64, visit func(*raft.Log) error) error {
+	for i := first; i <= last; i++ {
+		var l raft.Log
+		if err := g.Inner.GetLog(i, &l); err != nil {
+			return fmt.Errorf("log entry %d in %s: %w", i, g.Where, err)
+		}
+		if err := visit(&l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
