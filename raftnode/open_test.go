@@ -363,7 +363,8 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 		}, "its meta.json cannot be read"},
 		{"a snapshot's index", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Index":(\d+)`, `"Index":999`)
-		}, "its meta.json speaks of another"},
+		}, "and entry 999, which its name does not begin with"},
+		{"another snapshot's state", wal, 0, mislabelSnapshot, "its meta.json speaks of another"},
 		{"a snapshot's term", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Term":\d+`, `"Term":77`)
 		}, "its meta.json speaks of term 77"},
@@ -408,6 +409,22 @@ func replaceInMeta(t *testing.T, dir, old, new string) {
 	changed := regexp.MustCompile(old).ReplaceAll(b, []byte(new))
 	require.NotEqual(t, string(b), string(changed))
 	require.NoError(t, os.WriteFile(path, changed, 0o600))
+}
+
+// renameSnapshot gives the snapshot in a folder another name, also in its meta.json.
+func renameSnapshot(t *testing.T, dir, name string) {
+	t.Helper()
+	replaceInMeta(t, dir, filepath.Base(dir), name)
+	require.NoError(t, os.Rename(dir, filepath.Join(filepath.Dir(dir), name)))
+}
+
+// mislabelSnapshot has all but the state of a member's newest snapshot say that it ends at entry 999.
+func mislabelSnapshot(t *testing.T, dir string) {
+	t.Helper()
+	newest := snapshotDir(t, dir)
+	replaceInMeta(t, newest, `"Index":(\d+)`, `"Index":999`)
+	term, _, _ := strings.Cut(filepath.Base(newest), "-")
+	renameSnapshot(t, newest, term+"-999-1")
 }
 
 // What a crash leaves of a snapshot that was being written is removed, and the

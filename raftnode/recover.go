@@ -47,7 +47,7 @@ type Recovery struct {
 // nobody was told of, may be taken for committed; acknowledged ones that only the
 // lost members had are gone.
 //
-// confirm is asked before anything is written; its error is returned. A crash leaves a folder that only
+// confirm is asked before anything is written that a start would not write too; its error is returned. A crash leaves a folder that only
 // Recover takes, which goes on from there. Where several survivors are listed,
 // Recover is run for each with the same list; they have the same NewCluster only
 // if their logs end alike, and otherwise stay strangers to each other, so that
@@ -246,6 +246,9 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 			return err
 		}
 	}
+	if err := r.removeOlderSnapshots(); err != nil {
+		return err
+	}
 	conf := recovered(r.before, id, peers)
 	r.store = store.New() // raft replays it once more
 	_, transport := raft.NewInmemTransport("")
@@ -257,22 +260,34 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 	return r.removeRival()
 }
 
+// removeOlderSnapshots leaves only the newest. raft keeps two, and would remove the one that it has just written if it has two rivals.
+func (r *recovery) removeOlderSnapshots() error {
+	for {
+		metas, err := r.storage.snapshots.List() // two at most
+		if err != nil || len(metas) < 2 {
+			return err
+		}
+		if err := r.removeSnapshot(metas[1].ID); err != nil {
+			return err
+		}
+	}
+}
+
 // removeRival removes the old snapshot if a start would prefer it. If both end at the same entry, raft goes by the time in their names, and this
 // machine's clock may be behind the one that wrote the old one.
 func (r *recovery) removeRival() error {
 	metas, err := r.storage.snapshots.List()
-	if err != nil {
+	if err != nil || len(metas) < 2 || !r.snaps.isNewest(metas[1].ID) {
 		return err
 	}
-	at := slices.IndexFunc(metas, func(m *raft.SnapshotMeta) bool { return r.snaps.isNewest(m.ID) })
-	if at < 0 {
-		return fmt.Errorf("the snapshots in %s are dated later than this machine's clock: set the clock, and recover again", r.snaps.where)
-	}
-	for _, rival := range metas[:at] {
-		path := filepath.Join(r.snaps.where, rival.ID)
-		if err := os.Rename(path, path+".tmp"); err != nil { // in one step; the next start removes it
-			return err
-		}
+	return r.removeSnapshot(metas[0].ID)
+}
+
+// removeSnapshot does so in one step: it makes it an unfinished one, which the next start deletes.
+func (r *recovery) removeSnapshot(id string) error {
+	path := filepath.Join(r.snaps.where, id)
+	if err := os.Rename(path, path+".tmp"); err != nil {
+		return err
 	}
 	return disk.SyncFolder(r.snaps.where)
 }

@@ -185,26 +185,41 @@ func TestRecoverTakesNothingDamaged(t *testing.T) {
 	d.close()
 }
 
-// The folder is recovered on a machine whose clock is behind, and has no log after its snapshot.
-func TestRecoverWithAClockThatIsBehind(t *testing.T) {
-	dir := written(t, 5, nil)
-	_, err := recoverAlone(t, dir)
+// A term that is too high would have the log behind the snapshot taken for a deposed leader's, and deleted.
+func TestRecoverRefusesASnapshotWithADamagedTerm(t *testing.T) {
+	dir := snapshotted(t)
+	n, err := openAlone(t, dir, nil) // the next term
 	require.NoError(t, err)
-	paths, err := filepath.Glob(filepath.Join(dir, "snapshots", "*"))
-	require.NoError(t, err)
-	require.Len(t, paths, 1)
-	name := filepath.Base(paths[0])
-	later := fmt.Sprint(name[:strings.LastIndex(name, "-")+1], time.Now().Add(time.Hour).UnixMilli())
-	meta, err := os.ReadFile(filepath.Join(paths[0], "meta.json"))
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(filepath.Join(paths[0], "meta.json"), []byte(strings.ReplaceAll(string(meta), name, later)), 0o600))
-	require.NoError(t, os.Rename(paths[0], filepath.Join(dir, "snapshots", later)))
+	write(t, n, 1)
+	term := n.Term()
+	closeNode(t, n)
+	replaceInMeta(t, snapshotDir(t, dir), `"Term":\d+`, fmt.Sprint(`"Term":`, term))
+	_, err = recoverAlone(t, dir)
+	require.ErrorContains(t, err, fmt.Sprint("its meta.json speaks of term ", term))
+}
 
-	_, err = Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}, {"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
-	require.NoError(t, err)
-	again, err := Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}}, testLog(t), func(Recovery) error { return errors.New("only looking") })
-	require.EqualError(t, err, "only looking")
-	require.Len(t, again.Before, 2, "the configuration that the folder has now")
+// The folder is recovered on a machine whose clock is behind, and has no log after its snapshot. Each recovery before has left one that ends at the same entry.
+func TestRecoverWithAClockThatIsBehind(t *testing.T) {
+	for rivals := 1; rivals <= retainSnapshots; rivals++ {
+		dir := written(t, 5, nil)
+		for range rivals {
+			_, err := recoverAlone(t, dir)
+			require.NoError(t, err)
+		}
+		paths, err := filepath.Glob(filepath.Join(dir, "snapshots", "*"))
+		require.NoError(t, err)
+		require.Len(t, paths, rivals)
+		for i, path := range paths {
+			name := filepath.Base(path)
+			renameSnapshot(t, path, fmt.Sprint(name[:strings.LastIndex(name, "-")+1], time.Now().Add(time.Duration(1+i)*time.Hour).UnixMilli()))
+		}
+
+		_, err = Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}, {"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
+		require.NoError(t, err)
+		again, err := Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}}, testLog(t), func(Recovery) error { return errors.New("only looking") })
+		require.EqualError(t, err, "only looking")
+		require.Len(t, again.Before, 2, "the configuration that the folder has now")
+	}
 }
 
 // A crash leaves a new snapshot beside the log that it replaces. The members are the snapshot's, not those of an entry before its end.

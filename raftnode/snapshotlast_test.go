@@ -74,7 +74,7 @@ func TestARestoreOfAStartIsTold(t *testing.T) {
 	require.Equal(t, 1, over)
 	closeNode(t, n)
 
-	replaceInMeta(t, snapshotDir(t, dir), `"Index":(\d+)`, `"Index":999`)
+	mislabelSnapshot(t, dir)
 	_, err = openAlone(t, dir, tell)
 	require.ErrorContains(t, err, "its meta.json speaks of another")
 	require.Len(t, told, 2)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -256,5 +257,72 @@ func TestSimCompactionWhileEntriesAreRead(t *testing.T) {
 		s.start(away)
 		s.converge()
 		require.True(s.t, compacted.Load(), "the scenario")
+	})
+}
+
+// heldSnapshots is a store in which the snapshots that holds says so of end only when release is closed.
+type heldSnapshots struct {
+	raft.SnapshotStore
+	holds   func(index uint64) bool
+	release <-chan struct{}
+}
+
+type heldSink struct {
+	raft.SnapshotSink
+	release <-chan struct{}
+}
+
+func (h heldSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := h.SnapshotStore.Create(v, index, term, c, cIndex, t)
+	if err == nil && h.holds(index) {
+		sink = heldSink{sink, h.release}
+	}
+	return sink, err
+}
+
+func (h heldSink) Close() error {
+	<-h.release
+	return h.SnapshotSink.Close()
+}
+
+// A member's own snapshot ends after it has installed the leader's, which is one entry further. So raft remembers the entry before the newest
+// snapshot's last. Then the member leads, and the log of a follower ends at that entry.
+func TestSimLeaderThatRemembersAnOlderSnapshot(t *testing.T) {
+	var held atomic.Uint64
+	var release chan struct{}
+	configure := func(c *Config) {
+		if release == nil {
+			release = make(chan struct{}) // in the simulation's time
+		}
+		c.storage.snapshots = heldSnapshots{c.storage.snapshots, func(index uint64) bool { return index == held.Load() }, release}
+	}
+	runSim(t, 5, configure, func(s *sim) {
+		letEnd := sync.OnceFunc(func() { close(release) })
+		defer letEnd()
+		s.slow(time.Millisecond, time.Millisecond)
+		s.converge()
+		time.Sleep(time.Second) // virtual, like the others: until the leader's own entries are written
+		leader, next, away := s.leader(), s.followers()[0], s.followers()[1].ID()
+		held.Store(next.store.Index())
+		s.crash(away)
+		s.isolate(next.ID())
+		own := next.raft.Snapshot()
+		time.Sleep(150 * time.Millisecond) // until the network has given up what was under way
+		require.Nil(s.t, simPut(leader, "k", "1", time.Second))
+		snapshotAndEmptyLog(s.t, leader)
+		s.heal()
+		time.Sleep(3 * time.Second)
+		installed, _ := next.logs.SnapshotEnd()
+		require.Equal(s.t, held.Load()+1, installed, "the scenario")
+		letEnd()
+		require.NoError(s.t, own.Error())
+		s.converge()
+		ctx, cancel := within(5 * time.Second)
+		defer cancel()
+		require.NoError(s.t, s.leader().TransferLeadership(ctx, next.ID()))
+		require.Equal(s.t, next.ID(), s.leader().ID(), "the scenario")
+
+		s.start(away)
+		s.converge()
 	})
 }

@@ -94,8 +94,8 @@ func (g *Log) Start() {
 	g.mu.Unlock()
 }
 
-// Close poisons the store without failing the node, before the store below is closed. Later calls fail with why, but GetLog still
-// answers from memory.
+// Close poisons the store without failing the node, before the store below is closed. raft must have stopped. Later
+// calls of Read fail with why.
 func (g *Log) Close(why error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

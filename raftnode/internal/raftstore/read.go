@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -52,7 +53,7 @@ func (g *Log) Read(index uint64, l *raft.Log) error {
 	err := g.Inner.GetLog(index, l)
 	if errors.Is(err, raft.ErrLogNotFound) {
 		if first, ferr := g.Inner.FirstIndex(); ferr != nil {
-			return ferr
+			return cmp.Or(g.err(), ferr) // it may have been closed meanwhile
 		} else if index < first || index <= covered {
 			return ErrGone
 		}
@@ -83,8 +84,9 @@ func (g *Log) check(index uint64, l *raft.Log, err error) error {
 	if err != nil {
 		err = fmt.Errorf("log entry %d in %s: %w", index, g.Where, err)
 		g.poison(err)
+		return g.err() // the first failure, or why it was closed meanwhile
 	}
-	return err
+	return nil
 }
 
 // TermOf returns the term of an entry; 0 if it is not in the log. An error is as for Read.

@@ -91,8 +91,8 @@ func (g *Log) readSnapshotEnd(index, term uint64, l *raft.Log) error {
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
-	// A placeholder: raft asks for its term. It never applies it, since the state is that far. It takes it for an entry to send
-	// if the one before it was compacted after raft had read it; the transport refuses that request.
+	// A placeholder: raft asks for its term. It never applies it, since the state is that far. It takes it for an entry to send if it knows
+	// the one before, from a read just before the compaction or as the end of an older snapshot (askForSnapshot in transport/transport.go).
 	*l = raft.Log{Index: index, Term: term, Type: raft.LogNoop}
 	return nil
 }

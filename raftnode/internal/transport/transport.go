@@ -28,6 +28,7 @@ import (
 //   - A message that goes on right behind the newest snapshot is compared with
 //     that (matchSnapshot).
 //   - Entries and snapshots that this member has already are acknowledged, and left out (applied.go).
+//   - The snapshot is sent instead of the placeholder for its last entry (askForSnapshot).
 //   - A request for a vote is judged by its log alone, not by whether this member
 //     knows the candidate as a voter (anyCandidate).
 //   - Nothing is sent before the node knows its raft (begun).
@@ -257,10 +258,9 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 		return err
 	}
 	cutRequest(req)
-	// The log was compacted while raft read it, and raft has got the placeholder for the snapshot's end (raftstore.Log.GetLog). The follower
-	// would refuse that for ever. After an error, raft makes a new request.
-	if i := slices.IndexFunc(req.Entries, unstamped); i >= 0 && !mutant.On("placeholder-sent") {
-		return fmt.Errorf("entry %d: %w", req.Entries[i].Index, raftstore.ErrGone)
+	if slices.ContainsFunc(req.Entries, unstamped) && !mutant.On("placeholder-sent") {
+		*resp = askForSnapshot(req)
+		return nil
 	}
 	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
 		boundCommit(req)
@@ -293,6 +293,13 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 
 // unstamped reports whether an entry lacks what its leader adds to each one that it stores (raftstore/log.go).
 func unstamped(l *raft.Log) bool { return len(l.Extensions) == 0 }
+
+// askForSnapshot is the answer to a request with the placeholder for the snapshot's end (raftstore/snapshot.go), which the follower would refuse
+// for ever. After an error raft may make the same request again. So this is the answer of a follower with an empty log: raft misses entry 1, and sends its
+// snapshot. It also takes this for one sign of life, on which no read or commit rests.
+func askForSnapshot(req *raft.AppendEntriesRequest) raft.AppendEntriesResponse {
+	return raft.AppendEntriesResponse{Term: req.Term, NoRetryBackoff: true}
+}
 
 // AppendEntriesPipeline refuses. The answers of a pipeline would reach raft before this member's own sync. It can also wedge on a
 // follower's log error (raft issues 611, 612), and leaves the end of a burst waiting for CommitTimeout.

@@ -52,7 +52,8 @@ type Log struct {
 	direct   direct // what its files are written with; nil: none
 	// fellBack says that the newest file is not, or no longer, written with direct.
 	fellBack *atomic.Bool
-	// closing keeps GetLog from DeleteRange and Close. raft-wal may close a file under its reader, which would look like damage.
+	// closing keeps readers from DeleteRange and Close. raft-wal may close a file under its reader, which would look like damage,
+	// and panics if it is closed during FirstIndex or LastIndex.
 	closing sync.RWMutex
 }
 
@@ -126,7 +127,7 @@ func (l *Log) StoreLogs(logs []*raft.Log) error {
 func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 	l.closing.RLock()
 	defer l.closing.RUnlock()
-	first, err := l.FirstIndex()
+	first, err := l.WAL.FirstIndex()
 	if err != nil {
 		return err
 	}
@@ -134,6 +135,20 @@ func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 		return raft.ErrLogNotFound
 	}
 	return l.WAL.GetLog(index, entry)
+}
+
+// FirstIndex returns the index of the oldest entry; 0 for none.
+func (l *Log) FirstIndex() (uint64, error) {
+	l.closing.RLock()
+	defer l.closing.RUnlock()
+	return l.WAL.FirstIndex()
+}
+
+// LastIndex returns the index of the newest entry; 0 for none.
+func (l *Log) LastIndex() (uint64, error) {
+	l.closing.RLock()
+	defer l.closing.RUnlock()
+	return l.WAL.LastIndex()
 }
 
 // DeleteRange removes entries from either end.
