@@ -363,7 +363,7 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 		}, "its meta.json cannot be read"},
 		{"a snapshot's index", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Index":(\d+)`, `"Index":999`)
-		}, "and entry 999, which its name does not begin with"},
+		}, "and entry 999, and no folder of that name does"},
 		{"another snapshot's state", wal, 0, mislabelSnapshot, "its meta.json speaks of another"},
 		{"a snapshot's term", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Term":\d+`, `"Term":77`)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,12 +28,13 @@ func TestSimQuietNemesis(t *testing.T) {
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			members, dir := []int{3, 3, 3, 5, 5}[seed%5], t.TempDir()
-			var change func(*Config)
-			if logStore := []string{"", LogStoreWAL, LogStoreBoltDB}[seed%3]; logStore != "" {
+			var slow atomic.Int64
+			change, logStore := slowNextSnapshot(&slow), []string{"", LogStoreWAL, LogStoreBoltDB}[seed%3]
+			if logStore != "" {
 				change = onFiles(dir, logStore, nil)
 			}
 			runSimWith(t, members, 1, change, func(s *sim) {
-				q := &quiet{sim: s, rnd: newRandom(int64(seed)), logged: map[uint64]loggedEntry{}}
+				q := &quiet{sim: s, rnd: newRandom(int64(seed)), slowSnapshot: &slow, logged: map[uint64]loggedEntry{}}
 				defer q.delivering.Wait()
 				s.slow(300*time.Microsecond, 200*time.Microsecond)
 				s.add(s.leader())
@@ -41,7 +43,7 @@ func TestSimQuietNemesis(t *testing.T) {
 					q.step()
 					q.audit()
 				}
-				if change != nil && seed%2 == 0 {
+				if logStore != "" && seed%2 == 0 {
 					q.recoverEach(dir)
 					return
 				}
@@ -65,6 +67,8 @@ type quiet struct {
 	// held are requests that the network still has.
 	held       []func(to *Node)
 	delivering sync.WaitGroup
+	// slowSnapshot is for slowNextSnapshot; on files, snapshots take no time.
+	slowSnapshot *atomic.Int64
 	// logged has each entry that ReadLog has returned on any member.
 	logged map[uint64]loggedEntry
 }
@@ -184,11 +188,16 @@ func (q *quiet) reconfigure(n *Node) {
 	}
 }
 
-// compact has a member take a snapshot, and keep up to two entries behind it.
+// compact has a member take a snapshot, and keep up to two entries behind it. Some take so long that the next steps happen meanwhile.
 func (q *quiet) compact(n *Node) {
 	config := n.raft.ReloadableConfig()
 	config.TrailingLogs = uint64(q.rnd.Intn(3))
 	require.NoError(q.t, n.raft.ReloadConfig(config))
+	if q.rnd.Intn(3) == 0 {
+		q.slowSnapshot.Store(int64(q.rnd.Intn(5000)) * int64(time.Millisecond))
+		n.raft.Snapshot()
+		return
+	}
 	_ = n.raft.Snapshot().Error() // there may be nothing new
 }
 

@@ -246,7 +246,8 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 			return err
 		}
 	}
-	if err := r.removeOlderSnapshots(); err != nil {
+	// raft keeps two snapshots, and would remove the one that it has just written if that had two rivals.
+	if err := r.removeSnapshots(func(place int, _ string) bool { return place > 0 }); err != nil {
 		return err
 	}
 	conf := recovered(r.before, id, peers)
@@ -260,36 +261,36 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 	return r.removeRival()
 }
 
-// removeOlderSnapshots leaves only the newest. raft keeps two, and would remove the one that it has just written if it has two rivals.
-func (r *recovery) removeOlderSnapshots() error {
-	for {
-		metas, err := r.storage.snapshots.List() // two at most
-		if err != nil || len(metas) < 2 {
-			return err
-		}
-		if err := r.removeSnapshot(metas[1].ID); err != nil {
-			return err
+// removeSnapshots removes those that doomed says so of; place 0 is the one that a start prefers. Each goes in one step: it becomes an unfinished
+// one, which the next start deletes.
+func (r *recovery) removeSnapshots(doomed func(place int, folder string) bool) error {
+	names, err := snapshotNames(r.snaps.where)
+	if err != nil {
+		return err
+	}
+	for place, name := range names {
+		if path := filepath.Join(r.snaps.where, name.folder); doomed(place, name.folder) {
+			if err := os.Rename(path, path+".tmp"); err != nil {
+				return err
+			}
 		}
 	}
+	return disk.SyncFolder(r.snaps.where)
 }
 
 // removeRival removes the old snapshot if a start would prefer it. If both end at the same entry, raft goes by the time in their names, and this
 // machine's clock may be behind the one that wrote the old one.
 func (r *recovery) removeRival() error {
 	metas, err := r.storage.snapshots.List()
-	if err != nil || len(metas) < 2 || !r.snaps.isNewest(metas[1].ID) {
+	switch {
+	case err != nil:
 		return err
+	case len(metas) > 0 && r.snaps.isNewest(metas[0].ID):
+		return nil
+	case len(metas) > 1 && r.snaps.isNewest(metas[1].ID):
+		return r.removeSnapshots(func(_ int, folder string) bool { return !r.snaps.isNewest(folder) })
 	}
-	return r.removeSnapshot(metas[0].ID)
-}
-
-// removeSnapshot does so in one step: it makes it an unfinished one, which the next start deletes.
-func (r *recovery) removeSnapshot(id string) error {
-	path := filepath.Join(r.snaps.where, id)
-	if err := os.Rename(path, path+".tmp"); err != nil {
-		return err
-	}
-	return disk.SyncFolder(r.snaps.where)
+	return fmt.Errorf("copies of a snapshot in %s have displaced the new one: move them out of that folder, and recover again", r.snaps.where)
 }
 
 // recovered is the new configuration. It has the folders that the old one had, so

@@ -185,17 +185,22 @@ func TestRecoverTakesNothingDamaged(t *testing.T) {
 	d.close()
 }
 
-// A term that is too high would have the log behind the snapshot taken for a deposed leader's, and deleted.
-func TestRecoverRefusesASnapshotWithADamagedTerm(t *testing.T) {
+// Neither somebody's copy of the newest snapshot nor damage to the name in an older one is in the way.
+func TestRecoverBesideOddSnapshots(t *testing.T) {
 	dir := snapshotted(t)
-	n, err := openAlone(t, dir, nil) // the next term
+	where := filepath.Join(dir, "snapshots")
+	names, err := snapshotNames(where)
 	require.NoError(t, err)
-	write(t, n, 1)
-	term := n.Term()
-	closeNode(t, n)
-	replaceInMeta(t, snapshotDir(t, dir), `"Term":\d+`, fmt.Sprint(`"Term":`, term))
-	_, err = recoverAlone(t, dir)
-	require.ErrorContains(t, err, fmt.Sprint("its meta.json speaks of term ", term))
+	newest := filepath.Join(where, names[0].folder)
+	require.NoError(t, os.CopyFS(newest+".bak", os.DirFS(newest)))
+	replaceInMeta(t, filepath.Join(where, names[1].folder), names[1].folder, "1-2-3")
+	plan, err := recoverAlone(t, dir)
+	require.NoError(t, err)
+	n, err := openAlone(t, dir, func(c *Config) { c.InitialCluster = nil })
+	require.NoError(t, err)
+	defer closeNode(t, n)
+	require.Equal(t, plan.Revision, n.store.Revision())
+	require.DirExists(t, newest+".bak")
 }
 
 // The folder is recovered on a machine whose clock is behind, and has no log after its snapshot. Each recovery before has left one that ends at the same entry.

@@ -61,7 +61,7 @@ type snapshotStore struct {
 const retainSnapshots = 2
 
 // openSnapshots opens the snapshots in dir/snapshots, removes what is left of
-// unfinished ones, and fails if one cannot be read.
+// unfinished ones, and fails if one cannot be read or raft would start from the wrong one.
 func openSnapshots(dir string, log *slog.Logger, raftLog hclog.Logger) (raft.SnapshotStore, error) {
 	where := filepath.Join(dir, "snapshots")
 	if err := os.MkdirAll(where, 0o700); err != nil { // raft would let every user read them
@@ -105,6 +105,9 @@ func openSnapshots(dir string, log *slog.Logger, raftLog hclog.Logger) (raft.Sna
 				return nil, fmt.Errorf("snapshot %s: its meta.json cannot be read", filepath.Join(where, e.Name()))
 			}
 		}
+	}
+	if err := checkNewestSnapshot(where, metas); err != nil {
+		return nil, err
 	}
 	return syncedSnapshots{inner, where}, nil
 }

@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -260,52 +259,47 @@ func TestSimCompactionWhileEntriesAreRead(t *testing.T) {
 	})
 }
 
-// heldSnapshots is a store in which the snapshots that holds says so of end only when release is closed.
-type heldSnapshots struct {
+// slowSnapshots is a store that asks for each snapshot how long it is to take.
+type slowSnapshots struct {
 	raft.SnapshotStore
-	holds   func(index uint64) bool
-	release <-chan struct{}
+	takes func() time.Duration
 }
 
-type heldSink struct {
+type slowSink struct {
 	raft.SnapshotSink
-	release <-chan struct{}
+	end time.Time
 }
 
-func (h heldSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
-	sink, err := h.SnapshotStore.Create(v, index, term, c, cIndex, t)
-	if err == nil && h.holds(index) {
-		sink = heldSink{sink, h.release}
+func (s slowSnapshots) Create(v raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	sink, err := s.SnapshotStore.Create(v, index, term, c, cIndex, t)
+	return slowSink{sink, time.Now().Add(s.takes())}, err
+}
+
+func (s slowSink) Close() error {
+	time.Sleep(time.Until(s.end)) // virtual
+	return s.SnapshotSink.Close()
+}
+
+// slowNextSnapshot has the next snapshot that any member begins take the time that is stored in next.
+func slowNextSnapshot(next *atomic.Int64) func(*Config) {
+	return func(c *Config) {
+		c.storage.snapshots = slowSnapshots{c.storage.snapshots, func() time.Duration { return time.Duration(next.Swap(0)) }}
 	}
-	return sink, err
-}
-
-func (h heldSink) Close() error {
-	<-h.release
-	return h.SnapshotSink.Close()
 }
 
 // A member's own snapshot ends after it has installed the leader's, which is one entry further. So raft remembers the entry before the newest
 // snapshot's last. Then the member leads, and the log of a follower ends at that entry.
 func TestSimLeaderThatRemembersAnOlderSnapshot(t *testing.T) {
-	var held atomic.Uint64
-	var release chan struct{}
-	configure := func(c *Config) {
-		if release == nil {
-			release = make(chan struct{}) // in the simulation's time
-		}
-		c.storage.snapshots = heldSnapshots{c.storage.snapshots, func(index uint64) bool { return index == held.Load() }, release}
-	}
-	runSim(t, 5, configure, func(s *sim) {
-		letEnd := sync.OnceFunc(func() { close(release) })
-		defer letEnd()
+	var slow atomic.Int64
+	runSim(t, 5, slowNextSnapshot(&slow), func(s *sim) {
 		s.slow(time.Millisecond, time.Millisecond)
 		s.converge()
 		time.Sleep(time.Second) // virtual, like the others: until the leader's own entries are written
 		leader, next, away := s.leader(), s.followers()[0], s.followers()[1].ID()
-		held.Store(next.store.Index())
+		before := next.store.Index()
 		s.crash(away)
 		s.isolate(next.ID())
+		slow.Store(int64(5 * time.Second))
 		own := next.raft.Snapshot()
 		time.Sleep(150 * time.Millisecond) // until the network has given up what was under way
 		require.Nil(s.t, simPut(leader, "k", "1", time.Second))
@@ -313,14 +307,14 @@ func TestSimLeaderThatRemembersAnOlderSnapshot(t *testing.T) {
 		s.heal()
 		time.Sleep(3 * time.Second)
 		installed, _ := next.logs.SnapshotEnd()
-		require.Equal(s.t, held.Load()+1, installed, "the scenario")
-		letEnd()
+		require.Equal(s.t, before+1, installed, "the scenario")
 		require.NoError(s.t, own.Error())
 		s.converge()
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
 		require.NoError(s.t, s.leader().TransferLeadership(ctx, next.ID()))
 		require.Equal(s.t, next.ID(), s.leader().ID(), "the scenario")
+		time.Sleep(time.Second) // or the former leader may yet send the entry
 
 		s.start(away)
 		s.converge()

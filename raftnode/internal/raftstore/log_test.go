@@ -240,3 +240,22 @@ func TestLogComparesOnlyWhatWasApplied(t *testing.T) {
 	require.EqualValues(t, 2, read, "the scenario")
 	require.NoError(t, *failed)
 }
+
+// closedMeanwhile is a store that is closed while it is read.
+type closedMeanwhile struct {
+	raft.LogStore
+	close func()
+}
+
+func (c closedMeanwhile) GetLog(uint64, *raft.Log) error {
+	c.close()
+	return errors.New("file already closed")
+}
+
+func TestLogTakesAReadBesideItsCloseForNoDamage(t *testing.T) {
+	g, failed := guarded(memdisk.New())
+	stopped := errors.New("stopped")
+	g.Inner = closedMeanwhile{g.Inner, func() { g.Close(stopped) }}
+	require.Equal(t, stopped, g.Read(1, new(raft.Log)))
+	require.NoError(t, *failed)
+}

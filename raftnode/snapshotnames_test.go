@@ -1,0 +1,54 @@
+package raftnode
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Whichever way the term or the index in the newest snapshot's meta.json is wrong, a start and a recovery refuse the folder. With the file
+// mended, everything is there.
+func TestADamagedEndOfASnapshotLosesNothing(t *testing.T) {
+	for _, emptyLog := range []bool{false, true} {
+		t.Run(fmt.Sprint("empty log: ", emptyLog), func(t *testing.T) {
+			dir := snapshotted(t)
+			n, err := openAlone(t, dir, nil) // the next term
+			require.NoError(t, err)
+			write(t, n, 1)
+			revision := n.store.Revision()
+			if emptyLog {
+				snapshotAndEmptyLog(t, n)
+			}
+			closeNode(t, n)
+			newest := snapshotDir(t, dir)
+			names, err := snapshotNames(filepath.Dir(newest))
+			require.NoError(t, err)
+			sound, err := os.ReadFile(filepath.Join(newest, "meta.json"))
+			require.NoError(t, err)
+
+			for field, wrong := range map[string][]uint64{
+				`"Term":`:  {0, names[0].term - 1, names[0].term + 1},
+				`"Index":`: {1, names[0].index - 1, names[0].index + 1, 999},
+			} {
+				for _, value := range wrong {
+					damage := fmt.Sprint(field, value)
+					replaceInMeta(t, newest, field+`\d+`, damage)
+					_, err := recoverAlone(t, dir)
+					require.ErrorContains(t, err, newest, damage)
+					_, err = openAlone(t, dir, nil)
+					require.ErrorContains(t, err, newest, damage)
+					require.NoError(t, os.WriteFile(filepath.Join(newest, "meta.json"), sound, 0o600))
+				}
+			}
+
+			n, err = openAlone(t, dir, nil)
+			require.NoError(t, err)
+			defer closeNode(t, n)
+			awaitApplied(t, n)
+			require.Equal(t, revision, n.store.Revision())
+		})
+	}
+}
