@@ -148,6 +148,8 @@ const (
 	heavyLog     = 3 << 20
 	idleLog      = heavyLog / 32
 	lightWindows = 4
+	// A window is counted in ticks, not by the clock. Those that a process misses are lost, so it does not take it for a lull that it stood still.
+	lullTick = 10 * time.Millisecond
 )
 
 // waitForLull puts off a snapshot that is due while writes are heavy, or until done is closed. Many small keys make a small file that takes
@@ -158,8 +160,8 @@ const (
 // A snapshot that has waited for a whole span more and found no lull is late, and does not rest: beside a full load that
 // ends it in half the time, and writes are about as slow either way while it lasts.
 func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64) (shortOfRoom bool) {
-	window := time.NewTicker(lullWindow)
-	defer window.Stop()
+	tick := time.NewTicker(lullTick)
+	defer tick.Stop()
 	before, _ := s.due()
 	first := state() // new keys add more to it than to the log, which would never catch up
 	light := 0       // windows in a row
@@ -171,10 +173,12 @@ func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint6
 		if free() < 2*size { // for the snapshot, and to spare
 			return true
 		}
-		select {
-		case <-window.C:
-		case <-done:
-			return false
+		for range lullWindow / lullTick {
+			select {
+			case <-tick.C:
+			case <-done:
+				return false
+			}
 		}
 		now, _ := s.due()
 		if light++; now-before >= heavyLog {

@@ -134,6 +134,22 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 	}
 }
 
+// A process that is stopped applies nothing, however many callers wait.
+func TestStandingStillIsNoLull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const state = 2 * DefaultSnapshotBytes
+		s := newSnapshotter(DefaultSnapshotBytes)
+		s.next = DefaultSnapshotBytes
+		s.applied(DefaultSnapshotBytes)
+		s.waitForLull(nil, func() uint64 { return state }, func() uint64 {
+			time.Sleep(2 * lullWindow) // virtual
+			time.AfterFunc(time.Second, func() { s.applied(state / 8) })
+			return 10 * state
+		})
+		require.EqualValues(t, state, s.behind())
+	})
+}
+
 // Members wait for different amounts under heavy writes too.
 func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
 	const state = 8 * DefaultSnapshotBytes
