@@ -25,6 +25,7 @@
 //	peer          the port between members, for raft's messages and for requests of our own
 //	raftstore     wrappers that check what raft writes: its log, its term and its vote
 //	wal           the log on disk
+//	snapshotdir   the snapshots on disk
 //	logentry      the checksum beside each log entry
 //	disk          bolt files and folders after a crash
 //	raftconf      who the members are, and which data folder each is
@@ -60,7 +61,7 @@
 //
 // node.go (the parts of a Node, and how it stops), open.go and storage.go (its start), datadir.go, config.go; leader.go
 // (what happens while this member leads), clock.go, level.go (upgrades), forward.go, apply.go; readindex.go, rounds.go, confirm.go,
-// poll.go; peerhandler.go (what other members may ask, and where it is answered); snapshots.go (their files), snapshotnames.go, snapshotter.go (when) and pace.go;
+// poll.go; peerhandler.go (what other members may ask, and where it is answered); snapshots.go, snapshotter.go (when one is taken) and pace.go;
 // certify.go (certificates for the APIs of replicas); liveness.go and deadleader.go (a leader whose process is dead), handover.go (a leader that is to stop), compare.go
 // (are the states the same?); stats.go and status.go (what is counted and shown), hclog.go.
 //

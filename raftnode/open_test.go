@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 
+	"trivet/raftnode/internal/snapshotdir"
 	"trivet/trivetpb"
 )
 
@@ -363,7 +364,7 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 		}, "its meta.json cannot be read"},
 		{"a snapshot's index", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Index":(\d+)`, `"Index":999`)
-		}, "and entry 999, and no folder of that name does"},
+		}, "and entry 999, unlike its name"},
 		{"another snapshot's state", wal, 0, mislabelSnapshot, "its meta.json speaks of another"},
 		{"a snapshot's term", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Term":\d+`, `"Term":77`)
@@ -390,17 +391,25 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 	}
 }
 
-// snapshotDir is where the newer of a member's two snapshots is.
-func snapshotDir(t *testing.T, dir string) string {
+// bothSnapshots returns a member's two snapshots, as raft's own store finds them.
+func bothSnapshots(t *testing.T, dir string) (newer, older *raft.SnapshotMeta) {
 	t.Helper()
-	inner, err := raft.NewFileSnapshotStoreWithLogger(dir, retainSnapshots, newRaftLog(testLog(t), new(atomic.Bool)))
+	inner, err := raft.NewFileSnapshotStoreWithLogger(dir, snapshotdir.Retained, newRaftLog(testLog(t), new(atomic.Bool)))
 	require.NoError(t, err)
 	metas, err := inner.List()
 	require.NoError(t, err)
 	require.Len(t, metas, 2, "the scenario: there is an older one")
-	return filepath.Join(dir, "snapshots", metas[0].ID)
+	return metas[0], metas[1]
 }
 
+// snapshotDir is where the newer of them is.
+func snapshotDir(t *testing.T, dir string) string {
+	t.Helper()
+	newer, _ := bothSnapshots(t, dir)
+	return filepath.Join(dir, "snapshots", newer.ID)
+}
+
+// replaceInMeta changes a snapshot's meta.json, and leaves it without a checksum, as the first release writes it.
 func replaceInMeta(t *testing.T, dir, old, new string) {
 	t.Helper()
 	path := filepath.Join(dir, "meta.json")
@@ -408,6 +417,7 @@ func replaceInMeta(t *testing.T, dir, old, new string) {
 	require.NoError(t, err)
 	changed := regexp.MustCompile(old).ReplaceAll(b, []byte(new))
 	require.NotEqual(t, string(b), string(changed))
+	changed = regexp.MustCompile(`,"Checksum":"\w+"`).ReplaceAll(changed, nil)
 	require.NoError(t, os.WriteFile(path, changed, 0o600))
 }
 

@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"os"
-	"path/filepath"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -18,7 +16,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/mutant"
-	"trivet/raftnode/internal/disk"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/store"
@@ -154,7 +151,7 @@ func (r *recovery) open(c *Config) error {
 	if len(metas) > 0 {
 		r.before, r.last, r.term = metas[0].Configuration, metas[0].Index, metas[0].Term
 	}
-	if err := n.checkSnapshot(); err != nil {
+	if err := n.adoptSnapshot(); err != nil {
 		return err
 	}
 	if err := n.checkLog(); err != nil || len(metas) == 0 {
@@ -246,10 +243,6 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 			return err
 		}
 	}
-	// raft keeps two snapshots, and would remove the one that it has just written if that had two rivals.
-	if err := r.removeSnapshots(func(place int, _ string) bool { return place > 0 }); err != nil {
-		return err
-	}
 	conf := recovered(r.before, id, peers)
 	r.store = store.New() // raft replays it once more
 	_, transport := raft.NewInmemTransport("")
@@ -258,39 +251,11 @@ func (r *recovery) recover(id *identity, peers []Peer) error {
 	if err = cmp.Or(r.failed, err); err != nil {
 		return err
 	}
-	return r.removeRival()
-}
-
-// removeSnapshots removes those that doomed says so of; place 0 is the one that a start prefers. Each goes in one step: it becomes an unfinished
-// one, which the next start deletes.
-func (r *recovery) removeSnapshots(doomed func(place int, folder string) bool) error {
-	names, err := snapshotNames(r.snaps.where)
-	if err != nil {
-		return err
+	metas, err := r.snaps.List()
+	if err == nil && (len(metas) == 0 || !r.snaps.isNewest(metas[0].ID)) {
+		err = fmt.Errorf("the recovered snapshot is not the newest in %s: recover from another member, or restore a backup", r.snaps.where)
 	}
-	for place, name := range names {
-		if path := filepath.Join(r.snaps.where, name.folder); doomed(place, name.folder) {
-			if err := os.Rename(path, path+".tmp"); err != nil {
-				return err
-			}
-		}
-	}
-	return disk.SyncFolder(r.snaps.where)
-}
-
-// removeRival removes the old snapshot if a start would prefer it. If both end at the same entry, raft goes by the time in their names, and this
-// machine's clock may be behind the one that wrote the old one.
-func (r *recovery) removeRival() error {
-	metas, err := r.storage.snapshots.List()
-	switch {
-	case err != nil:
-		return err
-	case len(metas) > 0 && r.snaps.isNewest(metas[0].ID):
-		return nil
-	case len(metas) > 1 && r.snaps.isNewest(metas[1].ID):
-		return r.removeSnapshots(func(_ int, folder string) bool { return !r.snaps.isNewest(folder) })
-	}
-	return fmt.Errorf("copies of a snapshot in %s have displaced the new one: move them out of that folder, and recover again", r.snaps.where)
+	return err
 }
 
 // recovered is the new configuration. It has the folders that the old one had, so

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"trivet/raftnode/internal/raftconf"
+	"trivet/raftnode/internal/snapshotdir"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -189,11 +190,10 @@ func TestRecoverTakesNothingDamaged(t *testing.T) {
 func TestRecoverBesideOddSnapshots(t *testing.T) {
 	dir := snapshotted(t)
 	where := filepath.Join(dir, "snapshots")
-	names, err := snapshotNames(where)
-	require.NoError(t, err)
-	newest := filepath.Join(where, names[0].folder)
+	newer, older := bothSnapshots(t, dir)
+	newest := filepath.Join(where, newer.ID)
 	require.NoError(t, os.CopyFS(newest+".bak", os.DirFS(newest)))
-	replaceInMeta(t, filepath.Join(where, names[1].folder), names[1].folder, "1-2-3")
+	replaceInMeta(t, filepath.Join(where, older.ID), older.ID, "1-2-3")
 	plan, err := recoverAlone(t, dir)
 	require.NoError(t, err)
 	n, err := openAlone(t, dir, func(c *Config) { c.InitialCluster = nil })
@@ -205,7 +205,7 @@ func TestRecoverBesideOddSnapshots(t *testing.T) {
 
 // The folder is recovered on a machine whose clock is behind, and has no log after its snapshot. Each recovery before has left one that ends at the same entry.
 func TestRecoverWithAClockThatIsBehind(t *testing.T) {
-	for rivals := 1; rivals <= retainSnapshots; rivals++ {
+	for rivals := 1; rivals <= snapshotdir.Retained; rivals++ {
 		dir := written(t, 5, nil)
 		for range rivals {
 			_, err := recoverAlone(t, dir)

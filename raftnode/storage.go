@@ -9,6 +9,7 @@ import (
 
 	"trivet/raftnode/internal/disk"
 	"trivet/raftnode/internal/raftconf"
+	"trivet/raftnode/internal/snapshotdir"
 	"trivet/raftnode/internal/wal"
 
 	"github.com/hashicorp/go-hclog"
@@ -187,9 +188,11 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, log hclog.Log
 	}
 
 	s.snapWhere = dir.file("snapshots")
-	if s.snapshots, err = openSnapshots(dir.path, c.Logger.With("node", c.ID), log); err != nil {
+	snapshots, err := snapshotdir.Open(s.snapWhere, c.Logger.With("node", c.ID))
+	if err != nil {
 		return nil, err
 	}
+	s.snapshots, closers = snapshots, append(closers, snapshots.Close)
 	return s, nil
 }
 

@@ -24,14 +24,13 @@ func TestADamagedEndOfASnapshotLosesNothing(t *testing.T) {
 			}
 			closeNode(t, n)
 			newest := snapshotDir(t, dir)
-			names, err := snapshotNames(filepath.Dir(newest))
-			require.NoError(t, err)
+			end, _ := bothSnapshots(t, dir)
 			sound, err := os.ReadFile(filepath.Join(newest, "meta.json"))
 			require.NoError(t, err)
 
 			for field, wrong := range map[string][]uint64{
-				`"Term":`:  {0, names[0].term - 1, names[0].term + 1},
-				`"Index":`: {1, names[0].index - 1, names[0].index + 1, 999},
+				`"Term":`:  {0, end.Term - 1, end.Term + 1},
+				`"Index":`: {1, end.Index - 1, end.Index + 1, 999},
 			} {
 				for _, value := range wrong {
 					damage := fmt.Sprint(field, value)
@@ -51,4 +50,24 @@ func TestADamagedEndOfASnapshotLosesNothing(t *testing.T) {
 			require.Equal(t, revision, n.store.Revision())
 		})
 	}
+}
+
+// raft's store removes an old snapshot by the id in its meta.json. If that is gone, it removes the folder of all snapshots.
+func TestADamagedOlderSnapshotLosesNothing(t *testing.T) {
+	dir := snapshotted(t)
+	_, older := bothSnapshots(t, dir)
+	replaceInMeta(t, filepath.Join(dir, "snapshots", older.ID), `"ID"`, `"IE"`)
+	n, err := openAlone(t, dir, nil)
+	require.NoError(t, err)
+	write(t, n, 1)
+	revision := n.store.Revision()
+	snapshotAndEmptyLog(t, n)
+	closeNode(t, n)
+	require.NoDirExists(t, filepath.Join(dir, "snapshots", older.ID))
+
+	n, err = openAlone(t, dir, nil)
+	require.NoError(t, err)
+	defer closeNode(t, n)
+	awaitApplied(t, n)
+	require.Equal(t, revision, n.store.Revision())
 }

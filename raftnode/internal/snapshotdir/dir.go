@@ -1,0 +1,171 @@
+package snapshotdir
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/disk"
+)
+
+// Dir is a folder of snapshots, and a raft.SnapshotStore. Its methods may be called at the same time. Their errors name the snapshot.
+type Dir struct {
+	path string
+	log  *slog.Logger
+
+	// stop is closed by Close, which waits for shrinking.
+	stop      chan struct{}
+	shrinking sync.WaitGroup
+
+	mu     sync.Mutex
+	closed bool
+	// millis is the time in the last name that was given, or in the newest one that was found.
+	millis uint64
+	// readers counts who reads a snapshot, by its id.
+	readers map[string]int
+}
+
+// Open opens a folder that no other Dir has open, and makes it if need be. It removes what is left of unfinished snapshots. It fails if List
+// does, or if another folder holds a newer snapshot than the one that List returns.
+func Open(path string, log *slog.Logger) (*Dir, error) {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, err
+	}
+	d := &Dir{path: path, log: log, stop: make(chan struct{}), readers: map[string]int{}}
+	listed, err := d.List()
+	if err != nil {
+		return nil, err
+	}
+	var newest name
+	if len(listed) > 0 {
+		newest, _ = parseName(listed[0].ID)
+		d.millis = newest.millis
+	}
+	if err := d.tidy(newest); err != nil {
+		return nil, err
+	}
+	// Otherwise a folder that takes no snapshots would only show when the log has filled the disk.
+	probe, err := os.MkdirTemp(path, "*"+unfinished)
+	if err == nil {
+		err = os.Remove(probe)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("snapshots cannot be written: %w", err)
+	}
+	// The last process may have ended before it synced the newest one's name.
+	return d, disk.SyncFolder(path)
+}
+
+// tidy removes unfinished snapshots, and looks for one that is newer than the newest and has lost its name.
+func (d *Dir) tidy(newest name) error {
+	entries, err := os.ReadDir(d.path)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		folder := d.folder(e.Name())
+		if strings.HasSuffix(folder, unfinished) {
+			d.log.Info("removing an unfinished snapshot", "path", folder)
+			if err := os.RemoveAll(folder); err != nil {
+				return err
+			}
+			continue
+		}
+		m, err := readMeta(folder)
+		if err != nil {
+			continue // no snapshot, or an older one, on which nothing rests
+		}
+		// No single damage makes both its id and its end newer.
+		if n, ok := parseName(m.ID); ok && n.term == m.Term && n.index == m.Index && (name{term: n.term, index: n.index}).compare(newest) > 0 {
+			return fmt.Errorf("snapshot %s is the newest, but not in a folder of its name: make it the folder %s, or move it elsewhere if it is another member's",
+				folder, d.folder(m.ID))
+		}
+	}
+	return nil
+}
+
+func (d *Dir) folder(id string) string { return filepath.Join(d.path, id) }
+
+// List returns the newest snapshot, if there is one. It does not read its state.
+func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
+	names, err := d.names()
+	if err != nil || len(names) == 0 {
+		return nil, err
+	}
+	folder := d.folder(names[0].String())
+	m, err := checkedMeta(folder)
+	if err != nil {
+		return nil, fmt.Errorf("snapshot %s: %w", folder, err)
+	}
+	return []*raft.SnapshotMeta{&m.SnapshotMeta}, nil
+}
+
+// Open checks a whole snapshot against its checksum, and opens its state. That stays readable until it is closed, even if the snapshot is removed.
+func (d *Dir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	m, state, err := d.open(id)
+	if err != nil {
+		return nil, nil, fmt.Errorf("snapshot %s: %w", d.folder(id), err)
+	}
+	return &m.SnapshotMeta, state, nil
+}
+
+func (d *Dir) open(id string) (*meta, *State, error) {
+	m, err := checkedMeta(d.folder(id))
+	if err != nil {
+		return nil, nil, err
+	}
+	state, err := d.OpenUnchecked(id)
+	if err != nil {
+		return nil, nil, err
+	}
+	sum := newChecksum()
+	if _, err = io.Copy(sum, io.NewSectionReader(state, 0, m.Size)); err == nil && !bytes.Equal(sum.Sum(nil), m.CRC) {
+		err = damaged("its state.bin does not match its checksum")
+	}
+	if err != nil {
+		state.Close()
+		return nil, nil, err
+	}
+	return m, state, nil
+}
+
+// OpenUnchecked opens the state of a snapshot, for a caller with checksums of its own.
+func (d *Dir) OpenUnchecked(id string) (*State, error) {
+	d.countReader(id, 1) // first, so that remove sees everybody who has the file
+	release := sync.OnceFunc(func() { d.countReader(id, -1) })
+	file, err := os.Open(filepath.Join(d.folder(id), stateName))
+	if err != nil {
+		release()
+		return nil, err
+	}
+	return &State{Reader: file, ReaderAt: file, file: file, release: release}, nil
+}
+
+func (d *Dir) countReader(id string, n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.readers[id] += n; d.readers[id] == 0 {
+		delete(d.readers, id)
+	}
+}
+
+// State is the open state.bin of a snapshot. Reads are not buffered.
+type State struct {
+	io.Reader
+	io.ReaderAt
+	file    *os.File
+	release func()
+}
+
+// Close closes the file. It may be called more than once.
+func (s *State) Close() error {
+	defer s.release()
+	return s.file.Close()
+}

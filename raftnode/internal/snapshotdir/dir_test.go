@@ -1,0 +1,283 @@
+package snapshotdir
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+)
+
+var (
+	quiet   = slog.New(slog.DiscardHandler)
+	members = raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "a:1"}, {Suffrage: raft.Nonvoter, ID: "n2", Address: "b:2#f"}}}
+)
+
+func open(t *testing.T, path string) *Dir {
+	t.Helper()
+	d, err := Open(path, quiet)
+	require.NoError(t, err)
+	t.Cleanup(d.Close)
+	return d
+}
+
+// openBoth opens a new folder with this package and with raft's store.
+func openBoth(t *testing.T) (*Dir, raft.SnapshotStore) {
+	base := t.TempDir()
+	rafts, err := raft.NewFileSnapshotStore(base, Retained, io.Discard)
+	require.NoError(t, err)
+	return open(t, filepath.Join(base, "snapshots")), rafts
+}
+
+func begin(t *testing.T, s raft.SnapshotStore, index uint64) raft.SnapshotSink {
+	t.Helper()
+	_, transport := raft.NewInmemTransport("")
+	sink, err := s.Create(raft.SnapshotVersionMax, index, 3, members, 1, transport)
+	require.NoError(t, err)
+	return sink
+}
+
+func finish(t *testing.T, sink raft.SnapshotSink, state []byte) (id string) {
+	t.Helper()
+	for part := range slices.Chunk(state, 70_001) {
+		n, err := sink.Write(part)
+		require.NoError(t, err)
+		require.Len(t, part, n)
+	}
+	require.NoError(t, sink.Close())
+	return sink.ID()
+}
+
+func take(t *testing.T, s raft.SnapshotStore, index uint64, state []byte) (id string) {
+	t.Helper()
+	return finish(t, begin(t, s, index), state)
+}
+
+// newest reads what a start would.
+func newest(s raft.SnapshotStore) (*raft.SnapshotMeta, []byte, error) {
+	metas, err := s.List()
+	if err != nil {
+		return nil, nil, err
+	}
+	m, r, err := s.Open(metas[0].ID)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer r.Close()
+	m.Peers = nil
+	state, err := io.ReadAll(r)
+	return m, state, err
+}
+
+func requireNewest(t *testing.T, s raft.SnapshotStore, id string, state []byte) {
+	t.Helper()
+	m, got, err := newest(s)
+	require.NoError(t, err)
+	n, _ := parseName(id)
+	require.Equal(t, &raft.SnapshotMeta{Version: 1, ID: id, Index: n.index, Term: 3, Configuration: members, ConfigurationIndex: 1, Size: int64(len(state))}, m)
+	require.True(t, bytes.Equal(state, got), "the state differs")
+}
+
+func folders(t *testing.T, d *Dir) (names []string) {
+	entries, err := os.ReadDir(d.path)
+	require.NoError(t, err)
+	for _, e := range entries {
+		names = append(names, e.Name())
+	}
+	return names
+}
+
+func noise(n int) []byte {
+	b := make([]byte, n)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+}
+
+func TestBothStoresReadWhatEitherWrote(t *testing.T) {
+	d, rafts := openBoth(t)
+	index := uint64(0)
+	for _, size := range []int{0, 1, stepBytes - 1, stepBytes, 2*stepBytes + 1} {
+		for way, begun := range map[string]func() raft.SnapshotSink{
+			"raft's": func() raft.SnapshotSink { return begin(t, rafts, index) },
+			"cached": func() raft.SnapshotSink { return begin(t, d, index) },
+			"direct": func() raft.SnapshotSink {
+				sink := begin(t, d, index).(*Sink)
+				sink.BypassCache()
+				return sink
+			},
+			"direct, but refused": func() raft.SnapshotSink {
+				sink := begin(t, d, index).(*Sink)
+				sink.BypassCache()
+				sink.state.step = sink.state.step[1:1]
+				return sink
+			},
+		} {
+			t.Log(way, size)
+			index++
+			state := noise(size)
+			id := finish(t, begun(), state)
+			requireNewest(t, d, id, state)
+			requireNewest(t, rafts, id, state)
+		}
+	}
+	require.Len(t, folders(t, d), Retained)
+}
+
+// The file is of the first build that wrote a checksum, with a field that a later one might add.
+func TestTheChecksumNeverChanges(t *testing.T) {
+	d := open(t, t.TempDir())
+	require.NoError(t, os.CopyFS(d.path, os.DirFS("testdata")))
+	requireNewest(t, d, "3-7-946684800000", []byte("state\n"))
+}
+
+// A flipped bit is an error that names the snapshot, or changes nothing. In a file of raft's store, it may change the members.
+func TestEachBitOfAMeta(t *testing.T) {
+	for _, checksum := range []bool{true, false} {
+		d, writer := openBoth(t)
+		if checksum {
+			writer = d
+		}
+		take(t, writer, 50, []byte("older"))
+		id := take(t, writer, 70, []byte("newer"))
+		want, _, err := newest(d)
+		require.NoError(t, err)
+		file, err := os.OpenFile(filepath.Join(d.folder(id), metaName), os.O_RDWR, 0)
+		require.NoError(t, err)
+		defer file.Close()
+		sound, err := io.ReadAll(file)
+		require.NoError(t, err)
+		for bit := range 8 * len(sound) {
+			flipped := bytes.Clone(sound)
+			flipped[bit/8] ^= 1 << (bit % 8)
+			_, err := file.WriteAt(flipped, 0)
+			require.NoError(t, err)
+			got, _, err := newest(d)
+			if err != nil {
+				require.ErrorContains(t, err, d.folder(id))
+				continue
+			}
+			if !checksum {
+				got.Configuration, got.ConfigurationIndex = members, 1
+			}
+			require.Equal(t, want, got, "%s", flipped)
+		}
+	}
+}
+
+func TestADamagedStateIsNamed(t *testing.T) {
+	d := open(t, t.TempDir())
+	path := filepath.Join(d.folder(take(t, d, 1, []byte("state"))), stateName)
+	for content, want := range map[string]string{"stale": "does not match its checksum", "stat": "has 4 bytes", "states": "has 6 bytes"} {
+		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
+		_, _, err := newest(d)
+		require.ErrorContains(t, err, filepath.Dir(path)+": its state.bin "+want)
+		require.ErrorContains(t, err, "replace this member")
+	}
+	require.NoError(t, os.Remove(path))
+	_, err := Open(d.path, quiet)
+	require.ErrorContains(t, err, "a file is missing")
+	require.Empty(t, d.readers)
+}
+
+func TestNothingRestsOnAnOlderSnapshot(t *testing.T) {
+	for old, damage := range map[string]string{`"ID"`: `"IE"`, `"ID":"3`: `"ID":"7`, `"Term":3`: `"Term":7`, `{`: `[`} {
+		d, rafts := openBoth(t)
+		path := filepath.Join(d.folder(take(t, rafts, 1, nil)), metaName)
+		second := take(t, rafts, 2, nil)
+		b, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.Contains(t, string(b), old)
+		require.NoError(t, os.WriteFile(path, bytes.Replace(b, []byte(old), []byte(damage), 1), 0o600))
+		d = open(t, d.path)
+		requireNewest(t, d, second, nil)
+		require.Equal(t, []string{second, take(t, d, 3, nil)}, folders(t, d), damage)
+	}
+}
+
+func TestACopyIsLeftAloneButARenamedSnapshotIsMissed(t *testing.T) {
+	d := open(t, t.TempDir())
+	first := take(t, d, 5, nil)
+	require.NoError(t, os.CopyFS(d.folder(first+".bak"), os.DirFS(d.folder(first))))
+	d = open(t, d.path)
+	second, third := take(t, d, 6, nil), take(t, d, 7, nil)
+	require.Equal(t, []string{first + ".bak", second, third}, folders(t, d))
+	for _, wrong := range []string{third + ".bak", "3-1-1", "3-9-1"} {
+		require.NoError(t, os.Rename(d.folder(third), d.folder(wrong)))
+		_, err := Open(d.path, quiet)
+		require.ErrorContains(t, err, d.folder(wrong))
+		require.NoError(t, os.Rename(d.folder(wrong), d.folder(third)))
+	}
+}
+
+func TestTheLaterOfTwoWithOneEndIsTheNewer(t *testing.T) {
+	path := t.TempDir()
+	for i, clock := range []time.Duration{time.Hour, 0, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(clock)
+			d := open(t, path)
+			first, second := begin(t, d, 7), begin(t, d, 7)
+			finish(t, first, nil)
+			state := fmt.Append(nil, i)
+			requireNewest(t, d, finish(t, second, state), state)
+		})
+	}
+}
+
+func TestASnapshotThatFailsLeavesNothing(t *testing.T) {
+	d := open(t, t.TempDir())
+	kept := begin(t, d, 1)
+	finish(t, kept, nil)
+	require.NoError(t, kept.Cancel())
+	require.NoError(t, kept.Close())
+
+	cancelled := begin(t, d, 2)
+	require.NoError(t, cancelled.Cancel())
+	require.ErrorIs(t, cancelled.Close(), errCancelled)
+
+	for _, size := range []int{1, stepBytes} {
+		broken := begin(t, d, 3).(*Sink)
+		broken.state.file.Close()
+		_, err := broken.Write(make([]byte, size))
+		require.Equal(t, size == stepBytes, err != nil)
+		require.ErrorIs(t, broken.Close(), os.ErrClosed)
+		require.ErrorIs(t, broken.Close(), os.ErrClosed)
+	}
+	require.Equal(t, []string{kept.ID()}, folders(t, d))
+}
+
+func TestOnlyRemovedSnapshotsThatNobodyReadsLoseTheirSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, t.TempDir())
+		state := make([]byte, 9<<20)
+		_, reader, err := d.Open(take(t, d, 1, state))
+		require.NoError(t, err)
+		unread, err := os.Open(filepath.Join(d.folder(take(t, d, 2, state)), stateName))
+		require.NoError(t, err)
+		defer unread.Close()
+		kept := []string{take(t, d, 3, state), take(t, d, 4, state)}
+		d.shrinking.Wait()
+
+		require.Equal(t, kept, folders(t, d))
+		for _, id := range kept {
+			_, err := checkedMeta(d.folder(id))
+			require.NoError(t, err)
+		}
+		n, err := io.Copy(io.Discard, reader)
+		require.NoError(t, err)
+		require.EqualValues(t, len(state), n)
+		require.NoError(t, reader.Close())
+		require.Empty(t, d.readers)
+		n, err = io.Copy(io.Discard, unread)
+		require.NoError(t, err)
+		require.Less(t, int(n), len(state))
+	})
+}

@@ -1,0 +1,97 @@
+package snapshotdir
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"hash/crc64"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/internal/mutant"
+)
+
+const metaName, stateName = "meta.json", "state.bin"
+
+// meta is a meta.json. Peers is written empty: raft reads it only in snapshots of version 0.
+type meta struct {
+	raft.SnapshotMeta
+	// CRC is the checksum of state.bin.
+	CRC []byte
+	// Checksum is that of the other fields. raft's store neither writes nor reads it.
+	Checksum string
+}
+
+func newChecksum() hash.Hash64 { return crc64.New(crc64.MakeTable(crc64.ECMA)) }
+
+// checksum is part of the format. It covers values and not their JSON, which would change if raft's types got another field.
+func (m *meta) checksum() string {
+	sum := newChecksum()
+	fmt.Fprintf(sum, "%d %x %d %d %d %d %x\n", m.Version, m.ID, m.Term, m.Index, m.ConfigurationIndex, m.Size, m.CRC)
+	for _, s := range m.Configuration.Servers {
+		fmt.Fprintf(sum, "%d %x %x\n", int(s.Suffrage), string(s.ID), string(s.Address))
+	}
+	return fmt.Sprintf("%016x", sum.Sum64())
+}
+
+// write writes and syncs the meta.json of a folder.
+func (m *meta) write(folder string) error {
+	m.Checksum = m.checksum()
+	file, err := createFile(filepath.Join(folder, metaName))
+	if err != nil {
+		return err
+	}
+	return cmp.Or(json.NewEncoder(file).Encode(m), file.Sync(), file.Close())
+}
+
+func createFile(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+}
+
+// readMeta reads the meta.json of a folder, and checks it against its checksum if it has one.
+func readMeta(folder string) (*meta, error) {
+	m := &meta{}
+	b, err := os.ReadFile(filepath.Join(folder, metaName))
+	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(b, m); err != nil {
+		return nil, damaged("its meta.json cannot be read (%v)", err)
+	}
+	if m.Checksum != "" && m.Checksum != m.checksum() && !mutant.On("snapshot-meta-unchecked") {
+		return nil, damaged("its meta.json does not match its checksum")
+	}
+	return m, nil
+}
+
+// checkedMeta is readMeta, and compares the file with its folder. For one without a checksum that finds all damage but some to the members.
+func checkedMeta(folder string) (*meta, error) {
+	m, err := readMeta(folder)
+	state, statErr := os.Stat(filepath.Join(folder, stateName))
+	if err = cmp.Or(err, statErr); errors.Is(err, os.ErrNotExist) {
+		return nil, damaged("a file is missing (%v)", err)
+	} else if err != nil {
+		return nil, err
+	}
+	n, _ := parseName(filepath.Base(folder))
+	switch {
+	case (m.Term != n.term || m.Index != n.index) && !mutant.On("snapshot-misnamed"):
+		return nil, damaged("its meta.json speaks of term %d and entry %d, unlike its name", m.Term, m.Index)
+	case m.ID != filepath.Base(folder):
+		return nil, damaged("its meta.json gives it another name, %q", m.ID)
+	case m.Size != state.Size():
+		return nil, damaged("its state.bin has %d bytes, and its meta.json speaks of %d", state.Size(), m.Size)
+	case m.Term == 0 || m.Version != raft.SnapshotVersionMax || len(m.Configuration.Servers) == 0 || m.ConfigurationIndex > m.Index:
+		return nil, damaged("its meta.json makes no sense")
+	}
+	return m, nil
+}
+
+// damaged returns the error for files that are not as they were written.
+func damaged(format string, args ...any) error {
+	return fmt.Errorf(format+"; replace this member (trivet cluster remove, then trivet serve --join over an empty folder), or restore a backup if there is no other", args...)
+}

@@ -1,0 +1,54 @@
+package snapshotdir
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+
+	"trivet/raftnode/internal/disk"
+)
+
+// Retained is how many snapshots stay on disk. The member rests on the newest; the one before it may just have been listed, and is for a
+// person to look at.
+const Retained = 2
+
+// removeOld removes all but the Retained newest.
+func (d *Dir) removeOld() error {
+	names, err := d.names()
+	for _, n := range names[min(Retained, len(names)):] {
+		err = errors.Join(err, d.remove(n.String()))
+	}
+	return err
+}
+
+// remove removes a folder. Its space is given back a little at a time (disk.Shrink), unless somebody still reads it, as for a slow follower.
+func (d *Dir) remove(id string) error {
+	state, unopened := disk.OpenToRemove(filepath.Join(d.folder(id), stateName))
+	err := os.RemoveAll(d.folder(id))
+	if unopened == nil && (err != nil || !d.shrink(id, state)) {
+		state.Close()
+	}
+	return err
+}
+
+// shrink begins to shrink the state of a removed snapshot, or returns false. Nobody can begin to read that any more.
+func (d *Dir) shrink(id string, state *os.File) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.closed || d.readers[id] > 0 {
+		return false
+	}
+	d.shrinking.Go(func() { disk.Shrink(state, d.stop) })
+	return true
+}
+
+// Close gives back at once the space that removed snapshots still have. It may be called more than once.
+func (d *Dir) Close() {
+	d.mu.Lock()
+	if !d.closed {
+		d.closed = true
+		close(d.stop)
+	}
+	d.mu.Unlock()
+	d.shrinking.Wait()
+}

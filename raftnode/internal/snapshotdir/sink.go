@@ -1,0 +1,118 @@
+package snapshotdir
+
+import (
+	"errors"
+	"fmt"
+	"hash"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/disk"
+)
+
+// Sink is a snapshot that is being written. One goroutine uses it at a time, and ends it with Close or Cancel.
+type Sink struct {
+	dir   *Dir
+	meta  meta
+	state *stateFile
+	sum   hash.Hash64
+	ended bool
+	err   error // why it has not become a snapshot
+}
+
+var errCancelled = errors.New("the snapshot was cancelled")
+
+// Create begins a snapshot, and returns its *Sink. If it ends at the same entry as the newest, it is the newer of the two, whatever
+// the clock says: a recovery writes the same state with other members.
+func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+	if version != raft.SnapshotVersionMax {
+		return nil, fmt.Errorf("a snapshot of raft's version %d cannot be written", version)
+	}
+	d.mu.Lock()
+	d.millis = max(d.millis+1, uint64(max(0, time.Now().UnixMilli())))
+	id := name{term, index, d.millis}.String()
+	d.mu.Unlock()
+	folder := d.folder(id + unfinished)
+	if err := os.MkdirAll(folder, 0o700); err != nil {
+		return nil, err
+	}
+	file, err := createFile(filepath.Join(folder, stateName))
+	if err != nil {
+		return nil, errors.Join(err, os.Remove(folder))
+	}
+	m := raft.SnapshotMeta{Version: version, ID: id, Index: index, Term: term, Configuration: c, ConfigurationIndex: cIndex}
+	return &Sink{dir: d, meta: meta{SnapshotMeta: m}, state: newStateFile(file), sum: newChecksum()}, nil
+}
+
+// ID returns the name that the snapshot gets.
+func (s *Sink) ID() string { return s.meta.ID }
+
+// BypassCache has the state written past the page cache, where the system allows it. That is cheaper for a snapshot that is not read soon.
+func (s *Sink) BypassCache() { s.state.bypassCache() }
+
+// Write adds to the state. After an error, Close fails too.
+func (s *Sink) Write(p []byte) (int, error) {
+	if s.ended {
+		return 0, os.ErrClosed
+	}
+	if s.err == nil {
+		s.err = s.state.write(p)
+	}
+	if s.err != nil {
+		return 0, s.err
+	}
+	s.meta.Size += int64(len(p))
+	return s.sum.Write(p)
+}
+
+// Close makes the snapshot durable, and removes old ones. Further calls return what the first did.
+func (s *Sink) Close() error {
+	if s.ended {
+		return s.err
+	}
+	if s.err == nil {
+		s.err = s.publish()
+	}
+	if s.err != nil {
+		_ = s.Cancel() // the first error is the one to tell
+		return s.err
+	}
+	s.ended = true
+	if err := s.dir.removeOld(); err != nil {
+		s.dir.log.Warn("an old snapshot was not removed; it is tried again after the next one", "error", err)
+	}
+	return nil
+}
+
+func (s *Sink) publish() error {
+	folder := s.dir.folder(s.ID())
+	if err := s.state.finish(); err != nil {
+		return err
+	}
+	s.meta.CRC = s.sum.Sum(nil)
+	if err := s.meta.write(folder + unfinished); err != nil {
+		return err
+	}
+	if err := disk.SyncFolder(folder + unfinished); err != nil {
+		return err
+	}
+	if err := os.Rename(folder+unfinished, folder); err != nil {
+		return err
+	}
+	return disk.SyncFolder(s.dir.path)
+}
+
+// Cancel removes what was written. After Close or Cancel it does nothing.
+func (s *Sink) Cancel() error {
+	if s.ended {
+		return nil
+	}
+	if s.ended = true; s.err == nil {
+		s.err = errCancelled
+	}
+	s.state.file.Close()
+	return s.dir.remove(s.ID() + unfinished)
+}

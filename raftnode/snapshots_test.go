@@ -1,0 +1,58 @@
+package raftnode
+
+import (
+	"testing"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/memdisk"
+	"trivet/raftnode/internal/snapshotdir"
+)
+
+// TestASnapshotIsBeingWrittenUntilItsSinkEnds: raft ends a sink that has ended already, and may take the leader's beside its own.
+func TestASnapshotIsBeingWrittenUntilItsSinkEnds(t *testing.T) {
+	inner, err := snapshotdir.Open(t.TempDir(), testLog(t))
+	require.NoError(t, err)
+	defer inner.Close()
+	n := &Node{snaps: &snapshotStore{SnapshotStore: inner, taken: func(uint64, uint64) {}}}
+	require.False(t, n.WritesSnapshot())
+	own, err := n.snaps.Create(1, 1, 1, raft.Configuration{}, 0, nil)
+	require.NoError(t, err)
+	require.True(t, n.WritesSnapshot())
+	leaders, err := n.snaps.Create(1, 2, 1, raft.Configuration{}, 0, nil)
+	require.NoError(t, err)
+	require.NoError(t, own.Close())
+	require.NoError(t, own.Close())
+	require.True(t, n.WritesSnapshot())
+	require.NoError(t, leaders.Cancel())
+	require.NoError(t, leaders.Cancel())
+	require.False(t, n.WritesSnapshot())
+	require.Zero(t, n.snaps.writing.Load())
+}
+
+// A deposed leader may still try to send its own snapshot while it restores a newer one.
+func TestOnlyTheNewestSnapshotIsReportedAsUnopened(t *testing.T) {
+	var reported []error
+	s := &snapshotStore{
+		SnapshotStore: unopenable{memdisk.Snapshots{Disk: memdisk.New()}, func() bool { return true }},
+		taken:         func(uint64, uint64) {}, unopened: func(err error) { reported = append(reported, err) },
+	}
+	var ids []string
+	for _, index := range []uint64{3, 9, 5} {
+		sink, err := s.Create(raft.SnapshotVersionMax, index, 1, raft.Configuration{}, 1, nil)
+		require.NoError(t, err)
+		require.NoError(t, sink.Close())
+		ids = append(ids, sink.ID())
+	}
+	for _, id := range ids {
+		reported = nil
+		_, _, err := s.Open(id)
+		require.Error(t, err)
+		if id == ids[1] {
+			require.Equal(t, []error{err}, reported)
+		} else {
+			require.Empty(t, reported)
+		}
+	}
+}
