@@ -61,7 +61,7 @@
 //
 // node.go (the parts of a Node, and how it stops), open.go and storage.go (its start), datadir.go, config.go; leader.go
 // (what happens while this member leads), clock.go, level.go (upgrades), forward.go, apply.go; readindex.go, rounds.go, confirm.go,
-// poll.go; peerhandler.go (what other members may ask, and where it is answered); snapshots.go, snapshotter.go (when one is taken) and pace.go;
+// poll.go; peerhandler.go (what other members may ask, and where it is answered); snapshots.go, snapshotter.go and lull.go (when one is taken) and pace.go;
 // certify.go (certificates for the APIs of replicas); liveness.go and deadleader.go (a leader whose process is dead), handover.go (a leader that is to stop), compare.go
 // (are the states the same?); stats.go and status.go (what is counted and shown), hclog.go.
 //

@@ -145,70 +145,6 @@ func (s *snapshotter) due() (bytes int64, due bool) {
 	return s.bytes, s.bytes >= s.next && !s.stopping
 }
 
-// Writes are heavy in a lullWindow in which heavyLog bytes or more are applied: some 8,000 small puts a second. A lull is lightWindows in a row
-// that are not, or a single one with less than idleLog. A window outlasts an election.
-//
-// One light window says nothing of the callers. While the leader collects the garbage of ten million keys, for two to four seconds, a
-// full load gets a quarter as far or less. All members would take that for a lull at once, and write their snapshots together beside the load.
-const (
-	lullWindow   = 3 * time.Second
-	heavyLog     = 3 << 20
-	idleLog      = heavyLog / 32
-	lightWindows = 4
-	// A window is counted in ticks, not by the clock. Those that a process misses are lost, so it does not take it for a lull that it stood still.
-	lullTick = 10 * time.Millisecond
-)
-
-// waitForLull puts off a snapshot that is due while writes are heavy, or until done is closed. Many small keys make a small file that takes
-// long to write, and by span alone a node under full load would spend a third of its time on that. Under lighter writes it has the
-// time, and a short log is worth more. state returns Stats.Bytes of the store, and free the room on the disk. It reports
-// whether only a lack of room has ended the wait.
-//
-// A snapshot that has waited for a whole span more and found no lull is late, and does not rest: beside a full load that
-// ends it in half the time, and writes are about as slow either way while it lasts.
-func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64) (shortOfRoom bool) {
-	tick := time.NewTicker(lullTick)
-	defer tick.Stop()
-	before, _ := s.due()
-	first := state() // new keys add more to it than to the log, which would never catch up
-	light := 0       // windows in a row
-	for {
-		size := min(first, state())
-		if !s.mayWait(size) {
-			return false
-		}
-		if free() < 2*size { // for the snapshot, and to spare
-			return true
-		}
-		for range lullWindow / lullTick {
-			select {
-			case <-tick.C:
-			case <-done:
-				return false
-			}
-		}
-		now, _ := s.due()
-		if light++; now-before >= heavyLog {
-			light = 0
-		}
-		if light == lightWindows || now-before < idleLog { // also if the state was replaced
-			s.mu.Lock()
-			s.putOff = max(0, s.bytes-s.next)
-			s.mu.Unlock()
-			return false
-		}
-		before = now
-	}
-}
-
-// mayWait says whether the log may grow further: to the size of the state, less the share that was drawn.
-func (s *snapshotter) mayWait(state uint64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	most := float64(state) * float64(s.next) / float64(s.span())
-	return s.patient && float64(s.unsaved+s.bytes) < most
-}
-
 // takeSnapshots runs until the node stops.
 func (n *Node) takeSnapshots() {
 	for {
@@ -218,7 +154,7 @@ func (n *Node) takeSnapshots() {
 			return
 		}
 		woke := time.Now()
-		if _, due := n.snapshots.due(); due && n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes) {
+		if _, due := n.snapshots.due(); due && n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes, n.writesWait) {
 			n.log.Info("the disk has no room to put off a snapshot; if heavy writes are slow, free twice the state's size and a tenth of the disk",
 				"state_bytes", n.stateBytes(), "usable_bytes", n.freeBytes())
 		}
@@ -227,7 +163,7 @@ func (n *Node) takeSnapshots() {
 			continue
 		}
 		if waited := time.Since(woke); waited > (lightWindows+1)*lullWindow {
-			n.log.Info("taking a snapshot that heavy writes have put off", "waited", waited.Round(time.Second), "log_bytes", n.snapshots.behind())
+			n.log.Info("taking a snapshot that heavy writes have put off", "waited", waited.Round(time.Second), "log_bytes", n.snapshots.behind(), "gives_way", !n.snapshots.late())
 		}
 		n.reuseLogFiles()
 		start := time.Now()
