@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -44,8 +45,7 @@ func TestBusyWatchesPauseBetweenAnswers(t *testing.T) {
 		waited, together := news(100, 50)
 		require.Greater(t, waited[0], maxPause/2)
 		require.LessOrEqual(t, waited[99], maxPause)
-		require.Less(t, together, 50, "they have drifted apart")
-		require.Greater(t, together, 5, "and still share writes")
+		require.Equal(t, 100, together)
 
 		behind := &watches[0]
 		turns.soon(behind)
@@ -57,5 +57,51 @@ func TestBusyWatchesPauseBetweenAnswers(t *testing.T) {
 		time.Sleep(2 * maxPause)
 		waited, _ = news(1, 2)
 		require.LessOrEqual(t, waited[0], answerPause, "one busy watch waits next to nothing")
+	})
+}
+
+// Busy watches begin at different times, beside others that have news now and then.
+func TestBusyWatchesShareRoundsAndRestedOnesDoNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const busy, step, length = 100, answerPause, 40 * maxPause
+		turns, watches, random := newTurns(&pace{}), make([]watcher, 2*busy), rand.New(rand.NewPCG(1, 2))
+		deadline, answered := map[*watcher]time.Time{}, map[*watcher]time.Time{}
+		rounds := map[time.Time]int{} // how many busy ones each had, in the second half
+		for at := time.Duration(0); at < length; at += step {
+			time.Sleep(step)
+			synctest.Wait()
+			now := time.Now()
+			for i := range watches {
+				w := &watches[i]
+				if w.id = int64(i); deadline[w].IsZero() && (i < busy && i < int(at/step) || random.IntN(80) == 0) {
+					if deadline[w] = now.Add(maxPause); now.Sub(answered[w]) >= maxPause {
+						deadline[w] = now
+					}
+					turns.wake(w)
+				}
+			}
+			select {
+			case <-turns.woken:
+			case <-turns.timer.C:
+			default:
+				continue
+			}
+			for _, w := range turns.due() {
+				require.Contains(t, deadline, w, "a turn without news")
+				delete(deadline, w)
+				if answered[w] = now; w.id < busy && at >= length/2 {
+					rounds[now]++
+				}
+			}
+			for w, by := range deadline {
+				if !now.Before(by) {
+					t.Fatalf("watch %d still waits at %v", w.id, at)
+				}
+			}
+		}
+		require.Len(t, rounds, int(length/2/maxPause))
+		for _, watches := range rounds {
+			require.Equal(t, busy, watches)
+		}
 	})
 }

@@ -1,14 +1,15 @@
 package etcdapi
 
 import (
-	"container/heap"
-	"math/rand/v2"
 	"sync"
 	"time"
 )
 
 // turns says which watches of a stream are answered when. A watch that has not ended is in one place: the store has its wake, or it
 // is in news, waiting or unpaced. All but wake belongs to the stream's goroutine, which calls due when woken or timer say so.
+//
+// The watches that pause are answered together, in a round. Their events are then in the processor's cache for all of them, and both
+// ends wake up once.
 type turns struct {
 	pace  *pace
 	woken chan struct{} // has room for one
@@ -17,25 +18,19 @@ type turns struct {
 	mu   sync.Mutex
 	news []*watcher
 
-	// waiting has the watches that have news, and pause.
-	waiting byTurn
+	// waiting has the watches that have news, and wait for the next round.
+	waiting []*watcher
+	// round is when the next one is. While no watch waits, it is the earliest time for one.
+	round time.Time
 	// unpaced has those that are due at once.
 	unpaced []*watcher
 }
 
 // turn is what turns knows of a watch.
 type turn struct {
-	// last is when it was last answered, next when it will be.
+	// last is when it was last answered, next when its pause ends.
 	last, next time.Time
 }
-
-const (
-	// Watches whose turns are within this part of a pause are answered together, in one write.
-	togetherPart = 8
-	// A pause is shorter by up to this part, by chance, so that watches that began together drift apart. Otherwise their client
-	// would decode megabytes at a time, and its other calls wait for that.
-	chancePart = 5
-)
 
 func newTurns(p *pace) turns {
 	timer := time.NewTimer(time.Hour)
@@ -70,34 +65,33 @@ func (t *turns) due() (due []*watcher) {
 	news := t.news
 	t.news = nil
 	t.mu.Unlock()
-	for _, w := range news {
-		heap.Push(&t.waiting, w)
-	}
 	due, t.unpaced = t.unpaced, nil
 	now := time.Now()
 	pause := t.pace.pause(now)
-	for until := now.Add(pause / togetherPart); len(t.waiting) > 0 && t.waiting[0].turn.next.Before(until); {
-		w := heap.Pop(&t.waiting).(*watcher)
+	give := func(w *watcher) {
 		t.pace.count(w.turn.last)
-		w.turn = turn{last: now, next: now.Add(pause - rand.N(pause/chancePart))}
+		w.turn = turn{last: now, next: now.Add(pause)}
 		due = append(due, w)
 	}
-	if len(t.waiting) > 0 {
-		t.timer.Reset(t.waiting[0].turn.next.Sub(now))
+	for _, w := range news {
+		if !now.Before(w.turn.next) {
+			give(w)
+			continue
+		}
+		if len(t.waiting) == 0 && !now.Before(t.round) {
+			t.round = w.turn.next
+		}
+		t.waiting = append(t.waiting, w)
+	}
+	switch {
+	case len(t.waiting) == 0:
+	case now.Before(t.round):
+		t.timer.Reset(t.round.Sub(now))
+	default:
+		for _, w := range t.waiting {
+			give(w)
+		}
+		t.waiting, t.round = nil, now.Add(pause)
 	}
 	return due
-}
-
-// byTurn is a heap of watches, the next one first.
-type byTurn []*watcher
-
-func (h byTurn) Len() int           { return len(h) }
-func (h byTurn) Less(i, j int) bool { return h[i].turn.next.Before(h[j].turn.next) }
-func (h byTurn) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *byTurn) Push(w any)        { *h = append(*h, w.(*watcher)) }
-func (h *byTurn) Pop() any {
-	last := len(*h) - 1
-	w := (*h)[last]
-	(*h)[last], *h = nil, (*h)[:last]
-	return w
 }

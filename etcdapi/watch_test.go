@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +19,8 @@ import (
 type steppedStream struct {
 	*watchStream
 	told []string
+	// flushed has the length of told at each flush.
+	flushed []int
 }
 
 func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppedStream {
@@ -48,7 +51,7 @@ func (ws *steppedStream) QueueEncoded(parts [][]byte) error {
 	return ws.Queue(&r)
 }
 
-func (*steppedStream) Flush() {}
+func (ws *steppedStream) Flush() { ws.flushed = append(ws.flushed, len(ws.told)) }
 
 // step does something, and returns the answers.
 func (ws *steppedStream) step(t *testing.T, do func() error) []string {
@@ -83,6 +86,16 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	require.Equal(t, []string{"1: all to 2"}, ws.step(t, ws.report), "a watch that is behind is not told how far it is")
 	require.Equal(t, []string{"0: 1 events to 2", "-1: all to 2"}, ws.step(t, ws.progress))
 	require.Equal(t, []string{"0: all to 2"}, ws.next(t), "it is told in its turn, and nothing is sent twice")
+}
+
+func TestALargeRoundGoesOutInParts(t *testing.T) {
+	t.Parallel()
+	s := serve(t, Config{})
+	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, 7)...)
+	_, err := s.client(nil).Put(soon(t), "k", string(make([]byte, flushBytes/4)))
+	require.NoError(t, err)
+	require.Len(t, ws.next(t), 7)
+	require.Equal(t, []int{3, 6}, ws.flushed)
 }
 
 func TestNoProgressBeforeAWatchBegins(t *testing.T) {

@@ -242,14 +242,10 @@ func (w *watcher) filtered(f *store.Frame) (b []byte) {
 
 // send sends events, in several answers if they are large and the caller can put them together. Nothing may come between those: etcd's client
 // would drop it, or the rest of them.
-func (w *watcher) send(events [][]byte, revision uint64) error {
+func (w *watcher) send(events parts, revision uint64) error {
 	w.stream.sent = max(w.stream.sent, revision)
-	size := 0
-	for _, part := range events {
-		size += len(part)
-	}
 	most := w.stream.srv.cfg.MaxRequestBytes
-	if !w.asked.Fragment || size < most {
+	if !w.asked.Fragment || events.size() < most {
 		return w.sendPart(events, revision, false)
 	}
 	whole := bytes.Join(events, nil)
@@ -281,11 +277,18 @@ func (w *watcher) sendPart(events [][]byte, revision uint64, fragment bool) erro
 	s, room := w.stream, rooms.Get().(*parts)
 	defer room.giveBack()
 	*room = append(append(*room, s.srv.watchHead(make([]byte, 0, watchHeadBytes), w.id, revision, fragment)), events...)
-	return s.queue.QueueEncoded(*room)
+	return s.sendEncoded(*room)
 }
 
 // parts are parts of an answer.
 type parts [][]byte
+
+func (p parts) size() (bytes int) {
+	for _, part := range p {
+		bytes += len(part)
+	}
+	return bytes
+}
 
 // rooms has room for parts, for all watches: a busy one has hundreds in each answer, and one that rests keeps nothing.
 var rooms = sync.Pool{New: func() any { return new(parts) }}
