@@ -9,9 +9,6 @@ import (
 // grpc-go finds the size of its windows by pings: it sends one with the first data after the answer to the last
 // (its bdpEstimator). Over a fast network that is a write and a read more at both ends for nearly each
 // answer to a call. So a ping is answered no sooner than Options.PingPause after the last, unless the windows are too small.
-//
-// A lasting stream does not hurry a ping even then. grpc-go makes its windows twice what came between a ping and its answer, but only if that came
-// faster than ever before. A prompt answer in the middle of a burst sets a record that later ones do not beat, and the windows stay smaller than a burst.
 
 // pings is the state of that. It is guarded by Conn.mu.
 type pings struct {

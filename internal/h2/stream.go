@@ -30,7 +30,6 @@ type Stream struct {
 	id       uint32
 
 	receivedAll, ended bool
-	lasting            bool
 	inflow             inflow
 	// unread is how many bytes of the connection's window the stream has.
 	unread int
@@ -58,9 +57,6 @@ func (s *Stream) Ended() bool { return s.ended }
 
 // Waiting returns since when Data has waited without sending anything; zero if it does not wait.
 func (s *Stream) Waiting() time.Time { return s.waiting }
-
-// SetLasting says that the stream sends again and again, and no single answer that somebody waits for: see ping.go.
-func (s *Stream) SetLasting() { s.lasting = true }
 
 // Start has a worker call the receiver's Serve, and flush after it. It may be called once, while the stream is open.
 func (s *Stream) Start() {
@@ -155,7 +151,7 @@ func (s *Stream) Data(first []byte, rest [][]byte, last bool, deadline time.Time
 // await waits until the stream may be able to send more, or has ended.
 func (s *Stream) await(deadline time.Time) {
 	c := s.conn
-	if !s.lasting && (s.window <= 0 || c.window <= 0) {
+	if s.window <= 0 || c.window <= 0 {
 		c.pings.urgent = true
 		c.releasePing()
 	}

@@ -80,9 +80,6 @@ func (c *conn) Open(hc *h2.Conn, head *h2.Head) {
 	case held > c.srv.options.MaxHeld:
 		s.finish(errManyRequests)
 	default:
-		if desc := s.method.stream; desc != nil && desc.ClientStreams { // as Watch, and unlike RangeStream
-			s.SetLasting()
-		}
 		s.open(&h)
 		c.lookLater(hc)
 	}
