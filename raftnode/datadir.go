@@ -20,7 +20,7 @@ import (
 //	LOCK          held by the process that uses the folder
 //	member.json   which member of which cluster this is (identity)
 //	raft/         term and vote (stable.db), the log (wal/ or log.db)
-//	snapshots/    what raft's file snapshot store keeps
+//	snapshots/    see package snapshotdir
 //
 // Making one is done in steps, each of which a crash may end:
 //

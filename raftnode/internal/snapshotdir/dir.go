@@ -2,6 +2,7 @@ package snapshotdir
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -11,8 +12,6 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/raftnode/internal/disk"
 )
 
 // Dir is a folder of snapshots, and a raft.SnapshotStore. Its methods may be called at the same time. Their errors name the snapshot.
@@ -51,16 +50,16 @@ func Open(path string, log *slog.Logger) (*Dir, error) {
 	if err := d.tidy(newest); err != nil {
 		return nil, err
 	}
-	// Otherwise a folder that takes no snapshots would only show when the log has filled the disk.
-	probe, err := os.MkdirTemp(path, "*"+unfinished)
+	// Otherwise a folder that takes no snapshots would only show when the log has filled the disk. An empty file needs no room on a full one.
+	probe, err := os.CreateTemp(path, "*"+unfinished)
 	if err == nil {
-		err = os.Remove(probe)
+		err = errors.Join(probe.Close(), os.Remove(probe.Name()))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("snapshots cannot be written: %w", err)
 	}
 	// The last process may have ended before it synced the newest one's name.
-	return d, disk.SyncFolder(path)
+	return d, syncFolder(path)
 }
 
 // tidy removes unfinished snapshots, and looks for one that is newer than the newest and has lost its name.
@@ -82,8 +81,9 @@ func (d *Dir) tidy(newest name) error {
 		if err != nil {
 			continue // no snapshot, or an older one, on which nothing rests
 		}
-		// No single damage makes both its id and its end newer.
-		if n, ok := parseName(m.ID); ok && n.term == m.Term && n.index == m.Index && (name{term: n.term, index: n.index}).compare(newest) > 0 {
+		// No single damage makes both its id and its end newer. If it ends where the newest does, it may still have other members.
+		n, ok := parseName(m.ID)
+		if ok && n.term == m.Term && n.index == m.Index && n.compare(newest) > 0 {
 			return fmt.Errorf("snapshot %s is the newest, but not in a folder of its name: make it the folder %s, or move it elsewhere if it is another member's",
 				folder, d.folder(m.ID))
 		}

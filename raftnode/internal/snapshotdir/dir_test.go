@@ -208,7 +208,7 @@ func TestACopyIsLeftAloneButARenamedSnapshotIsMissed(t *testing.T) {
 	first := take(t, d, 5, nil)
 	require.NoError(t, os.CopyFS(d.folder(first+".bak"), os.DirFS(d.folder(first))))
 	d = open(t, d.path)
-	second, third := take(t, d, 6, nil), take(t, d, 7, nil)
+	second, third := take(t, d, 7, nil), take(t, d, 7, nil) // as two recoveries leave them
 	require.Equal(t, []string{first + ".bak", second, third}, folders(t, d))
 	for _, wrong := range []string{third + ".bak", "3-1-1", "3-9-1"} {
 		require.NoError(t, os.Rename(d.folder(third), d.folder(wrong)))
@@ -280,4 +280,38 @@ func TestOnlyRemovedSnapshotsThatNobodyReadsLoseTheirSpace(t *testing.T) {
 		require.NoError(t, err)
 		require.Less(t, int(n), len(state))
 	})
+}
+
+func TestAnAddressThatIsNotUTF8IsNoDamage(t *testing.T) {
+	d := open(t, t.TempDir())
+	sink, err := d.Create(1, 1, 1, raft.Configuration{Servers: []raft.Server{{ID: "n\xff", Address: "\xa0\xe2\x82a:1"}}}, 1, nil)
+	require.NoError(t, err)
+	require.NoError(t, sink.Close())
+	_, _, err = newest(d)
+	require.NoError(t, err)
+}
+
+func TestAllIsSyncedBeforeASnapshotHasItsName(t *testing.T) {
+	defer func(file func(*os.File) error, folder func(string) error) { syncFile, syncFolder = file, folder }(syncFile, syncFolder)
+	d := open(t, t.TempDir())
+	for _, bypass := range []bool{false, true} {
+		sink := begin(t, d, 1).(*Sink)
+		if bypass {
+			possible := setDirect(sink.state.file, true) == nil
+			sink.BypassCache()
+			require.Equal(t, possible, sink.state.direct)
+		}
+		var synced []string
+		syncFolder = func(path string) error {
+			synced = append(synced, fmt.Sprint(filepath.Base(path), " ", slices.Contains(folders(t, d), sink.ID())))
+			return nil
+		}
+		syncFile = func(f *os.File) error { return syncFolder(f.Name()) }
+		want := []string{"state.bin false", "state.bin false", "meta.json false", sink.ID() + ".tmp false", filepath.Base(d.path) + " true"}
+		if sink.state.direct {
+			want = want[1:] // only at the end
+		}
+		finish(t, sink, noise(stepBytes+1))
+		require.Equal(t, want, synced)
+	}
 }

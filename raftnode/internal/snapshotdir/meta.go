@@ -33,10 +33,13 @@ func (m *meta) checksum() string {
 	sum := newChecksum()
 	fmt.Fprintf(sum, "%d %x %d %d %d %d %x\n", m.Version, m.ID, m.Term, m.Index, m.ConfigurationIndex, m.Size, m.CRC)
 	for _, s := range m.Configuration.Servers {
-		fmt.Fprintf(sum, "%d %x %x\n", int(s.Suffrage), string(s.ID), string(s.Address))
+		fmt.Fprintf(sum, "%d %x %x\n", int(s.Suffrage), asInJSON(string(s.ID)), asInJSON(string(s.Address)))
 	}
 	return fmt.Sprintf("%016x", sum.Sum64())
 }
+
+// asInJSON returns a string as it is read back: package json writes U+FFFD for each byte that is not UTF-8.
+func asInJSON(s string) string { return string([]rune(s)) }
 
 // write writes and syncs the meta.json of a folder.
 func (m *meta) write(folder string) error {
@@ -45,7 +48,7 @@ func (m *meta) write(folder string) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(json.NewEncoder(file).Encode(m), file.Sync(), file.Close())
+	return cmp.Or(json.NewEncoder(file).Encode(m), syncFile(file), file.Close())
 }
 
 func createFile(path string) (*os.File, error) {

@@ -23,6 +23,9 @@ type Sink struct {
 	err   error // why it has not become a snapshot
 }
 
+// Tests replace these, to see what is synced when.
+var syncFile, syncFolder = (*os.File).Sync, disk.SyncFolder
+
 var errCancelled = errors.New("the snapshot was cancelled")
 
 // Create begins a snapshot, and returns its *Sink. If it ends at the same entry as the newest, it is the newer of the two, whatever
@@ -96,13 +99,13 @@ func (s *Sink) publish() error {
 	if err := s.meta.write(folder + unfinished); err != nil {
 		return err
 	}
-	if err := disk.SyncFolder(folder + unfinished); err != nil {
+	if err := syncFolder(folder + unfinished); err != nil {
 		return err
 	}
 	if err := os.Rename(folder+unfinished, folder); err != nil {
 		return err
 	}
-	return disk.SyncFolder(s.dir.path)
+	return syncFolder(s.dir.path)
 }
 
 // Cancel removes what was written. After Close or Cancel it does nothing.

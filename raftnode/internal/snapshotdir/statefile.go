@@ -61,7 +61,7 @@ func (f *stateFile) flush() error {
 	if f.step = f.step[:0]; err != nil || f.direct {
 		return err
 	}
-	return f.file.Sync()
+	return syncFile(f.file)
 }
 
 // finish writes the rest, which may have any length, and syncs and closes the file.
