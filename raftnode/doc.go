@@ -68,6 +68,6 @@
 // # Tests
 //
 // The simulations (*_sim_test) run whole clusters in virtual time: faults_sim_test.go (random faults, checked for
-// linearizability) is where to begin. scripts/mutants breaks the program on purpose, in some eighty ways, and names the
+// linearizability) is where to begin. scripts/mutants breaks the program on purpose, in about a hundred ways, and names the
 // test that notices each.
 package raftnode

@@ -99,7 +99,7 @@ func (g *Log) TermOf(index uint64) (uint64, error) {
 	return l.Term, err
 }
 
-// Verify reads every entry from after on and checks it, so that Open refuses a
+// Verify reads every entry and checks it, so that Open refuses a
 // damaged log before raft sees it. It returns the log's first and last index.
 func (g *Log) Verify() (first, last uint64, err error) {
 	if first, err = g.FirstIndex(); err != nil {
