@@ -173,6 +173,16 @@ func TestEachBitOfAMeta(t *testing.T) {
 	}
 }
 
+func TestAMetaThatAnEditorHasSaved(t *testing.T) {
+	d := open(t, t.TempDir())
+	id := take(t, d, 1, nil)
+	path := filepath.Join(d.folder(id), metaName)
+	b, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(path, append([]byte("\ufeff"), bytes.ReplaceAll(b, []byte(","), []byte(",\r\n  "))...), 0o600))
+	requireNewest(t, d, id, nil)
+}
+
 func TestADamagedStateIsNamed(t *testing.T) {
 	d := open(t, t.TempDir())
 	path := filepath.Join(d.folder(take(t, d, 1, []byte("state"))), stateName)
@@ -214,6 +224,7 @@ func TestACopyIsLeftAloneButARenamedSnapshotIsMissed(t *testing.T) {
 		require.NoError(t, os.Rename(d.folder(third), d.folder(wrong)))
 		_, err := Open(d.path, quiet)
 		require.ErrorContains(t, err, d.folder(wrong))
+		require.ErrorContains(t, err, "move it elsewhere")
 		require.NoError(t, os.Rename(d.folder(wrong), d.folder(third)))
 	}
 }

@@ -1,6 +1,7 @@
 package snapshotdir
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
@@ -55,14 +56,14 @@ func createFile(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 }
 
-// readMeta reads the meta.json of a folder, and checks it against its checksum if it has one.
+// readMeta reads the meta.json of a folder, and checks it against its checksum if it has one. An editor may have added a byte order mark.
 func readMeta(folder string) (*meta, error) {
 	m := &meta{}
 	b, err := os.ReadFile(filepath.Join(folder, metaName))
 	if err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(b, m); err != nil {
+	if err := json.Unmarshal(bytes.TrimPrefix(b, []byte("\ufeff")), m); err != nil {
 		return nil, damaged("its meta.json cannot be read (%v)", err)
 	}
 	if m.Checksum != "" && m.Checksum != m.checksum() && !mutant.On("snapshot-meta-unchecked") {
@@ -82,6 +83,8 @@ func checkedMeta(folder string) (*meta, error) {
 	}
 	n, _ := parseName(filepath.Base(folder))
 	switch {
+	case m.Checksum != "" && m.ID != filepath.Base(folder):
+		return nil, fmt.Errorf("it was written as %s: give it that name again, or move it elsewhere if it is a copy", m.ID)
 	case (m.Term != n.term || m.Index != n.index) && !mutant.On("snapshot-misnamed"):
 		return nil, damaged("its meta.json speaks of term %d and entry %d, unlike its name", m.Term, m.Index)
 	case m.ID != filepath.Base(folder):
@@ -96,5 +99,5 @@ func checkedMeta(folder string) (*meta, error) {
 
 // damaged returns the error for files that are not as they were written.
 func damaged(format string, args ...any) error {
-	return fmt.Errorf(format+"; replace this member (trivet cluster remove, then trivet serve --join over an empty folder), or restore a backup if there is no other", args...)
+	return fmt.Errorf(format+"; replace this member (trivet cluster remove, then trivet serve --join over an empty folder); if the others are no majority, recover one of them or restore a backup", args...)
 }
