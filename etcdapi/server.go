@@ -43,6 +43,8 @@ type Node interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 	// FollowClosely keeps stale reads fresher from now on.
 	FollowClosely()
+	// WatchPauses says that a busy watch holds back its events for so long from now.
+	WatchPauses(left time.Duration)
 }
 
 var _ Node = (*raftnode.Node)(nil)

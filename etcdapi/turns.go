@@ -95,3 +95,6 @@ func (t *turns) due() (due []*watcher) {
 	}
 	return due
 }
+
+// untilRound returns for how long the watches that pause get no answer; 0 or less if none does.
+func (t *turns) untilRound() time.Duration { return time.Until(t.round) }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -86,6 +87,26 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	require.Equal(t, []string{"1: all to 2"}, ws.step(t, ws.report), "a watch that is behind is not told how far it is")
 	require.Equal(t, []string{"0: 1 events to 2", "-1: all to 2"}, ws.step(t, ws.progress))
 	require.Equal(t, []string{"0: all to 2"}, ws.next(t), "it is told in its turn, and nothing is sent twice")
+}
+
+// pausedNode notes what it is told of pauses. raftnode's tests show what comes of that.
+type pausedNode struct {
+	Node
+	left []time.Duration
+}
+
+func (n *pausedNode) WatchPauses(left time.Duration) { n.left = append(n.left, left) }
+
+func TestTheNodeIsToldOfPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := &pausedNode{}
+		ws, w := (&Server{node: node}).newWatchStream(t.Context(), nil, nil), &watcher{ended: true} // it has turns, and no answers
+		for _, want := range [][]time.Duration{nil, {answerPause}} {
+			ws.turns.wake(w)
+			require.NoError(t, ws.answerDue())
+			require.Equal(t, want, node.left)
+		}
+	})
 }
 
 func TestALargeRoundGoesOutInParts(t *testing.T) {

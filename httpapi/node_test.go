@@ -40,6 +40,8 @@ type soloNode struct {
 	gone  *trivetpb.Problem // why nothing is proposed any more
 	index uint64
 	clock uint64 // the replicated clock; advance moves it
+	// paused is what WatchPauses was last told.
+	paused time.Duration
 
 	// What a test wants to go otherwise; set before the server starts.
 	onPropose  func(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error)
@@ -512,4 +514,10 @@ func (n quickNode) Propose(context.Context, []*trivetpb.Command) ([]*trivetpb.Re
 
 func (n quickNode) AwaitRead(_ context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
 	return raftnode.Proof{Consistency: o.Consistency}, nil
+}
+
+func (n *soloNode) WatchPauses(left time.Duration) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.paused = left
 }

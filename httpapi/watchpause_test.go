@@ -142,6 +142,20 @@ func TestWatchesOfOneRangePause(t *testing.T) {
 	})
 }
 
+func TestTheNodeIsToldOfPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newSoloNode()
+		openRecorded(t, node, 8, "")
+		time.Sleep(pauseMost)
+		for _, want := range []time.Duration{0, 7 * pauseEach} {
+			node.put(t, "k", "v")
+			synctest.Wait()
+			require.Equal(t, want, node.paused)
+			time.Sleep(pauseEach)
+		}
+	})
+}
+
 // Who watches alone is told of each change at once, however many there are.
 func TestWatchAloneNeverWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

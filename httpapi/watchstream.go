@@ -231,6 +231,9 @@ func (ws *watchStream) wait(drained bool) (ended bool, p *trivetpb.Problem) {
 			if !drained || rest <= 0 {
 				return false, nil
 			}
+			if node, ok := ws.c.srv.node.(pauseNode); ok {
+				node.WatchPauses(rest)
+			}
 			ready, rested = nil, time.After(rest)
 		}
 	}
@@ -251,6 +254,11 @@ const (
 	pauseEach = 250 * time.Microsecond
 	pauseMost = 16 * time.Millisecond
 )
+
+// pauseNode is a Node that has less to do if it knows of pauses.
+type pauseNode interface{ WatchPauses(left time.Duration) }
+
+var _ pauseNode = (*raftnode.Node)(nil)
 
 // pause returns how long the watch must wait before its next write, 0 or less if it can write now.
 func (ws *watchStream) pause() time.Duration {

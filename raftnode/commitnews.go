@@ -14,6 +14,9 @@ import (
 // somebody waits for news, the follower asks the leader, as a read does (commits.learn).
 //
 // A stale read waits for nobody, so it cannot ask. A node that follows closely asks for it beforehand.
+//
+// While many watches pause between their answers, a question after each entry would bring them nothing sooner. The node then asks
+// for its watches as it does for stale reads: when entries have stopped coming.
 
 const (
 	// newsPause is how long raft has to bring the news by itself if somebody waits for it. While it does
@@ -30,8 +33,11 @@ type commitNews struct {
 	wanted chan struct{} // has room for one
 	// waiting counts those that wait for a revision.
 	waiting atomic.Int64
+	// paused is when the watches' pause ends, as a time.Duration since epoch.
+	paused atomic.Int64
+	epoch  time.Time
 
-	// If closely is set, quiet expires quietPause after the entry with the index synced was synced.
+	// If closely is set or anybody watches, quiet expires quietPause after the entry with the index synced was synced.
 	closely atomic.Bool
 	synced  atomic.Uint64
 	quiet   *time.Timer
@@ -40,16 +46,25 @@ type commitNews struct {
 func newCommitNews() *commitNews {
 	quiet := time.NewTimer(time.Hour)
 	quiet.Stop()
-	return &commitNews{wanted: make(chan struct{}, 1), quiet: quiet}
+	return &commitNews{wanted: make(chan struct{}, 1), epoch: time.Now(), quiet: quiet}
 }
 
 // FollowClosely keeps Stale reads fresher, until the node stops. Without it, a follower on which nobody waits or watches applies the last
 // write before a pause up to 100 ms late. With it, the follower asks the leader after 5 ms, and every 5 ms until the write is committed.
 func (n *Node) FollowClosely() { n.news.closely.Store(true) }
 
+// WatchPauses says that a busy watch holds back its events for so long from now. If that is 5 ms or more, a follower meanwhile
+// asks the leader for commits only after 5 ms without an entry, and not 1 ms after each. Its other watches may be later
+// by the difference. Reads are not affected.
+func (n *Node) WatchPauses(left time.Duration) {
+	if left >= quietPause {
+		n.news.paused.Store(int64(time.Since(n.news.epoch) + left))
+	}
+}
+
 // newsWanted says whether anybody waits for changes of the state here.
 func (n *Node) newsWanted() bool {
-	return n.news.waiting.Load() > 0 || n.store.Watchers() > 0
+	return n.news.waiting.Load() > 0 || n.store.Watchers() > 0 && time.Since(n.news.epoch) >= time.Duration(n.news.paused.Load())
 }
 
 // storedNews notes that entries were stored which are not committed yet, for all that is known.
@@ -65,7 +80,7 @@ func (n *Node) storedNews() {
 
 // syncedNews notes that the entries up to an index are synced.
 func (n *Node) syncedNews(last uint64) {
-	if n.news.closely.Load() && !mutant.On("no-quiet-news") {
+	if (n.news.closely.Load() || n.store.Watchers() > 0) && !mutant.On("no-quiet-news") {
 		n.news.synced.Store(last)
 		n.news.quiet.Reset(quietPause)
 	}

@@ -51,6 +51,33 @@ func TestSimBusyFollowersAskForNoNews(t *testing.T) {
 	}
 }
 
+// While watches pause, their follower asks only after the last of many writes. Whoever waits for a revision is served as always.
+func TestSimPausingWatchesAskForNoNews(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		leader, f := s.leader(), s.followers()[:1]
+		w, err := f[0].store.Watch(nil, 0)
+		require.NoError(t, err)
+		defer w.Close()
+		const writes = 20
+		asks := func(pause time.Duration) int {
+			time.Sleep(time.Second) // virtual: idle
+			asked := asksOf(f)
+			for i := range writes {
+				time.Sleep(quietPause / 2) // virtual
+				f[0].WatchPauses(pause)
+				require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
+			}
+			time.Sleep(quietPause + 2*time.Millisecond) // virtual
+			require.Equal(t, leader.store.Revision(), f[0].store.Revision())
+			return int(asksOf(f) - asked)
+		}
+		require.Equal(t, 1, asks(3*quietPause))
+		require.Equal(t, writes, asks(quietPause-1), "that pause is over, and these are too short")
+		f[0].news.waiting.Add(1)
+		require.Equal(t, writes, asks(3*quietPause))
+	})
+}
+
 // If the leader's disk is slow, the first questions come before the commit.
 func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
