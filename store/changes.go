@@ -12,6 +12,9 @@ import (
 // would stop the writer for a tenth of a second.
 type changeList struct {
 	blocks []*changeBlock
+	// starts has where each block begins, also after that change was popped. They lie together, so that a search stays in the
+	// processor's cache. Only the writer reads them.
+	starts []blockStart
 	// first is the index of the first change in blocks[0]; n is the number of changes.
 	first, n int
 }
@@ -19,7 +22,7 @@ type changeList struct {
 // With the word that the allocator puts before memory with pointers, a block and each of its
 // arrays of versions just fit into 1 KiB, a size class of the allocator. Blocks are this small
 // because each write of an entry may have to list the versions of another one.
-const changeBlockLen = 123
+const changeBlockLen = 125
 
 // changeBlock has a third of its size while all of its changes have made new keys that nobody has written since, as after an import.
 type changeBlock struct {
@@ -30,7 +33,10 @@ type changeBlock struct {
 	// previous has v.Prev of each change. The garbage collector does not see that pointer, so this
 	// one keeps the version alive; nobody reads it. It is nil while all changes have made new keys.
 	previous *blockVersions
-	// mod and sub are those of the change at index 0, also after that was popped. Only the writer reads them.
+}
+
+// blockStart has Mod and Sub of a block's change at index 0.
+type blockStart struct {
 	mod uint64
 	sub uint32
 }
@@ -76,7 +82,7 @@ func (l *changeList) push(c *keyindex.Chain, v *keyindex.Version) {
 		l.willReplace(prev)
 	}
 	if l.first+l.n == len(l.blocks)*changeBlockLen {
-		l.blocks = append(l.blocks, new(changeBlock))
+		l.blocks, l.starts = append(l.blocks, new(changeBlock)), append(l.starts, blockStart{})
 	}
 	c.Head.Store(v)
 	l.n++
@@ -85,7 +91,7 @@ func (l *changeList) push(c *keyindex.Chain, v *keyindex.Version) {
 
 // willReplace makes sure that the change of a version, if that is in the list, no longer finds it as the head of its chain.
 func (l *changeList) willReplace(head *keyindex.Version) {
-	used := l.blocks[:(l.first+l.n+changeBlockLen-1)/changeBlockLen]
+	used := l.starts[:(l.first+l.n+changeBlockLen-1)/changeBlockLen]
 	if len(used) == 0 || head.Mod < used[0].mod {
 		return
 	}
@@ -94,7 +100,7 @@ func (l *changeList) willReplace(head *keyindex.Version) {
 		return b.mod > head.Mod || b.mod == head.Mod && b.sub > head.Sub
 	})
 	if next > 0 {
-		used[next-1].listVersions()
+		l.blocks[next-1].listVersions()
 	}
 }
 
@@ -103,7 +109,7 @@ func (l *changeList) willReplace(head *keyindex.Version) {
 func (l *changeList) set(i int, c change, prev *keyindex.Version) {
 	b, at := l.place(i)
 	if at == 0 {
-		b.mod, b.sub = c.v.Mod, c.v.Sub
+		l.starts[(l.first+i)/changeBlockLen] = blockStart{c.v.Mod, c.v.Sub}
 	}
 	b.chains[at] = c.chain
 	if b.versions.Load() != nil || prev != nil || c.v != c.chain.Newest() {
@@ -131,7 +137,8 @@ func (l *changeList) clear(i int) {
 
 // newChangeList returns a list of n changes, which must still be set.
 func newChangeList(n int) changeList {
-	l := changeList{n: n, blocks: make([]*changeBlock, (n+changeBlockLen-1)/changeBlockLen)}
+	blocks := (n + changeBlockLen - 1) / changeBlockLen
+	l := changeList{n: n, blocks: make([]*changeBlock, blocks), starts: make([]blockStart, blocks)}
 	for i := range l.blocks {
 		l.blocks[i] = new(changeBlock)
 	}
@@ -145,7 +152,7 @@ func (l *changeList) pop() {
 	l.n--
 	if l.first == changeBlockLen {
 		l.blocks[0] = nil // the array would keep the block alive
-		l.blocks, l.first = l.blocks[1:], 0
+		l.blocks, l.starts, l.first = l.blocks[1:], l.starts[1:], 0
 	}
 }
 
@@ -156,7 +163,7 @@ func (l *changeList) truncate(n int) {
 	}
 }
 
-// after returns the changes after the revision. The result does not change if later changes are
+// after returns the changes after the revision, only to be read. The result does not change if later changes are
 // pushed to l, or earlier ones popped from it, and may be read meanwhile: of the memory that it reads, only
 // the heads of chains and the blocks' pointers to their versions are written to, which are atomic.
 func (l *changeList) after(revision uint64) changeList {
