@@ -22,10 +22,12 @@ type steppedStream struct {
 	told []string
 	// flushed has the length of told at each flush.
 	flushed []int
+	// events has all that each watch has got.
+	events map[int64][]string
 }
 
 func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppedStream {
-	ws := &steppedStream{}
+	ws := &steppedStream{events: map[int64][]string{}}
 	ws.watchStream = s.api.newWatchStream(t.Context(), nil, ws)
 	t.Cleanup(ws.close)
 	for _, r := range watches {
@@ -37,6 +39,7 @@ func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppe
 func (ws *steppedStream) Queue(m any) error {
 	switch r := m.(*pb.WatchResponse); {
 	case len(r.Events) > 0:
+		ws.noteEvents(r)
 		ws.told = append(ws.told, fmt.Sprintf("%d: %d events to %d", r.WatchId, len(r.Events), r.Header.Revision))
 	case !r.Created && !r.Canceled:
 		ws.told = append(ws.told, fmt.Sprintf("%d: all to %d", r.WatchId, r.Header.Revision))

@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"bytes"
-	"math"
 	"sync"
 	"time"
 
@@ -108,9 +107,6 @@ func (w *watcher) report() error {
 // would go on from here after a failure, and get events that it did not ask for.
 func (w *watcher) beginsAfter(revision uint64) bool { return w.from > revision+1 }
 
-// answer sends the next answer if there is one, and reports whether more is due. An error is the stream's.
-func (w *watcher) answer() (more bool, err error) { return w.answerThrough(math.MaxUint64) }
-
 // sendThrough sends what the watch has up to a revision and reports whether that is everything.
 func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 	if w.ended {
@@ -119,14 +115,26 @@ func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 	if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
 		return true, w.fail(p)
 	}
-	for more := true; more && err == nil; {
-		more, err = w.answerThrough(revision)
+	for more := true; more && err == nil && !w.ended; {
+		more, err = w.answer(revision, nil)
 	}
 	return w.ended || w.store.Through() >= revision && !w.beginsAfter(revision), err
 }
 
-// answerThrough is answer with the events up to a revision.
-func (w *watcher) answerThrough(revision uint64) (more bool, err error) {
+// isLike reports that the other's next answer has the same events. Neither must have ended.
+func (w *watcher) isLike(other *watcher) bool {
+	return w.follows() && other.follows() && w.store.Abreast(other.store) && w.held == other.held &&
+		w.asked.PrevKv == other.asked.PrevKv && w.noPut == other.noPut && w.noDel == other.noDel
+}
+
+// follows reports that the watch is past its beginning: it gets the frames as the store has them.
+func (w *watcher) follows() bool {
+	return w.problem == nil && w.compacted == 0 && w.from <= w.store.Through()
+}
+
+// answer sends the next answer with events up to a revision, if there is one, and reports whether more is due. It does the same for
+// the watches that are like this one. An error is the stream's.
+func (w *watcher) answer(revision uint64, alike []*watcher) (more bool, err error) {
 	if w.problem != nil {
 		return false, w.fail(w.problem)
 	}
@@ -140,16 +148,33 @@ func (w *watcher) answerThrough(revision uint64) (more bool, err error) {
 	} else {
 		last, more, failed = w.take(revision, room)
 	}
-	if len(*room) > 0 {
-		if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
-			return false, w.fail(p)
-		}
-		err = w.send(*room, last)
+	events := *room
+	if len(alike) > 0 && len(events) > 1 { // at most togetherBytes, which are faster to copy in one piece
+		events = parts{bytes.Join(events, nil)}
 	}
-	if err == nil && failed != nil {
-		return false, w.fail(w.stream.srv.gate.Problem(failed, false))
+	for _, other := range alike {
+		other.store.SkipTo(w.store)
+		other.held = w.held
+	}
+	err = w.deliver(events, last, failed)
+	for i := 0; i < len(alike) && err == nil; i++ {
+		err = alike[i].deliver(events, last, failed)
 	}
 	return more, err
+}
+
+// deliver sends what take has returned, if the caller may still see it. It may end the watch.
+func (w *watcher) deliver(events parts, last uint64, failed error) (err error) {
+	if len(events) > 0 {
+		if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
+			return w.fail(p)
+		}
+		err = w.send(events, last)
+	}
+	if err == nil && failed != nil {
+		return w.fail(w.stream.srv.gate.Problem(failed, false))
+	}
+	return err
 }
 
 // fail ends the watch, and says why.

@@ -123,10 +123,27 @@ func (w *Watcher) Next() (*Frame, error) {
 	}
 }
 
+// Abreast reports that Next would return the same frames for both watchers. It is false while one of them reads the history. The
+// calling goroutine uses both.
+func (w *Watcher) Abreast(other *Watcher) bool {
+	return w.linked() && other.linked() && w.at == other.at && w.through == other.through
+}
+
+// SkipTo leaves out the frames that another watcher has returned since the two were Abreast. The calling goroutine uses both.
+func (w *Watcher) SkipTo(other *Watcher) {
+	w.at, w.through, w.err = other.at, other.through, other.err
+	if !other.linked() { // it has fallen behind meanwhile
+		w.at, w.seen = nil, w.through
+	}
+}
+
+// linked reports whether the next frame comes from the group's chain, and not from the history.
+func (w *Watcher) linked() bool { return w.at != nil && len(w.backlog) == 0 }
+
 // Idle reports whether everything was returned, so that Next would return nil. Through is then the
 // store's present revision. It takes no lock.
 func (w *Watcher) Idle() bool {
-	if w.at == nil || len(w.backlog) > 0 {
+	if !w.linked() {
 		return false
 	}
 	revision := w.store.revision.Load() // before the frame, as in Next

@@ -243,6 +243,40 @@ func TestWatchThatFallsBehind(t *testing.T) {
 	require.Equal(t, []string{"46 other=(12 2) before (12 1)"}, drain(t, other), "nothing of what was compacted concerned it")
 }
 
+// A watcher goes on where another one is, whether that one has kept up, reads the history, or has failed.
+func TestAWatcherSkipsWhatAnotherHasReturned(t *testing.T) {
+	const kept = 8
+	for writes := 1; writes <= kept+1; writes++ {
+		for taken := 1; taken <= writes; taken++ {
+			s := New()
+			s.watches.ring.mostFrames, s.watches.readChanges = 2, 5
+			keepRevisions(t, s, kept)
+			first, second := mustWatch(t, s, nil, 0), mustWatch(t, s, nil, 0)
+			require.False(t, first.Abreast(mustWatch(t, s, keyAlone("a"), 0)))
+			for i := range writes {
+				mustApply(t, s, putText("a", fmt.Sprint(i)))
+			}
+			require.True(t, first.Abreast(second))
+			var failed error
+			for range taken {
+				_, failed = first.Next()
+			}
+			require.False(t, first.Abreast(second))
+			second.SkipTo(first)
+			if writes > kept {
+				_, err := second.Next()
+				require.Equal(t, trivetpb.Code_COMPACTED, problemOf(t, err).Code)
+				continue
+			}
+			require.NoError(t, failed)
+			rest := drain(t, second)
+			require.Len(t, rest, writes-taken)
+			require.Equal(t, drain(t, first), rest)
+			require.True(t, first.Abreast(second))
+		}
+	}
+}
+
 // The frames and encodings for one range are made once, and not kept for long.
 func TestWatchersOfOneRangeShareFrames(t *testing.T) {
 	s := New()
