@@ -108,7 +108,7 @@ func (s *Sink) publish() error {
 	return syncFolder(s.dir.path)
 }
 
-// Cancel removes what was written. After Close or Cancel it does nothing.
+// Cancel removes what was written, and gives its space back at once: the disk may be full. After Close or Cancel it does nothing.
 func (s *Sink) Cancel() error {
 	if s.ended {
 		return nil
@@ -117,5 +117,5 @@ func (s *Sink) Cancel() error {
 		s.err = errCancelled
 	}
 	s.state.file.Close()
-	return s.dir.remove(s.ID() + unfinished)
+	return os.RemoveAll(s.dir.folder(s.ID() + unfinished))
 }
