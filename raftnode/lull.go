@@ -24,7 +24,7 @@ const (
 // time, and a short log is worth more. state returns Stats.Bytes of the store, and free the room on the disk. It reports
 // whether only a lack of room has ended the wait.
 //
-// A snapshot that has waited for a whole span more and found no lull is late, and does not rest: beside a full load that
+// A snapshot that has waited for SnapshotBytes more and found no lull is late, and does not rest: beside a full load that
 // ends it in half the time, and writes are about as slow either way while it lasts.
 func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64, writesWait func() bool) (shortOfRoom bool) {
 	tick := time.NewTicker(lullTick)
@@ -37,7 +37,7 @@ func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint6
 		if !s.mayWait(size) {
 			return false
 		}
-		if free() < 2*size { // for the snapshot, and to spare
+		if !hasRoom(size, free()) {
 			return true
 		}
 		if !s.awaitWindow(tick.C, done, before, writesWait) {

@@ -114,13 +114,21 @@ func (s *snapshotter) behind() int64 {
 	return s.unsaved + s.bytes
 }
 
-// late says, while a snapshot is taken, that there is no time to give way: what has
-// been applied since it was due, but for the wait for a lull that came, would be enough for another. Or the node waits for it to stop.
+// late says, while a snapshot is taken, that there is no time to give way: the log has grown by the limit
+// beyond the span, not counting the wait for a lull that came. Or the node waits for it to stop.
 func (s *snapshotter) late() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.stopping || s.bytes-s.putOff >= 2*s.span()
+	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
+
+// hasty says that the snapshot that begins now is to save time rather than space: writes have made it late, and the disk has room.
+func (s *snapshotter) hasty(state, free uint64) bool {
+	return s.late() && !s.isLast() && hasRoom(state, free)
+}
+
+// hasRoom says that so many free bytes are enough for the snapshot of a state, and to spare.
+func hasRoom(state, free uint64) bool { return free >= 2*state }
 
 // last says whether a node that stops is to take a snapshot first.
 func (s *snapshotter) last(stateBytes uint64) bool {

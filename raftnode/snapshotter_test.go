@@ -32,7 +32,7 @@ func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
 		require.LessOrEqual(t, before, most)
 		require.GreaterOrEqual(t, before, 3*most/4)
 		require.False(t, s.late(), "while the next is written there is time")
-		s.applied(int(most + most/4))
+		s.applied(int(limit + most/4))
 		require.True(t, s.late())
 	}
 	s.restored(large)
@@ -265,4 +265,16 @@ func TestSimWritesWaitForASlowDiskOrALeader(t *testing.T) {
 		time.Sleep(lullWindow)
 		require.True(s.t, alone.writesWait())
 	})
+}
+
+func TestOnlyALateSnapshotWithRoomIsHasty(t *testing.T) {
+	const limit, state = 1 << 20, 1 << 24
+	s := newSnapshotter(limit)
+	s.applied(limit)
+	require.False(t, s.hasty(state, 2*state))
+	s.applied(limit)
+	require.True(t, s.hasty(state, 2*state))
+	require.False(t, s.hasty(state, 2*state-1))
+	require.True(t, s.last(state))
+	require.False(t, s.hasty(state, 2*state), "the last one before a stop")
 }

@@ -47,17 +47,23 @@ type piece struct {
 // WriteSnapshotAfter is WriteSnapshot, and copies what has not changed from file, for which an earlier call has returned last. Either may be nil.
 // What cannot be read from file, or is not as it was written, is encoded anew.
 func (v *View) WriteSnapshotAfter(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
-	return v.writePieces(w, last, file, pieceBytes)
+	return v.writePieces(w, last, file, pieceBytes, thorough)
 }
 
-func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, most int) (*SnapshotLayout, error) {
+// WriteSnapshotInHaste is WriteSnapshotAfter, and does not compress binary values where that would save less than half. So the file may be
+// about twice as large, and so may the later ones that copy from it.
+func (v *View) WriteSnapshotInHaste(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
+	return v.writePieces(w, last, file, pieceBytes, hasty)
+}
+
+func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, most int, e effort) (*SnapshotLayout, error) {
 	p := &pieceWriter{view: v, most: most, layout: &SnapshotLayout{state: weak.Make(v.state), revision: v.stats.Revision}}
 	if last == nil || file == nil || last.state != p.layout.state || last.revision > p.layout.revision {
 		last = &SnapshotLayout{}
 	}
 	err := v.writeFile(w, func(enc *zstd.Encoder, to io.Writer) error {
 		p.file = frameWriter{w: to, offset: int64(snapshotPreludeBytes), sum: xxhash.New()}
-		p.coder = newPieceCoder(enc, &p.file)
+		p.coder = newPieceCoder(enc, &p.file, e)
 		p.out.w = p.coder
 		return v.writeAround(&p.out, func() { p.writeVersions(last, file) })
 	})

@@ -40,7 +40,7 @@ func (x *series) next() float64 {
 	require.NoError(x.t, err)
 	defer v.Close()
 	var file bytes.Buffer
-	x.layout, err = v.writePieces(&file, x.layout, bytes.NewReader(x.file), 500)
+	x.layout, err = v.writePieces(&file, x.layout, bytes.NewReader(x.file), 500, thorough)
 	require.NoError(x.t, err)
 	x.file = file.Bytes()
 	restored := New()
@@ -86,7 +86,7 @@ func TestASnapshotCopiesNothingThatIsWrong(t *testing.T) {
 		do(t, x.s, putOp(pieceKey(key), "w"))
 	}
 	x.next()
-	layout, err := older.writePieces(io.Discard, x.layout, bytes.NewReader(x.file), 500)
+	layout, err := older.writePieces(io.Discard, x.layout, bytes.NewReader(x.file), 500, thorough)
 	require.NoError(t, err)
 	require.Zero(t, layout.CopiedBytes, "from a later snapshot")
 
@@ -123,7 +123,7 @@ func (x *series) requireFailuresReported() {
 	t := x.t
 	for after := 0; ; after++ {
 		w := &failsOnce{after}
-		_, err := view(t, x.s, 0).writePieces(w, x.layout, bytes.NewReader(x.file), 500)
+		_, err := view(t, x.s, 0).writePieces(w, x.layout, bytes.NewReader(x.file), 500, thorough)
 		if w.after >= 0 {
 			require.NoError(t, err)
 			return

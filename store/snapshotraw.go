@@ -14,18 +14,31 @@ import (
 // A raw piece may be copied for as long as the process lives, so two things must say that it would not shrink. The pieces right before it did
 // not: that tells noise from copies of noise. And a sample of each of its blocks looks random: that finds text which follows noise.
 
-const (
+// effort says what is worth compressing.
+type effort struct {
 	// A piece has hardly shrunk if compression saved less than one part in worthPart.
-	worthPart = 6
+	worthPart int64
+	// A sample looks random with randomBits of entropy in a byte. ASCII text has up to 6.
+	randomBits int
+}
+
+var (
+	thorough = effort{worthPart: 6, randomBits: 7}
+	// hasty also leaves short random values as they are, of whose records only the keys shrink.
+	hasty = effort{worthPart: 2, randomBits: 6}
+)
+
+const (
 	// maxRawRun is the most pieces in a row that are not tried.
 	maxRawRun = 15
-	// A sample is sampleSpans spans of spanBytes. It looks random with randomBits of entropy in a byte; text has up to 6.
-	sampleSpans, spanBytes, randomBits = 128, 16, 7
+	// A sample is sampleSpans spans of spanBytes.
+	sampleSpans, spanBytes = 128, 16
 )
 
 // pieceCoder writes the frames of pieces to a file, compressed or raw. Runs of raw pieces are 1, 3, 7 and then maxRawRun long, each after one more
 // piece that was tried and hardly shrank.
 type pieceCoder struct {
+	effort
 	file *frameWriter
 	enc  *zstd.Encoder
 	raw  rawFrames
@@ -35,9 +48,9 @@ type pieceCoder struct {
 	left, nextRun int
 }
 
-func newPieceCoder(enc *zstd.Encoder, file *frameWriter) *pieceCoder {
+func newPieceCoder(enc *zstd.Encoder, file *frameWriter, e effort) *pieceCoder {
 	enc.Reset(file)
-	return &pieceCoder{file: file, enc: enc, raw: rawFrames{w: file}}
+	return &pieceCoder{effort: e, file: file, enc: enc, raw: rawFrames{w: file}}
 }
 
 // begin begins a piece of versions. What is written without it is compressed.
@@ -49,7 +62,7 @@ func (c *pieceCoder) begin() {
 
 // Write adds records to the piece. From the first that do not look random on, it is compressed.
 func (c *pieceCoder) Write(records []byte) (int, error) {
-	if c.isRaw && !looksRandom(records) {
+	if c.isRaw && !c.looksRandom(records) {
 		c.isRaw = false
 		if err := c.raw.Close(); err != nil {
 			return 0, err
@@ -69,7 +82,7 @@ func (c *pieceCoder) end(bytes int64) error {
 	}
 	err := c.enc.Close()
 	c.enc.Reset(c.file)
-	if bytes-c.file.size >= bytes/worthPart {
+	if bytes-c.file.size >= bytes/c.worthPart {
 		c.forget()
 	} else {
 		c.left, c.nextRun = c.nextRun, min(2*c.nextRun+1, maxRawRun)
@@ -81,7 +94,7 @@ func (c *pieceCoder) end(bytes int64) error {
 func (c *pieceCoder) forget() { c.left, c.nextRun = 0, 0 }
 
 // looksRandom reports whether all values of a byte are about as frequent in a sample.
-func looksRandom(b []byte) bool {
+func (e effort) looksRandom(b []byte) bool {
 	if len(b) > sampleSpans*spanBytes {
 		sample := make([]byte, 0, sampleSpans*spanBytes)
 		for i := range sampleSpans {
@@ -90,7 +103,7 @@ func looksRandom(b []byte) bool {
 		}
 		b = sample
 	}
-	return compress.ShannonEntropyBits(b) >= randomBits*len(b)
+	return compress.ShannonEntropyBits(b) >= e.randomBits*len(b)
 }
 
 // rawBlockBytes is the most that a block of zstd may have.

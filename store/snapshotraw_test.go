@@ -93,7 +93,7 @@ func TestSnapshotsBesideNoiseStayNearTheirCompressedSize(t *testing.T) {
 				var file bytes.Buffer
 				var err error
 				v := view(t, s, 0)
-				layout, err = v.writePieces(&file, layout, bytes.NewReader(last.Bytes()), 256<<10)
+				layout, err = v.writePieces(&file, layout, bytes.NewReader(last.Bytes()), 256<<10, thorough)
 				require.NoError(t, err)
 				require.Contains(t, file.String(), rawFrameHeader)
 				require.NoError(t, New().Restore(bytes.NewReader(file.Bytes())))
@@ -110,6 +110,33 @@ func TestSnapshotsBesideNoiseStayNearTheirCompressedSize(t *testing.T) {
 	}
 }
 
+func TestHasteLeavesRawOnlyWhatShrinksByLessThanHalf(t *testing.T) {
+	source := rand.NewChaCha8([32]byte{})
+	same := noise(source, 64)
+	for name, value := range map[string]func() string{
+		"noise":           func() string { return noise(source, 64) },
+		"copies of noise": func() string { return same },
+		"text":            func() string { return fmt.Sprintf(`{"id":"%x","state":"running"}`, noise(source, 16)) },
+	} {
+		s := New()
+		for i := range 5000 {
+			do(t, s, putOp(fmt.Sprintf("%032d", i), value()))
+		}
+		size := func(e effort) int {
+			var file bytes.Buffer
+			_, err := view(t, s, 0).writePieces(&file, nil, nil, 16<<10, e)
+			require.NoError(t, err)
+			require.NoError(t, New().Restore(bytes.NewReader(file.Bytes())))
+			return file.Len()
+		}
+		if ratio := float64(size(hasty)) / float64(size(thorough)); name == "noise" {
+			require.InDelta(t, 1.6, ratio, 0.4)
+		} else {
+			require.Equal(t, 1.0, ratio, name)
+		}
+	}
+}
+
 func TestRawPiecesReportEachFailedWrite(t *testing.T) {
 	x, source := &series{t: t, s: New()}, rand.NewChaCha8([32]byte{})
 	for i := range 6 {
@@ -119,7 +146,7 @@ func TestRawPiecesReportEachFailedWrite(t *testing.T) {
 	x.requireFailuresReported()
 }
 
-// BenchmarkSnapshotOfNoise writes 200,000 keys of 32 bytes with random values, all compressed and in pieces.
+// BenchmarkSnapshotOfNoise writes 200,000 keys of 32 bytes with random values, all compressed, in pieces, and in haste.
 func BenchmarkSnapshotOfNoise(b *testing.B) {
 	for _, valueBytes := range []int{64, 256, 1024} {
 		s, source := New(), rand.NewChaCha8([32]byte{})
@@ -127,15 +154,18 @@ func BenchmarkSnapshotOfNoise(b *testing.B) {
 			do(b, s, putOp(fmt.Sprintf("%032d", i), noise(source, valueBytes)))
 		}
 		v := view(b, s, 0)
-		for _, way := range []string{"whole", "pieces"} {
+		for _, way := range []string{"whole", "pieces", "haste"} {
 			b.Run(fmt.Sprintf("value=%d/%s", valueBytes, way), func(b *testing.B) {
 				var file bytes.Buffer
 				for b.Loop() {
 					var err error
-					if file.Reset(); way == "whole" {
+					switch file.Reset(); way {
+					case "whole":
 						err = v.WriteSnapshot(&file)
-					} else {
+					case "pieces":
 						_, err = v.WriteSnapshotAfter(&file, nil, nil)
+					case "haste":
+						_, err = v.WriteSnapshotInHaste(&file, nil, nil)
 					}
 					require.NoError(b, err)
 				}
