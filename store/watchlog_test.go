@@ -40,7 +40,10 @@ func (l *changeLog) apply(t require.TestingT, index uint64, e *trivetpb.Entry) {
 			s.HistoryMs, s.HistoryRevisions = 1e15, 1e15
 		}
 	}
-	_, err := l.s.Apply(index, own)
+	held, err := l.s.View(0) // the entry may compact its own changes
+	require.NoError(t, err)
+	defer held.Close()
+	_, err = l.s.Apply(index, own)
 	require.NoError(t, err)
 	changes := l.s.state.history.changes.after(l.last)
 	for i := range changes.n {
