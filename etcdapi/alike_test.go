@@ -10,6 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"trivet/internal/access"
+	"trivet/trivetpb"
 )
 
 // Watches of one stream that differ in one thing or in none, in any order, each get what they get on a stream of their own.
@@ -30,26 +33,20 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 		alone = append(alone, stepped(t, s, r))
 	}
 	together := stepped(t, s, slices.Repeat(kinds, 4)...)
-	// catchUp answers all watches without pauses, and returns how often one was like the one before it.
-	catchUp := func(ws *steppedStream) (alike int) {
+	// catchUp answers all watches without pauses.
+	catchUp := func(ws *steppedStream) {
 		for {
 			ws.turns.mu.Lock()
 			due := append(ws.turns.unpaced, ws.turns.news...)
 			ws.turns.unpaced, ws.turns.news = due, nil
 			ws.turns.mu.Unlock()
 			random.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
-			for i := 1; i < len(due); i++ {
-				if due[i].isLike(due[i-1]) {
-					alike++
-				}
-			}
 			if len(due) == 0 {
-				return alike
+				return
 			}
 			require.NoError(t, ws.answerDue())
 		}
 	}
-	alike := 0
 	for range 30 {
 		for range 1 + random.IntN(6) {
 			key := []string{"k", "k", "l"}[random.IntN(3)]
@@ -60,14 +57,28 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 			_, err := c.Do(soon(t), op)
 			require.NoError(t, err)
 		}
-		alike += catchUp(together)
+		catchUp(together)
 	}
-	require.Greater(t, alike, 30)
+	require.Greater(t, together.joined, 10)
 	for id := range int64(len(together.watches)) {
 		ws := alone[int(id)%len(kinds)]
 		catchUp(ws)
 		require.NotEmpty(t, ws.events[0])
 		require.Equal(t, ws.events[0], together.events[id], "watch %d", id)
+	}
+}
+
+func TestWatchesThatShareAnAnswerEndWithTheirRights(t *testing.T) {
+	t.Parallel()
+	s := serve(t, Config{})
+	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, 3)...)
+	_, err := s.client(nil).Put(soon(t), "k", "v")
+	require.NoError(t, err)
+	require.True(t, ws.watches[0].isLike(ws.watches[2]))
+	ws.caller = access.New(&trivetpb.APIToken{Id: 1}) // the state has none, as if it was revoked
+	require.Empty(t, ws.step(t, ws.answerDue))
+	for _, w := range ws.watches {
+		require.True(t, w.ended)
 	}
 }
 

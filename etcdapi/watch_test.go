@@ -24,6 +24,8 @@ type steppedStream struct {
 	flushed []int
 	// events has all that each watch has got.
 	events map[int64][]string
+	// joined counts the answers whose events were made one part, for several watches.
+	joined int
 }
 
 func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppedStream {
@@ -51,6 +53,9 @@ func (ws *steppedStream) QueueEncoded(parts [][]byte) error {
 	var r pb.WatchResponse
 	if err := proto.Unmarshal(bytes.Join(parts, nil), &r); err != nil {
 		return err
+	}
+	if len(parts) == 2 && r.Events[0].Kv.ModRevision < r.Header.Revision {
+		ws.joined++
 	}
 	return ws.Queue(&r)
 }

@@ -15,7 +15,7 @@ import (
 //
 // A stale read waits for nobody, so it cannot ask. A node that follows closely asks for it beforehand.
 //
-// While many watches pause between their answers, a question after each entry would bring them nothing sooner. The node then asks
+// While many watches pause between their answers, most questions after an entry would bring them nothing sooner. The node then asks
 // for its watches as it does for stale reads: when entries have stopped coming.
 
 const (
@@ -54,8 +54,8 @@ func newCommitNews() *commitNews {
 func (n *Node) FollowClosely() { n.news.closely.Store(true) }
 
 // WatchPauses says that a busy watch holds back its events for so long from now. If that is 5 ms or more, a follower meanwhile
-// asks the leader for commits only after 5 ms without an entry, and not 1 ms after each. Its other watches may be later
-// by the difference. Reads are not affected.
+// asks the leader for commits only after 5 ms without an entry, and not 1 ms after each. So its state may be further behind
+// by the difference and a sync. Whoever waits for a revision still asks after 1 ms.
 func (n *Node) WatchPauses(left time.Duration) {
 	if left >= quietPause {
 		n.news.paused.Store(int64(time.Since(n.news.epoch) + left))
@@ -94,8 +94,8 @@ func (n *Node) askForNews() {
 		case <-n.news.wanted:
 			n.askWhileWanted()
 		case <-n.news.quiet.C:
-			// If another entry has come, the timer is set when that is synced.
-			if last := n.news.synced.Load(); last == n.raft.LastIndex() && !n.askOnce(last) {
+			// If another entry has come, the timer is set when that is synced. Raft may not have counted this one yet.
+			if last := n.news.synced.Load(); last >= n.raft.LastIndex() && !n.askOnce(min(last, n.lastStored())) {
 				n.news.quiet.Reset(quietPause)
 			}
 		case <-n.ctx.Done():

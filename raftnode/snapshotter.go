@@ -124,7 +124,10 @@ func (s *snapshotter) late() bool {
 
 // hasty says that the snapshot that begins now is to save time rather than space: writes have made it late, and the disk has room.
 func (s *snapshotter) hasty(state, free uint64) bool {
-	return s.late() && !s.isLast() && hasRoom(state, free)
+	late := s.late()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return late && s.patient && !s.stopping && hasRoom(state, free)
 }
 
 // hasRoom says that so many free bytes are enough for the snapshot of a state, and to spare.

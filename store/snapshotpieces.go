@@ -50,8 +50,8 @@ func (v *View) WriteSnapshotAfter(w io.Writer, last *SnapshotLayout, file io.Rea
 	return v.writePieces(w, last, file, pieceBytes, thorough)
 }
 
-// WriteSnapshotInHaste is WriteSnapshotAfter, and does not compress binary values where that would save less than half. So the file may be
-// about twice as large, and so may the later ones that copy from it.
+// WriteSnapshotInHaste is WriteSnapshotAfter, and does not compress random-looking values after pieces that have shrunk by less than
+// half. So the file may be larger, and so may the later ones that copy from it.
 func (v *View) WriteSnapshotInHaste(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
 	return v.writePieces(w, last, file, pieceBytes, hasty)
 }

@@ -18,7 +18,7 @@ import (
 type effort struct {
 	// A piece has hardly shrunk if compression saved less than one part in worthPart.
 	worthPart int64
-	// A sample looks random with randomBits of entropy in a byte. ASCII text has up to 6.
+	// A sample looks random with randomBits of entropy in a byte. Base64 has 6, and most other text less.
 	randomBits int
 }
 

@@ -137,6 +137,18 @@ func TestHasteLeavesRawOnlyWhatShrinksByLessThanHalf(t *testing.T) {
 	}
 }
 
+func TestHasteCompressesTextAfterNoise(t *testing.T) {
+	s, source := New(), rand.NewChaCha8([32]byte{})
+	for i := range 8 { // a run of seven pieces begins after these
+		do(t, s, putOp("a/"+pieceKey(i), noise(source, 10_000)))
+		do(t, s, putOp("b/"+pieceKey(i), strings.Repeat(`{"name":"The quick brown fox","id":1234567890}`, 220)))
+	}
+	var file bytes.Buffer
+	_, err := view(t, s, 0).writePieces(&file, nil, nil, 10_000, hasty)
+	require.NoError(t, err)
+	require.Less(t, file.Len(), 9*10_000)
+}
+
 func TestRawPiecesReportEachFailedWrite(t *testing.T) {
 	x, source := &series{t: t, s: New()}, rand.NewChaCha8([32]byte{})
 	for i := range 6 {

@@ -265,6 +265,21 @@ func TestASnapshotThatFailsLeavesNothing(t *testing.T) {
 	require.Equal(t, []string{kept.ID()}, folders(t, d))
 }
 
+func TestAFailedSnapshotIsNotKeptOpenToShrink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := open(t, t.TempDir())
+		for _, failure := range []error{nil, io.ErrShortWrite} {
+			sink, began := begin(t, d, 1).(*Sink), time.Now()
+			_, err := sink.Write(make([]byte, 9<<20))
+			require.NoError(t, err)
+			sink.err = failure
+			require.NoError(t, sink.Cancel())
+			d.shrinking.Wait()
+			require.Equal(t, failure == nil, time.Now().After(began), "virtual time")
+		}
+	})
+}
+
 func TestOnlyRemovedSnapshotsThatNobodyReadsLoseTheirSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := open(t, t.TempDir())

@@ -108,14 +108,16 @@ func (s *Sink) publish() error {
 	return syncFolder(s.dir.path)
 }
 
-// Cancel removes what was written, and gives its space back at once: the disk may be full. After Close or Cancel it does nothing.
+// Cancel removes what was written. After Close or Cancel it does nothing.
 func (s *Sink) Cancel() error {
 	if s.ended {
 		return nil
 	}
-	if s.ended = true; s.err == nil {
-		s.err = errCancelled
-	}
+	s.ended = true
 	s.state.file.Close()
-	return os.RemoveAll(s.dir.folder(s.ID() + unfinished))
+	if s.err != nil { // the disk may be full, and the log needs the space at once
+		return os.RemoveAll(s.dir.folder(s.ID() + unfinished))
+	}
+	s.err = errCancelled
+	return s.dir.remove(s.ID() + unfinished)
 }
