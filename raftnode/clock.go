@@ -22,6 +22,9 @@ import (
 //     tickLeast and tickMost. So the death of a leader puts off a lease of ten
 //     seconds by half a second at most.
 //
+// The clock counts whole milliseconds, so a deadline is rounded down. Nothing
+// ends before the millisecond of its deadline is over (groupcommit.Queue.ProposeExpire).
+//
 // A cluster in which nothing has a deadline writes nothing.
 
 const (
@@ -43,7 +46,7 @@ func (n *Node) keepTime() {
 		wait := make(<-chan time.Time)
 		if lead := n.proposer.Leading(); lead != nil {
 			if deadline, ok := n.store.NextDeadline(); ok {
-				due, now := nextTick(n.store.ClockMS(), deadline), lead.Now()
+				due, now := nextTick(n.store.ClockMS(), deadline)+1, lead.Now() // when that millisecond is over
 				if now >= due {
 					if n.tick(lead) {
 						continue // look again: there may be more to end
@@ -73,16 +76,15 @@ func (n *Node) wakeClock() {
 
 // tick proposes an entry that ends what is due, and waits until it is applied
 // or given up; false if the node does not lead that term any more.
-func (n *Node) tick(lead *groupcommit.Leadership) bool { return n.proposeIn(lead, expireCommand) }
+func (n *Node) tick(lead *groupcommit.Leadership) bool {
+	return n.awaitProposed(n.proposer.ProposeExpire(lead, expireCommand))
+}
 
-// proposeIn proposes an encoded command of the leader's own, in that term or not
-// at all. It returns as tick does.
-func (n *Node) proposeIn(lead *groupcommit.Leadership, command []byte) bool {
-	entry, done := n.proposer.EntryOf(lead, command)
+// awaitProposed waits for a command of the leader's own, by what the proposer returned for it; false if it was not proposed.
+func (n *Node) awaitProposed(done <-chan struct{}) bool {
 	if done == nil {
 		return false
 	}
-	n.raft.ApplyLog(entry, 0)
 	select {
 	case <-done:
 	case <-n.ctx.Done():

@@ -213,3 +213,38 @@ func TestSimHistoryIsCompactedByAge(t *testing.T) {
 		s.converge()
 	})
 }
+
+// The clock counts whole milliseconds, and a lease is granted at some point within one. It lasts its ttl all the same,
+// also if writes carry the clock on and other leases end a millisecond before it.
+func TestSimLeaseLastsToTheMicrosecond(t *testing.T) {
+	const ttl, step = time.Second, 110 * time.Microsecond
+	for _, writes := range []bool{false, true} {
+		t.Run(fmt.Sprint("writes=", writes), func(t *testing.T) {
+			runSim(t, 1, nil, func(s *sim) {
+				n := s.leader()
+				asked := map[string]time.Time{}
+				for i := range 40 {
+					key := fmt.Sprint("k", i)
+					asked[key] = time.Now()
+					leaseWithKey(t, n, ttl, key)
+					time.Sleep(3 * step) // virtual
+				}
+				time.Sleep(time.Until(asked["k0"].Add(ttl - 5*time.Millisecond))) // virtual
+				for len(asked) > 0 {
+					if writes {
+						simDo(t, n, put("other", "v"), time.Second)
+					}
+					time.Sleep(step) // virtual
+					for key, at := range asked {
+						lasted := time.Since(at)
+						require.Less(t, lasted, ttl+3*time.Millisecond, "%s is late", key)
+						if _, ok, _ := n.store.Get([]byte(key)); !ok {
+							require.GreaterOrEqual(t, lasted, ttl, "%s ended early", key)
+							delete(asked, key)
+						}
+					}
+				}
+			})
+		})
+	}
+}

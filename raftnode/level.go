@@ -94,6 +94,6 @@ func (n *Node) raiseLevel(lead *groupcommit.Leadership, level uint64) error {
 	if err != nil {
 		return err
 	}
-	n.proposeIn(lead, command)
+	n.awaitProposed(n.proposer.ProposeIn(lead, command))
 	return nil
 }

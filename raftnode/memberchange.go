@@ -357,11 +357,13 @@ func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id
 	if err != nil {
 		return err
 	}
-	done := make(chan bool, 1)
-	go func() { done <- n.proposeIn(lead, command) }() // may hang with raft
+	done := n.proposer.ProposeIn(lead, command)
+	if done == nil {
+		return errNotLeading
+	}
 	select {
-	case proposed := <-done:
-		if !proposed || n.proposer.Leading() != lead {
+	case <-done:
+		if n.proposer.Leading() != lead {
 			return errNotLeading
 		}
 		return nil

@@ -12,7 +12,8 @@
 //
 // Reading order: proposal.go (what a caller hands in, and waits for), queue.go (the goroutine that makes batches),
 // batch.go (how large a batch is, and when it leaves), identity.go, outcome.go, delay.go (when a batch waits for callers
-// that come back), loop.go (and for callers in a loop), failures.go (why a command got no result).
+// that come back), loop.go (and for callers in a loop), leadercommands.go (what the leader writes of its own accord),
+// failures.go (why a command got no result).
 //
 // Tests: queue_test.go has a Queue with a list in place of raft; the simulations of raftnode (exactlyonce_sim_test.go)
 // kill leaders at every step.

@@ -243,6 +243,9 @@ func (q *Queue) Serve(l *Leadership) {
 	q.mu.Lock()
 	if l == nil || l.Term > q.over {
 		q.lead = l
+		if l != nil {
+			q.stamped = l.ClockMS
+		}
 		q.afterEntry.drop()
 		q.loop = callerLoop{}
 		q.forwardTo("") // what went to the leader before goes out from here

@@ -86,6 +86,10 @@ type Queue struct {
 	over    uint64      // terms up to this one are led no more
 	entries map[uint64]*Batch
 	lastSeq uint64
+	// stamped is the greatest clock in the log of the term that is led, with the entries that were made for it.
+	stamped uint64
+	expire  *waitingExpire // nil if none waits
+	ready   []raft.Log     // of the leader's own commands, in the order in which raft gets them
 	// answered counts proposals whose caller has all results.
 	answered int
 	// afterEntry and afterForward make the queue wait for the callers of the last entry, or forward, and loop for
@@ -214,6 +218,17 @@ func (q *Queue) Dispatch(stop <-chan struct{}) {
 func (q *Queue) dispatchAll() time.Duration {
 	for {
 		q.mu.Lock()
+		var clock uint64
+		if q.lead != nil {
+			clock = q.lead.Now()
+		}
+		if ready := q.takeReady(clock); ready != nil {
+			q.mu.Unlock()
+			for _, l := range ready {
+				q.Apply(l)
+			}
+			continue
+		}
 		held := q.heldFor
 		q.heldFor = nil
 		leader := ""
@@ -251,7 +266,7 @@ func (q *Queue) dispatchAll() time.Duration {
 				continue
 			}
 			q.note(g, lead.Term)
-			clock := lead.Now()
+			q.stamped = clock
 			q.copying.Lock()
 			q.mu.Unlock()
 			l := q.entry(g, clock)
@@ -453,21 +468,4 @@ func (q *Queue) Mark(term uint64, settings *trivetpb.Settings) (raft.Log, error)
 	g := &Batch{marker: true}
 	q.note(g, term)
 	return q.logOf(g, data), nil
-}
-
-// EntryOf returns the entry of a command of the leader's own, and what is closed when
-// it is applied or given up; nil if the term is over, or is being handed over.
-func (q *Queue) EntryOf(lead *Leadership, command []byte) (raft.Log, <-chan struct{}) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.lead != lead || q.ended || q.paused == lead.Term {
-		return raft.Log{}, nil
-	}
-	done := make(chan struct{})
-	p := &Proposal{commands: []Command{{Data: command}}}
-	g := &Batch{tick: done, segments: []segment{{p, 0, 1}}, count: 1, bytes: len(command)}
-	q.note(g, lead.Term)
-	l := q.entry(g, lead.Now())
-	g.segments = nil // nobody waits for its result
-	return l, done
 }

@@ -1,0 +1,64 @@
+package groupcommit
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+func TestAnExpireIsTheFirstEntryOfItsMillisecond(t *testing.T) {
+	expire, err := (&trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: &trivetpb.Expire{}}}).MarshalVT()
+	require.NoError(t, err)
+	type entry struct {
+		clockMS uint64
+		expires bool
+	}
+	for name, write := range map[string]func(*fakeQueue){
+		"a caller's write": func(d *fakeQueue) { d.submit(commandsOf(1, 30), false) },
+		"the leader's own": func(d *fakeQueue) { d.ProposeIn(d.Leading(), commandsOf(1, 30)[0]) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newFakeQueue()
+				d.lead(3)
+				time.Sleep(5300 * time.Microsecond) // virtual
+				write(d)
+				d.dispatchAll()
+				d.commit(t, 0, 6, 1)
+				require.NotNil(t, d.ProposeExpire(d.Leading(), expire))
+				write(d)
+				d.dispatchAll()
+				d.commit(t, 1, 7, 1)
+				time.Sleep(800 * time.Microsecond) // virtual
+				write(d)
+				d.dispatchAll()
+
+				var log []entry
+				for _, l := range d.entries {
+					var e trivetpb.Entry
+					require.NoError(t, e.UnmarshalVT(l.Data))
+					log = append(log, entry{e.ClockMs, e.Commands[0].GetExpire() != nil})
+				}
+				require.Equal(t, []entry{{1005, false}, {1005, false}, {1005, true}, {1006, false}}, log)
+			})
+		})
+	}
+}
+
+func TestAnExpireThatWaitsEndsWithItsTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newFakeQueue()
+		stop := make(chan struct{})
+		defer close(stop)
+		d.lead(3)
+		go d.Dispatch(stop)
+		done := d.ProposeExpire(d.Leading(), nil) // the state's clock is that of this millisecond
+		d.StepDown(0)
+		<-done
+		require.Empty(t, d.entries)
+	})
+}
