@@ -68,6 +68,26 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 	}
 }
 
+// Watches that share an answer still differ in whether they take fragments and want to be told of progress.
+func TestWatchesThatShareAnAnswerKeepTheirOwnOptions(t *testing.T) {
+	t.Parallel()
+	const most = 4096
+	s, k := serve(t, Config{MaxRequestBytes: most}), []byte("k")
+	ws := stepped(t, s, &pb.WatchCreateRequest{Key: k}, &pb.WatchCreateRequest{Key: k, Fragment: true}, &pb.WatchCreateRequest{Key: k, ProgressNotify: true})
+	for range 3 {
+		_, err := s.client(nil).Put(soon(t), "k", strings.Repeat("v", most*2/5))
+		require.NoError(t, err)
+	}
+	require.Empty(t, ws.step(t, ws.report), "a watch that is behind is told later")
+	require.Equal(t, []string{
+		"0: 3 events to 4",
+		"1: 2 events to 4", "1: 1 events to 4",
+		"2: 3 events to 4", "2: all to 4",
+	}, ws.next(t))
+	require.Positive(t, ws.joined)
+	require.Equal(t, []string{"-1: all to 4"}, ws.step(t, ws.progress), "nothing is sent twice")
+}
+
 func TestWatchesThatShareAnAnswerEndWithTheirRights(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})

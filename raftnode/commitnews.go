@@ -33,9 +33,8 @@ type commitNews struct {
 	wanted chan struct{} // has room for one
 	// waiting counts those that wait for a revision.
 	waiting atomic.Int64
-	// paused is when the watches' pause ends, as a time.Duration since epoch.
+	// paused is when the watches' pause ends, as a time.Duration since Node.started.
 	paused atomic.Int64
-	epoch  time.Time
 
 	// If closely is set or anybody watches, quiet expires quietPause after the entry with the index synced was synced.
 	closely atomic.Bool
@@ -46,7 +45,7 @@ type commitNews struct {
 func newCommitNews() *commitNews {
 	quiet := time.NewTimer(time.Hour)
 	quiet.Stop()
-	return &commitNews{wanted: make(chan struct{}, 1), epoch: time.Now(), quiet: quiet}
+	return &commitNews{wanted: make(chan struct{}, 1), quiet: quiet}
 }
 
 // FollowClosely keeps Stale reads fresher, until the node stops. Without it, a follower on which nobody waits or watches applies the last
@@ -58,13 +57,13 @@ func (n *Node) FollowClosely() { n.news.closely.Store(true) }
 // by the difference and a sync. Whoever waits for a revision still asks after 1 ms.
 func (n *Node) WatchPauses(left time.Duration) {
 	if left >= quietPause {
-		n.news.paused.Store(int64(time.Since(n.news.epoch) + left))
+		n.news.paused.Store(int64(time.Since(n.started) + left))
 	}
 }
 
 // newsWanted says whether anybody waits for changes of the state here.
 func (n *Node) newsWanted() bool {
-	return n.news.waiting.Load() > 0 || n.store.Watchers() > 0 && time.Since(n.news.epoch) >= time.Duration(n.news.paused.Load())
+	return n.news.waiting.Load() > 0 || n.store.Watchers() > 0 && time.Since(n.started) >= time.Duration(n.news.paused.Load())
 }
 
 // storedNews notes that entries were stored which are not committed yet, for all that is known.
