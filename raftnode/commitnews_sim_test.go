@@ -116,6 +116,22 @@ func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 	})
 }
 
+// The same holds for an entry that is synced, after which no other comes.
+func TestSimQuietNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		f := followClosely(s.followers()[:1])
+		time.Sleep(time.Second) // virtual: idle
+		asked, last := asksOf(f), f[0].raft.LastIndex()
+		f[0].commits.stored(last + 1)
+		f[0].syncedNews(last + 1)
+		time.Sleep(quietPause * 3 / 2) // virtual
+		require.Equal(t, asked+1, asksOf(f))
+		f[0].commits.stored(last)
+		time.Sleep(10 * quietPause) // virtual
+		require.Equal(t, asked+1, asksOf(f))
+	})
+}
+
 // A node that does not follow closely, and on which nobody waits, leaves it to raft.
 func TestSimOtherFollowersAskForNoNews(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {

@@ -122,7 +122,8 @@ func (s *snapshotter) late() bool {
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
-// hasty says that the snapshot that begins now is to save time rather than space: writes have made it late, and the disk has room.
+// hasty says that the snapshot that begins now is to save time rather than space: writes have made it late, the limit
+// was not lowered, and the disk has room.
 func (s *snapshotter) hasty(state, free uint64) bool {
 	late := s.late()
 	s.mu.Lock()

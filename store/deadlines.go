@@ -8,8 +8,8 @@ import (
 	"trivet/internal/mutant"
 )
 
-// NextDeadline returns the replicated clock at which the leader should propose the next Expire
-// command. It returns false if there is nothing to wait for. The next deadline can be that of a
+// NextDeadline returns the replicated clock that the leader's next Expire command should
+// carry. It returns false if there is nothing to wait for. The next deadline can be that of a
 // lease, a wait for a lock, a session, an idempotency key, an upload, or something in a pool. It
 // can also be when retained history gets old enough to be compacted, in coarse steps, or when more
 // compacted history can be removed from memory, if nobody writes meanwhile. The method takes no

@@ -42,7 +42,7 @@ type Batch struct {
 	term   uint64
 	index  uint64 // where it may be stored; 0 until then
 	marker bool   // the term's marker, which has no segments
-	// tick is closed when an entry of the clock's, which has no segments either,
+	// tick is closed when the entry of a command of the leader's own, which has no segments either,
 	// is applied or given up; nil for others.
 	tick chan struct{}
 	// Of a forward: whose slots it holds, what ends when they are given to

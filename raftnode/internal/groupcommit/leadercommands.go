@@ -9,10 +9,10 @@ import (
 )
 
 // The leader's own commands get an entry each, and wait for no batch. The dispatcher gives raft these too, so
-// entries reach the log in the order of their clocks.
+// entries reach the log in the order of their clocks. Only the term's marker, which has no clock, goes another way (Mark).
 //
-// An Expire needs that order. The clock counts whole milliseconds: a lease that is granted at 7.9 for 1000 has the
-// deadline 1007, but has lasted only when millisecond 1007 is over. An Expire ends what is due by the greatest clock
+// An Expire needs that order. The clock counts whole milliseconds: a lease of 1000 ms that is granted at 7.9 has the
+// deadline 1007, but its ttl is not over until 1007.9. An Expire ends what is due by the greatest clock
 // in the log up to it. So it must be the first entry of its millisecond, and it carries the millisecond before.
 // If another entry was first, it waits for the next millisecond. No other write waits meanwhile.
 

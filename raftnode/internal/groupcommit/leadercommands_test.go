@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
 	"trivet/trivetpb"
@@ -49,16 +50,39 @@ func TestAnExpireIsTheFirstEntryOfItsMillisecond(t *testing.T) {
 	}
 }
 
-func TestAnExpireThatWaitsEndsWithItsTerm(t *testing.T) {
+// As a term begins, the state's clock is that of the present millisecond.
+func TestAnExpireThatWaitsLeavesThoughNobodyWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newFakeQueue()
-		stop := make(chan struct{})
-		defer close(stop)
+		d, applied := newFakeQueue(), make(chan raft.Log, 1)
+		d.Apply = func(l raft.Log) { applied <- l }
 		d.lead(3)
-		go d.Dispatch(stop)
-		done := d.ProposeExpire(d.Leading(), nil) // the state's clock is that of this millisecond
-		d.StepDown(0)
-		<-done
-		require.Empty(t, d.entries)
+		go d.Dispatch(t.Context().Done())
+		d.ProposeExpire(d.Leading(), nil)
+		synctest.Wait()
+		require.Empty(t, applied)
+		time.Sleep(time.Millisecond) // virtual
+		synctest.Wait()
+		require.Len(t, applied, 1)
 	})
+}
+
+func TestAnExpireThatWaitsIsGivenUp(t *testing.T) {
+	for name, end := range map[string]func(*fakeQueue){
+		"the term ends":           func(d *fakeQueue) { d.StepDown(0) },
+		"the term is handed over": func(d *fakeQueue) { d.Pause(3) },
+		"the node stops":          func(d *fakeQueue) { d.Abandon(&trivetpb.Problem{}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newFakeQueue()
+				d.lead(3)
+				done := d.ProposeExpire(d.Leading(), nil)
+				end(d)
+				time.Sleep(time.Millisecond) // virtual
+				d.dispatchAll()
+				<-done // synctest reports it if this waits for ever
+				require.Empty(t, d.entries)
+			})
+		})
+	}
 }
