@@ -56,3 +56,15 @@ func TestOnlyTheNewestSnapshotIsReportedAsUnopened(t *testing.T) {
 		}
 	}
 }
+
+// Without that file nothing fails: each snapshot is just written whole. A wrapper around the folder would hide it, and BypassCache too.
+func TestTheLastSnapshotCanBeOpenedToCopyFrom(t *testing.T) {
+	n, err := openAlone(t, snapshotted(t), nil)
+	require.NoError(t, err)
+	defer closeNode(t, n)
+	snapshots, err := n.snaps.List()
+	require.NoError(t, err)
+	file := n.snaps.openState(snapshots[0].ID)
+	require.NotNil(t, file)
+	require.NoError(t, file.Close())
+}
