@@ -57,7 +57,7 @@ func TestOnlyTheNewestSnapshotIsReportedAsUnopened(t *testing.T) {
 	}
 }
 
-// Without that file nothing fails: each snapshot is just written whole. A wrapper around the folder would hide it, and BypassCache too.
+// openState finds the folder by its type. Behind a wrapper it would find none, and each snapshot would be written whole, without an error.
 func TestTheLastSnapshotCanBeOpenedToCopyFrom(t *testing.T) {
 	n, err := openAlone(t, snapshotted(t), nil)
 	require.NoError(t, err)
