@@ -82,7 +82,8 @@ func demote(ctx context.Context, env *Environment, rnd *rand.Rand) (any, func(co
 }
 
 // replace removes a member and has it join again with nothing. A removal is asked
-// for until it is certainly done: a voter must not forget while it counts. It is asked
+// for until it is certainly done: a voter must not forget while it counts. Its process runs
+// until then: beside demote it may be one of two voters, and the removal needs both. It is asked
 // for once more when the process has ended: one that was still joining, since it was
 // replaced or lost its power the last time, comes in behind the first removal.
 func replace(ctx context.Context, env *Environment, rnd *rand.Rand) (any, func(context.Context) error, error) {
@@ -93,16 +94,24 @@ func replace(ctx context.Context, env *Environment, rnd *rand.Rand) (any, func(c
 	if errors.Is(err, errNotAvailable) {
 		return who, nothing, err
 	}
+	remove := func(ctx context.Context) error {
+		for {
+			if err := change(ctx, env, rnd, "DELETE", path, nil); err == nil || ctx.Err() != nil {
+				return err
+			}
+		}
+	}
+	removed := err == nil
 	return who, func(ctx context.Context) error {
+		if !removed {
+			if err := remove(ctx); err != nil {
+				return err
+			}
+		}
 		if err := env.Processes.Kill(who[0]); err != nil {
 			return err
 		}
-		removed := false
-		for !removed && ctx.Err() == nil {
-			err = change(ctx, env, rnd, "DELETE", path, nil)
-			removed = err == nil
-		}
-		if !removed {
+		if err := remove(ctx); err != nil {
 			return err
 		}
 		if err := env.Processes.Forget(who[0], since); err != nil {
