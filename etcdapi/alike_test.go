@@ -50,7 +50,7 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 	for range 30 {
 		for range 1 + random.IntN(6) {
 			key := []string{"k", "k", "l"}[random.IntN(3)]
-			op := clientv3.OpPut(key, strings.Repeat("v", random.IntN(togetherBytes)))
+			op := clientv3.OpPut(key, strings.Repeat("v", random.IntN(togetherBytes)>>random.IntN(8)))
 			if random.IntN(4) == 0 {
 				op = clientv3.OpDelete(key)
 			}
@@ -86,6 +86,21 @@ func TestWatchesThatShareAnAnswerKeepTheirOwnOptions(t *testing.T) {
 	}, ws.next(t))
 	require.Positive(t, ws.joined)
 	require.Equal(t, []string{"-1: all to 4"}, ws.step(t, ws.progress), "nothing is sent twice")
+}
+
+// A stream that is not read keeps the copy, so a caller must not get a large one for few watches.
+func TestEventsAreCopiedOnlyForEnoughWatches(t *testing.T) {
+	t.Parallel()
+	s, watch := serve(t, Config{}), []*pb.WatchCreateRequest{{Key: []byte("k")}}
+	few, enough := stepped(t, s, slices.Repeat(watch, 2)...), stepped(t, s, slices.Repeat(watch, 3)...)
+	for range 2 {
+		_, err := s.client(nil).Put(soon(t), "k", strings.Repeat("v", joinBytes))
+		require.NoError(t, err)
+	}
+	require.Equal(t, []string{"0: 2 events to 3", "1: 2 events to 3"}, few.next(t))
+	require.Zero(t, few.joined)
+	require.Len(t, enough.next(t), 3)
+	require.Equal(t, 3, enough.joined)
 }
 
 func TestWatchesThatShareAnAnswerEndWithTheirRights(t *testing.T) {

@@ -10,9 +10,23 @@ import (
 const (
 	// answerPause is how much each busy watch adds to the pause.
 	answerPause = 250 * time.Microsecond
-	// maxPause is the longest pause, and so the longest that an event waits for others.
+	// maxPause is the longest pause that comes of this.
 	maxPause = 16 * time.Millisecond
 )
+
+// A client that gets more than 250,000 events a second does little else than decode them, and does that faster if they come in few large answers.
+// So watches also pause for a time that grows with the events that their stream has just sent.
+const (
+	// eventPause is that time for each event: two to four times what etcd's Go client takes to decode one.
+	eventPause = 4 * time.Microsecond
+	// maxEventsPause is the longest such pause, and so the longest that an event waits for others.
+	maxEventsPause = 64 * time.Millisecond
+)
+
+// pauseAfter returns how long watches pause at least after their stream has sent so many events in one go.
+func pauseAfter(events int) time.Duration {
+	return min(time.Duration(events)*eventPause, maxEventsPause)
+}
 
 // pace counts the busy watches of a member: those that were answered in the present period of maxPause, or in the one before.
 type pace struct {

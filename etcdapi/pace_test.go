@@ -105,3 +105,79 @@ func TestBusyWatchesShareRoundsAndRestedOnesDoNotWait(t *testing.T) {
 		}
 	})
 }
+
+// pass waits for the next turns, and has each of these watches sent so many events. It returns the watches.
+func pass(turns *turns, events func(*watcher) int) (due []*watcher) {
+	for len(due) == 0 {
+		select {
+		case <-turns.woken:
+		case <-turns.timer.C:
+		}
+		due = turns.due()
+		for _, w := range due {
+			turns.sent(events(w))
+		}
+		turns.answered(due)
+	}
+	return due
+}
+
+func TestOnlyAFloodOfEventsLengthensThePause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns, watches := newTurns(&pace{}), make([]watcher, 100)
+		// pauseAt returns the time between two rounds after some twenty, with so many events a second for each watch.
+		pauseAt := func(rate float64) (pause time.Duration) {
+			for range 20 {
+				last := time.Now()
+				for i := range watches {
+					turns.wake(&watches[i])
+				}
+				require.Len(t, pass(&turns, func(*watcher) int { return 1 + int(rate*time.Since(last).Seconds()) }), len(watches))
+				pause = time.Since(last)
+			}
+			return pause
+		}
+		require.Equal(t, maxPause, pauseAt(2400))
+		require.Equal(t, maxEventsPause, pauseAt(4000))
+		require.Equal(t, maxPause, pauseAt(100), "the flood is over")
+		require.Equal(t, maxEventsPause, pauseAt(1e6))
+
+		rested := &watcher{}
+		turns.wake(&watches[0])
+		turns.wake(rested)
+		require.Equal(t, []*watcher{rested}, turns.due(), "it does not wait for the round")
+	})
+}
+
+// A round of a client that is slow to read takes longer than maxPause. Its watches have not rested meanwhile.
+func TestALongPauseHoldsAfterASlowRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns, w, began := newTurns(&pace{}), &watcher{}, time.Now()
+		flood := func(*watcher) int {
+			time.Sleep(2 * maxPause)
+			return 1e6
+		}
+		turns.wake(w)
+		pass(&turns, flood)
+		turns.wake(w)
+		pass(&turns, flood)
+		require.Equal(t, maxEventsPause, w.turn.last.Sub(began))
+	})
+}
+
+func TestAFloodPutsOffNoRoundThatOthersWaitFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns, waits, behind, rested := newTurns(&pace{}), &watcher{}, &watcher{}, &watcher{}
+		one, flood := func(*watcher) int { return 1 }, func(*watcher) int { return 1e6 }
+		turns.wake(waits)
+		pass(&turns, one)
+		turns.soon(behind)
+		require.Equal(t, []*watcher{behind}, pass(&turns, flood), "one that catches up begins no pause")
+		turns.wake(waits)
+		turns.wake(rested)
+		require.Equal(t, []*watcher{rested}, pass(&turns, flood))
+		began := time.Now()
+		require.Equal(t, []*watcher{waits}, pass(&turns, one))
+		require.Equal(t, answerPause, time.Since(began))
+	})
+}

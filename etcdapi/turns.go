@@ -24,6 +24,10 @@ type turns struct {
 	round time.Time
 	// unpaced has those that are due at once.
 	unpaced []*watcher
+
+	// given is when due last gave turns, events how many were sent since.
+	given  time.Time
+	events int
 }
 
 // turn is what turns knows of a watch.
@@ -67,6 +71,7 @@ func (t *turns) due() (due []*watcher) {
 	t.mu.Unlock()
 	due, t.unpaced = t.unpaced, nil
 	now := time.Now()
+	t.given, t.events = now, 0
 	pause := t.pace.pause(now)
 	give := func(w *watcher) {
 		t.pace.count(w.turn.last)
@@ -94,6 +99,23 @@ func (t *turns) due() (due []*watcher) {
 		t.waiting, t.round = nil, now.Add(pause)
 	}
 	return due
+}
+
+// sent notes that a watch is sent so many events.
+func (t *turns) sent(events int) { t.events += events }
+
+// answered notes that the watches that due has returned have had their turns. If they got very many events, their pause is longer.
+// A round that others wait for is never put off.
+func (t *turns) answered(due []*watcher) {
+	end, longer := t.given.Add(pauseAfter(t.events)), false
+	for _, w := range due {
+		if began := w.turn.last.Equal(t.given); began && w.turn.next.Before(end) {
+			w.turn.next, longer = end, true
+		}
+	}
+	if longer && len(t.waiting) == 0 && t.round.Before(end) {
+		t.round = end
+	}
 }
 
 // untilRound returns for how long the watches that pause get no answer; 0 or less if none does.

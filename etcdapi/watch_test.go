@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
 	"trivet/trivetpb"
@@ -115,6 +116,33 @@ func TestTheNodeIsToldOfPauses(t *testing.T) {
 			require.Equal(t, want, node.left)
 		}
 	})
+}
+
+// Each event counts for each watch that is sent it.
+func TestThePauseGrowsWithTheEventsThatWereSent(t *testing.T) {
+	t.Parallel()
+	const watches, puts = 5, 120
+	s, all := serve(t, Config{}), &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	filtered := func(f pb.WatchCreateRequest_FilterType) *pb.WatchCreateRequest {
+		return &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd, Filters: []pb.WatchCreateRequest_FilterType{f}}
+	}
+	ws := stepped(t, s, append(slices.Repeat([]*pb.WatchCreateRequest{all}, watches-1),
+		filtered(pb.WatchCreateRequest_NODELETE), filtered(pb.WatchCreateRequest_NOPUT))...)
+	require.Empty(t, ws.step(t, ws.answerDue))
+	var ops []clientv3.Op
+	for i := range puts {
+		ops = append(ops, clientv3.OpPut(fmt.Sprint("k", i), "v"))
+	}
+	_, err := s.client(nil).Txn(soon(t)).Then(ops...).Commit()
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		ws.turns.mu.Lock()
+		defer ws.turns.mu.Unlock()
+		return len(ws.turns.news) == len(ws.watches)
+	}, time.Minute, time.Millisecond)
+	require.Len(t, ws.next(t), watches)
+	turn := ws.watches[0].turn
+	require.Equal(t, watches*puts*eventPause, turn.next.Sub(turn.last))
 }
 
 func TestALargeRoundGoesOutInParts(t *testing.T) {

@@ -12,9 +12,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// togetherBytes is the most bytes of events in an answer with more than one revision. grpc-go clears a MiB for each message of more than
-// 32 KiB (its package mem has no buffers of a size in between).
-const togetherBytes = 32<<10 - watchHeadBytes
+// togetherBytes is the most bytes of events in an answer with more than one revision. A busy watch then gets one answer after each pause. That is
+// faster than several of 32 KiB, although grpc-go clears a MiB for each longer message (its package mem has no buffers of a size in between).
+const togetherBytes = 256 << 10
+
+// joinBytes is how many bytes of an answer may be copied into one piece for each watch that gets it. A stream that is not read keeps that copy.
+const joinBytes = 32 << 10
 
 // turnRevisions is the most revisions that a watch looks at in one turn: its filters may leave out a whole history.
 const turnRevisions = 4096
@@ -140,39 +143,46 @@ func (w *watcher) answer(revision uint64, alike []*watcher) (more bool, err erro
 	}
 	room := rooms.Get().(*parts)
 	defer room.giveBack()
-	var last uint64
-	var failed error
+	var t taken
 	if w.compacted != 0 {
-		last, more = w.compacted, true
-		failed = w.takeStanding(room)
+		t = w.takeStanding(room)
 	} else {
-		last, more, failed = w.take(revision, room)
+		t = w.take(revision, room)
 	}
 	events := *room
-	if len(alike) > 0 && len(events) > 1 { // at most togetherBytes, which are faster to copy in one piece
+	if len(alike) > 0 && len(events) > 1 && events.size() <= (1+len(alike))*joinBytes { // they are faster to copy in one piece
 		events = parts{bytes.Join(events, nil)}
 	}
 	for _, other := range alike {
 		other.store.SkipTo(w.store)
 		other.held = w.held
 	}
-	err = w.deliver(events, last, failed)
+	err = w.deliver(events, t)
 	for i := 0; i < len(alike) && err == nil; i++ {
-		err = alike[i].deliver(events, last, failed)
+		err = alike[i].deliver(events, t)
 	}
-	return more, err
+	return t.more, err
 }
 
-// deliver sends what take has returned, if the caller may still see it. It may end the watch.
-func (w *watcher) deliver(events parts, last uint64, failed error) (err error) {
+// taken describes the events of one answer.
+type taken struct {
+	count int    // of the events
+	last  uint64 // their last revision
+	more  bool   // further ones may be there already
+	err   error  // comes after them, and ends the watch
+}
+
+// deliver sends what was taken, if the caller may still see it. It may end the watch.
+func (w *watcher) deliver(events parts, t taken) (err error) {
 	if len(events) > 0 {
 		if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
 			return w.fail(p)
 		}
-		err = w.send(events, last)
+		w.stream.turns.sent(t.count)
+		err = w.send(events, t.last)
 	}
-	if err == nil && failed != nil {
-		return w.fail(w.stream.srv.gate.Problem(failed, false))
+	if err == nil && t.err != nil {
+		return w.fail(w.stream.srv.gate.Problem(t.err, false))
 	}
 	return err
 }
@@ -190,79 +200,79 @@ func (w *watcher) fail(p *trivetpb.Problem) error {
 	return w.stream.send(end)
 }
 
-// take adds to events those for one answer, encoded, up to a revision. It returns their last revision, and whether it stopped before
-// it had all. An error comes after the events.
-func (w *watcher) take(through uint64, events *parts) (last uint64, more bool, err error) {
+// take adds to events those for one answer, encoded, up to a revision.
+func (w *watcher) take(through uint64, events *parts) (t taken) {
 	size := 0
 	for range turnRevisions {
 		frame := w.held
 		w.held = nil
 		if frame == nil {
-			frame, err = w.store.Next()
+			frame, t.err = w.store.Next()
 		}
-		if frame == nil || err != nil {
-			return last, false, err
+		if frame == nil || t.err != nil {
+			return t
 		}
 		if frame.Revision > through {
 			w.held = frame
-			return last, false, nil
+			return t
 		}
 		if frame.Revision < w.from {
 			continue
 		}
-		var part []byte
-		if w.noPut || w.noDel {
-			part = w.filtered(frame)
-		} else {
-			part = encoded(frame, w.asked.PrevKv)
-		}
+		part, count := w.eventsOf(frame)
 		if size > 0 && size+len(part) > togetherBytes {
 			w.held = frame
-			return last, true, nil
+			break
 		}
-		if len(part) > 0 {
-			*events, last = append(*events, part), frame.Revision
+		if count > 0 {
+			*events, t.count, t.last = append(*events, part), t.count+count, frame.Revision
 			size += len(part)
 		}
 		if size >= togetherBytes {
 			break
 		}
 	}
-	return last, true, nil
+	t.more = true
+	return t
 }
 
 // takeStanding is take for a watch that begins at the compacted revision: the items of that revision that still stood.
-func (w *watcher) takeStanding(events *parts) error {
-	at := w.compacted
+func (w *watcher) takeStanding(events *parts) taken {
+	t := taken{last: w.compacted, more: true}
 	w.compacted = 0
 	if w.noPut {
-		return nil
+		return t
 	}
-	v, err := w.stream.srv.node.Store().View(at)
-	if err != nil {
-		return err
+	v, err := w.stream.srv.node.Store().View(t.last)
+	if t.err = err; err != nil {
+		return t
 	}
 	defer v.Close()
 	var standing []byte
 	for item := range v.Range(w.keys, store.RangeOptions{}) {
-		if item.ModRevision == at {
+		if item.ModRevision == t.last {
 			standing = appendPut(standing, &item)
+			t.count++
 		}
 	}
-	if len(standing) > 0 {
+	if t.count > 0 {
 		*events = append(*events, standing)
 	}
-	return nil
+	return t
 }
 
-// filtered returns the events of the frame that the watch does not leave out.
-func (w *watcher) filtered(f *store.Frame) (b []byte) {
+// eventsOf returns the events of the frame that the watch does not leave out, encoded, and how many they are. The bytes must not be changed.
+func (w *watcher) eventsOf(f *store.Frame) (b []byte, count int) {
+	if !w.noPut && !w.noDel {
+		return encoded(f, w.asked.PrevKv), len(f.Events)
+	}
 	for i := range f.Events {
 		if e := &f.Events[i]; e.Deleted() && !w.noDel || !e.Deleted() && !w.noPut {
 			b = appendEvent(b, e, w.asked.PrevKv)
+			count++
 		}
 	}
-	return b
+	return b, count
 }
 
 // send sends events, in several answers if they are large and the caller can put them together. Nothing may come between those: etcd's client
