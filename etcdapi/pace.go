@@ -20,7 +20,7 @@ const (
 	// eventPause is that time for each event: two to four times what etcd's Go client takes to decode one.
 	eventPause = 4 * time.Microsecond
 	// maxEventsPause is the longest such pause, and so the longest that an event waits for others.
-	maxEventsPause = 64 * time.Millisecond
+	maxEventsPause = 32 * time.Millisecond
 )
 
 // pauseAfter returns how long watches pause at least after their stream has sent so many events in one go.

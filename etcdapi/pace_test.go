@@ -154,7 +154,7 @@ func TestALongPauseHoldsAfterASlowRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns, w, began := newTurns(&pace{}), &watcher{}, time.Now()
 		flood := func(*watcher) int {
-			time.Sleep(2 * maxPause)
+			time.Sleep((maxPause + maxEventsPause) / 2)
 			return 1e6
 		}
 		turns.wake(w)

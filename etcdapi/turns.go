@@ -25,9 +25,9 @@ type turns struct {
 	// unpaced has those that are due at once.
 	unpaced []*watcher
 
-	// given is when due last gave turns, events how many were sent since.
-	given  time.Time
-	events int
+	// given is when due last gave turns, paced how many of them began a pause, and events how many were sent since.
+	given         time.Time
+	paced, events int
 }
 
 // turn is what turns knows of a watch.
@@ -71,11 +71,12 @@ func (t *turns) due() (due []*watcher) {
 	t.mu.Unlock()
 	due, t.unpaced = t.unpaced, nil
 	now := time.Now()
-	t.given, t.events = now, 0
+	t.given, t.paced, t.events = now, 0, 0
 	pause := t.pace.pause(now)
 	give := func(w *watcher) {
 		t.pace.count(w.turn.last)
 		w.turn = turn{last: now, next: now.Add(pause)}
+		t.paced++
 		due = append(due, w)
 	}
 	for _, w := range news {

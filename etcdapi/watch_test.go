@@ -27,6 +27,8 @@ type steppedStream struct {
 	events map[int64][]string
 	// joined counts the answers whose events were made one part, for several watches.
 	joined int
+	// bulk has what SetBulk was told.
+	bulk []bool
 }
 
 func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppedStream {
@@ -62,6 +64,8 @@ func (ws *steppedStream) QueueEncoded(parts [][]byte) error {
 }
 
 func (ws *steppedStream) Flush() { ws.flushed = append(ws.flushed, len(ws.told)) }
+
+func (ws *steppedStream) SetBulk(bulk bool) { ws.bulk = append(ws.bulk, bulk) }
 
 // step does something, and returns the answers.
 func (ws *steppedStream) step(t *testing.T, do func() error) []string {
@@ -133,16 +137,33 @@ func TestThePauseGrowsWithTheEventsThatWereSent(t *testing.T) {
 	for i := range puts {
 		ops = append(ops, clientv3.OpPut(fmt.Sprint("k", i), "v"))
 	}
-	_, err := s.client(nil).Txn(soon(t)).Then(ops...).Commit()
+	_, err := s.client(nil).Txn(soon(t)).Then(ops...).Commit() // the store has woken the watches when it is answered
 	require.NoError(t, err)
-	require.Eventually(t, func() bool {
-		ws.turns.mu.Lock()
-		defer ws.turns.mu.Unlock()
-		return len(ws.turns.news) == len(ws.watches)
-	}, time.Minute, time.Millisecond)
 	require.Len(t, ws.next(t), watches)
 	turn := ws.watches[0].turn
 	require.Equal(t, watches*puts*eventPause, turn.next.Sub(turn.last))
+}
+
+func TestOnlyManyWatchesThatPauseAreSentInBulk(t *testing.T) {
+	t.Parallel()
+	s := serve(t, Config{})
+	c := s.client(nil)
+	put := func() {
+		_, err := c.Put(soon(t), "k", "v")
+		require.NoError(t, err)
+	}
+	put()
+	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k"), StartRevision: 2}}, bulkWatches)...)
+	require.Len(t, ws.next(t), bulkWatches)
+	require.Empty(t, ws.bulk, "they have caught up")
+	put()
+	require.Len(t, ws.next(t), bulkWatches)
+	require.Empty(t, ws.step(t, ws.answerDue))
+	require.Equal(t, []bool{true}, ws.bulk)
+	require.NoError(t, ws.cancel(0))
+	put()
+	require.Len(t, ws.next(t), bulkWatches-1)
+	require.Equal(t, []bool{true, false}, ws.bulk)
 }
 
 func TestALargeRoundGoesOutInParts(t *testing.T) {

@@ -30,3 +30,19 @@ func TestEveryPingIsAnsweredAndFrequentOnesLater(t *testing.T) {
 		p.hears("PING 0 6")
 	})
 }
+
+func TestABulkStreamHurriesNoPing(t *testing.T) {
+	withPeer(t, func(p *peer) {
+		_ = p.WritePing(false, [8]byte{1})
+		_ = p.WritePing(false, [8]byte{2})
+		_ = p.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
+		c := p.open(1)
+		c.do(func() {
+			c.SetBulk(true)
+			c.Data([]byte{1}, nil, false, time.Time{})
+		})
+		p.hears("PING 0 1; SETTINGS 0 0")
+		time.Sleep(options.PingPause)
+		p.hears("PING 0 2")
+	})
+}

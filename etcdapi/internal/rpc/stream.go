@@ -268,6 +268,13 @@ func (s *stream) QueueEncoded(parts [][]byte) error {
 	return nil
 }
 
+// SetBulk is that of h2.Stream, and takes the connection's lock itself.
+func (s *stream) SetBulk(bulk bool) {
+	s.Conn().Lock()
+	defer s.Conn().Unlock()
+	s.Stream.SetBulk(bulk)
+}
+
 // Flush sends what waits on the connection. If several goroutines queue and then flush, one of them sends it for all.
 func (s *stream) Flush() {
 	s.Conn().Lock()
