@@ -50,7 +50,7 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 	for range 30 {
 		for range 1 + random.IntN(6) {
 			key := []string{"k", "k", "l"}[random.IntN(3)]
-			op := clientv3.OpPut(key, strings.Repeat("v", random.IntN(togetherBytes)>>random.IntN(8)))
+			op := clientv3.OpPut(key, strings.Repeat("v", random.IntN(togetherBytes)))
 			if random.IntN(4) == 0 {
 				op = clientv3.OpDelete(key)
 			}
@@ -88,19 +88,24 @@ func TestWatchesThatShareAnAnswerKeepTheirOwnOptions(t *testing.T) {
 	require.Equal(t, []string{"-1: all to 4"}, ws.step(t, ws.progress), "nothing is sent twice")
 }
 
-// A stream that is not read keeps the copy, so a caller must not get a large one for few watches.
-func TestEventsAreCopiedOnlyForEnoughWatches(t *testing.T) {
+// A stream that is not read keeps its answer, and a live watch waits behind those that catch up.
+func TestOnlyWatchesThatShareAnAnswerAfterAPauseGetALongOne(t *testing.T) {
 	t.Parallel()
-	s, watch := serve(t, Config{}), []*pb.WatchCreateRequest{{Key: []byte("k")}}
-	few, enough := stepped(t, s, slices.Repeat(watch, 2)...), stepped(t, s, slices.Repeat(watch, 3)...)
-	for range 2 {
-		_, err := s.client(nil).Put(soon(t), "k", strings.Repeat("v", joinBytes))
+	s := serve(t, Config{})
+	open := func(watches int) *steppedStream {
+		ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, watches)...)
+		require.Empty(t, ws.step(t, ws.answerDue))
+		return ws
+	}
+	one, three, many, c := open(1), open(3), open(2*mostShares), s.client(nil)
+	for range mostShares + 2 {
+		_, err := c.Put(soon(t), "k", strings.Repeat("v", togetherBytes-100))
 		require.NoError(t, err)
 	}
-	require.Equal(t, []string{"0: 2 events to 3", "1: 2 events to 3"}, few.next(t))
-	require.Zero(t, few.joined)
-	require.Len(t, enough.next(t), 3)
-	require.Equal(t, 3, enough.joined)
+	require.Equal(t, "0: 1 events to 2", one.next(t)[0])
+	require.Contains(t, three.next(t), "0: 3 events to 4")
+	require.Contains(t, many.next(t), "0: 8 events to 9")
+	require.Contains(t, many.next(t), "0: 1 events to 10", "they catch up")
 }
 
 func TestWatchesThatShareAnAnswerEndWithTheirRights(t *testing.T) {

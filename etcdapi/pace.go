@@ -10,7 +10,7 @@ import (
 const (
 	// answerPause is how much each busy watch adds to the pause.
 	answerPause = 250 * time.Microsecond
-	// maxPause is the longest pause that comes of this.
+	// maxPause is the longest pause that the number of busy watches causes.
 	maxPause = 16 * time.Millisecond
 )
 
@@ -19,7 +19,7 @@ const (
 const (
 	// eventPause is that time for each event: two to four times what etcd's Go client takes to decode one.
 	eventPause = 4 * time.Microsecond
-	// maxEventsPause is the longest such pause, and so the longest that an event waits for others.
+	// maxEventsPause is the longest such pause, and the longest of all.
 	maxEventsPause = 32 * time.Millisecond
 )
 

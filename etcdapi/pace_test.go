@@ -115,7 +115,7 @@ func pass(turns *turns, events func(*watcher) int) (due []*watcher) {
 		}
 		due = turns.due()
 		for _, w := range due {
-			turns.sent(events(w))
+			turns.sent(w, events(w))
 		}
 		turns.answered(due)
 	}
@@ -179,5 +179,16 @@ func TestAFloodPutsOffNoRoundThatOthersWaitFor(t *testing.T) {
 		began := time.Now()
 		require.Equal(t, []*watcher{waits}, pass(&turns, one))
 		require.Equal(t, answerPause, time.Since(began))
+	})
+}
+
+func TestAWatchThatCatchesUpLengthensNoPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns, live, behind := newTurns(&pace{}), &watcher{}, &watcher{}
+		events := map[*watcher]int{live: 1, behind: 1e6}
+		turns.soon(behind)
+		turns.wake(live)
+		require.Len(t, pass(&turns, func(w *watcher) int { return events[w] }), 2)
+		require.Equal(t, answerPause, time.Until(live.turn.next))
 	})
 }

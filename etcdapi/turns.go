@@ -25,7 +25,7 @@ type turns struct {
 	// unpaced has those that are due at once.
 	unpaced []*watcher
 
-	// given is when due last gave turns, paced how many of them began a pause, and events how many were sent since.
+	// given is when due last gave turns, paced how many of them began a pause, and events how many were sent in those.
 	given         time.Time
 	paced, events int
 }
@@ -102,15 +102,22 @@ func (t *turns) due() (due []*watcher) {
 	return due
 }
 
-// sent notes that a watch is sent so many events.
-func (t *turns) sent(events int) { t.events += events }
+// beganPause reports whether the turn that due has just given to a watch began a pause. That of a watch that catches up does not.
+func (t *turns) beganPause(w *watcher) bool { return w.turn.last.Equal(t.given) }
+
+// sent notes that a watch is sent so many events in its turn.
+func (t *turns) sent(w *watcher, events int) {
+	if t.beganPause(w) {
+		t.events += events
+	}
+}
 
 // answered notes that the watches that due has returned have had their turns. If they got very many events, their pause is longer.
 // A round that others wait for is never put off.
 func (t *turns) answered(due []*watcher) {
 	end, longer := t.given.Add(pauseAfter(t.events)), false
 	for _, w := range due {
-		if began := w.turn.last.Equal(t.given); began && w.turn.next.Before(end) {
+		if t.beganPause(w) && w.turn.next.Before(end) {
 			w.turn.next, longer = end, true
 		}
 	}

@@ -27,8 +27,8 @@ type steppedStream struct {
 	events map[int64][]string
 	// joined counts the answers whose events were made one part, for several watches.
 	joined int
-	// bulk has what SetBulk was told.
-	bulk []bool
+	// bulk is what SetBulk was last told.
+	bulk bool
 }
 
 func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppedStream {
@@ -65,7 +65,7 @@ func (ws *steppedStream) QueueEncoded(parts [][]byte) error {
 
 func (ws *steppedStream) Flush() { ws.flushed = append(ws.flushed, len(ws.told)) }
 
-func (ws *steppedStream) SetBulk(bulk bool) { ws.bulk = append(ws.bulk, bulk) }
+func (ws *steppedStream) SetBulk(bulk bool) { ws.bulk = bulk }
 
 // step does something, and returns the answers.
 func (ws *steppedStream) step(t *testing.T, do func() error) []string {
@@ -155,15 +155,20 @@ func TestOnlyManyWatchesThatPauseAreSentInBulk(t *testing.T) {
 	put()
 	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k"), StartRevision: 2}}, bulkWatches)...)
 	require.Len(t, ws.next(t), bulkWatches)
-	require.Empty(t, ws.bulk, "they have caught up")
+	require.False(t, ws.bulk, "they have caught up")
 	put()
 	require.Len(t, ws.next(t), bulkWatches)
 	require.Empty(t, ws.step(t, ws.answerDue))
-	require.Equal(t, []bool{true}, ws.bulk)
+	require.True(t, ws.bulk)
+	require.Len(t, ws.step(t, ws.progress), 1)
+	require.False(t, ws.bulk)
+	put()
+	require.Len(t, ws.next(t), bulkWatches)
+	require.True(t, ws.bulk)
 	require.NoError(t, ws.cancel(0))
 	put()
 	require.Len(t, ws.next(t), bulkWatches-1)
-	require.Equal(t, []bool{true, false}, ws.bulk)
+	require.False(t, ws.bulk)
 }
 
 func TestALargeRoundGoesOutInParts(t *testing.T) {

@@ -12,12 +12,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// togetherBytes is the most bytes of events in an answer with more than one revision. A busy watch then gets one answer after each pause. That is
-// faster than several of 32 KiB, although grpc-go clears a MiB for each longer message (its package mem has no buffers of a size in between).
-const togetherBytes = 256 << 10
+// togetherBytes is the most bytes of events in an answer with more than one revision. grpc-go clears a MiB for each message of more than
+// 32 KiB (its package mem has no buffers of a size in between).
+const togetherBytes = 32<<10 - watchHeadBytes
 
-// joinBytes is how many bytes of an answer may be copied into one piece for each watch that gets it. A stream that is not read keeps that copy.
-const joinBytes = 32 << 10
+// mostShares limits the answer that several watches share after a pause. It may have togetherBytes for each of up to so many watches, so that
+// a round needs no second answer. A stream that is not read then keeps no more for each watch than otherwise.
+const mostShares = 8
 
 // turnRevisions is the most revisions that a watch looks at in one turn: its filters may leave out a whole history.
 const turnRevisions = 4096
@@ -119,7 +120,7 @@ func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 		return true, w.fail(p)
 	}
 	for more := true; more && err == nil && !w.ended; {
-		more, err = w.answer(revision, nil)
+		more, err = w.answer(revision, togetherBytes, nil)
 	}
 	return w.ended || w.store.Through() >= revision && !w.beginsAfter(revision), err
 }
@@ -136,8 +137,8 @@ func (w *watcher) follows() bool {
 }
 
 // answer sends the next answer with events up to a revision, if there is one, and reports whether more is due. It does the same for
-// the watches that are like this one. An error is the stream's.
-func (w *watcher) answer(revision uint64, alike []*watcher) (more bool, err error) {
+// the watches that are like this one. Several revisions have at most so many bytes. An error is the stream's.
+func (w *watcher) answer(revision uint64, most int, alike []*watcher) (more bool, err error) {
 	if w.problem != nil {
 		return false, w.fail(w.problem)
 	}
@@ -147,10 +148,10 @@ func (w *watcher) answer(revision uint64, alike []*watcher) (more bool, err erro
 	if w.compacted != 0 {
 		t = w.takeStanding(room)
 	} else {
-		t = w.take(revision, room)
+		t = w.take(revision, most, room)
 	}
 	events := *room
-	if len(alike) > 0 && len(events) > 1 && events.size() <= (1+len(alike))*joinBytes { // they are faster to copy in one piece
+	if len(alike) > 0 && len(events) > 1 { // they are faster to copy in one piece
 		events = parts{bytes.Join(events, nil)}
 	}
 	for _, other := range alike {
@@ -178,7 +179,7 @@ func (w *watcher) deliver(events parts, t taken) (err error) {
 		if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
 			return w.fail(p)
 		}
-		w.stream.turns.sent(t.count)
+		w.stream.turns.sent(w, t.count)
 		err = w.send(events, t.last)
 	}
 	if err == nil && t.err != nil {
@@ -201,7 +202,7 @@ func (w *watcher) fail(p *trivetpb.Problem) error {
 }
 
 // take adds to events those for one answer, encoded, up to a revision.
-func (w *watcher) take(through uint64, events *parts) (t taken) {
+func (w *watcher) take(through uint64, most int, events *parts) (t taken) {
 	size := 0
 	for range turnRevisions {
 		frame := w.held
@@ -220,7 +221,7 @@ func (w *watcher) take(through uint64, events *parts) (t taken) {
 			continue
 		}
 		part, count := w.eventsOf(frame)
-		if size > 0 && size+len(part) > togetherBytes {
+		if size > 0 && size+len(part) > most {
 			w.held = frame
 			break
 		}
@@ -228,7 +229,7 @@ func (w *watcher) take(through uint64, events *parts) (t taken) {
 			*events, t.count, t.last = append(*events, part), t.count+count, frame.Revision
 			size += len(part)
 		}
-		if size >= togetherBytes {
+		if size >= most {
 			break
 		}
 	}

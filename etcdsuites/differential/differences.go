@@ -99,7 +99,7 @@ var Differences = []Difference{
 		Why: "writes that follow each other closely then need no message for their commit",
 	},
 	{
-		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, each gets those of up to 16 ms together",
+		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, each gets those of up to 16 ms together; of up to 32 ms if its stream has just sent more than 4,000 events at once",
 		Why: "so more of them arrive in the same time",
 	},
 	{

@@ -9,7 +9,7 @@ import (
 // grpc-go finds the size of its windows by pings: it sends one with the first data after the answer to the last
 // (its bdpEstimator). Over a fast network that is a write and a read more at both ends for nearly each
 // answer to a call. So a ping is answered no sooner than Options.PingPause after the last, unless the windows are too small.
-// It makes them up to twice what arrives until the answer. So late answers to a stream that uses them up make them much larger: see Stream.SetBulk.
+// grpc-go lets its windows grow to twice the data that arrives during a ping. Late answers can thus make them much larger: see Stream.SetBulk.
 
 // pings is the state of that. It is guarded by Conn.mu.
 type pings struct {

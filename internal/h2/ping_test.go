@@ -24,6 +24,8 @@ func TestEveryPingIsAnsweredAndFrequentOnesLater(t *testing.T) {
 		_ = p.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
 		c := p.open(1)
 		p.hears("SETTINGS 0 0")
+		c.SetBulk(true)
+		c.SetBulk(false)
 		c.do(func() { c.Data([]byte{1}, nil, false, time.Time{}) })
 		p.hears("PING 0 5") // a window is used up
 		ping(6)

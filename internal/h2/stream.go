@@ -1,6 +1,7 @@
 package h2
 
 import (
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -38,7 +39,7 @@ type Stream struct {
 	// woken has an element for who waits to send, when the peer takes more or the stream has ended; nil if nobody has waited yet.
 	woken   chan struct{}
 	waiting time.Time
-	bulk    bool
+	bulk    atomic.Bool
 }
 
 // Accept makes s the stream for which Protocol.Open is being called.
@@ -58,7 +59,8 @@ func (s *Stream) Ended() bool { return s.ended }
 
 // SetBulk says whether the stream's data comes in bursts that the peer should take whole. Pings are then answered late even if it uses up
 // a window, so that grpc-go's windows grow to the size of a burst, and stay so (ping.go). On a slow link other streams then wait behind more data.
-func (s *Stream) SetBulk(bulk bool) { s.bulk = bulk }
+// It needs no lock.
+func (s *Stream) SetBulk(bulk bool) { s.bulk.Store(bulk) }
 
 // Waiting returns since when Data has waited without sending anything; zero if it does not wait.
 func (s *Stream) Waiting() time.Time { return s.waiting }
@@ -156,7 +158,7 @@ func (s *Stream) Data(first []byte, rest [][]byte, last bool, deadline time.Time
 // await waits until the stream may be able to send more, or has ended.
 func (s *Stream) await(deadline time.Time) {
 	c := s.conn
-	if !s.bulk && (s.window <= 0 || c.window <= 0) {
+	if !s.bulk.Load() && (s.window <= 0 || c.window <= 0) {
 		c.pings.urgent = true
 		c.releasePing()
 	}

@@ -18,6 +18,20 @@ import (
 	"trivet/internal/lazydeadline"
 )
 
+// Answers is what the grpc.ServerStream of this package can do besides: it can hold back what is sent.
+type Answers interface {
+	// Queue is SendMsg, and the message may wait for Flush or for the next one.
+	Queue(m any) error
+	// QueueEncoded is Queue for a message that is encoded already. It leaves the bytes as they are, and keeps neither them nor parts.
+	QueueEncoded(parts [][]byte) error
+	// Flush sends what waits.
+	Flush()
+	// SetBulk says whether the next messages come in bursts that the client should take whole; see h2.Stream.SetBulk.
+	SetBulk(bulk bool)
+}
+
+var _ Answers = (*stream)(nil)
+
 // stream is a call. It is the grpc.ServerStream of a method with streams.
 type stream struct {
 	h2.Stream
@@ -266,13 +280,6 @@ func (s *stream) QueueEncoded(parts [][]byte) error {
 		return errEnded
 	}
 	return nil
-}
-
-// SetBulk is that of h2.Stream, and takes the connection's lock itself.
-func (s *stream) SetBulk(bulk bool) {
-	s.Conn().Lock()
-	defer s.Conn().Unlock()
-	s.Stream.SetBulk(bulk)
 }
 
 // Flush sends what waits on the connection. If several goroutines queue and then flush, one of them sends it for all.
