@@ -84,7 +84,7 @@ func demote(ctx context.Context, env *Environment, rnd *rand.Rand) (any, func(co
 // replace removes a member and has it join again with nothing. A removal is asked
 // for until it is certainly done: a voter must not forget while it counts. Its process runs
 // until then: beside demote it may be one of two voters, and the removal needs both. It is asked
-// for once more when the process has ended: one that was still joining, since it was
+// for again before and after the end of the process: one that was still joining, since it was
 // replaced or lost its power the last time, comes in behind the first removal.
 func replace(ctx context.Context, env *Environment, rnd *rand.Rand) (any, func(context.Context) error, error) {
 	who := one(env, rnd)
@@ -101,12 +101,9 @@ func replace(ctx context.Context, env *Environment, rnd *rand.Rand) (any, func(c
 			}
 		}
 	}
-	removed := err == nil
 	return who, func(ctx context.Context) error {
-		if !removed {
-			if err := remove(ctx); err != nil {
-				return err
-			}
+		if err := remove(ctx); err != nil {
+			return err
 		}
 		if err := env.Processes.Kill(who[0]); err != nil {
 			return err
