@@ -92,14 +92,14 @@ var Differences = []Difference{
 		Why: "both APIs write the same keys",
 	},
 	{
-		Etcd: "a watch that asks for it hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
+		Etcd: "a watch with `progress_notify` hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
 	},
 	{
 		Etcd: "all members hear of a commit at once", Trivet: "a follower hears of it with the next write, or asks the leader if none comes for 5 ms; until then a serializable read there misses the write",
 		Why: "writes that follow each other closely then need no message for their commit",
 	},
 	{
-		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, each gets those of up to 16 ms together; of up to 32 ms if its stream has just sent more than 4,000 events at once",
+		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, their events are batched for up to 16 ms, or up to 32 ms after a stream has sent more than 4,000 at once; a watch that was quiet for that long does not wait",
 		Why: "so more of them arrive in the same time",
 	},
 	{
