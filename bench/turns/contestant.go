@@ -41,18 +41,23 @@ func systemOf(name string) (systems.System, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
-	for _, s := range append(systems.All(trivet), systems.Floor{Copies: 2}, systems.Floor{Copies: 3}) {
+	known := append(systems.All(trivet), systems.Trivet{Binary: trivet, Members: 1}, systems.Trivet{Binary: trivet, Members: 2},
+		systems.Floor{Copies: 1}, systems.Floor{Copies: 2}, systems.Floor{Copies: 3})
+	var names []string
+	for _, s := range known {
+		names = append(names, s.Name())
+		_, isTrivet := s.(systems.Trivet)
 		switch {
 		case s.Name() != system:
 		case !slices.Contains(s.Ways(), way):
 			return nil, "", fmt.Errorf("there is no such way; use %s:%s", system, strings.Join(s.Ways(), " or "+system+":"))
-		case system != "trivet" && strings.Count(name, ":") > 1:
+		case !isTrivet && strings.Count(name, ":") > 1:
 			return nil, "", errors.New("only trivet takes a path; leave it out")
 		default:
 			return s, way, nil
 		}
 	}
-	return nil, "", fmt.Errorf("%q is none of trivet, etcd, postgres, redis, floor2 and floor3", system)
+	return nil, "", fmt.Errorf("%q is none of %s", system, strings.Join(names, ", "))
 }
 
 // start starts a contestant with these flags, and returns when it is ready.

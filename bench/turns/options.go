@@ -18,11 +18,13 @@ import (
 const usage = `usage: turns [flags] CONTESTANT…
 
 A contestant is SYSTEM:WAY, one of trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http,
-postgres:go, redis:go, floor2:go and floor3:go. For Trivet, :PATH of its program may follow, and :PATH of
-another build of turns, whose clients it then uses. Ratios are to the first contestant.
+postgres:go and redis:go. For Trivet, :PATH of its program may follow, and :PATH of another build of turns,
+whose clients it then uses. Ratios are to the first contestant.
 
-floor2 and floor3 are two and three processes that only pass a put on and sync it. With -rows put-1 they
-show how much of its time is the machine's.
+trivet1 and trivet2, in place of trivet, have one and two members. They show what replication costs.
+
+floor1:go, floor2:go and floor3:go are one, two and three processes that only pass a put on and sync it.
+With -rows put-1 they show how much of its time is the machine's.
 
 `
 

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/bench/internal/systems"
 )
 
 func parse(line string) (options, error) { return parseOptions(strings.Fields(line), io.Discard) }
@@ -27,6 +29,19 @@ func TestEachContestantGetsItsKeys(t *testing.T) {
 	require.Equal(t, []string{"-keys", "1000"}, o.flagsOf(1))
 }
 
+func TestTheNameSaysHowManyMembers(t *testing.T) {
+	for name, want := range map[string]systems.System{
+		"trivet:go:/bin/t":    systems.Trivet{Binary: "/bin/t"},
+		"trivet1:http:/bin/t": systems.Trivet{Binary: "/bin/t", Members: 1},
+		"trivet2:go:/bin/t":   systems.Trivet{Binary: "/bin/t", Members: 2},
+		"floor1:go":           systems.Floor{Copies: 1},
+	} {
+		system, _, err := systemOf(name)
+		require.NoError(t, err, name)
+		require.Equal(t, want, system)
+	}
+}
+
 func TestWhatIsRefused(t *testing.T) {
 	for line, says := range map[string]string{
 		"":                                     "name the contestants",
@@ -42,6 +57,7 @@ func TestWhatIsRefused(t *testing.T) {
 		"-rows put-1 -value 2000000 floor2:go": "lower -value",
 		"-value 500000 redis:go":               "-keys to 17179 or less",
 		"redis:go:/bin/redis":                  "only trivet takes a path",
+		"trivet4:go":                           "trivet1, trivet2, floor1",
 		"redis:go consul:go":                   `"consul" is none of`,
 		"redis:go etcd:nethttp":                "use etcd:http or etcd:go",
 		"redis:go floor3:go":                   "use -rows put-1",

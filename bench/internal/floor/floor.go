@@ -1,9 +1,9 @@
 // Package floor does no more for a put than pass it on and sync it: it shows how much of a lone put's time is the machine's.
 //
-// A leader sends the bytes of a put to its followers, and all write them to their disks. It answers once its own copy and one other are
-// synced. There is no HTTP, no election, no checksum and no state, and nothing is ever read back. Each process is one loop of blocking
-// system calls, without Go's network poller and without a hand-over between goroutines. It serves one caller, and tolerates no fault:
-// a follower that hangs or dies ends the service.
+// A leader sends the bytes of a put to its followers, and all write them to their disks. It answers once its own copy is synced and, if
+// it has followers, one other. There is no HTTP, no election, no checksum and no state, and nothing is ever read back. Each process is one
+// loop of blocking system calls, without Go's network poller and without a hand-over between goroutines. It serves one caller, and
+// tolerates no fault: a follower that hangs or dies ends the service.
 //
 // A put is a length of four bytes, and then that many bytes; its answer is one byte. A follower answers with a number of eight bytes: how
 // many bytes it has synced.
@@ -108,7 +108,7 @@ func (l *Leader) receive(caller Socket) (put []byte, ok bool) {
 	return l.buffer[:size], err == nil
 }
 
-// replicate returns nil once the put is on this disk and on that of a follower.
+// replicate returns nil once the put is on this disk and on that of a follower, if there is any.
 func (l *Leader) replicate(put []byte) error {
 	for _, f := range l.followers {
 		if _, err := Socket(f.Fd).Write(put); err != nil {
@@ -116,7 +116,7 @@ func (l *Leader) replicate(put []byte) error {
 		}
 	}
 	l.sent += uint64(len(put))
-	if err := l.file.Append(put); err != nil {
+	if err := l.file.Append(put); err != nil || len(l.followers) == 0 {
 		return err
 	}
 	for synced := uint64(0); synced < l.sent; {

@@ -17,7 +17,7 @@ import (
 // Floor is processes that only pass a put on and sync it (package floor). It is no store, and so not among All: it has no
 // reads, and takes the puts of one caller.
 type Floor struct {
-	// Copies is how many processes write each put, two or more. Two of three members are enough to commit one.
+	// Copies is how many processes write each put, one or more. Two of three members are enough to commit one.
 	Copies int
 }
 
@@ -48,7 +48,7 @@ func (f Floor) Start(ctx context.Context, env Env) (Cluster, error) {
 	c.processes, err = startAll(len(addresses), func(i int) (*process, error) {
 		n := floorNode{File: filepath.Join(env.Dir, fmt.Sprintf("n%d", i+1)), Address: addresses[i]}
 		if n.Address == c.leader {
-			n.Followers = addresses[:i]
+			n.Leads, n.Followers = true, addresses[:i]
 		}
 		return n.start(ctx, self)
 	})

@@ -15,8 +15,14 @@ import (
 
 // Each turn has a caller of its own.
 func TestFloorServesOneCallerAfterTheOther(t *testing.T) {
+	for _, f := range []Floor{{Copies: 1}, {Copies: 3}} {
+		t.Run(f.Name(), func(t *testing.T) { testFloor(t, f) })
+	}
+}
+
+func testFloor(t *testing.T, f Floor) {
 	env := testEnv(t)
-	c, err := Floor{Copies: 3}.Start(t.Context(), env)
+	c, err := f.Start(t.Context(), env)
 	if err != nil && strings.Contains(err.Error(), floor.ErrNoDisk.Error()) {
 		t.Skip(err)
 	}
@@ -34,11 +40,11 @@ func TestFloorServesOneCallerAfterTheOther(t *testing.T) {
 		require.NoError(t, caller.Put(t.Context(), key, []byte("value")))
 		require.NoError(t, caller.Close())
 		copies := 0
-		for _, name := range []string{"n1", "n2", "n3"} {
+		for _, name := range []string{"n1", "n2", "n3"}[:f.Copies] {
 			content, err := os.ReadFile(filepath.Join(env.Dir, name))
 			require.NoError(t, err)
 			copies += bytes.Count(content, []byte(load.Key(key)+"value"))
 		}
-		require.GreaterOrEqual(t, copies, 2)
+		require.GreaterOrEqual(t, copies, f.Copies/2+1)
 	}
 }

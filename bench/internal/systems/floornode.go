@@ -20,7 +20,8 @@ const floorNodeEnv = "TRIVET_BENCH_FLOOR_NODE"
 // floorNode is one of the processes. Once it listens, it creates File.ready.
 type floorNode struct {
 	File, Address string
-	Followers     []string // their addresses; none for a follower
+	Leads         bool
+	Followers     []string // a leader's, by their addresses
 }
 
 // start starts the node by this program, and returns when it listens.
@@ -67,7 +68,7 @@ func runFloorNode(text string) error {
 	}
 	defer file.Close()
 	serve := func(leader floor.Socket) error { return floor.Follow(leader, file) }
-	if len(n.Followers) > 0 {
+	if n.Leads {
 		followers := make([]floor.Socket, len(n.Followers))
 		for i, address := range n.Followers {
 			if followers[i], err = detached(net.Dial("tcp", address)); err != nil {

@@ -83,6 +83,20 @@ const (
 	testBytes = 64
 )
 
+func TestTrivetWithFewerMembers(t *testing.T) {
+	trivet, err := binary()
+	require.NoError(t, err)
+	for _, s := range []Trivet{{Binary: trivet, Members: 1}, {Binary: trivet, Members: 2}} {
+		t.Run(s.Name(), func(t *testing.T) {
+			c, err := s.Start(t.Context(), testEnv(t))
+			require.NoError(t, err)
+			defer c.Close()
+			require.Equal(t, s.Members, c.Nodes())
+			testCluster(t, s, c)
+		})
+	}
+}
+
 func testCluster(t *testing.T, s System, c Cluster) {
 	ctx := t.Context()
 	require.NoError(t, c.Load(ctx, 0, testKeys, testBytes))

@@ -1,6 +1,7 @@
 package systems
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -25,16 +26,26 @@ import (
 // clusterNodes is how many nodes those have that have nodes.
 const clusterNodes = 3
 
-// Trivet is three processes of `trivet serve` with its defaults.
+// Trivet is processes of `trivet serve` with its defaults.
 type Trivet struct {
 	// Binary is the path of cmd/trivet.
 	Binary string
+	// Members is how many there are; 0 means three. With fewer they show what replication costs, and the name ends in their number.
+	Members int
 	// Profiled, if it is set, gets the address at which each node can be profiled, by /debug/pprof/. It is called
 	// when they serve.
 	Profiled func(addresses []string)
 }
 
-func (Trivet) Name() string   { return "trivet" }
+func (t Trivet) Name() string {
+	if t.members() == clusterNodes {
+		return "trivet"
+	}
+	return fmt.Sprintf("trivet%d", t.Members)
+}
+
+func (t Trivet) members() int { return cmp.Or(t.Members, clusterNodes) }
+
 func (Trivet) Ways() []string { return []string{"http", "go", "nethttp", "etcd"} }
 
 func (t Trivet) Version(ctx context.Context) (string, error) {
@@ -65,7 +76,7 @@ func (c *trivetCluster) etcdClient(nodes []int) (*clientv3.Client, error) {
 func (t Trivet) Start(ctx context.Context, env Env) (Cluster, error) {
 	c := &trivetCluster{dir: env.Dir}
 	var peers, profiled []string
-	for i := range clusterNodes {
+	for i := range t.members() {
 		api, err := env.Port()
 		if err != nil {
 			return nil, err
@@ -89,7 +100,7 @@ func (t Trivet) Start(ctx context.Context, env Env) (Cluster, error) {
 		}
 	}
 	var err error
-	c.processes, err = startAll(clusterNodes, func(i int) (*process, error) {
+	c.processes, err = startAll(t.members(), func(i int) (*process, error) {
 		id, peer, _ := strings.Cut(peers[i], "=")
 		cmd := exec.Command(t.Binary, "serve", "--id", id, "--data", filepath.Join(env.Dir, id), "--api", fmt.Sprintf("127.0.0.1:%d", c.api[i]),
 			"--peer", peer, "--etcd", fmt.Sprintf("127.0.0.1:%d", c.etcd[i]), "--initial-cluster", strings.Join(peers, ","), "--log-level", "warn")
