@@ -205,6 +205,25 @@ func (d *Data) run(n int) *Data {
 	return &one
 }
 
+// bestRounds is d with only the best result of each column in a row, from each run.
+func (d *Data) bestRounds(row rows.Row) *Data {
+	best := *d
+	best.Results = nil
+	for _, r := range d.Results {
+		if r.Row != row.ID || r.Unsupported || r.Error != "" {
+			continue
+		}
+		i := slices.IndexFunc(best.Results, func(b rows.Result) bool { return b.Run == r.Run && b.System == r.System && b.Way == r.Way })
+		switch {
+		case i < 0:
+			best.Results = append(best.Results, r)
+		case Reached(row, r.Value, best.Results[i].Value):
+			best.Results[i] = r
+		}
+	}
+	return &best
+}
+
 func (d *Data) ratioOfMedians(row rows.Row, c, to Column) (float64, bool) {
 	v := d.cell(row.ID, c)
 	switch {

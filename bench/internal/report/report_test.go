@@ -31,7 +31,7 @@ func example() *Data {
 				Ops: 1000, OpsPerSecond: v, P50: time.Millisecond, P99: 2 * time.Millisecond, ServerCPU: 0.05, ClientCPU: 0.01}})
 		}
 	}
-	add("etcd", "go", "put-64", 900, 1000, 5000)
+	add("etcd", "go", "put-64", 900, 1000, 1010)
 	add("trivet", "http", "put-64", 2500, 2400, 2600)
 	add("trivet", "go", "put-64", 7999)
 	add("etcd", "go", "put-1", 1)
@@ -95,6 +95,27 @@ func TestTargets(t *testing.T) {
 	require.Contains(t, text, "| put, 64 callers | 2.5× | ≥ 2.5× | yes | 7.999× | ≥ 8.0× | no |")
 	require.Contains(t, text, "| put, 1 caller | 0.28× | ≤ 0.28× | yes | 0.70× | ≤ 0.28× | no |")
 	require.Contains(t, text, "to that at the fewest keys in the same round | – | ≥ 0.85× | not measured | 0.79× | ≥ 0.85× | no |")
+}
+
+func TestAVerdictThatRestsOnSlowRoundsIsUnclear(t *testing.T) {
+	for _, test := range []struct {
+		row          string
+		trivet, etcd []float64
+		want         string
+	}{
+		{"put-1", []float64{0.96, 1.1, 1.9}, []float64{7, 9, 2}, "| 0.16× | ≤ 0.28× | unclear (best rounds: 0.48×) |"},
+		{"put-1", []float64{0.5, 0.5, 0.6}, []float64{7, 9, 2}, "| 0.07× | ≤ 0.28× | yes |"},
+		{"put-64", []float64{40, 90, 50}, []float64{10, 10, 10}, "| 5.0× | ≥ 8.0× | unclear (best rounds: 9.0×) |"},
+		{"put-64", []float64{40, 70, 50}, []float64{10, 10, 10}, "| 5.0× | ≥ 8.0× | no |"},
+	} {
+		d := &Data{Rows: rows.List(rows.Full()), Results: []rows.Result{{System: "trivet", Way: "go", Row: test.row, Round: 4, Error: "it broke"}}}
+		for system, values := range map[string][]float64{"trivet": test.trivet, "etcd": test.etcd} {
+			for i, v := range values {
+				d.Results = append(d.Results, rows.Result{System: system, Way: "go", Row: test.row, Round: i + 1, Value: v})
+			}
+		}
+		require.Contains(t, d.Targets(), test.want)
+	}
 }
 
 func TestTargetsBesideRedis(t *testing.T) {
@@ -233,8 +254,8 @@ func TestRoundsOfAllRunsCount(t *testing.T) {
 	require.NoError(t, err)
 	c := d.cell("put-64", Column{"etcd", "go"})
 	require.Equal(t, 6, c.n)
-	require.Equal(t, 7000.0, c.value, "of 900, 1000, 5000, 9000, 10000 and 50000")
-	require.Equal(t, rows.Result{Run: 1, Round: 3, Value: 5000}, rows.Result{Run: c.median.Run, Round: c.median.Round, Value: c.median.Value})
+	require.Equal(t, 5005.0, c.value, "of 900, 1000, 1010, 9000, 10000 and 10100")
+	require.Equal(t, rows.Result{Run: 1, Round: 3, Value: 1010}, rows.Result{Run: c.median.Run, Round: c.median.Round, Value: c.median.Value})
 	require.Contains(t, d.Setting(), "That is in each run")
 
 	// The machine was ten times as fast, for both systems alike.
