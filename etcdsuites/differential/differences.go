@@ -2,6 +2,7 @@ package differential
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -24,18 +25,16 @@ type Difference struct {
 }
 
 // Differences is everything in which the tests accept another answer than etcd's.
-var Differences = []Difference{
-	{
-		Etcd: "history is kept until somebody compacts it", Trivet: "it is also compacted by itself: after 5 minutes (`--history`), 100,000 revisions or 512 MiB",
-		Why: "so memory is bounded",
-	},
-	{
-		Etcd: "a change of leader starts every ttl again", Trivet: "it does not",
-		Why: "leases end by [the replicated clock](design/time.md), which all members have",
-	},
+var Differences = slices.Concat(limitDifferences, keyDifferences, watchDifferences, operationDifferences)
+
+var limitDifferences = []Difference{
 	{
 		Etcd: "a key may be as long as a request", Trivet: "at most 4,096 bytes", Why: "all that comes from outside has a limit",
 		shown: []step{one("KV/Put", &pb.PutRequest{Key: []byte(strings.Repeat("k", 4097))})}, says: "4096",
+	},
+	{
+		Etcd: "a request has up to 1.5 MiB (`--max-request-bytes`)", Trivet: "the same, and a value has up to `--max-value` if that is set",
+		Why: "both APIs write the same keys",
 	},
 	{
 		Etcd: "any number of keys is deleted at once", Trivet: "at most 100,000", Why: "they are deleted in one go, and everything else waits",
@@ -46,16 +45,26 @@ var Differences = []Difference{
 		says:  "8",
 	},
 	{
+		Etcd: "txns may be in each other as deep as their operations allow", Trivet: "at most 16 deep", Why: "all that comes from outside has a limit",
+		shown: []step{one("KV/Txn", nested(17))}, says: "deep",
+	},
+	{
+		Etcd: "a ttl of up to 285 years", Trivet: "ten years", Why: "all that comes from outside has a limit",
+		shown: []step{one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 1, TTL: 9_000_000_000})}, says: "too large lease TTL",
+	},
+	{
 		Etcd: "the quota is for the file, with history and gaps, and a full one has to be cleared by hand", Trivet: "it is for live keys and values, and there is an alarm as long as they exceed it",
 		Why: "there is no such file",
 	},
+}
+
+var keyDifferences = []Difference{
 	{
-		Etcd: "`Status` has the version of etcd", Trivet: "it has 3.6.0", Why: "clients switch features on by it: see [how it is made](design/etcd.md)",
-		shown: []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
+		Etcd: "history is kept until somebody compacts it", Trivet: "it is also compacted by itself: after 5 minutes (`--history`), 100,000 revisions or 512 MiB",
+		Why: "so memory is bounded",
 	},
 	{
-		Etcd: "txns may be in each other as deep as their operations allow", Trivet: "at most 16 deep", Why: "all that comes from outside has a limit",
-		shown: []step{one("KV/Txn", nested(17))}, says: "deep",
+		Etcd: "keys may have any name", Trivet: "those below `pools/NAME/` belong to the pool of that name, if there is one", Why: "the state of a pool is in keys",
 	},
 	{
 		Etcd: "in a txn, a key may be written and deleted if the delete is of all keys from one on, or in a later inner txn", Trivet: "refused as a duplicate key",
@@ -77,29 +86,21 @@ var Differences = []Difference{
 		says: "newest",
 	},
 	{
-		Etcd: "a ttl of up to 285 years", Trivet: "ten years", Why: "all that comes from outside has a limit",
-		shown: []step{one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 1, TTL: 9_000_000_000})}, says: "too large lease TTL",
-	},
-	{
-		Etcd: "keys may have any name", Trivet: "those below `pools/NAME/` belong to the pool of that name, if there is one", Why: "the state of a pool is in keys",
-	},
-	{
-		Etcd: "members are added and removed", Trivet: "use `trivet serve --join` and `trivet cluster`", Why: "a member asks to be let in, once it runs",
-		shown: []step{one("Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1})}, says: "trivet cluster remove",
-	},
-	{
-		Etcd: "a request has up to 1.5 MiB (`--max-request-bytes`)", Trivet: "the same, and a value has up to `--max-value` if that is set",
-		Why: "both APIs write the same keys",
-	},
-	{
-		Etcd: "a watch with `progress_notify` hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
-	},
-	{
 		Etcd: "all members hear of a commit at once", Trivet: "a follower hears of it with the next write, or asks the leader if none comes for 5 ms; until then a serializable read there misses the write",
 		Why: "writes that follow each other closely then need no message for their commit",
 	},
 	{
-		Etcd: "a watch gets each change as it comes", Trivet: "while many watches are busy, their events are batched for up to 16 ms, or up to 32 ms after a stream has sent more than 4,000 at once; a watch that was quiet for that long does not wait",
+		Etcd: "a change of leader starts every ttl again", Trivet: "it does not",
+		Why: "leases end by [the replicated clock](design/time.md), which all members have",
+	},
+}
+
+var watchDifferences = []Difference{
+	{
+		Etcd: "a watch with `progress_notify` hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
+	},
+	{
+		Etcd: "a watch gets each change as it comes", Trivet: "a busy watch pauses between answers: up to 16 ms if many are busy, or 4 µs for each event just sent on its stream, up to 32 ms; one that was quiet for that long does not wait",
 		Why: "so more of them arrive in the same time",
 	},
 	{
@@ -107,7 +108,7 @@ var Differences = []Difference{
 		Why: "etcd's Go client panics if that answer closely follows the cancellation",
 	},
 	{
-		Etcd: "a watch whose caller reads slowly has a queue of answers", Trivet: "it has only its place in the history, and so may end as compacted sooner",
+		Etcd: "a watch whose caller reads slowly has a queue of answers", Trivet: "it has only its place in the history, and so may end as compacted sooner; while its stream is full, requests on it wait, also those to create or cancel a watch",
 		Why: "watches that are not read must not fill the memory",
 	},
 	{
@@ -119,6 +120,17 @@ var Differences = []Difference{
 			create(0, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: 3}), events{},
 		},
 		says: "b",
+	},
+}
+
+var operationDifferences = []Difference{
+	{
+		Etcd: "`Status` has the version of etcd", Trivet: "it has 3.6.0", Why: "clients switch features on by it: see [how it is made](design/etcd.md)",
+		shown: []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
+	},
+	{
+		Etcd: "members are added and removed", Trivet: "use `trivet serve --join` and `trivet cluster`", Why: "a member asks to be let in, once it runs",
+		shown: []step{one("Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1})}, says: "trivet cluster remove",
 	},
 	{
 		Etcd: "connections stay open without calls", Trivet: "they end after two to three minutes; clients open another by themselves",

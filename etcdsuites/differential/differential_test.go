@@ -211,27 +211,43 @@ func (p pair) randomFromHere(t *testing.T, seed, round uint64) (m *mismatch, sen
 	return nil, len(steps)
 }
 
-// docs/etcd.md has the table of differences. With TRIVET_WRITE_DOCS=1 it is written anew.
+// docs/etcd.md has the tables of differences. With TRIVET_WRITE_DOCS=1 they are written anew.
 func TestDifferencesAreDocumented(t *testing.T) {
 	const path = "../../docs/etcd.md"
-	want := "| in etcd | here | because |\n| --- | --- | --- |\n"
-	for _, d := range Differences {
-		want += fmt.Sprintf("| %s | %s | %s |\n", d.Etcd, d.Trivet, d.Why)
+	want, rows := "", 0
+	for _, topic := range []struct {
+		heading     string
+		differences []Difference
+	}{
+		{"Limits", limitDifferences},
+		{"Keys, transactions and leases", keyDifferences},
+		{"Watches", watchDifferences},
+		{"Operation", operationDifferences},
+	} {
+		want += "### " + topic.heading + "\n\n| in etcd | here | because |\n| --- | --- | --- |\n"
+		for _, d := range topic.differences {
+			want += fmt.Sprintf("| %s | %s | %s |\n", d.Etcd, d.Trivet, d.Why)
+		}
+		want += "\n"
+		rows += len(topic.differences)
+	}
+	if rows != len(Differences) {
+		t.Fatalf("%d of %d differences are under a heading: add one here for the others", rows, len(Differences))
 	}
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := regexp.MustCompile(`(?m)^\| in etcd \|.*\n(\|.*\n)+`)
+	table := regexp.MustCompile(`(?m)(^### .*\n\n\| in etcd \|.*\n(\|.*\n)+\n)+`)
 	have := table.Find(text)
 	if have == nil {
-		t.Fatalf("%s has no table that begins with | in etcd |", path)
+		t.Fatalf("%s has no heading (###) with a table that begins with | in etcd |", path)
 	}
 	if os.Getenv("TRIVET_WRITE_DOCS") != "" {
 		if err := os.WriteFile(path, table.ReplaceAllLiteral(text, []byte(want)), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	} else if string(have) != want {
-		t.Errorf("run the test with TRIVET_WRITE_DOCS=1: the table of %s is not that of differences.go", path)
+		t.Errorf("run the test with TRIVET_WRITE_DOCS=1: the tables of %s are not those of differences.go", path)
 	}
 }
