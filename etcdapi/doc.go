@@ -11,7 +11,7 @@
 //   - Every call finds out who sends it (callers.go) before anything else. What the caller may do, the state machine
 //     decides for writes, and gate.May for reads, after the data was read.
 //   - No call holds more memory than its answer. A stream of watches that is not read holds one answer (32 KiB for each watch that gets it, or one
-//     revision), and each watch what its store.Watcher does.
+//     revision; twice that with filters), and each watch what its store.Watcher does.
 //
 // # Reading order
 //

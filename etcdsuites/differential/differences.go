@@ -100,7 +100,7 @@ var watchDifferences = []Difference{
 		Etcd: "a watch with `progress_notify` hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
 	},
 	{
-		Etcd: "a watch gets each change as it comes", Trivet: "a busy watch pauses between answers: up to 16 ms if many are busy, or 4 µs for each event just sent on its stream, up to 32 ms; one that was quiet for that long does not wait",
+		Etcd: "a watch gets each change as it comes", Trivet: "an event of a busy watch may wait: up to 16 ms if many watches of the member are busy, and up to 32 ms after its stream has sent thousands of events at once; a watch that was quiet for that long does not wait",
 		Why: "so more of them arrive in the same time",
 	},
 	{

@@ -106,6 +106,7 @@ func TestAVerdictThatRestsOnSlowRoundsIsUnclear(t *testing.T) {
 		{"put-1", []float64{0.96, 1.1, 1.9}, []float64{7, 9, 2}, "| 0.16× | ≤ 0.28× | unclear (best rounds: 0.48×) |"},
 		{"put-1", []float64{0.5, 0.5, 0.6}, []float64{7, 9, 2}, "| 0.07× | ≤ 0.28× | yes |"},
 		{"put-64", []float64{40, 90, 50}, []float64{10, 10, 10}, "| 5.0× | ≥ 8.0× | unclear (best rounds: 9.0×) |"},
+		{"put-64", []float64{79.9, 79.9, 79.9}, []float64{9, 9, 10}, "| 8.9× | ≥ 8.0× | unclear (best rounds: 7.99×) |"},
 		{"put-64", []float64{40, 70, 50}, []float64{10, 10, 10}, "| 5.0× | ≥ 8.0× | no |"},
 	} {
 		d := &Data{Rows: rows.List(rows.Full()), Results: []rows.Result{{System: "trivet", Way: "go", Row: test.row, Round: 4, Error: "it broke"}}}
@@ -116,6 +117,27 @@ func TestAVerdictThatRestsOnSlowRoundsIsUnclear(t *testing.T) {
 		}
 		require.Contains(t, d.Targets(), test.want)
 	}
+}
+
+func TestWhatIsMeasuredInTurnsNeedsNoBestRounds(t *testing.T) {
+	d := example()
+	for i, r := range d.Results {
+		if r.System == "trivet" && r.Row == "put-at-2000" {
+			d.Results[i].Value *= 1.2
+		}
+	}
+	require.Contains(t, d.Targets(), "| 0.95× | ≥ 0.85× | yes |")
+}
+
+// The fastest round of one system in one hour says nothing about that of another system in another hour.
+func TestBestRoundsAreComparedWithinEachRun(t *testing.T) {
+	d := &Data{Rows: rows.List(rows.Full()), Runs: make([]time.Time, 3)}
+	for i, etcd := range []float64{10, 10, 30} {
+		d.Results = append(d.Results,
+			rows.Result{System: "trivet", Way: "go", Row: "put-64", Run: i + 1, Round: 1, Value: 90},
+			rows.Result{System: "etcd", Way: "go", Row: "put-64", Run: i + 1, Round: 1, Value: etcd})
+	}
+	require.Contains(t, d.Targets(), "| 9.0× | ≥ 8.0× | yes |")
 }
 
 func TestTargetsBesideRedis(t *testing.T) {
