@@ -41,6 +41,9 @@ func systemOf(name string) (systems.System, string, error) {
 	if err != nil {
 		return nil, "", err
 	}
+	if system == "trivet3" { // as one would guess beside trivet2 and floor3
+		system = "trivet"
+	}
 	known := append(systems.All(trivet), systems.Trivet{Binary: trivet, Members: 1}, systems.Trivet{Binary: trivet, Members: 2},
 		systems.Floor{Copies: 1}, systems.Floor{Copies: 2}, systems.Floor{Copies: 3})
 	var names []string

@@ -34,6 +34,7 @@ func TestTheNameSaysHowManyMembers(t *testing.T) {
 		"trivet:go:/bin/t":    systems.Trivet{Binary: "/bin/t"},
 		"trivet1:http:/bin/t": systems.Trivet{Binary: "/bin/t", Members: 1},
 		"trivet2:go:/bin/t":   systems.Trivet{Binary: "/bin/t", Members: 2},
+		"trivet3:go:/bin/t":   systems.Trivet{Binary: "/bin/t"},
 		"floor1:go":           systems.Floor{Copies: 1},
 	} {
 		system, _, err := systemOf(name)
