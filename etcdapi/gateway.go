@@ -64,6 +64,9 @@ func (s *Server) newGateway(ctx context.Context, conn *grpc.ClientConn) (http.Ha
 		}
 		fmt.Fprintln(w, "ok")
 	})
+	all.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "this port is etcd's API: use the address of --api", http.StatusNotFound)
+	})
 	all.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	return all, nil
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"trivet/cmd/trivet/internal/etcdcopy"
+	"trivet/store"
 )
 
 // loadFlags holds the flags of load.
@@ -51,9 +53,11 @@ its changes, so that the programs that use it stop for a moment only:
      equal, or with --merge.
   3. Start the programs again with Trivet's addresses.
 
-Keys keep their values and their leases, which keep their ids. Revisions and
-versions are the new cluster's. The cluster's nodes must serve etcd's API (trivet
-serve --etcd; trivet dev does).
+Keys keep their values and their leases. Leases keep their ids, and begin their
+ttl anew when this command ends: do step 3 within the shortest one. Those without
+keys are copied too, unless there is a --prefix. Revisions and versions are the
+new cluster's. The cluster's nodes must serve etcd's API (trivet serve --etcd;
+trivet dev does).
 
 With --to-etcd instead, keys go from Trivet to etcd.`,
 		Example: `  trivet list --json >keys.json && trivet load keys.json
@@ -113,10 +117,10 @@ func (f *loadFlags) run(cmd *cobra.Command) error {
 	} else if one == other { // following it would never end
 		return failf(exitUsage, "both are the same cluster: --endpoints is for Trivet, and the URL of the other option for etcd")
 	}
-	c := &etcdcopy.Copier{From: etcd, To: trivet, Prefix: f.prefix}
+	c := &etcdcopy.Copier{From: etcd, To: trivet, Prefix: f.prefix, MaxKeyBytes: store.MaxKeyBytes}
 	from, to := "etcd", "Trivet"
 	if len(f.to) > 0 {
-		c.From, c.To, from, to = trivet, etcd, to, from
+		c.From, c.To, c.MaxKeyBytes, from, to = trivet, etcd, 0, to, from
 	}
 	return f.move(ctx, c, cmd.ErrOrStderr(), from, to)
 }
@@ -199,36 +203,46 @@ func (f *loadFlags) trivet(cmd *cobra.Command) (*clientv3.Client, context.Contex
 
 // move copies, follows until ctx ends, and compares.
 func (f *loadFlags) move(ctx context.Context, c *etcdcopy.Copier, out io.Writer, from, to string) error {
-	// Ctrl-C while it follows is how it is told to finish.
-	final, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
 	there, _, err := c.Count(ctx, c.To)
 	if err != nil {
 		return failf(exitUnserved, "%s: %w", to, err)
 	}
 	if there > 0 && !f.merge {
-		return failf(exitNo, "%s has %d keys in the range to be copied already: delete them first, or use --merge to replace those of the same name", to, there)
+		return failf(exitNo, "%s has %d keys in the range to be copied already: delete them first (by a prefix, with trivet delete or etcdctl del), or use --merge to replace those of the same name", to, there)
 	}
+	defer c.End()
 	shown := time.Time{}
 	if err := c.Copy(ctx, func(done, all int64) {
-		if time.Since(shown) > time.Second {
+		if time.Since(shown) > time.Second || done == all {
 			shown = time.Now()
 			fmt.Fprintf(out, "copied %d of %d keys\n", done, all)
 		}
 	}); err != nil {
 		return failf(exitUnserved, "copying from %s to %s: %w", from, to, err)
 	}
-	defer c.End(final)
 	fmt.Fprintf(out, "copied everything up to revision %d of %s\n", c.Revision(), from)
+	if err := f.copyChanges(ctx, c, out, from); err != nil {
+		return err
+	}
+	return finish(context.WithoutCancel(ctx), c, out, from, to, f.merge)
+}
+
+// copyChanges follows until ctx ends, unless --once is set, and then until no change is missing. When it returns, c is idle.
+func (f *loadFlags) copyChanges(ctx context.Context, c *etcdcopy.Copier, out io.Writer, from string) error {
+	// Ctrl-C while it follows is how it is told to finish.
+	final, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var follower sync.WaitGroup
+	defer follower.Wait()
+	defer cancel()
 	following := make(chan error, 1)
-	go func() { following <- c.Follow(final) }()
+	follower.Go(func() { following <- c.Follow(final) })
 	if !f.once {
 		fmt.Fprintf(out, "following its changes: stop what writes to %s, then press Ctrl-C to finish\n", from)
 		if err := follow(ctx, c, out, following, from); err != nil {
 			return err
 		}
 	}
-	return finish(final, c, out, following, from, to, f.merge)
+	return catchUp(final, c, following, from)
 }
 
 // answerTime is how long a cluster may take to answer while it is followed.
@@ -263,8 +277,8 @@ func follow(ctx context.Context, c *etcdcopy.Copier, out io.Writer, following <-
 // lastChangesTime is how long the last changes may take.
 const lastChangesTime = time.Minute
 
-// finish waits until everything was copied, and compares the number of keys.
-func finish(ctx context.Context, c *etcdcopy.Copier, out io.Writer, following <-chan error, from, to string, merged bool) error {
+// catchUp waits until everything was copied.
+func catchUp(ctx context.Context, c *etcdcopy.Copier, following <-chan error, from string) error {
 	ctx, cancel := context.WithTimeout(ctx, lastChangesTime)
 	defer cancel()
 	look := time.NewTicker(20 * time.Millisecond)
@@ -280,7 +294,7 @@ func finish(ctx context.Context, c *etcdcopy.Copier, out io.Writer, following <-
 			return failf(exitUnserved, "%s: %w", from, err)
 		}
 		if behind == 0 {
-			break
+			return nil
 		}
 		select {
 		case <-look.C:
@@ -290,12 +304,24 @@ func finish(ctx context.Context, c *etcdcopy.Copier, out io.Writer, following <-
 			return failf(exitUnserved, "%s is still written to: %d revisions were not copied after %v", from, behind, lastChangesTime)
 		}
 	}
+}
+
+// handOverTime is how long counting keys and handing over leases may take.
+const handOverTime = 5 * time.Minute
+
+// finish compares the number of keys, and leaves the leases to their owners.
+func finish(ctx context.Context, c *etcdcopy.Copier, out io.Writer, from, to string, merged bool) error {
+	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+	defer cancel()
 	old, _, err := c.Count(ctx, c.From)
 	now, _, failed := c.Count(ctx, c.To)
-	switch err := errors.Join(err, failed); {
-	case err != nil:
+	if err := errors.Join(err, failed); err != nil {
 		return failf(exitUnserved, "counting: %w", err)
-	case now != old && !merged:
+	}
+	if err := c.HandOver(ctx); err != nil {
+		return failf(exitUnserved, "the keys are copied, but not all leases: %w; run this again with --merge", err)
+	}
+	if now != old && !merged {
 		return failf(exitNo, "%s has %d keys and %s %d: something else writes to one of them", from, old, to, now)
 	}
 	fmt.Fprintf(out, "done: %d keys in %s, %d in %s\n", old, from, now, to)

@@ -33,7 +33,7 @@ var limitDifferences = []Difference{
 		shown: []step{one("KV/Put", &pb.PutRequest{Key: []byte(strings.Repeat("k", 4097))})}, says: "4096",
 	},
 	{
-		Etcd: "a request has up to 1.5 MiB (`--max-request-bytes`)", Trivet: "the same, and a value has up to `--max-value` if that is set",
+		Etcd: "a request has up to 1.5 MiB (`--max-request-bytes`)", Trivet: "the same; `--max-value` limits values here only if it is set, not by its default",
 		Why: "both APIs write the same keys",
 	},
 	{
@@ -86,7 +86,7 @@ var keyDifferences = []Difference{
 		says: "newest",
 	},
 	{
-		Etcd: "all members hear of a commit at once", Trivet: "a follower hears of it with the next write, or asks the leader if none comes for 5 ms; until then a serializable read there misses the write",
+		Etcd: "the leader tells its followers of each commit at once", Trivet: "a follower hears of it with the next write, or asks the leader if none comes for 5 ms; until then a serializable read there misses the write",
 		Why: "writes that follow each other closely then need no message for their commit",
 	},
 	{
@@ -101,7 +101,7 @@ var watchDifferences = []Difference{
 	},
 	{
 		Etcd: "a watch gets each change as it comes", Trivet: "an event of a busy watch may wait: up to 16 ms if many watches of the member are busy, and up to 32 ms after its stream has sent thousands of events at once; a watch that was quiet for that long does not wait",
-		Why: "so more of them arrive in the same time",
+		Why: "so more events arrive in the same time",
 	},
 	{
 		Etcd: "a progress request is answered if all watches of its stream are up to date", Trivet: "it gets no answer during the second after a watch was canceled with a reason, such as a revoked token: ask again",
@@ -125,19 +125,19 @@ var watchDifferences = []Difference{
 
 var operationDifferences = []Difference{
 	{
-		Etcd: "`Status` has the version of etcd", Trivet: "it has 3.6.0", Why: "clients switch features on by it: see [how it is made](design/etcd.md)",
+		Etcd: "`Status` has the version of etcd", Trivet: "it always reports 3.6.0", Why: "clients switch features on by it: see [how it is made](design/etcd.md)",
 		shown: []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
 	},
 	{
-		Etcd: "members are added and removed", Trivet: "use `trivet serve --join` and `trivet cluster`", Why: "a member asks to be let in, once it runs",
+		Etcd: "members are added and removed", Trivet: "use `trivet serve --join` and `trivet cluster`", Why: "a new member is started first, and then joins by itself",
 		shown: []step{one("Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1})}, says: "trivet cluster remove",
 	},
 	{
 		Etcd: "connections stay open without calls", Trivet: "they end after two to three minutes; clients open another by themselves",
-		Why: "idle ones must not use up the files",
+		Why: "idle ones must not use up file descriptors",
 	},
 	{
-		Etcd: "users and roles", Trivet: "use [API tokens](security.md#tokens)", Why: "rights that are almost etcd's would mislead",
+		Etcd: "users and roles", Trivet: "use [API tokens](security.md#tokens)", Why: "Trivet's rights differ from etcd's, so the same calls would mislead",
 		shown: []step{one("Auth/UserList", &pb.AuthUserListRequest{})}, says: "trivet token",
 	},
 	{

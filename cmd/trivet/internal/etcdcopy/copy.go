@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -28,9 +27,11 @@ const (
 type Copier struct {
 	From, To *clientv3.Client
 	Prefix   string
+	// MaxKeyBytes is the longest key that the new cluster takes; 0 for any.
+	MaxKeyBytes int
 
 	// leases has the leases that were made in the new cluster. They are kept alive until End.
-	leases map[int64]context.CancelFunc
+	leases map[clientv3.LeaseID]context.CancelFunc
 	batch  []clientv3.Op
 	keys   map[string]bool // of batch
 	bytes  int
@@ -61,7 +62,7 @@ func (c *Copier) Count(ctx context.Context, of *clientv3.Client) (keys, revision
 
 // Copy copies all keys as they are now. told is called after each part, with how many keys were copied of how many.
 func (c *Copier) Copy(ctx context.Context, told func(done, all int64)) error {
-	c.leases, c.keys = map[int64]context.CancelFunc{}, map[string]bool{}
+	c.leases, c.keys = map[clientv3.LeaseID]context.CancelFunc{}, map[string]bool{}
 	total, revision, err := c.Count(ctx, c.From)
 	if err != nil {
 		return err
@@ -99,9 +100,13 @@ func (c *Copier) Copy(ctx context.Context, told func(done, all int64)) error {
 
 // put adds a key to the batch. A key whose lease has ended meanwhile is left out: it is about to be deleted.
 func (c *Copier) put(ctx context.Context, kv *mvccpb.KeyValue) error {
+	if c.MaxKeyBytes > 0 && len(kv.Key) > c.MaxKeyBytes {
+		return fmt.Errorf("the key that begins with %.64q has %d bytes, and may have %d: shorten or delete it, or copy other keys with --prefix",
+			kv.Key, len(kv.Key), c.MaxKeyBytes)
+	}
 	var options []clientv3.OpOption
 	if kv.Lease != 0 {
-		ended, err := c.lease(ctx, kv.Lease)
+		ended, err := c.keepLease(ctx, clientv3.LeaseID(kv.Lease))
 		if ended || err != nil {
 			return err
 		}
@@ -157,39 +162,6 @@ func retry(ctx context.Context, f func() error) error {
 	}
 }
 
-// lease makes a lease with the same id in the new cluster, and keeps it alive. It returns whether the old one has ended.
-func (c *Copier) lease(ctx context.Context, id int64) (ended bool, err error) {
-	if c.leases[id] != nil {
-		return false, nil
-	}
-	old, err := c.From.TimeToLive(ctx, clientv3.LeaseID(id))
-	if err != nil {
-		return false, fmt.Errorf("reading lease %x: %w", id, err)
-	}
-	if old.TTL <= 0 {
-		return true, nil
-	}
-	err = retry(ctx, func() error {
-		_, err := pb.NewLeaseClient(c.To.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: old.GrantedTTL})
-		return err
-	})
-	if err != nil && status.Convert(err).Message() != rpctypes.ErrorDesc(rpctypes.ErrGRPCLeaseExist) {
-		return false, fmt.Errorf("making lease %x: %w", id, err)
-	}
-	alive, end := context.WithCancel(context.WithoutCancel(ctx))
-	answers, err := c.To.KeepAlive(alive, clientv3.LeaseID(id))
-	if err != nil {
-		end()
-		return false, err
-	}
-	go func() {
-		for range answers { // until end is called
-		}
-	}()
-	c.leases[id] = end
-	return false, nil
-}
-
 // Follow copies changes as they are made, until ctx ends. An error other than ctx's is final.
 func (c *Copier) Follow(ctx context.Context) error {
 	first, rest := c.all()
@@ -235,15 +207,4 @@ func (c *Copier) Behind(ctx context.Context) (int64, error) {
 		return behind, c.From.RequestProgress(clientv3.WithRequireLeader(ctx))
 	}
 	return 0, nil
-}
-
-// End ends the leases that have ended in the old cluster, and no longer keeps the others alive: from now on their owners do.
-func (c *Copier) End(ctx context.Context) {
-	for id, end := range c.leases {
-		if old, err := c.From.TimeToLive(ctx, clientv3.LeaseID(id)); err == nil && old.TTL <= 0 {
-			_, _ = c.To.Revoke(ctx, clientv3.LeaseID(id)) // it ends by itself otherwise
-		}
-		end()
-	}
-	c.leases = nil
 }

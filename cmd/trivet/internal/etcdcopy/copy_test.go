@@ -100,5 +100,15 @@ func TestKeysAreCopiedWhileTheyChange(t *testing.T) {
 	require.EqualValues(t, 60, left.GrantedTTL)
 	end()
 	require.ErrorIs(t, <-followed, context.Canceled)
-	c.End(ctx)
+	c.End()
+}
+
+func TestAKeyThatIsTooLongIsNamed(t *testing.T) {
+	from := cluster(t)
+	for _, key := range []string{"a", "b" + strings.Repeat("x", 100)} {
+		_, err := from.Put(t.Context(), key, "")
+		require.NoError(t, err)
+	}
+	c := &Copier{From: from, To: cluster(t), MaxKeyBytes: 100}
+	require.ErrorContains(t, c.Copy(t.Context(), func(_, _ int64) {}), `"b`+strings.Repeat("x", 63)+`" has 101 bytes, and may have 100`)
 }
