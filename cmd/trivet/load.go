@@ -1,14 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,11 +53,11 @@ its changes, so that the programs that use it stop for a moment only:
   1. Start this command. It copies everything, then says that it follows.
   2. Stop what writes to etcd, and press Ctrl-C here. The command copies what is
      left, counts the keys on both sides, and exits with status 0 if they are
-     equal, or with --merge.
+     equal. With --merge the new cluster may have more.
   3. Start the programs again with Trivet's addresses.
 
-Keys keep their values and their leases. Leases keep their ids, and begin their
-ttl anew when this command ends: do step 3 within the shortest one. Those without
+Keys keep their values and their leases. Leases keep their ids, and are renewed
+as this command ends: do step 3 well within the shortest ttl. Those without
 keys are copied too, unless there is a --prefix. Revisions and versions are the
 new cluster's. The cluster's nodes must serve etcd's API (trivet serve --etcd;
 trivet dev does).
@@ -154,7 +157,7 @@ func (f *loadFlags) etcd() (*clientv3.Client, error) {
 func (f *loadFlags) reach(ctx context.Context, c *clientv3.Client) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
-	r, err := c.Get(ctx, "\x00", clientv3.WithCountOnly())
+	r, err := c.Get(ctx, cmp.Or(f.prefix, "\x00"), clientv3.WithCountOnly()) // a user may read no more than the prefix
 	if err != nil {
 		return 0, noAnswer(c.Endpoints(), err)
 	}
@@ -221,15 +224,28 @@ func (f *loadFlags) move(ctx context.Context, c *etcdcopy.Copier, out io.Writer,
 		return failf(exitUnserved, "copying from %s to %s: %w", from, to, err)
 	}
 	fmt.Fprintf(out, "copied everything up to revision %d of %s\n", c.Revision(), from)
-	if err := f.copyChanges(ctx, c, out, from); err != nil {
+	// Ctrl-C is how it is told to finish. A second one ends the process.
+	defer context.AfterFunc(ctx, func() { signal.Reset(os.Interrupt, syscall.SIGTERM) })()
+	old, now, err := f.copyChanges(ctx, c, out, from)
+	if err != nil {
 		return err
 	}
-	return finish(context.WithoutCancel(ctx), c, out, from, to, f.merge)
+	if err := handOver(context.WithoutCancel(ctx), c, out, to); err != nil {
+		return err
+	}
+	if now < old || now > old && !f.merge {
+		return failf(exitNo, "%s has %d keys and %s %d: something else writes to one of them", from, old, to, now)
+	}
+	fmt.Fprintf(out, "done: %d keys in %s, %d in %s\n", old, from, now, to)
+	if now != old {
+		fmt.Fprintf(out, "--merge leaves keys that only %s has, also those that were deleted in %s after an earlier copy\n", to, from)
+	}
+	return nil
 }
 
-// copyChanges follows until ctx ends, unless --once is set, and then until no change is missing. When it returns, c is idle.
-func (f *loadFlags) copyChanges(ctx context.Context, c *etcdcopy.Copier, out io.Writer, from string) error {
-	// Ctrl-C while it follows is how it is told to finish.
+// copyChanges follows until ctx ends, unless --once is set, and then until no change is missing. It returns how many keys the old and
+// the new cluster then have. When it returns, c is idle.
+func (f *loadFlags) copyChanges(ctx context.Context, c *etcdcopy.Copier, out io.Writer, from string) (old, now int64, err error) {
 	final, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var follower sync.WaitGroup
 	defer follower.Wait()
@@ -239,10 +255,20 @@ func (f *loadFlags) copyChanges(ctx context.Context, c *etcdcopy.Copier, out io.
 	if !f.once {
 		fmt.Fprintf(out, "following its changes: stop what writes to %s, then press Ctrl-C to finish\n", from)
 		if err := follow(ctx, c, out, following, from); err != nil {
-			return err
+			return 0, 0, err
 		}
 	}
-	return catchUp(final, c, following, from)
+	if err := catchUp(final, c, following, from); err != nil {
+		return 0, 0, err
+	}
+	counting, stop := context.WithTimeout(final, lastChangesTime)
+	defer stop()
+	old, _, err = c.Count(counting, c.From)
+	now, _, failed := c.Count(counting, c.To)
+	if err := errors.Join(err, failed); err != nil {
+		return 0, 0, failf(exitUnserved, "counting: %w", err)
+	}
+	return old, now, nil
 }
 
 // answerTime is how long a cluster may take to answer while it is followed.
@@ -306,27 +332,20 @@ func catchUp(ctx context.Context, c *etcdcopy.Copier, following <-chan error, fr
 	}
 }
 
-// handOverTime is how long counting keys and handing over leases may take.
+// handOverTime is how long handing over leases may take.
 const handOverTime = 5 * time.Minute
 
-// finish compares the number of keys, and leaves the leases to their owners.
-func finish(ctx context.Context, c *etcdcopy.Copier, out io.Writer, from, to string, merged bool) error {
+// handOver leaves the leases to their owners.
+func handOver(ctx context.Context, c *etcdcopy.Copier, out io.Writer, to string) error {
 	ctx, cancel := context.WithTimeout(ctx, handOverTime)
 	defer cancel()
-	old, _, err := c.Count(ctx, c.From)
-	now, _, failed := c.Count(ctx, c.To)
-	if err := errors.Join(err, failed); err != nil {
-		return failf(exitUnserved, "counting: %w", err)
+	fmt.Fprintln(out, "renewing the leases")
+	leftOut, err := c.HandOver(ctx)
+	if err != nil {
+		return failf(exitUnserved, "not all leases were moved: %w; run this again with --merge", err)
 	}
-	if err := c.HandOver(ctx); err != nil {
-		return failf(exitUnserved, "the keys are copied, but not all leases: %w; run this again with --merge", err)
-	}
-	if now != old && !merged {
-		return failf(exitNo, "%s has %d keys and %s %d: something else writes to one of them", from, old, to, now)
-	}
-	fmt.Fprintf(out, "done: %d keys in %s, %d in %s\n", old, from, now, to)
-	if now != old {
-		fmt.Fprintf(out, "--merge leaves keys that only %s has, also those that were deleted in %s after an earlier copy\n", to, from)
+	for _, id := range leftOut {
+		fmt.Fprintf(out, "left out lease %x, which has no keys: its ttl is too long for %s\n", id, to)
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +33,7 @@ type Copier struct {
 
 	// leases has the leases that were made in the new cluster. They are kept alive until End.
 	leases map[clientv3.LeaseID]context.CancelFunc
+	mu     sync.Mutex // for leases, while HandOver copies several at a time
 	batch  []clientv3.Op
 	keys   map[string]bool // of batch
 	bytes  int

@@ -4,43 +4,47 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/status"
 )
 
-// leasesTogether is how many leases are handed over at a time. The ttl of the first runs while the last waits.
+// leasesTogether is how many leases are handed over at a time.
 const leasesTogether = 128
 
-// copyLease makes a lease with the same id in the new cluster, unless it is there. It does nothing if the old one has ended.
-func (c *Copier) copyLease(ctx context.Context, id clientv3.LeaseID) (ended bool, err error) {
+// hasEnded reports whether a lease of the old cluster has ended, and otherwise the ttl that it was granted, in seconds.
+func (c *Copier) hasEnded(ctx context.Context, id clientv3.LeaseID) (ended bool, ttl int64, err error) {
 	old, err := c.From.TimeToLive(ctx, id)
 	if err != nil {
-		return false, fmt.Errorf("reading lease %x: %w", id, err)
+		return false, 0, fmt.Errorf("reading lease %x: %w", id, err)
 	}
-	if old.TTL < 0 { // it is rounded down, so a lease lives for up to a second with 0
-		return true, nil
-	}
-	err = retry(ctx, func() error {
-		_, err := pb.NewLeaseClient(c.To.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: old.GrantedTTL})
-		return err
-	})
-	if err != nil && status.Convert(err).Message() != rpctypes.ErrorDesc(rpctypes.ErrGRPCLeaseExist) {
-		return false, fmt.Errorf("making lease %x: %w", id, err)
-	}
-	return false, nil
+	return old.TTL < 0, old.GrantedTTL, nil // it is rounded down, so a lease lives for up to a second with 0
 }
 
-// keepLease is copyLease, and keeps the new lease alive until End.
+func (c *Copier) keeps(id clientv3.LeaseID) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.leases[id] != nil
+}
+
+// keepLease makes a lease with the same id in the new cluster, and keeps it alive until End. It does nothing if the old one has ended.
 func (c *Copier) keepLease(ctx context.Context, id clientv3.LeaseID) (ended bool, err error) {
-	if c.leases[id] != nil {
+	if c.keeps(id) {
 		return false, nil
 	}
-	if ended, err := c.copyLease(ctx, id); ended || err != nil {
+	ended, ttl, err := c.hasEnded(ctx, id)
+	if ended || err != nil {
 		return ended, err
+	}
+	err = retry(ctx, func() error {
+		_, err := pb.NewLeaseClient(c.To.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: ttl})
+		return rpctypes.Error(err)
+	})
+	if err != nil && !errors.Is(err, rpctypes.ErrLeaseExist) {
+		return false, fmt.Errorf("making lease %x: %w", id, err)
 	}
 	alive, end := context.WithCancel(context.WithoutCancel(ctx))
 	answers, err := c.To.KeepAlive(alive, id)
@@ -52,48 +56,67 @@ func (c *Copier) keepLease(ctx context.Context, id clientv3.LeaseID) (ended bool
 		for range answers { // until end is called
 		}
 	}()
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.leases[id] = end
 	return false, nil
 }
 
-// HandOver readies the leases for their owners, once Follow has returned. Each begins its ttl anew, or ends if it has ended in the old
-// cluster. Leases without keys are copied now, unless there is a Prefix: they may then be those of programs that stay.
-func (c *Copier) HandOver(ctx context.Context) error {
-	ids := map[clientv3.LeaseID]bool{}
-	for id := range c.leases {
-		ids[id] = true
-	}
+// HandOver readies the leases for their owners, once Follow has returned. Each is renewed, or ends if it has ended in the old cluster.
+// Leases without keys are copied now, unless there is a Prefix: they may then be those of programs that stay. leftOut has those of them
+// whose ttl is too long for the new cluster.
+//
+// It fails if a live lease has ended in the new cluster. Its keys are lost there, and only another Copy brings them back.
+func (c *Copier) HandOver(ctx context.Context) (leftOut []clientv3.LeaseID, err error) {
+	var keyless []clientv3.LeaseStatus
 	if c.Prefix == "" {
 		all, err := c.From.Leases(ctx)
 		if err != nil {
-			return fmt.Errorf("listing leases: %w", err)
+			return nil, fmt.Errorf("listing leases: %w", err)
 		}
-		for _, l := range all.Leases {
-			ids[l.ID] = true
-		}
+		keyless = slices.DeleteFunc(all.Leases, func(l clientv3.LeaseStatus) bool { return c.keeps(l.ID) })
 	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(leasesTogether)
-	for id := range ids {
-		group.Go(func() error { return c.handOver(ctx, id) })
+	var grants errgroup.Group
+	grants.SetLimit(leasesTogether)
+	for _, l := range keyless {
+		grants.Go(func() error {
+			_, err := c.keepLease(ctx, l.ID)
+			if !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+				return err
+			}
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			leftOut = append(leftOut, l.ID)
+			return nil
+		})
 	}
-	return group.Wait()
+	if err := grants.Wait(); err != nil {
+		return nil, err
+	}
+	var renewals errgroup.Group
+	renewals.SetLimit(leasesTogether)
+	for id := range c.leases {
+		renewals.Go(func() error { return c.renewOrEnd(ctx, id) })
+	}
+	return leftOut, renewals.Wait()
 }
 
-func (c *Copier) handOver(ctx context.Context, id clientv3.LeaseID) error {
-	ended, err := c.copyLease(ctx, id)
-	switch {
-	case err != nil:
-		return err
-	case !ended:
-		_, err = c.To.KeepAliveOnce(ctx, id)
-	case c.leases[id] != nil:
-		if _, err = c.To.Revoke(ctx, id); errors.Is(err, rpctypes.ErrLeaseNotFound) {
-			err = nil
-		}
-	}
+// renewOrEnd never grants the lease again: its owner would renew it, and believe that it still has its keys.
+func (c *Copier) renewOrEnd(ctx context.Context, id clientv3.LeaseID) error {
+	ended, _, err := c.hasEnded(ctx, id)
 	if err != nil {
-		return fmt.Errorf("lease %x: %w", id, err)
+		return err
+	}
+	if ended {
+		_, _ = c.To.Revoke(ctx, id) // it ends by itself otherwise
+		return nil
+	}
+	_, err = c.To.KeepAliveOnce(ctx, id)
+	switch {
+	case errors.Is(err, rpctypes.ErrLeaseNotFound):
+		return fmt.Errorf("lease %x has ended in the new cluster, and its keys with it", id)
+	case err != nil:
+		return fmt.Errorf("renewing lease %x: %w", id, err)
 	}
 	return nil
 }

@@ -21,6 +21,13 @@ func grant(t *testing.T, c *clientv3.Client, keys ...string) clientv3.LeaseID {
 	return lease.ID
 }
 
+func handOver(t *testing.T, c *Copier) {
+	t.Helper()
+	leftOut, err := c.HandOver(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, leftOut)
+}
+
 // renewals notes the leases that are renewed once.
 type renewals struct {
 	clientv3.Lease
@@ -35,7 +42,7 @@ func (r *renewals) KeepAliveOnce(ctx context.Context, id clientv3.LeaseID) (*cli
 	return r.Lease.KeepAliveOnce(ctx, id)
 }
 
-func TestLiveLeasesAreHandedOverWithTheirWholeTTL(t *testing.T) {
+func TestLiveLeasesAreRenewedForTheirOwners(t *testing.T) {
 	for _, prefix := range []string{"", "k/"} {
 		from, to := cluster(t), cluster(t)
 		renewed := &renewals{Lease: to.Lease}
@@ -45,7 +52,7 @@ func TestLiveLeasesAreHandedOverWithTheirWholeTTL(t *testing.T) {
 		require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
 		_, err := from.Revoke(t.Context(), ended)
 		require.NoError(t, err)
-		require.NoError(t, c.HandOver(t.Context()))
+		handOver(t, c)
 		c.End()
 
 		want := []clientv3.LeaseID{live}
@@ -63,13 +70,16 @@ func TestLiveLeasesAreHandedOverWithTheirWholeTTL(t *testing.T) {
 	}
 }
 
-// lastSecond says of every lease what etcd says of one that has less than a second left.
-type lastSecond struct{ clientv3.Lease }
+// told changes what a cluster says of its leases.
+type told struct {
+	clientv3.Lease
+	change func(*clientv3.LeaseTimeToLiveResponse)
+}
 
-func (l lastSecond) TimeToLive(ctx context.Context, id clientv3.LeaseID, options ...clientv3.LeaseOption) (*clientv3.LeaseTimeToLiveResponse, error) {
+func (l told) TimeToLive(ctx context.Context, id clientv3.LeaseID, options ...clientv3.LeaseOption) (*clientv3.LeaseTimeToLiveResponse, error) {
 	r, err := l.Lease.TimeToLive(ctx, id, options...)
 	if err == nil {
-		r.TTL = 0
+		l.change(r)
 	}
 	return r, err
 }
@@ -78,10 +88,45 @@ func (l lastSecond) TimeToLive(ctx context.Context, id clientv3.LeaseID, options
 func TestALeaseInItsLastSecondKeepsItsKeys(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	grant(t, from, "leader")
-	from.Lease = lastSecond{from.Lease}
+	from.Lease = told{from.Lease, func(r *clientv3.LeaseTimeToLiveResponse) { r.TTL = 0 }}
 	c := &Copier{From: from, To: to}
 	defer c.End()
 	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
-	require.NoError(t, c.HandOver(t.Context()))
+	handOver(t, c)
 	require.Equal(t, contents(t, t.Context(), from), contents(t, t.Context(), to))
+}
+
+func TestALeaseThatWasLostIsNotMadeAgainWithoutItsKeys(t *testing.T) {
+	from, to := cluster(t), cluster(t)
+	lost := grant(t, from, "leader")
+	c := &Copier{From: from, To: to}
+	defer c.End()
+	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+	_, err := to.Revoke(t.Context(), lost)
+	require.NoError(t, err)
+	_, err = c.HandOver(t.Context())
+	require.ErrorContains(t, err, "has ended in the new cluster")
+	all, err := to.Leases(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, all.Leases)
+}
+
+// etcd grants up to 285 years.
+func TestAKeylessLeaseThatIsTooLongIsLeftOut(t *testing.T) {
+	from, to := cluster(t), cluster(t)
+	long, short := grant(t, from), grant(t, from)
+	from.Lease = told{from.Lease, func(r *clientv3.LeaseTimeToLiveResponse) {
+		if r.ID == long {
+			r.GrantedTTL = 9_000_000_000
+		}
+	}}
+	c := &Copier{From: from, To: to}
+	defer c.End()
+	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+	leftOut, err := c.HandOver(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []clientv3.LeaseID{long}, leftOut)
+	all, err := to.Leases(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []clientv3.LeaseStatus{{ID: short}}, all.Leases)
 }
