@@ -47,6 +47,7 @@ type batch struct {
 	size     int  // estimate of the body's size
 	deadline time.Time
 	ctx      batchContext
+	woken    wokenCallers
 	// session is the one that the writes have their seqs from; nil if they have none.
 	session *session
 	// maxPart is how many calls go in one request; 0 for all.
@@ -423,8 +424,9 @@ func (b *batch) finish(list []*call) {
 	if b.session != nil {
 		b.session.conclude(list)
 	}
+	b.expectCallers(list)
 	for _, a := range list {
-		if !a.end() {
+		if !b.wake(a) {
 			if t := a.ticket.Load(); t != nil {
 				t.record(a)
 			}

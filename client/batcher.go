@@ -15,7 +15,7 @@ import (
 // that callers ask for. A batcher keeps only a few batches in flight. A call that comes while one
 // more batch may be sent goes out at once; any other waits and joins the next batch. Nothing else
 // delays a call, with two exceptions: the next batch waits briefly for the callers of the one that
-// has just completed (awaitCallers), and writes wait for callers that are still reading
+// has just completed (returning.go), and writes wait for callers that are still reading
 // (writepause.go).
 //
 // A batcher is not tied to a node. The node is chosen when a batch is sent (members.order), so a
@@ -111,6 +111,7 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 			Detail: fmt.Sprintf("%d calls with %d bytes wait in the client already", waiting, bytes),
 		}
 	}
+	br.c.returning.called()
 	noDeadline := a.noDeadline // read now: once the call is queued, others may change it
 	if br.maySendInline() {
 		b := br.newInlineBatch(a)

@@ -33,6 +33,8 @@ type call struct {
 	unsending sync.Mutex
 	// ready gets a value when result, err or cancelErr is set.
 	ready chan struct{}
+	// asleep, if set, is told when the caller of an ended call runs again (returning.go).
+	asleep *sync.WaitGroup
 
 	// session and seq identify a write. They do not change while state is sent.
 	session *session
@@ -185,6 +187,10 @@ func (a *call) wait(ctx context.Context) *Error {
 	}
 	if a.state.Load() != ended {
 		return a.cancelErr
+	}
+	if a.asleep != nil {
+		a.asleep.Done()
+		a.asleep = nil
 	}
 	return a.err
 }

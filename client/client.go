@@ -37,6 +37,7 @@ type Client struct {
 	// many do.
 	batchers        batchers
 	calls           sync.Pool // of *call
+	returning       returningCallers
 	sessions        sessions
 	updateTurns     *updateTurns
 	timeouts        timeouts

@@ -2,5 +2,5 @@
 
 package client
 
-// yieldThread does nothing on this system: see batcher.awaitCallers.
+// yieldThread does nothing on this system: see returningCallers.await.
 func yieldThread() {}
