@@ -75,7 +75,7 @@ func report(w io.Writer, row string, o options, results [][]rows.Result, took []
 	for i := range results {
 		results[i], took[i] = results[i][:n], took[i][:n]
 		if !slices.ContainsFunc(results[i], func(r rows.Result) bool { return r.Load.Ops > 0 }) {
-			return fmt.Errorf("%s, %s: no call was answered in any turn; without -freeze the error says why", o.labels()[i], row)
+			return fmt.Errorf("%s, %s: no call was answered in any turn: raise -measure, or leave out -freeze, which hides errors", o.labels()[i], row)
 		}
 	}
 	if n < o.turns {
@@ -105,11 +105,7 @@ func measure(ctx context.Context, row string, all []*contestant, o options) (res
 				return results, took, context.Cause(ctx)
 			}
 			began := time.Now()
-			result, err := all[i].turn(row)
-			// Under -freeze a turn is short enough for a stall to fill it, and that is to count.
-			if err == nil && result.Load.Ops == 0 && !o.freeze {
-				err = errors.New("no call was answered in a turn: raise -measure")
-			}
+			result, err := all[i].turn(row) // one that a stall has filled counts too
 			if err != nil {
 				return results, took, fmt.Errorf("%s, %s: %w", o.labels()[i], row, err)
 			}

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,8 +24,8 @@ whose clients it then uses. Ratios are to the first contestant.
 
 trivet1 and trivet2, in place of trivet, have one and two members. They show what replication costs.
 
-floor1:go, floor2:go and floor3:go are one, two and three processes that only pass a put on and sync it.
-With -rows put-1 they show how much of its time is the machine's.
+floor1:go, floor2:go and floor3:go are one, two and three processes that only pass puts on and sync them.
+With rows like put-1 and put-64 they show how much of the time is the machine's.
 
 `
 
@@ -113,9 +114,12 @@ func (o options) check() error {
 	return nil
 }
 
+// floorRows are the loops that the floor takes.
+var floorRows = regexp.MustCompile(`^put-\d+$`)
+
 func (o options) checkContestant(name string) error {
 	system, _, err := systemOf(name)
-	if _, isFloor := system.(systems.Floor); isFloor && slices.ContainsFunc(o.loops, func(row string) bool { return row != "put-1" }) {
+	if _, isFloor := system.(systems.Floor); isFloor && slices.ContainsFunc(o.loops, func(row string) bool { return !floorRows.MatchString(row) }) {
 		return systems.ErrFloorRow
 	}
 	return err

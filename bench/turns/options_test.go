@@ -61,8 +61,8 @@ func TestWhatIsRefused(t *testing.T) {
 		"trivet4:go":                           "trivet1, trivet2, floor1",
 		"redis:go consul:go":                   `"consul" is none of`,
 		"redis:go etcd:nethttp":                "use etcd:http or etcd:go",
-		"redis:go floor3:go":                   "use -rows put-1",
-		"-rows put-1,get-1 floor3:go":          "use -rows put-1",
+		"-rows put-64+clients=2 floor3:go":     "like put-1",
+		"-rows put-1,get-1 floor3:go":          "like put-1",
 	} {
 		_, err := parse(line)
 		require.ErrorContains(t, err, says, line)

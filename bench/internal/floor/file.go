@@ -49,7 +49,7 @@ func Create(path string) (*File, error) {
 	return f, nil
 }
 
-// Append writes no more than the longest put, and returns once they are synced.
+// Append writes no more than the longest batch, and returns once they are synced.
 func (f *File) Append(b []byte) error {
 	if f.end+len(b) > fileBytes {
 		f.end = 0

@@ -1,14 +1,14 @@
-// Package floor does no more for a put than pass it on and sync it: it shows how much of a lone put's time is the machine's.
+// Package floor does no more for puts than pass them on and sync them: it shows how much of their time is the machine's.
 //
-// A leader sends the bytes of a put to its followers, and all write them to their disks. It answers once its own copy is synced and, if
-// it has followers, one other. There is no HTTP, no election, no checksum and no state, and nothing is ever read back. Each process is one
-// loop of blocking system calls, without Go's network poller and without a hand-over between goroutines. It serves one caller, and
-// tolerates no fault: a follower that hangs or dies ends the service.
+// A client packs the puts of its callers into batches. A leader sends the bytes of each to its followers, and all write them to their disks.
+// It answers once its own copy is synced and, if it has followers, one other. There is no HTTP, no election, no checksum and no state, and
+// nothing is ever read back. Each server is one loop of blocking system calls, without Go's network poller and without a hand-over between
+// goroutines. It serves one client, and tolerates no fault: a follower that hangs or dies ends the service.
 //
-// A put is a length of four bytes, and then that many bytes; its answer is one byte. A follower answers with a number of eight bytes: how
+// A batch is a length of four bytes, and then that many bytes; its answer is one byte. A follower answers with a number of eight bytes: how
 // many bytes it has synced.
 //
-// floor.go has the loops, file.go the writes, socket.go the connections.
+// client.go makes the batches. floor.go has the servers' loops, file.go the writes, socket.go the connections.
 package floor
 
 import (
@@ -20,31 +20,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// MaxKey and MaxValue are the most bytes of a key and of a value.
-const MaxKey, MaxValue = 1 << 10, 1 << 20
-
 const (
 	lengthBytes, ackBytes = 4, 8
-	maxPut                = lengthBytes + MaxKey + MaxValue
+	// A batch takes no more puts once its message has fullBytes.
+	fullBytes  = 1 << 20
+	maxMessage = fullBytes + MaxKey + MaxValue
 )
-
-// Put sends a key and a value to a leader, and returns once they are synced. buffer is memory for the message, and is returned for the next call.
-func Put(leader io.ReadWriter, buffer, key, value []byte) ([]byte, error) {
-	if len(key) > MaxKey || len(value) > MaxValue {
-		return buffer, fmt.Errorf("floor: a key may have %d bytes and a value %d: use shorter ones", MaxKey, MaxValue)
-	}
-	buffer = binary.BigEndian.AppendUint32(buffer[:0], uint32(len(key)+len(value)))
-	buffer = append(append(buffer, key...), value...)
-	if _, err := leader.Write(buffer); err != nil {
-		return buffer, err
-	}
-	_, err := io.ReadFull(leader, buffer[:1])
-	return buffer, err
-}
 
 // Follow writes what the leader sends, until that closes the connection.
 func Follow(leader Socket, file *File) error {
-	buffer, synced := make([]byte, maxPut), uint64(0)
+	buffer, synced := make([]byte, maxMessage), uint64(0)
 	for {
 		n, err := leader.Read(buffer)
 		if err == io.EOF {
@@ -63,7 +48,7 @@ func Follow(leader Socket, file *File) error {
 	}
 }
 
-// Leader serves one caller after the other.
+// Leader serves one client after the other.
 type Leader struct {
 	file      *File
 	followers []unix.PollFd
@@ -73,50 +58,50 @@ type Leader struct {
 
 // NewLeader returns a leader that writes to the file and to the followers. They stay the caller's to close.
 func NewLeader(file *File, followers ...Socket) *Leader {
-	l := &Leader{file: file, buffer: make([]byte, maxPut)}
+	l := &Leader{file: file, buffer: make([]byte, maxMessage)}
 	for _, s := range followers {
 		l.followers = append(l.followers, unix.PollFd{Fd: int32(s), Events: unix.POLLIN})
 	}
 	return l
 }
 
-// Serve answers the puts of a caller. It returns nil once the caller is gone, or has sent what is no put. After an error of the
+// Serve answers the batches of a client. It returns nil once the client is gone, or has sent what is no batch. After an error of the
 // disk or of a follower, the Leader must not be used again.
-func (l *Leader) Serve(caller Socket) error {
+func (l *Leader) Serve(client Socket) error {
 	for {
-		put, ok := l.receive(caller)
+		batch, ok := l.receive(client)
 		if !ok {
 			return nil
 		}
-		if err := l.replicate(put); err != nil {
+		if err := l.replicate(batch); err != nil {
 			return err
 		}
-		if _, err := caller.Write([]byte{0}); err != nil {
+		if _, err := client.Write([]byte{0}); err != nil {
 			return nil
 		}
 	}
 }
 
-// receive reads a put, mostly by one system call.
-func (l *Leader) receive(caller Socket) (put []byte, ok bool) {
-	n, err := io.ReadAtLeast(caller, l.buffer, lengthBytes)
+// receive reads a batch, mostly by one system call.
+func (l *Leader) receive(client Socket) (batch []byte, ok bool) {
+	n, err := io.ReadAtLeast(client, l.buffer, lengthBytes)
 	size := lengthBytes + int(binary.BigEndian.Uint32(l.buffer))
-	if err != nil || size > maxPut || n > size {
+	if err != nil || size > maxMessage || n > size {
 		return nil, false
 	}
-	_, err = io.ReadFull(caller, l.buffer[n:size])
+	_, err = io.ReadFull(client, l.buffer[n:size])
 	return l.buffer[:size], err == nil
 }
 
-// replicate returns nil once the put is on this disk and on that of a follower, if there is any.
-func (l *Leader) replicate(put []byte) error {
+// replicate returns nil once the batch is on this disk and on that of a follower, if there is any.
+func (l *Leader) replicate(batch []byte) error {
 	for _, f := range l.followers {
-		if _, err := Socket(f.Fd).Write(put); err != nil {
+		if _, err := Socket(f.Fd).Write(batch); err != nil {
 			return fmt.Errorf("floor: sending to a follower: %w", err)
 		}
 	}
-	l.sent += uint64(len(put))
-	if err := l.file.Append(put); err != nil || len(l.followers) == 0 {
+	l.sent += uint64(len(batch))
+	if err := l.file.Append(batch); err != nil || len(l.followers) == 0 {
 		return err
 	}
 	for synced := uint64(0); synced < l.sent; {
@@ -139,7 +124,7 @@ func (l *Leader) replicate(put []byte) error {
 	return nil
 }
 
-// lastAck reads the answers that have arrived, and returns the newest. Those of the slower follower may be about earlier puts.
+// lastAck reads the answers that have arrived, and returns the newest. Those of the slower follower may be about earlier batches.
 func lastAck(follower Socket) (uint64, error) {
 	var acks [16 * ackBytes]byte
 	n, err := follower.Read(acks[:])

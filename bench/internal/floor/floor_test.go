@@ -56,6 +56,14 @@ func start(f func() error) func() error {
 	return func() error { return <-ended }
 }
 
+// putAlone sends a batch of one put.
+func putAlone(leader Socket, key, value []byte) error {
+	c := NewClient(leader)
+	defer c.Close()
+	c.AddCaller()
+	return c.Put(key, value)
+}
+
 func TestAnAnsweredPutIsOnTwoDisks(t *testing.T) {
 	caller, served := connect(t)
 	toFollower, toLeader := connect(t)
@@ -68,7 +76,7 @@ func TestAnAnsweredPutIsOnTwoDisks(t *testing.T) {
 	var want []byte
 	for i, size := range []int{0, 256, blockBytes, 3*blockBytes + 1} {
 		value := bytes.Repeat([]byte{byte(i + 1)}, size)
-		_, err := Put(caller, nil, []byte("key"), value)
+		err := putAlone(caller, []byte("key"), value)
 		require.NoError(t, err)
 		want = append(append(binary.BigEndian.AppendUint32(want, uint32(3+size)), "key"...), value...)
 		require.Equal(t, want, readOwn()[:len(want)])
@@ -93,7 +101,7 @@ func TestAnAnswerAboutLessDoesNotCount(t *testing.T) {
 	shutDown(t, toLeader)
 
 	put := start(func() error {
-		_, err := Put(caller, nil, []byte("k"), []byte("v"))
+		err := putAlone(caller, []byte("k"), []byte("v"))
 		if err == nil {
 			_ = unix.Shutdown(int(caller), unix.SHUT_WR) // Serve would wait for the next
 		}
@@ -111,7 +119,7 @@ func TestTheLongestPutArrives(t *testing.T) {
 	other, readOther := create(t)
 	followed := start(func() error { return Follow(toLeader, other) })
 	led := start(func() error { return NewLeader(own, toFollower).Serve(served) })
-	_, err := Put(caller, nil, bytes.Repeat([]byte("x"), MaxKey), bytes.Repeat([]byte("x"), MaxValue))
+	err := putAlone(caller, bytes.Repeat([]byte("x"), MaxKey), bytes.Repeat([]byte("x"), MaxValue))
 	require.NoError(t, err)
 	require.Equal(t, MaxKey+MaxValue, bytes.Count(readOther(), []byte("x")))
 	shutDown(t, caller)
@@ -136,11 +144,4 @@ func TestAFullFileBeginsAgain(t *testing.T) {
 	content := read()
 	require.Len(t, content, fileBytes)
 	require.Equal(t, "newo", string(content[:4]))
-}
-
-func TestALongPutIsRefused(t *testing.T) {
-	var sent bytes.Buffer
-	_, err := Put(&sent, nil, []byte("k"), make([]byte, MaxValue+1))
-	require.ErrorContains(t, err, "use shorter ones")
-	require.Zero(t, sent.Len())
 }

@@ -15,7 +15,7 @@ import (
 )
 
 // Floor is processes that only pass a put on and sync it (package floor). It is no store, and so not among All: it has no
-// reads, and takes the puts of one caller.
+// reads, and takes the puts of one client.
 type Floor struct {
 	// Copies is how many processes write each put, one or more. Two of three members are enough to commit one.
 	Copies int
@@ -68,51 +68,50 @@ func (c *floorCluster) Open(_ context.Context, way string, _ Options) (Client, e
 	if way != "go" {
 		return nil, fmt.Errorf("floor is not spoken to by %q", way)
 	}
-	return floorClient(c.leader), nil
-}
-
-// floorClient is the address of the leader.
-type floorClient string
-
-func (floorClient) Close() error                                        { return nil }
-func (floorClient) Watch(context.Context, int, func(), func(int)) error { return ErrFloorRow }
-
-// ErrFloorRow is the error of whatever Floor is asked for and does not do.
-var ErrFloorRow = errors.New("floor takes only the puts of one caller: use -rows put-1")
-
-func (c floorClient) Caller(i int) (Caller, error) {
-	if i > 0 {
-		return nil, ErrFloorRow
-	}
-	leader, err := detached(net.Dial("tcp", string(c)))
+	leader, err := detached(net.Dial("tcp", c.leader))
 	if err != nil {
 		return nil, err
 	}
 	if err := leader.SetTimeout(floorTime); err != nil {
 		return nil, errors.Join(err, leader.Close())
 	}
-	return &floorCaller{leader: leader}, nil
+	return floorClient{leader, floor.NewClient(leader)}, nil
 }
 
-// floorTime is how long a caller waits for the leader. Its calls block, and so do not see the end of their context.
+// floorTime is how long a client waits for the leader. Its calls block, and so do not see the end of their context.
 const floorTime = 10 * time.Second
 
+// ErrFloorRow is the error of whatever Floor is asked for and does not do.
+var ErrFloorRow = errors.New("floor takes only puts, of one client and without pauses: use rows like put-1 and put-64")
+
+type floorClient struct {
+	leader floor.Socket
+	client *floor.Client
+}
+
+func (c floorClient) Close() error {
+	c.client.Close()
+	return c.leader.Close()
+}
+
+func (floorClient) Watch(context.Context, int, func(), func(int)) error { return ErrFloorRow }
+
+func (c floorClient) Caller(int) (Caller, error) {
+	c.client.AddCaller()
+	return &floorCaller{client: c.client}, nil
+}
+
 type floorCaller struct {
-	leader      floor.Socket
-	key, buffer []byte
-	// failed is final: a late answer would be taken for that of the next put.
-	failed error
+	client *floor.Client
+	key    []byte
 }
 
 func (c *floorCaller) Put(_ context.Context, key int, value []byte) error {
-	if c.failed == nil {
-		c.key = load.AppendKey(c.key[:0], key)
-		c.buffer, c.failed = floor.Put(c.leader, c.buffer, c.key, value)
-	}
-	return c.failed
+	c.key = load.AppendKey(c.key[:0], key)
+	return c.client.Put(c.key, value)
 }
 
-func (c *floorCaller) Close() error                                   { return c.leader.Close() }
+func (*floorCaller) Close() error                                     { return nil }
 func (*floorCaller) Get(context.Context, int) error                   { return ErrFloorRow }
 func (*floorCaller) StaleGet(context.Context, int) error              { return ErrFloorRow }
 func (*floorCaller) Scan(context.Context, int, int) error             { return ErrFloorRow }

@@ -13,8 +13,8 @@ import (
 	"trivet/bench/internal/load"
 )
 
-// Each turn has a caller of its own.
-func TestFloorServesOneCallerAfterTheOther(t *testing.T) {
+// Each turn has a client of its own.
+func TestFloorServesOneClientAfterTheOther(t *testing.T) {
 	for _, f := range []Floor{{Copies: 1}, {Copies: 3}} {
 		t.Run(f.Name(), func(t *testing.T) { testFloor(t, f) })
 	}
@@ -29,16 +29,14 @@ func testFloor(t *testing.T, f Floor) {
 	require.NoError(t, err)
 	defer c.Close()
 	require.NoError(t, FirstRead(t.Context(), c, "go", 0, 5))
-	client, err := c.Open(t.Context(), "go", Options{})
-	require.NoError(t, err)
-	_, err = client.Caller(1)
-	require.ErrorIs(t, err, ErrFloorRow)
 
 	for key := range 2 {
+		client, err := c.Open(t.Context(), "go", Options{})
+		require.NoError(t, err)
 		caller, err := client.Caller(0)
 		require.NoError(t, err)
 		require.NoError(t, caller.Put(t.Context(), key, []byte("value")))
-		require.NoError(t, caller.Close())
+		require.NoError(t, client.Close())
 		copies := 0
 		for _, name := range []string{"n1", "n2", "n3"}[:f.Copies] {
 			content, err := os.ReadFile(filepath.Join(env.Dir, name))
