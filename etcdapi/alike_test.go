@@ -98,12 +98,15 @@ func TestOnlyWatchesThatShareAnAnswerAfterAPauseGetALongOne(t *testing.T) {
 		return ws
 	}
 	one, three, many, c := open(1), open(3), open(2*mostShares), s.client(nil)
+	joined := open(2)
+	require.NoError(t, joined.create(&pb.WatchCreateRequest{Key: []byte("k")})) // its first turn comes before those of the others
 	for range mostShares + 2 {
 		_, err := c.Put(soon(t), "k", strings.Repeat("v", togetherBytes-100))
 		require.NoError(t, err)
 	}
 	require.Equal(t, "0: 1 events to 2", one.next(t)[0])
 	require.Contains(t, three.next(t), "0: 3 events to 4")
+	require.Contains(t, joined.next(t), "0: 3 events to 4")
 	require.Contains(t, many.next(t), "0: 8 events to 9")
 	require.Contains(t, many.next(t), "0: 1 events to 10", "they catch up")
 }
