@@ -97,6 +97,10 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 	if ctx.Err() != nil {
 		return a.cancelError(context.Cause(ctx), NotApplied)
 	}
+	if br.c.ctx.Err() != nil {
+		// Close waits until the queues are empty, which callers that call again and again would prevent.
+		return a.cancelError(ErrClosed, NotApplied)
+	}
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		deadline, a.noDeadline = time.Now().Add(br.c.cfg.Timeout), true
@@ -122,7 +126,7 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 	br.queue = append(br.queue, a)
 	br.waiting++
 	br.bytes += len(a.wire)
-	br.pause.callWaits(br.waiting, br.waiting >= br.maxCalls || br.bytes >= br.maxBytes)
+	br.pause.callWaits(br.waiting, br.full())
 	start := br.maySend(br.senders)
 	if start {
 		br.senders++
@@ -136,6 +140,9 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 	}
 	return nil
 }
+
+// full reports whether enough calls wait to fill a batch. The caller must hold mu.
+func (br *batcher) full() bool { return br.waiting >= br.maxCalls || br.bytes >= br.maxBytes }
 
 // removeCanceled tells the batcher that a waiting call was canceled. The call stays in the queue
 // until its turn comes; if most of the queue is canceled calls, they are removed.

@@ -33,8 +33,8 @@ type call struct {
 	unsending sync.Mutex
 	// ready gets a value when result, err or cancelErr is set.
 	ready chan struct{}
-	// asleep, if set, is told when the caller of an ended call runs again (returning.go).
-	asleep *sync.WaitGroup
+	// woken, if set, is told when the caller of an ended call runs again.
+	woken *wokenCallers
 
 	// session and seq identify a write. They do not change while state is sent.
 	session *session
@@ -188,9 +188,9 @@ func (a *call) wait(ctx context.Context) *Error {
 	if a.state.Load() != ended {
 		return a.cancelErr
 	}
-	if a.asleep != nil {
-		a.asleep.Done()
-		a.asleep = nil
+	if a.woken != nil {
+		a.woken.running()
+		a.woken = nil
 	}
 	return a.err
 }

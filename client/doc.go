@@ -141,8 +141,9 @@
 //
 //   - call.go: what its caller and its sender may do with it.
 //   - batcher.go: where it waits for a batch. senders.go: the goroutines that send batches.
-//     inline.go: when its caller sends it instead. returning.go: how the next batch waits for the callers of the last.
-//     writepause.go: when writes wait for callers that are reading. timeouts.go: the end of Config.Timeout.
+//     inline.go: when its caller sends it instead. returning.go: how the next batch waits for the
+//     callers of the last. writepause.go: when writes wait for callers that are reading.
+//     timeouts.go: the end of Config.Timeout.
 //   - batch.go: the request that calls share. encode.go, txnmessages.go, results.go: its protobuf.
 //     batchcontext.go: when it ends. batchexchange.go: its short way to a node.
 //   - credentials.go, tokenfile.go: the token that requests show.

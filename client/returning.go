@@ -2,28 +2,29 @@ package client
 
 import (
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
 )
 
 // The callers of a batch that has completed usually call again at once, and the next batch waits for them. Without that, the callers would
-// split into two halves that take turns, and each batch would have half of the calls that it could. (That pays only from halfCalls on.)
+// split into two halves that take turns, and each batch would have half of the calls that it could. (Such halves pay only from halfCalls on.)
 //
 // The wait is far shorter than a timer of the runtime can measure, so the sender yields its processor until they are back. That is costly:
 // each yield wakes another thread, which takes some of the callers to another processor. So the sender must know when the last one has
-// come (returningCallers), and after a large batch it first sleeps until all callers are running.
+// come (returningCallers), and after a large batch it first sleeps until all its callers have begun to run.
 
 const (
 	// The wait ends after maxEmptyYields turns of the scheduler without a new call, or after 1/callerWaitDivisor of the time that the
 	// last batch took, at most maxCallerWait. After every threadYieldEvery turns without a new call the thread yields to other threads.
 	callerWaitDivisor = 3
 	maxCallerWait     = time.Millisecond
-	maxEmptyYields    = 32
+	maxEmptyYields    = 200
 	threadYieldEvery  = 8
 
 	// sleepCalls is from how many calls on a batch's sender sleeps. Fewer callers are back before its thread could be woken.
 	sleepCalls = 32
+	// maxCallerSleep ends the sleep. Callers that work for long after their answer keep the others from the processors.
+	maxCallerSleep = 2 * time.Millisecond
 )
 
 // returningCallers tells when the callers that batches have woken have called again. It counts the calls of all batchers, because a caller that
@@ -73,11 +74,38 @@ func (r *returningCallers) await(due int64, most time.Duration) {
 	}
 }
 
-// wokenCallers are the callers that one batch has woken. They belong to its sender.
+// wokenCallers are the callers that one batch has woken.
 type wokenCallers struct {
-	due int64 // see returningCallers.expect
-	// asleep counts those of a large batch that have yet to run.
-	asleep sync.WaitGroup
+	// due (see returningCallers.expect) and counted belong to the sender. counted is how many will call running: those of a large batch.
+	due     int64
+	counted int32
+	// ahead is how many have called running, less counted once the sender sleeps. Whoever makes it 0 then closes allRun.
+	ahead  atomic.Int32
+	allRun chan struct{}
+}
+
+// running is called once by each counted caller, when it has its answer.
+func (w *wokenCallers) running() {
+	if w.ahead.Add(1) == 0 {
+		close(w.allRun)
+	}
+}
+
+// sleep returns once all counted callers are running, or after maxCallerSleep. It is called once, after the last is woken.
+func (w *wokenCallers) sleep() {
+	if w.counted == 0 {
+		return
+	}
+	w.allRun = make(chan struct{})
+	if w.ahead.Add(-w.counted) == 0 {
+		return
+	}
+	timer := time.NewTimer(maxCallerSleep)
+	defer timer.Stop()
+	select {
+	case <-w.allRun:
+	case <-timer.C:
+	}
 }
 
 // expectCallers is called before the batch ends these calls.
@@ -98,11 +126,10 @@ func (b *batch) wake(a *call) bool {
 	if b.initial < sleepCalls {
 		return a.end()
 	}
-	b.woken.asleep.Add(1)
-	a.asleep = &b.woken.asleep
+	a.woken = &b.woken
 	ended := a.end()
-	if !ended {
-		b.woken.asleep.Done()
+	if ended {
+		b.woken.counted++
 	}
 	return ended
 }
@@ -114,7 +141,12 @@ func (b *batch) awaitCallers(took time.Duration) {
 		runtime.Gosched()
 		return
 	}
-	// This waits only for the scheduler: each caller is in call.wait, or on its way there, and reports before it returns to the program.
-	b.woken.asleep.Wait()
-	b.batcher.c.returning.await(b.woken.due, min(took/callerWaitDivisor, maxCallerWait))
+	br := b.batcher
+	br.mu.Lock()
+	full := br.full()
+	br.mu.Unlock()
+	if !full {
+		b.woken.sleep()
+		br.c.returning.await(b.woken.due, min(took/callerWaitDivisor, maxCallerWait))
+	}
 }

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"io"
 	"net/http"
 	"runtime"
 	"sync"
@@ -92,26 +93,117 @@ func TestCallersAreBackWithACallOfAnyKind(t *testing.T) {
 	})
 }
 
-// The sender of a large batch sleeps until its callers run. If it waited for one that has left, it would never send again.
-func TestASenderDoesNotSleepForCallersThatHaveLeft(t *testing.T) {
+// idleBatch returns a batch with so many calls, whose callers the test plays, of a client that has sent nothing.
+func idleBatch(t *testing.T, n int) (*batch, []*call) {
+	c := openOver(t, func(*http.Request) (*http.Response, error) { return nil, io.ErrUnexpectedEOF })
+	t.Cleanup(func() { c.Close() })
+	calls := make([]*call, n)
+	for i := range calls {
+		calls[i] = c.newCall(getCall, false)
+	}
+	return &batch{batcher: c.batchers.reads, initial: n}, calls
+}
+
+// waitOf returns for how long the sender of a batch waits for its callers.
+func waitOf(b *batch) time.Duration {
+	began := time.Now()
+	b.awaitCallers(time.Second)
+	return time.Since(began)
+}
+
+func TestCallersAreExpectedBeforeTheFirstIsWoken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var wg sync.WaitGroup
-		leaving, leave := context.WithCancel(t.Context())
-		c := openWithABatch(t, &wg, sleepCalls, func(c *Client, i int) {
-			if i%2 == 0 {
-				requireGet(t, c)
-				return
-			}
-			_, err := c.Get(leaving, "k")
-			require.ErrorIs(t, err, context.Canceled)
-		})
-		leave()
-		wg.Wait()
+		b, calls := idleBatch(t, 3)
+		calls[2].ready = make(chan struct{}) // so that the sender is held up there
+		go b.finish(calls)
+		require.Nil(t, calls[0].wait(t.Context()))
+		b.batcher.c.returning.called()
+		require.Nil(t, calls[2].wait(t.Context()))
 		synctest.Wait()
-		require.Zero(t, c.batchers.reads.senders)
-		for range sleepCalls { // with the memory of those calls
-			requireGet(t, c)
+		require.EqualValues(t, 3, b.woken.due)
+	})
+}
+
+func TestASenderSleepsUntilTheCallersOfALargeBatchRun(t *testing.T) {
+	for name, row := range map[string]struct {
+		calls       int
+		full        bool
+		last, sleep time.Duration // when the last caller runs, and what comes of it
+	}{
+		"in time":       {calls: sleepCalls, last: maxCallerSleep / 2, sleep: maxCallerSleep / 2},
+		"too late":      {calls: sleepCalls, last: time.Second, sleep: maxCallerSleep},
+		"a small batch": {calls: sleepCalls - 1, last: time.Second},
+		"enough wait":   {calls: sleepCalls, last: time.Second, full: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b, calls := idleBatch(t, row.calls)
+			b.finish(calls)
+			var wg sync.WaitGroup
+			for _, a := range calls[1:] {
+				wg.Go(func() { a.wait(t.Context()) })
+			}
+			wg.Go(func() {
+				time.Sleep(row.last)
+				calls[0].wait(t.Context())
+			})
+			if row.full {
+				b.batcher.maxCalls = 0
+			}
+			require.Equal(t, row.sleep, waitOf(b), name)
+			wg.Wait()
+			require.Nil(t, calls[0].woken, "%s: the call's memory is used again", name)
+		})
+	}
+}
+
+func TestNobodyWaitsForCallersThatHaveLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, calls := idleBatch(t, sleepCalls)
+		require.NotNil(t, calls[0].cancel(context.Canceled))
+		b.finish(calls)
+		for _, a := range calls[1:] {
+			require.Nil(t, a.wait(t.Context()))
 		}
-		require.NoError(t, c.Close())
+		require.EqualValues(t, sleepCalls-1, b.woken.due)
+		require.Zero(t, waitOf(b))
+	})
+}
+
+// arrive has a call come at every so many turns of the scheduler, while a wait for all of them lasts. It returns whether that gave up.
+func arrive(calls, turns int, most time.Duration) (gaveUp bool) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	var r returningCallers
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	due := r.expect(calls)
+	wg.Go(func() {
+		for range calls {
+			for range turns {
+				runtime.Gosched()
+			}
+			r.called()
+		}
+	})
+	r.await(due, most)
+	return r.gaveUp()
+}
+
+func TestTheWaitGoesOnWhileCallersComeButNotBeyondItsTime(t *testing.T) {
+	require.False(t, arrive(20, maxEmptyYields/10, time.Hour))
+	require.True(t, arrive(20, maxEmptyYields/10, -1))
+}
+
+// Otherwise callers that call again after each error would keep a sender at work, and Close would wait for it.
+func TestAClosedClientQueuesNoCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, calls := idleBatch(t, 1)
+		br := b.batcher
+		br.senders = 1 // one is still failing what waited
+		require.NoError(t, br.c.Close())
+		e := br.submit(t.Context(), calls[0])
+		require.NotNil(t, e)
+		require.ErrorIs(t, e, ErrClosed)
+		require.Equal(t, NotApplied, e.Outcome)
+		require.Empty(t, br.queue)
 	})
 }

@@ -47,7 +47,7 @@ func (br *batcher) pauseAfter(calls int, took time.Duration) {
 	p := &br.pause
 	before, enough := br.waiting, (br.waiting+reading)/2
 	switch {
-	case before == 0 || before >= enough || p.enough > 0 || br.waiting >= br.maxCalls || br.bytes >= br.maxBytes:
+	case before == 0 || before >= enough || p.enough > 0 || br.full():
 		br.mu.Unlock()
 		return
 	case p.skipsLeft > 0:
