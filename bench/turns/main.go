@@ -75,13 +75,13 @@ func report(w io.Writer, row string, o options, results [][]rows.Result, took []
 	for i := range results {
 		results[i], took[i] = results[i][:n], took[i][:n]
 		if !slices.ContainsFunc(results[i], func(r rows.Result) bool { return r.Load.Ops > 0 }) {
-			return fmt.Errorf("%s, %s: no call was answered in any turn: raise -measure, or leave out -freeze, which hides errors", o.labels()[i], row)
+			return fmt.Errorf("%s, %s: no call was answered in any turn: raise -measure; if you gave -freeze, leave it out to see errors", o.labels()[i], row)
 		}
 	}
 	if n < o.turns {
 		row = fmt.Sprintf("%s, %d of %d turns", row, n, o.turns)
 	}
-	fmt.Fprint(w, table(row, o.labels(), results))
+	fmt.Fprint(w, table(row, o.labels(), results), emptyTurns(o.labels(), results))
 	if o.freeze {
 		fmt.Fprint(w, overruns(o.labels(), took, o.turnTime()), failures(o.labels(), results))
 	}

@@ -24,3 +24,12 @@ func TestARowThatEndsEarlyCountsTheTurnsThatAllHaveHad(t *testing.T) {
 	require.NoError(t, report(&text, "put-1", o, [][]rows.Result{{turn(10)}, {turn(20), turn(90)}}, [][]time.Duration{{1}, {1, 1}}))
 	require.Equal(t, table("put-1, 1 of 5 turns", o.labels(), [][]rows.Result{{turn(10)}, {turn(20)}}), text.String())
 }
+
+func TestTurnsWithoutAnAnswerAreNamed(t *testing.T) {
+	o := options{turns: 2, contestants: []string{"a", "b"}}
+	some, none := rows.Result{Load: &load.Summary{Ops: 1}}, rows.Result{Load: &load.Summary{}}
+	var text strings.Builder
+	require.NoError(t, report(&text, "put-1", o, [][]rows.Result{{some, some}, {none, some}}, [][]time.Duration{{1, 1}, {1, 1}}))
+	require.Contains(t, text.String(), "\nb: no answer in 1 of 2 turns")
+	require.NotContains(t, text.String(), "a: no answer")
+}

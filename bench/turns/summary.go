@@ -64,6 +64,24 @@ func table(row string, names []string, results [][]rows.Result) string {
 	return text.String()
 }
 
+// emptyTurns returns a line for each contestant that had turns without an answer.
+func emptyTurns(names []string, results [][]rows.Result) string {
+	var text strings.Builder
+	for i, turns := range results {
+		empty := 0
+		for _, t := range turns {
+			if t.Load.Ops == 0 {
+				empty++
+			}
+		}
+		if empty > 0 {
+			fmt.Fprintf(&text, "%s: no answer in %d of %d turns, which count with a rate of 0 and a latency of -measure; raise that if latencies matter\n",
+				names[i], empty, len(turns))
+		}
+	}
+	return text.String()
+}
+
 // meansFrom returns each contestant's mean of the row's value, without its first turns.
 func meansFrom(first int, results [][]rows.Result) string {
 	var means []string
