@@ -14,7 +14,7 @@ import (
 // come (returningCallers), and after a large batch it first sleeps until all its callers have begun to run.
 
 const (
-	// The wait ends after maxEmptyYields turns of the scheduler without a new call, or after 1/callerWaitDivisor of the time that the
+	// The yielding ends after maxEmptyYields turns of the scheduler without a new call, or after 1/callerWaitDivisor of the time that the
 	// last batch took, at most maxCallerWait. After every threadYieldEvery turns without a new call the thread yields to other threads.
 	callerWaitDivisor = 3
 	maxCallerWait     = time.Millisecond
