@@ -23,7 +23,7 @@ type fsm struct {
 	// decoder's entries alias the log's, which nobody ever changes: raft, the cache and
 	// the connections to followers read them too. store.Apply keeps nothing of one.
 	decoder trivetpb.Decoder
-	// deadline is the state's nearest one, as keepTime was last told.
+	// deadline is the state's nearest one after the last entry.
 	deadline uint64
 	// written is the last snapshot. It belongs to the goroutine of raft that takes them.
 	written writtenSnapshot
@@ -97,10 +97,12 @@ func (f *fsm) apply(l *raft.Log) {
 		f.n.markerApplied(term, l.Index)
 	}
 	f.n.snapshots.applied(len(l.Data))
-	if deadline, _ := f.n.store.NextDeadline(); deadline != f.deadline {
-		f.deadline = deadline
+	// Nearly each write puts off the end of its session. keepTime finds a later deadline by itself, when the earlier one has come.
+	deadline, _ := f.n.store.NextDeadline()
+	if deadline < f.deadline {
 		f.n.wakeClock()
 	}
+	f.deadline = deadline
 }
 
 // Restore replaces the state by a snapshot, or leaves it as it is.
