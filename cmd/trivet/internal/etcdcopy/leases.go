@@ -80,7 +80,7 @@ func (c *Copier) HandOver(ctx context.Context) (leftOut []clientv3.LeaseID, err 
 	grants.SetLimit(leasesTogether)
 	for _, l := range keyless {
 		grants.Go(func() error {
-			_, err := c.keepLease(ctx, l.ID)
+			err := c.keepIfKeyless(ctx, l.ID)
 			if !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
 				return err
 			}
@@ -99,6 +99,19 @@ func (c *Copier) HandOver(ctx context.Context) (leftOut []clientv3.LeaseID, err 
 		renewals.Go(func() error { return c.renewOrEnd(ctx, id) })
 	}
 	return leftOut, renewals.Wait()
+}
+
+// keepIfKeyless is keepLease for a lease of which no key was copied. One that has got keys since is left out: its owner would renew
+// it, and believe that it has them.
+func (c *Copier) keepIfKeyless(ctx context.Context, id clientv3.LeaseID) error {
+	old, err := c.From.TimeToLive(ctx, id, clientv3.WithAttachedKeys())
+	if err != nil {
+		return fmt.Errorf("reading lease %x: %w", id, err)
+	}
+	if len(old.Keys) == 0 {
+		_, err = c.keepLease(ctx, id)
+	}
+	return err
 }
 
 // renewOrEnd never grants the lease again: its owner would renew it, and believe that it still has its keys.

@@ -111,6 +111,19 @@ func TestALeaseThatWasLostIsNotMadeAgainWithoutItsKeys(t *testing.T) {
 	require.Empty(t, all.Leases)
 }
 
+func TestALeaseWhoseKeysCameTooLateIsLeftOut(t *testing.T) {
+	from, to := cluster(t), cluster(t)
+	c := &Copier{From: from, To: to}
+	defer c.End()
+	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+	grant(t, from, "leader")
+	keyless := grant(t, from)
+	handOver(t, c)
+	all, err := to.Leases(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, []clientv3.LeaseStatus{{ID: keyless}}, all.Leases)
+}
+
 // etcd grants up to 285 years.
 func TestAKeylessLeaseThatIsTooLongIsLeftOut(t *testing.T) {
 	from, to := cluster(t), cluster(t)
