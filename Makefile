@@ -141,7 +141,7 @@ bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side
 	cd bench && $(GO) run $(STATICCHECK) ./...
 	cd bench && $(GO) mod tidy -diff
 	cd bench && $(GO) test ./scaling ./turns ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
-	cd bench && $(GO) test -run Floor ./internal/systems
+	cd bench && $(GO) test -run 'Floor|FewerMembers' ./internal/systems
 
 .PHONY: s3-check
 s3-check: ## test backups against a real S3 service, which it builds (versitygw)

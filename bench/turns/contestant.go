@@ -117,6 +117,11 @@ func takeTurns(ctx context.Context, name string, plan rows.Plan, freeze bool) er
 	if err != nil {
 		return err
 	}
+	if trivet, ok := system.(systems.Trivet); ok {
+		if _, err := exec.LookPath(trivet.Binary); err != nil {
+			return fmt.Errorf("%w; use `make bench-turns`, which builds the server, or give its path, as in trivet:go:bin/trivet", err)
+		}
+	}
 	dir, err := os.MkdirTemp("", "trivet-turns")
 	if err != nil {
 		return fmt.Errorf("set TMPDIR to a folder for the servers' data: %w", err)

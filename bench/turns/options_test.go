@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/bench/internal/rows"
 	"trivet/bench/internal/systems"
 )
 
@@ -67,6 +68,12 @@ func TestWhatIsRefused(t *testing.T) {
 		_, err := parse(line)
 		require.ErrorContains(t, err, says, line)
 	}
+}
+
+func TestAMissingServerIsNamedWithWhatToDo(t *testing.T) {
+	err := takeTurns(t.Context(), "trivet:go:no/server", rows.Plan{}, false)
+	require.ErrorContains(t, err, "no/server")
+	require.ErrorContains(t, err, "make bench-turns")
 }
 
 func TestTheTurnsThatARefusalProposesAreAccepted(t *testing.T) {
