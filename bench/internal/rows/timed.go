@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"time"
 
 	"trivet/bench/internal/load"
 	"trivet/bench/internal/systems"
@@ -61,8 +62,28 @@ func (m measurement) txn(c systems.Caller) load.Request {
 	})
 }
 
+// A loop that cannot begin is tried again after beginPause, for beginTime at most. Members elect a leader whenever their machine has stood
+// still for a moment, and all loops that were tried meanwhile would fail at once.
+const beginPause, beginTime = 10 * time.Millisecond, 5 * time.Second
+
 // loop measures a loop that CheckLoop accepts. Its value is the rate, or for a lone caller the median latency.
 func (m measurement) loop(ctx context.Context, name string) (Result, error) {
+	giveUp := time.Now().Add(beginTime)
+	for try := 1; ; try++ {
+		result, err := m.tryLoop(ctx, name)
+		if err == nil || result.began() || errors.Is(err, systems.ErrUnsupported) || !time.Now().Before(giveUp) || sleep(ctx, beginPause) != nil {
+			return result, err
+		}
+		if try == 1 {
+			m.Log("%s %s %s: %v; trying again for %v", m.system.Name(), m.way, name, err, beginTime)
+		}
+	}
+}
+
+// began reports whether the result's loop came as far as its measured time.
+func (r Result) began() bool { return r.Load != nil && r.Load.Seconds > 0 }
+
+func (m measurement) tryLoop(ctx context.Context, name string) (Result, error) {
 	if name == "watch" || name == "watch-each" {
 		return m.watch(ctx, name == "watch-each")
 	}

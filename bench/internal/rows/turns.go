@@ -42,28 +42,18 @@ func (r *Runner) Turns(ctx context.Context, s systems.System, way string, freeze
 // 50 ms before they were stopped. The rest is for opening and closing the clients of the other turns.
 const LongestFreeze = 150 * time.Millisecond
 
-// If another's turn has overrun, the members may be electing a leader. So a frozen turn that cannot begin is tried again after thawPause, for
-// thawTime at most, and one in which calls fail counts with those that did not.
-const thawPause, thawTime = 10 * time.Millisecond, 5 * time.Second
-
 // thawed is loop for servers that run only meanwhile. They stand still again before it returns, and so before another's turn begins.
+// If another's turn has overrun, the members may elect a leader. So a turn in which calls fail counts with those that did not.
 func (m measurement) thawed(ctx context.Context, row string) (Result, error) {
 	if err := signalAll(m.cluster, syscall.SIGCONT); err != nil {
 		return Result{}, err
 	}
-	giveUp := time.Now().Add(thawTime)
 	result, err := m.loop(ctx, row)
-	for err != nil && !result.began() && !errors.Is(err, systems.ErrUnsupported) && time.Now().Before(giveUp) && sleep(ctx, thawPause) == nil {
-		result, err = m.loop(ctx, row)
-	}
 	if result.began() && result.Load.Failed > 0 {
 		err = nil
 	}
 	return result, errors.Join(err, signalAll(m.cluster, syscall.SIGSTOP))
 }
-
-// began reports whether the result's loop came as far as its measured time.
-func (r Result) began() bool { return r.Load != nil && r.Load.Seconds > 0 }
 
 // signalAll signals every process of a cluster, but for those that have ended since they were listed.
 func signalAll(c systems.Cluster, signal syscall.Signal) error {

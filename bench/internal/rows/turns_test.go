@@ -110,7 +110,7 @@ func TestAFrozenTurnThatGoesWrong(t *testing.T) {
 
 	result, _, took := turn(errors.New("no node leads"))
 	require.Contains(t, result.Error, "no node leads")
-	require.InDelta(t, thawTime, took, float64(thawPause)) // virtual
+	require.InDelta(t, beginTime, took, float64(beginPause)) // virtual
 
 	result, tries, _ = turn(systems.ErrUnsupported)
 	require.True(t, result.Unsupported)

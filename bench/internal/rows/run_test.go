@@ -1,0 +1,36 @@
+package rows
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAnElectionBetweenLoopsCostsNoMeasurement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		elected := time.Now().Add(time.Second)
+		s := &oneProcess{client: fakeClient{}, opened: func() error {
+			if time.Now().Before(elected) {
+				return errors.New("no node leads")
+			}
+			return nil
+		}}
+		var measured, logged []string
+		r := Runner{
+			Plan: Plan{Keys: 1000, Measure: 100 * time.Millisecond, Rows: regexp.MustCompile("^(put|get)-1$")}, Dir: t.TempDir(),
+			Log: func(format string, args ...any) { logged = append(logged, fmt.Sprintf(format, args...)) },
+			Result: func(r Result) {
+				require.Empty(t, r.Error)
+				measured = append(measured, r.Row)
+			},
+		}
+		require.NoError(t, r.round(t.Context(), s, 1))
+		require.Equal(t, []string{"put-1", "get-1"}, measured)
+		require.Contains(t, logged, "trivet http put-1: no node leads; trying again for 5s", "the election is not hidden")
+	})
+}
