@@ -207,15 +207,17 @@ func (m measurement) run(ctx context.Context, all clients, s shape, observe func
 		Caller: func(i int) (load.Request, error) {
 			c, err := all.caller(i)
 			if err != nil {
-				return nil, err
+				return nil, notBegun{err}
 			}
 			open = append(open, c)
 			send := request(c)
 			if i == 0 {
 				// Whether the system can do it at all is known before the loop begins.
-				err = send(ctx, rand.New(rand.NewPCG(1, 2)))
+				if err := send(ctx, rand.New(rand.NewPCG(1, 2))); err != nil {
+					return nil, notBegun{err}
+				}
 			}
-			return send, err
+			return send, nil
 		},
 	})
 }

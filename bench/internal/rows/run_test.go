@@ -1,6 +1,7 @@
 package rows
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -32,5 +33,25 @@ func TestAnElectionBetweenLoopsCostsNoMeasurement(t *testing.T) {
 		require.NoError(t, r.round(t.Context(), s, 1))
 		require.Equal(t, []string{"put-1", "get-1"}, measured)
 		require.Contains(t, logged, "trivet http put-1: no node leads; trying again for 5s", "the election is not hidden")
+	})
+}
+
+// breakingWatches is a client whose watches fail a second after they are ready.
+type breakingWatches struct{ fakeClient }
+
+func (breakingWatches) Watch(_ context.Context, _ int, ready func(), _ func(int)) error {
+	ready()
+	time.Sleep(time.Second) // virtual
+	return errors.New("the stream broke")
+}
+
+func TestALoopThatFailsUnderWayIsNotTriedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tries := 0
+		s := &oneProcess{client: breakingWatches{}, opened: func() error { tries++; return nil }}
+		m := measurement{Runner: &Runner{Plan: Plan{Measure: 2 * time.Second}, Log: t.Logf}, cluster: s, system: s, keys: 1000}
+		_, err := m.loop(t.Context(), "watch")
+		require.ErrorContains(t, err, "the stream broke")
+		require.Equal(t, 1, tries)
 	})
 }

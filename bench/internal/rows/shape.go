@@ -95,7 +95,7 @@ func (m measurement) open(ctx context.Context, s shape) (clients, error) {
 	for range max(s.clients, 1) {
 		c, err := m.cluster.Open(ctx, m.way, o)
 		if err != nil {
-			return nil, errors.Join(err, all.close())
+			return nil, errors.Join(notBegun{err}, all.close())
 		}
 		all = append(all, c)
 	}

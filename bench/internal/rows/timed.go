@@ -66,12 +66,18 @@ func (m measurement) txn(c systems.Caller) load.Request {
 // still for a moment, and all loops that were tried meanwhile would fail at once.
 const beginPause, beginTime = 10 * time.Millisecond, 5 * time.Second
 
+// notBegun is the error of a loop whose clients, callers or watches could not be set up. No other is tried again: that would hide a failure.
+type notBegun struct{ error }
+
+func (e notBegun) Unwrap() error { return e.error }
+
 // loop measures a loop that CheckLoop accepts. Its value is the rate, or for a lone caller the median latency.
 func (m measurement) loop(ctx context.Context, name string) (Result, error) {
 	giveUp := time.Now().Add(beginTime)
 	for try := 1; ; try++ {
 		result, err := m.tryLoop(ctx, name)
-		if err == nil || result.began() || errors.Is(err, systems.ErrUnsupported) || !time.Now().Before(giveUp) || sleep(ctx, beginPause) != nil {
+		again := errors.As(err, new(notBegun)) && !errors.Is(err, systems.ErrUnsupported) && !result.began() // its readers may have failed alone
+		if !again || !time.Now().Before(giveUp) || sleep(ctx, beginPause) != nil {
 			return result, err
 		}
 		if try == 1 {

@@ -24,7 +24,7 @@ const (
 func (m measurement) watch(ctx context.Context, each bool) (Result, error) {
 	client, err := m.cluster.Open(ctx, m.way, systems.Options{ValueBytes: m.valueBytes})
 	if err != nil {
-		return Result{}, err
+		return Result{}, notBegun{err}
 	}
 	defer client.Close()
 	watching := make([]systems.Client, watchers)
@@ -36,7 +36,7 @@ func (m measurement) watch(ctx context.Context, each bool) (Result, error) {
 		// The nodes are named, so that nobody is asked who leads: these do not write.
 		own, err := m.cluster.Open(ctx, m.way, systems.Options{ValueBytes: m.valueBytes, Nodes: []int{0, 1, 2}[:m.cluster.Nodes()]})
 		if err != nil {
-			return Result{}, err
+			return Result{}, notBegun{err}
 		}
 		defer own.Close()
 		watching[i] = own
@@ -61,7 +61,7 @@ func (m measurement) watch(ctx context.Context, each bool) (Result, error) {
 	}
 	ready.Wait()
 	if ctx.Err() != nil {
-		return Result{}, context.Cause(ctx)
+		return Result{}, notBegun{context.Cause(ctx)}
 	}
 
 	var counts []int64
