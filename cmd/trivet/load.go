@@ -344,8 +344,11 @@ func handOver(ctx context.Context, c *etcdcopy.Copier, out io.Writer, to string)
 	if err != nil {
 		return failf(exitUnserved, "not all leases were moved: %w; run this again with --merge", err)
 	}
-	for _, id := range leftOut {
+	for _, id := range leftOut.TooLong {
 		fmt.Fprintf(out, "left out lease %x, which has no keys: its ttl is too long for %s\n", id, to)
+	}
+	for _, id := range leftOut.Late {
+		fmt.Fprintf(out, "left out lease %x: its keys were written after the copy; stop what writes, and run this again with --merge\n", id)
 	}
 	return nil
 }

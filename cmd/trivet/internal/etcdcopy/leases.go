@@ -62,36 +62,34 @@ func (c *Copier) keepLease(ctx context.Context, id clientv3.LeaseID) (ended bool
 	return false, nil
 }
 
+// LeftOut has the live leases that HandOver has not copied.
+type LeftOut struct {
+	// TooLong have no keys, and a ttl that the new cluster refuses.
+	TooLong []clientv3.LeaseID
+	// Late got their keys after the last change that was copied. The owner of a copy would renew it, and believe that it has them.
+	Late []clientv3.LeaseID
+}
+
 // HandOver readies the leases for their owners, once Follow has returned. Each is renewed, or ends if it has ended in the old cluster.
-// Leases without keys are copied now, unless there is a Prefix: they may then be those of programs that stay. leftOut has those of them
-// whose ttl is too long for the new cluster.
+// Leases without keys are copied now, unless there is a Prefix: they may then be those of programs that stay.
 //
 // It fails if a live lease has ended in the new cluster. Its keys are lost there, and only another Copy brings them back.
-func (c *Copier) HandOver(ctx context.Context) (leftOut []clientv3.LeaseID, err error) {
+func (c *Copier) HandOver(ctx context.Context) (leftOut LeftOut, err error) {
 	var keyless []clientv3.LeaseStatus
 	if c.Prefix == "" {
 		all, err := c.From.Leases(ctx)
 		if err != nil {
-			return nil, fmt.Errorf("listing leases: %w", err)
+			return LeftOut{}, fmt.Errorf("listing leases: %w", err)
 		}
 		keyless = slices.DeleteFunc(all.Leases, func(l clientv3.LeaseStatus) bool { return c.keeps(l.ID) })
 	}
 	var grants errgroup.Group
 	grants.SetLimit(leasesTogether)
 	for _, l := range keyless {
-		grants.Go(func() error {
-			err := c.keepIfKeyless(ctx, l.ID)
-			if !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
-				return err
-			}
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			leftOut = append(leftOut, l.ID)
-			return nil
-		})
+		grants.Go(func() error { return c.keepIfKeyless(ctx, l.ID, &leftOut) })
 	}
 	if err := grants.Wait(); err != nil {
-		return nil, err
+		return LeftOut{}, err
 	}
 	var renewals errgroup.Group
 	renewals.SetLimit(leasesTogether)
@@ -101,17 +99,23 @@ func (c *Copier) HandOver(ctx context.Context) (leftOut []clientv3.LeaseID, err 
 	return leftOut, renewals.Wait()
 }
 
-// keepIfKeyless is keepLease for a lease of which no key was copied. One that has got keys since is left out: its owner would renew
-// it, and believe that it has them.
-func (c *Copier) keepIfKeyless(ctx context.Context, id clientv3.LeaseID) error {
+// keepIfKeyless is keepLease for a lease of which no key was copied; or it adds the lease to leftOut.
+func (c *Copier) keepIfKeyless(ctx context.Context, id clientv3.LeaseID, leftOut *LeftOut) error {
 	old, err := c.From.TimeToLive(ctx, id, clientv3.WithAttachedKeys())
 	if err != nil {
 		return fmt.Errorf("reading lease %x: %w", id, err)
 	}
+	list := &leftOut.Late
 	if len(old.Keys) == 0 {
-		_, err = c.keepLease(ctx, id)
+		if _, err := c.keepLease(ctx, id); !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+			return err
+		}
+		list = &leftOut.TooLong
 	}
-	return err
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	*list = append(*list, id)
+	return nil
 }
 
 // renewOrEnd never grants the lease again: its owner would renew it, and believe that it still has its keys.
