@@ -97,7 +97,7 @@ func (f *fsm) apply(l *raft.Log) {
 		f.n.markerApplied(term, l.Index)
 	}
 	f.n.snapshots.applied(len(l.Data))
-	// Nearly each write puts off the end of its session. keepTime finds a later deadline by itself, when the earlier one has come.
+	// Nearly every write puts off the end of its session. keepTime finds a later deadline by itself, when its timer fires.
 	deadline, _ := f.n.store.NextDeadline()
 	if deadline < f.deadline {
 		f.n.wakeClock()

@@ -73,6 +73,16 @@ func (s *sim) untilGone(key string, meanwhile func(at time.Duration)) led {
 	}
 }
 
+// The clock is asleep for the long one.
+func TestSimShortLeaseEndsBesideALongOne(t *testing.T) {
+	runSim(t, 3, func(*Config) {}, func(s *sim) {
+		leaseWithKey(t, s.leader(), 24*time.Hour, "long")
+		time.Sleep(100 * time.Millisecond) // virtual
+		leaseWithKey(t, s.leader(), time.Second, "short")
+		require.InDelta(t, time.Second, s.untilGone("short", func(time.Duration) {}).since, float64(100*time.Millisecond))
+	})
+}
+
 // A lease of ten seconds ends between ten and twelve after its last keepalive,
 // whatever happens to leaders, time without one added: never early, never
 // started again.
