@@ -31,6 +31,7 @@ import (
 //   - The snapshot is sent instead of the placeholder for its last entry (askForSnapshot).
 //   - A request for a vote is judged by its log alone, not by whether this member
 //     knows the candidate as a voter (anyCandidate).
+//   - A request for a vote is sent again if its connection turns out to be dead (askVoter).
 //   - Nothing is sent before the node knows its raft (begun).
 //   - The node can put a message of its own in front of raft (Inject): one that
 //     the leader could have sent.
@@ -311,17 +312,29 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 }
 
 func (t *Transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := t.awaitBegin(); err != nil {
-		return err
-	}
-	return t.NetworkTransport.RequestVote(id, raft.ServerAddress(id), req, resp)
+	return t.askVoter(func() error { return t.NetworkTransport.RequestVote(id, raft.ServerAddress(id), req, resp) })
 }
 
 func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), req, resp) })
+}
+
+// MaxPool is how many idle connections to each member raft's network transport may keep.
+const MaxPool = 3
+
+// askVoter sends a request for a vote, and again if that fails before its time is up. The idle connections to a voter may all lead to a
+// process that has ended since the last election; each failure drops one. raft itself would ask again only after its election timeout.
+// A voter that gets the request twice gives its vote to the same candidate.
+func (t *Transport) askVoter(send func() error) error {
 	if err := t.awaitBegin(); err != nil {
 		return err
 	}
-	return t.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), req, resp)
+	began := time.Now()
+	err := send()
+	for again := 0; err != nil && again < MaxPool && time.Since(began) < t.appends.timeout; again++ {
+		err = send()
+	}
+	return err
 }
 
 // InstallSnapshot logs only a success: raft tries again and again while the member is away, and warns of that by itself.

@@ -45,7 +45,7 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 		require.NoError(t, err)
 		require.NoError(t, stable.SetUint64(raftstore.KeyTerm, 5))
 		tr := New(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: peer.RaftStreams{Port: p}, MaxPool: 3, MaxRPCsInFlight: 1, Timeout: 500 * time.Millisecond, Logger: hclog.NewNullLogger(),
+			Stream: peer.RaftStreams{Port: p}, MaxPool: MaxPool, MaxRPCsInFlight: 1, Timeout: 500 * time.Millisecond, Logger: hclog.NewNullLogger(),
 		}), p, 500*time.Millisecond, stable, raftstore.NewLog(memdisk.New(), "the log", time.Second, func(err error) { t.Error(err) }, nil), slog.New(slog.DiscardHandler))
 		t.Cleanup(func() {
 			p.Cut()
@@ -56,6 +56,49 @@ func transportsOver(t *testing.T, p1, p2 *peer.Port) (n1 *Transport, n2 *Transpo
 	n1, n2 = make(p1), make(p2)
 	n2.SetState(func() raft.RaftState { return raft.Leader }, func() uint64 { return 0 }, nil)
 	return n1, n2
+}
+
+// As when the voter was restarted since the last election.
+func TestAVoteIsAskedForPastDeadConnections(t *testing.T) {
+	for name, ask := range map[string]func(*Transport) error{
+		"pre-vote": func(tr *Transport) error {
+			return tr.RequestPreVote("n1", "", &raft.RequestPreVoteRequest{}, &raft.RequestPreVoteResponse{})
+		},
+		"vote": func(tr *Transport) error {
+			return tr.RequestVote("n1", "", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				voter, candidate := heartbeatPair(t)
+				outcomes := make(chan error, MaxPool)
+				var asked []raft.RPC
+				for range MaxPool { // at the same time, so that each has a connection
+					go func() { outcomes <- ask(candidate) }()
+					asked = append(asked, <-voter.Consumer())
+				}
+				for _, rpc := range asked {
+					rpc.Respond(&raft.RequestVoteResponse{}, nil)
+					require.NoError(t, <-outcomes)
+				}
+				port := voter.appends.port
+				port.Mu.Lock()
+				for c := range port.Conns {
+					go c.Close()
+				}
+				port.Mu.Unlock()
+				synctest.Wait()
+				go func() { outcomes <- ask(candidate) }()
+				select {
+				case rpc := <-voter.Consumer():
+					rpc.Respond(&raft.RequestVoteResponse{}, nil)
+					require.NoError(t, <-outcomes)
+				case err := <-outcomes:
+					t.Fatal("the voter was not asked:", err)
+				}
+			})
+		})
+	}
 }
 
 // raft runs before NewRaft has returned it. Whatever it sends before the node
