@@ -24,6 +24,13 @@ func (s RaftStreams) Accept() (net.Conn, error) {
 func (s RaftStreams) Close() error   { return nil } // the port outlives the transport
 func (s RaftStreams) Addr() net.Addr { return s.Ln.Addr() }
 
+// DialError is why no stream could be opened, as opposed to the failure of one that was open.
+type DialError struct{ error }
+
+// Unwrap returns the cause.
+func (e DialError) Unwrap() error { return e.error }
+
+// Dial returns a spare stream to a member, or opens one. Its errors are DialErrors.
 func (s RaftStreams) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if c := s.takeSpare(string(id)); c != nil {
 		return trackedConn{c, s.Port}, nil
@@ -32,7 +39,7 @@ func (s RaftStreams) Dial(id raft.ServerAddress, timeout time.Duration) (net.Con
 	defer cancel()
 	c, err := s.Port.Dial(ctx, StreamRaft, string(id))
 	if err != nil {
-		return nil, err
+		return nil, DialError{err}
 	}
 	return trackedConn{c, s.Port}, nil
 }

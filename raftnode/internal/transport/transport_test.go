@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -99,6 +100,19 @@ func TestAVoteIsAskedForPastDeadConnections(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAVoterThatIsDownIsDialedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, candidate := heartbeatPair(t)
+		dials, refused := 0, errors.New("connection refused")
+		candidate.appends.port.DialTo = func(context.Context, string) (net.Conn, error) {
+			dials++
+			return nil, refused
+		}
+		require.ErrorIs(t, candidate.RequestVote("n1", "", &raft.RequestVoteRequest{}, &raft.RequestVoteResponse{}), refused)
+		require.Equal(t, 1, dials)
+	})
 }
 
 // raft runs before NewRaft has returned it. Whatever it sends before the node
