@@ -39,18 +39,23 @@ func (c *Copier) keepLease(ctx context.Context, id clientv3.LeaseID) (ended bool
 	if ended || err != nil {
 		return ended, err
 	}
-	err = retry(ctx, func() error {
+	return false, c.grantAndKeep(ctx, id, ttl)
+}
+
+// grantAndKeep is keepLease for a lease that is known to live, and was granted ttl seconds.
+func (c *Copier) grantAndKeep(ctx context.Context, id clientv3.LeaseID, ttl int64) error {
+	err := retry(ctx, func() error {
 		_, err := pb.NewLeaseClient(c.To.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: ttl})
 		return rpctypes.Error(err)
 	})
 	if err != nil && !errors.Is(err, rpctypes.ErrLeaseExist) {
-		return false, fmt.Errorf("making lease %x: %w", id, err)
+		return fmt.Errorf("making lease %x: %w", id, err)
 	}
 	alive, end := context.WithCancel(context.WithoutCancel(ctx))
 	answers, err := c.To.KeepAlive(alive, id)
 	if err != nil {
 		end()
-		return false, err
+		return err
 	}
 	go func() {
 		for range answers { // until end is called
@@ -59,7 +64,7 @@ func (c *Copier) keepLease(ctx context.Context, id clientv3.LeaseID) (ended bool
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leases[id] = end
-	return false, nil
+	return nil
 }
 
 // LeftOut has the live leases that HandOver has not copied.
@@ -105,9 +110,12 @@ func (c *Copier) keepIfKeyless(ctx context.Context, id clientv3.LeaseID, leftOut
 	if err != nil {
 		return fmt.Errorf("reading lease %x: %w", id, err)
 	}
+	if old.TTL < 0 { // it has ended since it was listed
+		return nil
+	}
 	list := &leftOut.Late
 	if len(old.Keys) == 0 {
-		if _, err := c.keepLease(ctx, id); !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+		if err := c.grantAndKeep(ctx, id, old.GrantedTTL); !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
 			return err
 		}
 		list = &leftOut.TooLong

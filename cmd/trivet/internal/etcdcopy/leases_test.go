@@ -3,6 +3,7 @@ package etcdcopy
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -143,4 +144,28 @@ func TestAKeylessLeaseThatIsTooLongIsLeftOut(t *testing.T) {
 	all, err := to.Leases(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []clientv3.LeaseStatus{{ID: short}}, all.Leases)
+}
+
+func TestAKeylessLeaseThatEndsAtTheHandOverIsNotMade(t *testing.T) {
+	from, to := cluster(t), cluster(t)
+	grant(t, from)
+	from.Lease = told{from.Lease, func(r *clientv3.LeaseTimeToLiveResponse) { r.TTL = -1 }}
+	c := &Copier{From: from, To: to}
+	defer c.End()
+	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+	grants := &grantsSeen{Lease: to.Lease}
+	to.Lease = grants
+	handOver(t, c)
+	require.Zero(t, grants.n.Load())
+}
+
+// grantsSeen counts the leases that are kept alive, as each is after its grant.
+type grantsSeen struct {
+	clientv3.Lease
+	n atomic.Int32
+}
+
+func (g *grantsSeen) KeepAlive(ctx context.Context, id clientv3.LeaseID) (<-chan *clientv3.LeaseKeepAliveResponse, error) {
+	g.n.Add(1)
+	return g.Lease.KeepAlive(ctx, id)
 }
