@@ -131,7 +131,12 @@ func takeTurns(ctx context.Context, name string, plan rows.Plan, freeze bool) er
 		return err
 	}
 	out := json.NewEncoder(os.Stdout)
-	r := rows.Runner{Plan: plan, Dir: dir, Port: systems.Ports(0), Log: func(string, ...any) {}, Result: func(r rows.Result) { _ = out.Encode(r) }}
+	r := rows.Runner{
+		Plan: plan, Dir: dir, Port: systems.Ports(0),
+		Result: func(r rows.Result) { _ = out.Encode(r) },
+		Log:    func(string, ...any) {},
+		Warn:   func(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) },
+	}
 	return r.Turns(ctx, system, way, freeze, func(yield func(string) bool) {
 		r.Result(rows.Result{})
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan() && yield(lines.Text()) && ctx.Err() == nil; {

@@ -25,6 +25,8 @@ type Runner struct {
 	// Result is told each measurement, Log what goes on.
 	Result func(Result)
 	Log    func(format string, args ...any)
+	// Warn, where set, is told instead of Log that a loop is tried again.
+	Warn func(format string, args ...any)
 	// Observe, where set, is called when the measured time of a closed loop begins and
 	// when it ends, by one goroutine.
 	Observe func()

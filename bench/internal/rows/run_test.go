@@ -33,6 +33,12 @@ func TestAnElectionBetweenLoopsCostsNoMeasurement(t *testing.T) {
 		require.NoError(t, r.round(t.Context(), s, 1))
 		require.Equal(t, []string{"put-1", "get-1"}, measured)
 		require.Contains(t, logged, "trivet http put-1: no node leads; trying again for 5s", "the election is not hidden")
+
+		var warned []string
+		r.Warn = func(format string, args ...any) { warned = append(warned, fmt.Sprintf(format, args...)) }
+		elected = time.Now().Add(time.Second)
+		require.NoError(t, r.round(t.Context(), s, 2))
+		require.Equal(t, []string{"trivet http put-1: no node leads; trying again for 5s"}, warned)
 	})
 }
 

@@ -81,7 +81,11 @@ func (m measurement) loop(ctx context.Context, name string) (Result, error) {
 			return result, err
 		}
 		if try == 1 {
-			m.Log("%s %s %s: %v; trying again for %v", m.system.Name(), m.way, name, err, beginTime)
+			warn := m.Warn
+			if warn == nil {
+				warn = m.Log
+			}
+			warn("%s %s %s: %v; trying again for %v", m.system.Name(), m.way, name, err, beginTime)
 		}
 	}
 }
