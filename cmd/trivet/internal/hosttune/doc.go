@@ -4,5 +4,5 @@
 // Its rule: nothing depends on it but speed and memory. What a user has set (GOGC, GOMEMLIMIT,
 // GOMAXPROCS, a timer slack) is left as it is.
 //
-// Reading order: garbage.go, processors.go, monitor.go, keeper.go; each says what it gains.
+// Reading order: garbage.go, processors.go, collections.go, monitor.go, keeper.go; each says what it gains.
 package hosttune

@@ -2,6 +2,7 @@ package hosttune
 
 import (
 	"context"
+	"runtime"
 	"runtime/debug"
 	"testing"
 	"testing/synctest"
@@ -135,7 +136,11 @@ func TestAnIdleNodeGivesMemoryBack(t *testing.T) {
 
 // The runtime has the metrics that are asked for.
 func TestReadHeap(t *testing.T) {
-	require.NotZero(t, readHeap().allocated)
+	runtime.GC()
+	heap := readHeap()
+	require.NotZero(t, heap.allocated)
+	require.NotZero(t, heap.live)
+	require.Greater(t, heap.goal, heap.live)
 }
 
 // While a node starts, a small heap may gather a number of bytes and a large one

@@ -5,6 +5,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/metrics"
+	"sync"
 	"time"
 )
 
@@ -20,7 +21,7 @@ import (
 // busy without it for a while, and has twice as many, up to all, within a tenth of a
 // second of those it has being busy. Where others keep the machine's processors busy
 // it may have less of them than it wants and not look busy: so it has twice as many as
-// well where its goroutines wait for long.
+// well where its goroutines wait for long. A long collection has all (collections.go).
 //
 // Where GOMAXPROCS is set, the runtime has as many as it says. The number at the start
 // is the most there are: a limit of a container that changes later is not followed.
@@ -42,6 +43,26 @@ const (
 // available is how many processors there are for the process.
 var available = runtime.GOMAXPROCS(0)
 
+// changing is held to change the number, and for as long as onAllProcessors has changed it.
+var changing sync.Mutex
+
+func setProcessors(n int) {
+	changing.Lock()
+	defer changing.Unlock()
+	runtime.GOMAXPROCS(n)
+}
+
+// onAllProcessors has all available processors while f runs, and then as many as before.
+func onAllProcessors(f func()) {
+	changing.Lock()
+	defer changing.Unlock()
+	if before := runtime.GOMAXPROCS(0); before < available {
+		runtime.GOMAXPROCS(available)
+		defer runtime.GOMAXPROCS(before)
+	}
+	f()
+}
+
 // BoundProcessors sets the number until the context ends. While held says that the node makes long system
 // calls or computes for long, it has two at least: either keeps one of them until the runtime's monitor takes
 // it away (monitor.go), and nothing else would run meanwhile. The node need not look busy then, as it may wait for its disk.
@@ -49,34 +70,53 @@ func BoundProcessors(ctx context.Context, held func() bool) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
 	}
-	used, ok := processorTime()
-	if !ok {
+	if _, ok := processorTime(); !ok {
 		return
 	}
-	runtime.GOMAXPROCS(available) // a node that this process had before may have left fewer
-	go func() {
-		tick := time.NewTicker(processorsEvery)
-		defer tick.Stop()
-		p := processors{least: 1, most: available, n: available}
-		at, waits := time.Now(), readWaits()
-		for {
-			select {
-			case <-tick.C:
-			case <-ctx.Done():
-				return
-			}
-			u, _ := processorTime()
-			now, w := time.Now(), readWaits()
-			n := p.n
-			if p.least = 1; held() {
-				p.least = 2
-			}
-			if p.look((u-used).Seconds()/now.Sub(at).Seconds(), w.since(waits)) != n {
-				runtime.GOMAXPROCS(p.n)
-			}
-			used, at, waits = u, now, w
+	setProcessors(available) // a node that this process had before may have left fewer
+	go followLoad(ctx, held, readHeap, collectAfter)
+}
+
+// followLoad is the loop of BoundProcessors. It calls collect, with the number of collections so far, if a long one is due.
+func followLoad(ctx context.Context, held func() bool, read func() heapState, collect func(done uint64)) {
+	tick := time.NewTicker(processorsEvery)
+	defer tick.Stop()
+	p := processors{least: 1, most: available, n: available}
+	var next nextCollection
+	last := readUsage()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
 		}
-	}()
+		now, n := readUsage(), p.n
+		if p.least = 1; held() {
+			p.least = 2
+		}
+		if p.look((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits)) != n {
+			setProcessors(p.n)
+		}
+		last = now
+		if heap := read(); next.due(heap) && p.n < p.most && !userBoundsGarbage() {
+			collect(heap.collections)
+			// The next look begins here. Otherwise the collection would make the node seem busy, and it would keep all processors.
+			last = readUsage()
+			tick.Reset(processorsEvery)
+		}
+	}
+}
+
+// usage is what the process has taken and waited for until a moment.
+type usage struct {
+	at    time.Time
+	used  time.Duration // processor time
+	waits waits
+}
+
+func readUsage() usage {
+	used, _ := processorTime()
+	return usage{time.Now(), used, readWaits()}
 }
 
 // processors finds the number.
