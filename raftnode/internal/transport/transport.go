@@ -323,8 +323,8 @@ func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 // MaxPool is how many idle connections to each member raft's network transport may keep.
 const MaxPool = 3
 
-// askVoter sends a request for a vote, and again if its connection fails before its time is up. The idle connections to a voter may all
-// lead to a process that has ended since the last election; each failure drops one, and raft dials once none is left. raft itself would
+// askVoter sends a request for a vote, and again if that fails before its time is up, unless the voter cannot be dialed. The idle and the spare
+// connections to a voter may all lead to a process that has ended since the last election; each failure drops one. raft itself would
 // ask again only after its election timeout. A voter that gets the request twice gives its vote to the same candidate.
 func (t *Transport) askVoter(send func() error) error {
 	if err := t.awaitBegin(); err != nil {
@@ -333,7 +333,7 @@ func (t *Transport) askVoter(send func() error) error {
 	began := time.Now()
 	for failed := 0; ; failed++ {
 		err := send()
-		if err == nil || errors.As(err, new(peer.DialError)) || failed == MaxPool || time.Since(began) >= t.appends.timeout {
+		if err == nil || errors.As(err, new(peer.DialError)) || failed == MaxPool+peer.SparesPerMember || time.Since(began) >= t.appends.timeout {
 			return err
 		}
 	}
