@@ -3,6 +3,7 @@ package hosttune
 import (
 	"context"
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"testing"
 	"testing/synctest"
@@ -24,17 +25,23 @@ func (h *growingHeap) allocate(mib uint64) heapState {
 	return h.heapState
 }
 
+func (h *growingHeap) collect() {
+	h.collecting += h.collecting / float64(h.collections)
+	h.collections++
+	h.objects = h.live
+}
+
 // dueAt returns with how many MiB of garbage a collection is due, if so many come with each look; 0 if none is before the goal.
 func (h *growingHeap) dueAt(next *nextCollection, mib uint64) uint64 {
 	for h.objects < h.goal {
-		if next.due(h.allocate(mib)) {
+		if next.due(h.allocate(mib), true, time.Time{}) {
 			return (h.objects - h.live) >> 20
 		}
 	}
 	return 0
 }
 
-func TestALongCollectionIsDueBeforeTheRuntimeBeginsIt(t *testing.T) {
+func TestALongCollectionIsDueALookBeforeItsPartOfTheWay(t *testing.T) {
 	for mib, want := range map[uint64]uint64{1: 89, 4: 88, 20: 80} {
 		require.Equal(t, want, newGrowingHeap(0.1).dueAt(new(nextCollection), mib), "with %d MiB a look", mib)
 	}
@@ -46,29 +53,60 @@ func TestGarbageThatIsNotSweptYetMakesNoCollectionDue(t *testing.T) {
 	require.NotZero(t, heap.dueAt(next, 1))
 	heap.collections, heap.collecting = 2, 0.2
 	for range 5 {
-		require.False(t, next.due(heap.allocate(1)))
+		require.False(t, next.due(heap.allocate(1), true, time.Time{}))
 	}
 	heap.objects = heap.live + 5<<20
 	require.EqualValues(t, 89, heap.dueAt(next, 1))
 }
 
+func TestCollectionsAreDueSoonerAfterTheRuntimeWasFirst(t *testing.T) {
+	heap, next := newGrowingHeap(0.1), new(nextCollection)
+	heap.dueAt(next, 1)
+	for _, want := range []float64{79, 69, 67, 67} {
+		heap.collect()
+		heap.automatic++
+		require.InDelta(t, want, heap.dueAt(next, 1), 1)
+	}
+	for _, want := range []float64{69, 71, 73} {
+		heap.collect()
+		require.InDelta(t, want, heap.dueAt(next, 1), 1)
+	}
+}
+
+func TestALongCollectionIsDueWithinTwoMinutes(t *testing.T) {
+	heap, next, began := newGrowingHeap(0.1), new(nextCollection), time.Now()
+	require.False(t, next.due(heap.heapState, true, began))
+	require.False(t, next.due(heap.heapState, true, began.Add(100*time.Second)))
+	require.True(t, next.due(heap.heapState, true, began.Add(119*time.Second)))
+
+	defer debug.SetGCPercent(debug.SetGCPercent(noCollection))
+	heap.goal = readHeap().goal
+	require.False(t, next.due(heap.heapState, true, began.Add(time.Hour)), "not during a restore")
+}
+
+func TestACollectionStaysWithinAContainersLimit(t *testing.T) {
+	require.Equal(t, 8, collectors(8, 8))
+	require.Equal(t, 3, collectors(4, 8), "the limit may be 3.1")
+	require.Equal(t, 1, collectors(2, 8), "or 0.5")
+	require.Equal(t, 1, collectors(1, 8))
+}
+
 // withProcessors has the process use n of so many available processors, until the test ends.
 func withProcessors(t *testing.T, n, of int) {
-	wasAvailable, was := available, runtime.GOMAXPROCS(n)
-	available = of
+	wasAvailable, wasForCollections, was := available, forCollections, runtime.GOMAXPROCS(n)
+	available, forCollections = of, of
 	t.Cleanup(func() {
-		available = wasAvailable
+		available, forCollections = wasAvailable, wasForCollections
 		runtime.GOMAXPROCS(was)
 	})
 }
 
 func TestANodeWithFewProcessorsBeginsItsCollections(t *testing.T) {
 	for name, c := range map[string]struct {
-		available int
-		limit     string
-		begins    bool
+		available, want int
+		limit           string
 	}{
-		"it has given some up":     {available: 4, begins: true},
+		"it has given some up":     {available: 4, want: 6},
 		"it has all":               {available: 1},
 		"its user has set a limit": {available: 4, limit: "1GiB"},
 	} {
@@ -79,37 +117,56 @@ func TestANodeWithFewProcessorsBeginsItsCollections(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 				defer cancel()
-				heap, begun := newGrowingHeap(0.1), 0
-				followLoad(ctx, func() bool { return false }, func() heapState { return heap.allocate(1) }, func(done uint64) {
-					require.Equal(t, heap.collections, done)
-					begun++
-					heap.collections, heap.collecting, heap.objects = done+1, heap.collecting+0.1, heap.live
+				heap, begun, has := newGrowingHeap(0.1), 0, c.available
+				var used time.Duration
+				followLoad(ctx, func() bool { return false }, process{
+					usage: func() usage { return usage{at: time.Now(), used: used} },
+					heap:  func() heapState { return heap.allocate(1) },
+					setProcessors: func(n int) {
+						require.Less(t, n, has, "only collections have used processors")
+						has = n
+					},
+					collectAfter: func(done uint64) {
+						require.Equal(t, heap.collections, done)
+						begun++
+						used += time.Second
+						heap.collect()
+					},
 				})
-				require.Equal(t, c.begins, begun > 0)
-				require.LessOrEqual(t, begun, 6, "600 MiB were allocated")
+				require.Equal(t, c.want, begun, "600 MiB were allocated")
 			})
 		})
 	}
 }
 
-func TestAllProcessorsAreTakenForAWhile(t *testing.T) {
+func TestCollectorsAreTakenForAWhile(t *testing.T) {
 	withProcessors(t, 1, 3)
 	meanwhile := 0
-	onAllProcessors(func() { meanwhile = runtime.GOMAXPROCS(0) })
+	withCollectors(func() { meanwhile = runtime.GOMAXPROCS(0) })
 	require.Equal(t, 3, meanwhile)
 	require.Equal(t, 1, runtime.GOMAXPROCS(0))
 }
 
-func TestNoCollectionIsBegunRightAfterAnother(t *testing.T) {
-	forced := func() uint64 {
-		s := []metrics.Sample{{Name: "/gc/cycles/forced:gc-cycles"}}
+func TestCollectAfter(t *testing.T) {
+	withProcessors(t, 1, 3)
+	// Each change of processors stops the world.
+	count := func() (collections, stops uint64) {
+		s := []metrics.Sample{{Name: "/gc/cycles/forced:gc-cycles"}, {Name: "/sched/pauses/total/other:seconds"}}
 		metrics.Read(s)
-		return s[0].Value.Uint64()
+		for _, n := range s[1].Value.Float64Histogram().Counts {
+			stops += n
+		}
+		return s[0].Value.Uint64(), stops
 	}
 	runtime.GC() // so that the runtime has no reason for one
-	before, done := forced(), readHeap().collections
+	collections, stops := count()
+	done := readHeap().collections
 	collectAfter(done)
-	require.Equal(t, before+1, forced())
+	collectionsNow, stopsNow := count()
+	require.Equal(t, collections+1, collectionsNow)
+	require.Equal(t, stops+2, stopsNow, "it took more processors, and gave them up")
+
 	collectAfter(done)
-	require.Equal(t, before+1, forced())
+	collectionsNow, _ = count()
+	require.Equal(t, collections+1, collectionsNow, "none begins right after another")
 }

@@ -109,7 +109,7 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 				set = percent
 			}
 			if giveBack {
-				onAllProcessors(func() {
+				withCollectors(func() {
 					runtime.GC() // what lies in a sync.Pool outlives one collection
 					debug.FreeOSMemory()
 				})
@@ -232,6 +232,7 @@ type heapState struct {
 	collecting float64 // seconds of processor time so far
 	// collections counts them, allocated the bytes that were ever allocated.
 	collections, allocated uint64
+	automatic              uint64 // collections that the runtime began
 }
 
 func readHeap() heapState {
@@ -242,6 +243,7 @@ func readHeap() heapState {
 		// processes do, and who wants it next waits until the marking looks up.
 		{Name: "/cpu/classes/gc/total:cpu-seconds"},
 		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/goal:bytes"},
+		{Name: "/gc/cycles/automatic:gc-cycles"},
 	}
 	metrics.Read(s)
 	return heapState{
@@ -252,5 +254,6 @@ func readHeap() heapState {
 		collections: s[4].Value.Uint64(),
 		allocated:   s[5].Value.Uint64(),
 		goal:        s[6].Value.Uint64(),
+		automatic:   s[7].Value.Uint64(),
 	}
 }

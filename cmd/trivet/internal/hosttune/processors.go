@@ -40,27 +40,20 @@ const (
 	longWaits = 0.5
 )
 
-// available is how many processors there are for the process.
-var available = runtime.GOMAXPROCS(0)
+var (
+	// available is how many processors there are for the process.
+	available = runtime.GOMAXPROCS(0)
+	// forCollections is how many of them a long collection gets.
+	forCollections = collectors(available, runtime.NumCPU())
+)
 
-// changing is held to change the number, and for as long as onAllProcessors has changed it.
+// changing is held to change the number, and for as long as withCollectors has changed it.
 var changing sync.Mutex
 
 func setProcessors(n int) {
 	changing.Lock()
 	defer changing.Unlock()
 	runtime.GOMAXPROCS(n)
-}
-
-// onAllProcessors has all available processors while f runs, and then as many as before.
-func onAllProcessors(f func()) {
-	changing.Lock()
-	defer changing.Unlock()
-	if before := runtime.GOMAXPROCS(0); before < available {
-		runtime.GOMAXPROCS(available)
-		defer runtime.GOMAXPROCS(before)
-	}
-	f()
 }
 
 // BoundProcessors sets the number until the context ends. While held says that the node makes long system
@@ -74,35 +67,48 @@ func BoundProcessors(ctx context.Context, held func() bool) {
 		return
 	}
 	setProcessors(available) // a node that this process had before may have left fewer
-	go followLoad(ctx, held, readHeap, collectAfter)
+	go followLoad(ctx, held, process{readUsage, readHeap, setProcessors, collectAfter})
 }
 
-// followLoad is the loop of BoundProcessors. It calls collect, with the number of collections so far, if a long one is due.
-func followLoad(ctx context.Context, held func() bool, read func() heapState, collect func(done uint64)) {
+// process is what followLoad asks of the runtime.
+type process struct {
+	usage         func() usage
+	heap          func() heapState
+	setProcessors func(n int)
+	collectAfter  func(done uint64)
+}
+
+// followLoad is the loop of BoundProcessors.
+func followLoad(ctx context.Context, held func() bool, self process) {
 	tick := time.NewTicker(processorsEvery)
 	defer tick.Stop()
 	p := processors{least: 1, most: available, n: available}
 	var next nextCollection
-	last := readUsage()
+	last := self.usage()
+	// A collection makes the node seem busy, and it would take processors when that work is over. So after anything that may have
+	// lasted for one, the next look begins anew.
+	lookAnew := func() {
+		last = self.usage()
+		tick.Reset(processorsEvery)
+	}
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		now, n := readUsage(), p.n
+		now, n := self.usage(), p.n
 		if p.least = 1; held() {
 			p.least = 2
 		}
-		if p.look((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits)) != n {
-			setProcessors(p.n)
+		p.look((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits))
+		if last = now; p.n != n {
+			self.setProcessors(p.n)
+			lookAnew()
 		}
-		last = now
-		if heap := read(); next.due(heap) && p.n < p.most && !userBoundsGarbage() {
-			collect(heap.collections)
-			// The next look begins here. Otherwise the collection would make the node seem busy, and it would keep all processors.
-			last = readUsage()
-			tick.Reset(processorsEvery)
+		if heap := self.heap(); next.due(heap, min(n, p.n) < forCollections, now.at) && !userBoundsGarbage() {
+			self.collectAfter(heap.collections)
+			lookAnew()
 		}
 	}
 }
