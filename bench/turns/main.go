@@ -91,14 +91,13 @@ func report(w io.Writer, row string, o options, results [][]rows.Result, took []
 // progressEvery is how often a long row says how it stands.
 const progressEvery = time.Minute
 
-// measure returns the turns of each contestant, and how long each took; with an error, those until then. Every other round goes backwards,
-// so that nobody always follows the same one; but not with -freeze, where the first and the last would stand still for twice as long.
+// measure returns the turns of each contestant, and how long each took; with an error, those until then.
 func measure(ctx context.Context, row string, all []*contestant, o options) (results [][]rows.Result, took [][]time.Duration, err error) {
 	results, took = make([][]rows.Result, len(all)), make([][]time.Duration, len(all))
 	toldAt, toldTurns := time.Now(), 0
 	for turn := range o.turns {
 		for i := range all {
-			if turn%2 == 1 && !o.freeze {
+			if turn%2 == 1 && o.alternates() {
 				i = len(all) - 1 - i
 			}
 			if ctx.Err() != nil {

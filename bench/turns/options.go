@@ -127,6 +127,16 @@ func (o options) checkContestant(name string) error {
 
 func (o options) turnTime() time.Duration { return o.plan.Warmup + o.plan.Measure }
 
+// longestRest is less than the three idle seconds after which Trivet's members give memory back. They do a tenth less in their next turn.
+const longestRest = 2500 * time.Millisecond
+
+// alternates reports whether every other round goes backwards, so that nobody always follows the same one. The first and the last then rest
+// for twice as long. That must not be with -freeze, or if they alone would count as idle.
+func (o options) alternates() bool {
+	others := time.Duration(len(o.contestants) - 1)
+	return !o.freeze && 2*others*o.turnTime() <= longestRest
+}
+
 // flagsOf returns the flags of the process of contestant i.
 func (o options) flagsOf(i int) []string {
 	if len(o.keys) == 1 {

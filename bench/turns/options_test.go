@@ -86,3 +86,16 @@ func TestTheTurnsThatARefusalProposesAreAccepted(t *testing.T) {
 		require.NoError(t, err, proposed)
 	}
 }
+
+func TestRoundsGoBackwardsUnlessSomeWouldRestTooLong(t *testing.T) {
+	for args, want := range map[string]bool{
+		"trivet:go trivet:go trivet:go":                          true,
+		"trivet:go trivet:go trivet:go trivet:go":                false,
+		"-measure 100ms trivet:go trivet:go trivet:go trivet:go": true,
+		"-freeze -warmup 20ms -measure 80ms trivet:go trivet:go": false,
+	} {
+		o, err := parse(args)
+		require.NoError(t, err)
+		require.Equal(t, want, o.alternates(), args)
+	}
+}
