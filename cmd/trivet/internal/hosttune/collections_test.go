@@ -2,6 +2,7 @@ package hosttune
 
 import (
 	"context"
+	"math"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -80,6 +81,7 @@ func TestALongCollectionIsDueWithinTwoMinutes(t *testing.T) {
 	require.True(t, next.due(heap.heapState, true, began.Add(119*time.Second)))
 
 	defer debug.SetGCPercent(debug.SetGCPercent(noCollection))
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
 	heap.goal = readHeap().goal
 	require.False(t, next.due(heap.heapState, true, began.Add(time.Hour)), "not during a restore")
 }
@@ -125,6 +127,7 @@ func TestANodeWithFewProcessorsBeginsItsCollections(t *testing.T) {
 					setProcessors: func(n int) {
 						require.Less(t, n, has, "only collections have used processors")
 						has = n
+						used += time.Second // it has waited for one
 					},
 					collectAfter: func(done uint64) {
 						require.Equal(t, heap.collections, done)
@@ -158,7 +161,8 @@ func TestCollectAfter(t *testing.T) {
 		}
 		return s[0].Value.Uint64(), stops
 	}
-	runtime.GC() // so that the runtime has no reason for one
+	defer debug.SetGCPercent(debug.SetGCPercent(noCollection))
+	runtime.GC() // so that none is under way
 	collections, stops := count()
 	done := readHeap().collections
 	collectAfter(done)
