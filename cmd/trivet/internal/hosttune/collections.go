@@ -19,7 +19,7 @@ const (
 	// which stops the world for an instant.
 	longCollection = 0.02
 	// The runtime begins between 0.7 of the way to its goal for the heap and nearly all of it: the sooner, the more it expects to be
-	// allocated while it marks (trigger in runtime/mgcpacer.go). The node begins at latestPart. Each time the runtime was first it
+	// allocated while it marks (its gcControllerState.trigger). The node begins at latestPart. Each time the runtime was first it
 	// begins partMissed sooner, down to earliestPart, and after each other collection partMet later.
 	latestPart, earliestPart = 0.9, 0.68
 	partMissed, partMet      = 0.1, 0.02
