@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/internal/access"
-	"trivet/internal/bufpool"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -44,11 +43,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 		}
 		return c.runBatch(req, freshness, negotiate(c.r.Header, sent, protobuf))
 	}
-	var room *bufpool.Buffer
-	body, p := c.readBodyTo(func(n int) []byte {
-		room = batchBodies.Get(n)
-		return room.B
-	}, s.cfg.MaxDocumentBytes, "the batch")
+	body, p := c.borrowBody(s.cfg.MaxDocumentBytes, "the batch")
 	if p != nil {
 		return p
 	}
@@ -62,17 +57,12 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 	// is reused, because a goroutine may still use it.
 	d.Reset()
 	decoders.Put(d)
-	if room != nil {
-		batchBodies.Put(room)
-	}
+	c.returnBody()
 	return p
 }
 
-// decoders decode batches in protobuf; batchBodies holds the bodies that they decode.
-var (
-	decoders    = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
-	batchBodies bufpool.Buffers
-)
+// decoders decode batches in protobuf.
+var decoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 
 // runBatch executes a batch and writes the answer.
 func (c *call) runBatch(req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, answer string) *trivetpb.Problem {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/bufpool"
 	"trivet/trivetpb"
 )
 
@@ -35,8 +36,26 @@ func (c *call) readBody(limit int, what string) ([]byte, *trivetpb.Problem) {
 	return c.readBodyTo(func(n int) []byte { return make([]byte, n) }, limit, what)
 }
 
-// readBodyTo is readBody for callers that reuse memory: room returns the buffer for a body of
-// declared length. If readBodyTo returns a problem, that buffer must not be reused.
+// bodyBuffers holds the memory of borrowed bodies.
+var bodyBuffers bufpool.Buffers
+
+// borrowBody is readBody into memory that returnBody gives to the next request. If it returns a problem, that must not be called.
+func (c *call) borrowBody(limit int, what string) ([]byte, *trivetpb.Problem) {
+	return c.readBodyTo(func(n int) []byte {
+		c.borrowed = bodyBuffers.Get(n)
+		return c.borrowed.B
+	}, limit, what)
+}
+
+// returnBody ends the use of a borrowed body. It is not deferred, because after a panic a goroutine may still read the body.
+func (c *call) returnBody() {
+	if c.borrowed != nil {
+		bodyBuffers.Put(c.borrowed)
+		c.borrowed = nil
+	}
+}
+
+// readBodyTo reads a body of declared length into the buffer that room returns, and any other into new memory.
 func (c *call) readBodyTo(room func(bytes int) []byte, limit int, what string) ([]byte, *trivetpb.Problem) {
 	if enc := c.r.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
 		return nil, unsupportedMediaType("the body's Content-Encoding %s is not supported", strictjson.Shown(enc))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/internal/access"
+	"trivet/internal/bufpool"
 	"trivet/internal/lazydeadline"
 	"trivet/raftnode"
 	"trivet/trivetpb"
@@ -54,6 +55,8 @@ type call struct {
 	admitted *quota
 	// held is the number of bytes that the request's body reserves in Server.held.
 	held int64
+	// borrowed has the body between borrowBody and returnBody, if its length was declared.
+	borrowed *bufpool.Buffer
 	// hostProblem is set if the request must be refused because of its Host; see checkHost.
 	hostProblem *trivetpb.Problem
 	// deadline ends when the caller's ?timeout= is over; see begin.

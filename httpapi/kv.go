@@ -4,6 +4,7 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"sync"
 
 	"trivet/internal/access"
 	"trivet/store"
@@ -99,13 +100,40 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	return nil
 }
 
+// putCommand is the messages of a put's command, in memory that is used again. They would be a seventh of what the put allocates.
+type putCommand struct {
+	command trivetpb.Command
+	isOp    trivetpb.Command_Op
+	op      trivetpb.Op
+	isPut   trivetpb.Op_Put
+	put     trivetpb.PutOp
+	key     [64]byte // room for most keys
+}
+
+var putCommands = sync.Pool{New: func() any { return new(putCommand) }}
+
+// newPutCommand returns the command that puts an empty value.
+func newPutCommand(key string) *putCommand {
+	m := putCommands.Get().(*putCommand)
+	m.command.Command, m.isOp.Op, m.op.Op, m.isPut.Put = &m.isOp, &m.op, &m.isPut, &m.put
+	m.put.Key = append(m.key[:0], key...)
+	return m
+}
+
+// release gives the memory to the next put. Nobody may use the command any more.
+func (m *putCommand) release() {
+	*m = putCommand{}
+	putCommands.Put(m)
+}
+
 // putKey serves PUT /v1/kv/{key}: the body is the value.
 func (s *Server) putKey(c *call) *trivetpb.Problem {
 	key, p := pathKey(c.r)
 	if p != nil {
 		return p
 	}
-	put := &trivetpb.PutOp{}
+	m := newPutCommand(key)
+	put := &m.put
 	if put.Precondition, p = writePrecondition(c.r.Header); p != nil {
 		return p
 	}
@@ -124,11 +152,13 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if c.isHTTP10() && len(c.r.Header["Content-Length"]) == 0 {
 		return badRequest("over HTTP/1.0 a value needs a Content-Length, 0 for an empty one")
 	}
-	if put.Value, p = c.readBody(s.cfg.MaxValueBytes, "the value"); p != nil {
+	if put.Value, p = c.borrowBody(s.cfg.MaxValueBytes, "the value"); p != nil {
 		return p
 	}
-	put.Key = []byte(key)
-	result, p := c.proposeOp(&trivetpb.Op{Op: &trivetpb.Op_Put{Put: put}})
+	result, p := c.proposeOne(&m.command)
+	// Neither the node nor its answer points into the command now (Node.Propose).
+	m.release()
+	c.returnBody()
 	if p != nil {
 		return p
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"trivet/store"
 	"trivet/trivetpb"
@@ -389,4 +390,24 @@ func TestItemJSON(t *testing.T) {
 	keyOnly := `{"key":"k` + "\x7f\u2028" + `","create_revision":1,"mod_revision":2,"version":3,"lease":4`
 	require.Equal(t, keyOnly+`,"size":3}`, string(appendItem(nil, it, true)))
 	require.Equal(t, keyOnly+`}`, string(appendProtoItem(nil, it.Proto(), true)))
+}
+
+// Puts use the same memory one after the other, and none has anything of the one before.
+func TestAPutHasNothingOfTheOneBefore(t *testing.T) {
+	node := newRecordingNode(nil)
+	d := openDoor(t, node.soloNode, Config{})
+	long := strings.Repeat("k", 200)
+	for range 8 { // a pool need not return what it was given
+		d.do("PUT", "/v1/kv/"+long+"?prev=true&ttl=5s", "a longer value", `If-Match: "7"`, "Idempotency-Key: once")
+		d.do("PUT", "/v1/kv/a", "short")
+		d.do("PUT", "/v1/kv/b", "")
+		taken := node.taken()
+		require.Len(t, taken, 3)
+		require.Equal(t, long, string(taken[0].GetOp().GetPut().GetKey()))
+		require.Equal(t, "a longer value", string(taken[0].GetOp().GetPut().GetValue()))
+		for i, op := range []*trivetpb.Op{putOp("a", "short"), putOp("b", "")} {
+			want := &trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}}
+			require.True(t, proto.Equal(want, taken[i+1]), "%v", taken[i+1])
+		}
+	}
 }

@@ -37,7 +37,7 @@ var may = map[string][]string{
 		"trivet/raftnode/internal/raftconf", "trivet/raftnode/internal/raftstore", "trivet/raftnode/internal/snapshotdir", "trivet/raftnode/internal/transport", "trivet/raftnode/internal/wal"},
 	"trivet/raftnode/internal/cpu": {},
 	"trivet/raftnode/internal/groupcommit": {"trivet/raftnode/internal/cpu", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer",
-		"trivet/trivetpb", "trivet/internal/mutant", "trivet/internal/bufpool"},
+		"trivet/trivetpb", "trivet/internal/mutant", "trivet/internal/bufpool", "trivet/internal/lazydeadline"},
 	"trivet/raftnode/internal/raftconf": {"trivet/internal/mutant"},
 	"trivet/raftnode/internal/transport": {"trivet/trivetpb", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer", "trivet/raftnode/internal/raftconf",
 		"trivet/raftnode/internal/raftstore", "trivet/internal/mutant", "trivet/internal/bufpool"},

@@ -1,7 +1,7 @@
 // Package bufpool keeps buffers for their next use. What
 // a write passes through, a request's body, commands as they are encoded, an answer to
-// a watch, is tens of kilobytes each that nobody reads half a millisecond
-// later: made anew each time, that was most of what the collector had to do.
+// a watch, is read by nobody half a millisecond later. Made anew each time,
+// it would be most of what the collector has to do.
 //
 // Rules for who uses it:
 //
@@ -28,10 +28,9 @@ type Buffers struct {
 // Buffer is one of them.
 type Buffer struct{ B []byte }
 
-// Needs of 1 KiB to 256 KiB are met from what is kept. Smaller buffers cost as little anew;
-// larger ones are rare, and would stay for long.
+// Needs of up to 256 KiB are met from what is kept, with 64 bytes at least. Larger ones are rare, and would stay for long.
 const (
-	minBits, maxBits = 10, 18
+	minBits, maxBits = 6, 18
 	// Max is the largest need, in bytes, that one which was kept is for. What is kept for
 	// it may be up to twice as large.
 	Max = 1 << maxBits
@@ -43,10 +42,10 @@ var Overwrite bool
 
 // Get returns a buffer with size bytes, which say nothing.
 func (p *Buffers) Get(size int) *Buffer {
-	if size > Max || size <= 1<<(minBits-1) {
+	if size > Max {
 		return &Buffer{make([]byte, size)}
 	}
-	class := max(bits.Len(uint(size-1)), minBits)
+	class := max(bits.Len(uint(max(size, 1)-1)), minBits)
 	b, _ := p.sizes[class-minBits].Get().(*Buffer)
 	if b == nil {
 		b = &Buffer{make([]byte, 1<<class)}

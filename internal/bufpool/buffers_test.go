@@ -8,13 +8,11 @@ import (
 
 func TestBuffers(t *testing.T) {
 	var p Buffers
-	for _, size := range []int{0, 1, 512, 513, 1024, 1025, 3000, 4096, 65536, 65537, Max - 1, Max, Max + 1, 8 * Max} {
+	for _, size := range []int{0, 1, 64, 65, 512, 513, 1024, 1025, 3000, 4096, 65536, 65537, Max - 1, Max, Max + 1, 8 * Max} {
 		for range 3 {
 			b := p.Get(size)
 			require.Len(t, b.B, size)
-			if size > 1024 {
-				require.LessOrEqual(t, cap(b.B), 2*size)
-			}
+			require.LessOrEqual(t, cap(b.B), max(2*size, 1<<minBits))
 			p.Put(b)
 		}
 	}
@@ -23,7 +21,7 @@ func TestBuffers(t *testing.T) {
 // A buffer is never handed out for more than it holds, whatever its user made of it.
 func TestBuffersOfAnySize(t *testing.T) {
 	var p Buffers
-	for _, size := range []int{0, 100, 1023, 1024, 1500, 2047, 100_000, 3 * Max} {
+	for _, size := range []int{0, 63, 100, 1023, 1024, 1500, 2047, 100_000, 3 * Max} {
 		p.Put(&Buffer{make([]byte, size)})
 	}
 	for class := minBits; class <= maxBits; class++ {
@@ -47,7 +45,9 @@ func TestOverwrite(t *testing.T) {
 
 func TestGetAllocatesNothing(t *testing.T) {
 	var p Buffers
-	p.Put(p.Get(20_000))
-	// The race detector has sync.Pool drop some.
-	require.Less(t, testing.AllocsPerRun(100, func() { p.Put(p.Get(20_000)) }), 1.5)
+	for _, size := range []int{1, 300, 20_000} {
+		p.Put(p.Get(size))
+		// The race detector has sync.Pool drop some.
+		require.Less(t, testing.AllocsPerRun(100, func() { p.Put(p.Get(size)) }), 1.5)
+	}
 }

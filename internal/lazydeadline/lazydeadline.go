@@ -10,7 +10,7 @@ import (
 // Context is the context of a call. Like a context from context.WithDeadline, it ends with its
 // parent, at its deadline, or when the call ends. But it creates that context only when something
 // waits for the end: most of the cost of a context is a timer that is set and stopped, and its
-// registration with the parent, and most reads are answered without either.
+// registration with the parent, and most calls are answered without either (see Waiter).
 type Context struct {
 	parent context.Context
 	until  time.Time
@@ -20,6 +20,8 @@ type Context struct {
 	timed  context.Context
 	cancel context.CancelFunc
 	over   bool
+	// lent is the timer of a Waiter that waits, or nil.
+	lent *time.Timer
 }
 
 // New returns a context that ends with its parent, at until, or with End.
@@ -49,6 +51,9 @@ func (p *Context) End() {
 	p.over = true
 	if p.cancel != nil {
 		p.cancel()
+	}
+	if p.lent != nil {
+		p.lent.Reset(0)
 	}
 }
 

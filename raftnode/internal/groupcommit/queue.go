@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/internal/bufpool"
+	"trivet/internal/lazydeadline"
 	"trivet/internal/mutant"
 	"trivet/raftnode/internal/cpu"
 	"trivet/raftnode/internal/logentry"
@@ -120,8 +121,9 @@ type Queue struct {
 
 	yield cpu.Yielder // the dispatcher's
 
-	// encodings are where propose encodes commands. Not guarded by mu.
-	encodings bufpool.Buffers
+	// Not guarded by mu:
+	encodings bufpool.Buffers     // where Propose encodes commands
+	waiter    lazydeadline.Waiter // for Wait
 }
 
 // New returns an empty Queue. ctx is the node's: nothing goes out once it has ended.
@@ -197,16 +199,18 @@ func (q *Queue) waiting() int {
 
 // Dispatch runs until stop is closed.
 func (q *Queue) Dispatch(stop <-chan struct{}) {
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	for {
 		q.yield.Before(q.waiting)
-		again := q.dispatchAll()
-		var timer <-chan time.Time
-		if again > 0 {
-			timer = time.After(again)
+		var due <-chan time.Time
+		if again := q.dispatchAll(); again > 0 {
+			timer.Reset(again)
+			due = timer.C
 		}
 		select {
 		case <-q.wake:
-		case <-timer:
+		case <-due:
 		case <-stop:
 			return
 		}
@@ -326,7 +330,7 @@ func (q *Queue) forwardTo(leader string) {
 // To be forwarded, it takes nothing that another member forwarded: that came
 // while this node was about to lead.
 func (q *Queue) take(forward bool) (g *Batch, more bool) {
-	g = &Batch{}
+	g = &Batch{segments: make([]segment, 0, min(len(q.queue), maxBatchCommands))}
 	emptied := 0
 	stop := false // the rest stays in the queue
 	for !stop && emptied < len(q.queue) {
@@ -368,8 +372,12 @@ func (q *Queue) take(forward bool) (g *Batch, more bool) {
 		}
 	}
 	clear(q.queue[:emptied])
-	q.queue = q.queue[emptied:]
-	if len(q.queue) == 0 {
+	switch {
+	case emptied < len(q.queue):
+		q.queue = q.queue[emptied:]
+	case cap(q.queue) <= maxBatchCommands:
+		q.queue, q.stale = q.queue[:0], 0
+	default: // a flood has left it long
 		q.queue, q.stale = nil, 0
 	}
 	if g.count > 0 {
