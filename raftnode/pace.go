@@ -9,7 +9,7 @@ import (
 // one go it takes that core from whoever waits for an answer: on small machines
 // the slowest writes took four to eight times as long meanwhile. So it is written
 // in short pieces, and while the node has other work each is
-// followed by a rest of three times its length. A node that has nothing else to
+// followed by a rest of three times its length, or seven if the processors are contended. A node that has nothing else to
 // do does not rest, and one that has rests for two minutes in all at most, or
 // until the log has grown too much (snapshotter.late): a snapshot always ends.
 const (
@@ -21,6 +21,9 @@ const (
 	paceLongest = 4 * time.Millisecond
 	// paceRest is how often a piece's length a rest lasts.
 	paceRest = 3
+	// paceLongRest is that on contended processors, where the piece has taken its time from other work. It
+	// holds until the rests come to paceMostLong, so that a large snapshot has shorter ones left.
+	paceLongRest, paceMostLong = 7, paceMost / 2
 	// paceBusy is how long a node is taken to be busy after it did something.
 	paceBusy = 250 * time.Millisecond
 	// paceMost bounds the rests of one snapshot together.
@@ -37,6 +40,8 @@ type pacer struct {
 	served func() uint64
 	hurry  func() bool
 	done   <-chan struct{}
+	// contended says that the processors are.
+	contended func() bool
 
 	seen   uint64
 	moved  time.Time     // when served was last seen to move; zero: not yet
@@ -44,8 +49,8 @@ type pacer struct {
 	rested time.Duration // in all
 }
 
-func newPacer(w io.Writer, served func() uint64, hurry func() bool, done <-chan struct{}) *pacer {
-	return &pacer{w: w, served: served, hurry: hurry, done: done, seen: served(), since: time.Now()}
+func newPacer(w io.Writer, served func() uint64, contended, hurry func() bool, done <-chan struct{}) *pacer {
+	return &pacer{w: w, served: served, contended: contended, hurry: hurry, done: done, seen: served(), since: time.Now()}
 }
 
 func (p *pacer) Write(b []byte) (int, error) {
@@ -70,7 +75,11 @@ func (p *pacer) giveWay() {
 	if p.moved.IsZero() || now.Sub(p.moved) >= paceBusy || p.rested >= paceMost || (p.hurry != nil && p.hurry()) {
 		return
 	}
-	rest := time.NewTimer(paceRest * min(worked, paceLongest))
+	times := time.Duration(paceRest)
+	if p.rested < paceMostLong && p.contended() {
+		times = paceLongRest
+	}
+	rest := time.NewTimer(times * min(worked, paceLongest))
 	select {
 	case <-rest.C:
 	case <-p.done:
@@ -83,7 +92,7 @@ func (p *pacer) giveWay() {
 // Pace returns a writer to write a snapshot of the node's state to, which makes
 // that give way to the node's other work and passes on to w what is written.
 func (n *Node) Pace(w io.Writer) io.Writer {
-	return newPacer(w, n.served, nil, n.ctx.Done())
+	return newPacer(w, n.served, n.contention.High.Load, nil, n.ctx.Done())
 }
 
 // served counts what this node does for others: entries applied, reads proven.

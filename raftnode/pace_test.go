@@ -9,20 +9,23 @@ import (
 )
 
 // A snapshot gives way to other work, and to nothing else: it takes four times
-// as long on a busy node, and no longer than it must on one that is idle, that is
+// as long on a busy node, eight on contended processors, and no longer than it must on one that is idle, that is
 // to stop, or if there is no time.
 func TestPacedWorkGivesWay(t *testing.T) {
 	const pieces = 1000 // of a millisecond
 	for _, c := range []struct {
-		name    string
-		busy    func(piece int) bool
-		hurry   func() bool
-		stopped bool
-		least   time.Duration
-		most    time.Duration
+		name      string
+		busy      func(piece int) bool
+		hurry     func() bool
+		stopped   bool
+		contended bool
+		least     time.Duration
+		most      time.Duration
 	}{
 		{name: "idle", busy: func(int) bool { return false }, least: time.Second, most: time.Second},
 		{name: "busy", busy: func(int) bool { return true }, least: 3900 * time.Millisecond, most: 4 * time.Second},
+		{name: "contended", busy: func(int) bool { return true }, contended: true, least: 7900 * time.Millisecond, most: 8 * time.Second},
+		{name: "contended and idle", busy: func(int) bool { return false }, contended: true, least: time.Second, most: time.Second},
 		{name: "now and then", busy: func(i int) bool { return i%50 == 0 }, least: 3900 * time.Millisecond, most: 4 * time.Second},
 		{name: "only at first", busy: func(i int) bool { return i == 0 }, least: time.Second + paceBusy/2, most: time.Second + paceBusy},
 		{name: "in a hurry", busy: func(int) bool { return true }, hurry: func() bool { return true }, least: time.Second, most: time.Second},
@@ -40,7 +43,7 @@ func TestPacedWorkGivesWay(t *testing.T) {
 				p := newPacer(writerFunc(func(b []byte) (int, error) {
 					written += len(b)
 					return len(b), nil
-				}), func() uint64 { return served }, c.hurry, done)
+				}), func() uint64 { return served }, func() bool { return c.contended }, c.hurry, done)
 				for i := range pieces {
 					if c.busy(i) {
 						served++
@@ -65,7 +68,7 @@ func TestPacedWorkEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served uint64
 		p := newPacer(writerFunc(func(b []byte) (int, error) { return len(b), nil }),
-			func() uint64 { served++; return served }, nil, nil)
+			func() uint64 { served++; return served }, func() bool { return false }, nil, nil)
 		start := time.Now()
 		const pieces, each = 100_000, 10 * time.Millisecond
 		for range pieces {
@@ -76,6 +79,25 @@ func TestPacedWorkEnds(t *testing.T) {
 		rests := time.Since(start) - pieces*each
 		require.GreaterOrEqual(t, rests, paceMost)
 		require.Less(t, rests, paceMost+paceRest*paceLongest)
+	})
+}
+
+// The long rests do not use up all the time that there is for rests: a large snapshot goes on with short ones.
+func TestLongRestsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var served uint64
+		p := newPacer(writerFunc(func(b []byte) (int, error) { return len(b), nil }),
+			func() uint64 { served++; return served }, func() bool { return true }, nil, nil)
+		restsOf := map[time.Duration]time.Duration{} // by their length
+		for range 40_000 {
+			time.Sleep(time.Millisecond)
+			began := time.Now()
+			_, err := p.Write(nil)
+			require.NoError(t, err)
+			restsOf[time.Since(began)] += time.Since(began)
+		}
+		require.InDelta(t, 60, restsOf[7*time.Millisecond].Seconds(), 0.01)
+		require.InDelta(t, 60, restsOf[3*time.Millisecond].Seconds(), 0.01)
 	})
 }
 

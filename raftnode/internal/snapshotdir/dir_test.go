@@ -105,7 +105,7 @@ func noise(n int) []byte {
 func TestBothStoresReadWhatEitherWrote(t *testing.T) {
 	d, rafts := openBoth(t)
 	index := uint64(0)
-	for _, size := range []int{0, 1, stepBytes - 1, stepBytes, 2*stepBytes + 1} {
+	for _, size := range []int{0, 1, directStepBytes, stepBytes - 1, stepBytes, 2*stepBytes + 1} {
 		for way, begun := range map[string]func() raft.SnapshotSink{
 			"raft's": func() raft.SnapshotSink { return begin(t, rafts, index) },
 			"cached": func() raft.SnapshotSink { return begin(t, d, index) },
@@ -339,5 +339,19 @@ func TestAllIsSyncedBeforeASnapshotHasItsName(t *testing.T) {
 		}
 		finish(t, sink, noise(stepBytes+1))
 		require.Equal(t, want, synced)
+	}
+}
+
+// A write to the log waits behind a step, so one that needs no sync is short.
+func TestDirectStepsAreShort(t *testing.T) {
+	sink := begin(t, open(t, t.TempDir()), 1).(*Sink)
+	defer sink.Cancel()
+	sink.state.direct = true // whether or not this file system has such writes
+	for steps := range 3 {
+		_, err := sink.Write(noise(directStepBytes + 1))
+		require.NoError(t, err)
+		info, err := sink.state.file.Stat()
+		require.NoError(t, err)
+		require.EqualValues(t, (steps+1)*directStepBytes, info.Size())
 	}
 }

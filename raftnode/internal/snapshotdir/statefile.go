@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// stepBytes go to the disk at a time. If all went at the end, the log's writes would wait behind them.
-	stepBytes = 1 << 20
+	// stepBytes go to the disk at a time, and a write to the log may have to wait behind them: for 2 ms on a disk of 500 MB/s. A direct step
+	// needs no sync, so it is worth making it as short as a write to the log is.
+	stepBytes, directStepBytes = 1 << 20, 128 << 10
 	// alignment is a multiple of what disks want the place, the length and the memory of a direct write to be multiples of.
 	alignment = 4096
 )
@@ -40,8 +41,12 @@ func (f *stateFile) useCache() error {
 
 func (f *stateFile) write(p []byte) error {
 	for len(p) > 0 {
-		n := min(len(p), cap(f.step)-len(f.step))
-		if f.step, p = append(f.step, p[:n]...), p[n:]; len(f.step) == cap(f.step) {
+		full := stepBytes
+		if f.direct {
+			full = directStepBytes
+		}
+		n := min(len(p), full-len(f.step))
+		if f.step, p = append(f.step, p[:n]...), p[n:]; len(f.step) == full {
 			if err := f.flush(); err != nil {
 				return err
 			}
