@@ -43,13 +43,13 @@ type nextCollection struct {
 // fewer processors than a collection would get.
 func (c *nextCollection) due(heap heapState, fewer bool, now time.Time) bool {
 	growth := heap.allocated - c.seen.allocated
-	if n := heap.collections - c.seen.collections; n > 0 {
+	if heap.collections > c.seen.collections {
 		if heap.automatic > c.seen.automatic && fewer && c.cost >= longCollection {
 			c.sooner = min(c.sooner+partMissed, latestPart-earliestPart)
 		} else {
 			c.sooner = max(c.sooner-partMet, 0)
 		}
-		c.cost, c.at, c.allocated = (heap.collecting-c.seen.collecting)/float64(n), now, heap.allocated
+		c.cost, c.at, c.allocated = heap.costSince(c.seen), now, heap.allocated
 	}
 	c.seen = heap
 	if !fewer || c.cost < longCollection || heap.goal <= heap.live || heap.goal > noGoal {

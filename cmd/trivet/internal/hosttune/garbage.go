@@ -218,8 +218,8 @@ func (g *garbageShare) look(heap heapState, seconds float64, processors int) (pe
 
 // saw has the next look count from this heap on.
 func (g *garbageShare) saw(heap heapState) {
-	if n := heap.collections - g.seen.collections; n > 0 {
-		g.cost = (heap.collecting - g.seen.collecting) / float64(n)
+	if heap.collections > g.seen.collections {
+		g.cost = heap.costSince(g.seen)
 	}
 	g.seen = heap
 }
@@ -233,6 +233,11 @@ type heapState struct {
 	// collections counts them, allocated the bytes that were ever allocated.
 	collections, allocated uint64
 	automatic              uint64 // collections that the runtime began
+}
+
+// costSince returns the mean seconds of processor time of the collections after an earlier state. There must have been one.
+func (h heapState) costSince(earlier heapState) float64 {
+	return (h.collecting - earlier.collecting) / float64(h.collections-earlier.collections)
 }
 
 func readHeap() heapState {

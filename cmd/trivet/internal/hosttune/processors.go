@@ -101,12 +101,12 @@ func followLoad(ctx context.Context, held func() bool, self process) {
 		if p.least = 1; held() {
 			p.least = 2
 		}
-		p.look((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits))
-		if last = now; p.n != n {
-			self.setProcessors(p.n)
+		wanted := p.look((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits))
+		if last = now; wanted != n {
+			self.setProcessors(wanted)
 			lookAnew()
 		}
-		if heap := self.heap(); next.due(heap, min(n, p.n) < forCollections, now.at) && !userBoundsGarbage() {
+		if heap := self.heap(); next.due(heap, min(n, wanted) < forCollections, now.at) && !userBoundsGarbage() {
 			self.collectAfter(heap.collections)
 			lookAnew()
 		}
