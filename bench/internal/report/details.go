@@ -9,11 +9,9 @@ import (
 )
 
 // Details returns a table of every closed loop: latencies, and the CPU time that an
-// operation costs servers and client.
+// operation costs servers and client; empty where there are none.
 func (d *Data) Details() string {
 	var b strings.Builder
-	b.WriteString("| | | ops/s | p50 ms | p95 ms | p99 ms | max ms | servers, CPU µs an op | client, CPU µs an op |\n" +
-		"| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n")
 	for _, row := range d.Rows {
 		title := row.Title
 		for _, c := range d.columns() {
@@ -29,7 +27,11 @@ func (d *Data) Details() string {
 			title = ""
 		}
 	}
-	return b.String()
+	if b.Len() == 0 {
+		return ""
+	}
+	return "| | | ops/s | p50 ms | p95 ms | p99 ms | max ms | servers, CPU µs an op | client, CPU µs an op |\n" +
+		"| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |\n" + b.String()
 }
 
 // Further returns the figures that belong to a row and are not its value, a line

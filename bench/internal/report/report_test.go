@@ -181,6 +181,7 @@ func TestPlotsAreXML(t *testing.T) {
 	empty := &Data{Plan: rows.Full(), Rows: rows.List(rows.Full())}
 	require.Empty(t, empty.Plots())
 	require.NotEmpty(t, empty.Markdown(""))
+	require.NotContains(t, empty.Markdown(""), "Latencies")
 }
 
 func TestLogScale(t *testing.T) {

@@ -25,7 +25,9 @@ func (d *Data) Markdown(plots string) string {
 	for _, p := range d.Plots() {
 		fmt.Fprintf(&b, "\n![%s](%s)\n", p.Title, path.Join(plots, p.Name))
 	}
-	b.WriteString("\n<details><summary>Latencies and CPU time of every closed loop</summary>\n\n" + d.Details() + "\n</details>\n")
+	if details := d.Details(); details != "" {
+		b.WriteString("\n<details><summary>Latencies and CPU time of every closed loop</summary>\n\n" + details + "\n</details>\n")
+	}
 	if further := d.Further(); further != "" {
 		b.WriteString("\n<details><summary>Further figures</summary>\n\n" + further + "\n</details>\n")
 	}
