@@ -48,7 +48,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 		return p
 	}
 	d := decoders.Get().(*trivetpb.Decoder)
-	req, p := decodeProtoBatch(d, body)
+	req, p := decodeProtoBatch(d, body.bytes)
 	if p == nil {
 		p = c.runBatch(req, freshness, negotiate(c.r.Header, sent, jsonType))
 	}
@@ -57,7 +57,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 	// is reused, because a goroutine may still use it.
 	d.Reset()
 	decoders.Put(d)
-	c.returnBody()
+	body.release()
 	return p
 }
 

@@ -39,19 +39,28 @@ func (c *call) readBody(limit int, what string) ([]byte, *trivetpb.Problem) {
 // bodyBuffers holds the memory of borrowed bodies.
 var bodyBuffers bufpool.Buffers
 
-// borrowBody is readBody into memory that returnBody gives to the next request. If it returns a problem, that must not be called.
-func (c *call) borrowBody(limit int, what string) ([]byte, *trivetpb.Problem) {
-	return c.readBodyTo(func(n int) []byte {
-		c.borrowed = bodyBuffers.Get(n)
-		return c.borrowed.B
-	}, limit, what)
+// borrowedBody is a body in memory that later requests use again.
+type borrowedBody struct {
+	bytes  []byte
+	buffer *bufpool.Buffer // nil if its length was not declared
 }
 
-// returnBody ends the use of a borrowed body. It is not deferred, because after a panic a goroutine may still read the body.
-func (c *call) returnBody() {
-	if c.borrowed != nil {
-		bodyBuffers.Put(c.borrowed)
-		c.borrowed = nil
+// borrowBody is readBody into such memory.
+func (c *call) borrowBody(limit int, what string) (body borrowedBody, p *trivetpb.Problem) {
+	body.bytes, p = c.readBodyTo(func(n int) []byte {
+		body.buffer = bodyBuffers.Get(n)
+		return body.buffer.B
+	}, limit, what)
+	if p != nil {
+		return borrowedBody{}, p
+	}
+	return body, nil
+}
+
+// release ends the use of the bytes. Do not defer it: after a panic a goroutine may still read them.
+func (b borrowedBody) release() {
+	if b.buffer != nil {
+		bodyBuffers.Put(b.buffer)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"trivet/internal/access"
-	"trivet/internal/bufpool"
 	"trivet/internal/lazydeadline"
 	"trivet/raftnode"
 	"trivet/trivetpb"
@@ -15,8 +14,8 @@ import (
 // call is one request, with everything that its answer needs. It belongs to the goroutine that
 // serves the request.
 //
-// It has exactly 1 KiB, a size class of Go's allocator: one more field would cost each call an
-// eighth more memory. A call that came through net/http is never reused, because net/http reads
+// With the header that Go's allocator adds, it has exactly 1 KiB, a size class: one more field would cost
+// each call an eighth more memory. A call that came through net/http is never reused, because net/http reads
 // header values that point into it after the handler has returned.
 type call struct {
 	srv   *Server
@@ -55,8 +54,6 @@ type call struct {
 	admitted *quota
 	// held is the number of bytes that the request's body reserves in Server.held.
 	held int64
-	// borrowed has the body between borrowBody and returnBody, if its length was declared.
-	borrowed *bufpool.Buffer
 	// hostProblem is set if the request must be refused because of its Host; see checkHost.
 	hostProblem *trivetpb.Problem
 	// deadline ends when the caller's ?timeout= is over; see begin.

@@ -100,7 +100,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// putCommand is the messages of a put's command, in memory that is used again. They would be a seventh of what the put allocates.
+// putCommand is the messages of a put's command, in memory that is used again.
 type putCommand struct {
 	command trivetpb.Command
 	isOp    trivetpb.Command_Op
@@ -152,13 +152,15 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if c.isHTTP10() && len(c.r.Header["Content-Length"]) == 0 {
 		return badRequest("over HTTP/1.0 a value needs a Content-Length, 0 for an empty one")
 	}
-	if put.Value, p = c.borrowBody(s.cfg.MaxValueBytes, "the value"); p != nil {
+	body, p := c.borrowBody(s.cfg.MaxValueBytes, "the value")
+	if p != nil {
 		return p
 	}
+	put.Value = body.bytes
 	result, p := c.proposeOne(&m.command)
 	// Neither the node nor its answer points into the command now (Node.Propose).
 	m.release()
-	c.returnBody()
+	body.release()
 	if p != nil {
 		return p
 	}

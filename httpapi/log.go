@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 
@@ -28,6 +29,7 @@ const (
 type logNode interface {
 	ReadLog(index uint64, visit func(raftnode.LogEntry) bool) (next uint64, err error)
 	AwaitApplied(ctx context.Context, index uint64) error
+	PaceLog(w io.Writer) io.Writer
 }
 
 var _ logNode = (*raftnode.Node)(nil)
@@ -117,7 +119,7 @@ func (w *logWriter) full() bool { return w.err != nil || w.sent+len(w.buf) >= ma
 // gather reads what is applied, from next on, and sends it whenever there is enough for a chunk. The error is
 // ReadLog's.
 func (w *logWriter) gather(node logNode, next *uint64) (err error) {
-	paced := w.c.srv.node.Pace(w)
+	paced := node.PaceLog(w)
 	*next, err = node.ReadLog(*next, func(e raftnode.LogEntry) bool {
 		entry := logstream.Entry{Index: e.Index, At: e.At, Kind: logstream.Other}
 		if e.Command {

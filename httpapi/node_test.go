@@ -67,6 +67,8 @@ type soloNode struct {
 
 func newSoloNode() *soloNode { return &soloNode{data: store.New(), done: make(chan struct{})} }
 
+func (n *soloNode) PaceLog(w io.Writer) io.Writer { return n.Pace(w) }
+
 func (n *soloNode) Pace(w io.Writer) io.Writer {
 	if n.onPace != nil {
 		return n.onPace(w)

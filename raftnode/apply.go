@@ -172,7 +172,7 @@ func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 	if n.snapshots.hasty(n.stateBytes(), n.freeBytes()) {
 		write = view.WriteSnapshotInHaste
 	}
-	layout, err := write(newPacer(sink, n.served, n.contention.High.Load, n.snapshots.late, n.ctx.Done()), f.written.layout, last)
+	layout, err := write(n.paceOwn(sink), f.written.layout, last)
 	if err == nil {
 		f.written = writtenSnapshot{sink.ID(), layout}
 		n.counters.snapshotCopied.Add(uint64(layout.CopiedBytes))

@@ -9,7 +9,7 @@ import (
 // one go it takes that core from whoever waits for an answer: on small machines
 // the slowest writes took four to eight times as long meanwhile. So it is written
 // in short pieces, and while the node has other work each is
-// followed by a rest of three times its length, or seven if the processors are contended. A node that has nothing else to
+// followed by a rest of three times its length, or at first of seven on contended processors. A node that has nothing else to
 // do does not rest, and one that has rests for two minutes in all at most, or
 // until the log has grown too much (snapshotter.late): a snapshot always ends.
 const (
@@ -34,14 +34,12 @@ const (
 // One goroutine uses it.
 type pacer struct {
 	w io.Writer
-	// served counts what the node does for others: if it moves, the node is
-	// busy. hurry says that there is no time for rests; nil: never. Nothing rests
-	// once done is closed.
+	// served counts what the node does for others: if it moves, the node is busy.
 	served func() uint64
-	hurry  func() bool
-	done   <-chan struct{}
-	// contended says that the processors are.
-	contended func() bool
+	// restLong reports whether long rests are wanted, and hurry that there is no time for any; nil: never.
+	restLong, hurry func() bool
+	// Nothing rests once done is closed.
+	done <-chan struct{}
 
 	seen   uint64
 	moved  time.Time     // when served was last seen to move; zero: not yet
@@ -49,8 +47,8 @@ type pacer struct {
 	rested time.Duration // in all
 }
 
-func newPacer(w io.Writer, served func() uint64, contended, hurry func() bool, done <-chan struct{}) *pacer {
-	return &pacer{w: w, served: served, contended: contended, hurry: hurry, done: done, seen: served(), since: time.Now()}
+func newPacer(w io.Writer, served func() uint64, done <-chan struct{}) *pacer {
+	return &pacer{w: w, served: served, done: done, seen: served(), since: time.Now()}
 }
 
 func (p *pacer) Write(b []byte) (int, error) {
@@ -76,7 +74,7 @@ func (p *pacer) giveWay() {
 		return
 	}
 	times := time.Duration(paceRest)
-	if p.rested < paceMostLong && p.contended() {
+	if p.rested < paceMostLong && p.restLong != nil && p.restLong() {
 		times = paceLongRest
 	}
 	rest := time.NewTimer(times * min(worked, paceLongest))
@@ -92,7 +90,20 @@ func (p *pacer) giveWay() {
 // Pace returns a writer to write a snapshot of the node's state to, which makes
 // that give way to the node's other work and passes on to w what is written.
 func (n *Node) Pace(w io.Writer) io.Writer {
-	return newPacer(w, n.served, n.contention.High.Load, nil, n.ctx.Done())
+	p := newPacer(w, n.served, n.ctx.Done())
+	p.restLong = n.contention.High.Load
+	return p
+}
+
+// PaceLog is Pace for a copy of the log. That has to keep up with the writes, so its rests are never long.
+func (n *Node) PaceLog(w io.Writer) io.Writer { return newPacer(w, n.served, n.ctx.Done()) }
+
+// paceOwn is Pace for the member's own snapshot, which rests less as the log grows.
+func (n *Node) paceOwn(w io.Writer) io.Writer {
+	p := newPacer(w, n.served, n.ctx.Done())
+	p.restLong = func() bool { return n.contention.High.Load() && n.snapshots.early() }
+	p.hurry = n.snapshots.late
+	return p
 }
 
 // served counts what this node does for others: entries applied, reads proven.

@@ -1,31 +1,31 @@
 package raftnode
 
 import (
+	"io"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/store"
 )
 
 // A snapshot gives way to other work, and to nothing else: it takes four times
-// as long on a busy node, eight on contended processors, and no longer than it must on one that is idle, that is
+// as long on a busy node, and no longer than it must on one that is idle, that is
 // to stop, or if there is no time.
 func TestPacedWorkGivesWay(t *testing.T) {
 	const pieces = 1000 // of a millisecond
 	for _, c := range []struct {
-		name      string
-		busy      func(piece int) bool
-		hurry     func() bool
-		stopped   bool
-		contended bool
-		least     time.Duration
-		most      time.Duration
+		name    string
+		busy    func(piece int) bool
+		hurry   func() bool
+		stopped bool
+		least   time.Duration
+		most    time.Duration
 	}{
 		{name: "idle", busy: func(int) bool { return false }, least: time.Second, most: time.Second},
 		{name: "busy", busy: func(int) bool { return true }, least: 3900 * time.Millisecond, most: 4 * time.Second},
-		{name: "contended", busy: func(int) bool { return true }, contended: true, least: 7900 * time.Millisecond, most: 8 * time.Second},
-		{name: "contended and idle", busy: func(int) bool { return false }, contended: true, least: time.Second, most: time.Second},
 		{name: "now and then", busy: func(i int) bool { return i%50 == 0 }, least: 3900 * time.Millisecond, most: 4 * time.Second},
 		{name: "only at first", busy: func(i int) bool { return i == 0 }, least: time.Second + paceBusy/2, most: time.Second + paceBusy},
 		{name: "in a hurry", busy: func(int) bool { return true }, hurry: func() bool { return true }, least: time.Second, most: time.Second},
@@ -43,7 +43,8 @@ func TestPacedWorkGivesWay(t *testing.T) {
 				p := newPacer(writerFunc(func(b []byte) (int, error) {
 					written += len(b)
 					return len(b), nil
-				}), func() uint64 { return served }, func() bool { return c.contended }, c.hurry, done)
+				}), func() uint64 { return served }, done)
+				p.hurry = c.hurry
 				for i := range pieces {
 					if c.busy(i) {
 						served++
@@ -68,7 +69,7 @@ func TestPacedWorkEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served uint64
 		p := newPacer(writerFunc(func(b []byte) (int, error) { return len(b), nil }),
-			func() uint64 { served++; return served }, func() bool { return false }, nil, nil)
+			func() uint64 { served++; return served }, nil)
 		start := time.Now()
 		const pieces, each = 100_000, 10 * time.Millisecond
 		for range pieces {
@@ -82,12 +83,45 @@ func TestPacedWorkEnds(t *testing.T) {
 	})
 }
 
+// On contended processors a snapshot rests longer, unless the log would make it late. A copy of the log never does.
+func TestWhatRestsForHowLong(t *testing.T) {
+	const limit = 1 << 20
+	for name, c := range map[string]struct {
+		pace      func(*Node, io.Writer) io.Writer
+		contended bool
+		log       int // bytes since the last snapshot
+		rest      time.Duration
+	}{
+		"a backup":                {(*Node).Pace, false, 0, 3},
+		"a backup, contended":     {(*Node).Pace, true, 9 * limit, 7},
+		"the log, contended":      {(*Node).PaceLog, true, 0, 3},
+		"a snapshot":              {(*Node).paceOwn, false, limit, 3},
+		"a snapshot, contended":   {(*Node).paceOwn, true, limit, 7},
+		"half of the way to late": {(*Node).paceOwn, true, 3 * limit / 2, 3},
+		"late":                    {(*Node).paceOwn, true, 2 * limit, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := &Node{ctx: t.Context(), store: store.New(), counters: new(counters), snapshots: newSnapshotter(limit)}
+			n.contention.High.Store(c.contended)
+			n.snapshots.applied(c.log)
+			w := c.pace(n, io.Discard)
+			n.counters.reads[0].Add(1)
+			time.Sleep(time.Millisecond) // the work
+			began := time.Now()
+			_, err := w.Write(nil)
+			require.NoError(t, err)
+			require.Equal(t, c.rest*time.Millisecond, time.Since(began), name)
+		})
+	}
+}
+
 // The long rests do not use up all the time that there is for rests: a large snapshot goes on with short ones.
 func TestLongRestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served uint64
 		p := newPacer(writerFunc(func(b []byte) (int, error) { return len(b), nil }),
-			func() uint64 { served++; return served }, func() bool { return true }, nil, nil)
+			func() uint64 { served++; return served }, nil)
+		p.restLong = func() bool { return true }
 		restsOf := map[time.Duration]time.Duration{} // by their length
 		for range 40_000 {
 			time.Sleep(time.Millisecond)

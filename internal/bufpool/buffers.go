@@ -18,7 +18,7 @@ import (
 	"sync"
 )
 
-// Buffers are kept by size, each for up to twice what was asked for at most: so a
+// Buffers are kept by size, each for up to twice what was asked for, or 64 bytes: so a
 // small need never ties up a large buffer. How many are kept is up to the collector
 // (sync.Pool). The zero value is ready, for any number of goroutines.
 type Buffers struct {
@@ -28,7 +28,7 @@ type Buffers struct {
 // Buffer is one of them.
 type Buffer struct{ B []byte }
 
-// Needs of up to 256 KiB are met from what is kept, with 64 bytes at least. Larger ones are rare, and would stay for long.
+// Needs of up to 256 KiB are met from what is kept. Larger ones are rare, and would stay for long.
 const (
 	minBits, maxBits = 6, 18
 	// Max is the largest need, in bytes, that one which was kept is for. What is kept for

@@ -10,7 +10,7 @@ import (
 // Context is the context of a call. Like a context from context.WithDeadline, it ends with its
 // parent, at its deadline, or when the call ends. But it creates that context only when something
 // waits for the end: most of the cost of a context is a timer that is set and stopped, and its
-// registration with the parent, and most calls are answered without either (see Waiter).
+// registration with the parent. Most reads need neither, and writes borrow a timer (Waiter).
 type Context struct {
 	parent context.Context
 	until  time.Time

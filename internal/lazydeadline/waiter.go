@@ -24,7 +24,7 @@ func (w *Waiter) Wait(ctx context.Context, done <-chan struct{}) bool {
 		case <-p.parent.Done():
 		case <-p.lent.C:
 		}
-		// It has ended, or is about to if somebody has asked for Done meanwhile. Only after Done is its Err set for certain.
+		// The context has ended or is about to. Wait for Done too, so that Err is set when Wait returns.
 	}
 	select {
 	case <-done:

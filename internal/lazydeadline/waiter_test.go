@@ -78,9 +78,10 @@ func TestTheEndOfACallLeavesOtherWaitsAlone(t *testing.T) {
 			first := New(t.Context(), time.Now().Add(time.Second))
 			require.True(t, w.Wait(first, closed))
 			time.AfterFunc(time.Millisecond, first.End)
-			began := time.Now()
-			require.False(t, w.Wait(New(t.Context(), began.Add(time.Minute)), nil))
-			require.Equal(t, time.Minute, time.Since(began))
+			second, done := New(t.Context(), time.Now().Add(time.Minute)), make(chan struct{})
+			time.AfterFunc(time.Second, func() { close(done) })
+			require.True(t, w.Wait(second, done))
+			require.Nil(t, second.timed, "its timer has fired")
 		}
 	})
 }

@@ -330,7 +330,7 @@ func (q *Queue) forwardTo(leader string) {
 // To be forwarded, it takes nothing that another member forwarded: that came
 // while this node was about to lead.
 func (q *Queue) take(forward bool) (g *Batch, more bool) {
-	g = &Batch{segments: make([]segment, 0, min(len(q.queue), maxBatchCommands))}
+	g = &Batch{}
 	emptied := 0
 	stop := false // the rest stays in the queue
 	for !stop && emptied < len(q.queue) {
@@ -372,12 +372,8 @@ func (q *Queue) take(forward bool) (g *Batch, more bool) {
 		}
 	}
 	clear(q.queue[:emptied])
-	switch {
-	case emptied < len(q.queue):
-		q.queue = q.queue[emptied:]
-	case cap(q.queue) <= maxBatchCommands:
-		q.queue, q.stale = q.queue[:0], 0
-	default: // a flood has left it long
+	q.queue = q.queue[emptied:]
+	if len(q.queue) == 0 {
 		q.queue, q.stale = nil, 0
 	}
 	if g.count > 0 {

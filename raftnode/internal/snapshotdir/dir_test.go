@@ -348,10 +348,10 @@ func TestDirectStepsAreShort(t *testing.T) {
 	defer sink.Cancel()
 	sink.state.direct = true // whether or not this file system has such writes
 	for steps := range 3 {
-		_, err := sink.Write(noise(directStepBytes + 1))
+		_, err := sink.Write(noise(128<<10 + 1))
 		require.NoError(t, err)
 		info, err := sink.state.file.Stat()
 		require.NoError(t, err)
-		require.EqualValues(t, (steps+1)*directStepBytes, info.Size())
+		require.EqualValues(t, (steps+1)*128<<10, info.Size())
 	}
 }

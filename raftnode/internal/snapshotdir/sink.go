@@ -54,7 +54,6 @@ func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Co
 func (s *Sink) ID() string { return s.meta.ID }
 
 // BypassCache has the state written past the page cache, where the system allows it. That is cheaper for a snapshot that is not read soon.
-// It must come before the first Write.
 func (s *Sink) BypassCache() { s.state.bypassCache() }
 
 // Write adds to the state. After an error, Close fails too.

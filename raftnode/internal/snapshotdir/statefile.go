@@ -8,9 +8,11 @@ import (
 )
 
 const (
-	// stepBytes go to the disk at a time, and a write to the log may have to wait behind them: for 2 ms on a disk of 500 MB/s. A direct step
-	// needs no sync, so it is worth making it as short as a write to the log is.
-	stepBytes, directStepBytes = 1 << 20, 128 << 10
+	// stepBytes go to the disk at a time. If all went at the end, the log's writes would wait behind them.
+	stepBytes = 1 << 20
+	// directStepBytes is that for direct writes, which need no sync and so can be short. A disk of 500 MB/s takes 2 ms for a
+	// MiB, which is longer than a whole put.
+	directStepBytes = 128 << 10
 	// alignment is a multiple of what disks want the place, the length and the memory of a direct write to be multiples of.
 	alignment = 4096
 )
@@ -42,7 +44,7 @@ func (f *stateFile) useCache() error {
 func (f *stateFile) write(p []byte) error {
 	for len(p) > 0 {
 		full := stepBytes
-		if f.direct {
+		if f.direct && len(f.step) < directStepBytes {
 			full = directStepBytes
 		}
 		n := min(len(p), full-len(f.step))
