@@ -42,7 +42,7 @@ var bodyBuffers bufpool.Buffers
 // borrowedBody is a body in memory that later requests use again.
 type borrowedBody struct {
 	bytes  []byte
-	buffer *bufpool.Buffer // nil if its length was not declared
+	buffer *bufpool.Buffer // nil if it is empty, or its length was not declared
 }
 
 // borrowBody is readBody into such memory.

@@ -67,7 +67,7 @@ type Config struct {
 	MaxDocumentBytes int
 	// MaxHeldBytes limits the memory for the bodies of all requests together. Requests beyond it
 	// are refused as overloaded. Default 256 MiB, at least MaxDocumentBytes and MaxValueBytes.
-	// A body counts with its length; up to 256 KiB, its buffer may be twice as large.
+	// A body counts with its length, though one of up to 256 KiB may have a buffer twice as large.
 	MaxHeldBytes int64
 	// MaxRestoreBytes is the largest snapshot that can be restored. Default 4 GiB, which is also
 	// the maximum.

@@ -157,7 +157,7 @@ func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error 
 	return nil
 }
 
-// Write sends what was gathered. It has this form for Pace, which makes its caller rest between two pieces of work.
+// Write sends what was gathered. It has this form for PaceLog, which makes its caller rest between two pieces of work.
 func (w *logWriter) Write([]byte) (int, error) {
 	w.flush()
 	return 0, w.err

@@ -51,6 +51,7 @@ func TestLog(t *testing.T) {
 	require.Equal(t, logstream.Header{Cluster: "c-test", First: 1}, header)
 	require.EqualValues(t, 4, next)
 	require.Equal(t, node.data.Stats(), copied.Stats())
+	require.Positive(t, node.logsPaced.Load(), "Pace has rests that are too long for the log")
 
 	// Without an index it begins with what comes next.
 	header, next = applyLog(t, copied, strings.NewReader(d.do("GET", "/v1/log", "").body))

@@ -47,6 +47,7 @@ type soloNode struct {
 	onPropose  func(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error)
 	onRead     func(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error)
 	onPace     func(w io.Writer) io.Writer
+	logsPaced  atomic.Int32 // calls of PaceLog
 	onCluster  func(ctx context.Context) (raftnode.ClusterStatus, error)
 	onChange   func(what string, m raftnode.NewMember) (raftnode.MemberChange, error)
 	reasons    []string
@@ -67,7 +68,10 @@ type soloNode struct {
 
 func newSoloNode() *soloNode { return &soloNode{data: store.New(), done: make(chan struct{})} }
 
-func (n *soloNode) PaceLog(w io.Writer) io.Writer { return n.Pace(w) }
+func (n *soloNode) PaceLog(w io.Writer) io.Writer {
+	n.logsPaced.Add(1)
+	return w
+}
 
 func (n *soloNode) Pace(w io.Writer) io.Writer {
 	if n.onPace != nil {

@@ -9,7 +9,8 @@ import (
 // one go it takes that core from whoever waits for an answer: on small machines
 // the slowest writes took four to eight times as long meanwhile. So it is written
 // in short pieces, and while the node has other work each is
-// followed by a rest of three times its length, or at first of seven on contended processors. A node that has nothing else to
+// followed by a rest of three times its length. On contended processors the first
+// minute's rests are seven times its length. A node that has nothing else to
 // do does not rest, and one that has rests for two minutes in all at most, or
 // until the log has grown too much (snapshotter.late): a snapshot always ends.
 const (

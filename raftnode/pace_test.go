@@ -100,19 +100,33 @@ func TestWhatRestsForHowLong(t *testing.T) {
 		"half of the way to late": {(*Node).paceOwn, true, 3 * limit / 2, 3},
 		"late":                    {(*Node).paceOwn, true, 2 * limit, 0},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			n := &Node{ctx: t.Context(), store: store.New(), counters: new(counters), snapshots: newSnapshotter(limit)}
-			n.contention.High.Store(c.contended)
-			n.snapshots.applied(c.log)
-			w := c.pace(n, io.Discard)
-			n.counters.reads[0].Add(1)
-			time.Sleep(time.Millisecond) // the work
-			began := time.Now()
-			_, err := w.Write(nil)
-			require.NoError(t, err)
-			require.Equal(t, c.rest*time.Millisecond, time.Since(began), name)
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := &Node{ctx: t.Context(), store: store.New(), counters: new(counters), snapshots: newSnapshotter(limit)}
+				n.contention.High.Store(c.contended)
+				n.snapshots.applied(c.log)
+				w := c.pace(n, io.Discard)
+				n.counters.reads[0].Add(1)
+				time.Sleep(time.Millisecond) // the work
+				began := time.Now()
+				_, err := w.Write(nil)
+				require.NoError(t, err)
+				require.Equal(t, c.rest*time.Millisecond, time.Since(began))
+			})
 		})
 	}
+}
+
+func TestASnapshotIsEarlyUntilHalfOfTheLimitBeyondItsSpan(t *testing.T) {
+	const limit, size, putOff = DefaultSnapshotBytes, 4 * DefaultSnapshotBytes, 1 << 20
+	s := newSnapshotter(limit)
+	s.restored(size)
+	s.putOff = putOff
+	s.applied(size + putOff + limit/2 - 1)
+	require.True(t, s.early())
+	s.applied(1)
+	require.False(t, s.early())
+	require.False(t, s.late())
 }
 
 // The long rests do not use up all the time that there is for rests: a large snapshot goes on with short ones.

@@ -122,7 +122,7 @@ func (s *snapshotter) late() bool {
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
-// early says, while a snapshot is taken, that there is time for long rests: the log has grown by less than half of what makes it late.
+// early says, while a snapshot is taken, that there is time for long rests: the log is less than half of the limit beyond the span.
 func (s *snapshotter) early() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

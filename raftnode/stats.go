@@ -56,7 +56,7 @@ type Stats struct {
 	Held uint64
 	// Crowded says that what can run in this process waits for processors for a good part
 	// of the time that it runs, so that one group of writes is under way at a time
-	// (cpu/contention.go), and waits for callers that come back.
+	// (cpu/contention.go), and waits for callers that come back. Snapshots then rest longer (pace.go).
 	Crowded bool
 	// EntryCommands and EntryBytes are over the log entries that this node
 	// proposed as the leader.
