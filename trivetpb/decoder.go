@@ -1,10 +1,6 @@
 package trivetpb
 
-import (
-	"errors"
-
-	"google.golang.org/protobuf/encoding/protowire"
-)
+import "errors"
 
 // Decoder decodes to what UnmarshalVT makes of the data, for those who decode much
 // and are soon done with it: what is applied, and what a request asks for. It
@@ -59,46 +55,46 @@ type txnMessages struct {
 	txn   TxnOp
 }
 
-// The fields that are decoded here, by their numbers in trivet.proto.
+// The tags of the fields that are decoded here, from their numbers in trivet.proto.
 const (
-	entryClock   protowire.Number = 1
-	entryCommand protowire.Number = 2
+	entryClock   = 1<<3 | varint
+	entryCommand = 2<<3 | delimited
 
-	commandOp      protowire.Number = 1
-	commandSession protowire.Number = 3
-	commandSeq     protowire.Number = 4
-	commandAck     protowire.Number = 5
-	commandToken   protowire.Number = 9
+	commandOp      = 1<<3 | delimited
+	commandSession = 3<<3 | varint
+	commandSeq     = 4<<3 | varint
+	commandAck     = 5<<3 | varint
+	commandToken   = 9<<3 | varint
 
-	batchOp      protowire.Number = 1
-	batchSession protowire.Number = 2
-	batchAck     protowire.Number = 3
+	batchOp      = 1<<3 | delimited
+	batchSession = 2<<3 | varint
+	batchAck     = 3<<3 | varint
 
-	batchOpOp  protowire.Number = 1
-	batchOpSeq protowire.Number = 2
+	batchOpOp  = 1<<3 | delimited
+	batchOpSeq = 2<<3 | varint
 
-	opPut protowire.Number = 1
-	opGet protowire.Number = 3
-	opTxn protowire.Number = 6
+	opPut = 1<<3 | delimited
+	opGet = 3<<3 | delimited
+	opTxn = 6<<3 | delimited
 
-	getKey protowire.Number = 1
+	getKey = 1<<3 | delimited
 
-	putKey          protowire.Number = 1
-	putValue        protowire.Number = 2
-	putLease        protowire.Number = 3
-	putPrev         protowire.Number = 4
-	putPrecondition protowire.Number = 5
-	putTTL          protowire.Number = 6
+	putKey          = 1<<3 | delimited
+	putValue        = 2<<3 | delimited
+	putLease        = 3<<3 | varint
+	putPrev         = 4<<3 | varint
+	putPrecondition = 5<<3 | delimited
+	putTTL          = 6<<3 | varint
 
-	txnIf   protowire.Number = 1
-	txnThen protowire.Number = 2
-	txnElse protowire.Number = 3
+	txnIf   = 1<<3 | delimited
+	txnThen = 2<<3 | delimited
+	txnElse = 3<<3 | delimited
 
-	compareKey      protowire.Number = 1
-	compareTarget   protowire.Number = 3
-	compareRelation protowire.Number = 4
-	compareNumber   protowire.Number = 5
-	compareValue    protowire.Number = 6
+	compareKey      = 1<<3 | delimited
+	compareTarget   = 3<<3 | varint
+	compareRelation = 4<<3 | varint
+	compareNumber   = 5<<3 | varint
+	compareValue    = 6<<3 | delimited
 )
 
 // Entry returns an entry of the log, which is good until Reset is called. It is decoded
@@ -106,10 +102,10 @@ const (
 func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	n := 0
 	for rest := data; len(rest) > 0; {
-		var f field
-		switch f, rest = nextField(rest); {
-		case f.number == entryClock && f.kind == protowire.VarintType:
-		case f.number == entryCommand && f.kind == protowire.BytesType:
+		var tag byte
+		switch tag, _, _, rest = nextField(rest); tag {
+		case entryClock:
+		case entryCommand:
 			n++
 		default:
 			d.entry = Entry{}
@@ -118,12 +114,12 @@ func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	}
 	d.entry = Entry{Commands: d.commandLists.next(n)}
 	for len(data) > 0 {
-		var f field
-		if f, data = nextField(data); f.number == entryClock {
-			d.entry.ClockMs = f.varint
+		tag, number, content, rest := nextField(data)
+		if data = rest; tag == entryClock {
+			d.entry.ClockMs = number
 			continue
 		}
-		c, err := d.Command(f.bytes)
+		c, err := d.Command(content)
 		if err != nil {
 			return nil, err
 		}
@@ -160,27 +156,24 @@ func logged(m interface {
 // command decodes into an empty message; false where that is not for here.
 func (d *Decoder) command(m *commandMessages, data []byte) bool {
 	for len(data) > 0 {
-		var f field
-		f, data = nextField(data)
-		if f.number == commandOp && f.kind == protowire.BytesType && m.command.Command == nil {
-			if m.op.Op = d.op(f.bytes, false); m.op.Op == nil {
+		tag, number, content, rest := nextField(data)
+		switch data = rest; tag {
+		case commandOp:
+			if m.command.Command != nil {
+				return false
+			}
+			if m.op.Op = d.op(content, false); m.op.Op == nil {
 				return false
 			}
 			m.command.Command = &m.op
-			continue
-		}
-		if f.kind != protowire.VarintType {
-			return false
-		}
-		switch f.number {
 		case commandSession:
-			m.command.Session = f.varint
+			m.command.Session = number
 		case commandSeq:
-			m.command.Seq = f.varint
+			m.command.Seq = number
 		case commandAck:
-			m.command.Ack = f.varint
+			m.command.Ack = number
 		case commandToken:
-			m.command.Token = f.varint
+			m.command.Token = number
 		default:
 			return false
 		}
@@ -192,11 +185,11 @@ func (d *Decoder) command(m *commandMessages, data []byte) bool {
 func (d *Decoder) Batch(data []byte) (*BatchRequest, error) {
 	n := 0
 	for rest := data; len(rest) > 0; {
-		var f field
-		switch f, rest = nextField(rest); {
-		case f.number == batchOp && f.kind == protowire.BytesType:
+		var tag byte
+		switch tag, _, _, rest = nextField(rest); tag {
+		case batchOp:
 			n++
-		case (f.number == batchSession || f.number == batchAck) && f.kind == protowire.VarintType:
+		case batchSession, batchAck:
 		default:
 			d.batch = BatchRequest{}
 			return &d.batch, d.batch.UnmarshalVT(data)
@@ -204,17 +197,17 @@ func (d *Decoder) Batch(data []byte) (*BatchRequest, error) {
 	}
 	d.batch = BatchRequest{Ops: d.batchOpLists.next(n)}
 	for len(data) > 0 {
-		var f field
-		switch f, data = nextField(data); f.number {
+		tag, number, content, rest := nextField(data)
+		switch data = rest; tag {
 		case batchSession:
-			d.batch.Session = f.varint
+			d.batch.Session = number
 		case batchAck:
-			d.batch.Ack = f.varint
+			d.batch.Ack = number
 		default:
 			op := d.batchOps.next()
-			if !d.batchOp(op, f.bytes) {
+			if !d.batchOp(op, content) {
 				*op = BatchOp{}
-				if err := op.UnmarshalVT(f.bytes); err != nil {
+				if err := op.UnmarshalVT(content); err != nil {
 					return nil, err
 				}
 			}
@@ -227,14 +220,14 @@ func (d *Decoder) Batch(data []byte) (*BatchRequest, error) {
 // batchOp decodes into an empty message; false where that is not for here.
 func (d *Decoder) batchOp(m *BatchOp, data []byte) bool {
 	for len(data) > 0 {
-		var f field
-		switch f, data = nextField(data); {
-		case f.number == batchOpOp && f.kind == protowire.BytesType && m.Op == nil:
-			if m.Op = d.op(f.bytes, false); m.Op == nil {
+		tag, number, content, rest := nextField(data)
+		switch data = rest; {
+		case tag == batchOpOp && m.Op == nil:
+			if m.Op = d.op(content, false); m.Op == nil {
 				return false
 			}
-		case f.number == batchOpSeq && f.kind == protowire.VarintType:
-			m.Seq = f.varint
+		case tag == batchOpSeq:
+			m.Seq = number
 		default:
 			return false // guards, too
 		}
@@ -259,32 +252,32 @@ func (d *Decoder) Reset() {
 
 // op decodes an operation; nil where that is not for here.
 func (d *Decoder) op(data []byte, inTxn bool) *Op {
-	f, rest := nextField(data)
-	if len(rest) > 0 || f.kind != protowire.BytesType {
+	tag, _, content, rest := nextField(data)
+	if len(rest) > 0 {
 		return nil
 	}
-	switch f.number {
+	switch tag {
 	case opPut:
 		m := d.puts.next()
-		if !m.put.decode(f.bytes) {
+		if !m.put.decode(content) {
 			return nil
 		}
 		m.opPut.Put, m.op.Op = &m.put, &m.opPut
 		return &m.op
 	case opGet:
-		key, rest := nextField(f.bytes)
-		if len(rest) > 0 || key.number != getKey || key.kind != protowire.BytesType {
+		tag, _, key, rest := nextField(content)
+		if len(rest) > 0 || tag != getKey {
 			return nil
 		}
 		m := d.gets.next()
-		m.get.Key, m.opGet.Get, m.op.Op = key.bytes, &m.get, &m.opGet
+		m.get.Key, m.opGet.Get, m.op.Op = key, &m.get, &m.opGet
 		return &m.op
 	case opTxn:
 		if inTxn {
 			return nil
 		}
 		m := d.txns.next()
-		if !d.txn(&m.txn, f.bytes) {
+		if !d.txn(&m.txn, content) {
 			return nil
 		}
 		m.opTxn.Txn, m.op.Op = &m.txn, &m.opTxn
@@ -296,35 +289,25 @@ func (d *Decoder) op(data []byte, inTxn bool) *Op {
 // decode decodes into an empty message; false where that is not for here.
 func (m *PutOp) decode(data []byte) bool {
 	for len(data) > 0 {
-		var f field
-		if f, data = nextField(data); f.kind == protowire.BytesType {
-			switch f.number {
-			case putKey:
-				m.Key = f.bytes
-			case putValue:
-				m.Value = f.bytes
-			case putPrecondition:
-				if m.Precondition == nil {
-					m.Precondition = &Precondition{}
-				}
-				if m.Precondition.UnmarshalVT(f.bytes) != nil {
-					return false
-				}
-			default:
+		tag, number, content, rest := nextField(data)
+		switch data = rest; tag {
+		case putKey:
+			m.Key = content
+		case putValue:
+			m.Value = content
+		case putLease:
+			m.Lease = number
+		case putPrev:
+			m.Prev = number != 0
+		case putPrecondition:
+			if m.Precondition == nil {
+				m.Precondition = &Precondition{}
+			}
+			if m.Precondition.UnmarshalVT(content) != nil {
 				return false
 			}
-			continue
-		}
-		if f.kind != protowire.VarintType {
-			return false
-		}
-		switch f.number {
-		case putLease:
-			m.Lease = f.varint
-		case putPrev:
-			m.Prev = f.varint != 0
 		case putTTL:
-			m.TtlMs = f.varint
+			m.TtlMs = number
 		default:
 			return false
 		}
@@ -335,30 +318,20 @@ func (m *PutOp) decode(data []byte) bool {
 // decode decodes into an empty message; false where that is not for here.
 func (m *Compare) decode(data []byte) bool {
 	for len(data) > 0 {
-		var f field
-		if f, data = nextField(data); f.kind == protowire.BytesType {
-			switch f.number {
-			case compareKey:
-				m.Key = f.bytes
-			case compareValue:
-				m.Value = f.bytes
-			default:
-				return false // of a range, too
-			}
-			continue
-		}
-		if f.kind != protowire.VarintType {
-			return false
-		}
-		switch f.number {
+		tag, number, content, rest := nextField(data)
+		switch data = rest; tag {
+		case compareKey:
+			m.Key = content
 		case compareTarget:
-			m.Target = Compare_Target(f.varint)
+			m.Target = Compare_Target(number)
 		case compareRelation:
-			m.Relation = Compare_Relation(f.varint)
+			m.Relation = Compare_Relation(number)
 		case compareNumber:
-			m.Number = f.varint
+			m.Number = number
+		case compareValue:
+			m.Value = content
 		default:
-			return false
+			return false // of a range, too
 		}
 	}
 	return true
@@ -366,36 +339,41 @@ func (m *Compare) decode(data []byte) bool {
 
 // txn decodes into an empty message; false where that is not for here.
 func (d *Decoder) txn(m *TxnOp, data []byte) bool {
-	var count [txnElse + 1]int
+	var compares, then, otherwise int
 	for rest := data; len(rest) > 0; {
-		var f field
-		if f, rest = nextField(rest); f.kind != protowire.BytesType || f.number > txnElse {
+		var tag byte
+		switch tag, _, _, rest = nextField(rest); tag {
+		case txnIf:
+			compares++
+		case txnThen:
+			then++
+		case txnElse:
+			otherwise++
+		default:
 			return false
 		}
-		count[f.number]++
 	}
-	m.If = d.compareLists.next(count[txnIf])
-	m.Then, m.Else = d.opLists.next(count[txnThen]), d.opLists.next(count[txnElse])
+	m.If, m.Then, m.Else = d.compareLists.next(compares), d.opLists.next(then), d.opLists.next(otherwise)
 	for len(data) > 0 {
-		var f field
-		if f, data = nextField(data); f.number == txnIf {
+		tag, _, content, rest := nextField(data)
+		if data = rest; tag == txnIf {
 			c := d.compares.next()
-			if !c.decode(f.bytes) {
+			if !c.decode(content) {
 				*c = Compare{}
-				if c.UnmarshalVT(f.bytes) != nil {
+				if c.UnmarshalVT(content) != nil {
 					return false
 				}
 			}
 			m.If = append(m.If, c)
 			continue
 		}
-		op := d.op(f.bytes, true)
+		op := d.op(content, true)
 		if op == nil {
-			if op = new(Op); op.UnmarshalVT(f.bytes) != nil {
+			if op = new(Op); op.UnmarshalVT(content) != nil {
 				return false
 			}
 		}
-		if f.number == txnThen {
+		if tag == txnThen {
 			m.Then = append(m.Then, op)
 		} else {
 			m.Else = append(m.Else, op)

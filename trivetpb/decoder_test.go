@@ -15,6 +15,9 @@ func put(key, value string) *Op {
 	return &Op{Op: &Op_Put{Put: &PutOp{Key: []byte(key), Value: []byte(value)}}}
 }
 
+// numberOf returns the number of a tag's field.
+func numberOf(tag byte) protowire.Number { return protowire.Number(tag >> 3) }
+
 func txn(op *TxnOp) *Op { return &Op{Op: &Op_Txn{Txn: op}} }
 
 // allOps are operations of all shapes.
@@ -67,12 +70,12 @@ func allEntries(t testing.TB) [][]byte {
 		nil, entry(), whole, entry(many...),
 		whole[:len(whole)-1], append(whole[:len(whole):len(whole)], 0xff),
 		protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1),
-		protowire.AppendTag(nil, entryCommand, protowire.VarintType),
+		protowire.AppendTag(nil, numberOf(entryCommand), protowire.VarintType),
 	}
 	// The same member of a oneof again, another after it, and a command that ends early.
 	first, again, other := encoded(t, commands[2]), encoded(t, commands[3]), encoded(t, marker)
 	for _, bodies := range [][][]byte{{first, again}, {first, other}, {other, first}, {first, other, again}, {first, {0xff}}, {first[:len(first)-1]}} {
-		all = append(all, protowire.AppendBytes(protowire.AppendTag(nil, entryCommand, protowire.BytesType), bytes.Join(bodies, nil)))
+		all = append(all, protowire.AppendBytes(protowire.AppendTag(nil, numberOf(entryCommand), protowire.BytesType), bytes.Join(bodies, nil)))
 	}
 	return all
 }
@@ -84,7 +87,7 @@ func allBatches(t testing.TB) [][]byte {
 	}
 	req.Ops = append(req.Ops, &BatchOp{}, &BatchOp{Op: put("k", "v"), Guards: []*Guard{{Token: 1}}})
 	whole := encoded(t, req)
-	twice := protowire.AppendBytes(protowire.AppendTag(nil, batchOp, protowire.BytesType), bytes.Repeat(encoded(t, req.Ops[2]), 2))
+	twice := protowire.AppendBytes(protowire.AppendTag(nil, numberOf(batchOp), protowire.BytesType), bytes.Repeat(encoded(t, req.Ops[2]), 2))
 	return [][]byte{whole, whole[:len(whole)-1], twice, protowire.AppendTag(whole[:len(whole):len(whole)], 9, protowire.VarintType)}
 }
 

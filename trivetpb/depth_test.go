@@ -36,12 +36,12 @@ func field1(n protowire.Number, content []byte) []byte {
 // process. Each of these would.
 func TestNothingIsDecodedTooDeep(t *testing.T) {
 	const size = 8 << 20
-	op, depth := nested(size, txnThen, opTxn)
+	op, depth := nested(size, numberOf(txnThen), numberOf(opTxn))
 	require.Greater(t, depth, 1_000_000)
 	result, _ := nested(size, 2, 8) // TxnResult.results, Result.txn
 	for name, err := range map[string]error{
 		"op":     (&Op{}).UnmarshalVT(op),
-		"batch":  (&BatchRequest{}).UnmarshalVT(field1(batchOp, field1(batchOpOp, op))),
+		"batch":  (&BatchRequest{}).UnmarshalVT(field1(numberOf(batchOp), field1(numberOf(batchOpOp), op))),
 		"result": (&Result{}).UnmarshalVT(result),
 		"answer": (&BatchResponse{}).UnmarshalVT(field1(2, result)),
 		"record": (&SnapshotRecord{}).UnmarshalVT(field1(8, field1(6, result))),
@@ -49,15 +49,15 @@ func TestNothingIsDecodedTooDeep(t *testing.T) {
 		require.ErrorIs(t, err, ErrTooDeep, name)
 	}
 	var d Decoder
-	_, err := d.Batch(field1(batchOp, field1(batchOpOp, op)))
+	_, err := d.Batch(field1(numberOf(batchOp), field1(numberOf(batchOpOp), op)))
 	require.ErrorIs(t, err, ErrTooDeep)
 }
 
 // A member that met an error in its log would stop, for good. So an entry with a txn
 // that is too deep is decoded as far as the state machine looks at it.
 func TestAnEntryIsDecodedHoweverDeep(t *testing.T) {
-	deep, _ := nested(4<<20, txnThen, opTxn)
-	data := field1(entryCommand, field1(commandOp, deep))
+	deep, _ := nested(4<<20, numberOf(txnThen), numberOf(opTxn))
+	data := field1(numberOf(entryCommand), field1(numberOf(commandOp), deep))
 	good := encoded(t, &Entry{Commands: []*Command{{Command: &Command_Op{Op: put("k", "v")}}}})
 	for _, data := range [][]byte{
 		bytes.Join([][]byte{data, good}, nil),
