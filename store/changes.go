@@ -19,8 +19,8 @@ type changeList struct {
 	first, n int
 }
 
-// With the word that the allocator puts before memory with pointers, a block and each of its
-// arrays of versions just fit into 1 KiB, a size class of the allocator. Blocks are this small
+// With the word that the allocator puts before memory with pointers, a block and its previous
+// versions each just fit into 1 KiB, a size class of the allocator, and its versions into 1,280 bytes. Blocks are this small
 // because each write of an entry may have to list the versions of another one.
 const changeBlockLen = 125
 
@@ -32,7 +32,7 @@ type changeBlock struct {
 	versions atomic.Pointer[blockVersions]
 	// previous has v.Prev of each change. The garbage collector does not see that pointer, so this
 	// one keeps the version alive; nobody reads it. It is nil while all changes have made new keys.
-	previous *blockVersions
+	previous *[changeBlockLen]*keyindex.Version
 }
 
 // blockStart has Mod and Sub of a block's change at index 0.
@@ -41,7 +41,15 @@ type blockStart struct {
 	sub uint32
 }
 
-type blockVersions [changeBlockLen]*keyindex.Version
+type blockVersions struct {
+	of [changeBlockLen]*keyindex.Version
+	// keyLens has the lengths of their keys. A chain has that too, but is in no cache by the time that its change is compacted.
+	keyLens [changeBlockLen]uint16
+}
+
+func (b *blockVersions) set(at uint, c change) {
+	b.of[at], b.keyLens[at] = c.v, uint16(len(c.chain.Key()))
+}
 
 // listVersions returns the block's versions, which it sets if they are not. Only the writer calls it.
 func (b *changeBlock) listVersions() *blockVersions {
@@ -49,7 +57,9 @@ func (b *changeBlock) listVersions() *blockVersions {
 	if versions == nil {
 		versions = new(blockVersions)
 		for i, c := range &b.chains {
-			versions[i] = c.Newest()
+			if c != nil {
+				versions.set(uint(i), change{c, c.Newest()})
+			}
 		}
 		b.versions.Store(versions)
 	}
@@ -72,7 +82,20 @@ func (l *changeList) at(i int) change {
 			return change{c, head}
 		}
 	}
-	return change{c, versions[at]}
+	return change{c, versions.of[at]}
+}
+
+// measure returns the revision of a change, and its size as an item; a tombstone counts as an item without a value. Only the
+// writer calls it.
+func (l *changeList) measure(i int) (revision, bytes uint64) {
+	b, at := l.place(i)
+	versions := b.versions.Load()
+	if versions == nil {
+		c := b.chains[at]
+		return c.Newest().Mod, itemBytes(c.Key(), c.Newest())
+	}
+	v := versions.of[at]
+	return v.Mod, itemBytesOf(int(versions.keyLens[at]), v)
 }
 
 // push makes v the head of the chain, and adds that change. Views may read v from then on.
@@ -113,11 +136,11 @@ func (l *changeList) set(i int, c change, prev *keyindex.Version) {
 	}
 	b.chains[at] = c.chain
 	if b.versions.Load() != nil || prev != nil || c.v != c.chain.Newest() {
-		b.listVersions()[at] = c.v
+		b.listVersions().set(at, c)
 	}
 	if prev != nil {
 		if b.previous == nil {
-			b.previous = new(blockVersions)
+			b.previous = new([changeBlockLen]*keyindex.Version)
 		}
 		b.previous[at] = prev
 	}
@@ -128,7 +151,7 @@ func (l *changeList) clear(i int) {
 	b, at := l.place(i)
 	b.chains[at] = nil
 	if versions := b.versions.Load(); versions != nil {
-		versions[at] = nil
+		versions.of[at] = nil
 	}
 	if b.previous != nil {
 		b.previous[at] = nil

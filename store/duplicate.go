@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"slices"
 
 	"trivet/trivetpb"
@@ -20,7 +21,7 @@ type written struct {
 // returns the index of such an operation, -1 if there is none. Deletes may overlap: a key that one has deleted
 // no longer exists for the next, so it is not written twice. What an inner txn does by itself has been checked.
 func duplicateWrite(ops []*trivetpb.Op) int {
-	if len(ops) < 2 {
+	if len(ops) < 2 || fewDistinctPuts(ops) {
 		return -1
 	}
 	var few [8]written // enough for most txns, without an allocation
@@ -70,6 +71,25 @@ func duplicateWrite(ops []*trivetpb.Op) int {
 		}
 	}
 	return -1
+}
+
+// fewDistinctPuts reports whether the operations are up to four puts of different keys. Most branches are, and need no sorting.
+func fewDistinctPuts(ops []*trivetpb.Op) bool {
+	if len(ops) > 4 {
+		return false
+	}
+	for i, op := range ops {
+		put := op.GetPut()
+		if put == nil {
+			return false
+		}
+		for _, earlier := range ops[:i] {
+			if bytes.Equal(put.Key, earlier.GetPut().Key) {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // appendWritten adds the keys that the i-th operation writes.

@@ -53,8 +53,10 @@ func itemOf(key string, v *keyindex.Version) Item {
 }
 
 // itemBytes returns the size of a live item, as the quota counts it.
-func itemBytes(key string, v *keyindex.Version) uint64 {
-	return uint64(len(key)) + uint64(v.ValueLen()) + ItemOverheadBytes
+func itemBytes(key string, v *keyindex.Version) uint64 { return itemBytesOf(len(key), v) }
+
+func itemBytesOf(keyLen int, v *keyindex.Version) uint64 {
+	return uint64(keyLen) + uint64(v.ValueLen()) + ItemOverheadBytes
 }
 
 // keyString returns b as a string without copying it. b must not change while the string is used.
