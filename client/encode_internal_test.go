@@ -3,13 +3,14 @@ package client
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"trivet/trivetpb"
 )
 
-// Gets and puts without options are encoded by hand, to the bytes that the generated code makes. The sizes lie around those at which a
+// Gets and puts are encoded by hand, to the bytes that the generated code makes. The sizes lie around those at which a
 // length takes a byte more.
 func TestPlainCallsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	var a call
@@ -28,5 +29,31 @@ func TestPlainCallsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 			a.encodePut("k", value, &noParams)
 			requireWire(&trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte("k"), Value: value}}})
 		}
+	}
+}
+
+func TestOptionsOfAPutAreEncodedAsByTheGeneratedCode(t *testing.T) {
+	const most = 1<<64 - 1
+	for _, c := range []struct {
+		params params
+		want   *trivetpb.PutOp
+	}{
+		{params{}, &trivetpb.PutOp{}},
+		{params{condition: condition{kind: ifExists}}, &trivetpb.PutOp{Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_EXISTS}}},
+		{params{condition: condition{kind: ifRevision}}, &trivetpb.PutOp{Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_ABSENT}}},
+		{params{lease: most, prev: true, ttl: time.Hour, condition: condition{ifRevision, most}}, &trivetpb.PutOp{
+			Lease: most, Prev: true, TtlMs: 3_600_000, Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_MOD_REVISION, ModRevision: most},
+		}},
+	} {
+		c.params.guards = []guard{{lock: "l", token: 7}, {pool: "p", partition: 3, token: 8}}
+		c.want.Key, c.want.Value = []byte("k"), []byte("v")
+		want, err := (&trivetpb.BatchOp{
+			Op:     &trivetpb.Op{Op: &trivetpb.Op_Put{Put: c.want}},
+			Guards: []*trivetpb.Guard{{Lock: []byte("l"), Token: 7}, {Pool: []byte("p"), Partition: 3, Token: 8}},
+		}).MarshalVT()
+		require.NoError(t, err)
+		var a call
+		a.encodePut("k", []byte("v"), &c.params)
+		require.Equal(t, want, a.wire)
 	}
 }

@@ -7,14 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"trivet/trivetpb"
 )
 
-// A txn is encoded from messages that its call keeps. Whatever they had before, only the txn is
-// sent, and nothing of it stays in them.
-func TestReusedTxnMessagesKeepNothing(t *testing.T) {
+// Whatever the call has encoded before.
+func TestTxnsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}
 	}
@@ -25,10 +23,10 @@ func TestReusedTxnMessagesKeepNothing(t *testing.T) {
 		guards []guard
 		want   *trivetpb.TxnOp
 	}{
-		{"compares and puts, more than there is room for",
-			new(Txn).If(slices.Repeat([]Compare{Exists("k")}, 3*keptTxnOps)...).Then(slices.Repeat([]Op{OpPut("a", []byte("1"))}, 3*keptTxnOps)...),
+		{"many compares and puts",
+			new(Txn).If(slices.Repeat([]Compare{Exists("k")}, 12)...).Then(slices.Repeat([]Op{OpPut("a", []byte("1"))}, 12)...),
 			[]guard{{lock: "l", token: 7}},
-			&trivetpb.TxnOp{If: slices.Repeat([]*trivetpb.Compare{exists}, 3*keptTxnOps), Then: slices.Repeat([]*trivetpb.Op{put("a", "1")}, 3*keptTxnOps)}},
+			&trivetpb.TxnOp{If: slices.Repeat([]*trivetpb.Compare{exists}, 12), Then: slices.Repeat([]*trivetpb.Op{put("a", "1")}, 12)}},
 		{"a compare and two puts",
 			new(Txn).If(Exists("k")).Then(OpPut("a", []byte("1")), OpPut("b", nil)), nil,
 			&trivetpb.TxnOp{If: []*trivetpb.Compare{exists}, Then: []*trivetpb.Op{put("a", "1"), put("b", "")}}},
@@ -67,16 +65,18 @@ func TestReusedTxnMessagesKeepNothing(t *testing.T) {
 	a := &call{kind: txnCall}
 	for _, step := range append(steps, steps...) {
 		a.encodeTxn(step.txn, step.guards)
-		var got trivetpb.BatchOp
-		require.NoError(t, got.UnmarshalVT(a.wire), step.name)
 		want := &trivetpb.BatchOp{Op: &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: step.want}}}
 		for _, g := range step.guards {
 			want.Guards = append(want.Guards, &trivetpb.Guard{Lock: []byte(g.lock), Token: g.token})
 		}
-		require.True(t, proto.Equal(want, &got), "%s: %v\nand not %v", step.name, &got, want)
-
-		m := emptyOpMessages.Get()
-		require.Equal(t, new(opMessages), m, "keys and values are their caller's")
-		emptyOpMessages.Put(m)
+		wire, err := want.MarshalVT()
+		require.NoError(t, err)
+		require.Equal(t, wire, a.wire, step.name)
 	}
+}
+
+func TestTheUsualTxnIsEncodedWithoutAllocating(t *testing.T) {
+	var a call
+	txn := new(Txn).If(Exists("k")).Then(OpPut("a", make([]byte, 256)), OpPut("b", nil, WithLease(7))).Else(OpGet("k"))
+	require.Zero(t, testing.AllocsPerRun(10, func() { a.encodeTxn(txn, nil) }))
 }

@@ -10,7 +10,7 @@ type txnMessages struct {
 	results [keptTxnOps]resultMessages
 }
 
-// keptTxnOps is how many comparisons, puts and results are kept. A larger txn allocates the rest.
+// keptTxnOps is how many results are kept. A larger txn allocates the rest.
 const keptTxnOps = 4
 
 type resultMessages struct {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/internal/access"
+	"trivet/internal/protoout"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -389,8 +390,12 @@ func (b *batchRun) writeProto(c *call) {
 
 // appendProtoResult appends one of the results of a BatchResponse.
 func appendProtoResult(to []byte, r *trivetpb.Result) []byte {
+	plain, start := protoout.Open(to, resultsField)
+	if plain, ok := r.AppendPlain(plain); ok {
+		return protoout.Close(plain, start)
+	}
 	size := r.SizeVT()
-	to = appendLen(to, resultsField, size)
+	to = protoout.Len(to, resultsField, size)
 	to = slices.Grow(to, size)[:len(to)+size]
 	if _, err := r.MarshalToSizedBufferVT(to[len(to)-size:]); err != nil {
 		panic(err) // cannot fail for a complete message

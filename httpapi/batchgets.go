@@ -3,6 +3,7 @@ package httpapi
 import (
 	"unsafe"
 
+	"trivet/internal/protoout"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -65,11 +66,11 @@ func (b *batchRun) appendNextGet(c *call, to []byte, op *trivetpb.Op) []byte {
 	}
 	get := 0
 	if it != nil {
-		get = sizeLen(sizeItem(it, false))
+		get = protoout.SizeLen(sizeItem(it, false))
 	}
-	size := sizeUint(revision) + sizeLen(get)
+	size := protoout.SizeUint(revision) + protoout.SizeLen(get)
 	b.readBytes += size
-	to = appendLen(appendUint(appendLen(to, resultsField, size), resultRevision, revision), resultGet, get)
+	to = protoout.Len(protoout.Uint(protoout.Len(to, resultsField, size), resultRevision, revision), resultGet, get)
 	if it == nil {
 		return to
 	}

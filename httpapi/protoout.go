@@ -3,6 +3,7 @@ package httpapi
 import (
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"trivet/internal/protoout"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -24,64 +25,25 @@ const (
 	rangedItems, rangedCount, rangedMore   = 1, 2, 3
 )
 
-// sizeUint returns the number of bytes that appendUint appends.
-func sizeUint(n uint64) int {
-	if n == 0 {
-		return 0
-	}
-	return 1 + protowire.SizeVarint(n)
-}
-
-// appendUint appends a number. It leaves out 0, as protobuf does. All field numbers here are below
-// 16, so a tag has one byte.
-func appendUint(b []byte, field protowire.Number, n uint64) []byte {
-	if n == 0 {
-		return b
-	}
-	return protowire.AppendVarint(append(b, byte(field)<<3), n)
-}
-
-// sizeLen returns the size of a field with n bytes of content.
-func sizeLen(n int) int { return 1 + protowire.SizeBytes(n) }
-
-// appendLen appends the tag and the length of a field of type bytes, string or message.
-func appendLen(b []byte, field protowire.Number, n int) []byte {
-	return protowire.AppendVarint(append(b, byte(field)<<3|byte(protowire.BytesType)), uint64(n))
-}
-
-func appendContent[T ~string | ~[]byte](b []byte, field protowire.Number, s T) []byte {
-	if len(s) == 0 {
-		return b
-	}
-	return append(appendLen(b, field, len(s)), s...)
-}
-
-func sizeContent(n int) int {
-	if n == 0 {
-		return 0
-	}
-	return sizeLen(n)
-}
-
 func sizeItem(it *store.Item, keysOnly bool) int {
-	n := sizeContent(len(it.Key)) + sizeUint(it.CreateRevision) + sizeUint(it.ModRevision) + sizeUint(it.Version) + sizeUint(it.Lease)
+	n := protoout.SizeContent(len(it.Key)) + protoout.SizeUint(it.CreateRevision) + protoout.SizeUint(it.ModRevision) + protoout.SizeUint(it.Version) + protoout.SizeUint(it.Lease)
 	if !keysOnly {
-		n += sizeContent(len(it.Value))
+		n += protoout.SizeContent(len(it.Value))
 	}
 	return n
 }
 
 // appendItemField appends an item as a field of the surrounding message.
 func appendItemField(b []byte, field protowire.Number, it *store.Item, keysOnly bool) []byte {
-	b = appendLen(b, field, sizeItem(it, keysOnly))
-	b = appendContent(b, itemKey, it.Key)
+	b = protoout.Len(b, field, sizeItem(it, keysOnly))
+	b = protoout.Content(b, itemKey, it.Key)
 	if !keysOnly {
-		b = appendContent(b, itemValue, it.Value)
+		b = protoout.Content(b, itemValue, it.Value)
 	}
-	b = appendUint(b, itemCreate, it.CreateRevision)
-	b = appendUint(b, itemMod, it.ModRevision)
-	b = appendUint(b, itemVersion, it.Version)
-	return appendUint(b, itemLease, it.Lease)
+	b = protoout.Uint(b, itemCreate, it.CreateRevision)
+	b = protoout.Uint(b, itemMod, it.ModRevision)
+	b = protoout.Uint(b, itemVersion, it.Version)
+	return protoout.Uint(b, itemLease, it.Lease)
 }
 
 // lengthRoom is the size of a length that is written before it is known. It is a varint padded with
@@ -102,7 +64,7 @@ func setLength(b []byte, at int) {
 
 // appendFrameHead appends the first fields of a frame, which follow its length.
 func appendFrameHead(b []byte, kind trivetpb.WatchFrame_Type, revision uint64) []byte {
-	return appendUint(appendUint(b, frameType, uint64(kind)), frameRevision, revision)
+	return protoout.Uint(protoout.Uint(b, frameType, uint64(kind)), frameRevision, revision)
 }
 
 // appendProtoChange appends a frame of changes, with its length.
@@ -116,7 +78,7 @@ func appendProtoChange(b []byte, frame *store.Frame, prev bool) []byte {
 		if prev {
 			before, hasPrev = e.Prev()
 		}
-		n := sizeLen(sizeItem(&it, false))
+		n := protoout.SizeLen(sizeItem(&it, false))
 		if e.Deleted() {
 			n += 2
 		}
@@ -124,15 +86,15 @@ func appendProtoChange(b []byte, frame *store.Frame, prev bool) []byte {
 			n += 2
 		}
 		if hasPrev {
-			n += sizeLen(sizeItem(&before, false))
+			n += protoout.SizeLen(sizeItem(&before, false))
 		}
-		b = appendLen(b, frameEvents, n)
+		b = protoout.Len(b, frameEvents, n)
 		b = appendItemField(b, eventItem, &it, false)
 		if e.Deleted() {
-			b = appendUint(b, eventDeleted, 1)
+			b = protoout.Uint(b, eventDeleted, 1)
 		}
 		if e.Expired() {
-			b = appendUint(b, eventExpired, 1)
+			b = protoout.Uint(b, eventExpired, 1)
 		}
 		if hasPrev {
 			b = appendItemField(b, eventPrev, &before, false)
@@ -150,7 +112,7 @@ func appendProtoProblem(b []byte, kind trivetpb.WatchFrame_Type, revision uint64
 	}
 	at := len(b)
 	b = appendFrameHead(appendRoom(b), kind, revision)
-	b = appendContent(b, frameProblem, text)
+	b = protoout.Content(b, frameProblem, text)
 	setLength(b, at)
 	return b
 }

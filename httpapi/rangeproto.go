@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"trivet/internal/protoout"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -12,7 +13,7 @@ import (
 // pageRangeProto writes one page as a RangePage, the same page as pageRange.
 func (c *call) pageRangeProto(v *store.View, rq *rangeQuery) {
 	doc := c.newDocument(protobuf)
-	doc.buf.b = appendUint(doc.buf.b, pageRevision, v.Revision())
+	doc.buf.b = protoout.Uint(doc.buf.b, pageRevision, v.Revision())
 	items, prefixes, size := 0, 0, 0
 	var next []byte
 	if !rq.countOnly {
@@ -23,7 +24,7 @@ func (c *call) pageRangeProto(v *store.View, rq *rangeQuery) {
 			if prefix != nil {
 				prefixes++
 				size += len(prefix)
-				doc.buf.b = appendContent(doc.buf.b, pagePrefixes, prefix)
+				doc.buf.b = protoout.Content(doc.buf.b, pagePrefixes, prefix)
 				return doc.spill()
 			}
 			items++
@@ -35,10 +36,10 @@ func (c *call) pageRangeProto(v *store.View, rq *rangeQuery) {
 		})
 	}
 	count := rq.count(v, items, next)
-	doc.buf.b = appendUint(doc.buf.b, pageCount, count)
+	doc.buf.b = protoout.Uint(doc.buf.b, pageCount, count)
 	if next != nil {
 		cur := cursor{revision: v.Revision(), count: count, identity: rq.identity(), position: next}
-		doc.buf.b = appendContent(doc.buf.b, pageNext, cur.String())
+		doc.buf.b = protoout.Content(doc.buf.b, pageNext, cur.String())
 	}
 	doc.end()
 }
@@ -71,7 +72,7 @@ func (b *batchRun) appendRanged(to []byte, op *trivetpb.RangeOp, most int) []byt
 	// The result contains the range. Both lengths are filled in at the end.
 	at := len(to) + 1
 	to = appendRoom(append(to, resultsField<<3|byte(protowire.BytesType)))
-	to = appendUint(to, resultRevision, b.view.Revision())
+	to = protoout.Uint(to, resultRevision, b.view.Revision())
 	inner := len(to) + 1
 	to = appendRoom(append(to, resultRange<<3|byte(protowire.BytesType)))
 	items, size, more := 0, 0, false
@@ -89,9 +90,9 @@ func (b *batchRun) appendRanged(to []byte, op *trivetpb.RangeOp, most int) []byt
 	count := uint64(items)
 	if more {
 		count = b.view.Count(op.Range)
-		to = appendUint(to, rangedMore, 1)
+		to = protoout.Uint(to, rangedMore, 1)
 	}
-	to = appendUint(to, rangedCount, count)
+	to = protoout.Uint(to, rangedCount, count)
 	setLength(to, inner)
 	setLength(to, at)
 	b.readBytes += len(to) - at

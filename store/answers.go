@@ -48,32 +48,13 @@ type answer struct {
 // into answer.at.
 const longestText = 1 << 10
 
-// textSize returns the size of a result as text; 0 if it is not kept as text.
-func textSize(r *trivetpb.Result) int {
-	if !plainAnswer(r) {
-		return 0
+// textOf returns a result as text; nil if it is not kept as text. It is valid until the next call.
+func (st *state) textOf(r *trivetpb.Result) []byte {
+	text, plain := r.AppendPlain(st.answerText[:0])
+	if st.answerText = text; !plain || len(text) > longestText {
+		return nil
 	}
-	if size := r.SizeVT(); size <= longestText {
-		return size
-	}
-	return 0
-}
-
-// plainAnswer reports whether a result has no items: that of a put without prev, of an add, or of a
-// txn with only such operations.
-func plainAnswer(r *trivetpb.Result) bool {
-	if r.Problem != nil || r.Replayed {
-		return false
-	}
-	switch o := r.Result.(type) {
-	case *trivetpb.Result_Put:
-		return o.Put.Prev == nil
-	case *trivetpb.Result_Add:
-		return true
-	case *trivetpb.Result_Txn:
-		return !slices.ContainsFunc(o.Txn.Results, func(r *trivetpb.Result) bool { return !plainAnswer(r) })
-	}
-	return false
+	return text
 }
 
 // answer returns the i-th answer of the page, nil if there is none.
@@ -84,25 +65,21 @@ func (p *answerPage) answer(i uint64) *trivetpb.Result {
 	}
 	r := &trivetpb.Result{}
 	if err := r.UnmarshalVT(p.text[a.at : a.at+a.size]); err != nil {
-		panic(err) // cannot happen: put has encoded it
+		panic(err) // cannot happen: textOf has encoded it
 	}
 	return r
 }
 
-// put remembers a result as the i-th answer, which must be free. size is its textSize.
-func (p *answerPage) put(i uint64, r *trivetpb.Result, bytes uint64, size int) {
+// put remembers a result as the i-th answer, which must be free. text is from textOf.
+func (p *answerPage) put(i uint64, r *trivetpb.Result, bytes uint64, text []byte) {
 	a := &p.of[i]
 	a.bytes = bytes
-	if size == 0 {
+	if text == nil {
 		a.result = r
 		return
 	}
-	at := len(p.text)
-	p.text = slices.Grow(p.text, size)[:at+size]
-	if _, err := r.MarshalToSizedBufferVT(p.text[at:]); err != nil {
-		panic(err) // cannot happen with a complete message
-	}
-	a.at, a.size = uint16(at), uint16(size)
+	a.at, a.size = uint16(len(p.text)), uint16(len(text))
+	p.text = append(p.text, text...)
 }
 
 // The size of an answer, as its limit counts it, depends only on what a snapshot contains of it. So
@@ -150,10 +127,10 @@ func (st *state) countOf(r *trivetpb.Result) uint64 {
 	return answerBytes(r)
 }
 
-// countOfText is countOf for an answer whose textSize is known: that of a txn is not measured again.
-func (st *state) countOfText(r *trivetpb.Result, text int) uint64 {
-	if text > 0 && r.GetTxn() != nil {
-		return answerOverheadBytes + uint64(text)
+// countOfText is countOf for an answer whose text is known: that of a txn is not measured again.
+func (st *state) countOfText(r *trivetpb.Result, text []byte) uint64 {
+	if text != nil && r.GetTxn() != nil {
+		return answerOverheadBytes + uint64(len(text))
 	}
 	return st.countOf(r)
 }
@@ -185,8 +162,8 @@ func (s *answers) page(number uint64) int {
 	return sort.Search(n, func(i int) bool { return s.pages[i].number >= number })
 }
 
-// addAnswer remembers the answer to a seq that has none; text is its textSize. The session must belong to the writer.
-func (st *state) addAnswer(s *session, seq uint64, r *trivetpb.Result, bytes uint64, text int) {
+// addAnswer remembers the answer to a seq that has none; text is from textOf. The session must belong to the writer.
+func (st *state) addAnswer(s *session, seq uint64, r *trivetpb.Result, bytes uint64, text []byte) {
 	number := seq / pageAnswers
 	i := s.page(number)
 	switch {

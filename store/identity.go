@@ -162,7 +162,7 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 			return nil
 		}
 	}
-	text := textSize(result)
+	text := a.textOf(result)
 	bytes := a.countOfText(result, text)
 	if len(c.IdempotencyKey) > 0 {
 		if p := a.roomForKeyed(c, bytes); p != nil {
@@ -186,7 +186,7 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 	if p := a.roomForAnswer(s, bytes); p != nil {
 		return p
 	}
-	if text == 0 {
+	if text == nil {
 		result = keepAnswer(result)
 	}
 	a.addAnswer(s, c.Seq, result, bytes, text)

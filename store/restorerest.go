@@ -299,7 +299,7 @@ func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
 		in.rest.countAnswers(s, 1, bytes, answerHash(s.id, m.Seq, bytes))
 		return ""
 	}
-	in.rest.addAnswer(s, m.Seq, m.Result, bytes, textSize(m.Result))
+	in.rest.addAnswer(s, m.Seq, m.Result, bytes, in.rest.textOf(m.Result))
 	return ""
 }
 

@@ -15,7 +15,8 @@ import (
 // may import. Imports run one way: cmd → httpapi → raftnode → store → trivetpb,
 // and client → trivetpb.
 var may = map[string][]string{
-	"trivet/trivetpb":                  {},
+	"trivet/trivetpb":                  {"trivet/internal/protoout"},
+	"trivet/internal/protoout":         {},
 	"trivet/internal/mutant":           {},
 	"trivet/internal/arch":             {},
 	"trivet/internal/histogram":        {},
@@ -57,8 +58,8 @@ var may = map[string][]string{
 	"trivet/etcdapi/internal/rpc":         {"trivet/internal/h2", "trivet/internal/bufpool", "trivet/internal/lazydeadline"},
 	"trivet/etcdapi":                      {"trivet/etcdapi/internal/rpc", "trivet/internal/tlsconn", "trivet/internal/gate", "trivet/raftnode", "trivet/internal/access", "trivet/store", "trivet/trivetpb"},
 	"trivet/ui":                           {},
-	"trivet/httpapi":                      {"trivet/ui", "trivet/internal/h2", "trivet/internal/logstream", "trivet/internal/lazydeadline", "trivet/internal/gate", "trivet/internal/tlsconn", "trivet/raftnode", "trivet/httpapi/internal/strictjson", "trivet/internal/access", "trivet/store", "trivet/trivetpb", "trivet/internal/mutant", "trivet/internal/bufpool"},
-	"trivet/client":                       {"trivet/internal/tlsconn", "trivet/trivetpb", "trivet/internal/mutant", "trivet/client/internal/h1"},
+	"trivet/httpapi":                      {"trivet/ui", "trivet/internal/protoout", "trivet/internal/h2", "trivet/internal/logstream", "trivet/internal/lazydeadline", "trivet/internal/gate", "trivet/internal/tlsconn", "trivet/raftnode", "trivet/httpapi/internal/strictjson", "trivet/internal/access", "trivet/store", "trivet/trivetpb", "trivet/internal/mutant", "trivet/internal/bufpool"},
+	"trivet/client":                       {"trivet/internal/tlsconn", "trivet/internal/protoout", "trivet/trivetpb", "trivet/internal/mutant", "trivet/client/internal/h1"},
 	"trivet/client/internal/h1":           {"trivet/internal/tlsconn"},
 	"trivet/cmd/trivet/internal/hosttune": {},
 	"trivet/cmd/trivet/internal/doctor":   {},

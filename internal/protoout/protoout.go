@@ -1,0 +1,77 @@
+// Package protoout appends the fields of protobuf messages to a buffer. It is for what is encoded so often that making messages
+// for the generated code would be most of the cost.
+//
+// All field numbers must be below 16, so that a tag has one byte. Like append, each function returns the extended buffer.
+package protoout
+
+import (
+	"encoding/binary"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// Uint appends an unsigned number or an enum. It leaves out 0, as protobuf does.
+func Uint(b []byte, field protowire.Number, n uint64) []byte {
+	if n == 0 {
+		return b
+	}
+	return binary.AppendUvarint(append(b, byte(field)<<3), n)
+}
+
+// SizeUint returns the number of bytes that Uint appends.
+func SizeUint(n uint64) int {
+	if n == 0 {
+		return 0
+	}
+	return 1 + protowire.SizeVarint(n)
+}
+
+// Bool appends a bool. It leaves out false.
+func Bool(b []byte, field protowire.Number, is bool) []byte {
+	return Uint(b, field, protowire.EncodeBool(is))
+}
+
+// SizeBool returns the number of bytes that Bool appends.
+func SizeBool(is bool) int { return SizeUint(protowire.EncodeBool(is)) }
+
+// Len appends the tag and the length of a field of type bytes, string or message. The caller appends its n bytes.
+func Len(b []byte, field protowire.Number, n int) []byte {
+	return binary.AppendUvarint(append(b, byte(field)<<3|byte(protowire.BytesType)), uint64(n))
+}
+
+// SizeLen returns the size of a field that begins with Len, including its n bytes.
+func SizeLen(n int) int { return 1 + protowire.SizeBytes(n) }
+
+// Content appends bytes or a string. It leaves out empty ones.
+func Content[T ~string | ~[]byte](b []byte, field protowire.Number, s T) []byte {
+	if len(s) == 0 {
+		return b
+	}
+	return append(Len(b, field, len(s)), s...)
+}
+
+// SizeContent returns the number of bytes that Content appends for n bytes.
+func SizeContent(n int) int {
+	if n == 0 {
+		return 0
+	}
+	return SizeLen(n)
+}
+
+// Open begins a message whose size is not known yet. The caller appends its fields, and then calls Close with start.
+func Open(b []byte, field protowire.Number) (_ []byte, start int) {
+	b = Len(b, field, 0)
+	return b, len(b)
+}
+
+// Close ends the message that began at start. One of 128 bytes or more is moved to make room for its length, so inner messages must be
+// closed first.
+func Close(b []byte, start int) []byte {
+	size := len(b) - start
+	if more := protowire.SizeVarint(uint64(size)) - 1; more > 0 {
+		b = append(b, make([]byte, more)...)
+		copy(b[start+more:], b[start:])
+	}
+	binary.PutUvarint(b[start-1:], uint64(size))
+	return b
+}

@@ -1,0 +1,49 @@
+package protoout
+
+import (
+	"bytes"
+	"math"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+func delimited(b []byte, field protowire.Number, content []byte) []byte {
+	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), content)
+}
+
+func TestNumbersAreEncodedAsByProtowire(t *testing.T) {
+	for _, n := range []uint64{1, 127, 128, 1 << 14, math.MaxUint64} {
+		want := protowire.AppendVarint(protowire.AppendTag(nil, 15, protowire.VarintType), n)
+		require.Equal(t, want, Uint(nil, 15, n))
+		require.Len(t, want, SizeUint(n))
+	}
+	require.Equal(t, Uint(nil, 3, 1), Bool(nil, 3, true))
+	require.Equal(t, SizeUint(1), SizeBool(true))
+}
+
+func TestZeroValuesAreLeftOut(t *testing.T) {
+	require.Empty(t, Content(Bool(Uint(nil, 1, 0), 2, false), 3, ""))
+	require.Zero(t, SizeUint(0)+SizeBool(false)+SizeContent(0))
+}
+
+// The sizes lie around those at which the length of the content, or of one of the messages, takes a byte more.
+func TestNestedMessagesGetTheirLengths(t *testing.T) {
+	random := make([]byte, 1<<21+1)
+	rand.NewChaCha8([32]byte{}).Read(random)
+	for _, edge := range []int{1 << 7, 1 << 14, 1 << 21} {
+		for size := edge - 12; size <= edge+1; size++ {
+			content := random[:size]
+			b, outer := Open([]byte("before"), 1)
+			b, inner := Open(b, 2)
+			b = Close(Content(b, 3, content), inner)
+			b, empty := Open(b, 4)
+			b = Close(Close(b, empty), outer)
+			field := delimited(nil, 3, content)
+			require.Equal(t, len(field), SizeContent(size))
+			require.True(t, bytes.Equal(delimited([]byte("before"), 1, delimited(delimited(nil, 2, field), 4, nil)), b), size)
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package trivetpb
+
+import (
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"trivet/internal/protoout"
+)
+
+// The fields of plain results, by their numbers in trivet.proto.
+const (
+	resultRevision, resultPut, resultAdd, resultTxn = 1, 3, 7, 8
+
+	putVersion, putCreated   = 1, 2
+	addValue                 = 1
+	txnSucceeded, txnResults = 1, 2
+)
+
+// AppendPlain appends what MarshalVT makes of a plain result, in a fraction of the time. Most writes have one: a put without Prev, an add, and
+// a txn of only such operations, if they have not failed and are no repeats. For any other result ok is false, and out has the length of b.
+// x must not be nil.
+func (x *Result) AppendPlain(b []byte) (out []byte, ok bool) {
+	if x.Problem != nil || x.Replayed || len(x.unknownFields) > 0 {
+		return b, false
+	}
+	out = protoout.Uint(b, resultRevision, x.Revision)
+	var start int
+	switch o := x.Result.(type) {
+	case *Result_Put:
+		if put := o.Put; put != nil && put.Prev == nil && len(put.unknownFields) == 0 {
+			out, start = protoout.Open(out, resultPut)
+			out, ok = protoout.Bool(protoout.Uint(out, putVersion, put.Version), putCreated, put.Created), true
+		}
+	case *Result_Add:
+		if add := o.Add; add != nil && len(add.unknownFields) == 0 {
+			out, start = protoout.Open(out, resultAdd)
+			out, ok = protoout.Uint(out, addValue, protowire.EncodeZigZag(add.Value)), true
+		}
+	case *Result_Txn:
+		if txn := o.Txn; txn != nil && len(txn.unknownFields) == 0 {
+			out, start = protoout.Open(out, resultTxn)
+			out, ok = txn.appendPlain(out)
+		}
+	}
+	if !ok {
+		return out[:len(b)], false
+	}
+	return protoout.Close(out, start), true
+}
+
+func (x *TxnResult) appendPlain(b []byte) (_ []byte, ok bool) {
+	b = protoout.Bool(b, txnSucceeded, x.Succeeded)
+	for _, r := range x.Results {
+		if r == nil {
+			return b, false
+		}
+		var start int
+		b, start = protoout.Open(b, txnResults)
+		if b, ok = r.AppendPlain(b); !ok {
+			return b, false
+		}
+		b = protoout.Close(b, start)
+	}
+	return b, true
+}
