@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,8 +19,8 @@ const (
 	snapshotCallers = 16
 	// backupTurns is how many turns there are with a backup, and how many without. Each takes 1/turnsPerLoop of a loop's time.
 	backupTurns, turnsPerLoop = 16, 8
-	// ownSnapshotsWithin is how long the snapshots of members are waited for.
-	ownSnapshotsWithin = 15 * time.Minute
+	// ownSnapshotWithin is how long the next snapshot of a member is waited for.
+	ownSnapshotWithin = 10 * time.Minute
 	// afterSnapshot is how long a snapshot counts after its file is complete: the member then removes what it no longer needs.
 	afterSnapshot = time.Second
 )
@@ -35,11 +37,52 @@ const (
 
 // phased counts latencies by the phase in which a request ends.
 type phased struct {
-	mu      sync.Mutex
-	now     phase
-	since   time.Time
-	lasted  [phases]time.Duration
-	counted [phases]histogram.Histogram
+	mu     sync.Mutex
+	now    phase
+	since  time.Time
+	lasted [phases]time.Duration
+	// cycles is never empty.
+	cycles []*cycle
+}
+
+// cycle is the latencies of a time without a backup or snapshot, and of the time with one that follows.
+type cycle [phases]histogram.Histogram
+
+// sumOf adds up the cycles, except for one; nil for none.
+func sumOf(cycles []*cycle, except *cycle) *cycle {
+	sum := new(cycle)
+	for _, c := range cycles {
+		if c != except {
+			sum[with].Merge(&c[with])
+			sum[without].Merge(&c[without])
+		}
+	}
+	return sum
+}
+
+func (c *cycle) complete() bool { return c[with].Count > 0 && c[without].Count > 0 }
+
+func (c *cycle) ratio() float64 {
+	return c[with].Quantile(0.99).Seconds() / c[without].Quantile(0.99).Seconds()
+}
+
+// standardError estimates that of the ratio of all cycles together, from how it changes if one of them is left out (the jackknife). Puts are
+// not independent of each other: one garbage collection slows thousands. ok is false if fewer than three cycles are complete.
+func standardError(cycles []*cycle) (_ float64, ok bool) {
+	cycles = slices.DeleteFunc(slices.Clone(cycles), func(c *cycle) bool { return !c.complete() })
+	if len(cycles) < 3 {
+		return 0, false
+	}
+	n, ratios := float64(len(cycles)), make([]float64, len(cycles))
+	var mean, squares float64
+	for i, c := range cycles {
+		ratios[i] = sumOf(cycles, c).ratio()
+		mean += ratios[i] / n
+	}
+	for _, r := range ratios {
+		squares += (r - mean) * (r - mean)
+	}
+	return math.Sqrt(squares * (n - 1) / n), true
 }
 
 func (p *phased) enter(next phase) {
@@ -47,6 +90,9 @@ func (p *phased) enter(next phase) {
 	defer p.mu.Unlock()
 	now := time.Now()
 	p.lasted[p.now] += now.Sub(p.since)
+	if next == without && p.cycles[len(p.cycles)-1][with].Count > 0 {
+		p.cycles = append(p.cycles, new(cycle))
+	}
 	p.now, p.since = next, now
 }
 
@@ -63,7 +109,7 @@ func (p *phased) count(request load.Request) load.Request {
 		if took := time.Since(began); err == nil {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			p.counted[p.now].Add(took)
+			p.cycles[len(p.cycles)-1][p.now].Add(took)
 		}
 		return err
 	}
@@ -71,14 +117,19 @@ func (p *phased) count(request load.Request) load.Request {
 
 // result compares the two phases.
 func (p *phased) result() (Result, error) {
-	if p.counted[with].Count == 0 || p.counted[without].Count == 0 {
+	all := sumOf(p.cycles, nil)
+	if !all.complete() {
 		return Result{}, errors.New("one of the two phases had no put")
 	}
-	during, beside := load.Summarize(&p.counted[with], p.lasted[with]), load.Summarize(&p.counted[without], p.lasted[without])
-	return Result{Value: during.P99.Seconds() / beside.P99.Seconds(), Details: map[string]float64{
+	during, beside := load.Summarize(&all[with], p.lasted[with]), load.Summarize(&all[without], p.lasted[without])
+	details := map[string]float64{
 		"p99_without_ms": beside.P99.Seconds() * 1000, "p99_with_ms": during.P99.Seconds() * 1000,
 		"puts_per_second_without": beside.OpsPerSecond, "puts_per_second_with": during.OpsPerSecond,
-	}}, nil
+	}
+	if e, ok := standardError(p.cycles); ok {
+		details["standard_error"] = e
+	}
+	return Result{Value: all.ratio(), Details: details}, nil
 }
 
 // inPhases has callers put for as long as direct runs, which says what the phase is. A put that fails ends it.
@@ -90,7 +141,7 @@ func (m measurement) inPhases(ctx context.Context, direct func(context.Context, 
 	defer client.Close()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	p := &phased{since: time.Now()}
+	p := &phased{since: time.Now(), cycles: []*cycle{{}}}
 	var callers sync.WaitGroup
 	for i := range snapshotCallers {
 		callers.Go(func() {
@@ -184,11 +235,11 @@ func (m measurement) ownSnapshot(ctx context.Context) (Result, error) {
 	wanted := m.Plan.Rounds * 2
 	return m.inPhases(ctx, func(ctx context.Context, p *phased) error {
 		const look = 20 * time.Millisecond
-		seen, began := map[string]bool{}, time.Now()
-		for last := (time.Time{}); time.Since(began) < ownSnapshotsWithin; {
+		seen, newest := map[string]bool{}, time.Now()
+		for last := (time.Time{}); time.Since(newest) < ownSnapshotWithin; {
 			for _, name := range cluster.SnapshotsUnderWay() {
 				if !seen[name] {
-					seen[name] = true
+					seen[name], newest = true, time.Now()
 					m.Log("%s: snapshot %d of %d", m.system.Name(), len(seen), wanted)
 				}
 				last = time.Now()

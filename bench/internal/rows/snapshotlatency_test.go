@@ -77,6 +77,7 @@ func TestPutsBesideABackupAreComparedWithThoseWithout(t *testing.T) {
 		result, err := measuring(t, &slowedCluster{}).snapshot(t.Context())
 		require.NoError(t, err)
 		require.InEpsilon(t, 3, result.Value, 0.1)
+		require.Contains(t, result.Details, "standard_error")
 		require.InEpsilon(t, snapshotCallers*100, result.Details["puts_per_second_without"], 0.1)
 		require.InEpsilon(t, snapshotCallers*100/3, result.Details["puts_per_second_with"], 0.1)
 	})
@@ -89,7 +90,26 @@ func TestPutsBesideAMembersSnapshotAreComparedWithThoseWithout(t *testing.T) {
 		require.NoError(t, err)
 		require.InEpsilon(t, 3, result.Value, 0.1)
 		require.Equal(t, 2, int(time.Since(c.began)/(10*time.Second)), "it ends after two snapshots")
+		require.NotContains(t, result.Details, "standard_error", "two are too few")
 	})
+}
+
+func TestTheStandardErrorSaysHowMuchSingleCyclesMatter(t *testing.T) {
+	// 20 puts take 1 ms each without a snapshot, and so long with one.
+	taking := func(d time.Duration) *cycle {
+		c := new(cycle)
+		for range 20 {
+			c[without].Add(time.Millisecond)
+			c[with].Add(d)
+		}
+		return c
+	}
+	alike := []*cycle{taking(2 * time.Millisecond), taking(2 * time.Millisecond), taking(2 * time.Millisecond), {}}
+	e, ok := standardError(alike)
+	require.True(t, ok)
+	require.InDelta(t, 0, e, 1e-9)
+	e, _ = standardError(append(alike, taking(6*time.Millisecond)))
+	require.InDelta(t, 3, e, 1e-9, "of the ratios 6, 6, 6 and 2")
 }
 
 func TestNoFigureIsGivenIfBackupsOrPutsFail(t *testing.T) {
