@@ -52,8 +52,10 @@ func (a *applier) recall(c *trivetpb.Command) (first *trivetpb.Result, problem *
 	if c.Session == 0 {
 		return nil, nil
 	}
-	if s, ok := a.sessions.get(c.Session); ok && !s.node && c.Token != 0 && a.caller == nil {
-		return s.find(c.Seq), nil // the token was revoked: the session stays as it is, and the command is refused unless it has an answer already
+	if revoked := c.Token != 0 && a.caller == nil; revoked {
+		if s, ok := a.sessions.get(c.Session); ok && !s.node {
+			return s.find(c.Seq), nil // the session stays as it is, and the command is refused unless it has an answer already
+		}
 	}
 	s, p := a.openSession(c.Session)
 	if p != nil {
