@@ -144,7 +144,7 @@
 //     inline.go: when its caller sends it instead. returning.go: how the next batch waits for the
 //     callers of the last. writepause.go: when writes wait for callers that are reading.
 //     timeouts.go: the end of Config.Timeout.
-//   - batch.go: the request that calls share. encode.go, txnmessages.go, results.go: its protobuf.
+//   - batch.go: the request that calls share. encode.go, encodetxn.go, txnmessages.go, results.go: its protobuf.
 //     batchcontext.go: when it ends. batchexchange.go: its short way to a node.
 //   - credentials.go, tokenfile.go: the token that requests show.
 //   - session.go, sessions.go: what identifies a write. resolve.go: what became of one.

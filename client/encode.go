@@ -2,7 +2,6 @@ package client
 
 import (
 	"slices"
-	"unsafe"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -39,7 +38,7 @@ func (a *call) encodeOp(op *trivetpb.Op, guards []guard) {
 	a.wire = appendGuards(appendMessage(a.wire[:0], batchOpOp, op), guards)
 }
 
-// appendOpHead appends what comes before the size bytes of an operation, and makes room for them. field is that of the Op, and kind the field in it.
+// appendOpHead begins a field with an Op, and makes room for the rest of it: size bytes of a PutOp or a GetOp, whose field in the Op is kind.
 func appendOpHead(b []byte, field, kind protowire.Number, size int) []byte {
 	op := protoout.SizeLen(size)
 	return protoout.Len(protoout.Len(slices.Grow(b, protoout.SizeLen(op)), field, op), kind, size)
@@ -52,9 +51,10 @@ func appendGet(b []byte, field protowire.Number, key string) []byte {
 
 // appendPut appends a field with an Op that is a put.
 func appendPut(b []byte, field protowire.Number, key string, value []byte, p *params) []byte {
+	const longestOptions = 39
 	var options []byte
 	if p != &noParams {
-		options = protoout.Bool(protoout.Uint(make([]byte, 0, 48), putLease, p.lease), putPrev, p.prev)
+		options = protoout.Bool(protoout.Uint(make([]byte, 0, longestOptions), putLease, p.lease), putPrev, p.prev)
 		if c := p.condition.proto(); c != nil {
 			inner, start := protoout.Open(options, putPrecondition)
 			options = protoout.Close(protoout.Uint(protoout.Uint(inner, preconditionKind, uint64(c.Kind)), preconditionRevision, c.ModRevision), start)
@@ -91,10 +91,6 @@ func appendMessage(b []byte, field protowire.Number, m interface {
 	}
 	return b[:len(b)+size]
 }
-
-// bytesOf returns a key as bytes without copying it. They are the string's memory: nobody may write to
-// them.
-func bytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
 func (c condition) proto() *trivetpb.Precondition {
 	switch {

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"slices"
+
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/internal/protoout"
@@ -9,12 +11,30 @@ import (
 
 // encodeTxn encodes a transaction that has been checked.
 func (a *call) encodeTxn(t *Txn, guards []guard) {
-	b, start := protoout.Open(a.wire[:0], batchOpOp)
-	a.wire = appendGuards(protoout.Close(t.appendTo(b), start), guards)
+	b, start := protoout.Open(slices.Grow(a.wire[:0], t.roughSize()), batchOpOp)
+	a.wire = appendGuards(protoout.Close(t.appendAsOp(b), start), guards)
 }
 
-// appendTo appends the content of an Op that is the transaction.
-func (t *Txn) appendTo(b []byte) []byte {
+// roughSize returns about how many bytes the transaction is encoded to, mostly a few more. A buffer that grew step by step would copy a large one
+// many times.
+func (t *Txn) roughSize() int {
+	const aroundEach = 32 // tags, lengths and numbers
+	size := aroundEach
+	for i := range t.compares {
+		size += aroundEach + len(t.compares[i].key) + len(t.compares[i].value)
+	}
+	for _, ops := range [...][]Op{t.then, t.elseOps} {
+		for i := range ops {
+			if size += aroundEach + len(ops[i].key) + len(ops[i].value); ops[i].kind == opTxn {
+				size += ops[i].txn.roughSize()
+			}
+		}
+	}
+	return size
+}
+
+// appendAsOp appends the content of an Op that is the transaction.
+func (t *Txn) appendAsOp(b []byte) []byte {
 	b, start := protoout.Open(b, opTxnField)
 	for i := range t.compares {
 		b = t.compares[i].appendTo(b)
@@ -56,7 +76,7 @@ func appendOps(b []byte, field protowire.Number, ops []Op) []byte {
 			b = appendGet(b, field, op.key)
 		case opTxn:
 			inner, start := protoout.Open(b, field)
-			b = protoout.Close(op.txn.appendTo(inner), start)
+			b = protoout.Close(op.txn.appendAsOp(inner), start)
 		default:
 			b = appendMessage(b, field, op.proto())
 		}
@@ -73,6 +93,8 @@ func (op *Op) proto() *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: op.keys.proto(), Prev: op.prev}}}
 	case opAdd:
 		return &trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: []byte(op.key), Delta: op.delta}}}
+	case opRange, opCount:
+		return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: op.rangeProto()}}
 	}
-	return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: op.rangeProto()}}
+	return nil // an empty Op, which servers refuse
 }

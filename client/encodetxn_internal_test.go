@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Whatever the call has encoded before.
+// One call encodes them all, so each follows others in the same buffer.
 func TestTxnsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}
@@ -58,6 +58,13 @@ func TestTxnsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 					MinModRevision: 2, MaxModRevision: 3, MinCreateRevision: 4, MaxCreateRevision: 5,
 				}}}},
 			}},
+		{"deletes and a count",
+			new(Txn).Then(OpDelete("d", WithPrev()), OpDeleteRange(Prefix("p")), OpCount(Prefix("p"))), nil,
+			&trivetpb.TxnOp{Then: []*trivetpb.Op{
+				{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Key: []byte("d"), Prev: true}}},
+				{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: &trivetpb.KeyRange{Start: []byte("p"), End: []byte("q")}}}},
+				{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: &trivetpb.KeyRange{Start: []byte("p"), End: []byte("q")}, CountOnly: true}}},
+			}}},
 		{"nothing", new(Txn), nil, &trivetpb.TxnOp{}},
 		{"a put of many bytes", new(Txn).Then(OpPut("a", []byte(strings.Repeat("v", 1000)))), nil,
 			&trivetpb.TxnOp{Then: []*trivetpb.Op{put("a", strings.Repeat("v", 1000))}}},
@@ -79,4 +86,14 @@ func TestTheUsualTxnIsEncodedWithoutAllocating(t *testing.T) {
 	var a call
 	txn := new(Txn).If(Exists("k")).Then(OpPut("a", make([]byte, 256)), OpPut("b", nil, WithLease(7))).Else(OpGet("k"))
 	require.Zero(t, testing.AllocsPerRun(10, func() { a.encodeTxn(txn, nil) }))
+}
+
+func TestALargeTxnGetsItsBufferAtOnce(t *testing.T) {
+	value := make([]byte, 4096)
+	inner := new(Txn).If(ValueOf("k").Equal(value)).Else(slices.Repeat([]Op{OpPut("a", value)}, 256)...)
+	txn := new(Txn).Then(inner.elseOps...).Else(OpTxn(inner))
+	var a call
+	a.encodeTxn(txn, nil)
+	require.LessOrEqual(t, len(a.wire), txn.roughSize())
+	require.Less(t, cap(a.wire), len(a.wire)+len(a.wire)/32)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"time"
+	"unsafe"
 
 	"trivet/trivetpb"
 )
@@ -107,6 +108,10 @@ func (a *call) decodeGet(data []byte) bool {
 	s.result.Revision, s.result.Result, s.oneofGet.Get = revision, &s.oneofGet, &s.get
 	return true
 }
+
+// bytesOf returns a key as bytes without copying it. They are the string's memory: nobody may write to
+// them.
+func bytesOf(key string) []byte { return unsafe.Slice(unsafe.StringData(key), len(key)) }
 
 // decodePlainPut decodes the result of a put that has no previous item and is no repeat. It returns false for any other, and has not changed
 // result then.

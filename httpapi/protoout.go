@@ -26,7 +26,8 @@ const (
 )
 
 func sizeItem(it *store.Item, keysOnly bool) int {
-	n := protoout.SizeContent(len(it.Key)) + protoout.SizeUint(it.CreateRevision) + protoout.SizeUint(it.ModRevision) + protoout.SizeUint(it.Version) + protoout.SizeUint(it.Lease)
+	n := protoout.SizeContent(len(it.Key)) + protoout.SizeUint(it.CreateRevision) + protoout.SizeUint(it.ModRevision) +
+		protoout.SizeUint(it.Version) + protoout.SizeUint(it.Lease)
 	if !keysOnly {
 		n += protoout.SizeContent(len(it.Value))
 	}

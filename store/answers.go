@@ -48,7 +48,8 @@ type answer struct {
 // into answer.at.
 const longestText = 1 << 10
 
-// textOf returns a result as text; nil if it is not kept as text. It is valid until the next call.
+// textOf returns a result as text; nil if it is not kept as text. It is valid until the next call, which uses its memory again. The limits
+// of a txn bound that memory.
 func (st *state) textOf(r *trivetpb.Result) []byte {
 	text, plain := r.AppendPlain(st.answerText[:0])
 	if st.answerText = text; !plain || len(text) > longestText {

@@ -19,12 +19,12 @@ type changeList struct {
 	first, n int
 }
 
-// With the word that the allocator puts before memory with pointers, a block and its previous
-// versions each just fit into 1 KiB, a size class of the allocator, and its versions into 1,280 bytes. Blocks are this small
+// With the word that the allocator puts before memory with pointers, a changeBlock and its array previous each just fit
+// into 1 KiB, and a blockVersions into 1,280 bytes: size classes of the allocator. Blocks are this small
 // because each write of an entry may have to list the versions of another one.
 const changeBlockLen = 125
 
-// changeBlock has a third of its size while all of its changes have made new keys that nobody has written since, as after an import.
+// changeBlock has less than a third of its size while all of its changes have made new keys that nobody has written since, as after an import.
 type changeBlock struct {
 	chains [changeBlockLen]*keyindex.Chain
 	// versions has the version of each change. While it is nil, each of them is the head of its chain and has none before it. So the
@@ -43,9 +43,11 @@ type blockStart struct {
 
 type blockVersions struct {
 	of [changeBlockLen]*keyindex.Version
-	// keyLens has the lengths of their keys. A chain has that too, but is in no cache by the time that its change is compacted.
+	// keyLens has the lengths of their keys. It saves compaction from reading the chains, which are in no cache by then.
 	keyLens [changeBlockLen]uint16
 }
+
+const _ = uint16(MaxKeyBytes) // fits into keyLens
 
 func (b *blockVersions) set(at uint, c change) {
 	b.of[at], b.keyLens[at] = c.v, uint16(len(c.chain.Key()))

@@ -2,6 +2,7 @@ package store
 
 import (
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 
@@ -10,11 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pushChange writes a chain, or a new one if that is nil.
+var longestKey = strings.Repeat("k", MaxKeyBytes)
+
+// pushChange writes a chain, or a new one if that is nil. Keys are of many lengths.
 func pushChange(list *changeList, c *keyindex.Chain, mod uint64, sub uint32) change {
 	n := keyindex.Numbers{Create: mod, Number: 1}
 	if c == nil {
-		c = keyindex.NewChain("key")
+		c = keyindex.NewChain(longestKey[:MaxKeyBytes>>(list.n%13)])
 	} else {
 		n = keyindex.Numbers{Create: c.Newest().Create(), Number: c.Newest().Number() + 1}
 	}
@@ -98,6 +101,11 @@ func TestChangeListIsASlice(t *testing.T) {
 				slice = slice[1:]
 			}
 			requireEqual(slice, &list)
+			for i, c := range slice {
+				if revision, bytes := list.measure(i); revision != c.v.Mod || bytes != itemBytes(c.chain.Key(), c.v) {
+					t.Fatalf("change %d, whose key has %d bytes, is measured as revision %d and %d bytes", i, len(c.chain.Key()), revision, bytes)
+				}
+			}
 		}
 	}
 }

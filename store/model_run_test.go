@@ -343,7 +343,7 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 		require.Equal(t, slices.Collect(st.tree.Scan), slices.Collect(st.frozenTree.Scan))
 		require.Equal(t, st.tombstones.Keys(), st.frozenTombstones.Keys())
 	}
-	done := 0
+	done, retainedBytes := 0, uint64(0)
 	for i := range st.history.changes.n {
 		c := st.history.changes.at(i)
 		if now := st.table.Find(c.chain.Key()); now != c.chain {
@@ -357,10 +357,13 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 		}
 		if c.v.Mod <= st.compactRevision {
 			done++
+		} else {
+			retainedBytes += itemBytes(c.chain.Key(), c.v)
 		}
 		require.Greater(t, c.v.Mod, limit)
 	}
 	require.Equal(t, st.history.done, done)
+	require.Equal(t, retainedBytes, st.history.bytes)
 	requireRestSound(t, st)
 }
 

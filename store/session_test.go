@@ -88,6 +88,29 @@ func manyPuts(n int) (ops []*trivetpb.Op) {
 }
 
 // TestWhatIsRefusedForNowIsNotRemembered, because it may succeed when it is tried again.
+// Only short answers are kept as text. That changes neither what they count nor what a repeat gets, also in a page that is full of them.
+func TestAnswersAroundTheLongestText(t *testing.T) {
+	s := New()
+	session := opened(t, s, 60_000, false)
+	var first []*trivetpb.Result
+	command := func(i int) *trivetpb.Command {
+		return in(opCommand(txnOp(manyPuts(longestText/8-pageAnswers+i)...)), session, uint64(i+1), 0)
+	}
+	for i := range 2 * pageAnswers {
+		before := s.state.answerBytes
+		first = append(first, proto.CloneOf(fine(t, s, 0, command(i))))
+		require.EqualValues(t, answerOverheadBytes+first[i].SizeVT(), s.state.answerBytes-before)
+	}
+	require.Less(t, first[1].SizeVT(), longestText)
+	require.Greater(t, first[len(first)-1].SizeVT(), longestText)
+	for _, s := range []*Store{s, restored(t, s)} {
+		for i, want := range first {
+			want.Replayed = true
+			require.True(t, proto.Equal(want, at(t, s, 0, command(i))), i)
+		}
+	}
+}
+
 func TestWhatIsRefusedForNowIsNotRemembered(t *testing.T) {
 	s := New()
 	session := opened(t, s, 60_000, false)

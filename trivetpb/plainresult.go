@@ -15,8 +15,8 @@ const (
 	txnSucceeded, txnResults = 1, 2
 )
 
-// AppendPlain appends what MarshalVT makes of a plain result, in a fraction of the time. Most writes have one: a put without Prev, an add, and
-// a txn of only such operations, if they have not failed and are no repeats. For any other result ok is false, and out has the length of b.
+// AppendPlain appends the bytes that MarshalVT returns, in one pass, if the result is plain. That is the result of a put without Prev, of an add, or
+// of a txn with only such operations, unless it is a problem or a repeat. For any other result ok is false, and out has the length of b.
 // x must not be nil.
 func (x *Result) AppendPlain(b []byte) (out []byte, ok bool) {
 	if x.Problem != nil || x.Replayed || len(x.unknownFields) > 0 {

@@ -13,7 +13,7 @@ const (
 // nextField cuts a field from the front. It has a number or content, as its tag says. Content is never nil then, and its capacity is clipped.
 // For what is no field, or not for here, the tag is noTag and there is no rest.
 //
-// The results are no struct, because Go keeps one of that size in memory and not in registers: decoding would take half as long again.
+// The results are not a struct, because Go keeps one of that size in memory and not in registers: decoding would take twice as long.
 func nextField(data []byte) (tag byte, number uint64, content, rest []byte) {
 	if len(data) < 2 || data[0] < 1<<3 || data[0] >= 0x80 {
 		return noTag, 0, nil, nil

@@ -31,9 +31,6 @@ func Bool(b []byte, field protowire.Number, is bool) []byte {
 	return Uint(b, field, protowire.EncodeBool(is))
 }
 
-// SizeBool returns the number of bytes that Bool appends.
-func SizeBool(is bool) int { return SizeUint(protowire.EncodeBool(is)) }
-
 // Len appends the tag and the length of a field of type bytes, string or message. The caller appends its n bytes.
 func Len(b []byte, field protowire.Number, n int) []byte {
 	return binary.AppendUvarint(append(b, byte(field)<<3|byte(protowire.BytesType)), uint64(n))

@@ -21,12 +21,11 @@ func TestNumbersAreEncodedAsByProtowire(t *testing.T) {
 		require.Len(t, want, SizeUint(n))
 	}
 	require.Equal(t, Uint(nil, 3, 1), Bool(nil, 3, true))
-	require.Equal(t, SizeUint(1), SizeBool(true))
 }
 
 func TestZeroValuesAreLeftOut(t *testing.T) {
 	require.Empty(t, Content(Bool(Uint(nil, 1, 0), 2, false), 3, ""))
-	require.Zero(t, SizeUint(0)+SizeBool(false)+SizeContent(0))
+	require.Zero(t, SizeUint(0)+SizeContent(0))
 }
 
 // The sizes lie around those at which the length of the content, or of one of the messages, takes a byte more.

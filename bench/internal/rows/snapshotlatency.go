@@ -19,8 +19,8 @@ const (
 	snapshotCallers = 16
 	// backupTurns is how many turns there are with a backup, and how many without. Each takes 1/turnsPerLoop of a loop's time.
 	backupTurns, turnsPerLoop = 16, 8
-	// ownSnapshotWithin is how long the next snapshot of a member is waited for.
-	ownSnapshotWithin = 10 * time.Minute
+	// ownSnapshotWithin is how long the next snapshot of a member is waited for, and after the last one a time without any.
+	ownSnapshotWithin = 15 * time.Minute
 	// afterSnapshot is how long a snapshot counts after its file is complete: the member then removes what it no longer needs.
 	afterSnapshot = time.Second
 )
@@ -48,7 +48,7 @@ type phased struct {
 // cycle is the latencies of a time without a backup or snapshot, and of the time with one that follows.
 type cycle [phases]histogram.Histogram
 
-// sumOf adds up the cycles, except for one; nil for none.
+// sumOf adds up all cycles but except, which may be nil.
 func sumOf(cycles []*cycle, except *cycle) *cycle {
 	sum := new(cycle)
 	for _, c := range cycles {
@@ -66,7 +66,7 @@ func (c *cycle) ratio() float64 {
 	return c[with].Quantile(0.99).Seconds() / c[without].Quantile(0.99).Seconds()
 }
 
-// standardError estimates that of the ratio of all cycles together, from how it changes if one of them is left out (the jackknife). Puts are
+// standardError estimates the standard error of the cycles' common ratio, from how that ratio changes if one of them is left out (the jackknife). Puts are
 // not independent of each other: one garbage collection slows thousands. ok is false if fewer than three cycles are complete.
 func standardError(cycles []*cycle) (_ float64, ok bool) {
 	cycles = slices.DeleteFunc(slices.Clone(cycles), func(c *cycle) bool { return !c.complete() })
@@ -239,7 +239,9 @@ func (m measurement) ownSnapshot(ctx context.Context) (Result, error) {
 		for last := (time.Time{}); time.Since(newest) < ownSnapshotWithin; {
 			for _, name := range cluster.SnapshotsUnderWay() {
 				if !seen[name] {
-					seen[name], newest = true, time.Now()
+					if seen[name] = true; len(seen) <= wanted {
+						newest = time.Now()
+					}
 					m.Log("%s: snapshot %d of %d", m.system.Name(), len(seen), wanted)
 				}
 				last = time.Now()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -92,6 +93,20 @@ func TestPutsBesideAMembersSnapshotAreComparedWithThoseWithout(t *testing.T) {
 		require.Equal(t, 2, int(time.Since(c.began)/(10*time.Second)), "it ends after two snapshots")
 		require.NotContains(t, result.Details, "standard_error", "two are too few")
 	})
+}
+
+func TestACycleEndsAfterItsTimeWithASnapshot(t *testing.T) {
+	p := &phased{cycles: []*cycle{{}}}
+	put := p.count(func(context.Context, *rand.Rand) error { return nil })
+	for _, in := range []phase{uncounted, without, without, with, with, uncounted, without, with, without} {
+		p.enter(in)
+		require.NoError(t, put(t.Context(), nil))
+	}
+	var puts [][2]uint64
+	for _, c := range p.cycles {
+		puts = append(puts, [2]uint64{c[without].Count, c[with].Count})
+	}
+	require.Equal(t, [][2]uint64{{2, 2}, {1, 1}, {1, 0}}, puts)
 }
 
 func TestTheStandardErrorSaysHowMuchSingleCyclesMatter(t *testing.T) {
