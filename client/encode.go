@@ -56,7 +56,7 @@ func appendPut(b []byte, field protowire.Number, key string, value []byte, p *pa
 	if p != &noParams {
 		options = protoout.Bool(protoout.Uint(make([]byte, 0, longestOptions), putLease, p.lease), putPrev, p.prev)
 		if c := p.condition.proto(); c != nil {
-			inner, start := protoout.Open(options, putPrecondition)
+			inner, start := protoout.Open(options, putPrecondition, 0)
 			options = protoout.Close(protoout.Uint(protoout.Uint(inner, preconditionKind, uint64(c.Kind)), preconditionRevision, c.ModRevision), start)
 		}
 		options = protoout.Uint(options, putTTL, uint64(p.ttl.Milliseconds()))

@@ -11,8 +11,8 @@ import (
 
 // encodeTxn encodes a transaction that has been checked.
 func (a *call) encodeTxn(t *Txn, guards []guard) {
-	b, start := protoout.Open(slices.Grow(a.wire[:0], t.roughSize()), batchOpOp)
-	a.wire = appendGuards(protoout.Close(t.appendAsOp(b), start), guards)
+	size := t.roughSize()
+	a.wire = appendGuards(appendTxn(slices.Grow(a.wire[:0], size), batchOpOp, t, size), guards)
 }
 
 // roughSize returns about how many bytes the transaction is encoded to, mostly a few more. A buffer that grew step by step would copy a large one
@@ -33,13 +33,15 @@ func (t *Txn) roughSize() int {
 	return size
 }
 
-// appendAsOp appends the content of an Op that is the transaction.
-func (t *Txn) appendAsOp(b []byte) []byte {
-	b, start := protoout.Open(b, opTxnField)
+// appendTxn appends a field with an Op that is a transaction, whose roughSize is size.
+func appendTxn(b []byte, field protowire.Number, t *Txn, size int) []byte {
+	b, op := protoout.Open(b, field, size)
+	b, txn := protoout.Open(b, opTxnField, size)
 	for i := range t.compares {
 		b = t.compares[i].appendTo(b)
 	}
-	return protoout.Close(appendOps(appendOps(b, txnThen, t.then), txnElse, t.elseOps), start)
+	b = appendOps(appendOps(b, txnThen, t.then), txnElse, t.elseOps)
+	return protoout.Close(protoout.Close(b, txn), op)
 }
 
 var compareTargets = map[string]trivetpb.Compare_Target{
@@ -54,7 +56,7 @@ var compareRelations = map[string]trivetpb.Compare_Relation{
 
 // appendTo appends the comparison as a field of a TxnOp.
 func (cmp *Compare) appendTo(b []byte) []byte {
-	b, start := protoout.Open(b, txnIf)
+	b, start := protoout.Open(b, txnIf, len(cmp.key)+len(cmp.value))
 	if cmp.prefix {
 		b = appendMessage(b, compareRange, Prefix(cmp.key).proto())
 	} else {
@@ -75,8 +77,7 @@ func appendOps(b []byte, field protowire.Number, ops []Op) []byte {
 		case opGet:
 			b = appendGet(b, field, op.key)
 		case opTxn:
-			inner, start := protoout.Open(b, field)
-			b = protoout.Close(op.txn.appendAsOp(inner), start)
+			b = appendTxn(b, field, op.txn, op.txn.roughSize())
 		default:
 			b = appendMessage(b, field, op.proto())
 		}

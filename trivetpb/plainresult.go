@@ -23,21 +23,21 @@ func (x *Result) AppendPlain(b []byte) (out []byte, ok bool) {
 		return b, false
 	}
 	out = protoout.Uint(b, resultRevision, x.Revision)
-	var start int
+	var start protoout.Opened
 	switch o := x.Result.(type) {
 	case *Result_Put:
 		if put := o.Put; put != nil && put.Prev == nil && len(put.unknownFields) == 0 {
-			out, start = protoout.Open(out, resultPut)
+			out, start = protoout.Open(out, resultPut, 0)
 			out, ok = protoout.Bool(protoout.Uint(out, putVersion, put.Version), putCreated, put.Created), true
 		}
 	case *Result_Add:
 		if add := o.Add; add != nil && len(add.unknownFields) == 0 {
-			out, start = protoout.Open(out, resultAdd)
+			out, start = protoout.Open(out, resultAdd, 0)
 			out, ok = protoout.Uint(out, addValue, protowire.EncodeZigZag(add.Value)), true
 		}
 	case *Result_Txn:
 		if txn := o.Txn; txn != nil && len(txn.unknownFields) == 0 {
-			out, start = protoout.Open(out, resultTxn)
+			out, start = protoout.Open(out, resultTxn, 0)
 			out, ok = txn.appendPlain(out)
 		}
 	}
@@ -53,8 +53,8 @@ func (x *TxnResult) appendPlain(b []byte) (_ []byte, ok bool) {
 		if r == nil {
 			return b, false
 		}
-		var start int
-		b, start = protoout.Open(b, txnResults)
+		var start protoout.Opened
+		b, start = protoout.Open(b, txnResults, 0)
 		if b, ok = r.AppendPlain(b); !ok {
 			return b, false
 		}

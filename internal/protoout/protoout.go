@@ -6,6 +6,7 @@ package protoout
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -55,20 +56,25 @@ func SizeContent(n int) int {
 	return SizeLen(n)
 }
 
-// Open begins a message whose size is not known yet. The caller appends its fields, and then calls Close with start.
-func Open(b []byte, field protowire.Number) (_ []byte, start int) {
-	b = Len(b, field, 0)
-	return b, len(b)
+// Opened is where a message begins whose length is not written yet.
+type Opened struct{ length, content int }
+
+// Open begins a message whose size is not known yet. The caller appends its fields, and then calls Close. The nearer guess is to
+// the size, the less likely Close has to move the message; 0 is right for up to 127 bytes.
+func Open(b []byte, field protowire.Number, guess int) ([]byte, Opened) {
+	length := len(b) + 1
+	b = Len(b, field, guess)
+	return b, Opened{length, len(b)}
 }
 
-// Close ends the message that began at start. One of 128 bytes or more is moved to make room for its length, so inner messages must be
-// closed first.
-func Close(b []byte, start int) []byte {
-	size := len(b) - start
-	if more := protowire.SizeVarint(uint64(size)) - 1; more > 0 {
-		b = append(b, make([]byte, more)...)
-		copy(b[start+more:], b[start:])
+// Close ends a message and writes its length, in as few bytes as the generated code does. That may move the message, so those in it
+// must be closed first.
+func Close(b []byte, m Opened) []byte {
+	size := len(b) - m.content
+	if content := m.length + protowire.SizeVarint(uint64(size)); content != m.content {
+		b = slices.Grow(b, max(0, content-m.content))[:content+size]
+		copy(b[content:], b[m.content:m.content+size])
 	}
-	binary.PutUvarint(b[start-1:], uint64(size))
+	binary.PutUvarint(b[m.length:], uint64(size))
 	return b
 }

@@ -28,17 +28,17 @@ func TestZeroValuesAreLeftOut(t *testing.T) {
 	require.Zero(t, SizeUint(0)+SizeContent(0))
 }
 
-// The sizes lie around those at which the length of the content, or of one of the messages, takes a byte more.
+// The sizes lie around those at which the length of the content, or of one of the messages, takes a byte more. The guesses are too low, too high and right.
 func TestNestedMessagesGetTheirLengths(t *testing.T) {
 	random := make([]byte, 1<<21+1)
 	rand.NewChaCha8([32]byte{}).Read(random)
 	for _, edge := range []int{1 << 7, 1 << 14, 1 << 21} {
 		for size := edge - 12; size <= edge+1; size++ {
 			content := random[:size]
-			b, outer := Open([]byte("before"), 1)
-			b, inner := Open(b, 2)
+			b, outer := Open([]byte("before"), 1, edge)
+			b, inner := Open(b, 2, 0)
 			b = Close(Content(b, 3, content), inner)
-			b, empty := Open(b, 4)
+			b, empty := Open(b, 4, edge)
 			b = Close(Close(b, empty), outer)
 			field := delimited(nil, 3, content)
 			require.Equal(t, len(field), SizeContent(size))
