@@ -142,6 +142,7 @@ func TestSimSnapshotThatTheLogHas(t *testing.T) {
 		require.NoError(s.t, err)
 		require.True(s.t, answer.Success)
 		s.converge()
+		s.requireOneConfiguration()
 		require.True(s.t, raftconf.HasServer(follower.configuration(), "n4"))
 	})
 }

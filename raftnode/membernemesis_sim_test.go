@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -49,9 +50,7 @@ func TestSimMembershipNemesis(t *testing.T) {
 				wg.Wait()
 				s.settleAll()
 				s.converge()
-				for _, n := range s.up() {
-					require.Equal(t, s.leader().configuration(), n.configuration(), "what raft goes by at %s", n.ID())
-				}
+				s.requireOneConfiguration()
 				s.checkHistory(200)
 				s.checkCounter()
 				require.Greater(t, done, 3, "changes of membership")
@@ -176,6 +175,20 @@ func (s *sim) settleAll() {
 		time.Sleep(5 * time.Millisecond) // virtual
 	}
 	s.t.Error("the configuration is not that of those who run")
+}
+
+// requireOneConfiguration fails unless raft comes to use the leader's configuration at every member. One that has just joined
+// may ask for its vote at any moment, so a change can be on its way. A configuration that was forgotten stays forgotten.
+func (s *sim) requireOneConfiguration() {
+	s.t.Helper()
+	for _, n := range s.up() {
+		want, got := s.leader().configuration(), n.configuration()
+		for i := 0; !slices.Equal(want.Servers, got.Servers) && i < 1000; i++ {
+			time.Sleep(time.Millisecond) // virtual
+			want, got = s.leader().configuration(), n.configuration()
+		}
+		require.Equal(s.t, want, got, "what raft goes by at %s", n.ID())
+	}
 }
 
 // join lets the member of a machine with an empty disk in, through another one,
