@@ -35,7 +35,7 @@ func (a *call) encodePut(key string, value []byte, p *params) {
 }
 
 func (a *call) encodeOp(op *trivetpb.Op, guards []guard) {
-	a.wire = appendGuards(appendMessage(a.wire[:0], batchOpOp, op), guards)
+	a.wire = appendGuards(protoout.Message(a.wire[:0], batchOpOp, op), guards)
 }
 
 // appendOpHead begins a field with an Op, and makes room for the rest of it: size bytes of a PutOp or a GetOp, whose field in the Op is kind.
@@ -74,22 +74,9 @@ func appendGuards(b []byte, guards []guard) []byte {
 		} else {
 			sent.Lock = []byte(g.lock)
 		}
-		b = appendMessage(b, batchOpGuards, sent)
+		b = protoout.Message(b, batchOpGuards, sent)
 	}
 	return b
-}
-
-// appendMessage appends a field with a message, which the generated code encodes.
-func appendMessage(b []byte, field protowire.Number, m interface {
-	SizeVT() int
-	MarshalToSizedBufferVT([]byte) (int, error)
-}) []byte {
-	size := m.SizeVT()
-	b = protoout.Len(slices.Grow(b, protoout.SizeLen(size)), field, size)
-	if _, err := m.MarshalToSizedBufferVT(b[len(b) : len(b)+size]); err != nil {
-		panic(err) // cannot happen with a complete message
-	}
-	return b[:len(b)+size]
 }
 
 func (c condition) proto() *trivetpb.Precondition {

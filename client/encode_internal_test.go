@@ -1,11 +1,13 @@
 package client
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"trivet/trivetpb"
 )
@@ -55,5 +57,27 @@ func TestOptionsOfAPutAreEncodedAsByTheGeneratedCode(t *testing.T) {
 		var a call
 		a.encodePut("k", []byte("v"), &c.params)
 		require.Equal(t, want, a.wire)
+	}
+}
+
+// These messages are encoded by hand. A field that is added to one must be encoded too, unless this client has no use for it.
+func TestTheEncoderKnowsAllFields(t *testing.T) {
+	for _, known := range []struct {
+		message       proto.Message
+		sent, notSent []string
+	}{
+		{new(trivetpb.BatchOp), []string{"op", "seq", "guards"}, nil},
+		{new(trivetpb.GetOp), []string{"key"}, nil},
+		{new(trivetpb.PutOp), []string{"key", "value", "lease", "prev", "precondition", "ttl_ms"}, []string{"keep_value", "keep_lease"}},
+		{new(trivetpb.Precondition), []string{"kind", "mod_revision"}, nil},
+		{new(trivetpb.TxnOp), []string{"if", "then", "else"}, nil},
+		{new(trivetpb.Compare), []string{"key", "range", "target", "relation", "number", "value"}, []string{"or_missing"}},
+	} {
+		message := known.message.ProtoReflect().Descriptor()
+		var fields []string
+		for i := range message.Fields().Len() {
+			fields = append(fields, string(message.Fields().Get(i).Name()))
+		}
+		require.ElementsMatch(t, slices.Concat(known.sent, known.notSent), fields, message.Name())
 	}
 }

@@ -58,7 +58,7 @@ var compareRelations = map[string]trivetpb.Compare_Relation{
 func (cmp *Compare) appendTo(b []byte) []byte {
 	b, start := protoout.Open(b, txnIf, len(cmp.key)+len(cmp.value))
 	if cmp.prefix {
-		b = appendMessage(b, compareRange, Prefix(cmp.key).proto())
+		b = protoout.Message(b, compareRange, Prefix(cmp.key).proto())
 	} else {
 		b = protoout.Content(b, compareKey, cmp.key)
 	}
@@ -79,7 +79,7 @@ func appendOps(b []byte, field protowire.Number, ops []Op) []byte {
 		case opTxn:
 			b = appendTxn(b, field, op.txn, op.txn.roughSize())
 		default:
-			b = appendMessage(b, field, op.proto())
+			b = protoout.Message(b, field, op.proto())
 		}
 	}
 	return b

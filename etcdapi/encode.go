@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"trivet/internal/protoout"
 	"trivet/store"
 )
 
@@ -52,30 +53,19 @@ const (
 	itemLease   protowire.Number = 6
 )
 
-func appendNumber(b []byte, field protowire.Number, n uint64) []byte {
-	if n == 0 {
-		return b
-	}
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), n)
-}
-
-func appendBytes(b []byte, field protowire.Number, content []byte) []byte {
-	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), content)
-}
-
 // watchHeadBytes is more than watchHead appends.
 const watchHeadBytes = 64
 
 // watchHead appends what comes before the events of an answer.
 func (s *Server) watchHead(b []byte, id int64, revision uint64, fragment bool) []byte {
 	var room [48]byte
-	h := appendNumber(room[:0], headerCluster, s.cluster)
-	h = appendNumber(appendNumber(appendNumber(h, headerMember, s.member), headerRevision, revision), headerTerm, s.node.Term())
-	b = appendNumber(appendBytes(b, watchHeader, h), watchID, uint64(id))
-	if fragment {
-		b = appendNumber(b, watchFragment, 1)
-	}
-	return b
+	h := protoout.Uint(room[:0], headerCluster, s.cluster)
+	h = protoout.Uint(h, headerMember, s.member)
+	h = protoout.Uint(h, headerRevision, revision)
+	h = protoout.Uint(h, headerTerm, s.node.Term())
+	b = append(protoout.Len(b, watchHeader, len(h)), h...)
+	b = protoout.Uint(b, watchID, uint64(id))
+	return protoout.Bool(b, watchFragment, fragment)
 }
 
 // encodings are the two ways in which frames are encoded: without and with the items before the changes.
@@ -130,20 +120,15 @@ func appendEvent(b []byte, e *store.Event, prev bool) []byte {
 	if prev {
 		before, hasPrev = e.Prev()
 	}
-	total := protowire.SizeBytes(size) + protowire.SizeTag(eventItem)
-	if deleted != 0 {
-		total += 2
-	}
-	prevSize := 0
+	total, prevSize := protoout.SizeUint(deleted)+protoout.SizeLen(size), 0
 	if hasPrev {
 		prevSize = sizeItem(&before)
-		total += protowire.SizeBytes(prevSize) + protowire.SizeTag(eventPrev)
+		total += protoout.SizeLen(prevSize)
 	}
-	b = protowire.AppendVarint(protowire.AppendTag(b, watchEvents, protowire.BytesType), uint64(total))
-	b = appendNumber(b, eventType, deleted)
-	b = appendItem(protowire.AppendVarint(protowire.AppendTag(b, eventItem, protowire.BytesType), uint64(size)), &item)
+	b = protoout.Uint(protoout.Len(b, watchEvents, total), eventType, deleted)
+	b = appendItem(protoout.Len(b, eventItem, size), &item)
 	if hasPrev {
-		b = appendItem(protowire.AppendVarint(protowire.AppendTag(b, eventPrev, protowire.BytesType), uint64(prevSize)), &before)
+		b = appendItem(protoout.Len(b, eventPrev, prevSize), &before)
 	}
 	return b
 }
@@ -151,28 +136,23 @@ func appendEvent(b []byte, e *store.Event, prev bool) []byte {
 // appendPut appends the event that gave an item its value.
 func appendPut(b []byte, i *store.Item) []byte {
 	size := sizeItem(i)
-	b = protowire.AppendVarint(protowire.AppendTag(b, watchEvents, protowire.BytesType), uint64(protowire.SizeTag(eventItem)+protowire.SizeBytes(size)))
-	return appendItem(protowire.AppendVarint(protowire.AppendTag(b, eventItem, protowire.BytesType), uint64(size)), i)
+	b = protoout.Len(b, watchEvents, protoout.SizeLen(size))
+	return appendItem(protoout.Len(b, eventItem, size), i)
 }
 
 func sizeItem(i *store.Item) int {
-	size := protowire.SizeTag(itemKey) + protowire.SizeBytes(len(i.Key))
+	size := protoout.SizeContent(len(i.Key)) + protoout.SizeContent(len(i.Value))
 	for _, n := range [...]uint64{i.CreateRevision, i.ModRevision, i.Version, i.Lease} {
-		if n != 0 {
-			size += 1 + protowire.SizeVarint(n)
-		}
-	}
-	if len(i.Value) > 0 {
-		size += protowire.SizeTag(itemValue) + protowire.SizeBytes(len(i.Value))
+		size += protoout.SizeUint(n)
 	}
 	return size
 }
 
 func appendItem(b []byte, i *store.Item) []byte {
-	b = protowire.AppendString(protowire.AppendTag(b, itemKey, protowire.BytesType), i.Key)
-	b = appendNumber(appendNumber(appendNumber(b, itemCreate, i.CreateRevision), itemMod, i.ModRevision), itemVersion, i.Version)
-	if len(i.Value) > 0 {
-		b = appendBytes(b, itemValue, i.Value)
-	}
-	return appendNumber(b, itemLease, i.Lease)
+	b = protoout.Content(b, itemKey, i.Key)
+	b = protoout.Uint(b, itemCreate, i.CreateRevision)
+	b = protoout.Uint(b, itemMod, i.ModRevision)
+	b = protoout.Uint(b, itemVersion, i.Version)
+	b = protoout.Content(b, itemValue, i.Value)
+	return protoout.Uint(b, itemLease, i.Lease)
 }

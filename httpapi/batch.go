@@ -394,11 +394,5 @@ func appendProtoResult(to []byte, r *trivetpb.Result) []byte {
 	if plain, ok := r.AppendPlain(plain); ok {
 		return protoout.Close(plain, start)
 	}
-	size := r.SizeVT()
-	to = protoout.Len(to, resultsField, size)
-	to = slices.Grow(to, size)[:len(to)+size]
-	if _, err := r.MarshalToSizedBufferVT(to[len(to)-size:]); err != nil {
-		panic(err) // cannot fail for a complete message
-	}
-	return to
+	return protoout.Message(to, resultsField, r)
 }

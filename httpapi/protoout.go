@@ -48,7 +48,7 @@ func appendItemField(b []byte, field protowire.Number, it *store.Item, keysOnly 
 }
 
 // lengthRoom is the size of a length that is written before it is known. It is a varint padded with
-// zeros, which every decoder accepts.
+// zeros, which every decoder accepts. Unlike protoout.Close, filling it in never moves what follows, which may be megabytes.
 const lengthRoom = 5
 
 // appendRoom leaves room for a length. setLength later fills it in with the number of bytes that

@@ -56,7 +56,7 @@ var may = map[string][]string{
 	"trivet/internal/lazydeadline":        {},
 	"trivet/internal/h2":                  {"trivet/internal/bufpool"},
 	"trivet/etcdapi/internal/rpc":         {"trivet/internal/h2", "trivet/internal/bufpool", "trivet/internal/lazydeadline"},
-	"trivet/etcdapi":                      {"trivet/etcdapi/internal/rpc", "trivet/internal/tlsconn", "trivet/internal/gate", "trivet/raftnode", "trivet/internal/access", "trivet/store", "trivet/trivetpb"},
+	"trivet/etcdapi":                      {"trivet/etcdapi/internal/rpc", "trivet/internal/protoout", "trivet/internal/tlsconn", "trivet/internal/gate", "trivet/raftnode", "trivet/internal/access", "trivet/store", "trivet/trivetpb"},
 	"trivet/ui":                           {},
 	"trivet/httpapi":                      {"trivet/ui", "trivet/internal/protoout", "trivet/internal/h2", "trivet/internal/logstream", "trivet/internal/lazydeadline", "trivet/internal/gate", "trivet/internal/tlsconn", "trivet/raftnode", "trivet/httpapi/internal/strictjson", "trivet/internal/access", "trivet/store", "trivet/trivetpb", "trivet/internal/mutant", "trivet/internal/bufpool"},
 	"trivet/client":                       {"trivet/internal/tlsconn", "trivet/internal/protoout", "trivet/trivetpb", "trivet/internal/mutant", "trivet/client/internal/h1"},

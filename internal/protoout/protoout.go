@@ -56,6 +56,22 @@ func SizeContent(n int) int {
 	return SizeLen(n)
 }
 
+// Generated is a message with the encoding methods that vtprotobuf generates.
+type Generated interface {
+	SizeVT() int
+	MarshalToSizedBufferVT([]byte) (int, error)
+}
+
+// Message appends a message that its generated code encodes.
+func Message(b []byte, field protowire.Number, m Generated) []byte {
+	size := m.SizeVT()
+	b = Len(slices.Grow(b, SizeLen(size)), field, size)
+	if _, err := m.MarshalToSizedBufferVT(b[len(b) : len(b)+size]); err != nil {
+		panic(err) // cannot happen with a complete message
+	}
+	return b[:len(b)+size]
+}
+
 // Opened is where a message begins whose length is not written yet.
 type Opened struct{ length, content int }
 
