@@ -365,7 +365,7 @@ func TestWaitersAreServedInOrderThoughNodesFail(t *testing.T) {
 			cluster.Restart(i)
 			time.Sleep(time.Minute)
 		}
-		time.Sleep(10 * time.Minute)
+		time.Sleep(5 * time.Minute) // so each has waited for longer than the cluster remembers a key
 		require.Empty(t, order)
 		require.NoError(t, holder.Unlock(ctx))
 		wg.Wait()

@@ -227,6 +227,7 @@ func TestATokenOfAnotherNameGetsASessionOfItsOwn(t *testing.T) {
 
 // Watches and caches end when their token is revoked, and say why.
 func TestARevokedTokenEndsWatchesAndCaches(t *testing.T) {
+	t.Parallel() // it mostly waits
 	r := newClosedRealm(t, 3)
 	token := r.token("app")
 	cfg := r.config()

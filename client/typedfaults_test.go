@@ -165,7 +165,7 @@ func TestViewsWithoutAClusterOrWithoutTime(t *testing.T) {
 			require.ErrorIs(t, err, context.DeadlineExceeded, tt.name)
 			requireError(t, err, client.NotApplied, client.ErrUnavailable)
 			require.ErrorContains(t, err, "users/", tt.name)
-			time.Sleep(2 * time.Minute) // virtual; the session has a ttl of one
+			time.Sleep(75 * time.Second) // virtual; the session has a ttl of a minute
 			g.open()
 			require.NoError(t, tt.call(t.Context(), v, 1), tt.name)
 

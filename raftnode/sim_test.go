@@ -465,7 +465,7 @@ func simSeeds(t *testing.T, count int) (first, seeds int) {
 // The members' state survives whatever the seed's nemesis does, and clients see
 // one linearizable history.
 func TestSimNemesis(t *testing.T) {
-	first, seeds := simSeeds(t, 8)
+	first, seeds := simSeeds(t, 5) // each size of snapshots, and both sizes of clusters
 	for seed := first; seed < first+seeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { testNemesis(t, seed, "") })
 	}
