@@ -8,7 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"trivet/store"
 )
@@ -24,6 +26,51 @@ func TestPutsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 			want, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Kv: kvOf(item)}}})
 			require.NoError(t, err)
 			require.Equal(t, want, appendPut(nil, &item), size)
+		}
+	}
+}
+
+// Each answer is what the generated code makes of it again: with puts and deletes, whole and in fragments, for a watch with id 0 and one with the items before.
+func TestAnswersOfWatchesAreEncodedAsByTheGeneratedCode(t *testing.T) {
+	t.Parallel()
+	s, ctx := serve(t, Config{MaxRequestBytes: 1000}), soon(t)
+	c := s.client(nil)
+	sizes := []int{0, 1, 100, 110, 120, 130, 600, 601}
+	for _, size := range sizes {
+		value := strings.Repeat("v", size)
+		_, err := c.Put(ctx, "ka", value)
+		require.NoError(t, err)
+		_, err = c.Put(ctx, "kb", value)
+		require.NoError(t, err)
+	}
+	_, err := c.Delete(ctx, "k", clientv3.WithPrefix())
+	require.NoError(t, err)
+
+	stream, err := pb.NewWatchClient(c.ActiveConnection()).Watch(ctx)
+	require.NoError(t, err)
+	for id, prev := range []bool{false, true} {
+		require.NoError(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
+			Key: []byte("k"), RangeEnd: []byte("l"), StartRevision: 1, PrevKv: prev, Fragment: true,
+		}}}))
+		var events []*mvccpb.Event
+		fragments := false
+		for len(events) < 2*len(sizes)+2 {
+			var raw emptypb.Empty // keeps all fields as they came
+			require.NoError(t, stream.RecvMsg(&raw))
+			sent, answer := []byte(raw.ProtoReflect().GetUnknown()), &pb.WatchResponse{}
+			require.NoError(t, proto.Unmarshal(sent, answer))
+			again, err := proto.Marshal(answer)
+			require.NoError(t, err)
+			require.Equal(t, again, sent)
+			require.EqualValues(t, id, answer.WatchId)
+			events, fragments = append(events, answer.Events...), fragments || answer.Fragment
+		}
+		last := events[len(events)-1]
+		require.Equal(t, mvccpb.DELETE, last.Type)
+		require.Equal(t, prev, last.PrevKv != nil)
+		if prev {
+			require.Len(t, last.PrevKv.Value, 601)
+			require.True(t, fragments, "the two deletes do not fit into one answer")
 		}
 	}
 }

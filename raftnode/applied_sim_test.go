@@ -142,8 +142,8 @@ func TestSimSnapshotThatTheLogHas(t *testing.T) {
 		require.NoError(s.t, err)
 		require.True(s.t, answer.Success)
 		s.converge()
+		require.True(s.t, raftconf.HasServer(leader.configuration(), "n4"))
 		s.requireOneConfiguration()
-		require.True(s.t, raftconf.HasServer(follower.configuration(), "n4"))
 	})
 }
 

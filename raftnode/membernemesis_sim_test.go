@@ -178,7 +178,7 @@ func (s *sim) settleAll() {
 }
 
 // requireOneConfiguration fails unless raft comes to use the leader's configuration at every member. One that has just joined
-// may ask for its vote at any moment, so a change can be on its way. A configuration that was forgotten stays forgotten.
+// may ask for its vote at any moment, so a change can be on its way. Waiting alone does not bring back a configuration that was forgotten.
 func (s *sim) requireOneConfiguration() {
 	s.t.Helper()
 	for _, n := range s.up() {
