@@ -63,7 +63,8 @@ func TestIndexBehavesLikeAMap(t *testing.T) {
 			require.Equal(t, want, got, "%s to %s", start, end)
 		}
 		if it := x.get(start); it == nil {
-			require.NotContains(t, model, start)
+			_, has := model[start] // require.NotContains would compare it with every key
+			require.False(t, has, start)
 		} else {
 			require.Equal(t, model[start], it.ModRevision)
 		}

@@ -28,6 +28,26 @@ func TestZeroValuesAreLeftOut(t *testing.T) {
 	require.Zero(t, SizeUint(0)+SizeContent(0))
 }
 
+// encoded is a Generated. Like generated code, it fills the buffer from the end.
+type encoded []byte
+
+func (e encoded) SizeVT() int { return len(e) }
+
+func (e encoded) MarshalToSizedBufferVT(b []byte) (int, error) {
+	return copy(b[len(b)-len(e):], e), nil
+}
+
+// The buffer has room for nothing, for the tag and the length, and for more than all.
+func TestAGeneratedMessageFollowsItsLength(t *testing.T) {
+	for _, size := range []int{0, 1, 200} {
+		content := bytes.Repeat([]byte("v"), size)
+		for _, room := range []int{0, 2, 1000} {
+			before := append(make([]byte, 0, 1+room), 'b')
+			require.Equal(t, delimited([]byte("b"), 5, content), Message(before, 5, encoded(content)))
+		}
+	}
+}
+
 // The sizes lie around those at which the length of the content, or of one of the messages, takes a byte more. The guesses are too low, too high and right.
 func TestNestedMessagesGetTheirLengths(t *testing.T) {
 	random := make([]byte, 1<<21+1)
