@@ -58,6 +58,7 @@ func (m *memory) dial(ctx context.Context, address string) (net.Conn, error) {
 
 type memoryAddr string
 
+// Network has the name by which a member knows that it is in a test (raftnode.Config.PeerListener).
 func (memoryAddr) Network() string  { return "memory" }
 func (a memoryAddr) String() string { return string(a) }
 

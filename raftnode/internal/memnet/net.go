@@ -111,7 +111,7 @@ func (l *Listener) Addr() net.Addr { return Address(l.address) }
 
 type Address string
 
-func (a Address) Network() string { return "sim" }
+func (a Address) Network() string { return "memory" }
 func (a Address) String() string  { return string(a) }
 
 func refusedBy(address string) error {
