@@ -40,6 +40,13 @@ func (e *exitError) Error() string {
 
 func (e *exitError) Unwrap() error { return e.err }
 
+// innerError is an error of the client for the middle of a line, where it goes without the program's name.
+type innerError struct{ error }
+
+func (e innerError) Error() string { return oneLine(e.error) }
+
+func (e innerError) Unwrap() error { return e.error }
+
 // failf returns an error with an exit status.
 func failf(status int, format string, args ...any) error {
 	return &exitError{status, fmt.Errorf(format, args...)}
@@ -97,7 +104,7 @@ func clientStatus(err *client.Error) int {
 func explain(cmd *cobra.Command, err error) (status int, line string) {
 	var e *exitError
 	if !errors.As(err, &e) {
-		return exitUsage, oneLine(err) + " (see " + cmd.CommandPath() + " --help)"
+		return exitUsage, joinSuggestions(oneLine(err)) + " (see " + cmd.CommandPath() + " --help)"
 	}
 	if e.err == nil {
 		return e.status, ""
@@ -124,6 +131,15 @@ func explain(cmd *cobra.Command, err error) (status int, line string) {
 		line += "; --max-value of the nodes sets that"
 	}
 	return e.status, line
+}
+
+// joinSuggestions makes a question of the commands that cobra lists after an unknown one.
+func joinSuggestions(line string) string {
+	what, names, ok := strings.Cut(line, "; Did you mean this?; ")
+	if !ok {
+		return line
+	}
+	return what + "; did you mean " + strings.ReplaceAll(names, "; ", " or ") + "?"
 }
 
 // unanswered reports whether a call failed because no node has answered.

@@ -44,8 +44,10 @@ func newLoad() *cobra.Command {
 		Short: "Write the keys of a file, or move them from etcd or back",
 		Long: `Write the keys of a FILE, or of standard input for -. It has what trivet list
 --json prints, or two columns of CSV, key and value, as a spreadsheet saves
-them. A file that cannot be read to its end changes nothing. Keys of the same
-name are replaced, or kept with --if-absent.
+them; a first line with the words key and value is a heading. A file that cannot
+be read to its end, or has a key or value that is too long, changes nothing. (A
+pipe is loaded up to there.) Keys of the same name are replaced, also by a later
+line, or kept with --if-absent.
 
 With --from-etcd, copy all keys from a running etcd into the cluster, and follow
 its changes, so that the programs that use it stop for a moment only:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/store"
 )
 
 // fileLoad loads the keys of a file.
@@ -30,7 +32,16 @@ type fileLoad struct {
 	// held is the room for values that wait to be written.
 	held *semaphore.Weighted
 
-	loaded, kept, withLease, ofPool atomic.Int64
+	// What became of the keys. unknown counts writes that failed and may have been applied.
+	loaded, kept, withLease, ofPool, unknown atomic.Int64
+	// padded counts the pairs that are Padded, of which the first is in line firstPadded.
+	padded, firstPadded int
+}
+
+// checkedFile is what is known of a file before it is loaded. It is zero if the file can be read only once.
+type checkedFile struct {
+	keys    int64       // that are to be loaded
+	longest kvfile.Pair // the one of them with the longest value
 }
 
 // loadWriters is how many writes are under way: enough to fill the cluster's batches.
@@ -53,7 +64,7 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 	l := &fileLoad{held: semaphore.NewWeighted(maxWaitingBytes), name: name, prefix: f.prefix, ifAbsent: f.ifAbsent, leased: f.leased, progress: newProgress(cmd.ErrOrStderr(), "")}
 	defer l.progress.end()
 	// A file that cannot be read to its end should change nothing.
-	keys, err := l.check(in)
+	file, err := l.check(in)
 	if err != nil {
 		return err
 	}
@@ -63,36 +74,80 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 	}
 	defer end()
 	l.c = c
-	if err := l.run(ctx, in, keys); err != nil {
+	if file.keys > 0 {
+		if err := l.checkLength(ctx, file.longest); err != nil {
+			return err
+		}
+	}
+	if err := l.run(ctx, in, file.keys); err != nil {
 		return err
 	}
 	l.progress.end()
 	return afterWrite(l.report(cmd.OutOrStdout()))
 }
 
-// check reads an ordinary file once, and returns how many keys are in it; 0 if it can be read only once.
-func (l *fileLoad) check(in io.Reader) (keys int64, err error) {
+// check reads an ordinary file once.
+func (l *fileLoad) check(in io.Reader) (checked checkedFile, err error) {
 	file, ok := in.(*os.File)
 	if !ok {
-		return 0, nil
+		return checked, nil
 	}
 	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return 0, nil
+		return checked, nil
 	}
 	begin, err := file.Seek(0, io.SeekCurrent)
 	if err != nil {
-		return 0, err
+		return checked, err
 	}
-	if err := kvfile.Read(file, func(kvfile.Pair) error { keys++; return nil }); err != nil {
-		return 0, failf(exitUsage, "%s: %w; nothing was loaded", l.name, err)
+	err = kvfile.Read(file, func(p kvfile.Pair) error {
+		if !l.hasPrefix(p) || l.endsWithLease(p) {
+			return nil
+		}
+		if len(p.Key) > store.MaxKeyBytes {
+			return fmt.Errorf("line %d: the key has %d bytes, and may have %d", p.Line, len(p.Key), store.MaxKeyBytes)
+		}
+		if checked.keys++; len(p.Value) >= len(checked.longest.Value) {
+			checked.longest = p
+		}
+		return nil
+	})
+	if err != nil {
+		return checked, failf(exitUsage, "%s: %w; nothing was loaded", l.name, err)
 	}
 	_, err = file.Seek(begin, io.SeekStart)
-	return keys, err
+	return checked, err
 }
 
-// run writes the keys, many at a time. Those of the same name are written in their order.
-func (l *fileLoad) run(ctx context.Context, in io.Reader, keys int64) error {
-	ctx, cancel := context.WithCancelCause(ctx)
+func (l *fileLoad) hasPrefix(p kvfile.Pair) bool { return strings.HasPrefix(string(p.Key), l.prefix) }
+
+func (l *fileLoad) endsWithLease(p kvfile.Pair) bool { return p.Lease != 0 && !l.leased }
+
+// neverRevision is the highest that the API takes.
+const neverRevision = 1<<53 - 1
+
+// checkLength finds out whether the cluster takes a value of this length, which is a setting of its nodes. It puts it under a condition that
+// no key meets.
+func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
+	_, err := l.c.Put(ctx, string(p.Key), p.Value, client.IfRevision(neverRevision))
+	if err == nil || errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrPoolConflict) {
+		return nil
+	}
+	err = fmt.Errorf("%w; nothing was loaded", l.inLine(p, err))
+	if errors.Is(err, client.ErrUnknown) { // it changes nothing, whatever has become of it
+		return &exitError{exitUnserved, err}
+	}
+	return err
+}
+
+// inLine returns the error of a write with its place in the file.
+func (l *fileLoad) inLine(p kvfile.Pair, err error) error {
+	return fmt.Errorf("%s: line %d: %w", l.name, p.Line, innerError{err})
+}
+
+// run writes the keys, many at a time. Those of the same name are written in their order. If a write fails, those under way
+// still end, so that they are counted.
+func (l *fileLoad) run(writing context.Context, in io.Reader, keys int64) error {
+	ctx, cancel := context.WithCancelCause(writing)
 	defer cancel(nil)
 	var writers sync.WaitGroup
 	var queues [loadWriters]chan kvfile.Pair
@@ -103,22 +158,25 @@ func (l *fileLoad) run(ctx context.Context, in io.Reader, keys int64) error {
 				if ctx.Err() != nil {
 					continue
 				}
-				err := l.put(ctx, p)
+				err := l.put(writing, p)
 				l.held.Release(weight(p))
 				if err != nil {
-					cancel(fmt.Errorf("%s: line %d: %w", l.name, p.Line, err))
+					cancel(l.inLine(p, err))
 				}
 			}
 		})
 	}
 	seed := maphash.MakeSeed()
 	err := kvfile.Read(in, func(p kvfile.Pair) error {
-		if !strings.HasPrefix(string(p.Key), l.prefix) {
+		if !l.hasPrefix(p) {
 			return nil
 		}
-		if p.Lease != 0 && !l.leased {
+		if l.endsWithLease(p) {
 			l.withLease.Add(1)
 			return nil
+		}
+		if p.Padded {
+			l.padded, l.firstPadded = l.padded+1, cmp.Or(l.firstPadded, p.Line)
 		}
 		if done := l.loaded.Load(); keys > 0 {
 			l.progress.show("loaded %d of %d keys", done, keys)
@@ -149,9 +207,23 @@ func (l *fileLoad) run(ctx context.Context, in io.Reader, keys int64) error {
 	}
 	if err != nil {
 		l.progress.end()
-		return withStatus(exitUnserved, fmt.Errorf("%w; %d keys were loaded, and the same command loads the rest", err, l.loaded.Load()))
+		return l.stopped(err)
 	}
 	return nil
+}
+
+// stopped adds to an error how far the load has come, and what to do.
+func (l *fileLoad) stopped(err error) error {
+	done := fmt.Sprintf("%d keys were loaded", l.loaded.Load())
+	if unknown := l.unknown.Load(); unknown > 0 {
+		done += fmt.Sprintf(", and %d more may have been", unknown)
+	}
+	next := "the same command loads the rest"
+	var failed *exitError
+	if errors.As(withStatus(exitUnserved, err), &failed); failed.status == exitUsage {
+		next = "once the line is corrected, " + next
+	}
+	return failf(failed.status, "%w; %s; %s", err, done, next)
 }
 
 func weight(p kvfile.Pair) int64 { return int64(min(len(p.Key)+len(p.Value), maxWaitingBytes)) }
@@ -167,6 +239,9 @@ func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {
 		l.kept.Add(1)
 	case errors.Is(err, client.ErrPoolConflict):
 		l.ofPool.Add(1)
+	case errors.Is(err, client.ErrUnknown):
+		l.unknown.Add(1)
+		return err
 	case err != nil:
 		return err
 	default:
@@ -188,6 +263,9 @@ func (l *fileLoad) report(out io.Writer) error {
 		if left.keys > 0 {
 			text += fmt.Sprintf("left out %d that %s\n", left.keys, left.why)
 		}
+	}
+	if l.padded > 0 {
+		text += fmt.Sprintf("kept spaces before or after the key or value of %d, first in line %d\n", l.padded, l.firstPadded)
 	}
 	_, err := io.WriteString(out, text)
 	return err

@@ -3,14 +3,12 @@ package kvfile
 import (
 	"bufio"
 	"bytes"
-	"encoding/csv"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"strconv"
-	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -24,6 +22,8 @@ type Pair struct {
 	Lease uint64
 	// Line is where it stands in the file, from 1.
 	Line int
+	// Padded says that it is from CSV, and that the key or the value begins or ends with a space or a tab. That may not be meant.
+	Padded bool
 }
 
 // maxLine is the longest line that is read: a key and a value of the greatest size, with each byte escaped.
@@ -161,71 +161,3 @@ func halfCharacter(text []byte) bool {
 }
 
 var errNotUTF8 = errors.New("it is not UTF-8 text: save the file again, as UTF-8")
-
-// unquoted returns a line of CSV without what stands in quotes.
-func unquoted(line string) string {
-	var out strings.Builder
-	for i, part := range strings.Split(line, `"`) {
-		if i%2 == 0 {
-			out.WriteString(part)
-		}
-	}
-	return out.String()
-}
-
-// readCSV reads two columns, separated as the first line says. A first line with the words key and value is a heading.
-func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
-	first, err := in.Peek(64 << 10)
-	if err != nil && !errors.Is(err, io.EOF) {
-		return err
-	}
-	head, _, _ := strings.Cut(string(first), "\n")
-	head = strings.TrimRight(head, "\r")
-	named := false // the separator, by a first line that some spreadsheets write
-	if separator, ok := strings.CutPrefix(strings.ToLower(head), "sep="); ok && (separator == ";" || separator == ",") {
-		_, _ = in.ReadString('\n')
-		line++
-		head, named = separator, true
-	}
-	r := csv.NewReader(&quotedLineEnds{in: in})
-	r.FieldsPerRecord, r.ReuseRecord = -1, true
-	if outside := unquoted(head); strings.Contains(outside, ",") && strings.Contains(outside, ";") && !named {
-		return fmt.Errorf("line %d has both , and ; and may be read in two ways: write key,value or key;value above it", line)
-	} else if !strings.Contains(outside, ",") {
-		switch {
-		case strings.Contains(outside, ";"): // spreadsheets, in countries where the comma is in numbers
-			r.Comma = ';'
-		case strings.Contains(outside, "\t"):
-			return fmt.Errorf("line %d: the columns are separated by tabs: use trivet list --json, or save the file as CSV", line)
-		}
-	}
-	for n := 0; ; n++ {
-		record, err := r.Read()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if wrong := (*csv.ParseError)(nil); errors.As(err, &wrong) {
-			return fmt.Errorf("line %d: %w in CSV", wrong.StartLine+line-1, wrong.Err)
-		}
-		if err != nil {
-			return err
-		}
-		at, _ := r.FieldPos(0) // panics if there was an error
-		at += line - 1
-		if len(record) != 2 {
-			return fmt.Errorf("line %d has %d columns, and should have a key and a value; one with a %q in it stands in quotes", at, len(record), r.Comma)
-		}
-		if n == 0 && strings.EqualFold(strings.TrimSpace(record[0]), "key") && strings.EqualFold(strings.TrimSpace(record[1]), "value") {
-			continue
-		}
-		switch {
-		case !utf8.ValidString(record[0]), !utf8.ValidString(record[1]):
-			return fmt.Errorf("line %d: %w", at, errNotUTF8)
-		case record[0] == "":
-			return fmt.Errorf("line %d has no key", at)
-		}
-		if err := visit(Pair{Key: []byte(record[0]), Value: []byte(record[1]), Line: at}); err != nil {
-			return err
-		}
-	}
-}

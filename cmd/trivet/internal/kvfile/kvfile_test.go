@@ -50,10 +50,13 @@ func TestRead(t *testing.T) {
 		"Key, Value\nkey,value\n": {`2 "key"="value" 0`},
 		"\n\na,\"x\ny\"\n\nb,\n":  {`3 "a"="x\ny" 0`, `6 "b"="" 0`},
 		"\n{\"key64\":\"/w==\",\"value\":\"\",\"lease\":5}\n": {`2 "\xff"="" 5`},
-		"sep=;\r\nkey;value\r\na;1,5\r\n":                     {`3 "a"="1,5" 0`},
-		"\"a;b\",1\n":                                         {`1 "a;b"="1" 0`},
-		"a,\"\"\"x\r\ny\r\"\r\nb,\"\r\n\"\r\n":                {`1 "a"="\"x\r\ny\r" 0`, `3 "b"="\r\n" 0`}, // a value keeps its line ends
-		`{"key":"\ud83d\ude00\\ud800","value":"\ufffd"}`:      {`1 "😀\\ud800"="�" 0`},
+		"value,key\n1,a\n":                               {`2 "a"="1" 0`},
+		",\nkey,value\na,1,\n,\n \t\n,,\nb,,, \n":        {`3 "a"="1" 0`, `7 "b"="" 0`},
+		"key,value\nname,value\na,1\t2\n":                {`2 "name"="value" 0`, `3 "a"="1\t2" 0`},
+		"sep=;\r\nkey;value\r\na;1,5\r\n":                {`3 "a"="1,5" 0`},
+		"\"a;b\",1\n":                                    {`1 "a;b"="1" 0`},
+		"a,\"\"\"x\r\ny\r\"\r\nb,\"\r\n\"\r\n":           {`1 "a"="\"x\r\ny\r" 0`, `3 "b"="\r\n" 0`}, // a value keeps its line ends
+		`{"key":"\ud83d\ude00\\ud800","value":"\ufffd"}`: {`1 "😀\\ud800"="�" 0`},
 	} {
 		pairs, err := read(file)
 		require.NoError(t, err, file)
@@ -71,6 +74,9 @@ func TestReadNamesTheLine(t *testing.T) {
 		"a,1\n\nb,\"2\n":                       "line 3: ",
 		"a,1\nb,\xe4\n":                        "line 2: it is not UTF-8 text",
 		"a,1\n5\" pipe,12\n":                   "line 2: ",
+		"a\t1,5\nb\t2,5\n":                     "line 1 has a tab",
+		"Name;Value\na;1\n":                    "line 1 may be a heading: if it is one, call its first column key; if not, write key;value above it",
+		"a,1\rb,2\r":                           "line 1 ends with a carriage return alone",
 		"a\t1\n":                               "separated by tabs",
 		`{"key":"a","value":"1"}` + "\n{":      "line 2: unexpected end of JSON",
 		`{"key":"a"}`:                          "line 1: it has no value: was it listed with --keys-only?",
@@ -85,6 +91,16 @@ func TestReadNamesTheLine(t *testing.T) {
 	}
 	stop := errors.New("stop")
 	require.Equal(t, stop, Read(strings.NewReader("a,1"), func(Pair) error { return stop }))
+}
+
+func TestSpacesAroundAFieldAreKeptAndNoted(t *testing.T) {
+	var got []Pair
+	require.NoError(t, Read(strings.NewReader("a b,1 2\nc ,3\nd, 4\n"), func(p Pair) error { got = append(got, p); return nil }))
+	require.Equal(t, []Pair{
+		{Key: []byte("a b"), Value: []byte("1 2"), Line: 1},
+		{Key: []byte("c "), Value: []byte("3"), Line: 2, Padded: true},
+		{Key: []byte("d"), Value: []byte(" 4"), Line: 3, Padded: true},
+	}, got)
 }
 
 func FuzzRead(f *testing.F) {
