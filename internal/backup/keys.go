@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // Keys encrypt a backup, and decrypt it. Whoever writes backups needs only the recipients, which are public.
@@ -39,7 +41,8 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 		return nil, err
 	}
 	defer file.Close()
-	identities, err := age.ParseIdentities(file)
+	// Editors add a byte order mark, and PowerShell saves what age-keygen prints as UTF-16.
+	identities, err := age.ParseIdentities(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))
 	if err != nil {
 		return nil, fmt.Errorf("%s is no file with a secret key as age-keygen makes one: %w", path, err)
 	}

@@ -1,0 +1,26 @@
+package backup
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"filippo.io/age"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
+)
+
+func TestAnIdentityIsReadAsItWasSaved(t *testing.T) {
+	identity, err := age.GenerateX25519Identity()
+	require.NoError(t, err)
+	text := "# public key: " + identity.Recipient().String() + "\r\n" + identity.String() + "\r\n"
+	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
+	require.NoError(t, err)
+	for name, saved := range map[string]string{"CRLF": text, "byte order mark": "\ufeff" + text, "UTF-16": wide} {
+		path := filepath.Join(t.TempDir(), "key.txt")
+		require.NoError(t, os.WriteFile(path, []byte(saved), 0o600))
+		got, err := ReadIdentities(path)
+		require.NoError(t, err, name)
+		require.Equal(t, []age.Identity{identity}, got, name)
+	}
+}
