@@ -48,7 +48,10 @@ const (
 // ends, unless WithWait says otherwise. The lock is then kept alive in the background until Unlock,
 // or until the Client is closed; it does not depend on ctx.
 //
-// The error is ErrLocked, with Error.Holder, if the lock was not free in time. If ctx has no
+// The error is ErrLocked, with Error.Holder, if the lock was not free in time. The cluster has the last
+// tenth of ctx's time, 100 ms at most, to say so. If its answer is later, as is usual with a deadline of
+// some milliseconds, the error matches ErrUnknown and the context's. The caller does not hold the
+// lock then either, and has nothing to resolve. If ctx has no
 // deadline and no node serves the request for Config.Timeout, it is ErrUnavailable. If ctx ends
 // while Lock waits, the client leaves the queue in the background, as soon as its turn comes. If
 // the client is closed before that, the lock may still be given to it, and is free again when the

@@ -69,6 +69,28 @@ func TestKeysAndValuesOfAnyBytes(t *testing.T) {
 	}
 }
 
+func TestIfExistsLeavesIfRevisionInForce(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	old, err := c.Put(ctx, "k", nil)
+	require.NoError(t, err)
+	now, err := c.Put(ctx, "k", nil)
+	require.NoError(t, err)
+	_, err = c.Put(ctx, "k", nil, client.IfRevision(old.Revision), client.IfExists())
+	requireError(t, err, client.NotApplied, client.ErrConflict)
+	_, err = c.Delete(ctx, "k", client.IfRevision(old.Revision), client.IfExists())
+	requireError(t, err, client.NotApplied, client.ErrConflict)
+	_, err = c.Delete(ctx, "k", client.IfRevision(now.Revision), client.IfExists())
+	require.NoError(t, err)
+}
+
+func TestAZeroGuardIsRefused(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	_, err := c.Put(ctx, "k", nil, client.GuardOption{})
+	requireError(t, err, client.NotApplied, client.ErrBadRequest)
+	_, err = c.Txn().Then(client.OpPut("k", nil)).Commit(ctx, client.GuardOption{})
+	requireError(t, err, client.NotApplied, client.ErrBadRequest)
+}
+
 func TestConditions(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	const key = "conditions"

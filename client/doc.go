@@ -59,8 +59,8 @@
 // whose node is cut off from the others.
 //
 // A node has a second to answer. For a read it has twenty times as long as it usually takes, but at
-// least 250 ms. Calls with less time than that fail if their node hangs, until together they have
-// waited for it that long.
+// least 250 ms. Calls with less time than that fail if their node hangs. Once their waits add up
+// to that time, later calls go to another node.
 //
 // When a call's context ends, the call returns. If it was not sent yet, it certainly never will be.
 // If a write was sent and has no answer yet, the error matches ErrUnknown: the write may have been

@@ -22,7 +22,7 @@ func Allow(ctx context.Context, c *client.Client, caller string, limit int, wind
 	_, err := c.Update(ctx, func(tx *client.Tx) error {
 		it, err := tx.Get(key)
 		if errors.Is(err, client.ErrNotFound) {
-			allowed = true
+			allowed = limit > 0
 			return tx.Put(key, []byte("1"), client.WithTTL(window))
 		}
 		if err != nil {
@@ -38,7 +38,7 @@ func Allow(ctx context.Context, c *client.Client, caller string, limit int, wind
 		// Under the same lease: the key still goes when its window is over.
 		return tx.Put(key, []byte(strconv.Itoa(used+1)), client.WithLease(it.Lease))
 	})
-	return allowed, err
+	return allowed && err == nil, err
 }
 
 // A rate limiter that all instances of a service share.
@@ -122,12 +122,16 @@ func Work(ctx context.Context, q *client.Queue, do func(job []byte) (result []by
 		result, err := do(job.Value())
 		// Also if ctx has ended meanwhile.
 		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		if err != nil {
-			log.Println("job", job.ID(), "goes to the next worker:", err)
-			err = job.Release(ending)
-		} else {
+		switch {
+		case err == nil:
 			// The result is written, and the job ends, in one step.
 			err = job.Done(ending, client.OpPut("results/"+job.ID(), result))
+		case job.Attempt() < 5:
+			log.Println("job", job.ID(), "goes to the next worker:", err)
+			err = job.Release(ending)
+		default:
+			log.Println("job", job.ID(), "is put aside:", err)
+			err = job.Done(ending, client.OpPut("failed/"+job.ID(), job.Value()))
 		}
 		cancel()
 		if err != nil && !errors.Is(err, client.ErrJobLost) {
@@ -156,6 +160,30 @@ func Example_workQueue() {
 	// Output:
 	// true
 	// resize cat.png: done <nil>
+}
+
+// A job that always fails is put aside.
+func Example_workQueueWithABadJob() {
+	ctx, c, done := recipe()
+	defer done()
+	q := c.Queue("pictures")
+	bad, err := q.Push(ctx, []byte("bad"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	working, stop := context.WithCancel(ctx)
+	defer stop()
+	attempts := 0
+	_ = Work(working, q, func([]byte) ([]byte, error) {
+		if attempts++; attempts == 5 {
+			stop()
+		}
+		return nil, errors.New("it is no picture")
+	})
+	it, err := c.Get(ctx, "failed/"+bad)
+	fmt.Println(string(it.Value), err)
+	// Output:
+	// bad <nil>
 }
 
 // Settings are what can be changed while the service runs.

@@ -40,7 +40,7 @@ func Example_outcome() {
 		_, err = c.Put(ctx, "greeting", []byte("hello"), client.IfAbsent())
 		switch {
 		case errors.Is(err, client.ErrConflict): // somebody was first
-		case errors.Is(err, client.ErrUnknown): // ctx ended first: c.Resolve, with time of its own, finds out
+		case errors.Is(err, client.ErrUnknown): // ctx ended first: c.Resolve(newCtx, err) finds out
 		}
 		fmt.Println("written:", err == nil, "somebody was first:", errors.Is(err, client.ErrConflict))
 	}

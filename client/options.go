@@ -69,8 +69,8 @@ type (
 	FollowOption struct{ set func(*params) }
 	// QueueOption goes with Lock.
 	QueueOption struct{ set func(*params) }
-	// GuardOption goes with Put, Delete, DeleteRange, Add and Txn.
-	GuardOption struct{ set func(*params) }
+	// GuardOption goes with Put, Delete, DeleteRange, Add and Txn. The zero value guards nothing, and is refused.
+	GuardOption struct{ guard guard }
 	// IdempotencyOption goes with every write.
 	IdempotencyOption struct{ set func(*params) }
 )
@@ -104,10 +104,10 @@ func (o TTLOption) toPut(p *params)          { o.set(p) }
 func (o TTLOption) toOpPut(p *params)        { o.set(p) }
 func (o TTLOption) toLock(p *params)         { o.set(p) }
 func (o QueueOption) toLock(p *params)       { o.set(p) }
-func (o GuardOption) toPut(p *params)        { o.set(p) }
-func (o GuardOption) toDelete(p *params)     { o.set(p) }
-func (o GuardOption) toWrite(p *params)      { o.set(p) }
-func (o GuardOption) toTxn(p *params)        { o.set(p) }
+func (o GuardOption) toPut(p *params)        { o.toWrite(p) }
+func (o GuardOption) toDelete(p *params)     { o.toWrite(p) }
+func (o GuardOption) toWrite(p *params)      { p.guards = append(p.guards, o.guard) }
+func (o GuardOption) toTxn(p *params)        { o.toWrite(p) }
 
 func (o IdempotencyOption) toPut(p *params)    { o.set(p) }
 func (o IdempotencyOption) toDelete(p *params) { o.set(p) }
@@ -191,12 +191,17 @@ func IfRevision(modRevision uint64) ConditionOption {
 	}}
 }
 
-// IfExists applies the write only if the key exists.
+// IfExists applies the write only if the key exists. IfRevision of 1 or more asks for that too, and stays in force beside it. Of conditions that
+// contradict each other, the later one counts.
 func IfExists() ConditionOption {
-	return ConditionOption{func(p *params) { p.condition = condition{kind: ifExists} }}
+	return ConditionOption{func(p *params) {
+		if p.condition.revision == 0 {
+			p.condition = condition{kind: ifExists}
+		}
+	}}
 }
 
-// IfAbsent applies the Put only if the key does not exist.
+// IfAbsent applies the Put only if the key does not exist. Of conditions that contradict each other, the later one counts.
 func IfAbsent() CreateOption {
 	return CreateOption{func(p *params) { p.condition = condition{kind: ifAbsent} }}
 }
@@ -235,7 +240,7 @@ func WithResync() FollowOption {
 
 // WithLease attaches the key to a lease (LeaseGrant): it is deleted when the lease ends. A later
 // write of the key without this option detaches it. The error is ErrLeaseNotFound if there is no
-// such lease.
+// such lease. Of WithLease and WithTTL, the later one counts.
 func WithLease(id uint64) LeaseOption {
 	return LeaseOption{func(p *params) { p.lease, p.hasLease, p.ttl, p.hasTTL = id, true, 0, false }}
 }
@@ -278,7 +283,7 @@ func LeaveWithConnection() QueueOption {
 // process that was suspended and has lost the lock without noticing cannot write. A write may have
 // up to 16 guards, for different locks.
 func WithGuard(lock string, token uint64) GuardOption {
-	return withGuard(guard{lock: lock, token: token})
+	return GuardOption{guard{lock: lock, token: token}}
 }
 
 // WithOwnership applies the write only while the partition of the pool is owned with this token
@@ -287,11 +292,7 @@ func WithGuard(lock string, token uint64) GuardOption {
 // noticing cannot write. An owner that was asked to release the partition may write until it has. A
 // write may have up to 16 guards, for locks and partitions together.
 func WithOwnership(pool string, partition int, token uint64) GuardOption {
-	return withGuard(guard{pool: pool, partition: partition, token: token})
-}
-
-func withGuard(g guard) GuardOption {
-	return GuardOption{func(p *params) { p.guards = append(p.guards, g) }}
+	return GuardOption{guard{pool: pool, partition: partition, token: token}}
 }
 
 // WithIdempotencyKey identifies the write, with 1 to 128 visible ASCII characters, so that the
@@ -301,7 +302,8 @@ func withGuard(g guard) GuardOption {
 // attempt is unknown. The caller may do the same after ErrUnknown, with the same call.
 //
 // The cluster keeps every key's answer for that time, so a key for each write of a busy service
-// costs it memory.
+// costs it memory. A Txn with a key is sent as JSON, of at most 16 MiB: binary values take a third more
+// there, and a control character in text six bytes.
 func WithIdempotencyKey(key string) IdempotencyOption {
 	return IdempotencyOption{func(p *params) { p.idempotencyKey, p.hasIdempotencyKey = key, true }}
 }

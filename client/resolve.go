@@ -126,13 +126,16 @@ type Resolution struct {
 // contact with the cluster, or when it and then a later one were filled with 16 MiB of answers that
 // could not be acknowledged. After that the error matches ErrUnknown for good, and
 // ErrSessionExpired. It also ends with the Client's Close; then the error matches ErrUnknown, and
-// ErrClosed or ErrSessionExpired. The error is ErrBadRequest if err does not belong to an identified
-// write of this Client. A write that has not arrived cannot be resolved while its session has no room
+// ErrClosed or ErrSessionExpired. A write that has not arrived cannot be resolved while its session has no room
 // for another answer; the error then matches ErrUnknown.
+//
+// The error is ErrBadRequest if err is not of a write in a session of this Client. That says nothing about the write. One with
+// WithIdempotencyKey is in no session: repeat it with the same key instead. Neither is a request for a lock (see Lock).
 func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	var failed *Error
 	if !errors.As(err, &failed) || failed.ticket == nil || failed.ticket.session.client != c {
-		return Resolution{}, refusal("resolve", trivetpb.Code_BAD_REQUEST, "the error is of no write of this client with an identity")
+		return Resolution{}, refusal("resolve", trivetpb.Code_BAD_REQUEST,
+			"the error is of no write in a session of this client, so its outcome stays as it was; repeat a write that has an idempotency key with the same key")
 	}
 	t := failed.ticket
 	defer t.recordIn(&c.caches)

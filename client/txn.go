@@ -18,6 +18,9 @@ import (
 // If all comparisons hold, all operations of Then are done, else all of Else: at one revision, with
 // nothing in between, or not at all. A Txn may write each key only once. It belongs to one
 // goroutine, and may be committed more than once.
+//
+// If, Then and Else have up to 512 elements each, and all txns in it 512 together. A request has up to 16 MiB
+// by default.
 type Txn struct {
 	c             *Client
 	compares      []Compare

@@ -16,6 +16,17 @@ import (
 	"trivet/trivettest"
 )
 
+func TestAnUpdateOfTooManyKeysNamesTheLimit(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	_, err := c.Update(ctx, func(tx *client.Tx) (err error) {
+		for i := 0; i < 600 && err == nil; i++ {
+			err = tx.Put(strconv.Itoa(i), nil)
+		}
+		return err
+	})
+	require.EqualValues(t, 512, requireError(t, err, client.NotApplied, client.ErrTooLarge).Limit)
+}
+
 // Many goroutines move amounts between accounts. The total stays the same, and no reader ever sees
 // a different one.
 func TestUpdateIsAtomic(t *testing.T) {

@@ -38,7 +38,7 @@
 //
 // Timeouts, ttls and backoff are as long as in production, and the test is not slow for
 // it nor does it fail on a machine that is. What costs time is what happens meanwhile,
-// heartbeats above all: some hundredths of a second for each minute, and a tenth of
+// heartbeats above all: a quarter of a second for each idle minute on a Xeon of 2 GHz, and a third of
 // that with WithTiming(raftnode.TimingWAN). The rules are those of synctest: the cluster
 // is started and used inside one bubble, and what does not wait for channels, conditions
 // or timers, a socket above all, holds the time.
