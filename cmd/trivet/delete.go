@@ -35,6 +35,8 @@ hold; a prefix that no key has is no failure.`,
 			return failf(exitUsage, "need either a KEY or --prefix: %s", cmd.UseLine())
 		case ranged && prefix == "":
 			return failf(exitUsage, "--prefix is empty, which would delete every key")
+		case cmd.Flags().Changed("if-revision") && ifRevision == 0:
+			return failf(exitUsage, "--if-revision must be at least 1: trivet get -v shows the key's mod_revision")
 		}
 		guards, err := guard.options()
 		if err != nil {

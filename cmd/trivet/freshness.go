@@ -59,3 +59,5 @@ func (f *readFlags) freshness(cmd *cobra.Command) ([]client.Freshness, error) {
 	}
 	return options, nil
 }
+
+var errRevisionZero = failf(exitUsage, "--revision must be at least 1; leave it out for the present state")

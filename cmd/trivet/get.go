@@ -43,6 +43,9 @@ behind a "--".`,
 			options = append(options, o)
 		}
 		if cmd.Flags().Changed("revision") {
+			if revision == 0 {
+				return errRevisionZero
+			}
 			options = append(options, client.AtRevision(revision))
 		}
 		c, ctx, end, err := f.open(cmd, false)

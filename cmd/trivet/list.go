@@ -50,6 +50,9 @@ However much there is, it is printed as it comes.`,
 			listing, counting = append(listing, o), append(counting, o)
 		}
 		if cmd.Flags().Changed("revision") {
+			if revision == 0 {
+				return errRevisionZero
+			}
 			at := client.AtRevision(revision)
 			listing, counting = append(listing, at), append(counting, at)
 		}

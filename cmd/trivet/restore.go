@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -68,8 +69,8 @@ func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
 	given := 0
 	for _, flag := range []string{"to", "at", "revision", "index"} {
 		if one := f.cmd.Flags().Lookup(flag); one.Changed {
-			if text := strings.TrimSpace(one.Value.String()); text == "" || text == "0" {
-				return m, fmt.Errorf("--%s is empty: name the moment, or leave the flag out for the newest", flag)
+			if text := strings.TrimSpace(one.Value.String()); strings.Trim(text, "0") == "" {
+				return m, fmt.Errorf("--%s is %s: name the moment, or leave the flag out for the newest", flag, cmp.Or(text, "empty"))
 			}
 			given++
 		}

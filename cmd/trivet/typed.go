@@ -24,6 +24,8 @@ func asTyped(cmd *cobra.Command) {
 			f.Value = typedValue{f.Value, typedDuration}
 		case "stringSlice":
 			f.Value = typedValue{f.Value, onePerLine}
+		case "int", "uint64":
+			f.Value = typedValue{f.Value, typedNumber}
 		case "string":
 		default:
 			f.Value = typedValue{f.Value, func(text string) (string, error) { return strings.TrimSpace(text), nil }}
@@ -41,6 +43,17 @@ func asTyped(cmd *cobra.Command) {
 // a container.
 func onePerLine(text string) (string, error) {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), ","), nil
+}
+
+var leadingZeros = regexp.MustCompile(`^([-+]?)0+([0-9])`)
+
+// typedNumber keeps a number such as 050 from being read as octal.
+func typedNumber(text string) (string, error) {
+	text = leadingZeros.ReplaceAllString(strings.TrimSpace(text), "$1$2")
+	if _, err := strconv.ParseInt(text, 0, 64); errors.Is(err, strconv.ErrSyntax) {
+		return "", errors.New("need a whole number")
+	}
+	return text, nil
 }
 
 // typedValue is a flag's value that is normalized before it is parsed.

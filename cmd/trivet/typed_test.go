@@ -29,6 +29,19 @@ func TestTypedDurations(t *testing.T) {
 	}
 }
 
+func TestTypedNumbersAreNotOctal(t *testing.T) {
+	for text, want := range map[string]string{"050": "50", " 008 ": "8", "0": "0", "000": "0", "100": "100", "0x10": "16", "18446744073709551615": "18446744073709551615"} {
+		cmd, args, err := newRoot().Find([]string{"get", "--revision", text})
+		require.NoError(t, err)
+		require.NoError(t, cmd.ParseFlags(args))
+		require.Equal(t, want, cmd.Flags().Lookup("revision").Value.String(), text)
+	}
+	for _, text := range []string{"", "seven", "1.5"} {
+		_, err := typedNumber(text)
+		require.EqualError(t, err, "need a whole number", text)
+	}
+}
+
 // What is typed for a flag is what the flag gets, in the environment too.
 func TestTypedFlags(t *testing.T) {
 	t.Setenv("TRIVET_HISTORY", "2 min")
