@@ -311,7 +311,7 @@ func (s *Server) unparsedAnswer(status int, text string) (int, [][2]string, []by
 		status = p.Code.Info().Status
 	}
 	if p.Detail == "" {
-		p.Detail = "this is no HTTP/1.1 request"
+		p.Detail = "this is no HTTP/1.1 request; if its path has a % or a space, write %25 or %20 for it"
 	}
 	body := append(appendProblemAs(nil, p, status), '\n')
 	s.metrics.http.unparsed(status)

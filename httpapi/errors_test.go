@@ -197,7 +197,7 @@ func TestRequestsThatCannotBeParsed(t *testing.T) {
 		"no HTTP at all":                    {"hello, who is there?\r\n\r\n", "no HTTP", 0},
 		"no Host":                           {"GET /livez HTTP/1.1\r\n\r\n", "Host", 0},
 		"a malformed header":                {"GET /livez HTTP/1.1\r\nHost: x\r\nA b: c\r\n\r\n", "header", 0},
-		"a malformed path":                  {"GET /v1/kv/%zz HTTP/1.1\r\nHost: x\r\n\r\n", "no HTTP", 0},
+		"a malformed path":                  {"GET /v1/kv/%zz HTTP/1.1\r\nHost: x\r\n\r\n", "write %25", 0},
 		"a negative length":                 {"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: -1\r\n\r\n", "", 0},
 		"two lengths":                       {"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", "", 0},
 		"an unknown coding":                 {"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: gzip\r\n\r\n", "transfer encoding", 501},
