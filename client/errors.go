@@ -29,8 +29,8 @@ func (o Outcome) String() string {
 
 // The errors that callers distinguish, with errors.Is. An error may match several.
 var (
-	// ErrUnknown: the write may have been applied, or may yet be; Client.Resolve finds out, or a repeat
-	// of a write that has an idempotency key. Every other error of a write proves that it was not applied. No error of a read matches it.
+	// ErrUnknown: the write may have been applied, or may yet be; Client.Resolve finds out. (Repeat a write
+	// that has an idempotency key instead.) Every other error of a write proves that it was not applied. No error of a read matches it.
 	ErrUnknown = errors.New("trivet: the outcome is unknown")
 
 	// ErrNotFound: there is no such key (at the revision that was read).

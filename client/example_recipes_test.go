@@ -49,11 +49,16 @@ func Example_rateLimiter() {
 		ok, err := Allow(ctx, c, "10.0.0.1", 3, time.Minute)
 		fmt.Println(i+1, ok, err)
 	}
+	fmt.Println(Allow(ctx, c, "10.0.0.2", 0, time.Minute))
+	ok, err := Allow(ctx, c, "10.0.0.3", 3, time.Millisecond) // too short for a ttl
+	fmt.Println(ok, err != nil)
 	// Output:
 	// 1 true <nil>
 	// 2 true <nil>
 	// 3 true <nil>
 	// 4 false <nil>
+	// false <nil>
+	// false true
 }
 
 // Reserve gives one of two rooms to somebody, the first if it is free. It returns "" if both are taken.

@@ -72,6 +72,8 @@ func (p *params) checkGuards(op string) *Error {
 // check refuses a name that no lock and no partition can have.
 func (g guard) check(op string) *Error {
 	switch {
+	case g == guard{}:
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "the guard is empty: make one with WithGuard or WithOwnership")
 	case g.pool == "" && g.lock == "" && g.partition != 0:
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "a guard by partition names no pool")
 	case g.pool == "":

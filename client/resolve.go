@@ -129,8 +129,8 @@ type Resolution struct {
 // ErrClosed or ErrSessionExpired. A write that has not arrived cannot be resolved while its session has no room
 // for another answer; the error then matches ErrUnknown.
 //
-// The error is ErrBadRequest if err is not of a write in a session of this Client. That says nothing about the write. One with
-// WithIdempotencyKey is in no session: repeat it with the same key instead. Neither is a request for a lock (see Lock).
+// The error is ErrBadRequest if err is not of a write in a session of this Client. That says nothing about the write. Requests for
+// locks are in no session (see Lock), nor are writes with WithIdempotencyKey: repeat those with the same key instead.
 func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	var failed *Error
 	if !errors.As(err, &failed) || failed.ticket == nil || failed.ticket.session.client != c {

@@ -27,6 +27,22 @@ func TestAnUpdateOfTooManyKeysNamesTheLimit(t *testing.T) {
 	require.EqualValues(t, 512, requireError(t, err, client.NotApplied, client.ErrTooLarge).Limit)
 }
 
+func TestAnUpdateReadsAndWritesAsManyKeysAsItMay(t *testing.T) {
+	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
+	_, err := c.Update(ctx, func(tx *client.Tx) error {
+		for i := range 512 {
+			_, err := tx.Get("read/" + strconv.Itoa(i))
+			require.ErrorIs(t, err, client.ErrNotFound)
+			require.NoError(t, tx.Put("written/"+strconv.Itoa(i), nil))
+		}
+		_, err := tx.Get("one more")
+		require.ErrorIs(t, err, client.ErrTooLarge)
+		_, err = tx.Get("written/0")
+		return err
+	})
+	require.NoError(t, err)
+}
+
 // Many goroutines move amounts between accounts. The total stays the same, and no reader ever sees
 // a different one.
 func TestUpdateIsAtomic(t *testing.T) {
