@@ -40,6 +40,14 @@ func (e *exitError) Error() string {
 
 func (e *exitError) Unwrap() error { return e.err }
 
+// partlyDone is an error with how far the command has come. explain may reword the error, and keeps done at the end of the line.
+type partlyDone struct {
+	error
+	done string
+}
+
+func (e partlyDone) Unwrap() error { return e.error }
+
 // innerError is an error of the client for the middle of a line, where it goes without the program's name.
 type innerError struct{ error }
 
@@ -129,6 +137,9 @@ func explain(cmd *cobra.Command, err error) (status int, line string) {
 	}
 	if errors.Is(err, client.ErrTooLarge) && strings.Contains(line, "the value has") {
 		line += "; --max-value of the nodes sets that"
+	}
+	if partly := (partlyDone{}); errors.As(err, &partly) {
+		line += "; " + partly.done
 	}
 	return e.status, line
 }

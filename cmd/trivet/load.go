@@ -46,8 +46,8 @@ func newLoad() *cobra.Command {
 --json prints, or two columns of CSV, key and value, as a spreadsheet saves
 them; a first line with the words key and value is a heading. A file that cannot
 be read to its end, or has a key or value that is too long, changes nothing. (A
-pipe is loaded up to there.) Keys of the same name are replaced, also by a later
-line, or kept with --if-absent.
+pipe is then loaded in part: load all of it again.) Keys of the same name are
+replaced, also by a later line, or kept with --if-absent.
 
 With --from-etcd, copy all keys from a running etcd into the cluster, and follow
 its changes, so that the programs that use it stop for a moment only:

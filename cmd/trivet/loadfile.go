@@ -129,14 +129,15 @@ const neverRevision = 1<<53 - 1
 // no key meets.
 func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 	_, err := l.c.Put(ctx, string(p.Key), p.Value, client.IfRevision(neverRevision))
-	if err == nil || errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrPoolConflict) {
+	switch {
+	case err == nil, errors.Is(err, client.ErrConflict), errors.Is(err, client.ErrPoolConflict):
 		return nil
+	case errors.Is(err, client.ErrTooLarge):
+		err = l.inLine(p, err)
+	case errors.Is(err, client.ErrUnknown): // it changes nothing, whatever has become of it
+		err = &exitError{exitUnserved, err}
 	}
-	err = fmt.Errorf("%w; nothing was loaded", l.inLine(p, err))
-	if errors.Is(err, client.ErrUnknown) { // it changes nothing, whatever has become of it
-		return &exitError{exitUnserved, err}
-	}
-	return err
+	return partlyDone{err, "nothing was loaded"}
 }
 
 // inLine returns the error of a write with its place in the file.
@@ -214,16 +215,16 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, keys int64) error 
 
 // stopped adds to an error how far the load has come, and what to do.
 func (l *fileLoad) stopped(err error) error {
-	done := fmt.Sprintf("%d keys were loaded", l.loaded.Load())
-	if unknown := l.unknown.Load(); unknown > 0 {
-		done += fmt.Sprintf(", and %d more may have been", unknown)
-	}
-	next := "the same command loads the rest"
 	var failed *exitError
-	if errors.As(withStatus(exitUnserved, err), &failed); failed.status == exitUsage {
+	errors.As(withStatus(exitUnserved, err), &failed)
+	status, done, next := failed.status, fmt.Sprintf("%d keys were loaded", l.loaded.Load()), "the same command loads the rest"
+	if status == exitUsage {
 		next = "once the line is corrected, " + next
 	}
-	return failf(failed.status, "%w; %s; %s", err, done, next)
+	if unknown := l.unknown.Load(); unknown > 0 {
+		status, done = exitUnknown, fmt.Sprintf("%s, and %d more may have been", done, unknown)
+	}
+	return &exitError{status, partlyDone{err, done + "; " + next}}
 }
 
 func weight(p kvfile.Pair) int64 { return int64(min(len(p.Key)+len(p.Value), maxWaitingBytes)) }

@@ -1,14 +1,18 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
 
 	"trivet/client"
 	"trivet/store"
@@ -52,9 +56,37 @@ func TestAFileWithSomethingTooLongChangesNothing(t *testing.T) {
 	}
 }
 
-func TestALoadThatFailsCountsTheWritesThatWereUnderWay(t *testing.T) {
+func TestALoadThatFailsCountsItsKeys(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	status, said, keys := loadInto(t, cluster, "-", around("long,"+strings.Repeat("v", store.DefaultMaxValueBytes+1)))
 	require.Equal(t, exitUsage, status, said)
-	require.Contains(t, said, fmt.Sprintf("; %d keys were loaded; once the line is corrected", keys))
+	require.Contains(t, said, fmt.Sprintf("--max-value of the nodes sets that; %d keys were loaded; once the line is corrected", keys))
+}
+
+// The client refuses the long key at once, while the other write is still on its way.
+func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory())
+		l := &fileLoad{c: cluster.Client(), held: semaphore.NewWeighted(maxWaitingBytes), progress: newProgress(io.Discard, "")}
+		in, file := io.Pipe()
+		delayed := cluster.Fail(trivettest.AnyMember, trivettest.Delay(100*time.Millisecond), trivettest.To("POST /v1/batch"))
+		go func() {
+			defer file.Close()
+			fmt.Fprint(file, "a,1\n", strings.Repeat("\n", 64<<10)) // the reader looks so far ahead
+			<-delayed
+			fmt.Fprint(file, strings.Repeat("k", store.MaxKeyBytes+1), ",1\n")
+		}()
+		status, said := explain(newRoot(), l.run(t.Context(), in, 0))
+		require.Equal(t, exitUsage, status, said)
+		require.Contains(t, said, "; 1 keys were loaded; ")
+	})
+}
+
+func TestALoadWithWritesOfUnknownOutcomeSaysSo(t *testing.T) {
+	l := &fileLoad{}
+	l.loaded.Store(5)
+	l.unknown.Store(2)
+	status, said := explain(newRoot(), l.stopped(errors.New("interrupted")))
+	require.Equal(t, exitUnknown, status)
+	require.Equal(t, "interrupted; 5 keys were loaded, and 2 more may have been; the same command loads the rest", said)
 }

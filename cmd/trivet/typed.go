@@ -24,8 +24,10 @@ func asTyped(cmd *cobra.Command) {
 			f.Value = typedValue{f.Value, typedDuration}
 		case "stringSlice":
 			f.Value = typedValue{f.Value, onePerLine}
-		case "int", "uint64":
-			f.Value = typedValue{f.Value, typedNumber}
+		case "int":
+			f.Value = typedValue{f.Value, typedInt}
+		case "uint64":
+			f.Value = typedValue{f.Value, typedUint}
 		case "string":
 		default:
 			f.Value = typedValue{f.Value, func(text string) (string, error) { return strings.TrimSpace(text), nil }}
@@ -45,13 +47,25 @@ func onePerLine(text string) (string, error) {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), ","), nil
 }
 
-var leadingZeros = regexp.MustCompile(`^([-+]?)0+([0-9])`)
+var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([0-9])`)
 
-// typedNumber keeps a number such as 050 from being read as octal.
-func typedNumber(text string) (string, error) {
-	text = leadingZeros.ReplaceAllString(strings.TrimSpace(text), "$1$2")
-	if _, err := strconv.ParseInt(text, 0, 64); errors.Is(err, strconv.ErrSyntax) {
-		return "", errors.New("need a whole number")
+// notOctal keeps a number such as 050 from being read as octal.
+func notOctal(text string) string {
+	return leadingZeros.ReplaceAllString(strings.TrimSpace(text), "$1$2")
+}
+
+func typedInt(text string) (string, error) {
+	text = notOctal(text)
+	if _, err := strconv.ParseInt(text, 0, 64); err != nil {
+		return "", errors.New("need a whole number of up to 18 digits")
+	}
+	return text, nil
+}
+
+func typedUint(text string) (string, error) {
+	text = notOctal(text)
+	if _, err := strconv.ParseUint(text, 0, 64); err != nil {
+		return "", errors.New("need a whole number of up to 19 digits, without a sign")
 	}
 	return text, nil
 }

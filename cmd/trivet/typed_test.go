@@ -30,16 +30,19 @@ func TestTypedDurations(t *testing.T) {
 }
 
 func TestTypedNumbersAreNotOctal(t *testing.T) {
-	for text, want := range map[string]string{"050": "50", " 008 ": "8", "0": "0", "000": "0", "100": "100", "0x10": "16", "18446744073709551615": "18446744073709551615"} {
+	for text, want := range map[string]string{"050": "50", "0_50": "50", " 008 ": "8", "0": "0", "000": "0", "100": "100", "0x10": "16", "18446744073709551615": "18446744073709551615"} {
 		cmd, args, err := newRoot().Find([]string{"get", "--revision", text})
 		require.NoError(t, err)
 		require.NoError(t, cmd.ParseFlags(args))
 		require.Equal(t, want, cmd.Flags().Lookup("revision").Value.String(), text)
 	}
-	for _, text := range []string{"", "seven", "1.5"} {
-		_, err := typedNumber(text)
-		require.EqualError(t, err, "need a whole number", text)
+	for _, text := range []string{"", "seven", "1.5", "-1", "18446744073709551616"} {
+		_, err := typedUint(text)
+		require.ErrorContains(t, err, "need a whole number", text)
 	}
+	signed, err := typedInt("-010")
+	require.NoError(t, err)
+	require.Equal(t, "-10", signed)
 }
 
 // What is typed for a flag is what the flag gets, in the environment too.

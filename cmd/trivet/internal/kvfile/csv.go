@@ -19,7 +19,7 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
 	}
 	r := csv.NewReader(&quotedLineEnds{in: in})
 	r.Comma, r.FieldsPerRecord, r.ReuseRecord = comma, -1, true
-	begun, keyColumn := false, 0
+	width, keyColumn := 0, 0 // width is that of the first row that is not empty
 	for {
 		record, err := r.Read()
 		if errors.Is(err, io.EOF) {
@@ -33,23 +33,29 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
 		}
 		at, _ := r.FieldPos(0) // panics if there was an error
 		at += line - 1
-		// Spreadsheets also save rows and columns that were once used, and are empty now.
-		if allBlank(record) {
+		// Spreadsheets also save rows and columns that were once used, and are empty now. Their rows are all equally wide, so one that is
+		// wider than the first has a value that ends with the separator.
+		if len(record) > 1 && allEmpty(record) || len(record) == 1 && width > 0 && strings.TrimSpace(record[0]) == "" {
 			continue
 		}
-		if len(record) < 2 || !allBlank(record[2:]) {
-			return fmt.Errorf("line %d has %d columns, and should have a key and a value; one with a %q in it stands in quotes", at, len(record), comma)
+		first := width == 0
+		if first {
+			width = len(record)
 		}
-		if !begun {
-			begun = true
-			switch {
-			case isWord(record[0], "key") && isWord(record[1], "value"):
+		switch {
+		case len(record) < 2 || !allEmpty(record[2:]):
+			return fmt.Errorf("line %d has %d columns, and should have a key and a value in the first two; one with a %q in it stands in quotes", at, len(record), comma)
+		case len(record) != width:
+			return fmt.Errorf("line %d has %d columns, and the lines before it %d; a value with a %q in it stands in quotes", at, len(record), width, comma)
+		case first:
+			switch one, two := title(record[0]), title(record[1]); {
+			case one == "key" && two == "value":
 				continue
-			case isWord(record[0], "value") && isWord(record[1], "key"):
+			case one == "value" && two == "key":
 				keyColumn = 1
 				continue
-			case isWord(record[1], "value"):
-				return fmt.Errorf("line %d may be a heading: if it is one, call its first column key; if not, write key%cvalue above it", at, comma)
+			case one != "" || two != "":
+				return fmt.Errorf("line %d may be a heading: if it is one, call its columns key and value; if not, write key%cvalue above it", at, comma)
 			}
 		}
 		key, value := record[keyColumn], record[1-keyColumn]
@@ -74,7 +80,7 @@ func findSeparator(in *bufio.Reader, line int) (comma rune, next int, err error)
 	}
 	head, _, _ := strings.Cut(string(first), "\n")
 	head = strings.TrimRight(head, "\r")
-	if named, ok := strings.CutPrefix(strings.ToLower(head), "sep="); ok && (named == ";" || named == ",") {
+	if named, ok := strings.CutPrefix(strings.ToLower(strings.TrimSpace(head)), "sep="); ok && (named == ";" || named == ",") {
 		_, _ = in.ReadString('\n')
 		return rune(named[0]), line + 1, nil
 	}
@@ -106,10 +112,16 @@ func unquoted(line string) string {
 	return out.String()
 }
 
-func allBlank(fields []string) bool {
-	return !slices.ContainsFunc(fields, func(field string) bool { return strings.TrimSpace(field) != "" })
+func allEmpty(fields []string) bool {
+	return !slices.ContainsFunc(fields, func(field string) bool { return field != "" })
 }
 
-func isWord(field, word string) bool { return strings.EqualFold(strings.TrimSpace(field), word) }
+// title returns "key" or "value" if a field is that word, and otherwise "".
+func title(field string) string {
+	if word := strings.ToLower(strings.TrimSpace(field)); word == "key" || word == "value" {
+		return word
+	}
+	return ""
+}
 
 func padded(field string) bool { return strings.Trim(field, " \t") != field }

@@ -41,30 +41,36 @@ func Read(r io.Reader, visit func(Pair) error) error {
 	if mark, _ := in.Peek(3); string(mark) == "\xef\xbb\xbf" {
 		_, _ = in.Discard(3)
 	}
-	line := 1
-	for {
-		next, err := in.ReadByte()
-		if errors.Is(err, io.EOF) {
-			return nil
+	line, opening, err := skipBlankLines(in)
+	switch {
+	case err != nil || len(opening) == 0:
+		return err
+	case opening[0] == '{':
+		return readJSON(in, line, visit)
+	case jsonArray.Match(opening):
+		return fmt.Errorf("line %d: it is a JSON array, and should have an object on each line, as trivet list --json writes them: jq -c '.[]' makes that of it", line)
+	}
+	return readCSV(in, line, visit)
+}
+
+var jsonArray = regexp.MustCompile(`^\[\s*(\{|\]\s*$)`)
+
+// skipBlankLines reads up to the first line that has more than spaces, and returns its number. opening is the beginning of the text
+// from there on, without the spaces before it, and is valid until the next read. It is empty if the file has nothing else.
+func skipBlankLines(in *bufio.Reader) (line int, opening []byte, err error) {
+	for line = 1; ; line++ {
+		next, err := in.Peek(64 << 10)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return 0, nil, err
 		}
-		if err != nil {
-			return err
+		opening = bytes.TrimLeft(next, " \t\r")
+		switch {
+		case len(opening) == 0 && err == nil:
+			return 0, nil, fmt.Errorf("line %d begins with more than %d spaces", line, len(next))
+		case len(opening) == 0 || opening[0] != '\n':
+			return line, opening, nil
 		}
-		switch next {
-		case '\n':
-			line++
-			continue
-		case ' ', '\t', '\r':
-			continue
-		}
-		_ = in.UnreadByte()
-		if next == '{' {
-			return readJSON(in, line, visit)
-		}
-		if opening, _ := in.Peek(64); next == '[' && regexp.MustCompile(`^\[\s*(\{|\]\s*$)`).Match(opening) {
-			return fmt.Errorf("line %d: it is a JSON array, and should have an object on each line, as trivet list --json writes them: jq -c '.[]' makes that of it", line)
-		}
-		return readCSV(in, line, visit)
+		_, _ = in.Discard(len(next) - len(opening) + 1)
 	}
 }
 
