@@ -7,7 +7,7 @@ export function open(main, then) {
   const note = h('p', { class: 'notice', role: 'status' });
   const enter = async e => {
     e.preventDefault();
-    signIn(box.value.trim());
+    signIn(box.value.replace(/[^!-~]/g, '')); // also what is pasted along and cannot be seen
     try { const t = await call('/v1/tokens/self'); then(t); }
     catch (e) { signIn(null); text(note, e.status === 401 ? 'The cluster does not know this token.' : e.message); box.select(); }
   };

@@ -49,6 +49,29 @@ func TestWhoHoldsWhat(t *testing.T) {
 	p.until(`document.querySelector('.instance h2').textContent.includes('drain')`)
 }
 
+// etcd's API lets callers choose ids that JavaScript's numbers would round.
+func TestALeaseWithALargeID(t *testing.T) {
+	const id = "7587869753155676421"
+	c := &cluster{t: t, port: freePort(t), out: &output{}}
+	at := func(n int) string { return fmt.Sprintf("127.0.0.1:%d", c.port+n-1) }
+	node := exec.Command(trivet, "serve", "--id", "n1", "--data", t.TempDir(), "--api", at(1), "--etcd", at(2), "--peer", at(3), "--initial-cluster", "n1="+at(3))
+	node.Stdout, node.Stderr = c.out, c.out
+	require.NoError(t, node.Start())
+	t.Cleanup(func() { _ = node.Process.Signal(syscall.SIGTERM); _ = node.Wait() })
+	require.NoError(t, exec.Command(trivet, "ready", "--wait", "30s", "--endpoints", c.url(1)).Run(), "%s", c.out)
+	c.do2(2, "POST", "/v3/lease/grant", `{"TTL":300,"ID":"`+id+`"}`)
+	c.do2(2, "POST", "/v3/kv/put", `{"key":"aw==","value":"dg==","lease":"`+id+`"}`)
+
+	p := open(t, c.url(1)+"/ui/leases")
+	p.until(`[...document.querySelectorAll('tr')].some(r => r.textContent.startsWith('` + id + `'))`)
+	p = open(t, c.url(1)+"/ui/keys?key=k")
+	p.until(`document.body.textContent.includes('goes with lease ` + id + `')`)
+	p.do(chromedp.KeyEvent("e"))
+	p.until(`document.activeElement.tagName === 'TEXTAREA'`)
+	p.do(chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl)))
+	p.until(`document.querySelector('.notice')?.textContent.includes('--ignore-lease')`)
+}
+
 // In a closed cluster the page asks for a token, and shows what that one may see.
 func TestSigningIn(t *testing.T) {
 	dir := t.TempDir()
@@ -77,6 +100,7 @@ func TestSigningIn(t *testing.T) {
 	p.until(`document.querySelector('h1')?.textContent === 'Who are you?' && document.getElementById('alarm').hidden`)
 	p.do(chromedp.KeyEvent("tv1.wrong\r"))
 	p.until(`document.querySelector('.notice')?.textContent.length > 5`)
+	p.until(`document.getElementById('token').value = '\u200b'`) // a space without width, as from a chat
 	p.do(chromedp.KeyEvent(token + "\r"))
 	p.until(`document.querySelector('pre.content')?.textContent === '1'`)
 	p.do(chromedp.Navigate("https://" + at + "/ui/keys"))
