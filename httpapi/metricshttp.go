@@ -78,7 +78,7 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 		}, []string{"route"}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "trivet_http_refused_total",
-			Help: "Requests refused as overloaded by the door, by what there was too much of.",
+			Help: "Requests refused by the HTTP API as overloaded, by what there was too much of.",
 		}, []string{"reason"}),
 		frames: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "trivet_watch_frames_total",

@@ -172,7 +172,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	state("trivet_lock_waiters", "Places in the queues for locks.", func(s *store.Stats) uint64 { return s.Waiters })
 	state("trivet_sessions", "Open sessions, those of the nodes included.", func(s *store.Stats) uint64 { return s.Sessions })
 	state("trivet_remembered_answers", "Answers remembered for repeats, of sessions and of idempotency keys.", func(s *store.Stats) uint64 { return s.Answers })
-	state("trivet_remembered_answer_bytes", "Bytes of those.", func(s *store.Stats) uint64 { return s.AnswerBytes })
+	state("trivet_remembered_answer_bytes", "Bytes of the answers that are remembered for repeats.", func(s *store.Stats) uint64 { return s.AnswerBytes })
 	gauge("trivet_replicated_clock_seconds", "The replicated clock, by which things expire.", func(f *nodeFigures) float64 { return float64(f.state.ClockMS) / 1000 })
 	poolRows(row)
 	gauge("trivet_watchers", "Watchers of the state on this node.", func(f *nodeFigures) float64 { return float64(f.watchers) })

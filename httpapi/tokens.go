@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"net/http"
+	"slices"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
@@ -129,6 +130,9 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	given, p := c.readForm(tokenBytes, tokenForm(create))
 	if p != nil {
 		return p
+	}
+	if create.Token.Admin && slices.ContainsFunc(create.Token.Rules, func(r *trivetpb.AccessRule) bool { return r.Right == access.None }) {
+		return badRequest("an admin may do everything, so nothing can be excepted by none: leave out admin, and give rights by rules")
 	}
 	secret := ""
 	if !given.Has(tokenHash) {
