@@ -88,11 +88,13 @@ With --to-etcd instead, keys go from Trivet to etcd.`,
 	flags.StringVar(&f.user, "etcd-user", "", "user name for etcd")
 	flags.StringVar(&f.passwordFile, "etcd-password-file", "", "file with its password")
 	cmd.RunE = action(exitUnserved, func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return f.run(cmd)
-		}
-		if len(f.from)+len(f.to) > 0 {
+		switch etcd := len(f.from)+len(f.to) > 0; {
+		case etcd && len(args) > 0:
 			return failf(exitUsage, "a FILE does not go with --from-etcd or --to-etcd")
+		case etcd && f.ifAbsent:
+			return failf(exitUsage, "--if-absent is for a FILE: a copy from or to etcd replaces keys of the same name with --merge, and refuses to without")
+		case len(args) == 0:
+			return f.run(cmd)
 		}
 		return f.loadFile(cmd, args[0])
 	})

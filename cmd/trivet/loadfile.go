@@ -218,8 +218,11 @@ func (l *fileLoad) stopped(err error) error {
 	var failed *exitError
 	errors.As(withStatus(exitUnserved, err), &failed)
 	status, done, next := failed.status, fmt.Sprintf("%d keys were loaded", l.loaded.Load()), "the same command loads the rest"
-	if status == exitUsage {
+	switch {
+	case status == exitUsage:
 		next = "once the line is corrected, " + next
+	case errors.Is(err, client.ErrPermissionDenied):
+		next = "with a token that allows it, " + next
 	}
 	if unknown := l.unknown.Load(); unknown > 0 {
 		status, done = exitUnknown, fmt.Sprintf("%s, and %d more may have been", done, unknown)

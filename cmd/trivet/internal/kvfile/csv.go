@@ -60,6 +60,10 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
 		}
 		key, value := record[keyColumn], record[1-keyColumn]
 		switch {
+		case strings.HasPrefix(record[0], "\ufeff"):
+			return fmt.Errorf("line %d begins with a byte order mark, as if another file began there: load each file by itself", at)
+		case title(key) != "" && title(value) != "" && title(key) != title(value):
+			return fmt.Errorf("line %d is a heading, and not the first line: remove it if it is a second one, and otherwise what is above it", at)
 		case !utf8.ValidString(key), !utf8.ValidString(value):
 			return fmt.Errorf("line %d: %w", at, errNotUTF8)
 		case key == "":

@@ -45,10 +45,10 @@ func TestRead(t *testing.T) {
 		require.Equal(t, two, pairs, name)
 	}
 	for file, want := range map[string][]string{
-		"":                        nil,
-		"\r\n \n":                 nil,
-		"Key, Value\nkey,value\n": {`2 "key"="value" 0`},
-		"\n\na,\"x\ny\"\n\nb,\n":  {`3 "a"="x\ny" 0`, `6 "b"="" 0`},
+		"":                       nil,
+		"\r\n \n":                nil,
+		"Key, Value\nkey,1\n":    {`2 "key"="1" 0`},
+		"\n\na,\"x\ny\"\n\nb,\n": {`3 "a"="x\ny" 0`, `6 "b"="" 0`},
 		"\n{\"key64\":\"/w==\",\"value\":\"\",\"lease\":5}\n": {`2 "\xff"="" 5`},
 		"value,key\n1,a\n":                               {`2 "a"="1" 0`},
 		",,\nkey,value,\na,1,\n,\n \t\n,,\nb,,\n":        {`3 "a"="1" 0`, `7 "b"="" 0`},
@@ -85,6 +85,9 @@ func TestReadNamesTheLine(t *testing.T) {
 		",a,1\n":                               "line 1 has 3 columns, and should have a key and a value in the first two",
 		"\"\"\na;1,5\n":                        "line 1 has 1 columns",
 		"\t1,5\n":                              "line 1 has a tab",
+		"Settings,\nvalue,key\n1,a\n":          "line 2 is a heading, and not the first line",
+		"key,value\na,1\nKey,Value\nb,2\n":     "line 3 is a heading",
+		"a,1\n\ufeffb,2\n":                     "line 2 begins with a byte order mark",
 		"a,1\rb,2\r":                           "line 1 ends with a carriage return alone",
 		"a\t1\n":                               "separated by tabs",
 		`{"key":"a","value":"1"}` + "\n{":      "line 2: unexpected end of JSON",
