@@ -22,7 +22,8 @@ type credentials struct {
 	certs, ca, token, tokenFile string
 	certificate                 clientCertificate
 	// tls is nil if neither a CA nor a certificate is given. Without a CA the system's are used.
-	tls *tls.Config
+	tls    *tls.Config
+	loaded bool // by clusterFlags.loadCredentials
 }
 
 func (c *credentials) addFlags(cmd *cobra.Command) {
@@ -35,6 +36,23 @@ func (c *credentials) addFlags(cmd *cobra.Command) {
 	_ = cmd.MarkFlagDirname("certs")
 	_ = cmd.MarkFlagFilename("ca")
 	_ = cmd.MarkFlagFilename("token-file")
+}
+
+// chooseToken lets a token's file on the command line win over a token in the environment. It refuses an empty flag, as from a variable
+// that is not set: the command would take another token instead, which may allow more.
+func (c *credentials) chooseToken(cmd *cobra.Command) error {
+	for _, flag := range []string{"token", "token-file"} {
+		if isTyped(cmd, flag) && strings.TrimSpace(cmd.Flags().Lookup(flag).Value.String()) == "" {
+			return fmt.Errorf("--%s is empty: give it a value, or leave it out", flag)
+		}
+	}
+	switch token, file := isTyped(cmd, "token"), isTyped(cmd, "token-file"); {
+	case token && file:
+		return errors.New("--token and --token-file exclude each other")
+	case file:
+		c.token = ""
+	}
+	return nil
 }
 
 // load reads the files. It may be called more than once.

@@ -50,13 +50,26 @@ func addConnectionFlags(cmd *cobra.Command) *clusterFlags {
 	return f
 }
 
+// loadCredentials reads the files that the flags name, the first time that it is called.
+func (f *clusterFlags) loadCredentials() error {
+	if f.loaded {
+		return nil
+	}
+	err := f.chooseToken(f.cmd)
+	if err == nil {
+		err = f.load(f.cmd.ErrOrStderr())
+	}
+	f.loaded = err == nil
+	return withStatus(exitUsage, err)
+}
+
 // check returns an error if the flags have invalid values. It reads the files that they name.
 func (f *clusterFlags) check() error {
 	if f.timeout <= 0 {
 		return failf(exitUsage, "--timeout must be more than zero")
 	}
-	if err := f.load(f.cmd.ErrOrStderr()); err != nil {
-		return withStatus(exitUsage, err)
+	if err := f.loadCredentials(); err != nil {
+		return err
 	}
 	if named := f.credentials.endpoints(); !f.cmd.Flags().Changed("endpoints") && len(named) > 0 {
 		f.endpoints = named

@@ -61,6 +61,9 @@ func applyEnv(cmd *cobra.Command) (err error) {
 			err = fmt.Errorf("environment variable %s: invalid value %q: %w", name, value, serr)
 			return
 		}
+		if strings.HasSuffix(f.Value.String(), "\r") && f.Name != "token" { // which is trimmed later
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the environment variable %s ends with a carriage return: save the file that sets it with the line ends of Unix\n", name)
+		}
 		if f.Annotations == nil {
 			f.Annotations = map[string][]string{}
 		}

@@ -85,8 +85,8 @@ func (f *readyFlags) nodes() ([]string, error) {
 		}
 		return f.urls()
 	}
-	if err := f.load(f.cmd.ErrOrStderr()); err != nil {
-		return nil, withStatus(exitUsage, err)
+	if err := f.loadCredentials(); err != nil {
+		return nil, err
 	}
 	node, err := localNode(f.api, f.tls != nil)
 	if err != nil {

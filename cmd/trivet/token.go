@@ -115,6 +115,9 @@ one.`,
 		t.Name = strings.TrimSpace(args[0])
 		for _, g := range grants {
 			for _, prefix := range g.prefixes {
+				if strings.ContainsAny(prefix, "*,") {
+					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix, in which * and , stand for themselves; for several, repeat the flag\n", g.flag, prefix)
+				}
 				rule := g.rule(prefix)
 				rule.Right = g.right
 				t.Rules = append(t.Rules, rule)
@@ -143,7 +146,7 @@ func poolsRule(prefix string) ruleJSON { return ruleJSON{Pools: &prefix} }
 // createToken makes a token and prints its secret as shown returns it. The secret is made here, and only
 // its hash is sent. So the request can be repeated, and the secret is on this machine alone.
 func createToken(cmd *cobra.Command, f *clusterFlags, t newTokenJSON, shown func(secret string) (string, error)) error {
-	if t.TTL != "" {
+	if t.TTL != "" || isTyped(cmd, "ttl") {
 		ttl, err := parseTyped(t.TTL)
 		if err != nil {
 			return failf(exitUsage, "--ttl: %q: %v", t.TTL, err)

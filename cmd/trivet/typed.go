@@ -24,6 +24,8 @@ func asTyped(cmd *cobra.Command) {
 			f.Value = typedValue{f.Value, typedDuration}
 		case "stringSlice":
 			f.Value = typedValue{f.Value, onePerLine}
+		case "bool":
+			f.Value = typedValue{f.Value, typedBool}
 		case "int":
 			f.Value = typedValue{f.Value, typedInt}
 		case "uint64":
@@ -45,6 +47,17 @@ func asTyped(cmd *cobra.Command) {
 // a container.
 func onePerLine(text string) (string, error) {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), ","), nil
+}
+
+// typedBool converts values such as "Yes" and "off" to those of strconv.ParseBool.
+func typedBool(text string) (string, error) {
+	switch strings.ToLower(strings.TrimSpace(text)) {
+	case "true", "t", "1", "yes", "on":
+		return "true", nil
+	case "false", "f", "0", "no", "off":
+		return "false", nil
+	}
+	return "", errors.New("need true or false")
 }
 
 var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([0-9])`)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -43,6 +44,28 @@ func TestTypedNumbersAreNotOctal(t *testing.T) {
 	signed, err := typedInt("-010")
 	require.NoError(t, err)
 	require.Equal(t, "-10", signed)
+}
+
+func TestTypedBooleans(t *testing.T) {
+	for text, want := range map[string]string{"TRUE": "true", "1": "true", "Yes\r": "true", "F": "false", " no": "false", "off": "false"} {
+		plain, err := typedBool(text)
+		require.NoError(t, err, text)
+		require.Equal(t, want, plain, text)
+	}
+	_, err := typedBool("maybe")
+	require.EqualError(t, err, "need true or false")
+}
+
+// A folder of that name may have a member's data already, so the character is not removed.
+func TestACarriageReturnInAVariableIsKeptAndNamed(t *testing.T) {
+	t.Setenv("TRIVET_DATA", "d\r")
+	cmd, _, err := newRoot().Find([]string{"serve"})
+	require.NoError(t, err)
+	var said strings.Builder
+	cmd.SetErr(&said)
+	require.NoError(t, applyEnv(cmd))
+	require.Equal(t, "d\r", cmd.Flags().Lookup("data").Value.String())
+	require.Contains(t, said.String(), "TRIVET_DATA ends with a carriage return")
 }
 
 // What is typed for a flag is what the flag gets, in the environment too.
