@@ -37,6 +37,9 @@ func TestAnUpdateReadsAndWritesAsManyKeysAsItMay(t *testing.T) {
 		}
 		_, err := tx.Get("one more")
 		require.ErrorIs(t, err, client.ErrTooLarge)
+		_, err = tx.Get("read/0")
+		require.ErrorIs(t, err, client.ErrNotFound)
+		require.NoError(t, tx.Put("written/0", nil))
 		_, err = tx.Get("written/0")
 		return err
 	})
