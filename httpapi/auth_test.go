@@ -469,7 +469,7 @@ func TestTokensOverHTTP(t *testing.T) {
 		`{"name":"a","rules":[{}]}`: `rules[0]: must have a right`,
 		`{"name":"a","rules":[{"keys":"a","locks":"b","right":"read"}]}`:  "must have a right, and a prefix",
 		`{"name":"a","rules":[{"keys":"a","right":"all"}]}`:               "rules[0].right: must be none, read or write",
-		`{"name":"a","admin":true,"rules":[{"keys":"a","right":"none"}]}`: "nothing can be excepted",
+		`{"name":"a","admin":true,"rules":[{"keys":"a","right":"read"}]}`: "no rule can restrict it",
 		`{"name":"a","hash":"xyz"}`:                                       "hash: must be the SHA-256",
 		`{"name":"a","hash":"00"}`:                                        "no SHA-256",
 		`{"name":"a","join":true}`:                                        "a join token needs a ttl",

@@ -156,8 +156,8 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 }
 
 // closedTooEarly is why a closed node serves nobody while the cluster knows no tokens.
-const closedTooEarly = "this node was closed too early: the cluster knows API tokens once all its members run a version that does. " +
-	"Start this one without --certs until then"
+const closedTooEarly = "the cluster knows no API tokens yet, which in a new cluster passes within seconds. If some member is of a version without them, " +
+	"this node was closed too early: start it without --certs until all are upgraded"
 
 // appendText appends `"name":"text"`.
 func appendText(b []byte, name, text string) []byte {

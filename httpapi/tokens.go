@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"net/http"
-	"slices"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
@@ -131,8 +130,8 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if create.Token.Admin && slices.ContainsFunc(create.Token.Rules, func(r *trivetpb.AccessRule) bool { return r.Right == access.None }) {
-		return badRequest("an admin may do everything, so nothing can be excepted by none: leave out admin, and give rights by rules")
+	if create.Token.Admin && len(create.Token.Rules) > 0 {
+		return badRequest("an admin may do everything, and no rule can restrict it: leave out either admin or the rules")
 	}
 	secret := ""
 	if !given.Has(tokenHash) {
