@@ -78,6 +78,7 @@ With --to-etcd instead, keys go from Trivet to etcd.`,
 	flags.StringSliceVar(&f.from, "from-etcd", nil, "URLs of the etcd to copy from")
 	flags.StringSliceVar(&f.to, "to-etcd", nil, "URLs of the etcd to copy to")
 	flags.StringVar(&f.prefix, "prefix", "", "copy only keys that start with this")
+	notFromEnv(cmd, "prefix") // TRIVET_PREFIX may be set for another command, and would leave out keys here
 	flags.BoolVar(&f.ifAbsent, "if-absent", false, "of a file: keep keys that are there already")
 	flags.BoolVar(&f.leased, "leased", false, "of a file: also load keys that had a lease; they then stay for good")
 	flags.BoolVar(&f.once, "once", false, "do not follow: copy what is there, count and end")
@@ -95,6 +96,8 @@ With --to-etcd instead, keys go from Trivet to etcd.`,
 			return failf(exitUsage, "--if-absent is for a FILE: a copy from or to etcd replaces keys of the same name with --merge, and refuses to without")
 		case len(args) == 0:
 			return f.run(cmd)
+		case isTyped(cmd, "merge") || isTyped(cmd, "once"):
+			return failf(exitUsage, "--merge and --once are for a copy from or to etcd: leave them out for a FILE")
 		}
 		return f.loadFile(cmd, args[0])
 	})

@@ -33,7 +33,7 @@ type fileLoad struct {
 	held *semaphore.Weighted
 
 	// What became of the keys. unknown counts writes that failed and may have been applied.
-	loaded, kept, withLease, ofPool, unknown atomic.Int64
+	loaded, kept, outside, withLease, ofPool, unknown atomic.Int64
 	// padded counts the pairs that are Padded, of which the first is in line firstPadded.
 	padded, firstPadded int
 }
@@ -168,8 +168,9 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, keys int64) error 
 		})
 	}
 	seed := maphash.MakeSeed()
-	err := kvfile.Read(in, func(p kvfile.Pair) error {
+	err := kvfile.Read(untilDone(ctx, in), func(p kvfile.Pair) error {
 		if !l.hasPrefix(p) {
+			l.outside.Add(1)
 			return nil
 		}
 		if l.endsWithLease(p) {
@@ -213,6 +214,17 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, keys int64) error 
 	return nil
 }
 
+// untilDone returns a reader that fails once ctx has ended, also while in is silent. A read of in may then go on until the process ends.
+func untilDone(ctx context.Context, in io.Reader) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { r.Close() })
+	go func() {
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	return r
+}
+
 // stopped adds to an error how far the load has come, and what to do.
 func (l *fileLoad) stopped(err error) error {
 	var failed *exitError
@@ -220,7 +232,7 @@ func (l *fileLoad) stopped(err error) error {
 	status, done, next := failed.status, fmt.Sprintf("%d keys were loaded", l.loaded.Load()), "the same command loads the rest"
 	switch {
 	case status == exitUsage:
-		next = "once the line is corrected, " + next
+		next = "once that is corrected, " + next
 	case errors.Is(err, client.ErrPermissionDenied):
 		next = "with a token that allows it, " + next
 	}
@@ -261,6 +273,7 @@ func (l *fileLoad) report(out io.Writer) error {
 		why  string
 	}{
 		{l.kept.Load(), "are there already"},
+		{l.outside.Load(), "do not begin with --prefix"},
 		{l.withLease.Load(), "had a lease, which ends with whoever kept it (--leased loads them for good)"},
 		{l.ofPool.Load(), "belong to pools, which write them"},
 	} {

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"errors"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/store"
 	"trivet/trivettest"
 )
@@ -60,14 +61,12 @@ func TestALoadThatFailsCountsItsKeys(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	status, said, keys := loadInto(t, cluster, "-", around("long,"+strings.Repeat("v", store.DefaultMaxValueBytes+1)))
 	require.Equal(t, exitUsage, status, said)
-	require.Contains(t, said, fmt.Sprintf("--max-value of the nodes sets that; %d keys were loaded; once the line is corrected", keys))
+	require.Contains(t, said, fmt.Sprintf("--max-value of the nodes sets that; %d keys were loaded; once that is corrected", keys))
 }
 
 // The client refuses the long key at once, while the other write is still on its way.
 func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cluster := trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory())
-		l := &fileLoad{c: cluster.Client(), held: semaphore.NewWeighted(maxWaitingBytes), progress: newProgress(io.Discard, "")}
+	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		in, file := io.Pipe()
 		delayed := cluster.Fail(trivettest.AnyMember, trivettest.Delay(100*time.Millisecond), trivettest.To("POST /v1/batch"))
 		go func() {
@@ -82,11 +81,41 @@ func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
 	})
 }
 
-func TestALoadWithWritesOfUnknownOutcomeSaysSo(t *testing.T) {
-	l := &fileLoad{}
-	l.loaded.Store(5)
-	l.unknown.Store(2)
-	status, said := explain(newRoot(), l.stopped(errors.New("interrupted")))
-	require.Equal(t, exitUnknown, status)
-	require.Equal(t, "interrupted; 5 keys were loaded, and 2 more may have been; the same command loads the rest", said)
+// Its input stays open and silent, and its only write is on its way.
+func TestAnInterruptedLoadSaysWhatItDoesNotKnow(t *testing.T) {
+	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
+		ctx, interrupt := context.WithCancel(t.Context())
+		in, file := io.Pipe()
+		defer file.Close()
+		delayed := cluster.Fail(trivettest.AnyMember, trivettest.Delay(100*time.Millisecond), trivettest.To("POST /v1/batch"))
+		go func() {
+			fmt.Fprintf(file, `{"key":"a","value":"%s"}`+"\n", strings.Repeat("v", 100))
+			<-delayed
+			interrupt()
+		}()
+		status, said := explain(newRoot(), l.run(ctx, in, 0))
+		require.Equal(t, exitUnknown, status, said)
+		require.Contains(t, said, "; 0 keys were loaded, and 1 more may have been; the same command loads the rest")
+	})
+}
+
+func TestACheckWithoutAnAnswerHasLoadedNothing(t *testing.T) {
+	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
+		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(1000))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		err := l.checkLength(ctx, kvfile.Pair{Key: []byte("a")})
+		require.ErrorIs(t, err, client.ErrUnknown)
+		var failed *exitError
+		require.ErrorAs(t, err, &failed)
+		require.Equal(t, exitUnserved, failed.status)
+	})
+}
+
+// inMemoryLoad calls f with a cluster in virtual time.
+func inMemoryLoad(t *testing.T, f func(*testing.T, *trivettest.Cluster, *fileLoad)) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory())
+		f(t, cluster, &fileLoad{c: cluster.Client(), held: semaphore.NewWeighted(maxWaitingBytes), progress: newProgress(io.Discard, "")})
+	})
 }

@@ -19,7 +19,7 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
 	}
 	r := csv.NewReader(&quotedLineEnds{in: in})
 	r.Comma, r.FieldsPerRecord, r.ReuseRecord = comma, -1, true
-	width, keyColumn := 0, 0 // width is that of the first row that is not empty
+	rows := table{comma: comma}
 	for {
 		record, err := r.Read()
 		if errors.Is(err, io.EOF) {
@@ -32,47 +32,64 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
 			return err
 		}
 		at, _ := r.FieldPos(0) // panics if there was an error
-		at += line - 1
-		// Spreadsheets also save rows and columns that were once used, and are empty now. Their rows are all equally wide, so one that is
-		// wider than the first has a value that ends with the separator.
-		if len(record) > 1 && allEmpty(record) || len(record) == 1 && width > 0 && strings.TrimSpace(record[0]) == "" {
-			continue
+		p, err := rows.pairOf(record, at+line-1)
+		if err == nil && p.Key != nil {
+			err = visit(p)
 		}
-		first := width == 0
-		if first {
-			width = len(record)
-		}
-		switch {
-		case len(record) < 2 || !allEmpty(record[2:]):
-			return fmt.Errorf("line %d has %d columns, and should have a key and a value in the first two; one with a %q in it stands in quotes", at, len(record), comma)
-		case len(record) != width:
-			return fmt.Errorf("line %d has %d columns, and the lines before it %d; a value with a %q in it stands in quotes", at, len(record), width, comma)
-		case first:
-			switch one, two := title(record[0]), title(record[1]); {
-			case one == "key" && two == "value":
-				continue
-			case one == "value" && two == "key":
-				keyColumn = 1
-				continue
-			case one != "" || two != "":
-				return fmt.Errorf("line %d may be a heading: if it is one, call its columns key and value; if not, write key%cvalue above it", at, comma)
-			}
-		}
-		key, value := record[keyColumn], record[1-keyColumn]
-		switch {
-		case strings.HasPrefix(record[0], "\ufeff"):
-			return fmt.Errorf("line %d begins with a byte order mark, as if another file began there: load each file by itself", at)
-		case title(key) != "" && title(value) != "" && title(key) != title(value):
-			return fmt.Errorf("line %d is a heading, and not the first line: remove it if it is a second one, and otherwise what is above it", at)
-		case !utf8.ValidString(key), !utf8.ValidString(value):
-			return fmt.Errorf("line %d: %w", at, errNotUTF8)
-		case key == "":
-			return fmt.Errorf("line %d has no key", at)
-		}
-		if err := visit(Pair{Key: []byte(key), Value: []byte(value), Line: at, Padded: padded(key) || padded(value)}); err != nil {
+		if err != nil {
 			return err
 		}
 	}
+}
+
+// table is what the rows so far say about the next one.
+type table struct {
+	comma     rune
+	width     int // of the first row that is not empty; 0 before it
+	keyColumn int
+	// begun is set by a heading or a value. A row without a value before that may be a title.
+	begun bool
+}
+
+// pairOf returns the pair in a row. It has no key if the row is empty or the heading.
+func (t *table) pairOf(record []string, line int) (none Pair, err error) {
+	// Spreadsheets also save rows and columns that were once used, and are empty now.
+	if len(record) > 1 && allEmpty(record) || len(record) == 1 && t.width > 0 && strings.TrimSpace(record[0]) == "" {
+		return none, nil
+	}
+	first := t.width == 0
+	if first {
+		t.width = len(record)
+	}
+	switch {
+	case len(record) < 2 || !allEmpty(record[2:]):
+		return none, fmt.Errorf("line %d has %d columns, and should have two: a key and a value; one with a %q in it stands in quotes", line, len(record), t.comma)
+	case len(record) != t.width: // the empty column may be a separator at the end of a value
+		return none, fmt.Errorf("line %d has %d columns, and the lines before it %d: give each two, and put a value with a %q in it in quotes", line, len(record), t.width, t.comma)
+	case strings.HasPrefix(record[0], "\ufeff"):
+		return none, fmt.Errorf("line %d begins with a byte order mark, as if another file began there: load each file by itself", line)
+	}
+	one, two := title(record[0]), title(record[1])
+	switch heading := one != "" && two != "" && one != two; {
+	case heading && first:
+		if t.begun = true; two == "key" {
+			t.keyColumn = 1
+		}
+		return none, nil
+	case heading:
+		return none, fmt.Errorf("line %d is a heading, and not the first line: remove it, or the title above it; if it is a key, write the file as JSON", line)
+	case !t.begun && (one != "" || two != ""):
+		return none, fmt.Errorf("line %d may be a heading: if it is one, call its columns key and value; if not, write key%cvalue as the first line", line, t.comma)
+	}
+	key, value := record[t.keyColumn], record[1-t.keyColumn]
+	switch {
+	case !utf8.ValidString(key), !utf8.ValidString(value):
+		return none, fmt.Errorf("line %d: %w", line, errNotUTF8)
+	case key == "":
+		return none, fmt.Errorf("line %d has no key", line)
+	}
+	t.begun = t.begun || value != ""
+	return Pair{Key: []byte(key), Value: []byte(value), Line: line, Padded: padded(key) || padded(value)}, nil
 }
 
 // findSeparator returns what separates the columns, by the first line. Some spreadsheets write a line that only names it. That one is read, and

@@ -45,6 +45,8 @@ func Read(r io.Reader, visit func(Pair) error) error {
 	switch {
 	case err != nil || len(opening) == 0:
 		return err
+	case bytes.IndexByte(opening[:min(2, len(opening))], 0) >= 0:
+		return fmt.Errorf("line %d has a zero byte, as UTF-16 without a byte order mark has: save the file again, as UTF-8", line)
 	case opening[0] == '{':
 		return readJSON(in, line, visit)
 	case jsonArray.Match(opening):
@@ -58,19 +60,21 @@ var jsonArray = regexp.MustCompile(`^\[\s*(\{|\]\s*$)`)
 // skipBlankLines reads up to the first line that has more than spaces, and returns its number. opening is the beginning of the text
 // from there on, without the spaces before it, and is valid until the next read. It is empty if the file has nothing else.
 func skipBlankLines(in *bufio.Reader) (line int, opening []byte, err error) {
-	for line = 1; ; line++ {
-		next, err := in.Peek(64 << 10)
+	// It looks ahead no further than it must, because a pipe may be slow.
+	for line, ahead := 1, 64; ; {
+		next, err := in.Peek(ahead)
 		if err != nil && !errors.Is(err, io.EOF) {
-			return 0, nil, err
+			return 0, nil, fmt.Errorf("line %d: %w", line, err)
 		}
-		opening = bytes.TrimLeft(next, " \t\r")
-		switch {
+		switch opening := bytes.TrimLeft(next, " \t\r"); {
 		case len(opening) == 0 && err == nil:
-			return 0, nil, fmt.Errorf("line %d begins with more than %d spaces", line, len(next))
+			ahead *= 2
 		case len(opening) == 0 || opening[0] != '\n':
 			return line, opening, nil
+		default:
+			_, _ = in.Discard(len(next) - len(opening) + 1)
+			line++
 		}
-		_, _ = in.Discard(len(next) - len(opening) + 1)
 	}
 }
 
