@@ -38,7 +38,7 @@ func (c *credentials) addFlags(cmd *cobra.Command) {
 	_ = cmd.MarkFlagFilename("token-file")
 }
 
-// chooseToken lets a token's file on the command line win over a token in the environment. It refuses an empty flag, as from a variable
+// chooseToken lets a token's file win over a token in the environment. It refuses an empty flag, as from a variable
 // that is not set: the command would take another token instead, which may allow more.
 func (c *credentials) chooseToken(cmd *cobra.Command) error {
 	for _, flag := range []string{"token", "token-file"} {
@@ -46,10 +46,10 @@ func (c *credentials) chooseToken(cmd *cobra.Command) error {
 			return fmt.Errorf("--%s is empty: give it a value, or leave it out", flag)
 		}
 	}
-	switch token, file := isTyped(cmd, "token"), isTyped(cmd, "token-file"); {
-	case token && file:
+	switch typed := isTyped(cmd, "token"); {
+	case typed && isTyped(cmd, "token-file"):
 		return errors.New("--token and --token-file exclude each other")
-	case file:
+	case !typed && c.tokenFile != "":
 		c.token = ""
 	}
 	return nil

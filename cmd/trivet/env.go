@@ -25,7 +25,7 @@ var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file"
 // writingCommands are the commands that write what their flags say. They print each flag that comes
 // from the environment, because a variable may have been set for another command, and the command
 // line does not show it.
-var writingCommands = []string{"put", "add", "delete", "txn", "create", "save", "restore"}
+var writingCommands = []string{"put", "add", "delete", "txn", "create", "save", "restore", "load"}
 
 // typedOnly marks flags without an environment variable.
 const typedOnly = "trivet_typed_only"
@@ -54,7 +54,7 @@ func applyEnv(cmd *cobra.Command) (err error) {
 		}
 		name := envName(f.Name)
 		value := os.Getenv(name)
-		if value == "" {
+		if value == "" || value == "\r" { // the latter from a file with the line ends of Windows
 			return
 		}
 		if serr := f.Value.Set(value); serr != nil {

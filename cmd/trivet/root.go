@@ -187,6 +187,6 @@ Flags:
 
 Use "{{.CommandPath}} COMMAND --help" for more about a command.{{else}}
 
-Every flag can be set by an environment variable too, --some-flag by
+Nearly every flag can be set by an environment variable too, --some-flag by
 TRIVET_SOME_FLAG; a flag on the command line wins.{{end}}
 `

@@ -30,6 +30,8 @@ func asTyped(cmd *cobra.Command) {
 			f.Value = typedValue{f.Value, typedInt}
 		case "uint64":
 			f.Value = typedValue{f.Value, typedUint}
+		case "stringArray":
+			f.Value = typedValue{f.Value, typedElement}
 		case "string":
 		default:
 			f.Value = typedValue{f.Value, func(text string) (string, error) { return strings.TrimSpace(text), nil }}
@@ -47,6 +49,15 @@ func asTyped(cmd *cobra.Command) {
 // a container.
 func onePerLine(text string) (string, error) {
 	return strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' }), ","), nil
+}
+
+// typedElement trims one value of a repeated flag. Spaces must not become "", which as a token's prefix means everything.
+func typedElement(text string) (string, error) {
+	plain := strings.TrimSpace(text)
+	if plain == "" && text != "" {
+		return "", errors.New("it is only spaces")
+	}
+	return plain, nil
 }
 
 // typedBool converts values such as "Yes" and "off" to those of strconv.ParseBool.
