@@ -37,10 +37,10 @@ demo-pool: build ## a pool behind a real HAProxy: instances come, leave, die and
 # The profile of cmd/trivet (make pgo) is for programs that run: to test and check, everything would be compiled twice.
 test check race: export GOFLAGS := $(shell $(GO) env GOFLAGS) -pgo=off
 
-# The longest package goes first, so that it does not run alone at the end.
+# The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
 .PHONY: test
 test: ## run all tests (`make check` vets them)
-	$(GO) test -vet=off ./raftnode ./...
+	$(GO) test -vet=off $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3) ./raftnode ./cmd/trivet ./client ./httpapi ./store ./...
 
 .PHONY: check
 check: ## gofmt, vet, staticcheck, go.mod, the import rule
