@@ -16,24 +16,17 @@ import (
 // People type values such as "10 s", "1 GiB" and " Replica". They are accepted if they can mean
 // only one thing. Flags with free text are not changed, because their spaces may be intended.
 
+// typedByType normalizes the values of flags, by the name of their type. Other types than these and string are only trimmed.
+var typedByType = map[string]func(string) (string, error){
+	"duration": typedDuration, "bool": typedBool, "int": typedInt, "uint64": typedUint, "stringSlice": onePerLine, "stringArray": typedElement,
+}
+
 // asTyped makes the flags of a command and its subcommands accept such values.
 func asTyped(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		switch f.Value.Type() {
-		case "duration":
-			f.Value = typedValue{f.Value, typedDuration}
-		case "stringSlice":
-			f.Value = typedValue{f.Value, onePerLine}
-		case "bool":
-			f.Value = typedValue{f.Value, typedBool}
-		case "int":
-			f.Value = typedValue{f.Value, typedInt}
-		case "uint64":
-			f.Value = typedValue{f.Value, typedUint}
-		case "stringArray":
-			f.Value = typedValue{f.Value, typedElement}
-		case "string":
-		default:
+		if plain := typedByType[f.Value.Type()]; plain != nil {
+			f.Value = typedValue{f.Value, plain}
+		} else if f.Value.Type() != "string" {
 			f.Value = typedValue{f.Value, func(text string) (string, error) { return strings.TrimSpace(text), nil }}
 		}
 		if f.DefValue == "0" || f.DefValue == "0s" || f.DefValue == "[]" {

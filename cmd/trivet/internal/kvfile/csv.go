@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// readCSV reads two columns, separated as the first line says. That has the number line, and may be a heading.
+// readCSV reads two columns, separated as the first line says. That one may be a heading; line is its number.
 func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
 	comma, line, err := findSeparator(in, line)
 	if err != nil {
