@@ -158,8 +158,12 @@ func (c *conn) readNext(p []byte) (int, error) {
 	return n, nil
 }
 
-// Close closes the connection and frees its slot.
+// Close closes the connection and frees its slot. In the middle of a body it lingers first. Only the
+// goroutine that serves the connection comes here then, unless the server stops.
 func (c *conn) Close() error {
+	if nc, ok := c.Conn.(halfCloser); ok && c.framing.inBody.Swap(false) && c.srv.life.Err() == nil {
+		c.srv.linger(nc, make([]byte, 32<<10))
+	}
 	c.closeOnce.Do(func() {
 		c.srv.conns.Add(-1)
 		<-c.srv.connSlots

@@ -25,6 +25,8 @@ type framing struct {
 	// Transfer-Encoding. isHTTP10 is set if the request is HTTP/1.0.
 	hasLength, hasEncoding, isHTTP10 bool
 
+	// inBody is set if what was read ends in the middle of a body.
+	inBody atomic.Bool
 	// chunked is set if the last head had a Transfer-Encoding.
 	chunked atomic.Bool
 	// ambiguous is set if a request had both fields, had a Transfer-Encoding over HTTP/1.0, or
@@ -52,6 +54,7 @@ const framingLineBytes = 64
 // follow parses p, which was just read, and returns what net/http should get: p without blank lines
 // before a request, which a server should ignore (RFC 9112, section 2.2).
 func (f *framing) follow(p []byte) []byte {
+	defer func() { f.inBody.Store(f.state >= framingBody && f.state <= framingTrailer) }()
 	given := p
 	for len(p) > 0 {
 		switch f.state {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -73,6 +74,30 @@ func TestBodiesThatAreTooLarge(t *testing.T) {
 	c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
 	c.requireClosed()
 	require.EqualValues(t, 0, d.srv.held.used.Load())
+}
+
+// A caller that sends its whole body before it reads still gets the refusal. The body is more than the
+// kernel's buffers hold.
+func TestARefusalReachesACallerThatStillSends(t *testing.T) {
+	const size = 48 << 20
+	d := openDoor(t, newSoloNode(), Config{MaxValueBytes: 10})
+	part := strings.Repeat("v", 1<<20)
+	for _, head := range []string{
+		"Content-Length: " + itoa(size) + "\r\n\r\n",
+		"Content-Length: " + itoa(size) + "\r\nExpect: 100-continue\r\n\r\n",
+		"Transfer-Encoding: chunked\r\n\r\n" + strconv.FormatInt(size, 16) + "\r\n",
+	} {
+		t.Run(head, func(t *testing.T) {
+			t.Parallel()
+			c := d.dial()
+			c.send("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\n" + head)
+			for range size / len(part) {
+				c.send(part)
+			}
+			c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
+			c.requireClosed()
+		})
+	}
 }
 
 func TestValuesInDocumentsHaveTheSameLimit(t *testing.T) {

@@ -29,14 +29,8 @@ import (
 // ResponseWriter. TestSimpleAsNetHTTP compares the answers, and FuzzSimpleHead how heads are
 // parsed.
 
-const (
-	// simpleBuffer is how much is read at a time. A whole head fits.
-	simpleBuffer = maxSimpleHead
-	// lingerTime is how long the server waits for the caller to close the connection first. If the
-	// server closed it while the caller still sends, the connection would be reset, and the caller
-	// could lose the last answer.
-	lingerTime = 500 * time.Millisecond
-)
+// simpleBuffer is how much is read at a time. A whole head fits.
+const simpleBuffer = maxSimpleHead
 
 // simpleConn is a connection with simple requests. It is also the ResponseWriter of the current
 // one. All fields except state and caller belong to the goroutine of serve.
@@ -200,17 +194,7 @@ func (s *simpleConn) answer(rs *resource) (goesOn bool) {
 }
 
 // linger gives the caller time to read the last answer before the connection is closed.
-func (s *simpleConn) linger() {
-	if s.nc.CloseWrite() != nil {
-		return
-	}
-	s.readUntil(time.Now().Add(lingerTime))
-	for range 64 {
-		if _, err := s.nc.Read(s.in[:cap(s.in)]); err != nil {
-			return
-		}
-	}
-}
+func (s *simpleConn) linger() { s.srv.linger(s.nc, s.in[:cap(s.in)]) }
 
 // readUntil sets the read deadline.
 func (s *simpleConn) readUntil(t time.Time) {
