@@ -107,11 +107,18 @@ func flagVariables(cmd *cobra.Command) map[string]bool {
 }
 
 // warnOfTypos warns of variables that belong to no flag but nearly match one, because they would be
-// silently ignored.
+// silently ignored. A name may have a typo, small letters, or the byte order mark of the file that set it.
 func warnOfTypos(cmd *cobra.Command, to io.Writer) {
 	known := flagVariables(cmd.Root())
 	for _, v := range os.Environ() {
-		name, _, _ := strings.Cut(v, "=")
+		name, value, _ := strings.Cut(v, "=")
+		if value == "" {
+			continue
+		}
+		if plain := strings.ToUpper(strings.ReplaceAll(strings.Trim(name, "\ufeff \t"), "-", "_")); plain != name && known[plain] && os.Getenv(plain) == "" {
+			fmt.Fprintf(to, "trivet: the environment variable %+q means nothing: is it %s?\n", name, plain)
+			continue
+		}
 		if !strings.HasPrefix(name, envPrefix) || known[name] || len(name) < len(envPrefix)+4 {
 			continue
 		}
