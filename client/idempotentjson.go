@@ -45,7 +45,7 @@ type compareJSON struct {
 	Prefix64 []byte  `json:"prefix64,omitempty"`
 	Target   string  `json:"target"`
 	Op       string  `json:"op"`
-	Number   *uint64 `json:"number,omitempty"`
+	Number   any     `json:"number,omitempty"`
 	Value    *string `json:"value,omitempty"`
 	Value64  []byte  `json:"value64,omitempty"`
 }
@@ -57,10 +57,13 @@ func (cmp Compare) json() compareJSON {
 	} else {
 		j.Key, j.Key64 = bytesJSON(cmp.key)
 	}
-	if cmp.target == "value" {
+	switch cmp.target {
+	case "value":
 		j.Value, j.Value64 = bytesJSON(cmp.value)
-	} else {
-		j.Number = &cmp.number
+	case "lease":
+		j.Number = leaseInJSON(cmp.number)
+	default:
+		j.Number = cmp.number
 	}
 	return j
 }
@@ -71,7 +74,7 @@ type opJSON struct {
 	Key64    []byte  `json:"key64,omitempty"`
 	Value    *string `json:"value,omitempty"`
 	Value64  []byte  `json:"value64,omitempty"`
-	Lease    uint64  `json:"lease,omitempty"`
+	Lease    any     `json:"lease,omitempty"`
 	TTL      string  `json:"ttl,omitempty"`
 	Delta    *int64  `json:"delta,omitempty"`
 	Prefix   *string `json:"prefix,omitempty"`
@@ -98,7 +101,9 @@ func (op *Op) json() opJSON {
 	switch op.kind {
 	case opPut:
 		j.Value, j.Value64 = bytesJSON(op.value)
-		j.Lease = op.lease
+		if op.lease != 0 {
+			j.Lease = leaseInJSON(op.lease)
+		}
 		if op.hasTTL {
 			j.TTL = op.ttl.String()
 		}

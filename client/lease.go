@@ -195,7 +195,27 @@ func (r *request) identify(opts []IdempotencyOption) *Error {
 	return r.addPromises(&p)
 }
 
-func leasePath(id uint64) string { return leasesPath + "/" + strconv.FormatUint(id, 10) }
+func leasePath(id uint64) string { return leasesPath + "/" + leaseText(id) }
+
+// maxNumber is the largest number that the HTTP API takes in decimal.
+const maxNumber = 1<<53 - 1
+
+// leaseText returns the id of a lease as the HTTP API takes it. The large ones, which come from
+// etcd's API, go in hexadecimal.
+func leaseText(id uint64) string {
+	if id > maxNumber {
+		return "0x" + strconv.FormatUint(id, 16)
+	}
+	return strconv.FormatUint(id, 10)
+}
+
+// leaseInJSON is leaseText for a JSON document.
+func leaseInJSON(id uint64) any {
+	if id > maxNumber {
+		return leaseText(id)
+	}
+	return id
+}
 
 func shownLease(id uint64) string { return "lease " + strconv.FormatUint(id, 10) }
 

@@ -106,7 +106,7 @@ func (p *params) addLease(op string, q *queryOf) *Error {
 	}
 	switch {
 	case p.hasLease:
-		q.add("lease", strconv.FormatUint(p.lease, 10))
+		q.add("lease", leaseText(p.lease))
 	case p.hasTTL:
 		q.add("ttl", p.ttl.String())
 	}

@@ -222,7 +222,7 @@ func (t *ticket) setOutcome(op, node string, tl *timeline, result *trivetpb.Resu
 // permission.
 
 // neverRevision is a revision that no key has: the cluster's revisions end there.
-const neverRevision = 1<<53 - 1
+const neverRevision = maxNumber
 
 func (t *ticket) probe() *trivetpb.Op {
 	if t.kind == txnCall {

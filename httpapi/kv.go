@@ -137,7 +137,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if put.Precondition, p = writePrecondition(c.r.Header); p != nil {
 		return p
 	}
-	if put.Lease, _, p = c.query.uint("lease", 0, maxNumber); p != nil {
+	if put.Lease, p = c.query.lease(); p != nil {
 		return p
 	}
 	if put.TtlMs, p = c.query.ttl("ttl"); p != nil {

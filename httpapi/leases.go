@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"math"
 	"net/http"
 	"strconv"
 
@@ -30,7 +31,7 @@ func (s *Server) grantLease(c *call) *trivetpb.Problem {
 
 // keepLease serves PUT /v1/leases/{id}, which starts the ttl again.
 func (s *Server) keepLease(c *call) *trivetpb.Problem {
-	id, p := c.pathID(leasePrefix, "lease")
+	id, p := c.pathLease()
 	if p != nil {
 		return p
 	}
@@ -50,7 +51,7 @@ func (s *Server) keepLease(c *call) *trivetpb.Problem {
 
 // revokeLease serves DELETE /v1/leases/{id}, which also deletes the lease's keys.
 func (s *Server) revokeLease(c *call) *trivetpb.Problem {
-	id, p := c.pathID(leasePrefix, "lease")
+	id, p := c.pathLease()
 	if p != nil {
 		return p
 	}
@@ -108,7 +109,7 @@ func (c *call) listLimit() (int, *trivetpb.Problem) {
 
 // getLease serves GET /v1/leases/{id}: the lease and its first keys.
 func (s *Server) getLease(c *call) *trivetpb.Problem {
-	id, p := c.pathID(leasePrefix, "lease")
+	id, p := c.pathLease()
 	if p != nil {
 		return p
 	}
@@ -146,7 +147,7 @@ func (s *Server) listLeases(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	after, _, p := c.query.uint("cursor", 1, maxNumber)
+	after, _, p := c.query.uint("cursor", 1, math.MaxUint64)
 	if p != nil {
 		return badRequest("parameter cursor is not one that a page gave as next")
 	}

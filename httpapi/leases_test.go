@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -30,6 +31,9 @@ func TestCallsBecomeCommands(t *testing.T) {
 			200, `{"lease":77,"ttl":"10s","remaining":"10s"}`, true},
 		{"DELETE", "/v1/leases/9007199254740991", "",
 			&trivetpb.Command{Command: &trivetpb.Command_LeaseRevoke{LeaseRevoke: &trivetpb.LeaseRevoke{Lease: 9007199254740991}}},
+			200, `{"deleted":3,"revision":2}`, true},
+		{"DELETE", "/v1/leases/0x694d77aa9E38260f", "",
+			&trivetpb.Command{Command: &trivetpb.Command_LeaseRevoke{LeaseRevoke: &trivetpb.LeaseRevoke{Lease: 0x694d77aa9e38260f}}},
 			200, `{"deleted":3,"revision":2}`, true},
 		{"POST", "/v1/locks/a%2Fb//%ff", `{"ttl":"1.5s","owner":"me"}`,
 			&trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: &trivetpb.LockAcquire{Name: []byte("a/b//\xff"), TtlMs: 1500, Owner: "me"}}},
@@ -123,9 +127,15 @@ func TestLeasesLocksAndSessionsThatAreRefused(t *testing.T) {
 		{"PUT", "/v1/leases/-1", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
 		{"PUT", "/v1/leases/+1", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
 		{"PUT", "/v1/leases/1.0", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
-		{"PUT", "/v1/leases/0x1", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
+		{"PUT", "/v1/leases/0x0", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
 		{"PUT", "/v1/leases/1%2F2", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
 		{"PUT", "/v1/leases/9007199254740992", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
+		{"PUT", "/v1/leases/0x", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
+		{"PUT", "/v1/leases/0x10000000000000000", ``, trivetpb.Code_BAD_REQUEST, "16 hexadecimal digits"},
+		{"PUT", "/v1/kv/a?lease=9007199254740992", ``, trivetpb.Code_BAD_REQUEST, "16 hexadecimal digits"},
+		{"POST", "/v1/txn", `{"then":[{"op":"put","key":"a","value":"","lease":9007199254740992}]}`, trivetpb.Code_BAD_REQUEST, "in hexadecimal"},
+		{"POST", "/v1/txn", `{"then":[{"op":"put","key":"a","value":"","lease":"77"}]}`, trivetpb.Code_BAD_REQUEST, "in hexadecimal"},
+		{"POST", "/v1/txn", `{"if":[{"key":"a","number":"0x1","target":"version","op":"=="}]}`, trivetpb.Code_BAD_REQUEST, "unless the target is lease"},
 		{"PUT", "/v1/leases/77", `{"ttl":"20s"}`, trivetpb.Code_BAD_REQUEST, "takes no body"},
 		{"GET", "/v1/leases/x", ``, trivetpb.Code_BAD_REQUEST, "id of a lease"},
 		{"GET", "/v1/leases/77?limit=0", ``, trivetpb.Code_BAD_REQUEST, "limit must be"},
@@ -320,4 +330,19 @@ func TestListsOfLeases(t *testing.T) {
 		cursor = "&cursor=" + page.Next
 	}
 	require.Equal(t, want, seen)
+}
+
+// A page of leases may end with an id that came from etcd's API.
+func TestPagesOfLeasesWithLargeIDs(t *testing.T) {
+	node := newSoloNode()
+	d := openDoor(t, node, Config{})
+	_, err := node.apply(nil, &trivetpb.Settings{Level: store.Level})
+	require.NoError(t, err)
+	for _, id := range []uint64{1 << 62, 1<<62 + 1} {
+		results, err := node.apply([]*trivetpb.Command{{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 60_000, Id: id}}}}, nil)
+		require.NoError(t, err)
+		require.Equal(t, id, results[0].GetLease().GetLease(), "%v", results[0])
+	}
+	require.Contains(t, d.do("GET", "/v1/leases?limit=1", "").body, `"next":"4611686018427387904"`)
+	require.Contains(t, d.do("GET", "/v1/leases?limit=1&cursor=4611686018427387904", "").body, `"leases":[{"lease":4611686018427387905,`)
 }

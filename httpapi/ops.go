@@ -109,7 +109,7 @@ func (d *decoder) decodeOp(into *trivetpb.BatchOp) (*trivetpb.Op, *strictjson.Er
 		case fieldOp:
 			v.op, err = d.kind()
 		case fieldLease:
-			v.lease, err = d.Uint(maxNumber)
+			v.lease, err = d.leaseID()
 		case fieldDelta:
 			v.delta, err = d.Int64()
 		case fieldIfMatch:

@@ -113,7 +113,7 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 		return nil, err
 	}
 	at := d.Pos
-	cmp := &trivetpb.Compare{}
+	cmp, hexadecimal := &trivetpb.Compare{}, false
 	seen, err := d.Object(cmpFields, func(place int) (err *strictjson.Error) {
 		switch place {
 		case cmpKey:
@@ -130,7 +130,8 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 		case cmpOp:
 			cmp.Relation, err = named(d, cmpRelations, "==, !=, <, <=, > or >=")
 		case cmpNumber:
-			cmp.Number, err = d.Uint(maxNumber)
+			hexadecimal = d.SkipSpace() == '"'
+			cmp.Number, err = d.leaseID() // or any other number, if it is no string
 		case cmpValue:
 			cmp.Value, err = d.bytes(fieldValue)
 		case cmpValue64:
@@ -141,7 +142,11 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 	if err != nil {
 		return nil, err
 	}
-	if text := compareFault(cmp, seen); text != "" {
+	text := compareFault(cmp, seen)
+	if text == "" && hexadecimal && cmp.Target != trivetpb.Compare_LEASE {
+		text = "field number must be an integer, unless the target is lease"
+	}
+	if text != "" {
 		d.Pos = at
 		d.SkipSpace()
 		return nil, &strictjson.Error{Pos: d.Pos, Text: text}

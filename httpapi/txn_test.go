@@ -130,7 +130,7 @@ func TestDocumentsThatAreRefused(t *testing.T) {
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","lease":1.0}]}`, "must be an integer"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","lease":1e2}]}`, "must be an integer"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","lease":01}]}`, "must be an integer"},
-		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","lease":"1"}]}`, "expected an integer"},
+		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","lease":"1"}]}`, "must be an integer"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","prev":1}]}`, "expected true or false"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","prev":tru}]}`, "expected true or false"},
 		{"/v1/txn", `{"then":[{"op":"put","key":"a","value":"","prev":truefalse}]}`, "a comma or the end"},

@@ -68,8 +68,9 @@ func TestALeaseWithALargeID(t *testing.T) {
 	p.until(`document.body.textContent.includes('goes with lease ` + id + `')`)
 	p.do(chromedp.KeyEvent("e"))
 	p.until(`document.activeElement.tagName === 'TEXTAREA'`)
-	p.do(chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl)))
-	p.until(`document.querySelector('.notice')?.textContent.includes('--ignore-lease')`)
+	p.do(chromedp.KeyEvent("2"), chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl)))
+	p.until(`document.body.textContent.includes('written 2 times')`)
+	require.Contains(t, c.do("GET", "/v1/kv?prefix=k", ""), `"lease":`+id)
 }
 
 // In a closed cluster the page asks for a token, and shows what that one may see.

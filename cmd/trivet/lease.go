@@ -232,9 +232,9 @@ func printLease(f *clusterFlags, out, table io.Writer, l client.LeaseInfo) error
 }
 
 func leaseID(text string) (uint64, error) {
-	id, err := strconv.ParseUint(text, 10, 64)
+	id, err := strconv.ParseUint(notOctal(text), 0, 64)
 	if err != nil || id == 0 {
-		return 0, failf(exitUsage, "%q is no id of a lease", text)
+		return 0, failf(exitUsage, "%q is no id of a lease: give it as trivet lease list shows it, or put 0x before one that etcdctl shows", text)
 	}
 	return id, nil
 }
