@@ -35,6 +35,8 @@ const (
 	pause = time.Second
 	// timeout is how long the collector may take.
 	timeout = 10 * time.Second
+	// lastTime is how long the last spans may delay the end.
+	lastTime = time.Second
 )
 
 // Exporter sends spans. It is made by New, and may be used by any number of goroutines.
@@ -53,7 +55,7 @@ func New(collector, service, instance string, log *slog.Logger) (*Exporter, erro
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
 		return nil, errors.New("it is no URL such as http://127.0.0.1:4318")
 	}
-	if strings.Trim(u.Path, "/") == "" {
+	if u.Path = strings.TrimRight(u.Path, "/"); u.Path == "" {
 		u.Path = "/v1/traces"
 	}
 	return &Exporter{u.String(), service, instance, u.Scheme + "://" + u.Host + u.Path, make(chan Span, queued), log, &http.Client{Timeout: timeout}}, nil
@@ -67,32 +69,19 @@ func (e *Exporter) Add(s Span) {
 	}
 }
 
-// Run sends spans until ctx ends. It logs when the collector begins to fail, and when it works again.
+// Run sends spans until ctx ends, and then for at most a second those that still wait. It logs when the collector begins to fail, and when
+// it works again.
 func (e *Exporter) Run(ctx context.Context) {
-	failing := false
-	for {
-		var spans []Span
-		select {
-		case s := <-e.spans:
-			spans = append(spans, s)
-		case <-ctx.Done():
+	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(lastTime, cancel) })()
+	for failing := false; sending.Err() == nil; {
+		spans := e.gather(ctx)
+		if len(spans) == 0 {
 			return
 		}
-		for full := time.After(pause); len(spans) < batch; {
-			select {
-			case s := <-e.spans:
-				spans = append(spans, s)
-				continue
-			case <-full:
-			case <-ctx.Done():
-				return
-			}
-			break
-		}
-		err := e.send(ctx, spans)
+		err := e.send(sending, spans)
 		switch {
-		case ctx.Err() != nil:
-			return
 		case err != nil && !failing:
 			e.log.Warn("spans cannot be sent, and are dropped", "collector", e.shown, "error", err)
 		case err == nil && failing:
@@ -100,6 +89,26 @@ func (e *Exporter) Run(ctx context.Context) {
 		}
 		failing = err != nil
 	}
+}
+
+// gather waits for the spans of one request. After ctx has ended, it returns those that are there, which may be none.
+func (e *Exporter) gather(ctx context.Context) (spans []Span) {
+	var due <-chan time.Time
+	for len(spans) < batch {
+		select {
+		case s := <-e.spans:
+			if spans = append(spans, s); due == nil {
+				due = time.After(pause)
+			}
+		case <-due:
+			return spans
+		case <-ctx.Done():
+			if len(e.spans) == 0 {
+				return spans
+			}
+		}
+	}
+	return spans
 }
 
 func (e *Exporter) send(ctx context.Context, spans []Span) error {

@@ -1,12 +1,14 @@
 package otlp
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -59,6 +61,26 @@ func TestSpansReachTheCollector(t *testing.T) {
 	for range 2 * queued { // nobody takes them, and nobody waits
 		e.Add(Span{})
 	}
+}
+
+func TestTheLastSpansAreSent(t *testing.T) {
+	var got atomic.Int64
+	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if r.URL.Path == "/v1/traces" {
+			got.Add(int64(bytes.Count(body, []byte(`"traceId"`))))
+		}
+	}))
+	defer collector.Close()
+	e, err := New(collector.URL+"/v1/traces/", "trivet", "n1", slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for range 3 {
+		e.Add(Span{})
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	e.Run(ctx)
+	require.EqualValues(t, 3, got.Load())
 }
 
 func TestACollectorIsAURL(t *testing.T) {
