@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,12 +28,14 @@ func (f *targetFlags) addS3(cmd *cobra.Command) {
 	flags.StringVar(&f.s3.Endpoint, "s3-endpoint", "", "URL of the S3 service, if it is not AWS; AWS_ENDPOINT_URL does the same")
 	flags.StringVar(&f.s3.Region, "s3-region", "", "region of the bucket; AWS_REGION does the same")
 	flags.BoolVar(&f.s3.PathStyle, "s3-path-style", false, "name the bucket in the path of URLs, and never in the host")
+	needValues(cmd, "s3-endpoint")
 }
 
 // addWriting adds the flags of commands that write backups.
 func (f *targetFlags) addWriting(cmd *cobra.Command) {
 	f.addS3(cmd)
 	cmd.Flags().StringSliceVar(&f.recipients, "age-recipient", nil, "encrypt for this public key, as age-keygen prints it (age1…)")
+	needValues(cmd, "age-recipient")
 }
 
 // addReading adds the flags of commands that read them.
@@ -44,6 +48,7 @@ func (f *targetFlags) addReading(cmd *cobra.Command) {
 func (f *targetFlags) addIdentity(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.identity, "age-identity", "", "file with the secret key of an encrypted backup, as age-keygen makes one")
 	_ = cmd.MarkFlagFilename("age-identity")
+	needValues(cmd, "age-identity")
 }
 
 func (f *targetFlags) keys() (keys backup.Keys, err error) {
@@ -83,7 +88,7 @@ func (f *targetFlags) archive(ctx context.Context, from string) (*backup.Archive
 	}
 	var names []string
 	for _, a := range all {
-		if names = append(names, a.Folder); a.Folder == f.cluster {
+		if names = append(names, a.Folder); a.Folder == strings.TrimSuffix(f.cluster, "/") {
 			return a, nil
 		}
 	}
@@ -176,9 +181,9 @@ Each snapshot is verified: the log since the one before it is replayed, and must
 lead to the same state. That takes as much memory as a member of the cluster has;
 --verify read does without.
 
-Run it on any machine that reaches the cluster, with an admin's token. It goes on
-whatever the cluster and the target do, and continues an earlier backup. Several
-at a time do no harm.`,
+Run it on any machine that reaches the cluster, with an admin's token. Once it has
+started, it goes on whatever the cluster and the target do. It continues an earlier
+backup, and several at a time do no harm.`,
 		Example: `  trivet backup run --to /mnt/backups
   trivet backup run --to s3://backups/trivet --keep 90d
   trivet backup run --to s3://backups --s3-endpoint https://s3.example.com`,
@@ -187,9 +192,9 @@ at a time do no harm.`,
 	f.clusterFlags = addConnectionFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.to, "to", "", "folder or bucket for the backup")
-	flags.DurationVar(&f.every, "every", 10*time.Second, "how often to write what is new, at most 1m")
-	flags.DurationVar(&f.fullEvery, "full-every", 6*time.Hour, "how often to take a snapshot")
-	flags.DurationVar(&f.keep, "keep", 30*24*time.Hour, "for how long any moment can be restored; 0 for ever")
+	flags.DurationVar(&f.every, "every", 10*time.Second, "how often to write what is new, from 1s to 1m")
+	flags.DurationVar(&f.fullEvery, "full-every", 6*time.Hour, "how often to take a snapshot, from 1m on")
+	flags.DurationVar(&f.keep, "keep", 30*24*time.Hour, "for how long any moment can be restored, from 1d on; 0 for ever")
 	f.verify = choiceFlag(cmd, "verify", "how to verify snapshots", "replay", "read")
 	flags.StringVar(&f.metricsFile, "metrics-file", "", "file to write figures to, for the textfile collector of node_exporter (….prom)")
 	addSpool(cmd, &f.spool)
@@ -215,6 +220,9 @@ func (f *backupRunFlags) run(cmd *cobra.Command) error {
 	t, keys, err := f.targetFlags.open("to", f.to)
 	if err != nil {
 		return err
+	}
+	if err := keys.CheckPair(); err != nil {
+		return withStatus(exitUsage, err)
 	}
 	logger := newLogger(cmd.ErrOrStderr(), f.level.value, f.format.value)
 	cfg := backup.Config{
@@ -251,6 +259,8 @@ func newBackupVerify() *cobra.Command {
 both must lead to the same state. trivet backup run does this with each snapshot,
 unless the backup is encrypted and it has no key, or with --verify read.
 
+Then replay the log after the newest snapshot, as a restore of the last state does.
+
 It exits with status 1 if the backup is not good.`,
 		Example: `  trivet backup verify --from s3://backups/trivet --age-identity key.txt`,
 		Args:    takes(0, 0),
@@ -265,27 +275,39 @@ It exits with status 1 if the backup is not good.`,
 		if err != nil {
 			return err
 		}
-		fulls, err := archive.Fulls(ctx)
-		if err != nil {
-			return err
-		}
-		chosen := fulls
-		if !all {
-			chosen = fulls[len(fulls)-1:]
-		}
-		var failed error
-		for _, full := range chosen {
-			check, err := archive.Verify(ctx, full, fulls)
-			failed = errors.Join(failed, err)
-			if err == nil {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "revision %d of %s is good, %d log entries replayed\n",
-					full.Revision, full.At.Format(time.RFC3339), full.Index-check.Base)
-			}
-			if err != nil && !check.Failed {
-				return err
-			}
-		}
-		return failed
+		return verifyArchive(ctx, cmd.OutOrStdout(), archive, all)
 	})
 	return cmd
+}
+
+// verifyArchive verifies the newest snapshot or all, and the log after the newest. It prints what is good.
+func verifyArchive(ctx context.Context, out io.Writer, archive *backup.Archive, all bool) (failed error) {
+	fulls, err := archive.Fulls(ctx)
+	if err != nil {
+		return err
+	}
+	for i, full := range fulls {
+		if !all && i < len(fulls)-1 {
+			continue
+		}
+		check, err := archive.Verify(ctx, full, fulls)
+		failed = errors.Join(failed, err)
+		if err == nil {
+			how := fmt.Sprintf("%d log entries replayed", full.Index-check.Base)
+			if i > 0 && check.Base != fulls[i-1].Index {
+				how = "and has a gap before it"
+			}
+			_, err = fmt.Fprintf(out, "revision %d of %s is good, %s\n", full.Revision, full.At.Format(time.RFC3339), how)
+		}
+		if err != nil && !check.Failed {
+			return err
+		}
+	}
+	last, err := archive.VerifyEnd(ctx)
+	if err == nil {
+		_, err = fmt.Fprintf(out, "the last state, revision %d of %s, can be restored\n", last.Revision, last.At.Format(time.RFC3339))
+	} else if failed != nil && errors.Is(err, backup.ErrDamaged) && len(last.Skipped) > 0 {
+		return failed // which names that snapshot already
+	}
+	return errors.Join(failed, err)
 }

@@ -16,6 +16,8 @@ type archiveJSON struct {
 	Cluster string `json:"cluster"`
 	// Spans are the times without a gap, the oldest first.
 	Spans []spanJSON `json:"spans"`
+	// EndsInGap says that there is more after the last span, which cannot be restored.
+	EndsInGap bool `json:"ends_in_gap"`
 }
 
 type spanJSON struct {
@@ -86,7 +88,7 @@ same state, and by read if it was only read back.`,
 }
 
 func describe(folder string, c backup.Contents) archiveJSON {
-	a := archiveJSON{Cluster: folder}
+	a := archiveJSON{Cluster: folder, EndsInGap: c.EndsInGap}
 	for _, s := range c.Spans {
 		span := spanJSON{From: s.First.At, Until: s.Until, Revision: s.First.Revision, Index: s.First.Index, LastIndex: s.Through}
 		for _, full := range s.Fulls {
@@ -109,10 +111,17 @@ func printArchives(out io.Writer, all []archiveJSON) error {
 				fmt.Fprintln(table, "a gap")
 			}
 			fmt.Fprintf(table, "any moment from %s to %s\n", moment(s.From), moment(s.Until))
-			fmt.Fprintln(table, "  SNAPSHOT\tREVISION\tINDEX\tBYTES\tVERIFIED")
+			fmt.Fprintln(table, "  SNAPSHOT\tREVISION\tINDEX\tBYTES\tENCRYPTED\tVERIFIED")
 			for _, f := range s.Snapshots {
-				fmt.Fprintf(table, "  %s\t%d\t%d\t%d\t%s\n", moment(f.At), f.Revision, f.Index, f.Bytes, f.Verified)
+				encrypted := "no"
+				if f.Encrypted {
+					encrypted = "yes"
+				}
+				fmt.Fprintf(table, "  %s\t%d\t%d\t%d\t%s\t%s\n", moment(f.At), f.Revision, f.Index, f.Bytes, encrypted, f.Verified)
 			}
+		}
+		if a.EndsInGap {
+			fmt.Fprintln(table, "a gap, and no snapshot after it: later moments cannot be restored")
 		}
 	}
 	return table.Flush()

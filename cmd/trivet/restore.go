@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/internal/backup"
-	"trivet/store"
 )
 
 // restoreFlags holds the flags of restore.
@@ -58,6 +56,7 @@ state of the backup is restored.`,
 		notFromEnv(cmd, flag) // TRIVET_TO is that of trivet backup run
 	}
 	_ = cmd.MarkFlagFilename("output")
+	needValues(cmd, "output")
 	addSpool(cmd, &f.spool)
 	f.addReading(cmd)
 	cmd.RunE = action(exitNo, func(cmd *cobra.Command, _ []string) error { return f.run(cmd) })
@@ -81,7 +80,7 @@ func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
 	m.Revision, m.Index = f.revision, f.index
 	text, flag := f.at, "at"
 	if f.to != "" {
-		if n, err := strconv.ParseUint(f.to, 10, 64); err == nil {
+		if n, err := strconv.ParseUint(strings.TrimSpace(f.to), 10, 64); err == nil {
 			m.Revision = n
 			return m, nil
 		}
@@ -101,9 +100,15 @@ func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
 
 // parseMoment parses a time. Without a time zone it is in that of this machine.
 func parseMoment(text string) (time.Time, error) {
-	for _, form := range []string{time.RFC3339Nano, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", "2006-01-02 15:04:05", "2006-01-02 15:04", "2006-01-02"} {
-		if t, err := time.ParseInLocation(form, text, time.Local); err == nil {
-			return t, nil
+	plain := strings.Replace(strings.TrimSpace(text), " ", "T", 1)
+	if t, err := time.ParseInLocation(time.DateOnly, plain, time.Local); err == nil {
+		return t, nil
+	}
+	for _, clock := range []string{"T15:04:05", "T15:04"} { // seconds may have a fraction
+		for _, zone := range []string{"", "Z07:00", "Z0700", " Z07:00", " Z0700"} {
+			if t, err := time.ParseInLocation(time.DateOnly+clock+zone, plain, time.Local); err == nil {
+				return t, nil
+			}
 		}
 	}
 	return time.Time{}, fmt.Errorf("%q is neither a revision nor a time such as 2026-12-24T15:04:05Z or %q", text, "2026-12-24 16:04")
@@ -203,7 +208,7 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 
 // replaceState verifies a snapshot, asks unless yes is set, and puts it in the place of the cluster's state.
 func (f *clusterFlags) replaceState(cmd *cobra.Command, file *os.File, name string, yes bool) error {
-	info, err := store.VerifySnapshot(bufio.NewReaderSize(file, 1<<20))
+	info, err := verifyGiven(file)
 	if err != nil {
 		return failf(exitUsage, "%s: %w", name, err)
 	}

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"filippo.io/age"
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"trivet/client"
@@ -209,6 +210,13 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	// word VAR FILE: sets VAR to the one word in the file.
 	"word": func(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile(args[1])))
+	},
+	// age-key VAR FILE: writes a new secret key of age into the file, and sets VAR to its public key.
+	"age-key": func(ts *testscript.TestScript, neg bool, args []string) {
+		key, err := age.GenerateX25519Identity()
+		ts.Check(err)
+		ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(key.String()+"\n"), 0o600))
+		ts.Setenv(args[0], key.Recipient().String())
 	},
 	// await-instances POOL N: waits until the pool has so many instances.
 	"await-instances": func(ts *testscript.TestScript, neg bool, args []string) {

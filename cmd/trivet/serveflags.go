@@ -137,6 +137,7 @@ status is that of --no-restart-status. The log goes to standard error; the line
 		_ = cmd.MarkFlagRequired(name)
 	}
 	_ = cmd.MarkFlagDirname("data")
+	needValues(cmd, "certs", "tls-cert", "tls-key", "client-ca", "audit-log")
 	_ = cmd.MarkFlagDirname("certs")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return checkSettings(cmd, serviceSettings) }
 	cmd.RunE = action(exitNo, func(cmd *cobra.Command, _ []string) error {

@@ -229,7 +229,7 @@ it. No cluster is asked.`,
 			return withStatus(exitUsage, err)
 		}
 		defer file.Close()
-		info, err := store.VerifySnapshot(bufio.NewReaderSize(file, 1<<20))
+		info, err := verifyGiven(file)
 		if err != nil {
 			return failf(exitNo, "%s: %w", args[0], err)
 		}
@@ -276,4 +276,16 @@ answers           %d
 state hash        %s
 `, s.File, s.FileBytes, s.Format, s.Revision, s.CompactRevision, s.Keys, s.Bytes, s.Versions, s.Leases, s.Answers, s.StateHash)
 	return err
+}
+
+// ageHeader begins every file that age has encrypted (https://age-encryption.org/v1).
+const ageHeader = "age-encryption.org/"
+
+// verifyGiven verifies a snapshot that a user has named.
+func verifyGiven(file io.Reader) (*store.SnapshotInfo, error) {
+	r := bufio.NewReaderSize(file, 1<<20)
+	if first, _ := r.Peek(len(ageHeader)); string(first) == ageHeader {
+		return nil, errors.New("it is encrypted: decrypt it with age -d, or use trivet restore --from FOLDER --age-identity FILE")
+	}
+	return store.VerifySnapshot(r)
 }

@@ -38,6 +38,20 @@ func asTyped(cmd *cobra.Command) {
 	}
 }
 
+// needValues makes flags refuse an empty value, which is what a script gives if its variable is not set. It is for
+// flags whose absence means something that the user would not want by mistake, such as no encryption.
+func needValues(cmd *cobra.Command, flags ...string) {
+	for _, name := range flags {
+		f := cmd.Flags().Lookup(name)
+		f.Value = typedValue{f.Value, func(text string) (string, error) {
+			if strings.TrimSpace(text) == "" {
+				return "", errors.New("it is empty: give it a value, or leave the flag out")
+			}
+			return text, nil
+		}}
+	}
+}
+
 // onePerLine lets a list be spread over several lines, as is common in the environment of a unit or
 // a container.
 func onePerLine(text string) (string, error) {

@@ -39,6 +39,9 @@ func Archives(ctx context.Context, t target.Target, keys Keys) ([]*Archive, erro
 			found = append(found, a)
 		}
 	}
+	if len(found) == 0 && slices.Contains(folders, strings.TrimSuffix(fullFolder, "/")) {
+		return nil, fmt.Errorf("%s is the folder of one cluster: name the folder that it is in, as --to of the backup did", t)
+	}
 	if len(found) == 0 {
 		return nil, fmt.Errorf("%s has no backups: is that what trivet backup run writes to?", t)
 	}
@@ -184,6 +187,14 @@ func (a *Archive) create(ctx context.Context, name string, r io.ReaderAt, size i
 	return err
 }
 
+// checkEncryption refuses to go on without encryption after an encrypted snapshot. fulls are the archive's.
+func (a *Archive) checkEncryption(fulls []Full) error {
+	if len(fulls) > 0 && fulls[len(fulls)-1].Encrypted && !a.keys.encrypts() {
+		return fmt.Errorf("%s is encrypted, and --age-recipient is missing: give it, or give --to another place for a backup without encryption", a.where(""))
+	}
+	return nil
+}
+
 // Where names a snapshot for users.
 func (a *Archive) Where(f Full) string { return a.where(f.name()) }
 
@@ -191,6 +202,8 @@ func (a *Archive) Where(f Full) string { return a.where(f.name()) }
 type Contents struct {
 	Spans  []Span
 	Checks []Check
+	// EndsInGap says that the log goes on behind a gap after the last span, and has no snapshot there.
+	EndsInGap bool
 }
 
 // Contents lists everything.
@@ -204,6 +217,8 @@ func (a *Archive) Contents(ctx context.Context) (c Contents, err error) {
 		return c, err
 	}
 	c.Spans = Spans(fulls, logs)
+	through := c.Spans[len(c.Spans)-1].Through
+	c.EndsInGap = slices.ContainsFunc(logs, func(l Log) bool { return l.Last > through })
 	c.Checks, err = a.Checks(ctx)
 	return c, err
 }

@@ -72,8 +72,8 @@ const (
 var errOtherCluster = errors.New("the cluster is another one now")
 
 // Run archives until ctx ends, and then returns nil. Whatever the cluster and the target do, it goes on: it logs what
-// fails, and tries again. The error is for what only a person can mend: at the start, that the target cannot be read
-// or the cluster refuses the caller; later, that the cluster has lost what it had acknowledged.
+// fails, and tries again. The error is for what only a person can mend: at the start, that the target cannot be read,
+// or is encrypted and there are no recipients, or that the cluster refuses the caller; later, that the cluster has lost what it had acknowledged.
 func (a *Archiver) Run(ctx context.Context) error {
 	for started := false; ; started = true {
 		header, err := a.identify(ctx, !started)
@@ -155,6 +155,9 @@ func (a *Archiver) archive(ctx context.Context, archive *Archive, header logstre
 	if err != nil {
 		return err
 	}
+	if err := archive.checkEncryption(fulls); err != nil {
+		return err
+	}
 	checks, err := archive.Checks(ctx)
 	if err != nil {
 		return err
@@ -181,7 +184,7 @@ func (a *Archiver) archive(ctx context.Context, archive *Archive, header logstre
 	}
 	s.through = next - 1
 	a.update(func(r *Report) { r.begin(archive.Folder, fulls, checks) })
-	a.cfg.Logger.Info("backing up", "to", archive.where(""), "from_index", next, "snapshots", len(fulls))
+	a.cfg.Logger.Info("backing up", "to", archive.where(""), "from_index", next, "snapshots", len(fulls), "encrypted", archive.keys.encrypts())
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

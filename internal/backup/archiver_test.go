@@ -294,6 +294,33 @@ func TestDamageIsNoticed(t *testing.T) {
 	}
 }
 
+// No later snapshot vouches for the log after the newest one, so it is verified by a restore.
+func TestTheEndOfTheLogIsVerified(t *testing.T) {
+	run(t, func(t *testing.T, w *work) {
+		w.write(40)
+		time.Sleep(time.Minute)
+		a := w.archive()
+		r, err := a.VerifyEnd(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, w.requireLast().Revision, r.Revision)
+		contents, err := a.Contents(t.Context())
+		require.NoError(t, err)
+		require.False(t, contents.EndsInGap)
+
+		middle := w.to.of("/log/")[1]
+		w.to.change(middle, func(b []byte) []byte { return b[:len(b)/2] })
+		_, err = a.VerifyEnd(t.Context())
+		require.ErrorIs(t, err, ErrDamaged)
+
+		require.NoError(t, w.to.Remove(t.Context(), middle))
+		_, err = a.VerifyEnd(t.Context())
+		require.ErrorContains(t, err, "lacks log entry")
+		contents, err = a.Contents(t.Context())
+		require.NoError(t, err)
+		require.True(t, contents.EndsInGap)
+	})
+}
+
 // What is read back is compared, and another snapshot takes the place of one that is of no use.
 func TestASnapshotThatIsDamagedOnItsWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

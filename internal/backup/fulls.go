@@ -172,6 +172,11 @@ func (a *Archiver) Once(ctx context.Context, cluster string, progress func(bytes
 	}
 	defer t.close()
 	archive := &Archive{folderOf(cluster, t.seed), a.cfg.Target, a.cfg.Keys}
+	if fulls, err := archive.Fulls(ctx); err != nil {
+		return nil, Full{}, err
+	} else if err := archive.checkEncryption(fulls); err != nil {
+		return nil, Full{}, err
+	}
 	if err := archive.create(ctx, t.name(), t.file, t.Bytes); err != nil {
 		return nil, Full{}, err
 	}

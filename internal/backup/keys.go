@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -47,6 +48,29 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 		return nil, fmt.Errorf("%s is no file with a secret key as age-keygen makes one: %w", path, err)
 	}
 	return identities, nil
+}
+
+// CheckPair is for whoever writes backups. It refuses identities that cannot read what is written for the recipients,
+// and identities without recipients, since nothing would be encrypted then.
+func (k Keys) CheckPair() error {
+	switch {
+	case len(k.Identities) == 0:
+		return nil
+	case !k.encrypts():
+		return errors.New("--age-identity only decrypts: to encrypt, give --age-recipient too, which age-keygen -y prints")
+	}
+	var trial bytes.Buffer
+	w, err := k.encrypt(&trial)
+	if err != nil {
+		return err
+	}
+	if err := w.Close(); err != nil {
+		return err
+	}
+	if _, err := k.decrypt(&trial); err != nil {
+		return errors.New("--age-identity has no key that belongs to an --age-recipient: age-keygen -y prints those that do")
+	}
+	return nil
 }
 
 func (k Keys) encrypts() bool { return len(k.Recipients) > 0 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"runtime/debug"
 	"slices"
 
@@ -117,4 +118,15 @@ func (a *Archive) Verify(ctx context.Context, f Full, fulls []Full) (Check, erro
 		return check, err
 	}
 	return check, errors.Join(err, a.record(ctx, check, err))
+}
+
+// VerifyEnd restores the last state, and keeps nothing of it. So it reads the log after the newest snapshot, which
+// Verify does not. The error is why that state cannot be restored, or that the archive has later entries behind a gap.
+func (a *Archive) VerifyEnd(ctx context.Context) (Restored, error) {
+	r, err := a.Restore(ctx, Moment{}, io.Discard, nil)
+	if err == nil && r.Gap {
+		err = fmt.Errorf("%s lacks log entry %d, so nothing after revision %d can be restored: take a new snapshot with trivet backup --to",
+			a.where(logFolder), r.Index+1, r.Revision)
+	}
+	return r, err
 }

@@ -58,6 +58,8 @@ func newBucket(path string, o Options) (*bucket, error) {
 	from := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
 	if v, err := from.GetWithContext(nil); err != nil || v.AccessKeyID == "" {
 		return nil, errors.New("there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for one in ~/.aws/credentials")
+	} else if strings.ContainsAny(v.AccessKeyID+v.SecretAccessKey+v.SessionToken, "\r\n") {
+		return nil, errors.New("the credentials for S3 have a line end in them: save the file that sets them with the line ends of Unix")
 	}
 	lookup := minio.BucketLookupAuto
 	if o.PathStyle {

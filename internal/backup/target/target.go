@@ -56,10 +56,16 @@ type Options struct {
 // Open returns the target with this name: a folder, or a bucket as s3://BUCKET or s3://BUCKET/PREFIX. It does not
 // check whether it is there.
 func Open(name string, o Options) (Target, error) {
+	name = strings.TrimSpace(name)
 	scheme, rest, isURL := strings.Cut(name, "://")
+	scheme = strings.ToLower(scheme)
 	switch {
 	case name == "":
 		return nil, errors.New("a folder is missing, or a bucket such as s3://bucket/prefix")
+	case !isURL && (strings.HasPrefix(scheme, "s3:") || strings.HasPrefix(scheme, "s3//")):
+		return nil, fmt.Errorf("%s: a bucket is named s3://BUCKET/PREFIX; if this is a folder, write ./%[1]s", name)
+	case name == "~" || strings.HasPrefix(name, "~/"):
+		return nil, fmt.Errorf("%s: only a shell knows ~, and none has replaced it: give the whole path", name)
 	case !isURL:
 		return newFolder(name), nil
 	case scheme == "file":
