@@ -51,7 +51,7 @@ func TestErrorsOfTLSSayWhatToDo(t *testing.T) {
 		says      string
 	}{
 		{"another CA", start(here, time.Now(), nil), nil,
-			"the node's certificate is of a CA that this client does not trust: give it the ca.crt of this cluster (trivet --ca, or Config.TLS in Go)"},
+			"the node's certificate is of a CA that this client does not trust: give it the ca.crt of this cluster, or the CA of the node's --tls-cert (trivet --ca, or Config.TLS in Go)"},
 		{"ended", start(here, time.Now().Add(-200*24*time.Hour), nil), trusted, "the node's certificate has ended on "},
 		{"not valid yet", start(here, time.Now().Add(100*24*time.Hour), nil), trusted, "set the clock of this machine or of the node's"},
 		{"another host", start([]string{"n1.example", "10.0.0.1"}, time.Now(), nil), trusted,

@@ -73,7 +73,7 @@ type Server struct {
 	watching  quota
 	lockWaits quota
 	slowLog   slowLog
-	// refusedTLS keeps the lines of refuseTLS few.
+	// refusedTLS keeps the lines of refuseTLS and refuseCertificate few.
 	refusedTLS rate.Sometimes
 	activity   activity
 	recording  sync.Once

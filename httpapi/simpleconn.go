@@ -141,6 +141,7 @@ func (s *simpleConn) await() bool {
 	n, err := s.nc.Read(s.in[:simpleBuffer])
 	if s.state.Swap(simpleBusy) == simpleClosed || err != nil {
 		s.refusePlain(err)
+		s.refuseCertificate(err)
 		return false
 	}
 	s.in = s.in[:n]

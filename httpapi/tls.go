@@ -19,6 +19,22 @@ func (s *simpleConn) refuseTLS() {
 	_, _ = s.nc.Write(s.srv.unparsedResponse(http.StatusBadRequest, text))
 }
 
+// refuseCertificate ends a connection whose caller has shown no certificate that is accepted; err is that of
+// the first read. With TLS 1.3 such a caller is sending its request already. If that were answered by a reset,
+// it would lose the alert, and could not know that the request was not carried out.
+func (s *simpleConn) refuseCertificate(err error) {
+	if !tlsconn.RefusedCertificate(err) {
+		return
+	}
+	s.srv.refusedTLS.Do(func() {
+		s.srv.cfg.Logger.Warn("a caller has no certificate of the CA for callers", "caller", s.nc.RemoteAddr().String(), "error", err)
+	})
+	if tcp, ok := s.nc.(*tlsconn.Conn).Below().(halfCloser); ok {
+		s.nc = tcp
+		s.linger()
+	}
+}
+
 // refusalTime is how long a caller without TLS has to send its request and to take the refusal.
 const refusalTime = 2 * time.Second
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/certs"
+	"trivet/internal/tlsconn"
 )
 
 // withTLS returns a certificate for 127.0.0.1, and how callers check it.
@@ -88,4 +89,19 @@ func TestTheOtherProtocol(t *testing.T) {
 	answer, err := io.ReadAll(nc)
 	require.NoError(t, err)
 	require.Contains(t, string(answer), "use http:// instead of https://")
+}
+
+// With TLS 1.3 a caller sends its request before it learns that it lacks a certificate. It still gets the alert, by
+// which it knows that nothing was done.
+func TestACallerWithoutACertificateGetsTheAlert(t *testing.T) {
+	server, caller := withTLS(t)
+	server.ClientAuth, server.ClientCAs = tls.RequireAndVerifyClientCert, caller.RootCAs
+	d := openDoor(t, newSoloNode(), Config{TLS: server})
+	c, err := tls.Dial("tcp", d.addr, caller)
+	require.NoError(t, err)
+	defer c.Close()
+	_, err = c.Write(make([]byte, 16<<20)) // more than the kernel's buffers hold
+	require.NoError(t, err)
+	_, err = c.Read(make([]byte, 1))
+	require.True(t, tlsconn.AsksForCertificate(err), "%v", err)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"encoding/base64"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"io/fs"
@@ -129,17 +130,28 @@ func TestACertificateOfOnesOwn(t *testing.T) {
 	s.age("own/x", "own/x")
 	s.refuses(s.serveLine(1, own), "set the clock, or renew the certificate")
 	s.must("cert renew own/x")
+	chain, err := os.ReadFile(s.path("own/x/api.crt"))
+	require.NoError(t, err)
+	leaf, _ := pem.Decode(chain)
+	s.write("own/x/api.crt", string(pem.EncodeToMemory(leaf))) // as is usual, without the CA's
 	s.serve(1, own)
 	s.must("put k v --ca own/x/ca.crt")
 	s.refuses("get k", "a CA that this client does not trust")
+
+	note, token, _ := strings.Cut(s.must("token join --ca own/x/ca.crt"), "\n")
+	require.Contains(t, note, "--join must name a member with this very certificate")
+	s.write("t", token)
+	s.serve(2, "")
+	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
 }
 
 func TestCallersShowCertificates(t *testing.T) {
 	s := newClosedSite(t)
 	const shown = " --client-cert own/x/member.crt --client-key own/x/member.key"
-	s.serve(1, "--client-ca own/x/ca.crt")
+	first := s.serve(1, "--client-ca own/x/ca.crt")
 	s.must("put k v" + shown)
 	s.refuses("get k", "--client-cert")
+	require.NoError(t, first.await("a caller has no certificate of the CA for callers"))
 	s.refuses("get k --client-cert certs/n1/member.crt --client-key certs/n1/member.key", "has none that it accepts")
 	s.refuses("get k --client-cert own/x/member.crt", "go together")
 	s.write("t", s.must("token join"+shown))
@@ -152,6 +164,25 @@ func TestCallersShowCertificates(t *testing.T) {
 	joined = s.serve(2, "--client-cert gone --client-key gone")
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
 	require.NoError(t, poll(func() bool { return strings.Contains(joined.output(), "has no ca.key") }))
+}
+
+// A command that runs for long shows the certificate that its files have now.
+func TestACallersCertificateIsReadAgain(t *testing.T) {
+	s := newClosedSite(t)
+	files := clientCertificate{s.path("own/x/api.crt"), s.path("own/x/api.key")}
+	first, err := files.read()
+	require.NoError(t, err)
+	get := files.follow(first)
+	shown := func() []byte {
+		cert, err := get(&tls.CertificateRequestInfo{Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256, tls.Ed25519}})
+		require.NoError(t, err)
+		return cert.Certificate[0]
+	}
+	s.must("cert renew own/x")
+	renewed := shown()
+	require.NotEqual(t, first.Certificate[0], renewed)
+	s.write("own/x/api.crt", "half written")
+	require.Equal(t, renewed, shown())
 }
 
 // Tokens are made, used, refused and revoked, and their secrets are then in nothing that the members have written or tell.

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -86,7 +87,9 @@ func (c *credentials) load(warnings io.Writer) error {
 	if err != nil {
 		return err
 	}
-	c.show(certificate)
+	if c.show(certificate); certificate != nil {
+		c.tls.GetClientCertificate = c.certificate.follow(certificate)
+	}
 	if c.token == "" && c.tokenFile != "" {
 		token, err := readTokenFile(c.tokenFile)
 		if err != nil {
@@ -137,6 +140,22 @@ func (c clientCertificate) read() (*tls.Certificate, error) {
 		return nil, fmt.Errorf("--client-cert, --client-key: %w", err)
 	}
 	return &pair, nil
+}
+
+// follow returns a function for tls.Config that reads the files for each new connection, so that a command
+// that runs for long outlives its first certificate. While they cannot be read, the last good one is shown.
+func (c clientCertificate) follow(first *tls.Certificate) func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	var good atomic.Pointer[tls.Certificate]
+	good.Store(first)
+	return func(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if read, err := c.read(); err == nil {
+			good.Store(read)
+		}
+		if shown := good.Load(); asked.SupportsCertificate(shown) == nil {
+			return shown, nil
+		}
+		return &tls.Certificate{}, nil // none, as crypto/tls does
+	}
 }
 
 // endpoints returns the nodes that the folder names; nil if it names none.

@@ -2,13 +2,17 @@ package main
 
 import (
 	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"text/tabwriter"
 	"time"
 	"unicode/utf8"
@@ -164,15 +168,15 @@ func createToken(cmd *cobra.Command, f *clusterFlags, t newTokenJSON, shown func
 	if err := f.check(); err != nil {
 		return err
 	}
-	text, err := shown(secret)
-	if err != nil {
-		return err
-	}
 	keepSecret(cmd.OutOrStdout())
 	asJSON := f.json
 	f.json = false
 	var made tokenJSON
 	return changeCluster(cmd, f, rawRequest{method: http.MethodPost, path: "/v1/tokens", body: body}, &made, func(out io.Writer) error {
+		text, err := shown(secret)
+		if err != nil {
+			return err
+		}
 		if !asJSON {
 			_, err := fmt.Fprintln(out, text)
 			return err
@@ -201,18 +205,47 @@ talks to this cluster, gets its certificates and is let in. It needs nothing els
 	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "how long it is good for")
 	f := addClusterFlags(cmd)
 	cmd.RunE = action(exitUnserved, func(cmd *cobra.Command, _ []string) error {
+		anchor, err := watchAnchor(f)
+		if err != nil {
+			return err
+		}
 		return createToken(cmd, f, t, func(secret string) (string, error) {
-			if f.ca == "" {
-				return "", failf(exitUsage, "--certs or --ca is missing: the new member is to know the cluster by its CA")
+			cert := anchor.Load()
+			if cert == nil {
+				return "", errors.New("the member has answered without TLS, so a new one could not know it: start the members with --certs")
 			}
-			ca, err := certs.ReadCert(f.ca)
-			if err != nil {
-				return "", failf(exitUsage, "--ca: %w", err)
+			if !cert.IsCA {
+				fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the member's --tls-cert comes without that of its CA, so --join must name a member with this very certificate (%s)\n",
+					strings.Join(certs.Names(cert), ", "))
 			}
-			return certs.JoinToken(ca, secret), nil
+			return certs.JoinToken(cert, secret), nil
 		})
 	})
 	return cmd
+}
+
+// watchAnchor has the command's connections note the certificate by which a new member can know the member
+// that answers.
+func watchAnchor(f *clusterFlags) (*atomic.Pointer[x509.Certificate], error) {
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	urls, err := f.urls()
+	if err != nil {
+		return nil, err
+	}
+	if f.ca == "" && slices.ContainsFunc(urls, func(url string) bool { return !strings.HasPrefix(url, "https://") }) {
+		return nil, failf(exitUsage, "--certs or --ca is missing: the new member is to know the cluster by its CA")
+	}
+	if f.tls == nil {
+		f.tls = &tls.Config{}
+	}
+	anchor := &atomic.Pointer[x509.Certificate]{}
+	f.tls.VerifyConnection = func(state tls.ConnectionState) error {
+		anchor.Store(certs.Anchor(state))
+		return nil
+	}
+	return anchor, nil
 }
 
 // getTokens asks any node for a document about tokens, and prints it: as JSON with --json, otherwise as

@@ -4,14 +4,12 @@ import (
 	"context"
 	"crypto"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
 	"os"
 	"slices"
-	"sync/atomic"
 	"time"
 )
 
@@ -104,81 +102,6 @@ func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*
 		return nil, err
 	}
 	return api, errors.Join(f.write(cert, key), f.writeAPI(api, apiKey))
-}
-
-// Server is a certificate for callers that follows its files: a file that was replaced is used for the
-// next connections.
-type Server struct {
-	certPath, keyPath string
-	current           atomic.Pointer[tls.Certificate]
-	// read is when the files were changed that are in current.
-	read [2]time.Time
-}
-
-// NewServer reads a certificate and its key.
-func NewServer(certPath, keyPath string) (*Server, error) {
-	s := &Server{certPath: certPath, keyPath: keyPath}
-	return s, s.reload()
-}
-
-// Certificate returns the present certificate.
-func (s *Server) Certificate() *tls.Certificate { return s.current.Load() }
-
-// GetCertificate is for tls.Config.
-func (s *Server) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	return s.current.Load(), nil
-}
-
-func (s *Server) reload() error {
-	pair, err := ReadPair(s.certPath, s.keyPath)
-	if err != nil {
-		return err
-	}
-	if pair.Leaf == nil {
-		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-			return fmt.Errorf("%s is damaged: %w", s.certPath, err)
-		}
-	}
-	s.read = s.changed()
-	s.current.Store(&pair)
-	return nil
-}
-
-func (s *Server) changed() (times [2]time.Time) {
-	for i, path := range []string{s.certPath, s.keyPath} {
-		if info, err := os.Stat(path); err == nil {
-			times[i] = info.ModTime()
-		}
-	}
-	return times
-}
-
-// lookEvery is how often files are looked at.
-const lookEvery = 2 * time.Second
-
-// Follow reads the files again whenever they have changed, until ctx ends. If they cannot be used, the
-// log says why, and the last good certificate stays.
-func (s *Server) Follow(ctx context.Context, log *slog.Logger) {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	var failed [2]time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-look.C:
-		}
-		now := s.changed()
-		if now == s.read || now == failed {
-			continue
-		}
-		if err := s.reload(); err != nil {
-			failed = now
-			log.Warn("a new certificate cannot be used; the old one stays", "error", err)
-			continue
-		}
-		log.Info("a new certificate is in use", "file", s.certPath, "until", s.Certificate().Leaf.NotAfter.UTC().Format(time.RFC3339))
-	}
 }
 
 // Sign returns a certificate of the CA for the request: of this folder, or of another member if it does

@@ -7,10 +7,14 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
 
 	"trivet/internal/access"
 )
@@ -136,26 +140,79 @@ func TestCertificatesForCallersStayValid(t *testing.T) {
 	require.Equal(t, []string{"10.0.0.9", "fd00::2"}, Names(cert))
 }
 
-// A file that was replaced is used for the next connections, and a damaged one is not.
+// A file that was replaced is used for the next connections, as soon as it can be.
 func TestChangedFilesAreReadAgain(t *testing.T) {
-	dir := newCluster(t)
-	f := open(t, dir, "n1")
-	s, err := NewServer(f.path(apiCertFile), f.path(apiKeyFile))
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(now))
+		f := open(t, newCluster(t), "n1")
+		s, err := NewServer(f.path(apiCertFile), f.path(apiKeyFile))
+		require.NoError(t, err)
+		var log strings.Builder
+		go s.Follow(t.Context(), slog.New(slog.NewTextHandler(&log, nil)))
+		pass := func(d time.Duration) { time.Sleep(d); synctest.Wait() }
+		renewals := 0
+		renew := func(name string, at time.Time) {
+			_, err := f.Renew([]string{name}, at)
+			require.NoError(t, err)
+			renewals++ // the file system's own clock may not have moved
+			require.NoError(t, os.Chtimes(f.path(apiCertFile), now, now.Add(time.Duration(renewals)*time.Second)))
+		}
+		serves := func(name string) bool { return slices.Contains(Names(s.Certificate().Leaf), name) }
+
+		renew("new.example", now)
+		pass(lookEvery)
+		require.True(t, serves("new.example"))
+
+		renew("readable.example", now)
+		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o640))
+		pass(5 * lookEvery)
+		require.False(t, serves("readable.example"))
+		require.Equal(t, 1, strings.Count(log.String(), "cannot be used"))
+		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o600))
+		pass(lookEvery)
+		require.True(t, serves("readable.example"))
+
+		renew("ended.example", now.AddDate(-1, 0, 0))
+		pass(lookEvery)
+		require.False(t, serves("ended.example"))
+		require.Contains(t, log.String(), "this machine's clock says")
+
+		require.NoError(t, os.WriteFile(f.path(apiCertFile), []byte("x"), 0o600))
+		pass(lookEvery)
+		require.True(t, serves("readable.example"))
+	})
+}
+
+// A certificate and its key work as editors save them, or the error names the cause.
+func TestPairsAsTheyWereSaved(t *testing.T) {
+	f := open(t, newCluster(t), "n1")
+	cert, err := os.ReadFile(f.path(apiCertFile))
 	require.NoError(t, err)
-	before := s.Certificate()
-	ctx, cancel := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() { defer close(done); s.Follow(ctx, slog.New(slog.DiscardHandler)) }()
-	_, err = f.Renew([]string{"new.example"}, now)
+	key, err := os.ReadFile(f.path(apiKeyFile))
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return s.Certificate() != before }, 20*time.Second, 20*time.Millisecond)
-	require.Contains(t, Names(s.Certificate().Leaf), "new.example")
-	cancel()
-	<-done
-	good := s.Certificate()
-	require.NoError(t, os.WriteFile(f.path(apiCertFile), []byte("x"), 0o600))
-	require.Error(t, s.reload())
-	require.Same(t, good, s.Certificate())
+	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(cert)
+	require.NoError(t, err)
+	const bom = "\ufeff"
+	for name, c := range map[string]struct{ cert, key, says string }{
+		"a byte order mark": {bom + string(cert), bom + string(key), ""},
+		"UTF-16":            {string(utf16), string(key), ""},
+		"both in one file":  {string(key) + string(cert), string(key) + string(cert), ""},
+		"swapped":           {string(key), string(cert), "swapped"},
+		"DER":               {string(f.CA.Cert.Raw), string(key), "convert it to PEM"},
+		"a passphrase":      {string(cert), strings.ReplaceAll(string(key), "PRIVATE", "ENCRYPTED PRIVATE"), "passphrase"},
+	} {
+		require.NoError(t, os.WriteFile(f.path(apiCertFile), []byte(c.cert), 0o600))
+		require.NoError(t, os.WriteFile(f.path(apiKeyFile), []byte(c.key), 0o600))
+		_, err := ReadPair(f.path(apiCertFile), f.path(apiKeyFile))
+		if c.says != "" {
+			require.ErrorContains(t, err, c.says, name)
+			continue
+		}
+		require.NoError(t, err, name)
+		all, err := ReadCerts(f.path(apiCertFile))
+		require.NoError(t, err, name)
+		require.Len(t, all, 2, name)
+	}
 }
 
 // A member changes to another CA and keeps its key, by which the others know it. A replica does not get the

@@ -1,15 +1,20 @@
 package certs
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/asn1"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"trivet/internal/fileowner"
 )
@@ -78,6 +83,9 @@ func ReadCerts(path string) (list []*x509.Certificate, err error) {
 	if err != nil {
 		return nil, explainRead(path, err)
 	}
+	if data, err = asPEM(path, data); err != nil {
+		return nil, err
+	}
 	for {
 		var block *pem.Block
 		block, data = pem.Decode(data)
@@ -125,15 +133,40 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	if err != nil {
 		return tls.Certificate{}, explainRead(certPath, err)
 	}
+	if cert, err = asPEM(certPath, cert); err != nil {
+		return tls.Certificate{}, err
+	}
+	if bytes.Contains(cert, []byte("PRIVATE KEY-----")) && !bytes.Contains(cert, []byte("CERTIFICATE-----")) {
+		return tls.Certificate{}, fmt.Errorf("%s has a key, and should have a certificate: are the two files swapped?", certPath)
+	}
 	key, err := readSecret(keyPath)
+	if err == nil {
+		key, err = asPEM(keyPath, key)
+	}
 	if err != nil {
 		return tls.Certificate{}, err
+	}
+	if bytes.Contains(key, []byte("BEGIN ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")) {
+		return tls.Certificate{}, fmt.Errorf("%s is protected by a passphrase: write it without one, with openssl pkey -in %[1]s -out FILE", keyPath)
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return pair, fmt.Errorf("%s and %s do not go together (%w): copy both again from where they were made", certPath, keyPath, err)
 	}
 	return pair, nil
+}
+
+// asPEM returns the content of a file as pem.Decode takes it: in UTF-8, without a byte order mark.
+func asPEM(path string, data []byte) ([]byte, error) {
+	var der asn1.RawValue
+	if rest, err := asn1.Unmarshal(data, &der); err == nil && len(rest) == 0 && der.Tag == asn1.TagSequence {
+		return nil, fmt.Errorf("%s is in the binary format DER: convert it to PEM, with openssl x509 -inform der for a certificate, or openssl pkey -inform der for a key", path)
+	}
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return text, nil
 }
 
 // readSecret reads a file that nobody else may read.

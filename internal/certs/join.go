@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,7 +28,19 @@ const joinPrefix = "tvj1."
 // IsJoinToken reports whether a text begins like a join token.
 func IsJoinToken(text string) bool { return strings.HasPrefix(text, joinPrefix) }
 
-// JoinToken returns the text of a join token, for an API token and the CA's certificate.
+// Anchor returns the certificate that a join token should name, of a connection that was verified: the
+// highest one of the chain that the host has sent itself, since a new member has no others. That is the
+// cluster's CA, unless the host has a certificate of the user's own.
+func Anchor(state tls.ConnectionState) *x509.Certificate {
+	for _, cert := range slices.Backward(state.VerifiedChains[0]) {
+		if slices.ContainsFunc(state.PeerCertificates, cert.Equal) {
+			return cert
+		}
+	}
+	return state.PeerCertificates[0]
+}
+
+// JoinToken returns the text of a join token, for an API token and the certificate from Anchor.
 func JoinToken(ca *x509.Certificate, token string) string {
 	sum := sha256.Sum256(ca.Raw)
 	return joinPrefix + base64.RawURLEncoding.EncodeToString(sum[:]) + "." + strings.TrimPrefix(token, access.SecretPrefix)
@@ -50,7 +63,7 @@ func ParseJoinToken(text string) (fingerprint []byte, token string, err error) {
 }
 
 // ErrOtherCluster is that of a host whose CA is not the one that a join token names.
-var ErrOtherCluster = errors.New("belongs to another cluster than the join token")
+var ErrOtherCluster = errors.New("belongs to another cluster than the join token, or has another CA than the member that made it")
 
 // Trust returns a configuration for connections to a host of the cluster whose CA has the fingerprint.
 func Trust(fingerprint []byte, host string) *tls.Config {
@@ -68,9 +81,12 @@ func Trust(fingerprint []byte, host string) *tls.Config {
 				if subtle.ConstantTimeCompare(sum[:], fingerprint) != 1 {
 					continue
 				}
-				roots := x509.NewCertPool()
+				roots, between := x509.NewCertPool(), x509.NewCertPool()
 				roots.AddCert(cert)
-				_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, DNSName: host})
+				for _, other := range state.PeerCertificates[1:] {
+					between.AddCert(other)
+				}
+				_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, DNSName: host})
 				return err
 			}
 			return fmt.Errorf("%s %w: make a token there with trivet token join", host, ErrOtherCluster)

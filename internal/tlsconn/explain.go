@@ -41,6 +41,14 @@ func AsksForCertificate(err error) bool {
 	return false
 }
 
+// RefusedCertificate reports whether a server's handshake has failed because the caller showed no certificate, or
+// one that is not accepted.
+func RefusedCertificate(err error) bool {
+	var untrusted *tls.CertificateVerificationError
+	// crypto/tls has no value for the second.
+	return errors.As(err, &untrusted) || err != nil && err.Error() == "tls: client didn't provide a certificate"
+}
+
 // Explain returns what a failure of TLS with a host means for who runs the program; "" for any other failure.
 func Explain(host string, err error, now time.Time) string {
 	var untrusted x509.UnknownAuthorityError
@@ -51,7 +59,7 @@ func Explain(host string, err error, now time.Time) string {
 	case speaksPlainHTTP(err):
 		return "the node speaks plain HTTP, and was asked over https://: use http:// in the endpoint, or start the node with --certs"
 	case errors.As(err, &untrusted):
-		return "the node's certificate is of a CA that this client does not trust: give it the ca.crt of this cluster (trivet --ca, or Config.TLS in Go)"
+		return "the node's certificate is of a CA that this client does not trust: give it the ca.crt of this cluster, or the CA of the node's --tls-cert (trivet --ca, or Config.TLS in Go)"
 	case errors.As(err, &otherName):
 		return fmt.Sprintf("the node's certificate is for %s, and not for %s: use one of those names in the endpoint, or start the node with --allow-host %s (or with a --tls-cert that has the name)",
 			namesOf(otherName.Certificate), host, host)

@@ -44,6 +44,9 @@ func Server(c net.Conn, config *tls.Config) *Conn {
 	return conn
 }
 
+// Below returns the connection that was given to Client or Server.
+func (c *Conn) Below() net.Conn { return c.below.Conn }
+
 func (c *Conn) Write(message []byte) (int, error) {
 	if len(message) <= maxRecord {
 		return c.Conn.Write(message)

@@ -1,0 +1,95 @@
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"os"
+	"sync/atomic"
+	"time"
+)
+
+// Server is a certificate for callers that follows its files: a file that was replaced is used for the
+// next connections.
+type Server struct {
+	certPath, keyPath string
+	current           atomic.Pointer[tls.Certificate]
+	// read is when the files were changed that are in current.
+	read [2]time.Time
+}
+
+// NewServer reads a certificate and its key. It does not check the dates.
+func NewServer(certPath, keyPath string) (*Server, error) {
+	s := &Server{certPath: certPath, keyPath: keyPath}
+	return s, s.reload(time.Now())
+}
+
+// Certificate returns the present certificate.
+func (s *Server) Certificate() *tls.Certificate { return s.current.Load() }
+
+// GetCertificate is for tls.Config.
+func (s *Server) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+	return s.current.Load(), nil
+}
+
+// reload reads the files. A certificate that is valid now is not replaced by one that is not.
+func (s *Server) reload(now time.Time) error {
+	changed := s.changed() // before the files are read, so that no change goes unnoticed
+	pair, err := ReadPair(s.certPath, s.keyPath)
+	if err != nil {
+		return err
+	}
+	if pair.Leaf == nil {
+		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
+			return fmt.Errorf("%s is damaged: %w", s.certPath, err)
+		}
+	}
+	if old := s.current.Load(); old != nil && CheckDates(old.Leaf, now) == nil {
+		if err := CheckDates(pair.Leaf, now); err != nil {
+			return fmt.Errorf("%s: %w", s.certPath, err)
+		}
+	}
+	s.read = changed
+	s.current.Store(&pair)
+	return nil
+}
+
+func (s *Server) changed() (times [2]time.Time) {
+	for i, path := range []string{s.certPath, s.keyPath} {
+		if info, err := os.Stat(path); err == nil {
+			times[i] = info.ModTime()
+		}
+	}
+	return times
+}
+
+// lookEvery is how often files are looked at.
+const lookEvery = 2 * time.Second
+
+// Follow reads the files again whenever they have changed, until ctx ends. If they cannot be used, the
+// log says why once, and the last good certificate stays. They are tried again and again then, since chmod,
+// chown or the passing of time may mend them without a change.
+func (s *Server) Follow(ctx context.Context, log *slog.Logger) {
+	look := time.NewTicker(lookEvery)
+	defer look.Stop()
+	reported := s.read
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+		}
+		changed := s.changed()
+		if changed == s.read {
+			continue
+		}
+		if err := s.reload(time.Now()); err == nil {
+			log.Info("a new certificate is in use", "file", s.certPath, "until", s.Certificate().Leaf.NotAfter.UTC().Format(time.RFC3339))
+		} else if changed != reported {
+			log.Warn("a new certificate cannot be used; the old one stays", "error", err)
+		}
+		reported = changed
+	}
+}
