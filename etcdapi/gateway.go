@@ -5,10 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
@@ -48,26 +46,10 @@ func (s *Server) newGateway(ctx context.Context, conn *grpc.ClientConn) (http.Ha
 		r.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
 		all.ServeHTTP(w, r)
 	}))
-	all.HandleFunc("GET /health", func(w http.ResponseWriter, _ *http.Request) {
-		reasons := s.notReady()
-		code := http.StatusOK
-		if len(reasons) > 0 {
-			code = http.StatusServiceUnavailable
-		}
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		answer(w, code, map[string]string{"health": strconv.FormatBool(len(reasons) == 0), "reason": strings.Join(reasons, "; ")})
-	})
-	all.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if reasons := s.notReady(); len(reasons) > 0 {
-			http.Error(w, strings.Join(reasons, "; "), http.StatusServiceUnavailable)
-			return
-		}
-		fmt.Fprintln(w, "ok")
-	})
+	s.addProbes(all)
 	all.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "this port is etcd's API: use the address of --api", http.StatusNotFound)
 	})
-	all.HandleFunc("GET /livez", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	return all, nil
 }
 

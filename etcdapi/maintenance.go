@@ -106,5 +106,5 @@ func (s *Server) HashKV(context.Context, *pb.HashKVRequest) (*pb.HashKVResponse,
 }
 
 func (s *Server) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	return nil, instead("a downgrade", "the page on upgrades in the manual")
+	return nil, instead("a downgrade", "the steps under Restarting and upgrading in docs/operations.md")
 }

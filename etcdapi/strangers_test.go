@@ -99,7 +99,7 @@ func TestStrangersHearNoReasons(t *testing.T) {
 	defer resp.Body.Close()
 	if body, err := io.ReadAll(resp.Body); resp.StatusCode != http.StatusOK {
 		require.NoError(t, err)
-		require.Equal(t, "see trivet status\n", string(body))
+		require.Contains(t, string(body), "[-]linearizable_read failed: see trivet status\n")
 	}
 }
 
