@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -9,16 +8,12 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 
 	"trivet/cmd/trivet/internal/etcdcopy"
 	"trivet/store"
@@ -35,6 +30,8 @@ type loadFlags struct {
 	user             string
 	passwordFile     string
 	etcdTLS          transport.TLSInfo
+	// etcdConfig is made of etcdTLS; nil without TLS.
+	etcdConfig *tls.Config
 }
 
 func newLoad() *cobra.Command {
@@ -88,6 +85,7 @@ With --to-etcd instead, keys go from Trivet to etcd.`,
 	flags.StringVar(&f.etcdTLS.KeyFile, "etcd-key", "", "file with its key")
 	flags.StringVar(&f.user, "etcd-user", "", "user name for etcd")
 	flags.StringVar(&f.passwordFile, "etcd-password-file", "", "file with its password")
+	needValues(cmd, "prefix", "etcd-ca")
 	cmd.RunE = action(exitUnserved, func(cmd *cobra.Command, args []string) error {
 		switch etcd := len(f.from)+len(f.to) > 0; {
 		case etcd && len(args) > 0:
@@ -105,10 +103,13 @@ With --to-etcd instead, keys go from Trivet to etcd.`,
 }
 
 func (f *loadFlags) run(cmd *cobra.Command) error {
-	if (len(f.from) == 0) == (len(f.to) == 0) {
+	if len(f.from) > 0 && len(f.to) > 0 {
+		return failf(exitUsage, "--from-etcd and --to-etcd exclude each other: one side is the cluster at --endpoints")
+	}
+	if len(f.from)+len(f.to) == 0 {
 		return failf(exitUsage, "what to load is missing: a FILE, - for standard input, or --from-etcd or --to-etcd with the URL of an etcd")
 	}
-	etcd, err := f.etcd()
+	etcd, err := f.etcd(cmd.Context())
 	if err != nil {
 		return err
 	}
@@ -118,11 +119,11 @@ func (f *loadFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	defer end()
-	one, err := f.reach(ctx, etcd)
+	one, err := f.reach(ctx, etcd, f.etcdConfig)
 	if err != nil {
 		return err
 	}
-	if other, err := f.reach(ctx, trivet); err != nil {
+	if other, err := f.reach(ctx, trivet, f.tls); err != nil {
 		return err
 	} else if one == other { // following it would never end
 		return failf(exitUsage, "both are the same cluster: --endpoints is for Trivet, and the URL of the other option for etcd")
@@ -133,82 +134,6 @@ func (f *loadFlags) run(cmd *cobra.Command) error {
 		c.From, c.To, c.MaxKeyBytes, from, to = trivet, etcd, 0, to, from
 	}
 	return f.move(ctx, c, cmd.ErrOrStderr(), from, to)
-}
-
-// etcd returns a client of the etcd.
-func (f *loadFlags) etcd() (*clientv3.Client, error) {
-	cfg := clientv3.Config{Endpoints: append(f.from, f.to...), DialTimeout: f.timeout, Username: f.user, Logger: zap.NewNop()}
-	if !f.etcdTLS.Empty() || f.etcdTLS.TrustedCAFile != "" {
-		var err error
-		if cfg.TLS, err = f.etcdTLS.ClientConfig(); err != nil {
-			return nil, failf(exitUsage, "--etcd-ca, --etcd-cert, --etcd-key: %w", err)
-		}
-	} else if strings.HasPrefix(cfg.Endpoints[0], "https://") {
-		cfg.TLS = &tls.Config{}
-	}
-	if f.passwordFile != "" {
-		text, err := os.ReadFile(f.passwordFile)
-		if err != nil {
-			return nil, failf(exitUsage, "--etcd-password-file: %w", err)
-		}
-		cfg.Password = strings.TrimSpace(string(text))
-	}
-	c, err := clientv3.New(cfg)
-	if err != nil {
-		return nil, noAnswer(cfg.Endpoints, err)
-	}
-	return c, nil
-}
-
-// reach returns the id of a cluster, or an error that says what to do.
-func (f *loadFlags) reach(ctx context.Context, c *clientv3.Client) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.timeout)
-	defer cancel()
-	r, err := c.Get(ctx, cmp.Or(f.prefix, "\x00"), clientv3.WithCountOnly()) // a user may read no more than the prefix
-	if err != nil {
-		return 0, noAnswer(c.Endpoints(), err)
-	}
-	return r.Header.ClusterId, nil
-}
-
-func noAnswer(endpoints []string, err error) error {
-	where := strings.Join(endpoints, ", ")
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return failf(exitUnserved, "no answer from %s: is an etcd there? With TLS, its URL begins with https://, and --etcd-ca may be needed", where)
-	case errors.Is(err, rpctypes.ErrUserEmpty):
-		return failf(exitUnserved, "%s asks who you are: use --etcd-user and --etcd-password-file", where)
-	}
-	return failf(exitUnserved, "%s: %w", where, err)
-}
-
-// trivet returns a client of etcd for the cluster's nodes.
-func (f *loadFlags) trivet(cmd *cobra.Command) (*clientv3.Client, context.Context, func(), error) {
-	own, ctx, end, err := f.open(cmd, true)
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	cluster, err := own.Cluster(ctx)
-	if err != nil {
-		end()
-		return nil, nil, nil, err
-	}
-	cfg := clientv3.Config{DialTimeout: f.timeout, Token: f.token, TLS: f.tls, Logger: zap.NewNop()}
-	for _, m := range cluster.Members {
-		if m.Etcd != "" && m.Healthy {
-			cfg.Endpoints = append(cfg.Endpoints, m.Etcd)
-		}
-	}
-	if len(cfg.Endpoints) == 0 {
-		end()
-		return nil, nil, nil, failf(exitUsage, "no node of the cluster serves etcd's API: start them with --etcd HOST:PORT")
-	}
-	c, err := clientv3.New(cfg)
-	if err != nil {
-		end()
-		return nil, nil, nil, err
-	}
-	return c, ctx, func() { c.Close(); end() }, nil
 }
 
 // move copies, follows until ctx ends, and compares.

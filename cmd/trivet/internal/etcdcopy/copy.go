@@ -109,6 +109,9 @@ func (c *Copier) put(ctx context.Context, kv *mvccpb.KeyValue) error {
 	var options []clientv3.OpOption
 	if kv.Lease != 0 {
 		ended, err := c.keepLease(ctx, clientv3.LeaseID(kv.Lease))
+		if errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+			return fmt.Errorf("the key %.64q has a lease of more years than the new cluster grants (Trivet: ten): put it with a shorter lease or none, or copy other keys with --prefix", kv.Key)
+		}
 		if ended || err != nil {
 			return err
 		}

@@ -48,7 +48,10 @@ func (c *Copier) grantAndKeep(ctx context.Context, id clientv3.LeaseID, ttl int6
 		_, err := pb.NewLeaseClient(c.To.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: ttl})
 		return rpctypes.Error(err)
 	})
-	if err != nil && !errors.Is(err, rpctypes.ErrLeaseExist) {
+	if errors.Is(err, rpctypes.ErrLeaseExist) {
+		err = c.checkSameLease(ctx, id, ttl)
+	}
+	if err != nil {
 		return fmt.Errorf("making lease %x: %w", id, err)
 	}
 	alive, end := context.WithCancel(context.WithoutCancel(ctx))
@@ -64,6 +67,25 @@ func (c *Copier) grantAndKeep(ctx context.Context, id clientv3.LeaseID, ttl int6
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leases[id] = end
+	return nil
+}
+
+// raisedTTL is more than the least ttl that a cluster grants, in seconds: it raises shorter ones. etcd's least is one and a half
+// election timeouts, two seconds by default.
+const raisedTTL = 10
+
+// checkSameLease refuses a lease of the new cluster that has the id of one to copy, and another ttl. An earlier copy would have the
+// same, so it is somebody else's, and the keys would end with it.
+func (c *Copier) checkSameLease(ctx context.Context, id clientv3.LeaseID, ttl int64) error {
+	there, err := c.To.TimeToLive(ctx, id)
+	switch {
+	case err != nil:
+		return err
+	case there.TTL < 0:
+		return errors.New("one with this id has just ended in the new cluster: run this again with --merge")
+	case there.GrantedTTL < ttl, there.GrantedTTL > max(ttl, raisedTTL):
+		return fmt.Errorf("the new cluster has another one with this id, with a ttl of %d s instead of %d s: revoke one of them, or copy other keys with --prefix", there.GrantedTTL, ttl)
+	}
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -124,6 +125,23 @@ func TestALeaseWhoseKeysCameTooLateIsLeftOut(t *testing.T) {
 	all, err := to.Leases(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []clientv3.LeaseStatus{{ID: keyless}}, all.Leases)
+}
+
+// Keys must not end with a lease of somebody else's that has the same id. That of an earlier copy is taken.
+func TestALeaseWhoseIDIsTaken(t *testing.T) {
+	from, to := cluster(t), cluster(t)
+	id := grant(t, from, "leased")
+	copyBeside := func(ttl int64) error {
+		_, _ = to.Revoke(t.Context(), id) // there is none at first
+		_, err := pb.NewLeaseClient(to.ActiveConnection()).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: int64(id), TTL: ttl})
+		require.NoError(t, err)
+		c := &Copier{From: from, To: to}
+		defer c.End()
+		return c.Copy(t.Context(), func(_, _ int64) {})
+	}
+	require.ErrorContains(t, copyBeside(60), "a ttl of 60 s instead of 600 s")
+	require.ErrorContains(t, copyBeside(6000), "a ttl of 6000 s instead of 600 s")
+	require.NoError(t, copyBeside(600))
 }
 
 // etcd grants up to 285 years.
