@@ -96,6 +96,8 @@ type Config struct {
 	// TLS makes the server speak HTTPS. It needs certificates; what speaks for speed is set here.
 	// Default: plain HTTP.
 	TLS *tls.Config
+	// Certificate is what TLS shows, for the metric of its end. Default: there is no such metric.
+	Certificate CertificateSource
 	// Authority signs the certificates of members that join. Default: none join that way.
 	Authority Authority
 	// RequireToken refuses callers that show no valid API token, except for health checks. Without

@@ -2,6 +2,8 @@ package httpapi
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net/http"
@@ -142,7 +144,7 @@ func TestMetricsAreClean(t *testing.T) {
 		ReadsFailed:     map[trivetpb.Code]uint64{trivetpb.Code_NO_LEADER: 1},
 		ProposalsFailed: map[raftnode.ProposalFailure]uint64{raftnode.FailedUnknown: 1},
 	}
-	d := openDoor(t, node, Config{})
+	d := openDoor(t, node, Config{Certificate: fixedCertificate{&tls.Certificate{Leaf: &x509.Certificate{}}}})
 	d.do("PUT", "/v1/kv/a", "1")
 	d.do("PUT", "/v1/pools/b", "")
 	// A second server in the process has figures of its own.

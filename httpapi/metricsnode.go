@@ -51,6 +51,12 @@ func newNodeCollector(s *Server) *nodeCollector {
 	gauge("trivet_uptime_seconds", "Time since the node started.", func(f *nodeFigures) float64 { return f.uptime })
 	gauge("trivet_node_failed", "1 if the node has taken itself out of service, else 0.", func(f *nodeFigures) float64 { return bit(f.Failed) })
 	gauge("trivet_node_draining", "1 if the node is about to stop, else 0.", func(f *nodeFigures) float64 { return bit(f.draining) })
+	row(prometheus.GaugeValue, "trivet_certificate_expiry_timestamp_seconds", "When the certificate for callers ends, in Unix time; absent without TLS.",
+		func(_ *nodeFigures, emit func(float64, ...string)) {
+			if s.cfg.Certificate != nil {
+				emit(float64(s.cfg.Certificate.Certificate().Leaf.NotAfter.Unix()))
+			}
+		})
 
 	gauge("trivet_raft_is_leader", "1 if the node leads and serves as the leader, else 0.", func(f *nodeFigures) float64 { return bit(f.Leading) })
 	gauge("trivet_raft_has_leader", "1 if the node knows a leader, else 0.", func(f *nodeFigures) float64 { return bit(f.HasLeader) })

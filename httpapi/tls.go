@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"crypto/tls"
 	"net/http"
 	"strconv"
 	"strings"
@@ -11,6 +12,12 @@ import (
 	"trivet/internal/h2"
 	"trivet/internal/tlsconn"
 )
+
+// CertificateSource has a server's certificate, which may be replaced at any time.
+type CertificateSource interface {
+	// Certificate returns the present one, with its Leaf. It is called by several goroutines at once, which do not change it.
+	Certificate() *tls.Certificate
+}
 
 // refuseTLS answers a caller that has begun TLS at a port without. Most clients cannot show that answer, so it is in the log too.
 func (s *simpleConn) refuseTLS() {

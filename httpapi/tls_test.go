@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"io"
 	"net"
 	"net/http"
@@ -104,4 +105,15 @@ func TestACallerWithoutACertificateGetsTheAlert(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.Read(make([]byte, 1))
 	require.True(t, tlsconn.AsksForCertificate(err), "%v", err)
+}
+
+type fixedCertificate struct{ certificate *tls.Certificate }
+
+func (f fixedCertificate) Certificate() *tls.Certificate { return f.certificate }
+
+func TestTheEndOfTheCertificateIsAMetric(t *testing.T) {
+	const name = "trivet_certificate_expiry_timestamp_seconds"
+	ending := fixedCertificate{&tls.Certificate{Leaf: &x509.Certificate{NotAfter: time.Unix(1_800_000_000, 0)}}}
+	require.EqualValues(t, 1_800_000_000, scrape(t, "http://"+openDoor(t, newSoloNode(), Config{Certificate: ending}).addr)[name])
+	require.NotContains(t, scrape(t, "http://"+openDoor(t, newSoloNode(), Config{}).addr), name)
 }

@@ -117,6 +117,14 @@ type security struct {
 	first     []byte // the hash of the first admin token
 }
 
+// certificate returns nil for plain HTTP.
+func (s security) certificate() httpapi.CertificateSource {
+	if s.server == nil {
+		return nil
+	}
+	return s.server
+}
+
 // secure reads what the node needs, and sets the part of its configuration that is about members.
 func (f *serveFlags) secure(cfg *raftnode.Config, folder *certs.Folder) (s security, err error) {
 	s.hosts = f.hosts(cfg.AdvertiseAPI)

@@ -74,6 +74,11 @@ groups:
         expr: increase(trivet_snapshot_failures_total[1h]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} cannot take snapshots, so its log grows."}
+      - alert: TrivetCertificateEnds
+        expr: trivet_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The certificate of {{ $labels.instance }} ends within two weeks. Callers cannot connect then."}
       - alert: TrivetBackupOld
         expr: time() - max(trivet_backup_covered_timestamp_seconds) > 300
         for: 1m
