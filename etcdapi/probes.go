@@ -1,33 +1,36 @@
 package etcdapi
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
+
+	"trivet/raftnode"
 )
 
 // The paths that load balancers and Kubernetes probe, with the parameters and the names of checks that etcd 3.7 has
-// (server/etcdserver/api/etcdhttp/health.go). A probe that leaves out the need for a majority must pass without one, or it would
+// (its package etcdhttp). A probe that leaves out the need for a majority must pass without one, or it would
 // restart the members that are left.
 
 // check is one of etcd's checks. failures returns why it fails; nothing if it passes.
 type check struct {
 	name     string
-	failures func() []string
+	failures func(context.Context) []string
 }
 
 func (s *Server) addProbes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /health", s.serveHealth)
-	alone := check{"serializable_read", s.outOfService}
 	for path, checks := range map[string][]check{
-		"/livez": {alone},
+		"/livez": {{"serializable_read", s.hasFailed}}, // a restart would not help one that waits for its first entry
 		"/readyz": {
-			{"data_corruption", s.outOfService}, // a member whose state differs takes itself out of service
-			alone,
-			{"linearizable_read", s.notReady},
-			{"non_learner", func() []string { return nil }}, // a replica serves every call, unlike a learner
+			{"data_corruption", s.hasFailed}, // a member whose state differs takes itself out of service
+			{"serializable_read", s.cannotReadAlone},
+			{"linearizable_read", func(context.Context) []string { return s.notReady() }},
+			{"non_learner", func(context.Context) []string { return nil }}, // a replica serves every call, unlike a learner
 		},
 	} {
 		mux.Handle("GET "+path, probe(checks...))
@@ -38,11 +41,10 @@ func (s *Server) addProbes(mux *http.ServeMux) {
 }
 
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	failures := s.notReady
-	if r.URL.Query().Get("serializable") == "true" {
-		failures = s.outOfService
+	reasons, code := s.notReady(), http.StatusOK
+	if r.URL.Query().Get("serializable") == "true" { // which is probed for liveness
+		reasons = s.hasFailed(r.Context())
 	}
-	reasons, code := failures(), http.StatusOK
 	if len(reasons) > 0 {
 		code = http.StatusServiceUnavailable
 	}
@@ -59,7 +61,7 @@ func probe(checks ...check) http.HandlerFunc {
 			if slices.Contains(query["exclude"], c.name) {
 				continue
 			}
-			if reasons := c.failures(); len(reasons) > 0 {
+			if reasons := c.failures(r.Context()); len(reasons) > 0 {
 				failed = true
 				fmt.Fprintf(&list, "[-]%s failed: %s\n", c.name, strings.Join(reasons, "; "))
 			} else {
@@ -77,10 +79,28 @@ func probe(checks ...check) http.HandlerFunc {
 	}
 }
 
-// outOfService returns why the node serves not even serializable reads; nothing if it does.
-func (s *Server) outOfService() []string {
+// hasFailed returns a reason if the node has taken itself out of service.
+func (s *Server) hasFailed(context.Context) []string {
 	if s.node.Status().Failed != "" {
 		return []string{"the node has failed: see trivet status"}
+	}
+	return nil
+}
+
+// probeTime is how long a probe waits for a read.
+const probeTime = time.Second
+
+// cannotReadAlone returns a reason if the node serves no serializable read now.
+func (s *Server) cannotReadAlone(ctx context.Context) []string {
+	select {
+	case <-s.stopping:
+		return []string{"the node is stopping"}
+	default:
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
+	if _, err := s.node.AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Stale}); err != nil {
+		return []string{"the node has no state to read: see trivet status"}
 	}
 	return nil
 }

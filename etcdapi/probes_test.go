@@ -1,6 +1,8 @@
 package etcdapi
 
 import (
+	"context"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -13,7 +15,15 @@ import (
 // troubledNode is a node without a leader, which may have failed as well.
 type troubledNode struct {
 	Node
-	failed string
+	failed  string
+	noState bool
+}
+
+func (n troubledNode) AwaitRead(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
+	if n.noState {
+		return raftnode.Proof{}, errors.New("nothing has been applied")
+	}
+	return raftnode.Proof{}, nil
 }
 
 func (troubledNode) Ready(uint64) []string     { return []string{"no leader is known"} }
@@ -41,6 +51,8 @@ func TestProbes(t *testing.T) {
 		require.Equal(t, withoutLeader, ask(troubledNode{}, path).Code, path)
 		require.Equal(t, down, ask(troubledNode{failed: "its disk is full"}, path).Code, path)
 	}
+	require.Equal(t, ok, ask(troubledNode{noState: true}, "/livez").Code)
+	require.Equal(t, down, ask(troubledNode{noState: true}, "/readyz?exclude=linearizable_read").Code)
 	require.Equal(t, "[+]serializable_read ok\nok\n", ask(troubledNode{}, "/livez?verbose").Body.String())
 	require.Contains(t, ask(troubledNode{}, "/readyz").Body.String(), "[-]linearizable_read failed: no leader is known\n")
 }

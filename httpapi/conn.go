@@ -162,7 +162,7 @@ func (c *conn) readNext(p []byte) (int, error) {
 // goroutine that serves the connection comes here then, unless the server stops.
 func (c *conn) Close() error {
 	if nc, ok := c.Conn.(halfCloser); ok && c.framing.inBody.Swap(false) && c.srv.life.Err() == nil {
-		c.srv.linger(nc, make([]byte, 32<<10))
+		c.srv.linger(nc, make([]byte, 32<<10), lingerBodyBytes)
 	}
 	c.closeOnce.Do(func() {
 		c.srv.conns.Add(-1)

@@ -1,6 +1,10 @@
 package httpapi
 
-import "time"
+import (
+	"time"
+
+	"trivet/store"
+)
 
 // If the server closes a connection while the caller still sends, the connection is reset, and the
 // caller may lose the last answer (RFC 9112, section 9.6). Many clients, such as Python's, send the
@@ -11,18 +15,26 @@ const (
 	lingerPause = 500 * time.Millisecond
 	// lingerTime is how long it lingers in all.
 	lingerTime = 10 * time.Second
+	// lingerBodyBytes is how much of a refused body is discarded, and lingerBytes how much of anything else: a request with the
+	// longest value.
+	lingerBodyBytes, lingerBytes = 64 << 20, store.HardMaxValueBytes + 64<<10
 )
 
-// linger closes the sending half of nc, and discards what arrives until the caller closes the
-// connection or pauses, the time is over, or the server stops.
-func (s *Server) linger(nc halfCloser, scratch []byte) {
+// linger closes the sending half of nc, and discards what arrives: until the caller closes the connection or pauses,
+// most bytes have come, or the time is over. If the server stops, that is after lingerPause.
+func (s *Server) linger(nc halfCloser, scratch []byte, most int) {
 	if nc.CloseWrite() != nil {
 		return
 	}
-	for end := time.Now().Add(min(lingerTime, s.cfg.BodyTimeout)); time.Now().Before(end); {
-		_ = nc.SetReadDeadline(time.Now().Add(lingerPause))
-		if _, err := nc.Read(scratch); err != nil || s.life.Err() != nil {
+	for began := time.Now(); most > 0; {
+		if spent := time.Since(began); spent >= lingerTime || spent >= lingerPause && s.life.Err() != nil {
 			return
 		}
+		_ = nc.SetReadDeadline(time.Now().Add(lingerPause))
+		n, err := nc.Read(scratch)
+		if err != nil {
+			return
+		}
+		most -= n
 	}
 }

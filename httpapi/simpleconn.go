@@ -195,7 +195,7 @@ func (s *simpleConn) answer(rs *resource) (goesOn bool) {
 }
 
 // linger gives the caller time to read the last answer before the connection is closed.
-func (s *simpleConn) linger() { s.srv.linger(s.nc, s.in[:cap(s.in)]) }
+func (s *simpleConn) linger() { s.srv.linger(s.nc, s.in[:cap(s.in)], lingerBytes) }
 
 // readUntil sets the read deadline.
 func (s *simpleConn) readUntil(t time.Time) {

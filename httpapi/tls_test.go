@@ -101,7 +101,8 @@ func TestACallerWithoutACertificateGetsTheAlert(t *testing.T) {
 	c, err := tls.Dial("tcp", d.addr, caller)
 	require.NoError(t, err)
 	defer c.Close()
-	_, err = c.Write(make([]byte, 16<<20)) // more than the kernel's buffers hold
+	require.NoError(t, c.NetConn().(*net.TCPConn).SetWriteBuffer(4<<10)) // so that the server has to read it
+	_, err = c.Write(make([]byte, 2<<20))
 	require.NoError(t, err)
 	_, err = c.Read(make([]byte, 1))
 	require.True(t, tlsconn.AsksForCertificate(err), "%v", err)

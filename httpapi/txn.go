@@ -130,8 +130,11 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 		case cmpOp:
 			cmp.Relation, err = named(d, cmpRelations, "==, !=, <, <=, > or >=")
 		case cmpNumber:
-			hexadecimal = d.SkipSpace() == '"'
-			cmp.Number, err = d.leaseID() // or any other number, if it is no string
+			if hexadecimal = d.SkipSpace() == '"'; hexadecimal || cmp.Target == trivetpb.Compare_LEASE {
+				cmp.Number, err = d.leaseID()
+			} else {
+				cmp.Number, err = d.Uint(maxNumber)
+			}
 		case cmpValue:
 			cmp.Value, err = d.bytes(fieldValue)
 		case cmpValue64:

@@ -148,7 +148,11 @@ so that any moment can be restored.`,
 		if cluster.json {
 			return newJSON(cmd.OutOrStdout()).Encode(fullJSONOf(archive.Folder, full, "read"))
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "backed up revision %d to %s, %d bytes, read back\n", full.Revision, archive.Where(full), full.Bytes)
+		encrypted := "not encrypted"
+		if full.Encrypted {
+			encrypted = "encrypted"
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "backed up revision %d to %s, %d bytes, %s, read back\n", full.Revision, archive.Where(full), full.Bytes, encrypted)
 		return err
 	})
 	cmd.AddCommand(newBackupRun(), newBackupList(), newBackupVerify())

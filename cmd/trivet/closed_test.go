@@ -181,8 +181,13 @@ func TestACallersCertificateIsReadAgain(t *testing.T) {
 	s.must("cert renew own/x")
 	renewed := shown()
 	require.NotEqual(t, first.Certificate[0], renewed)
+	s.age("own/x", "own/x")
+	require.Equal(t, renewed, shown(), "not one that has ended")
 	s.write("own/x/api.crt", "half written")
 	require.Equal(t, renewed, shown())
+	require.NoError(t, os.Remove(files.cert))
+	require.NoError(t, syscall.Mkfifo(files.cert, 0o600))
+	require.Equal(t, renewed, shown(), "without waiting for a pipe")
 }
 
 // Tokens are made, used, refused and revoked, and their secrets are then in nothing that the members have written or tell.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -143,13 +144,15 @@ func (c clientCertificate) read() (*tls.Certificate, error) {
 }
 
 // follow returns a function for tls.Config that reads the files for each new connection, so that a command
-// that runs for long outlives its first certificate. While they cannot be read, the last good one is shown.
+// that runs for long outlives its first certificate. While they have none that is of use, the last good one is shown.
 func (c clientCertificate) follow(first *tls.Certificate) func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	var good atomic.Pointer[tls.Certificate]
 	good.Store(first)
 	return func(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		if read, err := c.read(); err == nil {
-			good.Store(read)
+		if isFile(c.cert) && isFile(c.key) { // a pipe gives its content once
+			if read, err := c.read(); err == nil && certs.CheckDates(read.Leaf, time.Now()) == nil && asked.SupportsCertificate(read) == nil {
+				good.Store(read)
+			}
 		}
 		if shown := good.Load(); asked.SupportsCertificate(shown) == nil {
 			return shown, nil
@@ -168,6 +171,11 @@ func (c *credentials) endpoints() []string {
 		return nil
 	}
 	return strings.FieldsFunc(string(data), func(r rune) bool { return r == ',' || r == '\n' || r == '\r' || r == ' ' || r == '\t' })
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
 }
 
 func exists(path string) bool {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -232,7 +233,11 @@ func printLease(f *clusterFlags, out, table io.Writer, l client.LeaseInfo) error
 }
 
 func leaseID(text string) (uint64, error) {
-	id, err := strconv.ParseUint(notOctal(text), 0, 64)
+	digits, base := strings.TrimSpace(text), 10
+	if hex, ok := strings.CutPrefix(digits, "0x"); ok {
+		digits, base = hex, 16
+	}
+	id, err := strconv.ParseUint(digits, base, 64)
 	if err != nil || id == 0 {
 		return 0, failf(exitUsage, "%q is no id of a lease: give it as trivet lease list shows it, or put 0x before one that etcdctl shows", text)
 	}

@@ -119,11 +119,11 @@ func (f *loadFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	defer end()
-	one, err := f.reach(ctx, etcd, f.etcdConfig)
+	one, err := f.reach(ctx, etcd, f.toEtcd())
 	if err != nil {
 		return err
 	}
-	if other, err := f.reach(ctx, trivet, f.tls); err != nil {
+	if other, err := f.reach(ctx, trivet, f.toTrivet()); err != nil {
 		return err
 	} else if one == other { // following it would never end
 		return failf(exitUsage, "both are the same cluster: --endpoints is for Trivet, and the URL of the other option for etcd")

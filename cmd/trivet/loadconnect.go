@@ -52,7 +52,7 @@ func (f *loadFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
 	}
 	c, err := clientv3.New(cfg)
 	if err != nil {
-		return nil, noAnswer(ctx, cfg.Endpoints, cfg.TLS, err)
+		return nil, f.toEtcd().noAnswer(ctx, cfg.Endpoints, err)
 	}
 	return c, nil
 }
@@ -86,19 +86,30 @@ func (f *loadFlags) trivet(cmd *cobra.Command) (*clientv3.Client, context.Contex
 	return c, ctx, func() { c.Close(); end() }, nil
 }
 
-// reach returns the id of a cluster, or an error that says what to do. config is the client's.
-func (f *loadFlags) reach(ctx context.Context, c *clientv3.Client, config *tls.Config) (uint64, error) {
+// route is how one of the two clusters is reached: its TLS, which may be nil, and the flags for that.
+type route struct {
+	tls              *tls.Config
+	caFlag, certFlag string
+}
+
+func (f *loadFlags) toEtcd() route {
+	return route{f.etcdConfig, "--etcd-ca", "--etcd-cert and --etcd-key"}
+}
+func (f *loadFlags) toTrivet() route { return route{f.tls, "--ca", "--client-cert and --client-key"} }
+
+// reach returns the id of a cluster, or an error that says what to do.
+func (f *loadFlags) reach(ctx context.Context, c *clientv3.Client, by route) (uint64, error) {
 	one, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
 	r, err := c.Get(one, cmp.Or(f.prefix, "\x00"), clientv3.WithCountOnly()) // a user may read no more than the prefix
 	if err != nil {
-		return 0, noAnswer(ctx, c.Endpoints(), config, err)
+		return 0, by.noAnswer(ctx, c.Endpoints(), err)
 	}
 	return r.Header.ClusterId, nil
 }
 
 // noAnswer explains the error of a first call.
-func noAnswer(ctx context.Context, endpoints []string, config *tls.Config, err error) error {
+func (r route) noAnswer(ctx context.Context, endpoints []string, err error) error {
 	where := strings.Join(endpoints, ", ")
 	_, ofGRPC := status.FromError(err)
 	switch {
@@ -107,7 +118,7 @@ func noAnswer(ctx context.Context, endpoints []string, config *tls.Config, err e
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return failf(exitUnserved, "%s: %w: use a user or token that may read all keys to be copied, or copy fewer with --prefix", where, err)
 	case errors.Is(err, context.DeadlineExceeded), ofGRPC:
-		if why := diagnose(ctx, endpoints[0], config); why != "" {
+		if why := r.diagnose(ctx, endpoints[0]); why != "" {
 			return failf(exitUnserved, "no answer from %s: %s", where, why)
 		}
 	}
@@ -119,8 +130,8 @@ const diagnoseTime = 2 * time.Second
 
 // diagnose returns why there is no etcd to talk to at an endpoint, "" if it finds nothing wrong. etcd's client tries again until its time
 // is over, and then does not tell the cause. So this asks for etcd's version, over plain HTTP or HTTPS.
-func diagnose(ctx context.Context, endpoint string, config *tls.Config) string {
-	if !strings.Contains(endpoint, "://") && config != nil {
+func (r route) diagnose(ctx context.Context, endpoint string) string {
+	if !strings.Contains(endpoint, "://") && r.tls != nil {
 		endpoint = "https://" + endpoint
 	} else if !strings.Contains(endpoint, "://") {
 		endpoint = "http://" + endpoint
@@ -128,10 +139,10 @@ func diagnose(ctx context.Context, endpoint string, config *tls.Config) string {
 	ctx, cancel := context.WithTimeout(ctx, diagnoseTime)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(endpoint, "/")+"/version", nil)
-	if err != nil {
-		return "that is no URL such as http://10.0.0.9:2379"
+	if err != nil || req.URL.Scheme != "http" && req.URL.Scheme != "https" { // etcd's client knows others, such as unix
+		return ""
 	}
-	resp, err := (&http.Transport{TLSClientConfig: config.Clone(), DisableKeepAlives: true}).RoundTrip(req)
+	resp, err := (&http.Transport{TLSClientConfig: r.tls.Clone(), DisableKeepAlives: true}).RoundTrip(req)
 	if err == nil {
 		defer resp.Body.Close()
 		switch {
@@ -144,19 +155,19 @@ func diagnose(ctx context.Context, endpoint string, config *tls.Config) string {
 		}
 		return "it answers with " + resp.Status + ": is an etcd there?"
 	}
-	return explainDial(req.URL, err)
+	return r.explainDial(req.URL, err)
 }
 
 // explainDial says what to do about the error of a request to an etcd.
-func explainDial(u *url.URL, err error) string {
+func (r route) explainDial(u *url.URL, err error) string {
 	var untrusted *tls.CertificateVerificationError
 	var noTLS tls.RecordHeaderError
 	var op *net.OpError
 	switch {
 	case errors.As(err, &untrusted):
-		return untrusted.Err.Error() + ": give --etcd-ca the CA of its certificate, and use a host name that is in it"
+		return untrusted.Err.Error() + ": give " + r.caFlag + " the CA of its certificate, and use a host name that is in it"
 	case tlsconn.AsksForCertificate(err):
-		return "it asks for a certificate of its CA for clients: use --etcd-cert and --etcd-key"
+		return "it asks for a certificate of its CA for clients: use " + r.certFlag
 	case errors.As(err, &noTLS):
 		return "it speaks no TLS: its URL begins with http://"
 	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, context.DeadlineExceeded):
@@ -164,5 +175,5 @@ func explainDial(u *url.URL, err error) string {
 	case u.Scheme == "http":
 		return "it closes the connection: with TLS, its URL begins with https://"
 	}
-	return "it closes the connection (" + err.Error() + "): without TLS, its URL begins with http://; with TLS it may want --etcd-cert and --etcd-key"
+	return "it closes the connection (" + err.Error() + "): without TLS, its URL begins with http://; with TLS it may want " + r.certFlag
 }

@@ -29,10 +29,14 @@ func TestWhyAnEtcdCannotBeReached(t *testing.T) {
 	trusting := &tls.Config{RootCAs: x509.NewCertPool()}
 	trusting.RootCAs.AddCert(secured.Certificate())
 
-	require.Empty(t, diagnose(t.Context(), plain.URL, nil))
-	require.Empty(t, diagnose(t.Context(), strings.TrimPrefix(secured.URL, "https://"), trusting))
-	require.Contains(t, diagnose(t.Context(), strings.Replace(plain.URL, "http", "https", 1), trusting), "begins with http://")
-	require.Contains(t, diagnose(t.Context(), strings.Replace(secured.URL, "https", "http", 1), nil), "begins with https://")
-	require.Contains(t, diagnose(t.Context(), secured.URL, &tls.Config{RootCAs: x509.NewCertPool()}), "--etcd-ca")
-	require.Contains(t, diagnose(t.Context(), asking.URL, trusting), "--etcd-cert")
+	diagnose := func(endpoint string, config *tls.Config) string {
+		return (&loadFlags{etcdConfig: config}).toEtcd().diagnose(t.Context(), endpoint)
+	}
+	require.Empty(t, diagnose("unix:///etcd.socket", nil))
+	require.Empty(t, diagnose(plain.URL, nil))
+	require.Empty(t, diagnose(strings.TrimPrefix(secured.URL, "https://"), trusting))
+	require.Contains(t, diagnose(strings.Replace(plain.URL, "http", "https", 1), trusting), "begins with http://")
+	require.Contains(t, diagnose(strings.Replace(secured.URL, "https", "http", 1), nil), "begins with https://")
+	require.Contains(t, diagnose(secured.URL, &tls.Config{RootCAs: x509.NewCertPool()}), "--etcd-ca")
+	require.Contains(t, diagnose(asking.URL, trusting), "--etcd-cert")
 }

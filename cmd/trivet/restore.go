@@ -100,7 +100,10 @@ func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
 
 // parseMoment parses a time. Without a time zone it is in that of this machine.
 func parseMoment(text string) (time.Time, error) {
-	plain := strings.Replace(strings.TrimSpace(text), " ", "T", 1)
+	plain := strings.TrimSpace(text)
+	if n := len(time.DateOnly); len(plain) > n && plain[n] == ' ' {
+		plain = plain[:n] + "T" + plain[n+1:]
+	}
 	if t, err := time.ParseInLocation(time.DateOnly, plain, time.Local); err == nil {
 		return t, nil
 	}

@@ -3,7 +3,6 @@ package main
 import (
 	"crypto/rand"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -205,47 +204,37 @@ talks to this cluster, gets its certificates and is let in. It needs nothing els
 	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "how long it is good for")
 	f := addClusterFlags(cmd)
 	cmd.RunE = action(exitUnserved, func(cmd *cobra.Command, _ []string) error {
-		anchor, err := watchAnchor(f)
-		if err != nil {
+		if err := f.check(); err != nil {
 			return err
 		}
-		return createToken(cmd, f, t, func(secret string) (string, error) {
-			cert := anchor.Load()
-			if cert == nil {
-				return "", errors.New("the member has answered without TLS, so a new one could not know it: start the members with --certs")
-			}
-			if !cert.IsCA {
-				fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the member's --tls-cert comes without that of its CA, so --join must name a member with this very certificate (%s)\n",
-					strings.Join(certs.Names(cert), ", "))
-			}
-			return certs.JoinToken(cert, secret), nil
-		})
+		if f.ca == "" {
+			return failf(exitUsage, "--certs or --ca is missing: the new member is to know the cluster by its CA")
+		}
+		var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which is the one with the answer
+		f.tls.VerifyConnection = func(state tls.ConnectionState) error {
+			answered.Store(&state)
+			return nil
+		}
+		return createToken(cmd, f, t, func(secret string) (string, error) { return joinTokenFor(answered.Load(), secret, cmd.ErrOrStderr()) })
 	})
 	return cmd
 }
 
-// watchAnchor has the command's connections note the certificate by which a new member can know the member
-// that answers.
-func watchAnchor(f *clusterFlags) (*atomic.Pointer[x509.Certificate], error) {
-	if err := f.check(); err != nil {
-		return nil, err
+// joinTokenFor returns a join token by which a new member knows the member at the other end of a connection. It tells
+// what the token trusts, unless that is a cluster's own CA.
+func joinTokenFor(state *tls.ConnectionState, secret string, notes io.Writer) (string, error) {
+	if state == nil {
+		return "", errors.New("the member has answered without TLS, so a new one could not know it: start the members with --certs")
 	}
-	urls, err := f.urls()
-	if err != nil {
-		return nil, err
+	anchor := certs.Anchor(*state)
+	switch {
+	case anchor.Equal(state.PeerCertificates[0]):
+		fmt.Fprintf(notes, "trivet: the token names the member's --tls-cert, so --join must name a member with this very certificate (%s)\n",
+			strings.Join(certs.Names(anchor), ", "))
+	case !certs.IsClusterCA(anchor):
+		fmt.Fprintf(notes, "trivet: the token names the CA %q: the new member tells it to whoever has a certificate of that CA for the host in --join\n", anchor.Subject)
 	}
-	if f.ca == "" && slices.ContainsFunc(urls, func(url string) bool { return !strings.HasPrefix(url, "https://") }) {
-		return nil, failf(exitUsage, "--certs or --ca is missing: the new member is to know the cluster by its CA")
-	}
-	if f.tls == nil {
-		f.tls = &tls.Config{}
-	}
-	anchor := &atomic.Pointer[x509.Certificate]{}
-	f.tls.VerifyConnection = func(state tls.ConnectionState) error {
-		anchor.Store(certs.Anchor(state))
-		return nil
-	}
-	return anchor, nil
+	return certs.JoinToken(anchor, secret), nil
 }
 
 // getTokens asks any node for a document about tokens, and prints it: as JSON with --json, otherwise as

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"sync"
 
 	"trivet/httpapi"
 	"trivet/internal/otlp"
@@ -15,17 +14,19 @@ type spanSink struct{ *otlp.Exporter }
 
 func (s spanSink) Add(span httpapi.Span) { s.Exporter.Add(otlp.Span(span)) }
 
-// exportSpans returns what sends traced requests to the collector; nil if there is none. end sends the last ones.
-func (f *serveFlags) exportSpans(log *slog.Logger) (_ httpapi.SpanSink, end func(), _ error) {
+// exportSpans returns what sends traced requests to the collector; nil if there is none. end has the last ones sent, and
+// returns a channel that is closed when that is done. It may be called more than once.
+func (f *serveFlags) exportSpans(log *slog.Logger) (_ httpapi.SpanSink, end func() <-chan struct{}, _ error) {
+	done := make(chan struct{})
 	if f.otlp == "" {
-		return nil, func() {}, nil
+		close(done)
+		return nil, func() <-chan struct{} { return done }, nil
 	}
 	e, err := otlp.New(f.otlp, "trivet", f.id, log.With("node", f.id))
 	if err != nil {
 		return nil, nil, fmt.Errorf("--otlp: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { e.Run(ctx) })
-	return spanSink{e}, func() { cancel(); running.Wait() }, nil
+	go func() { defer close(done); e.Run(ctx) }()
+	return spanSink{e}, func() <-chan struct{} { cancel(); return done }, nil
 }

@@ -182,6 +182,9 @@ func (a *Archiver) archive(ctx context.Context, archive *Archive, header logstre
 		return fmt.Errorf("the cluster's log ends with entry %d, and %s has entries up to %d: the cluster has lost what it had acknowledged, "+
 			"or was put back to an older copy of its folders; keep that backup, and give --to another place", header.First-1, archive.where(""), next-1)
 	}
+	if len(fulls) > 0 && !fulls[len(fulls)-1].Encrypted && archive.keys.encrypts() {
+		s.want() // by which checkEncryption knows from now on
+	}
 	s.through = next - 1
 	a.update(func(r *Report) { r.begin(archive.Folder, fulls, checks) })
 	a.cfg.Logger.Info("backing up", "to", archive.where(""), "from_index", next, "snapshots", len(fulls), "encrypted", archive.keys.encrypts())

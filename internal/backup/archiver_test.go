@@ -471,6 +471,24 @@ func TestANewerVersion(t *testing.T) {
 	})
 }
 
+func TestEncryptionThatIsTurnedOnStaysOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key, err := age.GenerateX25519Identity()
+		require.NoError(t, err)
+		w := newWork(t)
+		for _, recipients := range [][]age.Recipient{nil, {key.Recipient()}} {
+			w.cfg.Keys.Recipients = recipients
+			w.start()
+			w.write(20)
+			require.NoError(t, w.stop())
+		}
+		w.cfg.Keys.Recipients = nil
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		require.ErrorContains(t, New(w.cfg).Run(ctx), "--age-recipient is missing")
+	})
+}
+
 // With a public key alone an archiver writes backups that only the secret key can read.
 func TestEncryptedBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -50,7 +50,7 @@ func NewAuthority(now time.Time) (*Authority, error) {
 	template := &x509.Certificate{
 		SerialNumber: newSerial(),
 		// The name differs between clusters, so that a browser or a system with several can tell them apart.
-		Subject:               pkix.Name{CommonName: fmt.Sprintf("Trivet CA %x", id)},
+		Subject:               pkix.Name{CommonName: fmt.Sprintf("%s%x", caName, id)},
 		NotBefore:             now.Add(-backdated),
 		NotAfter:              forever,
 		KeyUsage:              x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
@@ -153,3 +153,9 @@ func newSerial() *big.Int {
 	b[15] |= 1          // not zero
 	return new(big.Int).SetBytes(b)
 }
+
+// caName begins the name of every cluster's CA.
+const caName = "Trivet CA "
+
+// IsClusterCA reports whether a CA calls itself that of a cluster. That is for messages: it proves nothing.
+func IsClusterCA(ca *x509.Certificate) bool { return strings.HasPrefix(ca.Subject.CommonName, caName) }

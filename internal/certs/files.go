@@ -127,7 +127,7 @@ func ReadPool(path string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// ReadPair returns a certificate with its key, and refuses a key that others can read.
+// ReadPair returns a certificate with its key and its Leaf, and refuses a key that others can read.
 func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	cert, err := os.ReadFile(certPath)
 	if err != nil {
@@ -152,6 +152,11 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
 		return pair, fmt.Errorf("%s and %s do not go together (%w): copy both again from where they were made", certPath, keyPath, err)
+	}
+	if pair.Leaf == nil { // with GODEBUG=x509keypairleaf=0
+		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
+			return pair, fmt.Errorf("%s is damaged: %w", certPath, err)
+		}
 	}
 	return pair, nil
 }

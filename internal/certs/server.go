@@ -3,7 +3,6 @@ package certs
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"os"
@@ -40,11 +39,6 @@ func (s *Server) reload(now time.Time) error {
 	pair, err := ReadPair(s.certPath, s.keyPath)
 	if err != nil {
 		return err
-	}
-	if pair.Leaf == nil {
-		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-			return fmt.Errorf("%s is damaged: %w", s.certPath, err)
-		}
 	}
 	if old := s.current.Load(); old != nil && CheckDates(old.Leaf, now) == nil {
 		if err := CheckDates(pair.Leaf, now); err != nil {
