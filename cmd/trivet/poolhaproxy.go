@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/net/http/httpguts"
 
 	"trivet/client"
 	"trivet/internal/haproxy"
-	"trivet/store"
 )
 
 func newPoolHAProxy() *cobra.Command {
@@ -60,11 +60,11 @@ running.`,
 	flags.StringVar(&h.bind, "bind", "127.0.0.1:8080", "with --print-config: where HAProxy listens; a second pool has the next port")
 	flags.IntVar(&h.slots, "slots", 64, "with --print-config: how many instances a pool may have at a time")
 	flags.StringVar(&h.health, "health", "/healthz", "with --print-config: the path that says whether an instance serves")
-	flags.IntVar(&h.partitions, "partitions", 0, "with --print-config and --key-header or --key: how many the pool has (default: it is asked)")
 	flags.StringVar(&h.keyHeader, "key-header", "", "with --print-config: the header with the key, whose owner gets the request")
 	flags.StringVar(&h.key, "key", "", "with --print-config: the key as HAProxy finds it: path,field(3,/)")
 	flags.BoolVar(&h.retryBroken, "retry-broken", false, "with --print-config: send requests again that an instance broke off; only for a service that passes the header Idempotency-Key on to Trivet")
 	cmd.MarkFlagsMutuallyExclusive("key-header", "key")
+	needValues(cmd, "key-header", "key")
 	f := addConnectionFlags(cmd)
 	cmd.RunE = action(exitUnserved, func(cmd *cobra.Command, _ []string) error {
 		backends, err := h.backends()
@@ -81,7 +81,7 @@ running.`,
 			}
 		}
 		if h.print {
-			return h.printConfig(cmd, f, backends)
+			return h.printConfig(cmd, backends)
 		}
 		return h.follow(cmd, f, backends, newLogger(cmd.ErrOrStderr(), "info", logFormat.value))
 	})
@@ -93,7 +93,7 @@ type haproxyFlags struct {
 	socket, stateFile, mapDir, id string
 	print, retryBroken            bool
 	bind, health, keyHeader, key  string
-	slots, partitions             int
+	slots                         int
 }
 
 // backends returns the pools to follow.
@@ -131,22 +131,21 @@ func isNameRune(r rune) bool {
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("._-", r)
 }
 
-func (h *haproxyFlags) printConfig(cmd *cobra.Command, f *clusterFlags, backends []haproxy.Backend) error {
-	if h.slots < 1 || h.partitions < 1 && cmd.Flags().Changed("partitions") {
-		return failf(exitUsage, "--slots and --partitions must be more than zero")
+func (h *haproxyFlags) printConfig(cmd *cobra.Command, backends []haproxy.Backend) error {
+	if h.slots < 1 {
+		return failf(exitUsage, "--slots must be more than zero")
 	}
-	key := h.key
+	key := strings.TrimSpace(h.key)
 	if h.keyHeader != "" {
-		key = "req.hdr(" + h.keyHeader + ")"
-	}
-	if key != "" {
-		if err := h.countPartitions(cmd, f, backends); err != nil {
-			return err
+		name := strings.TrimSuffix(strings.TrimSpace(h.keyHeader), ":")
+		if !httpguts.ValidHeaderFieldName(name) || strings.ContainsAny(name, "#'") {
+			return failf(exitUsage, "--key-header: %q is no name of a header, such as X-Key", h.keyHeader)
 		}
+		key = "req.hdr(" + name + ")"
 	}
 	err := haproxy.Settings{
 		Socket: h.socket, StateFile: h.stateFile, MapDir: h.mapDir, Backends: backends, Slots: h.slots,
-		Bind: h.bind, Health: h.health, Key: key, RetryBroken: h.retryBroken,
+		Bind: h.bind, Health: strings.TrimSpace(h.health), Key: key, RetryBroken: h.retryBroken,
 	}.Write(cmd.OutOrStdout())
 	if err != nil {
 		return &exitError{exitUsage, err}
@@ -157,36 +156,6 @@ func (h *haproxyFlags) printConfig(cmd *cobra.Command, f *clusterFlags, backends
 	if err := haproxy.New(haproxy.Config{Backends: backends, MapDir: h.mapDir}).MakeMaps(); err != nil {
 		// This is only a warning, because the configuration may be for another machine.
 		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: HAProxy starts only once \"trivet pool haproxy\" runs, which makes the maps: %v\n", err)
-	}
-	return nil
-}
-
-// askTimeout is how long the configuration waits for the cluster. It can be written without it.
-const askTimeout = time.Second
-
-// countPartitions sets the number of partitions of each pool. If neither --partitions nor the
-// cluster gives it, it is the default for new pools.
-func (h *haproxyFlags) countPartitions(cmd *cobra.Command, f *clusterFlags, backends []haproxy.Backend) error {
-	if h.partitions != 0 {
-		for i := range backends {
-			backends[i].Partitions = h.partitions
-		}
-		return nil
-	}
-	c, ctx, end, err := f.open(cmd, false)
-	if err != nil {
-		return err
-	}
-	defer end()
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	for i := range backends {
-		b := &backends[i]
-		pool, err := c.Pool(b.Pool).Describe(ctx)
-		if b.Partitions = pool.Partitions; err != nil {
-			b.Partitions = store.DefaultPartitions
-			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the pool %s is taken to have %d partitions; if not, say --partitions: %s\n", b.Pool, b.Partitions, oneLine(err))
-		}
 	}
 	return nil
 }

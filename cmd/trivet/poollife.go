@@ -56,7 +56,7 @@ func (l *poolLife) live(running context.Context) error {
 		case <-joining.Done():
 		}
 	}()
-	for {
+	for hung := false; ; {
 		if err := l.awaitAnswer(joining); err != nil {
 			return err
 		}
@@ -72,11 +72,15 @@ func (l *poolLife) live(running context.Context) error {
 		if err != nil {
 			return err
 		}
+		if hung {
+			l.run.say("the command answers again, and is back in the pool")
+		}
 		hangs := l.awaitHang(joining)
 		select {
 		case <-hangs:
 			l.run.say("the command has not answered for %v: out of the pool until it does", l.run.hung)
 			l.run.leave(m)
+			hung = true
 			continue
 		case <-m.Context().Done():
 			return &exitError{exitNo, context.Cause(m.Context())}

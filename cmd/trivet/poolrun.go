@@ -105,8 +105,9 @@ func (r *poolRun) instance() client.Instance {
 }
 
 func (r *poolRun) check(pool string) error {
-	_, port, err := net.SplitHostPort(r.address)
-	if err != nil || port == "" {
+	r.address, r.health = strings.TrimSpace(r.address), strings.TrimSpace(r.health)
+	host, port, err := net.SplitHostPort(r.address)
+	if err != nil || host == "" || port == "" {
 		return failf(exitUsage, "--address: %q is no HOST:PORT, at which load balancers reach the command", r.address)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {

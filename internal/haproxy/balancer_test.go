@@ -44,7 +44,7 @@ func startBalancer(t *testing.T, change func(*Settings)) *balancer {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	b := &balancer{t: t, dir: dir, settings: Settings{
 		Socket: filepath.Join(dir, "admin.sock"), StateFile: filepath.Join(dir, "state"), MapDir: dir,
-		Backends: []Backend{{Pool: "p", Name: "back", Prefix: "s", Partitions: 256}},
+		Backends: []Backend{{Pool: "p", Name: "back", Prefix: "s"}},
 		Slots:    4, Bind: "127.0.0.1:1", Health: "/healthz",
 	}}
 	if change != nil {

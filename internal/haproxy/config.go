@@ -1,12 +1,15 @@
 package haproxy
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"text/template"
+	"unicode"
 )
 
 // Settings are what a configuration for HAProxy is written for.
@@ -29,8 +32,40 @@ type Settings struct {
 	RetryBroken bool
 }
 
-// Write writes the whole configuration.
+// check refuses settings that would make a configuration which HAProxy refuses, or reads as something else.
+func (s Settings) check() error {
+	paths := []string{s.Socket, s.StateFile}
+	if s.Key != "" {
+		paths = append(paths, s.MapDir)
+	}
+	for _, path := range paths {
+		if strings.ContainsFunc(path, endsWord) || strings.ContainsAny(path, ",();") {
+			return fmt.Errorf("HAProxy cannot take the path %q: choose one without spaces, quotes or any of #\\,();", path)
+		}
+	}
+	switch {
+	case s.Socket == "":
+		return errors.New("the path of HAProxy's socket is empty")
+	case !strings.HasPrefix(s.Health, "/") || strings.ContainsFunc(s.Health, endsWord):
+		return fmt.Errorf("%q is no path for health checks, such as /healthz", s.Health)
+	case s.Key != "" && s.MapDir == "":
+		return errors.New("a key needs a folder for the maps")
+	case strings.ContainsFunc(s.Key, unicode.IsControl):
+		return fmt.Errorf("the key %q has a line end or a tab in it", s.Key)
+	case strings.Contains(strings.ReplaceAll(s.Key, `\#`, ""), "#"):
+		return fmt.Errorf(`the key %q has a #, which would begin a comment: write \#`, s.Key)
+	}
+	return nil
+}
+
+// endsWord reports whether a character has a meaning of its own in HAProxy's configuration.
+func endsWord(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`#\"'`, r) }
+
+// Write writes the whole configuration. The error names a setting that cannot work.
 func (s Settings) Write(w io.Writer) error {
+	if err := s.check(); err != nil {
+		return err
+	}
 	host, port, err := net.SplitHostPort(s.Bind)
 	first, perr := strconv.Atoi(port)
 	if err != nil || perr != nil {
@@ -97,8 +132,9 @@ backend {{$b.Name}}
     # The requests of a key go to the instance that owns its partition, with the guard by which
     # Trivet refuses the writes of one that owned it before.
     http-request del-header Trivet-Owner
-    http-request set-var(txn.partition) {{$.Key}},crc32,mod({{$b.Partitions}})
-    http-request set-var(txn.owner) var(txn.partition),map({{call $.MapOf $b.Pool}})
+    http-request set-var(txn.partitions) str(` + countKey + `),map({{call $.MapOf $b.Pool}})
+    http-request set-var(txn.partition) {{$.Key}},crc32,mod(txn.partitions)
+    http-request set-var(txn.owner) var(txn.partition),concat(/,txn.partitions),map({{call $.MapOf $b.Pool}})
     http-request set-header Trivet-Owner {{$b.Pool}}/%[var(txn.partition)]=%[var(txn.owner),field(2,:)] if { var(txn.owner) -m found }
     use-server %[var(txn.owner),field(1,:)] if { var(txn.owner) -m found }
 {{- end}}

@@ -23,7 +23,7 @@ func TestConfigurations(t *testing.T) {
 		"by key":   func(s *Settings) { s.Key = "path,field(3,/)" },
 		"repeated": func(s *Settings) { s.RetryBroken, s.Key = true, "req.hdr(X-Key)" },
 		"several": func(s *Settings) {
-			s.Backends = append(s.Backends[:1:1], Backend{Pool: "q.1-x", Name: "q.1-x", Prefix: "q", Partitions: 256})
+			s.Backends = append(s.Backends[:1:1], Backend{Pool: "q.1-x", Name: "q.1-x", Prefix: "q"})
 			s.Key = "req.hdr(X-Key)"
 		},
 	} {
@@ -34,5 +34,20 @@ func TestConfigurations(t *testing.T) {
 		require.NoError(t, err, "%s: %s", name, said)
 		require.NotContains(t, string(said), "WARNING", name)
 	}
-	require.Error(t, Settings{Bind: "nowhere"}.Write(io.Discard))
+}
+
+func TestSettingsThatCannotWork(t *testing.T) {
+	for says, change := range map[string]func(*Settings){
+		"no HOST:PORT":     func(s *Settings) { s.Bind = "nowhere" },
+		"such as /healthz": func(s *Settings) { s.Health = "" },
+		"without spaces":   func(s *Settings) { s.Socket = "/my files/a.sock" },
+		"folder for the":   func(s *Settings) { s.MapDir = "" },
+		"begin a comment":  func(s *Settings) { s.Key += "#x" },
+		"line end":         func(s *Settings) { s.Key += "\r" },
+	} {
+		s := Settings{Socket: "/a.sock", MapDir: "/maps", Bind: "127.0.0.1:80", Health: "/healthz", Key: "path"}
+		require.NoError(t, s.Write(io.Discard))
+		change(&s)
+		require.ErrorContains(t, s.Write(io.Discard), says)
+	}
 }

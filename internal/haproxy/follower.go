@@ -45,8 +45,6 @@ type Backend struct {
 	// Name is the backend's in HAProxy's configuration, and Prefix what the names of its slots
 	// begin with: the first argument of server-template.
 	Name, Prefix string
-	// Partitions is how many the pool has; only a configuration with a key needs it.
-	Partitions int
 }
 
 // Follower keeps HAProxy as the pools are.
@@ -239,7 +237,26 @@ func (f *Follower) read(ctx context.Context) error {
 	if f.logged != from.pid {
 		f.Log.Info("HAProxy answers", "pid", from.pid, "version", from.version)
 		f.logged = from.pid
+		f.warnOfMaps(ctx)
 	}
 	f.process = from
 	return nil
+}
+
+// warnOfMaps logs the maps that look like those of pools, and that nobody keeps up to date. That is no error, since a
+// map of the user's may have such a name.
+func (f *Follower) warnOfMaps(ctx context.Context) {
+	_, replies, err := f.socket.run(ctx, "show map")
+	if err != nil {
+		return // the next command reports it
+	}
+	loaded := loadedMaps(replies[0].text)
+	for _, p := range f.followed {
+		for _, path := range loaded {
+			if p.owners == nil && filepath.Base(path) == p.Pool+".map" {
+				f.Log.Warn("HAProxy goes by a map that is not kept up to date, so keys go to former owners: give --map-dir the folder of that map",
+					"pool", p.Pool, "map", path)
+			}
+		}
+	}
 }

@@ -222,6 +222,17 @@ func TestOwners(t *testing.T) {
 	f.tell(Key{Name: fmt.Sprint("partitions/", partition)})
 	expect("x", "")
 
+	// The pool is deleted, and made anew with ten partitions. The configuration stays.
+	f.tell(owned("x", 9))
+	f.tell(Key{Name: "settings"})
+	expect("x", "")
+	f.tell(Key{"settings", []byte(`{"partitions":10}`)},
+		Key{fmt.Sprint("partitions/", 0xe8b7be43%10), []byte(`{"owner":"yy","token":10,"state":"owned"}`)})
+	expect("yy", "p/7=10")
+	b.reload()
+	expect("yy", "p/7=10")
+	f.tell(exists)
+
 	// Many at once are a new map; a reload finds it in the file.
 	keys := make([]Key, 0, 256)
 	for n := range 256 {
@@ -232,4 +243,15 @@ func TestOwners(t *testing.T) {
 	f.stop()
 	b.reload()
 	expect("x", "p/67=167")
+}
+
+func TestAMapThatIsNotKeptIsNamed(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, func(s *Settings) { s.Key = "req.hdr(X-Key)" })
+	for dir, warns := range map[string]bool{b.settings.MapDir: false, "": true, t.TempDir(): true} {
+		b.settings.MapDir = dir
+		f := b.follow()
+		f.stop()
+		require.Equal(t, warns, strings.Contains(f.log.String(), "not kept up to date"), "%q: %s", dir, f.log)
+	}
 }

@@ -5,14 +5,25 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// owners is a map file of HAProxy: the slot of each partition's owner and the ownership's
-// token, b3:4711. Both are in one entry, so that no request ever gets the one without the other.
-type owners map[int]string
+// owners is a map file of HAProxy. Under countKey it has the number of partitions. Under a partition and that number, 7/256, it has
+// the slot of the owner and the ownership's token, b3:4711. Both are in one entry, so that no request ever gets the one without the other.
+//
+// A wrong number would send a key to the owner of another partition, with a guard that holds. So the number is not in HAProxy's
+// configuration. And it is in each key, since a request looks up twice, and the pool may be made anew in between.
+type owners map[string]string
+
+const countKey = "partitions"
+
+// foreignKey stands for all entries that do not belong into the map.
+const foreignKey = ""
+
+var ownerKey = regexp.MustCompile(`^[0-9]+/[0-9]+$`)
 
 // replaceFrom is how many changes are made by a whole new map: HAProxy looks for each entry that
 // it is to change among all of them.
@@ -21,18 +32,22 @@ const replaceFrom = 64
 // ownersOf is the map of a pool whose instances are in these slots. A partition is left out
 // whose owner has none: any instance may get its requests, and pass them on.
 func ownersOf(p *pool, to plan) owners {
-	m := make(owners, len(p.owners))
+	m := make(owners, len(p.owners)+1)
+	if p.partitions == 0 {
+		return m
+	}
+	count := strconv.Itoa(p.partitions)
+	m[countKey] = count
 	for n, o := range p.owners {
 		if i, ok := to.place[o.Owner]; ok {
-			m[n] = to.slots[i].name + ":" + strconv.FormatUint(o.Token, 10)
+			m[strconv.Itoa(n)+"/"+count] = to.slots[i].name + ":" + strconv.FormatUint(o.Token, 10)
 		}
 	}
 	return m
 }
 
 // readOwners reads an answer of "show map", whose lines are a number of HAProxy's own, the key
-// and the value. What is no partition's entry is kept under a number that no partition has, so that
-// it is seen to differ.
+// and the value.
 func readOwners(text string) owners {
 	m := owners{}
 	for line := range strings.Lines(text) {
@@ -40,20 +55,31 @@ func readOwners(text string) owners {
 		if len(words) != 3 {
 			continue
 		}
-		n, err := strconv.Atoi(words[1])
-		if _, twice := m[n]; err != nil || twice || strconv.Itoa(n) != words[1] {
-			n = -1
+		key := words[1]
+		if _, twice := m[key]; twice || key != countKey && !ownerKey.MatchString(key) {
+			key = foreignKey
 		}
-		m[n] = words[2]
+		m[key] = words[2]
 	}
 	return m
+}
+
+// loadedMaps returns the paths in an answer of "show map" without a name, whose lines begin with a number and a
+// path in brackets.
+func loadedMaps(text string) (paths []string) {
+	for line := range strings.Lines(text) {
+		if words := strings.Fields(line); len(words) > 1 && words[0] != "#" {
+			paths = append(paths, strings.Trim(words[1], "()"))
+		}
+	}
+	return paths
 }
 
 // file is the map as HAProxy reads it when it starts.
 func (m owners) file() []byte {
 	var b bytes.Buffer
-	for _, n := range slices.Sorted(maps.Keys(m)) {
-		fmt.Fprintf(&b, "%d %s\n", n, m[n])
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		fmt.Fprintf(&b, "%s %s\n", key, m[key])
 	}
 	return b.Bytes()
 }
@@ -61,21 +87,23 @@ func (m owners) file() []byte {
 // commandsTo turns the map of that name into another one; whole says that it is to be replaced
 // instead.
 func (m owners) commandsTo(to owners, name string) (commands []string, whole bool) {
-	for n := range m {
-		if _, stays := to[n]; !stays {
-			commands = append(commands, fmt.Sprintf("del map %s %d", name, n))
-		}
-		whole = whole || n < 0
+	if _, foreign := m[foreignKey]; foreign {
+		return nil, true
 	}
-	for n, value := range to {
-		switch old, there := m[n]; {
+	for key := range m {
+		if _, stays := to[key]; !stays {
+			commands = append(commands, fmt.Sprintf("del map %s %s", name, key))
+		}
+	}
+	for key, value := range to {
+		switch old, there := m[key]; {
 		case !there:
-			commands = append(commands, fmt.Sprintf("add map %s %d %s", name, n, value))
+			commands = append(commands, fmt.Sprintf("add map %s %s %s", name, key, value))
 		case old != value:
-			commands = append(commands, fmt.Sprintf("set map %s %d %s", name, n, value))
+			commands = append(commands, fmt.Sprintf("set map %s %s %s", name, key, value))
 		}
 	}
-	if whole = whole || len(commands) >= replaceFrom; whole {
+	if len(commands) >= replaceFrom {
 		return nil, true
 	}
 	return commands, false

@@ -28,9 +28,11 @@ type Key struct {
 // pool is a pool, as its keys say.
 type pool struct {
 	// exists: the pool was made, and not deleted since.
-	exists    bool
-	instances map[string]instance // by id
-	owners    map[int]ownership   // by partition
+	exists bool
+	// partitions is how many it has, 0 if it does not exist.
+	partitions int
+	instances  map[string]instance // by id
+	owners     map[int]ownership   // by partition
 }
 
 type instance struct {
@@ -56,7 +58,13 @@ func (p *pool) apply(c Change) (matters bool, err error) {
 		kind, id, _ := strings.Cut(k.Name, "/")
 		switch kind {
 		case "settings":
-			p.exists = k.Value != nil
+			var settings struct {
+				Partitions int `json:"partitions"`
+			}
+			if p.exists = k.Value != nil; p.exists {
+				err = json.Unmarshal(k.Value, &settings)
+			}
+			p.partitions = settings.Partitions
 		case "instances":
 			err = set(p.instances, id, k.Value)
 		case "partitions":
