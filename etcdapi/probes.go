@@ -41,10 +41,13 @@ func (s *Server) addProbes(mux *http.ServeMux) {
 }
 
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	reasons, code := s.notReady(), http.StatusOK
+	var reasons []string
 	if r.URL.Query().Get("serializable") == "true" { // which is probed for liveness
 		reasons = s.hasFailed(r.Context())
+	} else {
+		reasons = s.notReady()
 	}
+	code := http.StatusOK
 	if len(reasons) > 0 {
 		code = http.StatusServiceUnavailable
 	}

@@ -21,7 +21,7 @@ const (
 )
 
 // linger closes the sending half of nc, and discards what arrives: until the caller closes the connection or pauses,
-// most bytes have come, or the time is over. If the server stops, that is after lingerPause.
+// most bytes have come, or the time is over. A server that stops begins no read after the first lingerPause.
 func (s *Server) linger(nc halfCloser, scratch []byte, most int) {
 	if nc.CloseWrite() != nil {
 		return

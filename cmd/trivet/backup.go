@@ -186,8 +186,8 @@ lead to the same state. That takes as much memory as a member of the cluster has
 --verify read does without.
 
 Run it on any machine that reaches the cluster, with an admin's token. Once it has
-started, it goes on whatever the cluster and the target do. It continues an earlier
-backup, and several at a time do no harm.`,
+started, it goes on whatever the cluster and the target do. It continues an
+earlier backup, and several at a time do no harm.`,
 		Example: `  trivet backup run --to /mnt/backups
   trivet backup run --to s3://backups/trivet --keep 90d
   trivet backup run --to s3://backups --s3-endpoint https://s3.example.com`,
@@ -263,7 +263,7 @@ func newBackupVerify() *cobra.Command {
 both must lead to the same state. trivet backup run does this with each snapshot,
 unless the backup is encrypted and it has no key, or with --verify read.
 
-Then replay the log after the newest snapshot, as a restore of the last state does.
+Then replay the log after the newest snapshot, as a restore would.
 
 It exits with status 1 if the backup is not good.`,
 		Example: `  trivet backup verify --from s3://backups/trivet --age-identity key.txt`,

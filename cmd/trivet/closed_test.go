@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/base64"
 	"encoding/pem"
 	"fmt"
@@ -143,6 +145,29 @@ func TestACertificateOfOnesOwn(t *testing.T) {
 	s.write("t", token)
 	s.serve(2, "")
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
+}
+
+// A join token names the highest certificate that the member sends, and a CA that is not a cluster's is pointed out.
+func TestWhatAJoinTokenTrusts(t *testing.T) {
+	cert := func(name string) *x509.Certificate {
+		return &x509.Certificate{Raw: []byte(name), Subject: pkix.Name{CommonName: name}}
+	}
+	leaf, between, root, own := cert("leaf"), cert("Example R3"), cert("Example Root"), cert("Trivet CA 1f")
+	for _, c := range []struct {
+		sent, verified []*x509.Certificate
+		names          *x509.Certificate
+		note           string
+	}{
+		{[]*x509.Certificate{leaf, own}, []*x509.Certificate{leaf, own}, own, "^$"},
+		{[]*x509.Certificate{leaf, between}, []*x509.Certificate{leaf, between, root}, between, "whoever has a certificate of that CA"},
+		{[]*x509.Certificate{leaf, own}, []*x509.Certificate{leaf, root}, leaf, "this very certificate"},
+	} {
+		var note strings.Builder
+		token, err := joinTokenFor(&tls.ConnectionState{PeerCertificates: c.sent, VerifiedChains: [][]*x509.Certificate{c.verified}}, "secret", &note)
+		require.NoError(t, err)
+		require.Equal(t, certs.JoinToken(c.names, "secret"), token)
+		require.Regexp(t, c.note, note.String())
+	}
 }
 
 func TestCallersShowCertificates(t *testing.T) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -131,6 +132,10 @@ func examineCluster(ctx context.Context, c *rawClient, endpoints []string, timeo
 	}
 	if len(versions) == 0 {
 		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no node answers", Remedy: "if there is one, name its nodes: --endpoints URL,…"}}, 0
+	}
+	if several := s.several(); several != "" { // every other finding would mix them up
+		remedy := cmp.Or(s.leftBehind(), "name the nodes of one of them in --endpoints")
+		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, live
 	}
 	add := func(what, found string, bad bool, remedy string) {
 		level := doctor.OK

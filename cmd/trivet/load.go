@@ -68,7 +68,7 @@ With --to-etcd instead, keys go from Trivet to etcd.`,
   trivet load --from-etcd https://10.0.0.9:2379 --etcd-ca ca.crt
   trivet load --from-etcd http://10.0.0.9:2379 --prefix /registry/ --once
   trivet load --to-etcd http://10.0.0.9:2379`,
-		Args: takes(0, 1),
+		Args: takesNames(0, 1),
 	}
 	f.clusterFlags = addConnectionFlags(cmd)
 	flags := cmd.Flags()

@@ -210,7 +210,7 @@ Exit status 1 where it was not done within --wait; what is missing is on
 standard error.`,
 		Example: `  trivet pool drain carts 10.0.0.1:8080
   trivet pool drain carts 10.0.0.1:8080 --wait 0s`,
-		Args: takes(2, 2),
+		Args: takesNames(2, 2),
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 30*time.Second, "wait this long at most, 0s for not at all")
 	f := addClusterFlags(cmd)

@@ -46,6 +46,7 @@ that come back after all are refused.`,
 	flags.StringVar(&data, "data", "", "data folder of the member that is left")
 	flags.StringVar(&peersFile, "peers", "", "file that lists the voters of the new cluster, this member among them")
 	flags.BoolVar(&yes, "yes", false, "do not ask first")
+	needValues(cmd, "data", "peers")
 	for _, name := range []string{"data", "peers"} {
 		// This fails only if there is no such flag.
 		_ = cmd.MarkFlagRequired(name)

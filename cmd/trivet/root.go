@@ -123,6 +123,17 @@ func takes(least, most int) cobra.PositionalArgs {
 	}
 }
 
+// takesNames is takes for arguments that name something. It refuses an empty one, which is what a script gives if its
+// variable is not set.
+func takesNames(least, most int) cobra.PositionalArgs {
+	return cobra.MatchAll(takes(least, most), func(cmd *cobra.Command, args []string) error {
+		if slices.Contains(args, "") {
+			return fmt.Errorf("an argument is empty: %s", cmd.UseLine())
+		}
+		return nil
+	})
+}
+
 // unknownCommand is the error for a word that should be one of cmd's commands.
 func unknownCommand(cmd *cobra.Command, word string) error {
 	var names []string

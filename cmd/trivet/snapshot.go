@@ -43,7 +43,7 @@ where FILE is -. The file is verified before it takes its name: FILE is what it
 was before, or a whole snapshot. One that is there and is no snapshot stays, but
 with --force.`,
 		Example: `  trivet snapshot save backup.snapshot`,
-		Args:    takes(1, 1),
+		Args:    takesNames(1, 1),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "replace a file that is no snapshot")
 	f := addClusterFlags(cmd)
@@ -152,7 +152,7 @@ func newSnapshotRestore() *cobra.Command {
 step. FILE is verified first. What the cluster holds now is gone, locks and
 sessions end, and watches are told to begin anew. API tokens stay as they are.`,
 		Example: `  trivet snapshot restore backup.snapshot --yes`,
-		Args:    takes(1, 1),
+		Args:    takesNames(1, 1),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask first")
 	f := addClusterFlags(cmd)
@@ -220,7 +220,7 @@ func newSnapshotInspect() *cobra.Command {
 		Long: `Verify a snapshot file, from its first byte to its checksum, and say what is in
 it. No cluster is asked.`,
 		Example: `  trivet snapshot inspect backup.snapshot`,
-		Args:    takes(1, 1),
+		Args:    takesNames(1, 1),
 	}
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = action(exitNo, func(cmd *cobra.Command, args []string) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,8 +31,8 @@ and print a line for each; those that do not answer have a line too.
             committed it has not applied yet
   REVISION  of the node's data, KEYS and BYTES what is in it
 
-Exit status 1 if a voter of the cluster is gone: it is unreachable or has failed.
-3 where no node answers.`,
+Exit status 1 if a voter of the cluster is unreachable or has failed, or if a
+member that trivet recover has left behind still runs; 3 where no node answers.`,
 		Example: `  trivet status
   trivet status --json | jq '.nodes[] | select(.health != "ok")'`,
 		Args: takes(0, 0),
@@ -62,8 +63,9 @@ Exit status 1 if a voter of the cluster is gone: it is unreachable or has failed
 			}
 			return failf(exitUnserved, "unavailable: no node answers")
 		}
-		if gone := s.gone(); err == nil && gone != "" {
-			return failf(exitNo, "%s", gone)
+		// What is missing of an old cluster must not be started again.
+		if wrong := cmp.Or(s.leftBehind(), s.gone()); err == nil && wrong != "" {
+			return failf(exitNo, "%s", wrong)
 		}
 		return err
 	})
@@ -245,6 +247,25 @@ func (n nodeRow) cluster() string {
 	return n.Status.Cluster
 }
 
+// leftBehind names the nodes of a cluster from which another one was recovered, and what to do; "" if there are none.
+func (s clusterStatus) leftBehind() string {
+	var former, names []string
+	for _, n := range s.Nodes {
+		if n.Status != nil {
+			former = append(former, n.Status.RecoveredFrom...)
+		}
+	}
+	for _, n := range s.Nodes {
+		if slices.Contains(former, n.cluster()) {
+			names = append(names, n.name())
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover, and start no other member of the old cluster: a majority of them would take writes that the recovered one never sees"
+}
+
 // gone says which voters do not work, and what that means; "" if all do.
 func (s clusterStatus) gone() string {
 	var says []string
@@ -314,12 +335,16 @@ func (s clusterStatus) print(out io.Writer) error {
 			}
 		}
 	}
-	return s.printClusters(out)
+	if several := s.several(); several != "" {
+		_, err := fmt.Fprintln(out, several)
+		return err
+	}
+	return nil
 }
 
-// printClusters prints which node is in which cluster, if there is more than one. That happens if
+// several says which node is in which cluster, "" unless there is more than one. That happens if
 // an address leads to another cluster, or if a member was left out when its cluster was recovered.
-func (s clusterStatus) printClusters(out io.Writer) error {
+func (s clusterStatus) several() string {
 	var clusters []string
 	nodes := map[string][]string{}
 	for _, n := range s.Nodes {
@@ -331,11 +356,10 @@ func (s clusterStatus) printClusters(out io.Writer) error {
 		}
 	}
 	if len(clusters) < 2 {
-		return nil
+		return ""
 	}
 	for i, id := range clusters {
 		clusters[i] = id + ": " + strings.Join(nodes[id], ", ")
 	}
-	_, err := fmt.Fprintf(out, "these are nodes of %d clusters: %s\n", len(clusters), strings.Join(clusters, "; "))
-	return err
+	return fmt.Sprintf("these are nodes of %d clusters: %s", len(clusters), strings.Join(clusters, "; "))
 }

@@ -183,7 +183,7 @@ func (a *Archiver) archive(ctx context.Context, archive *Archive, header logstre
 			"or was put back to an older copy of its folders; keep that backup, and give --to another place", header.First-1, archive.where(""), next-1)
 	}
 	if len(fulls) > 0 && !fulls[len(fulls)-1].Encrypted && archive.keys.encrypts() {
-		s.want() // by which checkEncryption knows from now on
+		s.want() // checkEncryption looks only at the newest snapshot, so take an encrypted one now
 	}
 	s.through = next - 1
 	a.update(func(r *Report) { r.begin(archive.Folder, fulls, checks) })

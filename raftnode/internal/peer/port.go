@@ -227,7 +227,7 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		refused = fmt.Sprintf("member %s speaks peer protocol %d, not %d", p.ID, peerProtocol, hello.Protocol)
 	case hello.ClusterId != p.cluster:
 		reply.Code = trivetpb.HelloReply_OTHER_CLUSTER
-		refused = fmt.Sprintf("member %s belongs to cluster %s, not %s (is --initial-cluster the same on every member?)", p.ID, p.cluster, hello.ClusterId)
+		refused = fmt.Sprintf("member %s belongs to cluster %s, not %s (is --initial-cluster the same on every member? After trivet recover, stop the members that were left behind)", p.ID, p.cluster, hello.ClusterId)
 	case hello.To != p.ID:
 		refused = fmt.Sprintf("this is member %s, not %s", p.ID, hello.To)
 	case hello.From == p.ID || !ValidID(hello.From):
