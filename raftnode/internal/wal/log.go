@@ -38,7 +38,7 @@ import (
 //     anew. So the start ends what was begun (finishRotation).
 //
 // And before raft-wal reads the segment that is written to, that ends with its last
-// whole batch (tail.go); batches are marked (marks.go); entries are encoded into
+// whole batch (tail.go), and is missed if it is gone (begun.go); batches are marked (marks.go); entries are encoded into
 // memory that is used again (encode.go).
 type Log struct {
 	*wal.WAL
@@ -201,7 +201,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	}
 	files = markedFiles{files, marks}
 	removed := &removed{stop: make(chan struct{})}
-	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, encoder, removed, spares}
+	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, &begunSegment{}, encoder, removed, spares}
 	segments := &segmentList{}
 	w, err := wal.Open(dir, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
 		wal.WithSegmentFiler(filer), wal.WithMetaStore(metaStore{meta, filer, segments}))
@@ -219,6 +219,7 @@ type filer struct {
 	dir      string
 	files    types.VFS
 	marks    *batchMarks
+	begun    *begunSegment
 	encoder  *batchEncoder
 	removed  *removed
 	spares   *spareFiles
@@ -278,7 +279,7 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 		// What preallocates does not say which file.
 		return nil, f.rotation.note(fmt.Errorf("%s: %w", filepath.Join(f.dir, walsegment.FileName(info)), err))
 	}
-	return encodedSegment{w, f.encoder}, nil
+	return encodedSegment{notedSegment{w, info.ID, f.begun}, f.encoder}, nil
 }
 
 func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
@@ -286,7 +287,7 @@ func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) 
 	if err != nil {
 		return nil, err
 	}
-	return encodedSegment{w, f.encoder}, nil
+	return encodedSegment{notedSegment{w, info.ID, f.begun}, f.encoder}, nil
 }
 
 // metaStore is what is kept in wal-meta.db: which segments there are.
@@ -306,6 +307,9 @@ func (m metaStore) Load(dir string) (types.PersistentState, error) {
 	}
 	if err == nil {
 		err = m.filer.marks.load(m.MetaStore, s.NextSegmentID)
+	}
+	if err == nil {
+		err = m.filer.begun.load(m.MetaStore)
 	}
 	if err == nil {
 		err = m.finishRotation(&s)
@@ -349,7 +353,7 @@ func (m metaStore) finishRotation(s *types.PersistentState) error {
 	if !tail.SealTime.IsZero() {
 		return nil
 	}
-	if err := settleTail(m.filer.dir, *tail, m.filer.files, m.filer.marks); err != nil {
+	if err := settleTail(m.filer.dir, *tail, m.filer.files, m.filer.marks, m.filer.begun.is(tail.ID)); err != nil {
 		return err
 	}
 	w, err := m.filer.RecoverTail(*tail)

@@ -45,16 +45,20 @@ import (
 //
 // Damage to the very last batch looks exactly like a torn one. The leader then sends those
 // entries again.
-func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batchMarks) error {
+//
+// begun says that the segment has had a batch on the disk (begun.go). Then it is an error if there is none.
+func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batchMarks, begun bool) error {
 	name := walsegment.FileName(info)
 	f, err := files.OpenWriter(dir, name)
-	if errors.Is(err, fs.ErrNotExist) {
+	switch missing := errors.Is(err, fs.ErrNotExist); {
+	case missing && begun:
+		return fmt.Errorf("log segment %s is missing, with the entries from %d on", filepath.Join(dir, name), info.BaseIndex)
+	case missing:
 		return nil // raft-wal makes it
-	}
-	if err != nil {
+	case err != nil:
 		return err
 	}
-	err = settle(f, info, marks)
+	err = settle(f, info, marks, begun)
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}
@@ -65,7 +69,7 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 }
 
 // settle is settleTail for an open file. Its error goes on a sentence about the file.
-func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks) error {
+func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, begun bool) error {
 	var required *segmentMarks
 	if info.ID >= marks.required {
 		required = new(marks.of(info.ID))
@@ -86,6 +90,9 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks) err
 	}
 	if rest.whole {
 		return fmt.Errorf("is damaged at offset %d, after entry %d: whole entries follow", whole.end, last)
+	}
+	if begun && whole.entries == 0 {
+		return fmt.Errorf("is emptied or damaged: it lacks the entries from %d on", info.BaseIndex)
 	}
 	if required != nil {
 		// The rest may be a whole former segment, which counts for nothing without marks. raft-wal stops at the first zeros.
