@@ -55,6 +55,7 @@ key of the authority. A host that comes later joins with trivet token join.`,
 	var dir string
 	cmd.Flags().StringVar(&dir, "dir", "certs", "folder that is made")
 	_ = cmd.MarkFlagDirname("dir")
+	needValues(cmd, "dir")
 	cmd.RunE = action(exitNo, func(cmd *cobra.Command, args []string) error {
 		hosts, err := parseHosts(args)
 		if err != nil {
@@ -183,6 +184,7 @@ the old CA's key gets the new one.`,
 	var authority string
 	cmd.Flags().StringVar(&authority, "authority", "", "folder whose CA this one changes to")
 	_ = cmd.MarkFlagDirname("authority")
+	needValues(cmd, "authority")
 	cmd.RunE = action(exitNo, func(cmd *cobra.Command, args []string) error {
 		for _, name := range names {
 			if err := checkHost(name); err != nil {
@@ -192,6 +194,9 @@ the old CA's key gets the new one.`,
 		cert, err := renew(args[0], authority, names)
 		if err != nil {
 			return err
+		}
+		if authority != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s now has the CA of %s: restart the member\n", args[0], authority)
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is valid until %s, for %s\n",
 			filepath.Join(args[0], "api.crt"), cert.NotAfter.Format(time.DateOnly), strings.Join(certs.Names(cert), " "))

@@ -127,6 +127,8 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 
 func TestACertificateOfOnesOwn(t *testing.T) {
 	s := newClosedSite(t)
+	s.refuses("cert init --dir= n1=127.0.0.1", "it is empty")
+	s.refuses("cert renew own/x --authority=", "it is empty")
 	const own = "--tls-cert own/x/api.crt --tls-key own/x/api.key"
 	s.refuses(s.serveLine(1, "--tls-cert own/x/api.crt --tls-key own/x/member.key"), "do not go together")
 	s.age("own/x", "own/x")

@@ -33,9 +33,12 @@ not be reached in time, all of them are ended: by SIGTERM, and by SIGKILL after
 
 Nothing that CMD started outlives it for long: what still runs a second after CMD
 has ended is ended so too, before the lock is free for others. A daemon that is to
-stay takes a session of its own (setsid).
+stay takes a session of its own (setsid). If this process gets SIGKILL, only CMD
+itself ends with it (on Linux): guard the writes of what it started.
 
-Ctrl-C while waiting leaves the queue.
+A waiter leaves the queue when this process ends, as by Ctrl-C. If the member that
+it waits at is restarted, it begins again at the end. If that member is killed,
+the place that it had also stays, and blocks the lock for one --ttl in its turn.
 
 The exit status is CMD's, 128 and the signal where one ended it; 3 where the lock
 was not got and CMD not run; 4 where the lock was or may have been lost before CMD

@@ -283,18 +283,18 @@ func (s clusterStatus) gone() string {
 	}
 	for _, cluster := range slices.Sorted(maps.Keys(gone)) {
 		all, lost := voters[cluster], len(gone[cluster])
+		does, it := "does", "it"
+		if lost > 1 {
+			does, it = "do", "them"
+		}
 		what := "the others go on, also if another one fails"
 		switch left := all - lost; {
 		case left <= all/2:
-			what = "the others are no majority, and take no writes: start it again, or see trivet recover"
+			what = "the others are no majority, and take no writes: start " + it + " again, or see trivet recover"
 		case well[cluster] == 0:
 			what = "none of the others is ready now; trivet status says why below its table"
 		case left-1 <= all/2:
-			what = "the others go on, and none of them may fail: start it again, or replace it"
-		}
-		does := "does"
-		if lost > 1 {
-			does = "do"
+			what = "the others go on, and none of them may fail: start " + it + " again, or replace " + it
 		}
 		says = append(says, fmt.Sprintf("of %d voters, %d %s not work (%s): %s", all, lost, does, strings.Join(gone[cluster], ", "), what))
 	}

@@ -30,6 +30,9 @@ continues. --from begins with an old revision, as long as it is retained;
 --initial prints the items that are there first (item). Where these are cut short
 by the loss of a node they begin anew, behind a line that says reset.
 
+The events of one txn share a revision. To go on after a watch was ended, give
+--from the last revision that it handled, and expect its events again.
+
 --json prints the frames of the HTTP API, one a line: change, items, synced and
 reset.
 
