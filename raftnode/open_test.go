@@ -320,7 +320,7 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 		}, ".wal is damaged at offset 0, after entry 0"},
 		{"the wal cut short", wal, 50, func(t *testing.T, dir string) {
 			require.NoError(t, os.Truncate(tailSegment(t, dir), 32))
-		}, "raft/wal is empty and there is no snapshot"},
+		}, ".wal is emptied or damaged"},
 		{"the wal gone", wal, 50, func(t *testing.T, dir string) {
 			require.NoError(t, os.RemoveAll(filepath.Join(dir, "raft", "wal")))
 		}, "wal-meta.db"},

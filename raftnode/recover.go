@@ -18,6 +18,7 @@ import (
 	"trivet/internal/mutant"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
+	"trivet/raftnode/internal/wal"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -36,6 +37,8 @@ type Recovery struct {
 	Revision, Keys      uint64
 	Before              []ConfiguredMember
 	After               []Peer
+	// Lost names a file of the log whose entries are gone, and which keeps the member from starting; "" if there is none.
+	Lost string
 }
 
 // Recover makes the member of a data folder one of the voters that are listed, in
@@ -70,7 +73,7 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 		return Recovery{}, fmt.Errorf("data folder %s is of member %s, which is not in the list", dir, id.ID)
 	}
 	c := Config{ID: id.ID, DataDir: dir, Logger: log, DiskTimeout: time.Minute}
-	s, err := openStores(d, &c, id, false, newRaftLog(log, new(atomic.Bool)))
+	s, err := openStores(d, &c, id, false, wal.OpenToRecover, newRaftLog(log, new(atomic.Bool)))
 	if err != nil {
 		return Recovery{}, err
 	}
@@ -80,6 +83,10 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 		return Recovery{}, err
 	}
 	plan, err := r.plan(id, peers)
+	segments, _ := s.log.(*wal.Log)
+	if segments != nil && segments.Lost() != nil {
+		plan.Lost = segments.Lost().Error()
+	}
 	if err == nil {
 		err = confirm(plan)
 	}
@@ -91,6 +98,11 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 	id.State = stateRecovering
 	if err := d.setIdentity(id); err != nil {
 		return plan, err
+	}
+	if segments != nil {
+		if err := segments.AcceptLoss(); err != nil {
+			return plan, err
+		}
 	}
 	if err := r.recover(id, peers); err != nil {
 		return plan, err

@@ -163,6 +163,28 @@ func TestRecoverInSteps(t *testing.T) {
 	closeNode(t, n)
 }
 
+// A member without the newest file of its log does not start. If it is the last one, a recovery says what is lost, and goes on.
+func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
+	dir := snapshotted(t)
+	gone := tailSegment(t, dir)
+	require.NoError(t, os.Remove(gone))
+	_, err := openAlone(t, dir, nil)
+	require.ErrorContains(t, err, gone+" is missing")
+	done, err := recoverAlone(t, dir)
+	require.NoError(t, err)
+	require.Contains(t, done.Lost, gone)
+	require.EqualValues(t, 1, done.Keys)
+	n, err := openAlone(t, dir, nil)
+	require.NoError(t, err)
+	write(t, n, 1)
+	closeNode(t, n)
+
+	dir = written(t, 20, nil)
+	require.NoError(t, os.Remove(tailSegment(t, dir)))
+	_, err = recoverAlone(t, dir)
+	require.ErrorContains(t, err, "is empty and there is no snapshot")
+}
+
 // A damaged log or snapshot is named, and nothing is made of the rest.
 func TestRecoverTakesNothingDamaged(t *testing.T) {
 	dir := written(t, 20, nil)

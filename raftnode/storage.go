@@ -86,7 +86,7 @@ func openStorage(c *Config, log hclog.Logger) (s *storage, err error) {
 			return nil, err
 		}
 	}
-	if s, err = openStores(dir, c, id, fresh, log); err != nil {
+	if s, err = openStores(dir, c, id, fresh, wal.Open, log); err != nil {
 		return nil, err
 	}
 	closeStores := s.close
@@ -97,8 +97,8 @@ func openStorage(c *Config, log hclog.Logger) (s *storage, err error) {
 	return s, nil
 }
 
-// openStores opens what is in a data folder, or makes it.
-func openStores(dir *dataDir, c *Config, id *identity, fresh bool, log hclog.Logger) (s *storage, err error) {
+// openStores opens what is in a data folder, or makes it. openWAL opens the log, unless that is in bolt.
+func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(string, hclog.Logger) (*wal.Log, error), log hclog.Logger) (s *storage, err error) {
 	var closers []func()
 	closeAll := func() {
 		for i := len(closers) - 1; i >= 0; i-- {
@@ -172,7 +172,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, log hclog.Log
 				return nil, err
 			}
 		}
-		w, err := wal.Open(s.logWhere, log)
+		w, err := openWAL(s.logWhere, log)
 		if err != nil {
 			return nil, fmt.Errorf("log in %s: %w", s.logWhere, err)
 		}

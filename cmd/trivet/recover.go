@@ -88,6 +88,9 @@ that come back after all are refused.`,
 func printRecovery(out io.Writer, r raftnode.Recovery) {
 	fmt.Fprintf(out, "member %s of cluster %s: revision %d, %d keys; its log ends at entry %d of term %d\n",
 		r.ID, r.Cluster, r.Revision, r.Keys, r.LastIndex, r.LastTerm)
+	if r.Lost != "" {
+		fmt.Fprintf(out, "WRITES ARE LOST: %s\n", r.Lost)
+	}
 	fmt.Fprintf(out, "members until now:")
 	for _, m := range r.Before {
 		role := ""

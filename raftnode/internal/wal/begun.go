@@ -2,6 +2,7 @@ package wal
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"github.com/hashicorp/raft-wal/types"
 
@@ -10,18 +11,22 @@ import (
 
 // begunSegment is the newest segment that is known to have a batch on the disk.
 //
-// raft-wal lists a segment in wal-meta.db before it makes the file. So a start that misses the newest file, or finds it empty,
-// takes that for a crash in between, and goes on without it. If somebody has removed the file, the member would forget what it had
-// acknowledged, and could elect a leader that lacks it. So wal-meta.db also gets the number of a segment once its first batch is
-// synced, with the file's name, and before that batch is acknowledged. That is one more write of wal-meta.db for each segment.
+// raft-wal lists a segment in wal-meta.db before it makes the file. So if a start finds the newest file gone or empty, raft-wal takes
+// that for a crash in between, and goes on without it. If somebody has removed the file, the member would forget what it had
+// acknowledged, and could elect a leader that lacks it. So wal-meta.db also gets the number of a segment, once its first batch and the
+// file's name are synced, and before that batch is acknowledged. That is one more write of wal-meta.db for each segment.
 //
-// Earlier versions ignore the number. The segments that they begin have other ones, and count as not begun.
+// Earlier versions ignore the number. A segment that one of them has begun is noted by the next start.
 //
 // It is used while the log is opened, and then only by appends, which raft-wal makes one at a time.
 type begunSegment struct {
 	meta  types.MetaStore
+	path  string // of meta's file, for errors
 	known bool
 	id    uint64
+	// tolerant lets the log open without the segment's entries. lost then says that they are gone.
+	tolerant bool
+	lost     error
 }
 
 var keyBegunSegment = []byte("TrivetBegunSegment")
@@ -36,15 +41,42 @@ func (b *begunSegment) load(meta types.MetaStore) error {
 
 func (b *begunSegment) is(id uint64) bool { return b.known && b.id == id }
 
+// missing returns the error for a segment without a batch, which is nil if it never had one.
+func (b *begunSegment) missing(id uint64, why error) error {
+	switch {
+	case !b.is(id):
+		return nil
+	case b.tolerant:
+		b.lost = why
+		return nil
+	}
+	return why
+}
+
 // note writes down that a segment has a synced batch, unless that is known.
 func (b *begunSegment) note(id uint64) error {
 	if b.is(id) || mutant.On("no-fsync") {
 		return nil
 	}
 	if err := b.meta.SetStable(keyBegunSegment, binary.BigEndian.AppendUint64(nil, id)); err != nil {
-		return err
+		return fmt.Errorf("%s: %w", b.path, err)
 	}
 	b.known, b.id = true, id
+	return nil
+}
+
+// Lost returns why the entries of the newest segment are gone, if the log was opened by OpenToRecover; otherwise nil.
+func (l *Log) Lost() error { return l.begun.lost }
+
+// AcceptLoss lets the log be opened without what Lost names from now on. Nobody may append meanwhile.
+func (l *Log) AcceptLoss() error {
+	if l.begun.lost == nil {
+		return nil
+	}
+	if err := l.Set(keyBegunSegment, nil); err != nil {
+		return fmt.Errorf("%s: %w", l.begun.path, err)
+	}
+	l.begun.known, l.begun.lost = false, nil
 	return nil
 }
 

@@ -100,7 +100,7 @@ func (f spiedFile) Close() error {
 // A reader whose file was closed would report damage. The race is too rare to wait for, so this looks at the lock.
 func TestNoFileIsClosedWhileOneIsRead(t *testing.T) {
 	files := &spiedFiles{VFS: fs.New(), reading: func() {}, closing: func() {}}
-	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, smallSegment)
+	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, smallSegment, &begunSegment{})
 	require.NoError(t, err)
 	require.NoError(t, l.StoreLog(walEntry(1)))
 	var reads, closes int

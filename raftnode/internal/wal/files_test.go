@@ -21,7 +21,7 @@ import (
 // openWALFiles opens a log over files of a kind.
 func openWALFiles(t testing.TB, dir string, files types.VFS, segmentBytes int) *Log {
 	t.Helper()
-	l, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, segmentBytes)
+	l, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, segmentBytes, &begunSegment{})
 	require.NoError(t, err)
 	return l
 }

@@ -38,7 +38,7 @@ import (
 //     anew. So the start ends what was begun (finishRotation).
 //
 // And before raft-wal reads the segment that is written to, that ends with its last
-// whole batch (tail.go), and is missed if it is gone (begun.go); batches are marked (marks.go); entries are encoded into
+// whole batch (tail.go), and must not be gone (begun.go); batches are marked (marks.go); entries are encoded into
 // memory that is used again (encode.go).
 type Log struct {
 	*wal.WAL
@@ -49,6 +49,7 @@ type Log struct {
 	removed  *removed
 	spares   *spareFiles
 	encoder  *batchEncoder
+	begun    *begunSegment
 	direct   direct // what its files are written with; nil: none
 	// fellBack says that the newest file is not, or no longer, written with direct.
 	fellBack *atomic.Bool
@@ -159,7 +160,14 @@ func (l *Log) DeleteRange(from, to uint64) error {
 }
 
 // Open opens the log in dir; its own bolt file may be damaged.
-func Open(dir string, log hclog.Logger) (*Log, error) {
+func Open(dir string, log hclog.Logger) (*Log, error) { return open(dir, log, &begunSegment{}) }
+
+// OpenToRecover is Open, but takes a log whose newest segment is gone: see Lost and AcceptLoss.
+func OpenToRecover(dir string, log hclog.Logger) (*Log, error) {
+	return open(dir, log, &begunSegment{tolerant: true})
+}
+
+func open(dir string, log hclog.Logger, begun *begunSegment) (*Log, error) {
 	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
 	fellBack := new(atomic.Bool)
 	files.notDirect = func(err error) {
@@ -175,7 +183,7 @@ func Open(dir string, log hclog.Logger) (*Log, error) {
 			files.notDirect(err)
 		}
 	}
-	l, err := openOver(dir, log, &metadb.BoltMetaDB{}, files, wal.DefaultSegmentSize)
+	l, err := openOver(dir, log, &metadb.BoltMetaDB{}, files, wal.DefaultSegmentSize, begun)
 	if files.direct == nil {
 		return l, err
 	}
@@ -188,8 +196,9 @@ func Open(dir string, log hclog.Logger) (*Log, error) {
 }
 
 // openOver is Open for tests, with segments of a size in bytes.
-func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VFS, segmentBytes int) (l *Log, err error) {
-	defer disk.RecoverDamage(filepath.Join(dir, "wal-meta.db"), &err)
+func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VFS, segmentBytes int, begun *begunSegment) (l *Log, err error) {
+	begun.path = filepath.Join(dir, "wal-meta.db")
+	defer disk.RecoverDamage(begun.path, &err)
 	r, encoder, marks := &rotation{}, &batchEncoder{}, &batchMarks{}
 	spares := newSpareFiles(dir, marks)
 	if own, ok := files.(segmentFiles); ok { // tests also run on raft-wal's
@@ -201,7 +210,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	}
 	files = markedFiles{files, marks}
 	removed := &removed{stop: make(chan struct{})}
-	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, &begunSegment{}, encoder, removed, spares}
+	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, begun, encoder, removed, spares}
 	segments := &segmentList{}
 	w, err := wal.Open(dir, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
 		wal.WithSegmentFiler(filer), wal.WithMetaStore(metaStore{meta, filer, segments}))
@@ -209,7 +218,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 		meta.Close()
 		return nil, err
 	}
-	return &Log{WAL: w, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, encoder: encoder}, nil
+	return &Log{WAL: w, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, encoder: encoder, begun: begun}, nil
 }
 
 // filer makes and opens segment files.
@@ -353,7 +362,7 @@ func (m metaStore) finishRotation(s *types.PersistentState) error {
 	if !tail.SealTime.IsZero() {
 		return nil
 	}
-	if err := settleTail(m.filer.dir, *tail, m.filer.files, m.filer.marks, m.filer.begun.is(tail.ID)); err != nil {
+	if err := settleTail(m.filer.dir, *tail, m.filer.files, m.filer.marks, m.filer.begun); err != nil {
 		return err
 	}
 	w, err := m.filer.RecoverTail(*tail)

@@ -34,7 +34,7 @@ const smallSegment = 64 << 10
 
 func openSmallWAL(t *testing.T, dir string, meta types.MetaStore) *Log {
 	t.Helper()
-	l, err := openOver(dir, hclog.NewNullLogger(), meta, segmentFiles{VFS: fs.New(), syncData: fdatasync}, smallSegment)
+	l, err := openOver(dir, hclog.NewNullLogger(), meta, segmentFiles{VFS: fs.New(), syncData: fdatasync}, smallSegment, &begunSegment{})
 	require.NoError(t, err)
 	return l
 }

@@ -164,7 +164,7 @@ func TestDamageInAFileThatIsUsedAgain(t *testing.T) {
 		content[two.end-c.before] ^= 0x10
 		require.NoError(t, os.WriteFile(path, content, 0o600))
 
-		l, err = openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, reusedSegment)
+		l, err = openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, reusedSegment, &begunSegment{})
 		if c.refused {
 			require.ErrorContains(t, err, "whole entries follow", name)
 			continue

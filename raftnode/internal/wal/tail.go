@@ -44,21 +44,20 @@ import (
 //     batch is known by its mark (marks.go), never by what was stored.
 //
 // Damage to the very last batch looks exactly like a torn one. The leader then sends those
-// entries again.
-//
-// begun says that the segment has had a batch on the disk (begun.go). Then it is an error if there is none.
-func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batchMarks, begun bool) error {
+// entries again. But it is an error if no batch is left in a segment that is known to have had one (begun.go).
+func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batchMarks, begun *begunSegment) error {
 	name := walsegment.FileName(info)
 	f, err := files.OpenWriter(dir, name)
-	switch missing := errors.Is(err, fs.ErrNotExist); {
-	case missing && begun:
-		return fmt.Errorf("log segment %s is missing, with the entries from %d on", filepath.Join(dir, name), info.BaseIndex)
-	case missing:
-		return nil // raft-wal makes it
-	case err != nil:
+	if errors.Is(err, fs.ErrNotExist) { // unless that is an error, raft-wal makes it
+		return begun.missing(info.ID, fmt.Errorf("log segment %s is missing, with the entries from %d on", filepath.Join(dir, name), info.BaseIndex))
+	}
+	if err != nil {
 		return err
 	}
 	err = settle(f, info, marks, begun)
+	if begun.lost != nil {
+		begun.lost = fmt.Errorf("log segment %s %w", filepath.Join(dir, name), begun.lost)
+	}
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}
@@ -69,7 +68,7 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 }
 
 // settle is settleTail for an open file. Its error goes on a sentence about the file.
-func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, begun bool) error {
+func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, begun *begunSegment) error {
 	var required *segmentMarks
 	if info.ID >= marks.required {
 		required = new(marks.of(info.ID))
@@ -91,8 +90,10 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 	if rest.whole {
 		return fmt.Errorf("is damaged at offset %d, after entry %d: whole entries follow", whole.end, last)
 	}
-	if begun && whole.entries == 0 {
-		return fmt.Errorf("is emptied or damaged: it lacks the entries from %d on", info.BaseIndex)
+	if whole.entries == 0 {
+		if err := begun.missing(info.ID, fmt.Errorf("is emptied or damaged: it lacks the entries from %d on", info.BaseIndex)); err != nil {
+			return err
+		}
 	}
 	if required != nil {
 		// The rest may be a whole former segment, which counts for nothing without marks. raft-wal stops at the first zeros.
@@ -100,6 +101,11 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 	}
 	if err := rewrite(f, whole, rest.end); err != nil {
 		return fmt.Errorf("cannot be written: %w", err)
+	}
+	if whole.entries > 0 { // which raft may acknowledge without another append
+		if err := begun.note(info.ID); err != nil {
+			return fmt.Errorf("cannot be noted in %w", err)
+		}
 	}
 	return nil
 }

@@ -86,7 +86,7 @@ func TestWALDamageIsNamed(t *testing.T) {
 		damaged := bytes.Clone(whole)
 		damaged[at] ^= 0x20
 		require.NoError(t, os.WriteFile(path, damaged, 0o600))
-		_, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, 1<<20)
+		_, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, 1<<20, &begunSegment{})
 		require.ErrorContains(t, err, fmt.Sprintf("%s is damaged at offset %d, after entry 2", path, begin), "the byte at %d", at)
 		after, err := os.ReadFile(path)
 		require.NoError(t, err)
@@ -154,7 +154,7 @@ func TestWALOfAnEarlierVersion(t *testing.T) {
 				begin = segmentEnd(t, path, 1, last-1)
 			}
 			flipBytes(t, path, begin+600, 1)
-			l, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, 1<<20)
+			l, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, 1<<20, &begunSegment{})
 			if !torn {
 				require.ErrorContains(t, err, fmt.Sprintf("is damaged at offset %d, after entry 2", begin))
 				continue
