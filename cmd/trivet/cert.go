@@ -177,7 +177,7 @@ the old CA's key gets the new one.`,
 		Example: `  trivet cert renew /etc/trivet/certs
   trivet cert renew /etc/trivet/certs --host trivet.example
   trivet cert renew /etc/trivet/certs --authority new/n1`,
-		Args: takes(1, 1),
+		Args: takesNames(1, 1),
 	}
 	var names []string
 	cmd.Flags().StringSliceVar(&names, "host", nil, "further name or address under which callers reach the member")

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -63,8 +62,7 @@ member that trivet recover has left behind still runs; 3 where no node answers.`
 			}
 			return failf(exitUnserved, "unavailable: no node answers")
 		}
-		// What is missing of an old cluster must not be started again.
-		if wrong := cmp.Or(s.leftBehind(), s.gone()); err == nil && wrong != "" {
+		if wrong := strings.Trim(s.leftBehind()+"; "+s.gone(), "; "); err == nil && wrong != "" {
 			return failf(exitNo, "%s", wrong)
 		}
 		return err
@@ -247,17 +245,17 @@ func (n nodeRow) cluster() string {
 	return n.Status.Cluster
 }
 
-// leftBehind names the nodes of a cluster from which another one was recovered, and what to do; "" if there are none.
+// isFormer reports whether another cluster was recovered from this one.
+func (s clusterStatus) isFormer(cluster string) bool {
+	return slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil && slices.Contains(n.Status.RecoveredFrom, cluster) })
+}
+
+// leftBehind names the nodes of such a cluster, and what to do; "" if there are none.
 func (s clusterStatus) leftBehind() string {
-	var former, names []string
+	var names []string
 	for _, n := range s.Nodes {
-		if n.Status != nil {
-			former = append(former, n.Status.RecoveredFrom...)
-		}
-	}
-	for _, n := range s.Nodes {
-		if slices.Contains(former, n.cluster()) {
-			names = append(names, n.name())
+		if s.isFormer(n.cluster()) {
+			names = append(names, n.name()+" at "+n.Endpoint)
 		}
 	}
 	if len(names) == 0 {
@@ -271,7 +269,7 @@ func (s clusterStatus) gone() string {
 	var says []string
 	voters, well, gone := map[string]int{}, map[string]int{}, map[string][]string{}
 	for _, n := range s.Nodes {
-		if m := n.member; m != nil && m.Role == "voter" {
+		if m := n.member; m != nil && m.Role == "voter" && !s.isFormer(m.cluster) { // those must not be started again
 			voters[m.cluster]++
 			switch n.Health {
 			case healthOK:

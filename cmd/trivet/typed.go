@@ -45,7 +45,7 @@ func needValues(cmd *cobra.Command, flags ...string) {
 		f := cmd.Flags().Lookup(name)
 		f.Value = typedValue{f.Value, func(text string) (string, error) {
 			if strings.TrimSpace(text) == "" {
-				return "", errors.New("it is empty: give it a value, or leave the flag out")
+				return "", errors.New("it is empty: is a variable not set?")
 			}
 			return text, nil
 		}}

@@ -126,11 +126,13 @@ func (s *story) begin(ctx context.Context) error {
 	s.follow = []string{"pool", "haproxy", "--pool", poolName, "--endpoints", s.endpoints, "--timeout", "30s",
 		"--socket", filepath.Join(dir, "admin.sock"), "--state-file", filepath.Join(dir, "state"), "--map-dir", dir}
 	config, err := s.processes.start("haproxy.cfg", trivet, append(slices.Clone(s.follow), "--print-config",
-		"--bind", fmt.Sprintf("127.0.0.1:%d", s.port), "--partitions", strconv.Itoa(partitions), "--key", "path,field(3,/)", "--retry-broken")...)
+		"--bind", fmt.Sprintf("127.0.0.1:%d", s.port), "--key", "path,field(3,/)", "--retry-broken")...)
 	if err != nil {
 		return err
 	}
-	<-config.ended
+	if <-config.ended; !config.cmd.ProcessState.Success() {
+		return fmt.Errorf("trivet has printed no configuration for HAProxy: see %s", config.log)
+	}
 	if s.follower, err = s.processes.start("pool-haproxy", trivet, s.follow...); err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ type Settings struct {
 	RetryBroken bool
 }
 
-// check refuses settings that would make a configuration which HAProxy refuses, or reads as something else.
+// check refuses the usual mistakes that HAProxy would read as something else. Whether Key is a valid expression is for HAProxy to say.
 func (s Settings) check() error {
 	paths := []string{s.Socket, s.StateFile}
 	if s.Key != "" {
