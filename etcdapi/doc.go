@@ -20,5 +20,5 @@
 //   - kv.go, ranges.go, txn.go, compare.go: keys.
 //   - watch.go for a stream, watcher.go for one watch in it, turns.go and pace.go for when it is answered.
 //   - lease.go, keepalive.go, cluster.go, maintenance.go, auth.go, health.go.
-//   - gateway.go: JSON. coordination.go: locks and elections.
+//   - gateway.go: JSON; probes.go: health over HTTP. coordination.go: locks and elections.
 package etcdapi

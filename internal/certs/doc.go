@@ -18,6 +18,7 @@
 // the file, and what to do.
 //
 // Reading order: authority.go (the CA and what it signs), folder.go (a member's folder), api.go
-// (certificates for callers, which renew themselves), join.go (how a new member gets a
-// folder), kind.go (which folder is whose), files.go (reading and writing files).
+// (certificates for callers, which renew themselves), server.go (one that follows its files),
+// join.go (how a new member gets a folder), kind.go (which folder is whose),
+// files.go (reading and writing files).
 package certs
