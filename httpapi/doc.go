@@ -57,14 +57,14 @@
 //     and guard.go for writes.
 //   - Keys: kv.go, range.go, cursor.go, stream.go.
 //   - Many operations at once: ops.go (operations as JSON), txn.go, batchdoc.go, batch.go, batchgets.go, wire.go.
-//   - Leases, locks and sessions: documents.go, durations.go, leases.go, locks.go, lockwait.go,
-//     sessions.go.
+//   - Leases, locks and sessions: documents.go, durations.go, leases.go, leaseid.go, locks.go,
+//     lockwait.go, sessions.go.
 //   - Pools: pools.go, poolinstances.go, pooldrain.go, poolfollowers.go, pooldocs.go, poolnames.go.
 //   - Watches: watch.go, watchstream.go, watchframe.go, watchprogress.go.
 //   - The node and the cluster: status.go, members.go, snapshot.go, restore.go, compact.go, openapi.go.
 //   - Encoding: strictjson/decode.go (strict decoding), jsonout.go and protoout.go.
-//   - Connections: conn.go; framing.go (what net/http hides about a request); simplehead.go,
-//     simpleconn.go and simpleanswer.go (requests without net/http); http2head.go, http2conn.go and
-//     http2answer.go (the same for HTTP/2).
+//   - Connections: conn.go and linger.go; framing.go (what net/http hides about a request);
+//     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); http2head.go,
+//     http2conn.go and http2answer.go (the same for HTTP/2).
 //   - Metrics: metrics.go, metricshttp.go, metricsnode.go, metricspools.go.
 package httpapi
