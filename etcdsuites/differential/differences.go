@@ -40,7 +40,8 @@ var limitDifferences = []Difference{
 		Etcd: "any number of keys is deleted at once", Trivet: "at most 100,000", Why: "they are deleted in one go, and everything else waits",
 	},
 	{
-		Etcd: "the ranges in a txn may return anything", Trivet: "at most 8 MiB in one txn", Why: "members remember the answers to writes, in case one is sent again",
+		Etcd: "the ranges in a txn, and a delete with `prev_kv`, may return anything", Trivet: "at most 8 MiB in one request: delete in parts, or without `prev_kv`",
+		Why:   "members remember the answers to writes, in case one is sent again",
 		shown: append(bigValues(9), one("KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: all}}, putOf("a", "1")}})),
 		says:  "8",
 	},
@@ -53,8 +54,9 @@ var limitDifferences = []Difference{
 		shown: []step{one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 1, TTL: 9_000_000_000})}, says: "too large lease TTL",
 	},
 	{
-		Etcd: "the quota is for the file, with history and gaps, and a full one has to be cleared by hand", Trivet: "it is for live keys and values, and there is an alarm as long as they exceed it",
-		Why: "there is no such file",
+		Etcd:   "the quota is for the file, with history and gaps, and a full one has to be cleared by hand",
+		Trivet: "it is for live keys and values. A write that would exceed it is refused, and others go on, so `NOSPACE` is seldom raised: alert on [`TrivetQuota`](metrics.md#alerts)",
+		Why:    "there is no such file",
 	},
 }
 
@@ -112,6 +114,10 @@ var watchDifferences = []Difference{
 		Why: "watches that are not read must not fill the memory",
 	},
 	{
+		Etcd: "the header of an answer with past changes has the present revision", Trivet: "it has that of the last change in the answer",
+		Why: "a client that resumes from it misses nothing",
+	},
+	{
 		Etcd: "a watch from the compacted revision itself begins with all that was changed then", Trivet: "it leaves out what was deleted then",
 		Why: "nothing is kept of keys that were deleted before a compaction",
 		shown: []step{
@@ -127,6 +133,11 @@ var operationDifferences = []Difference{
 	{
 		Etcd: "`Status` has the version of etcd", Trivet: "it always reports 3.6.0", Why: "clients switch features on by it: see [how it is made](design/etcd.md)",
 		shown: []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
+	},
+	{
+		Etcd:   "`/health`, `/livez` and `/readyz`, with `serializable=true`, `exclude` and the paths of single checks",
+		Trivet: "the same, but a full store is healthy, a replica is ready, and a member that has no state yet is alive",
+		Why:    "the first two serve reads, and a restart would not help the third",
 	},
 	{
 		Etcd: "members are added and removed", Trivet: "use `trivet serve --join` and `trivet cluster`", Why: "a new member is started first, and then joins by itself",
