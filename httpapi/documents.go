@@ -100,12 +100,3 @@ func (c *call) noBody() *trivetpb.Problem {
 	}
 	return noPrecondition(c.r.Header)
 }
-
-// pathID returns the number that follows the prefix in the path. The prefix has no escapes.
-func (c *call) pathID(prefix, what string) (uint64, *trivetpb.Problem) {
-	id, ok := parseDigits(c.r.URL.Path[len(prefix):])
-	if !ok || id == 0 || id > maxNumber {
-		return 0, badRequest("the path must end in the id of a %s, a whole number from 1 to %d", what, uint64(maxNumber))
-	}
-	return id, nil
-}

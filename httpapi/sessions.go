@@ -108,7 +108,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 }
 
 func (c *call) pathOfSession() (uint64, *trivetpb.Problem) {
-	id, p := c.pathID(sessionPrefix, "session")
+	id, p := c.pathSession()
 	if p != nil {
 		return 0, p
 	}
@@ -133,4 +133,13 @@ func (c *call) answerSession(status int, session *trivetpb.SessionResult) {
 	b := appendNumber(nil, `{"session":`, session.Session)
 	b = appendDuration(b, `,"ttl":`, session.TtlMs)
 	c.answer(status, jsonType, append(b, '}', '\n'))
+}
+
+// pathSession returns the id of the session that the path names.
+func (c *call) pathSession() (uint64, *trivetpb.Problem) {
+	id, ok := parseDigits(c.r.URL.Path[len(sessionPrefix):])
+	if !ok || id == 0 || id > maxNumber {
+		return 0, badRequest("the path must end in the id of a session, a whole number from 1 to %d", uint64(maxNumber))
+	}
+	return id, nil
 }
