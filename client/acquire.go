@@ -53,9 +53,9 @@ const (
 // some milliseconds, the error matches ErrUnknown and the context's. The caller does not hold the
 // lock then either, and has nothing to resolve. If ctx has no
 // deadline and no node serves the request for Config.Timeout, it is ErrUnavailable. If ctx ends
-// while Lock waits, the client leaves the queue in the background, as soon as its turn comes. If
-// the client is closed before that, the lock may still be given to it, and is free again when the
-// ttl is over (but see LeaveWithConnection).
+// while Lock waits, or the Client is closed, the request leaves the queue in the background, and
+// Close waits for that. If the process ends without Close, the lock may still be given to it, and is
+// free again when the ttl is over (but see LeaveWithConnection).
 func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	p := params{ttl: defaultLockTTL}
 	for _, o := range opts {
@@ -73,6 +73,9 @@ func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lo
 		wait = min(wait, p.wait)
 	}
 	a.until = time.Now().Add(wait)
+	if c.track() == nil { // if not, the request fails with ErrClosed, and leaves nothing to undo
+		defer c.running.Done()
+	}
 	return a.run(ctx)
 }
 
@@ -134,12 +137,14 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 			a.plain = true
 			ask = before // which still waits
 			lock, err = ask.run(ctx)
+		} else if before != nil && ask.failedEarly(err) {
+			before.undo() // its position may not have been taken over
 		}
 		before = nil
 		switch {
 		case err == nil:
 			return lock, nil
-		case errors.Is(err, errContinued) && ctx.Err() == nil:
+		case errors.Is(err, errContinued): // if ctx has ended meanwhile, the next round undoes this one
 			before, round = ask, -1
 			continue
 		case a.leaves && errors.Is(err, errElsewhere) && ctx.Err() == nil:
@@ -223,6 +228,12 @@ func randomKey() string { return rand.Text() }
 // over reports whether it is too late to repeat the request.
 func (k *ask) over() bool { return time.Since(k.began) >= askFor }
 
+// failedEarly reports whether the request, which ended with err, neither got the lock nor waited to
+// its end.
+func (k *ask) failedEarly(err error) bool {
+	return k.held.Token == 0 && !errors.Is(err, ErrLocked) && !errors.Is(err, errContinued)
+}
+
 // run sends the request. If the lock may be held now, or may yet be, although run fails, that is
 // undone in the background.
 func (k *ask) run(ctx context.Context) (*Lock, error) {
@@ -242,8 +253,8 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 		}
 	}
 	if err := k.c.do(asking, k.r); err != nil {
-		if errors.Is(err, ErrUnknown) && !k.leaves && !(errors.Is(err, errContinued) && ctx.Err() == nil) {
-			k.undo(false)
+		if errors.Is(err, ErrUnknown) && !k.leaves && !errors.Is(err, errContinued) {
+			k.undo()
 		}
 		return nil, err
 	}
@@ -253,26 +264,33 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 		// request.
 		sent = time.Now()
 		if err := k.c.keepLock(ctx, k.name, k.held.Token, k.held.TTL); err != nil {
-			k.undo(true)
+			k.c.giveBack(k.name, k.held.Token)
 			return nil, err
 		}
 	}
 	lock, err := k.c.locked(ctx, k.name, k.held, sent)
 	if err != nil {
-		k.undo(true)
+		k.c.giveBack(k.name, k.held.Token)
 	}
 	return lock, err
 }
 
-// undo gives the lock back in the background: at once if it is held, else when its turn comes. It
-// repeats the request with the same key, and so finds the request's own position in the queue, if
-// it has one. If the client is closed before that, the lock is free after its ttl.
-func (k *ask) undo(held bool) {
-	_ = k.c.background(func() {
-		ctx, cancel := context.WithTimeout(k.c.ctx, max(askFor-time.Since(k.began), k.c.cfg.Timeout))
-		defer cancel()
-		if held || k.c.do(ctx, k.r) == nil {
-			_ = k.c.releaseLock(ctx, k.name, k.held.Token)
+// undo takes a request with an unknown outcome out of the queue, in the background, or releases the
+// lock if the request holds it.
+//
+// Another request takes over its position with the shortest wait, after which the cluster removes
+// it. That finds nothing if the first request is still under way, so that one is then repeated: it is
+// applied once, and so it either learns that its position is gone, or waits for its turn.
+func (k *ask) undo() {
+	asks := []*ask{k}
+	if k.wait > 0 && !k.plain {
+		asks = []*ask{k.newAsk(time.Millisecond, false, k), k}
+	}
+	k.c.undos.start(max(askFor-time.Since(k.began), k.c.cfg.Timeout), func(ctx context.Context) {
+		for _, ask := range asks {
+			if k.c.run(ctx, ask.r) == nil {
+				_ = k.c.run(ctx, releaseRequest(k.name, ask.held.Token))
+			}
 		}
 	})
 }

@@ -222,9 +222,12 @@ func TestALockOfARequestThatWasGivenUpIsReleased(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(5*time.Second, cancel)
 		s.acquire = func(r *http.Request, nth int) (*http.Response, error) {
-			if nth == 1 {
+			switch nth {
+			case 1:
 				<-r.Context().Done()
 				return nil, r.Context().Err()
+			case 2: // it is to take over the position of the first, which has not arrived yet
+				return refuseLocked(r)
 			}
 			time.Sleep(10 * time.Second)
 			return got(r)
@@ -236,8 +239,8 @@ func TestALockOfARequestThatWasGivenUpIsReleased(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		posts, deletes := s.of("POST"), s.of("DELETE")
-		require.Len(t, posts, 2)
-		require.Equal(t, posts[0].key, posts[1].key)
+		require.Len(t, posts, 3)
+		require.Equal(t, posts[0].key, posts[2].key)
 		require.Len(t, deletes, 1)
 		require.Equal(t, began.Add(15*time.Second), deletes[0].at)
 
@@ -372,6 +375,89 @@ func TestWaitersAreServedInOrderThoughNodesFail(t *testing.T) {
 		for i := range 3 {
 			require.Equal(t, i, <-order)
 		}
+	})
+}
+
+// A program that ends while it waits leaves nothing in the queue.
+func TestAWaiterHasLeftTheQueueWhenCloseReturns(t *testing.T) {
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		other := cluster.Client()
+		_, err := other.Lock(t.Context(), "l")
+		require.NoError(t, err)
+		waiting := func() int {
+			info, err := other.GetLock(t.Context(), "l")
+			require.NoError(t, err)
+			return int(info.Waiting)
+		}
+		for _, tt := range []struct {
+			name    string
+			after   time.Duration
+			cancels bool
+		}{
+			{"given up and closed", time.Second, true},
+			{"only closed", time.Second, false},
+			{"closed in its second request", 4*time.Minute + time.Second, false},
+		} {
+			c := open(t, cluster.Config())
+			ctx, cancel := context.WithCancel(t.Context())
+			failed := make(chan error, 1)
+			go func() {
+				_, err := c.Lock(ctx, "l")
+				failed <- err
+			}()
+			time.Sleep(tt.after)
+			require.Equal(t, 1, waiting(), tt.name)
+			if tt.cancels {
+				cancel()
+			}
+			require.NoError(t, c.Close())
+			require.Zero(t, waiting(), tt.name)
+			require.ErrorIs(t, <-failed, client.ErrUnknown, tt.name)
+			cancel()
+		}
+	})
+}
+
+// Close does not wait long for a cluster that does not answer.
+func TestCloseGivesUpLeavingTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newLockScript(func(r *http.Request, _ int) (*http.Response, error) {
+			<-r.Context().Done()
+			return nil, r.Context().Err()
+		})
+		c := s.open(t, "n1")
+		go c.Lock(t.Context(), "l")
+		time.Sleep(time.Second)
+		began := time.Now()
+		require.NoError(t, c.Close())
+		require.Equal(t, 500*time.Millisecond, time.Since(began))
+	})
+}
+
+// If the request that was to take over a position is refused, the position is given up.
+func TestARefusedContinuationLeavesTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newLockScript(nil)
+		var left []string
+		s.acquire = func(r *http.Request, _ int) (*http.Response, error) {
+			continues := r.Context().Value(continuesKey{}).(string)
+			switch {
+			case r.Context().Value(waitKey{}) == "1ms":
+				left = append(left, continues)
+				return refuseLocked(r)
+			case continues != "":
+				return refusal(r, 507, "quota_exceeded", "")
+			case len(left) > 0:
+				return refuseLocked(r)
+			}
+			<-r.Context().Done()
+			return nil, r.Context().Err()
+		}
+		c := s.open(t, "n1")
+		_, err := c.Lock(t.Context(), "l")
+		requireError(t, err, client.NotApplied)
+		require.NoError(t, c.Close())
+		require.Equal(t, []string{s.of("POST")[0].key}, left)
 	})
 }
 

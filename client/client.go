@@ -44,12 +44,13 @@ type Client struct {
 	alarms          alarms
 	caches          caches
 	queues          queues
+	undos           undos
 	idleSenders     chan *batcher
 	idleSenderCount atomic.Int32
 	// recycled is when idle connections were last closed, in nanoseconds since members.start.
 	recycled atomic.Int64
 
-	// ctx ends with Close, and so does everything that runs in the background.
+	// ctx ends with Close, and so does everything that runs in the background, except undos.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	// learn asks for the members to be learned again. Requests that come before that has begun
@@ -94,9 +95,10 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	c.batchers.writes, c.batchers.reads = newBatcher(c, true, freshness{}), newBatcher(c, false, freshness{})
 	c.batchers.weak = map[freshness]*batcher{}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
+	c.undos.ctx, c.undos.cancel = context.WithCancelCause(context.Background())
 	c.transport = cfg.Transport
 	if c.transport == nil {
-		c.ownTransport = h1.NewTransport(c.ctx, cfg.conns())
+		c.ownTransport = h1.NewTransport(c.undos.ctx, cfg.conns()) // an undo may need a new connection
 		c.transport = c.ownTransport
 		c.healthTransport = h1.NewTransport(c.ctx, cfg.conns())
 		c.healthTransport.MaxIdleConnsPerHost = 1 // at most one health check runs at a time for each node
@@ -118,7 +120,8 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 // write had been sent. Close does not wait for the caller's own functions, such as that of an
 // Update, which may call Close themselves. For the session it waits half a second at most; a
 // twentieth of a second if no node has answered lately; and not at all if all nodes refuse
-// connections.
+// connections. If a call has waited for a lock, Close also waits up to half a second until that has
+// left the queue.
 //
 // Later calls fail with ErrClosed. Calling Close again does no harm. The error is always nil; it is
 // there so that a Client is an io.Closer.
@@ -129,6 +132,7 @@ func (c *Client) Close() error {
 	c.cancel(ErrClosed)
 	c.alarms.close()
 	c.running.Wait()
+	c.undos.close()
 	c.sessions.close()
 	if c.ownTransport != nil {
 		if c.batchConns != nil {

@@ -213,8 +213,7 @@ func whoGivesUpLeaves(t *testing.T, options ...client.LockOption) {
 	}
 	leave()
 	requireError(t, <-left, client.Unknown, context.Canceled)
-	for waits := uint64(1); len(options) > 1 && waits > 0 && ctx.Err() == nil; {
-		// Its position depends on its connection.
+	for waits := uint64(1); waits > 0; {
 		info, err := c.GetLock(ctx, "given up")
 		require.NoError(t, err)
 		waits = info.Waiting

@@ -130,7 +130,7 @@
 //     requests of their own.
 //   - options.go, freshness.go, keyrange.go, compare.go, op.go (with oprange.go), promise.go (guards,
 //     idempotency keys and limits): what calls are given. errors.go: how they fail.
-//   - keepalive.go, lock.go, acquire.go, election.go: leases, locks and elections.
+//   - keepalive.go, lock.go, acquire.go (with undo.go), election.go: leases, locks and elections.
 //   - watch.go, watchrun.go (one node after the other), watchshare.go (watches of the same keys),
 //     watchframes.go.
 //   - cache.go, cachesync.go (how fresh it is), cacheindex.go.

@@ -41,12 +41,8 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 	}
 	l := &Leadership{lock}
 	if err := l.Proclaim(ctx, value); err != nil {
-		// This must work even if ctx has ended. If it fails, the lock is free after its ttl.
-		_ = e.c.background(func() {
-			ctx, cancel := context.WithTimeout(e.c.ctx, e.c.cfg.Timeout)
-			defer cancel()
-			_ = lock.Unlock(ctx)
-		})
+		lock.k.stop()
+		e.c.giveBack(e.name, lock.Token())
 		return nil, err
 	}
 	return l, nil

@@ -67,13 +67,17 @@ func (l *Lock) Unlock(ctx context.Context) error {
 	defer l.mu.Unlock()
 	if !l.unlocked {
 		l.unlocked = true
-		l.err = l.c.releaseLock(ctx, l.name, l.held.Token)
+		r := releaseRequest(l.name, l.held.Token)
+		if l.err = l.c.do(ctx, r); l.err == nil {
+			l.c.caches.wroteKeys(All(), r.timeline, r.revision) // whatever was attached to its lease
+		}
 	}
 	return l.err
 }
 
-// releaseLock releases a lock that is held with the token. It is applied once.
-func (c *Client) releaseLock(ctx context.Context, name string, token uint64) error {
+// releaseRequest returns the request that releases a lock that is held with the token. It is applied
+// once.
+func releaseRequest(name string, token uint64) *request {
 	r := &request{
 		op: "unlock " + shown(name), method: http.MethodDelete, path: lockPath(name), write: true,
 		decode: func(a *answer) error {
@@ -90,14 +94,14 @@ func (c *Client) releaseLock(ctx context.Context, name string, token uint64) err
 		},
 	}
 	r.query.add("token", strconv.FormatUint(token, 10))
-	if e := r.identify([]IdempotencyOption{WithIdempotencyKey(randomKey())}); e != nil {
-		return e
-	}
-	err := c.do(ctx, r)
-	if err == nil {
-		c.caches.wroteKeys(All(), r.timeline, r.revision) // whatever was attached to its lease
-	}
-	return err
+	_ = r.identify([]IdempotencyOption{WithIdempotencyKey(randomKey())}) // a random key is valid
+	return r
+}
+
+// giveBack releases a lock that the caller was not given. If that fails, the lock is free after its
+// ttl.
+func (c *Client) giveBack(name string, token uint64) {
+	c.undos.start(c.cfg.Timeout, func(ctx context.Context) { _ = c.run(ctx, releaseRequest(name, token)) })
 }
 
 // keepLock starts the lock's ttl again.

@@ -268,12 +268,12 @@ func WithOwner(owner string) QueueOption {
 
 // LeaveWithConnection makes the cluster remove a waiting request for a lock from the queue as soon
 // as its connection is cut, because the context, the Client or the process has ended. It is for
-// programs that a signal may end while they wait. The price: if the request's node fails, the
-// request starts again at the end of the queue, and what it left behind there may hold the lock for
-// a ttl.
+// programs that are killed while they wait, or that end without Client.Close.
+// The price: if the request's node stops, the request starts again at the end of the queue. If the
+// node was killed, what the request left behind there may hold the lock for a ttl.
 //
 // Without this option a request keeps its position whatever happens to its node. If it is given up,
-// the Client releases the lock when the request's turn comes.
+// the Client takes it out of the queue.
 func LeaveWithConnection() QueueOption {
 	return QueueOption{func(p *params) { p.leaves = true }}
 }

@@ -141,7 +141,7 @@ func (f *devFlags) dev(ctx context.Context, out io.Writer, wants devOptions) err
 		return err
 	}
 
-	signal.Notify(c.signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(c.signals, withHangup(syscall.SIGINT, syscall.SIGTERM)...)
 	defer signal.Stop(c.signals)
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()

@@ -204,3 +204,12 @@ func withNewIdentity() client.IdempotencyOption { return client.WithIdempotencyK
 func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }
+
+// withHangup returns the signals and SIGHUP, unless this process was started to ignore that, as by nohup. A
+// handler would undo that, also for the processes that this one starts.
+func withHangup(signals ...os.Signal) []os.Signal {
+	if signal.Ignored(syscall.SIGHUP) {
+		return signals
+	}
+	return append(signals, syscall.SIGHUP)
+}

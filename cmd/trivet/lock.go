@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,9 +37,9 @@ has ended is ended so too, before the lock is free for others. A daemon that is 
 stay takes a session of its own (setsid). If this process gets SIGKILL, only CMD
 itself ends with it (on Linux): guard the writes of what it started.
 
-A waiter leaves the queue when this process ends, as by Ctrl-C. If the member that
-it waits at is restarted, it begins again at the end. If that member is killed,
-the place that it had also stays, and blocks the lock for one --ttl in its turn.
+A waiter keeps its place whatever happens to the members. It leaves the queue if
+one of the four signals ends it. After SIGKILL its place stays for up to five
+minutes, and if its turn comes in that time, it blocks the lock for one --ttl.
 
 The exit status is CMD's, 128 and the signal where one ended it; 3 where the lock
 was not got and CMD not run; 4 where the lock was or may have been lost before CMD
@@ -69,7 +70,9 @@ ended.`,
 		if err != nil {
 			return err
 		}
-		defer end()
+		defer end() // which leaves the queue
+		ctx, stop := signal.NotifyContext(ctx, forwardedSignals...)
+		defer stop()
 		lock, err := l.acquire(ctx, c, f, cmd, args[0])
 		if err != nil {
 			return err
@@ -114,8 +117,7 @@ func (l *lockFlags) acquire(ctx context.Context, c *client.Client, f *clusterFla
 		host, _ := os.Hostname()
 		owner = fmt.Sprintf("%s, process %d", host, os.Getpid())
 	}
-	// If a signal ends this process, it cannot leave the queue later.
-	options := []client.LockOption{client.WithTTL(l.ttl), client.WithOwner(owner), client.LeaveWithConnection()}
+	options := []client.LockOption{client.WithTTL(l.ttl), client.WithOwner(owner)}
 	waits := !cmd.Flags().Changed("wait")
 	if !waits {
 		options = append(options, client.WithWait(l.wait))

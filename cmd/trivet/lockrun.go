@@ -17,7 +17,7 @@ type heldCommand struct {
 }
 
 // forwardedSignals are sent on to the command, instead of ending this process.
-var forwardedSignals = []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT}
+var forwardedSignals = withHangup(os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT)
 
 // run runs the command to its end and returns its exit status. If the lock is lost first, run ends
 // the command and returns an error that says so. When run returns, no process that the command
