@@ -38,6 +38,7 @@ type Recovery struct {
 	Before              []ConfiguredMember
 	After               []Peer
 	// Lost names a file of the log whose entries are gone, and which keeps the member from starting; "" if there is none.
+	// Whatever followed LastIndex in that file is lost; there may have been nothing.
 	Lost string
 }
 
@@ -73,19 +74,34 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 		return Recovery{}, fmt.Errorf("data folder %s is of member %s, which is not in the list", dir, id.ID)
 	}
 	c := Config{ID: id.ID, DataDir: dir, Logger: log, DiskTimeout: time.Minute}
+	plan, err := recoverStores(d, c, id, peers, confirm)
+	if err != nil || plan.Lost == "" {
+		return plan, err
+	}
+	// The loss is accepted, so the log can be opened for writing now.
+	_, err = recoverStores(d, c, id, peers, func(Recovery) error { return nil })
+	return plan, err
+}
+
+// recoverStores is Recover for a folder that is checked. If a file of the log is lost, it ends once that is confirmed and accepted.
+func recoverStores(d *dataDir, c Config, id *identity, peers []Peer, confirm func(Recovery) error) (Recovery, error) {
+	log := c.Logger
 	s, err := openStores(d, &c, id, false, wal.OpenToRecover, newRaftLog(log, new(atomic.Bool)))
 	if err != nil {
 		return Recovery{}, err
 	}
 	defer s.close()
 	r := &recovery{log: log, store: store.New(), storage: s, recoveries: len(id.RecoveredFrom) + 1}
-	if err := r.open(&c); err != nil {
-		return Recovery{}, err
+	var plan Recovery
+	if err = r.open(&c); err == nil {
+		plan, err = r.plan(id, peers)
 	}
-	plan, err := r.plan(id, peers)
 	segments, _ := s.log.(*wal.Log)
 	if segments != nil && segments.Lost() != nil {
 		plan.Lost = segments.Lost().Error()
+		if err != nil {
+			return plan, fmt.Errorf("%s, and the rest is not enough: %w", plan.Lost, err)
+		}
 	}
 	if err == nil {
 		err = confirm(plan)
@@ -99,10 +115,8 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 	if err := d.setIdentity(id); err != nil {
 		return plan, err
 	}
-	if segments != nil {
-		if err := segments.AcceptLoss(); err != nil {
-			return plan, err
-		}
+	if plan.Lost != "" {
+		return plan, segments.AcceptLoss()
 	}
 	if err := r.recover(id, peers); err != nil {
 		return plan, err

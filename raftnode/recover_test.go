@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -165,23 +166,43 @@ func TestRecoverInSteps(t *testing.T) {
 
 // A member without the newest file of its log does not start. If it is the last one, a recovery says what is lost, and goes on.
 func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
-	dir := snapshotted(t)
+	for says, remains := range map[string][]byte{"is missing": nil, "is emptied or damaged": []byte("not a segment")} {
+		t.Run(says, func(t *testing.T) {
+			dir := snapshotted(t)
+			gone := tailSegment(t, dir)
+			require.NoError(t, os.Remove(gone))
+			if remains != nil {
+				require.NoError(t, os.WriteFile(gone, remains, 0o600))
+			}
+			_, err := openAlone(t, dir, nil)
+			require.ErrorContains(t, err, gone+" "+says)
+
+			no := errors.New("no")
+			_, err = Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}}, testLog(t), func(Recovery) error { return no })
+			require.ErrorIs(t, err, no)
+			left, _ := os.ReadFile(gone)
+			require.True(t, reflect.DeepEqual(remains, left), "a recovery that is declined neither makes nor changes the file")
+
+			done, err := recoverAlone(t, dir)
+			require.NoError(t, err)
+			require.Contains(t, done.Lost, gone+" "+says)
+			require.GreaterOrEqual(t, done.Revision, uint64(1+40), "a snapshot has the first 40 writes")
+			left, _ = os.ReadFile(gone + ".damaged")
+			require.Equal(t, remains, left)
+			n, err := openAlone(t, dir, nil)
+			require.NoError(t, err)
+			require.Equal(t, done.NewCluster, n.ClusterID())
+			write(t, n, 1)
+			require.Equal(t, done.Revision+1, n.store.Stats().Revision)
+			closeNode(t, n)
+		})
+	}
+
+	dir := written(t, 20, nil)
 	gone := tailSegment(t, dir)
 	require.NoError(t, os.Remove(gone))
-	_, err := openAlone(t, dir, nil)
+	_, err := recoverAlone(t, dir)
 	require.ErrorContains(t, err, gone+" is missing")
-	done, err := recoverAlone(t, dir)
-	require.NoError(t, err)
-	require.Contains(t, done.Lost, gone)
-	require.EqualValues(t, 1, done.Keys)
-	n, err := openAlone(t, dir, nil)
-	require.NoError(t, err)
-	write(t, n, 1)
-	closeNode(t, n)
-
-	dir = written(t, 20, nil)
-	require.NoError(t, os.Remove(tailSegment(t, dir)))
-	_, err = recoverAlone(t, dir)
 	require.ErrorContains(t, err, "is empty and there is no snapshot")
 }
 

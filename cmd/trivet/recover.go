@@ -89,7 +89,7 @@ func printRecovery(out io.Writer, r raftnode.Recovery) {
 	fmt.Fprintf(out, "member %s of cluster %s: revision %d, %d keys; its log ends at entry %d of term %d\n",
 		r.ID, r.Cluster, r.Revision, r.Keys, r.LastIndex, r.LastTerm)
 	if r.Lost != "" {
-		fmt.Fprintf(out, "WRITES ARE LOST: %s\n", r.Lost)
+		fmt.Fprintf(out, "WRITES MAY BE LOST: %s; whatever followed entry %d is gone\n", r.Lost, r.LastIndex)
 	}
 	fmt.Fprintf(out, "members until now:")
 	for _, m := range r.Before {

@@ -2,7 +2,10 @@ package wal
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 
 	"github.com/hashicorp/raft-wal/types"
 
@@ -24,9 +27,10 @@ type begunSegment struct {
 	path  string // of meta's file, for errors
 	known bool
 	id    uint64
-	// tolerant lets the log open without the segment's entries. lost then says that they are gone.
+	// tolerant lets the log open without the segment's entries. lost then says that they are gone, and lostPath is their file.
 	tolerant bool
 	lost     error
+	lostPath string
 }
 
 var keyBegunSegment = []byte("TrivetBegunSegment")
@@ -41,13 +45,10 @@ func (b *begunSegment) load(meta types.MetaStore) error {
 
 func (b *begunSegment) is(id uint64) bool { return b.known && b.id == id }
 
-// missing returns the error for a segment without a batch, which is nil if it never had one.
-func (b *begunSegment) missing(id uint64, why error) error {
-	switch {
-	case !b.is(id):
-		return nil
-	case b.tolerant:
-		b.lost = why
+// missing returns the error for a segment without a batch that has had one, at path. It is nil if the loss is tolerated.
+func (b *begunSegment) missing(path string, why error) error {
+	if b.tolerant {
+		b.lost, b.lostPath = why, path
 		return nil
 	}
 	return why
@@ -65,20 +66,33 @@ func (b *begunSegment) note(id uint64) error {
 	return nil
 }
 
-// Lost returns why the entries of the newest segment are gone, if the log was opened by OpenToRecover; otherwise nil.
+// Lost returns why the entries of the newest segment are gone, if the log was opened by OpenToRecover; otherwise nil. Such a log
+// can only be read, and that segment's file stays as it was.
 func (l *Log) Lost() error { return l.begun.lost }
 
-// AcceptLoss lets the log be opened without what Lost names from now on. Nobody may append meanwhile.
+// AcceptLoss lets the next Open go on without what Lost names. What is left of the file is kept, with ".damaged" after its name.
 func (l *Log) AcceptLoss() error {
 	if l.begun.lost == nil {
 		return nil
 	}
+	if err := os.Rename(l.begun.lostPath, l.begun.lostPath+".damaged"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
 	if err := l.Set(keyBegunSegment, nil); err != nil {
 		return fmt.Errorf("%s: %w", l.begun.path, err)
 	}
-	l.begun.known, l.begun.lost = false, nil
 	return nil
 }
+
+// lostSegment stands in for the segment that is lost, so that raft-wal neither makes its file nor writes to it.
+type lostSegment struct{ why error }
+
+func (s lostSegment) Append([]types.LogEntry) error            { return s.why }
+func (s lostSegment) ForceSeal() (uint64, error)               { return 0, s.why }
+func (lostSegment) Sealed() (bool, uint64, error)              { return false, 0, nil }
+func (lostSegment) LastIndex() uint64                          { return 0 }
+func (lostSegment) GetLog(uint64) (*types.PooledBuffer, error) { return nil, types.ErrNotFound }
+func (lostSegment) Close() error                               { return nil }
 
 // notedSegment is a segment that is written to, and is noted as begun.
 type notedSegment struct {

@@ -1,10 +1,17 @@
 package wal
 
 import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
 	"os"
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/fs"
+	"github.com/hashicorp/raft-wal/metadb"
+	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
 )
 
@@ -64,4 +71,39 @@ func TestWALWithoutItsNewestSegment(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A process is killed before it has synced a segment's first batch, and the power fails while the next start syncs it. The batch
+// was never acknowledged, so the start after that must not miss it.
+func TestWALNotesASegmentOnlyOnceItIsSynced(t *testing.T) {
+	dir := t.TempDir()
+	disk := &powerFiles{VFS: fs.New(), files: map[string]*powerFile{}}
+	files := segmentFiles{VFS: disk, syncData: disk.syncData}
+	l := openWALFiles(t, dir, files, smallSegment)
+	require.ErrorIs(t, l.StoreLog(&raft.Log{Index: 1, Term: 1, Data: bytes.Repeat([]byte("entry"), 400)}), errPower)
+	require.NoError(t, l.Close())
+	_, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, smallSegment, &begunSegment{})
+	require.ErrorIs(t, err, errPower)
+	disk.lose(t, rand.New(rand.NewPCG(1, 1)))
+	disk.left = 1 << 30
+	require.NoError(t, openWALFiles(t, dir, files, smallSegment).Close())
+}
+
+// unnotingMeta cannot write the number of the segment that is begun.
+type unnotingMeta struct{ types.MetaStore }
+
+var errNotNoted = errors.New("not noted")
+
+func (m unnotingMeta) SetStable(key, value []byte) error {
+	if bytes.Equal(key, keyBegunSegment) {
+		return errNotNoted
+	}
+	return m.MetaStore.SetStable(key, value)
+}
+
+func TestWALDoesNotAcknowledgeABatchOfASegmentThatIsNotNoted(t *testing.T) {
+	l, err := openOver(t.TempDir(), hclog.NewNullLogger(), unnotingMeta{&metadb.BoltMetaDB{}}, fs.New(), smallSegment, &begunSegment{})
+	require.NoError(t, err)
+	defer l.Close()
+	require.ErrorIs(t, l.StoreLog(walEntry(1)), errNotNoted)
 }

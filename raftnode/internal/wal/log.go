@@ -292,6 +292,9 @@ func (f filer) Create(info types.SegmentInfo) (types.SegmentWriter, error) {
 }
 
 func (f filer) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
+	if f.begun.lost != nil {
+		return lostSegment{f.begun.lost}, nil
+	}
 	w, err := f.SegmentFiler.RecoverTail(info)
 	if err != nil {
 		return nil, err

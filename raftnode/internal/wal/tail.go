@@ -47,25 +47,30 @@ import (
 // entries again. But it is an error if no batch is left in a segment that is known to have had one (begun.go).
 func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batchMarks, begun *begunSegment) error {
 	name := walsegment.FileName(info)
+	path := filepath.Join(dir, name)
 	f, err := files.OpenWriter(dir, name)
-	if errors.Is(err, fs.ErrNotExist) { // unless that is an error, raft-wal makes it
-		return begun.missing(info.ID, fmt.Errorf("log segment %s is missing, with the entries from %d on", filepath.Join(dir, name), info.BaseIndex))
-	}
-	if err != nil {
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && begun.is(info.ID):
+		return begun.missing(path, fmt.Errorf("log segment %s is missing", path))
+	case errors.Is(err, fs.ErrNotExist): // raft-wal makes it
+		return nil
+	case err != nil:
 		return err
 	}
 	err = settle(f, info, marks, begun)
-	if begun.lost != nil {
-		begun.lost = fmt.Errorf("log segment %s %w", filepath.Join(dir, name), begun.lost)
-	}
 	if cerr := f.Close(); err == nil {
 		err = cerr
 	}
 	if err != nil {
-		return fmt.Errorf("log segment %s %w", filepath.Join(dir, name), err)
+		err = fmt.Errorf("log segment %s %w", path, err)
 	}
-	return nil
+	if errors.Is(err, errEmptied) {
+		return begun.missing(path, err)
+	}
+	return err
 }
+
+var errEmptied = errors.New("is emptied or damaged")
 
 // settle is settleTail for an open file. Its error goes on a sentence about the file.
 func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, begun *begunSegment) error {
@@ -90,10 +95,8 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 	if rest.whole {
 		return fmt.Errorf("is damaged at offset %d, after entry %d: whole entries follow", whole.end, last)
 	}
-	if whole.entries == 0 {
-		if err := begun.missing(info.ID, fmt.Errorf("is emptied or damaged: it lacks the entries from %d on", info.BaseIndex)); err != nil {
-			return err
-		}
+	if whole.entries == 0 && begun.is(info.ID) {
+		return errEmptied
 	}
 	if required != nil {
 		// The rest may be a whole former segment, which counts for nothing without marks. raft-wal stops at the first zeros.
