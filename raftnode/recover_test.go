@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+	"trivet/trivetpb"
 )
 
 func recoverAlone(t *testing.T, dir string) (Recovery, error) {
@@ -204,6 +205,42 @@ func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
 	_, err := recoverAlone(t, dir)
 	require.ErrorContains(t, err, gone+" is missing")
 	require.ErrorContains(t, err, "is empty and there is no snapshot")
+}
+
+// The newest snapshot ends in the file that is lost, so the older file looks like a log that the snapshot has replaced. If a recovery deleted
+// that log before it is confirmed, the member would start again, and count in its old cluster without what it had acknowledged.
+func TestADeclinedRecoveryKeepsAllLogFiles(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	n, err := openAlone(t, dir, nil)
+	require.NoError(t, err)
+	older, value := tailSegment(t, dir), strings.Repeat("x", 1<<20)
+	for tailSegment(t, dir) == older {
+		rs, err := n.Propose(t.Context(), []*trivetpb.Command{put("key", value)})
+		require.NoError(t, err)
+		require.Nil(t, rs[0].Problem)
+	}
+	write(t, n, 1)
+	require.NoError(t, n.snapshot())
+	revision := n.store.Revision()
+	closeNode(t, n)
+	damaged := tailSegment(t, dir)
+	require.NoError(t, os.WriteFile(damaged, []byte("not a segment"), 0o600))
+
+	no := errors.New("no")
+	_, err = Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}}, testLog(t), func(Recovery) error { return no })
+	require.ErrorIs(t, err, no)
+	require.FileExists(t, older)
+	_, err = openAlone(t, dir, nil)
+	require.ErrorContains(t, err, damaged+" is emptied or damaged")
+
+	done, err := recoverAlone(t, dir)
+	require.NoError(t, err)
+	require.Equal(t, revision, done.Revision)
+	require.FileExists(t, damaged+".damaged")
+	n, err = openAlone(t, dir, nil)
+	require.NoError(t, err)
+	require.Equal(t, done.NewCluster, n.ClusterID())
+	closeNode(t, n)
 }
 
 // A damaged log or snapshot is named, and nothing is made of the rest.

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"trivet/internal/mutant"
+	"trivet/raftnode/internal/disk"
 )
 
 // begunSegment is the newest segment that is known to have a batch on the disk.
@@ -76,6 +77,9 @@ func (l *Log) AcceptLoss() error {
 		return nil
 	}
 	if err := os.Rename(l.begun.lostPath, l.begun.lostPath+".damaged"); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := disk.SyncFolder(l.dir); err != nil { // under its old name, the next Open would write over it
 		return err
 	}
 	if err := l.Set(keyBegunSegment, nil); err != nil {

@@ -152,8 +152,12 @@ func (l *Log) LastIndex() (uint64, error) {
 	return l.WAL.LastIndex()
 }
 
-// DeleteRange removes entries from either end.
+// DeleteRange removes entries from either end. It does nothing while a segment is Lost: raft-wal could replace that one by a new one,
+// and the next Open would miss nothing.
 func (l *Log) DeleteRange(from, to uint64) error {
+	if l.Lost() != nil {
+		return nil
+	}
 	l.closing.Lock()
 	defer l.closing.Unlock()
 	return l.WAL.DeleteRange(from, to)
