@@ -54,7 +54,8 @@ const (
 // lock then either, and has nothing to resolve. If ctx has no
 // deadline and no node serves the request for Config.Timeout, it is ErrUnavailable. If ctx ends
 // while Lock waits, or the Client is closed, the request leaves the queue in the background, and
-// Close waits for that. If the process ends without Close, the lock may still be given to it, and is
+// Close waits for that. While a member runs the first release, it leaves only when its turn comes.
+// If the process or the Client ends before it has left, the lock may still be given to it, and is
 // free again when the ttl is over (but see LeaveWithConnection).
 func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	p := params{ttl: defaultLockTTL}
@@ -161,10 +162,19 @@ func (a *acquisition) run(ctx context.Context) (*Lock, error) {
 			return nil, err
 		}
 		// The pause is for a cluster that answers at once instead of letting the request wait.
-		if !a.c.retryPause(ctx, round, 0) {
+		if !a.pause(ctx, round) {
 			return nil, err
 		}
 	}
+}
+
+// pause is retryPause, which Close cuts short: the next request then fails with ErrClosed.
+func (a *acquisition) pause(ctx context.Context, round int) bool {
+	if open, detach, err := a.c.attach(ctx); err == nil {
+		defer detach()
+		a.c.retryPause(open, round, 0)
+	}
+	return ctx.Err() == nil
 }
 
 // ask is one request for the lock.

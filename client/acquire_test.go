@@ -434,6 +434,44 @@ func TestCloseGivesUpLeavingTheQueue(t *testing.T) {
 	})
 }
 
+// Nor does it wait for the pause between two requests.
+func TestCloseEndsThePauseOfAWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newLockScript(func(r *http.Request, _ int) (*http.Response, error) { return refuseLocked(r) }).open(t, "n1")
+		failed := make(chan error, 1)
+		go func() {
+			_, err := c.Lock(t.Context(), "l")
+			failed <- err
+		}()
+		synctest.Wait()
+		began := time.Now()
+		require.NoError(t, c.Close())
+		require.Zero(t, time.Since(began))
+		require.ErrorIs(t, <-failed, client.ErrClosed)
+	})
+}
+
+// A candidate has won, and is closed before it has written its value. Close races with it, so this is tried many times.
+func TestCloseResignsForACandidateThatHasJustWon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for range 200 {
+			s := newLockScript(func(r *http.Request, nth int) (*http.Response, error) {
+				if nth == 1 {
+					return got(r)
+				}
+				<-r.Context().Done()
+				return nil, r.Context().Err()
+			})
+			c := s.open(t, "n1")
+			go c.Election("l").Campaign(t.Context(), []byte("me"))
+			synctest.Wait()
+			require.Empty(t, s.of("DELETE"))
+			require.NoError(t, c.Close())
+			require.Len(t, s.of("DELETE"), 1)
+		}
+	})
+}
+
 // If the request that was to take over a position is refused, the position is given up.
 func TestARefusedContinuationLeavesTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -35,6 +35,9 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 	if err := checkKey("campaign for "+shown(e.name), e.name); err != nil {
 		return nil, err
 	}
+	if e.c.track() == nil { // so that giveBack is in time for Close
+		defer e.c.running.Done()
+	}
 	lock, err := e.c.Lock(ctx, e.name, opts...)
 	if err != nil {
 		return nil, err
