@@ -37,9 +37,15 @@ has ended is ended so too, before the lock is free for others. A daemon that is 
 stay takes a session of its own (setsid). If this process gets SIGKILL, only CMD
 itself ends with it (on Linux): guard the writes of what it started.
 
-A waiter keeps its place whatever happens to the members. It leaves the queue if
-one of the four signals ends it. After SIGKILL its place stays for up to five
-minutes, and if its turn comes in that time, it blocks the lock for one --ttl.
+A waiter leaves the queue when this process ends, as by Ctrl-C. If the member that
+it waits at is restarted, it begins again at the end. If that member is killed,
+the place that it had also stays, and blocks the lock for one --ttl in its turn.
+
+With --keep-place a waiter keeps its place whatever happens to the members, and
+leaves the queue if one of the four signals ends it. After SIGKILL its place stays
+for up to five minutes, and blocks the lock for one --ttl if its turn comes. While
+a member runs the first release, it stays after any signal, and a waiter begins
+again at the end every five minutes.
 
 The exit status is CMD's, 128 and the signal where one ended it; 3 where the lock
 was not got and CMD not run; 4 where the lock was or may have been lost before CMD
@@ -54,6 +60,7 @@ ended.`,
 	flags.DurationVar(&l.wait, "wait", 0, "wait this long at most, 0s for not at all (default: until it is free)")
 	flags.StringVar(&l.owner, "owner", "", "who holds it, for others to see (default: the host and this process)")
 	flags.DurationVar(&l.grace, "grace", 5*time.Second, "how long CMD and what it started may take to end")
+	flags.BoolVar(&l.keepPlace, "keep-place", false, "keep the place in the queue if a member is restarted or killed")
 	f := addConnectionFlags(cmd)
 	cmd.RunE = action(exitUnserved, func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -70,9 +77,12 @@ ended.`,
 		if err != nil {
 			return err
 		}
-		defer end() // which leaves the queue
-		ctx, stop := signal.NotifyContext(ctx, forwardedSignals...)
-		defer stop()
+		defer end()
+		if l.keepPlace { // only end leaves the queue, so no signal may end this process before
+			var stop context.CancelFunc
+			ctx, stop = signal.NotifyContext(ctx, forwardedSignals...)
+			defer stop()
+		}
 		lock, err := l.acquire(ctx, c, f, cmd, args[0])
 		if err != nil {
 			return err
@@ -107,6 +117,7 @@ ended.`,
 type lockFlags struct {
 	ttl, wait, grace time.Duration
 	owner            string
+	keepPlace        bool
 }
 
 // acquire waits for the lock. If it fails, the exit status is 3, or 2 if the request was wrong,
@@ -118,6 +129,9 @@ func (l *lockFlags) acquire(ctx context.Context, c *client.Client, f *clusterFla
 		owner = fmt.Sprintf("%s, process %d", host, os.Getpid())
 	}
 	options := []client.LockOption{client.WithTTL(l.ttl), client.WithOwner(owner)}
+	if !l.keepPlace {
+		options = append(options, client.LeaveWithConnection())
+	}
 	waits := !cmd.Flags().Changed("wait")
 	if !waits {
 		options = append(options, client.WithWait(l.wait))

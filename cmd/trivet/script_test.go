@@ -315,7 +315,7 @@ func processOf(ts *testscript.TestScript, name string) *process {
 func signalNamed(name string) syscall.Signal {
 	return map[string]syscall.Signal{
 		"INT": syscall.SIGINT, "TERM": syscall.SIGTERM, "KILL": syscall.SIGKILL, "STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT,
-		"HUP": syscall.SIGHUP,
+		"QUIT": syscall.SIGQUIT,
 	}[name]
 }
 
