@@ -75,7 +75,7 @@ func (s *Server) listSessions(c *call) *trivetpb.Problem {
 // keepSession serves PUT /v1/sessions/{id}, which starts the ttl again. Every write of the session
 // does so too, so only callers that write less often than the ttl need it.
 func (s *Server) keepSession(c *call) *trivetpb.Problem {
-	id, p := c.pathOfSession()
+	id, p := c.namedSession()
 	if p != nil {
 		return p
 	}
@@ -90,7 +90,7 @@ func (s *Server) keepSession(c *call) *trivetpb.Problem {
 // closeSession serves DELETE /v1/sessions/{id}. The state machine forgets the answers of the
 // session.
 func (s *Server) closeSession(c *call) *trivetpb.Problem {
-	id, p := c.pathOfSession()
+	id, p := c.namedSession()
 	if p != nil {
 		return p
 	}
@@ -107,10 +107,11 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 	return nil
 }
 
-func (c *call) pathOfSession() (uint64, *trivetpb.Problem) {
-	id, p := c.pathSession()
-	if p != nil {
-		return 0, p
+// namedSession returns the id of the session that the path names, for a request without guards and body.
+func (c *call) namedSession() (uint64, *trivetpb.Problem) {
+	id, ok := parseDigits(c.r.URL.Path[len(sessionPrefix):])
+	if !ok || id == 0 || id > maxNumber {
+		return 0, badRequest("the path must end in the id of a session, a whole number from 1 to %d", uint64(maxNumber))
 	}
 	if p := c.refuseGuards(); p != nil {
 		return 0, p
@@ -133,13 +134,4 @@ func (c *call) answerSession(status int, session *trivetpb.SessionResult) {
 	b := appendNumber(nil, `{"session":`, session.Session)
 	b = appendDuration(b, `,"ttl":`, session.TtlMs)
 	c.answer(status, jsonType, append(b, '}', '\n'))
-}
-
-// pathSession returns the id of the session that the path names.
-func (c *call) pathSession() (uint64, *trivetpb.Problem) {
-	id, ok := parseDigits(c.r.URL.Path[len(sessionPrefix):])
-	if !ok || id == 0 || id > maxNumber {
-		return 0, badRequest("the path must end in the id of a session, a whole number from 1 to %d", uint64(maxNumber))
-	}
-	return id, nil
 }
