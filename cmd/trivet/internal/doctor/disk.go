@@ -23,12 +23,14 @@ const (
 // Syncs measures how long the disk with the folder takes to write 4 KiB for good, which every write to the cluster waits for.
 func Syncs(dir string) Finding {
 	const what = "disk sync"
-	dir = existing(dir)
-	file, err := os.CreateTemp(dir, ".doctor-*")
+	measured := existing(dir)
+	file, err := os.CreateTemp(measured, ".doctor-*")
 	if err != nil {
 		remedy := "give the folder that --data of trivet serve names"
 		if errors.Is(err, fs.ErrPermission) {
 			remedy = "run this as the user that the member runs as, or give the folder to that user"
+		} else if errors.Is(err, syscall.EROFS) {
+			remedy = "mount the file system for writing, or choose another folder"
 		}
 		return Finding{what, Problem, err.Error(), remedy}
 	}
@@ -47,7 +49,11 @@ func Syncs(dir string) Finding {
 		took = append(took, time.Since(start))
 	}
 	slices.Sort(took)
-	return judgeSyncs(what, took[len(took)/2], took[len(took)*99/100], len(took))
+	finding := judgeSyncs(what, took[len(took)/2], took[len(took)*99/100], len(took))
+	if measured != dir { // it may be mistyped, or not mounted
+		finding.Found += fmt.Sprintf("; measured in %s, since %s does not exist", measured, dir)
+	}
+	return finding
 }
 
 // existing returns the folder or, if it is not there yet, the one that it will be made in.
@@ -108,13 +114,16 @@ func Space(dir string, snapshotBytes int64, lowered bool) []Finding {
 	return findings
 }
 
+// spareLogBytes is two files of the log: the oldest one may have little that is still needed, and the newest is made at its full size.
+const spareLogBytes = 2 * 64 << 20
+
 // spaceNeeded is the size of the log and of three snapshots like the newest.
 func spaceNeeded(snapshotBytes, newest int64, lowered bool) int64 {
 	log := snapshotBytes
 	if !lowered {
 		log = max(log, newest)
 	}
-	return log*5/4 + 3*newest
+	return log*5/4 + spareLogBytes + 3*newest
 }
 
 func bytes(n int64) string {
