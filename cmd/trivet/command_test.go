@@ -85,6 +85,8 @@ func TestExitStatus(t *testing.T) {
 	status, line := explain(&cobra.Command{}, withStatus(exitNo, errors.New("trivet: first\n\n\tsecond\r\n")))
 	require.Equal(t, exitNo, status)
 	require.Equal(t, "first; second", line)
+	_, line = explain(&cobra.Command{}, withStatus(exitNo, &client.Error{Code: "not_found", Detail: "no such path"}))
+	require.Contains(t, line, "the node may run an older version")
 	status, line = explain(&cobra.Command{}, &exitError{status: exitNo})
 	require.Equal(t, exitNo, status)
 	require.Empty(t, line)

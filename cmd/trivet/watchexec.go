@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
+	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"trivet/client"
 )
@@ -43,8 +46,8 @@ func (w *watchExec) frame(ctx context.Context, f client.WatchFrame) error {
 	return nil
 }
 
-// run runs the command for one event. It returns an error only if the shell cannot be started. If
-// the command fails, that is only reported.
+// run runs the command for one event. It returns an error only if the shell cannot be started, or if
+// the command fails and nobody reads the output any more. Other failures of the command are only reported.
 func (w *watchExec) run(ctx context.Context, l eventLine) error {
 	c := exec.CommandContext(ctx, "sh", "-c", w.command)
 	// Ctrl-C in a terminal reaches the command directly. This passes on any other signal that ends
@@ -63,10 +66,27 @@ func (w *watchExec) run(ctx context.Context, l eventLine) error {
 		return failf(exitUsage, "--exec: %v", err)
 	}
 	if err := c.Wait(); err != nil && ctx.Err() == nil {
+		if isBrokenPipe(w.cmd.OutOrStdout()) {
+			return &exitError{status: 128 + int(syscall.SIGPIPE)} // as a watch without --exec ends
+		}
 		fmt.Fprintf(w.cmd.ErrOrStderr(), "trivet: --exec: %v, at %s of %s at revision %d\n", err, l.name, printable(l.item.Key), l.item.ModRevision)
 	}
 	reapOrphans() // those of this command and earlier ones
 	return nil
+}
+
+// isBrokenPipe reports whether out is a pipe whose reader has gone.
+func isBrokenPipe(out io.Writer) bool {
+	f, ok := out.(*os.File)
+	if !ok {
+		return false
+	}
+	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return false // a watch may outlive its terminal
+	}
+	polled := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
+	_, err := unix.Poll(polled, 0)
+	return err == nil && polled[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
 }
 
 // eventVariables are all variables that environment can set.
