@@ -141,7 +141,7 @@ bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side
 	cd bench && $(GO) vet ./...
 	cd bench && $(GO) run $(STATICCHECK) ./...
 	cd bench && $(GO) mod tidy -diff
-	cd bench && $(GO) test ./scaling ./turns ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
+	cd bench && $(GO) test ./scaling ./turns ./internal/bareraft ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
 	cd bench && $(GO) test -run 'Floor|FewerMembers' ./internal/systems
 
 .PHONY: s3-check

@@ -45,7 +45,7 @@ func systemOf(name string) (systems.System, string, error) {
 		system = "trivet"
 	}
 	known := append(systems.All(trivet), systems.Trivet{Binary: trivet, Members: 1}, systems.Trivet{Binary: trivet, Members: 2},
-		systems.Floor{Copies: 1}, systems.Floor{Copies: 2}, systems.Floor{Copies: 3})
+		systems.Floor{Copies: 1}, systems.Floor{Copies: 2}, systems.Floor{Copies: 3}, systems.Floor{Copies: 2, Raft: true}, systems.Floor{Copies: 3, Raft: true})
 	var names []string
 	for _, s := range known {
 		names = append(names, s.Name())

@@ -2,8 +2,10 @@ package floor
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"golang.org/x/sys/unix"
 )
@@ -17,7 +19,10 @@ const (
 // File is a log that is written as Trivet's is at best: whole blocks, past the page cache, with the sync as a part of the write, and over
 // blocks that the file has already, so that the file system's journal has nothing to note.
 type File struct {
-	file *os.File
+	file interface {
+		io.WriterAt
+		io.Closer
+	}
 	// content is what the file has. It is mapped, for the alignment that direct writes need.
 	content []byte
 	end     int
@@ -49,8 +54,31 @@ func Create(path string) (*File, error) {
 	return f, nil
 }
 
-// Append writes no more than the longest batch, and returns once they are synced.
+// CreateAsync is Create for a process with other goroutines, which go on while Append waits for the disk.
+func CreateAsync(path string) (*File, error) {
+	f, err := Create(path)
+	if err != nil {
+		return nil, err
+	}
+	async, err := newAsyncWriter(f.file.(*os.File))
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	f.file = async
+	return f, nil
+}
+
+// Append writes the bytes, and returns once they are synced.
 func (f *File) Append(b []byte) error {
+	for part := range slices.Chunk(b, fileBytes) {
+		if err := f.appendPart(part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *File) appendPart(b []byte) error {
 	if f.end+len(b) > fileBytes {
 		f.end = 0
 	}

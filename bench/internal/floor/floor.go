@@ -8,7 +8,7 @@
 // A batch is a length of four bytes, and then that many bytes; its answer is one byte. A follower answers with a number of eight bytes: how
 // many bytes it has synced.
 //
-// client.go makes the batches. floor.go has the servers' loops, file.go the writes, socket.go the connections.
+// client.go makes the batches. floor.go has the servers' loops, file.go the writes (with async.go for package bareraft), socket.go the connections.
 package floor
 
 import (
@@ -52,45 +52,48 @@ func Follow(leader Socket, file *File) error {
 type Leader struct {
 	file      *File
 	followers []unix.PollFd
-	buffer    []byte
 	sent      uint64 // bytes, to each follower
 }
 
 // NewLeader returns a leader that writes to the file and to the followers. They stay the caller's to close.
 func NewLeader(file *File, followers ...Socket) *Leader {
-	l := &Leader{file: file, buffer: make([]byte, maxMessage)}
+	l := &Leader{file: file}
 	for _, s := range followers {
 		l.followers = append(l.followers, unix.PollFd{Fd: int32(s), Events: unix.POLLIN})
 	}
 	return l
 }
 
-// Serve answers the batches of a client. It returns nil once the client is gone, or has sent what is no batch. After an error of the
-// disk or of a follower, the Leader must not be used again.
-func (l *Leader) Serve(client Socket) error {
+// Serve answers the batches of a client, as the function Serve does. After an error of the disk or of a follower, the Leader must not be used again.
+func (l *Leader) Serve(client Socket) error { return Serve(client, l.replicate) }
+
+// Serve answers each batch of a client once commit has returned nil, which must not keep the bytes. It returns commit's error, or nil once the
+// client is gone or has sent what is no batch.
+func Serve(client io.ReadWriter, commit func(batch []byte) error) error {
+	buffer, answer := make([]byte, maxMessage), []byte{0}
 	for {
-		batch, ok := l.receive(client)
+		batch, ok := receive(client, buffer)
 		if !ok {
 			return nil
 		}
-		if err := l.replicate(batch); err != nil {
+		if err := commit(batch); err != nil {
 			return err
 		}
-		if _, err := client.Write([]byte{0}); err != nil {
+		if _, err := client.Write(answer); err != nil {
 			return nil
 		}
 	}
 }
 
 // receive reads a batch, mostly by one system call.
-func (l *Leader) receive(client Socket) (batch []byte, ok bool) {
-	n, err := io.ReadAtLeast(client, l.buffer, lengthBytes)
-	size := lengthBytes + int(binary.BigEndian.Uint32(l.buffer))
+func receive(client io.Reader, buffer []byte) (batch []byte, ok bool) {
+	n, err := io.ReadAtLeast(client, buffer, lengthBytes)
+	size := lengthBytes + int(binary.BigEndian.Uint32(buffer))
 	if err != nil || size > maxMessage || n > size {
 		return nil, false
 	}
-	_, err = io.ReadFull(client, l.buffer[n:size])
-	return l.buffer[:size], err == nil
+	_, err = io.ReadFull(client, buffer[n:size])
+	return buffer[:size], err == nil
 }
 
 // replicate returns nil once the batch is on this disk and on that of a follower, if there is any.

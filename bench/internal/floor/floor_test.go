@@ -130,7 +130,7 @@ func TestTheLongestPutArrives(t *testing.T) {
 
 func TestWritesAreDirectAndSynced(t *testing.T) {
 	file, _ := create(t)
-	flags, err := unix.FcntlInt(file.file.Fd(), unix.F_GETFL, 0)
+	flags, err := unix.FcntlInt(file.file.(*os.File).Fd(), unix.F_GETFL, 0)
 	require.NoError(t, err)
 	require.Equal(t, unix.O_DIRECT|unix.O_DSYNC, flags&(unix.O_DIRECT|unix.O_DSYNC))
 }

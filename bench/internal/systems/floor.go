@@ -19,9 +19,17 @@ import (
 type Floor struct {
 	// Copies is how many processes write each put, one or more. Two of three members are enough to commit one.
 	Copies int
+	// Raft has hashicorp/raft pass them on (package bareraft). That needs two copies or more.
+	Raft bool
 }
 
-func (f Floor) Name() string                          { return fmt.Sprintf("floor%d", f.Copies) }
+func (f Floor) Name() string {
+	if f.Raft {
+		return fmt.Sprintf("raft%d", f.Copies)
+	}
+	return fmt.Sprintf("floor%d", f.Copies)
+}
+
 func (Floor) Ways() []string                          { return []string{"go"} }
 func (Floor) Version(context.Context) (string, error) { return "devel", nil }
 
@@ -46,7 +54,7 @@ func (f Floor) Start(ctx context.Context, env Env) (Cluster, error) {
 	}
 	c := &floorCluster{leader: addresses[f.Copies-1]}
 	c.processes, err = startAll(len(addresses), func(i int) (*process, error) {
-		n := floorNode{File: filepath.Join(env.Dir, fmt.Sprintf("n%d", i+1)), Address: addresses[i]}
+		n := floorNode{File: filepath.Join(env.Dir, fmt.Sprintf("n%d", i+1)), Address: addresses[i], Raft: f.Raft}
 		if n.Address == c.leader {
 			n.Leads, n.Followers = true, addresses[:i]
 		}

@@ -15,7 +15,7 @@ import (
 
 // Each turn has a client of its own.
 func TestFloorServesOneClientAfterTheOther(t *testing.T) {
-	for _, f := range []Floor{{Copies: 1}, {Copies: 3}} {
+	for _, f := range []Floor{{Copies: 1}, {Copies: 3}, {Copies: 3, Raft: true}} {
 		t.Run(f.Name(), func(t *testing.T) { testFloor(t, f) })
 	}
 }

@@ -4,13 +4,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"os/exec"
 	"runtime"
+	"runtime/debug"
 
 	"golang.org/x/sys/unix"
 
+	"trivet/bench/internal/bareraft"
 	"trivet/bench/internal/floor"
 )
 
@@ -20,7 +23,7 @@ const floorNodeEnv = "TRIVET_BENCH_FLOOR_NODE"
 // floorNode is one of the processes. Once it listens, it creates File.ready.
 type floorNode struct {
 	File, Address string
-	Leads         bool
+	Leads, Raft   bool
 	Followers     []string // a leader's, by their addresses
 }
 
@@ -62,6 +65,13 @@ func runFloorNode(text string) error {
 	if err := json.Unmarshal([]byte(text), &n); err != nil {
 		return err
 	}
+	if n.Raft {
+		return n.runRaft()
+	}
+	return n.run()
+}
+
+func (n floorNode) run() error {
 	file, err := floor.Create(n.File)
 	if err != nil {
 		return err
@@ -77,6 +87,42 @@ func runFloorNode(text string) error {
 		}
 		serve = floor.NewLeader(file, followers...).Serve
 	}
+	return n.listen(func(conn net.Conn) error {
+		peer, err := detached(conn, nil)
+		if err != nil {
+			return err
+		}
+		return errors.Join(serve(peer), peer.Close())
+	})
+}
+
+func (n floorNode) runRaft() error {
+	// Members that share two cores mostly use one processor, and let more garbage gather than the runtime would.
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(200)
+	file, err := floor.CreateAsync(n.File)
+	if err != nil {
+		return err
+	}
+	serve := func(leader io.ReadWriter) error { return bareraft.Follow(leader, file) }
+	if n.Leads {
+		followers := make([]io.ReadWriter, len(n.Followers))
+		for i, address := range n.Followers {
+			if followers[i], err = net.Dial("tcp", address); err != nil {
+				return err
+			}
+		}
+		leader, err := bareraft.NewLeader(file, followers...) // it ends with the process, as its file does
+		if err != nil {
+			return err
+		}
+		serve = leader.Serve
+	}
+	return n.listen(func(conn net.Conn) error { return errors.Join(serve(conn), conn.Close()) })
+}
+
+// listen gives one connection after the other to serve, which closes it, until that fails.
+func (n floorNode) listen(serve func(net.Conn) error) error {
 	listener, err := net.Listen("tcp", n.Address)
 	if err != nil {
 		return err
@@ -86,9 +132,9 @@ func runFloorNode(text string) error {
 		return err
 	}
 	for {
-		peer, err := detached(listener.Accept())
+		conn, err := listener.Accept()
 		if err == nil {
-			err = errors.Join(serve(peer), peer.Close())
+			err = serve(conn)
 		}
 		if err != nil {
 			return err
