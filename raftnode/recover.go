@@ -100,7 +100,7 @@ func recoverStores(d *dataDir, c Config, id *identity, peers []Peer, confirm fun
 	if segments != nil && segments.Lost() != nil {
 		plan.Lost = segments.Lost().Error()
 		if err != nil {
-			return plan, fmt.Errorf("%s, and the rest is not enough: %w", plan.Lost, err)
+			return plan, fmt.Errorf("%s: put the file back, or restore a backup; without it: %w", plan.Lost, err)
 		}
 	}
 	if err == nil {

@@ -12,10 +12,10 @@ import (
 
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/snapshotdir"
+	"trivet/trivetpb"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
-	"trivet/trivetpb"
 )
 
 func recoverAlone(t *testing.T, dir string) (Recovery, error) {

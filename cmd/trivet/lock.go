@@ -37,15 +37,16 @@ has ended is ended so too, before the lock is free for others. A daemon that is 
 stay takes a session of its own (setsid). If this process gets SIGKILL, only CMD
 itself ends with it (on Linux): guard the writes of what it started.
 
-A waiter leaves the queue when this process ends, as by Ctrl-C. If the member that
-it waits at is restarted, it begins again at the end. If that member is killed,
+A waiter leaves the queue when this process ends, as by Ctrl-C, and gives up if no
+member can be reached for --timeout. If the member that it waits at is restarted,
+it begins again at the end. If that member is killed, or stops with the majority,
 the place that it had also stays, and blocks the lock for one --ttl in its turn.
 
-With --keep-place a waiter keeps its place whatever happens to the members, and
-leaves the queue if one of the four signals ends it. After SIGKILL its place stays
-for up to five minutes, and blocks the lock for one --ttl if its turn comes. While
-a member runs the first release, it stays after any signal, and a waiter begins
-again at the end every five minutes.
+With --keep-place a waiter keeps its place when members are restarted or killed.
+It has to tell the cluster that it leaves. If it cannot (SIGKILL, no majority), its
+place stays for up to five minutes, and blocks the lock for one --ttl in its turn.
+A cluster with members of Trivet's first version cannot be told so; there a waiter
+also begins again at the end every five minutes.
 
 The exit status is CMD's, 128 and the signal where one ended it; 3 where the lock
 was not got and CMD not run; 4 where the lock was or may have been lost before CMD
@@ -77,12 +78,9 @@ ended.`,
 		if err != nil {
 			return err
 		}
-		defer end()
-		if l.keepPlace { // only end leaves the queue, so no signal may end this process before
-			var stop context.CancelFunc
-			ctx, stop = signal.NotifyContext(ctx, forwardedSignals...)
-			defer stop()
-		}
+		defer end() // which leaves the queue, so no signal may end this process before
+		ctx, stop := signal.NotifyContext(ctx, forwardedSignals...)
+		defer stop()
 		lock, err := l.acquire(ctx, c, f, cmd, args[0])
 		if err != nil {
 			return err

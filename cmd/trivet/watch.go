@@ -41,8 +41,8 @@ value on its standard input and in its environment TRIVET_EVENT (put, delete,
 expired, item or reset), TRIVET_KEY, TRIVET_MOD_REVISION and TRIVET_VALUE. What
 cannot be there (a key with a zero byte, a value with one or longer than 64 KiB)
 is left out; TRIVET_KEY64 is always there, in base64. A command that fails is
-reported, and the next one runs; but if the output is a pipe that nobody reads any
-more, the watch ends then, with status 141. On Linux what the commands started and
+reported, and the next one runs. If it fails while the output is a pipe without a
+reader, the watch ends with status 141. On Linux what the commands started and
 still runs is ended with the watch, by SIGTERM, and by SIGKILL after 10 s; what is
 to stay takes a session of its own (setsid).
 

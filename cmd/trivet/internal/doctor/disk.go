@@ -26,7 +26,7 @@ func Syncs(dir string) Finding {
 	measured := existing(dir)
 	file, err := os.CreateTemp(measured, ".doctor-*")
 	if err != nil {
-		remedy := "give the folder that --data of trivet serve names"
+		remedy := "give the folder that --data of trivet serve names; the folder above it has to exist"
 		if errors.Is(err, fs.ErrPermission) {
 			remedy = "run this as the user that the member runs as, or give the folder to that user"
 		} else if errors.Is(err, syscall.EROFS) {
