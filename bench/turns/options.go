@@ -26,7 +26,7 @@ trivet1 and trivet2, in place of trivet, have one and two members. They show wha
 
 floor1:go, floor2:go and floor3:go are one, two and three processes that only pass puts on and sync them.
 With rows like put-1 and put-64 they show how much of the time is the machine's.
-raft2:go and raft3:go do the same through hashicorp/raft, and so add the library's part.
+raft2:go and raft3:go do the same through hashicorp/raft, with its goroutines and asynchronous writes.
 
 `
 

@@ -1,5 +1,5 @@
-// Package bareraft is package floor with hashicorp/raft between its sockets and its files: it shows how much of a put's time is the
-// machine's and the library's together. It serves floor's client.
+// Package bareraft is package floor with hashicorp/raft between its sockets and its files: it shows what a put costs with
+// only the machine, the library, and the goroutines and asynchronous writes around it. It serves floor's client.
 //
 // The library is used as Trivet uses it: its log store returns before the sync, and the transport holds each acknowledgement back until
 // both ends have synced. All else is left out. There is no HTTP, no state, no checksum, no snapshot and no deadline. The leader is
