@@ -138,7 +138,7 @@ func explain(cmd *cobra.Command, err error) (status int, line string) {
 	if errors.Is(err, client.ErrTooLarge) && strings.Contains(line, "the value has") {
 		line += "; --max-value of the nodes sets that"
 	}
-	if strings.HasSuffix(line, ": no such path") {
+	if strings.Contains(line, "not_found: no such path") {
 		line += "; the node may run an older version than this command: trivet status shows the versions"
 	}
 	if partly := (partlyDone{}); errors.As(err, &partly) {

@@ -43,7 +43,7 @@ it begins again at the end. If that member is killed, or stops with the majority
 the place that it had also stays, and blocks the lock for one --ttl in its turn.
 
 With --keep-place a waiter keeps its place when members are restarted or killed.
-It has to tell the cluster that it leaves. If it cannot (SIGKILL, no majority), its
+It must tell the cluster that it leaves. If it cannot (SIGKILL, no majority), its
 place stays for up to five minutes, and blocks the lock for one --ttl in its turn.
 A cluster with members of Trivet's first version cannot be told so; there a waiter
 also begins again at the end every five minutes.
