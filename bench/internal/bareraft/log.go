@@ -12,7 +12,7 @@ type Disk interface {
 	Append([]byte) error
 }
 
-// keptEntries is how many entries a follower may be behind. None is ever read from the disk.
+// keptEntries is how many entries stay in memory; none is ever read from the disk. A follower may be half as many behind.
 const keptEntries = 1024
 
 var errClosed = errors.New("bareraft: closed")
