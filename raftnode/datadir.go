@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"trivet/raftnode/internal/disk"
+	"trivet/internal/atomicfile"
 )
 
 // The data folder of a member:
@@ -167,38 +167,19 @@ func (d *dataDir) identity() (*identity, error) {
 // setIdentity writes member.json, whole or not at all.
 func (d *dataDir) setIdentity(id *identity) error { return d.writeJSON("member.json", id) }
 
-// writeJSON writes a file, whole or not at all.
+// writeJSON atomically replaces a file in the data directory.
 func (d *dataDir) writeJSON(name string, v any) error {
 	b, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return err
 	}
 	path := d.file(name)
-	tmp, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = tmp.Write(append(b, '\n'))
-	if err == nil {
-		err = tmp.Sync()
-	}
-	if cerr := tmp.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = os.Rename(tmp.Name(), path)
-	}
-	if err == nil {
-		err = d.sync()
-	}
-	if err != nil {
+	atomicfile.RemoveStaleTemps(d.path)
+	if err := atomicfile.Write(path, append(b, '\n'), atomicfile.Options{}); err != nil {
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	return nil
 }
-
-// sync makes renames and new files in the folder durable.
-func (d *dataDir) sync() error { return disk.SyncFolder(d.path) }
 
 // others lists what is in the folder beside LOCK, an unfinished member.json, and what a file
 // system has of its own if the folder is its root.
@@ -209,7 +190,7 @@ func (d *dataDir) others() ([]string, error) {
 	}
 	var names []string
 	for _, e := range entries {
-		if name := e.Name(); name != "LOCK" && name != "member.json" && name != "member.json.tmp" && name != "lost+found" {
+		if name := e.Name(); name != "LOCK" && name != "member.json" && name != "member.json.tmp" && name != "lost+found" && !atomicfile.IsTemp(name) {
 			names = append(names, name)
 		}
 	}

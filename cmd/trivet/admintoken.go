@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"trivet/internal/access"
-	"trivet/internal/fileowner"
+	"trivet/internal/atomicfile"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -36,16 +36,8 @@ func resetToken(data string) (string, error) {
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, hash := access.Secret(random)
-	file, err := os.CreateTemp(data, resetFile+".tmp-*") // 0600
-	if err != nil {
-		return "", err
-	}
-	defer os.Remove(file.Name()) // fails once it is renamed
-	_, err = file.WriteString(hex.EncodeToString(hash[:]) + "\n")
-	if err := errors.Join(err, fileowner.OfFolder(file, data), file.Close()); err != nil {
-		return "", err
-	}
-	return secret, os.Rename(file.Name(), filepath.Join(data, resetFile))
+	line := hex.EncodeToString(hash[:]) + "\n"
+	return secret, atomicfile.Write(filepath.Join(data, resetFile), []byte(line), atomicfile.Options{InheritOwner: true})
 }
 
 // awaitAdopted waits until the node has taken up the token that resetToken has left, so that the next command

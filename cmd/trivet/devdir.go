@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"trivet/internal/atomicfile"
 )
 
 // devDir is the folder of a local cluster. One `trivet dev` at a time locks it.
@@ -231,21 +233,7 @@ func (d *devDir) save() error {
 		return err
 	}
 	name := filepath.Join(d.path, devStateFile)
-	f, err := os.OpenFile(name+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(append(b, '\n'))
-	if err == nil {
-		err = f.Sync()
-	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
+	if err := atomicfile.Write(name, append(b, '\n'), atomicfile.Options{}); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
 	}
 	return nil

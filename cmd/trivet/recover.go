@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"trivet/internal/fileowner"
+	"trivet/internal/atomicfile"
 	"trivet/raftnode"
 )
 
@@ -74,7 +74,7 @@ that come back after all are refused.`,
 		// Root usually runs this, and the member is another user's, also if the recovery has to be run again. A folder that was
 		// refused, or that the answer was no for, may be any folder.
 		if begun {
-			err = errors.Join(err, fileowner.All(data))
+			err = errors.Join(err, atomicfile.InheritOwnerAll(data))
 		}
 		if err != nil {
 			return err

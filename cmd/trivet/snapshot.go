@@ -7,12 +7,12 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"trivet/client"
+	"trivet/internal/atomicfile"
 	"trivet/store"
 )
 
@@ -96,51 +96,21 @@ func mayReplace(path string) error {
 	return nil
 }
 
-// saveTo calls write with a temporary file beside path, verifies the result, and renames it to path
-// once it is on disk. If anything fails, it removes the file.
-func saveTo(path string, write func(io.Writer) error) (_ *store.SnapshotInfo, err error) {
-	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part")
-	if missing := (*fs.PathError)(nil); errors.As(err, &missing) {
-		return nil, fmt.Errorf("%s: %w", filepath.Dir(path), missing.Err) // nobody knows the name of the temporary file
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer func() {
-		file.Close()
-		if err != nil {
-			os.Remove(file.Name())
+// saveTo atomically replaces path with the snapshot that write produces, after verifying it.
+func saveTo(path string, write func(io.Writer) error) (info *store.SnapshotInfo, err error) {
+	err = atomicfile.WriteFunc(path, atomicfile.Options{}, func(file *os.File) error {
+		if err := write(file); err != nil {
+			return err
 		}
-	}()
-	if err := write(file); err != nil {
-		return nil, err
-	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	info, err := store.VerifySnapshot(bufio.NewReaderSize(file, 1<<20))
-	if err != nil {
-		return nil, fmt.Errorf("what was received is no whole snapshot: %w", err)
-	}
-	if err := file.Sync(); err != nil {
-		return nil, err
-	}
-	if err := file.Close(); err != nil {
-		return nil, err
-	}
-	if err := os.Rename(file.Name(), path); err != nil {
-		return nil, err
-	}
-	return info, syncDir(filepath.Dir(path))
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dir.Sync()
+		if _, err := file.Seek(0, io.SeekStart); err != nil {
+			return err
+		}
+		if info, err = store.VerifySnapshot(bufio.NewReaderSize(file, 1<<20)); err != nil {
+			return fmt.Errorf("the received snapshot is incomplete or corrupt: %w", err)
+		}
+		return nil
+	})
+	return info, err
 }
 
 func newSnapshotRestore() *cobra.Command {

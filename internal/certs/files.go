@@ -16,7 +16,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"trivet/internal/fileowner"
+	"trivet/internal/atomicfile"
 )
 
 // The names in a caller's folder. CAFile is in a member's, too.
@@ -53,22 +53,10 @@ func pemOfKey(key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// writeFile replaces a file as a whole: who reads it meanwhile finds the old one or the new one. The file gets the
-// owner of its folder, because root may renew what a member of another user reads.
+// writeFile atomically replaces a file. The file inherits the owner of its directory, because root may renew the
+// certificates of a member that runs as another user.
 func writeFile(path string, data []byte, mode fs.FileMode) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".new-*") // 0600
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name()) // fails once it is renamed
-	if _, err := f.Write(data); err != nil {
-		f.Close()
-		return err
-	}
-	if err := errors.Join(fileowner.OfFolder(f, filepath.Dir(path)), f.Chmod(mode), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return atomicfile.Write(path, data, atomicfile.Options{Mode: mode, InheritOwner: true})
 }
 
 const (

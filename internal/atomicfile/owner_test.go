@@ -1,6 +1,6 @@
 //go:build unix
 
-package fileowner
+package atomicfile
 
 import (
 	"os"
@@ -11,28 +11,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A service of another user can read what root has written into its folder, and a link in there gives away nothing
-// that is elsewhere.
+// A service can read what root writes into its directory, but gains no access through a symbolic link.
 func TestRootLeavesFilesToTheService(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root can give files away")
 	}
 	const service = 12345
-	folder, elsewhere := t.TempDir(), filepath.Join(t.TempDir(), "secret")
-	require.NoError(t, os.Chown(folder, service, service))
+	dir, elsewhere := t.TempDir(), filepath.Join(t.TempDir(), "secret")
+	require.NoError(t, os.Chown(dir, service, service))
 	require.NoError(t, os.WriteFile(elsewhere, nil, 0o600))
 
-	file, err := os.Create(filepath.Join(folder, "one"))
-	require.NoError(t, err)
-	defer file.Close()
-	require.NoError(t, OfFolder(file, folder))
-	require.EqualValues(t, service, userOf(t, file.Name()))
+	require.NoError(t, Write(dir+"/one", nil, Options{InheritOwner: true}))
+	require.EqualValues(t, service, userOf(t, dir+"/one"))
 
-	below := filepath.Join(folder, "sub", "two")
+	below := filepath.Join(dir, "sub", "two")
 	require.NoError(t, os.Mkdir(filepath.Dir(below), 0o700))
 	require.NoError(t, os.WriteFile(below, nil, 0o600))
-	require.NoError(t, os.Symlink(elsewhere, filepath.Join(folder, "link")))
-	require.NoError(t, All(folder))
+	require.NoError(t, os.Symlink(elsewhere, filepath.Join(dir, "link")))
+	require.NoError(t, InheritOwnerAll(dir))
 	require.EqualValues(t, service, userOf(t, filepath.Dir(below)))
 	require.EqualValues(t, service, userOf(t, below))
 	require.Zero(t, userOf(t, elsewhere))

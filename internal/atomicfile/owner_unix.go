@@ -1,18 +1,18 @@
 //go:build unix
 
-package fileowner
+package atomicfile
 
 import (
 	"os"
 	"syscall"
 )
 
-// of returns the owner of a folder, if this process may give files to it.
-func of(folder string) (uid, gid int, ok bool) {
+// ownerOf returns the owner of a directory. ok is false if it is unknown or the process does not run as root.
+func ownerOf(dir string) (uid, gid int, ok bool) {
 	if os.Geteuid() != 0 {
 		return 0, 0, false
 	}
-	info, err := os.Stat(folder)
+	info, err := os.Stat(dir)
 	if err != nil {
 		return 0, 0, false
 	}
