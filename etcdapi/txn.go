@@ -54,11 +54,15 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 		return nil, errorOf(ctx, s.gate.Problem(err, false))
 	}
 	defer v.Close()
+	// Even an error reveals which branch was taken, so authorize first.
+	if err := s.may(ctx, caller, func(t *access.Token) *trivetpb.Problem { return t.Op(op) }); err != nil {
+		return nil, err
+	}
 	result := v.Do(op)
 	if result.Problem != nil {
 		return nil, errorOf(ctx, result.Problem)
 	}
-	return result, s.may(ctx, caller, func(t *access.Token) *trivetpb.Problem { return t.Op(op) })
+	return result, nil
 }
 
 // serializable reports whether all that the txn reads may be old.
