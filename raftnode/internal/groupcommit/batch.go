@@ -2,7 +2,6 @@ package groupcommit
 
 import (
 	"context"
-	"slices"
 	"time"
 )
 
@@ -90,14 +89,6 @@ type holder interface {
 	drop()
 }
 
-// entryHolder returns who decides when the next entry leaves.
-func (q *Queue) entryHolder() holder {
-	if q.loop.waits {
-		return &q.loop
-	}
-	return &q.afterEntry
-}
-
 // delay returns how much longer the queue waits for the callers that r expects; 0 if it does not. held is
 // who held it when the dispatcher last looked; nil for nothing.
 func (q *Queue) delay(r, held holder) time.Duration {
@@ -123,23 +114,7 @@ func (q *Queue) completed(r *batchDelay, g *Batch, before int) {
 	now := time.Now()
 	fit := q.pending+int64(g.count) <= maxBatchCommands && q.bytes+int64(g.bytes) <= maxBatchBytes
 	callers, took := q.answered-before, now.Sub(g.sentAt)
-	// Callers that ask several members may come back elsewhere, and be held there.
-	if !fit || r != &q.afterEntry || slices.ContainsFunc(g.segments, func(s segment) bool { return s.p.hop }) {
-		q.loop.end()
-	} else if q.loop.completed(callers+q.unanswered(), len(q.queue), took, now) {
-		r.drop()
-		return
-	}
 	r.completed(callers, len(q.queue), fit, took, now)
-}
-
-// unanswered is how many proposals wait or are in entries, or parts of them.
-func (q *Queue) unanswered() int {
-	n := len(q.queue)
-	for _, g := range q.entries {
-		n += len(g.segments)
-	}
-	return n
 }
 
 // batchSize is how many proposals, or parts of them, and how many commands a batch has.

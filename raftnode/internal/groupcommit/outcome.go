@@ -247,7 +247,6 @@ func (q *Queue) Serve(l *Leadership) {
 			q.stamped = l.ClockMS
 		}
 		q.afterEntry.drop()
-		q.loop = callerLoop{}
 		q.forwardTo("") // what went to the leader before goes out from here
 	}
 	q.mu.Unlock()

@@ -91,7 +91,6 @@ func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Probl
 		q.stats.Received += uint64(len(commands))
 	}
 	q.queue = append(q.queue, segment{p, 0, len(commands)})
-	q.loop.returned()
 	q.afterEntry.returned()
 	q.afterForward.returned()
 	if q.heldFor == nil || q.heldFor.enough() {

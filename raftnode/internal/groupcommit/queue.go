@@ -96,7 +96,6 @@ type Queue struct {
 	// afterEntry and afterForward make the queue wait for the callers of the last entry, or forward, and loop for
 	// callers that write in a loop. heldFor is the one of them that the dispatcher sleeps for.
 	afterEntry, afterForward batchDelay
-	loop                     callerLoop
 	heldFor                  holder
 	// paused is the term in which nothing is proposed, because leadership is handed over; 0 for none.
 	// emptied is closed once none of this member's entries is under way.
@@ -257,7 +256,7 @@ func (q *Queue) dispatchAll() time.Duration {
 				q.mu.Unlock()
 				return 0
 			}
-			if left := q.delay(q.entryHolder(), held); left > 0 {
+			if left := q.delay(&q.afterEntry, held); left > 0 {
 				q.mu.Unlock()
 				return left
 			}
