@@ -51,8 +51,7 @@ type Stats struct {
 	// Received the commands that other members forwarded to this one, and Retried
 	// those that went back to the queue to go out again.
 	Forwards, Forwarded, Received, Retried uint64
-	// Held counts the groups of writes that were held back for callers of the one before,
-	// who were expected to ask again (groupcommit/delay.go and loop.go).
+	// Held is always 0. It is kept for compatibility.
 	Held uint64
 	// Crowded says that what can run in this process waits for processors for a good part
 	// of the time that it runs, so that one group of writes is under way at a time
@@ -277,6 +276,6 @@ func (n *Node) Stats() Stats {
 	for f, count := range failed {
 		s.ProposalsFailed[ProposalFailure(f)] = count
 	}
-	s.Forwards, s.Forwarded, s.Received, s.Retried, s.Held = st.Forwards, st.Forwarded, st.Received, st.Retried, st.Held
+	s.Forwards, s.Forwarded, s.Received, s.Retried = st.Forwards, st.Forwarded, st.Received, st.Retried
 	return s
 }

@@ -2,7 +2,6 @@ package groupcommit
 
 import (
 	"context"
-	"time"
 )
 
 // A batch is full at the first of these bounds. A command that is larger than maxBatchBytes is a batch
@@ -35,7 +34,6 @@ type Batch struct {
 	segments []segment
 	count    int // commands
 	bytes    int
-	sentAt   time.Time // when it left the queue
 	// Of an entry of ours:
 	seq    uint64 // names it in its logentry.Meta
 	term   uint64
@@ -78,44 +76,6 @@ func (q *Queue) largeWaits() bool {
 
 // cpuContended says that the processors are.
 func (q *Queue) cpuContended() bool { return q.CPUContended != nil && q.CPUContended() }
-
-// A holder holds the queue for callers that are about to come: a batchDelay or a callerLoop.
-type holder interface {
-	// hold returns for how long, unless more come before; 0 once that is over.
-	hold(now time.Time) time.Duration
-	// enough reports whether those who are waited for have come.
-	enough() bool
-	// drop ends the wait, and learns nothing from it.
-	drop()
-}
-
-// delay returns how much longer the queue waits for the callers that r expects; 0 if it does not. held is
-// who held it when the dispatcher last looked; nil for nothing.
-func (q *Queue) delay(r, held holder) time.Duration {
-	if q.closed != nil || q.largeWaits() || !q.cpuContended() {
-		r.drop()
-		return 0
-	}
-	left := r.hold(time.Now())
-	if left > 0 {
-		q.heldFor = r
-		if held != r {
-			q.stats.Held++
-		}
-	}
-	return left
-}
-
-// completed notes that a batch is done and its callers are answered. before is q.answered as it was until then.
-func (q *Queue) completed(r *batchDelay, g *Batch, before int) {
-	if len(g.segments) == 0 {
-		return // it is nobody's
-	}
-	now := time.Now()
-	fit := q.pending+int64(g.count) <= maxBatchCommands && q.bytes+int64(g.bytes) <= maxBatchBytes
-	callers, took := q.answered-before, now.Sub(g.sentAt)
-	r.completed(callers, len(q.queue), fit, took, now)
-}
 
 // batchSize is how many proposals, or parts of them, and how many commands a batch has.
 type batchSize struct{ proposals, commands int }

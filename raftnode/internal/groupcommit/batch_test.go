@@ -3,7 +3,6 @@ package groupcommit
 import (
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -228,29 +227,5 @@ func TestEntriesUnderWay(t *testing.T) {
 		d.dispatchAll()
 		require.Len(t, d.entries, most+1)
 		require.Equal(t, 3, d.Queue.entries[d.lastSeq].count, "what waited goes together")
-	}
-}
-
-// The two halves of a client's writers take turns also on contended processors. Waiting for one of them would keep them together.
-func TestLargeProposalsDoNotWait(t *testing.T) {
-	for commands, entries := range map[int][2]int{largeProposal - 1: {1, 2}, largeProposal: {2, 3}} {
-		synctest.Test(t, func(t *testing.T) {
-			d := newFakeQueue()
-			d.CPUContended = func() bool { return true }
-			d.lead(3)
-			d.submit(commandsOf(commands, 10), false)
-			d.submit(commandsOf(commands, 10), false)
-			d.dispatchAll()
-			time.Sleep(time.Millisecond) // virtual
-			d.commit(t, 0, 10, 2*commands)
-			d.submit(commandsOf(commands, 10), false)
-			d.dispatchAll()
-			require.Len(t, d.entries, entries[0], "the other half is waited for")
-			time.Sleep(delayMost)
-			d.dispatchAll()
-			d.submit(commandsOf(commands, 10), false)
-			d.dispatchAll()
-			require.Len(t, d.entries, entries[1], "one goes beside the other")
-		})
 	}
 }

@@ -85,7 +85,6 @@ func (q *Queue) Applied(l *raft.Log, results []*trivetpb.Result) (markerOf uint6
 	}
 	if g := q.own(l); g != nil {
 		answered = true
-		before := q.answered
 		q.remove(g)
 		if g.marker {
 			markerOf = g.term
@@ -105,7 +104,6 @@ func (q *Queue) Applied(l *raft.Log, results []*trivetpb.Result) (markerOf uint6
 		if len(back.segments) > 0 {
 			q.putBack(back)
 		}
-		q.completed(&q.afterEntry, g, before)
 		q.Kick()
 	}
 	for _, g := range q.entries {
@@ -158,9 +156,6 @@ func (q *Queue) conclude(p *Proposal, i int, r *trivetpb.Result) {
 	}
 	if p.open--; p.open == 0 {
 		close(p.done)
-		if p.then == nil && !p.gaveUp {
-			q.answered++
-		}
 	}
 	if p.then != nil {
 		p.then(r)
@@ -246,7 +241,6 @@ func (q *Queue) Serve(l *Leadership) {
 		if l != nil {
 			q.stamped = l.ClockMS
 		}
-		q.afterEntry.drop()
 		q.forwardTo("") // what went to the leader before goes out from here
 	}
 	q.mu.Unlock()
@@ -309,7 +303,6 @@ func (q *Queue) Forwarded(g *Batch, results []*trivetpb.Result, refused *trivetp
 	if g.epoch == q.epoch {
 		q.forwards--
 	}
-	before := q.answered
 	back := &Batch{}
 	i := 0
 	for _, s := range g.segments {
@@ -341,9 +334,6 @@ func (q *Queue) Forwarded(g *Batch, results []*trivetpb.Result, refused *trivetp
 			q.holdUntil = time.Now().Add(RetryPause)
 		}
 		q.putBack(back)
-	}
-	if g.epoch == q.epoch {
-		q.completed(&q.afterForward, g, before)
 	}
 	q.Kick()
 }

@@ -91,11 +91,7 @@ func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Probl
 		q.stats.Received += uint64(len(commands))
 	}
 	q.queue = append(q.queue, segment{p, 0, len(commands)})
-	q.afterEntry.returned()
-	q.afterForward.returned()
-	if q.heldFor == nil || q.heldFor.enough() {
-		q.Kick()
-	}
+	q.Kick()
 	return p, nil
 }
 

@@ -18,10 +18,10 @@ import (
 	"trivet/trivetpb"
 )
 
-// Every command that this member is asked to write waits in one queue, whether a caller of its own or another
-// member asks. One goroutine, the dispatcher, takes what waits and makes a batch of it. While that is under way
-// the next commands gather, so batches grow with the load, and a single command leaves at once. Only if the
-// processors are contended does the queue wait for callers to come back (delay.go).
+// All commands wait in one queue, whether they come from a local caller or from another member.
+// One goroutine, the dispatcher, turns the waiting commands into a batch. The next commands
+// accumulate while that batch is in flight, so batches grow with the load and a single command is
+// sent immediately.
 
 // Leadership is a term that this member leads, from when the term's marker is applied.
 type Leadership struct {
@@ -91,12 +91,6 @@ type Queue struct {
 	stamped uint64
 	expire  *waitingExpire // nil if none waits
 	ready   []raft.Log     // of the leader's own commands, in the order in which raft gets them
-	// answered counts proposals whose caller has all results.
-	answered int
-	// afterEntry and afterForward make the queue wait for the callers of the last entry, or forward, and loop for
-	// callers that write in a loop. heldFor is the one of them that the dispatcher sleeps for.
-	afterEntry, afterForward batchDelay
-	heldFor                  holder
 	// paused is the term in which nothing is proposed, because leadership is handed over; 0 for none.
 	// emptied is closed once none of this member's entries is under way.
 	paused  uint64
@@ -142,7 +136,6 @@ type proposerStats struct {
 	Forwarded uint64 // commands in them
 	Received  uint64 // commands that other members forwarded
 	Retried   uint64 // commands put back, to go out again
-	Held      uint64 // batches that were held for callers that come back
 	// Pending and PendingBytes are the commands that wait or are under way now, and what
 	// they count for.
 	Pending, PendingBytes int64
@@ -232,8 +225,6 @@ func (q *Queue) dispatchAll() time.Duration {
 			}
 			continue
 		}
-		held := q.heldFor
-		q.heldFor = nil
 		leader := ""
 		if q.lead == nil {
 			leader = q.Leader()
@@ -255,10 +246,6 @@ func (q *Queue) dispatchAll() time.Duration {
 			if q.mustWait(len(q.entries), largest) || q.paused == lead.Term {
 				q.mu.Unlock()
 				return 0
-			}
-			if left := q.delay(&q.afterEntry, held); left > 0 {
-				q.mu.Unlock()
-				return left
 			}
 			g, more := q.take(false)
 			if g == nil {
@@ -289,10 +276,6 @@ func (q *Queue) dispatchAll() time.Duration {
 			q.mu.Unlock()
 			return 0
 		}
-		if left := q.delay(&q.afterForward, held); left > 0 {
-			q.mu.Unlock()
-			return left
-		}
 		g, more := q.take(true)
 		if g == nil {
 			q.mu.Unlock()
@@ -303,7 +286,7 @@ func (q *Queue) dispatchAll() time.Duration {
 		}
 		q.forwards++
 		q.sent = g.size()
-		g.sentAt, g.epoch, g.Ctx = time.Now(), q.epoch, q.epochCtx
+		g.epoch, g.Ctx = q.epoch, q.epochCtx
 		g.encode()
 		q.stats.Forwards++
 		q.stats.Forwarded += uint64(g.count)
@@ -319,7 +302,6 @@ func (q *Queue) forwardTo(leader string) {
 		q.endEpoch()
 	}
 	q.epochCtx, q.endEpoch = context.WithCancel(q.ctx)
-	q.afterForward.drop()
 	q.forwardee, q.forwards, q.holdUntil = leader, 0, time.Time{}
 	q.epoch++
 }
@@ -419,7 +401,7 @@ func (q *Queue) entry(g *Batch, clockMS uint64) raft.Log {
 // note remembers a batch as under way in a term.
 func (q *Queue) note(g *Batch, term uint64) {
 	q.lastSeq++
-	g.sentAt, g.seq, g.term = time.Now(), q.lastSeq, term
+	g.seq, g.term = q.lastSeq, term
 	q.entries[g.seq] = g
 }
 
