@@ -5,47 +5,32 @@ import (
 	"time"
 )
 
-// A snapshot of a million keys takes a second of a core, or several. Written in
-// one go it takes that core from whoever waits for an answer: on small machines
-// the slowest writes took four to eight times as long meanwhile. So it is written
-// in short pieces, and while the node has other work each is
-// followed by a rest of three times its length. On contended processors the first
-// minute's rests are seven times its length. A node that has nothing else to
-// do does not rest, and one that has rests for two minutes in all at most, or
-// until the log has grown too much (snapshotter.late): a snapshot always ends.
+// Writing a large snapshot occupies a CPU for seconds, which raises request latency on small
+// machines. So while the member is serving requests, a snapshot sleeps paceRest times as long as it
+// works.
 const (
-	// pacePiece is the least work between two rests: some records and a block of
-	// the compressor.
-	pacePiece = 200 * time.Microsecond
-	// paceLongest is the most that a piece is taken for: it may have waited for
-	// the disk or its receiver, which is no work.
-	paceLongest = 4 * time.Millisecond
-	// paceRest is how often a piece's length a rest lasts.
 	paceRest = 3
-	// paceLongRest is that on contended processors, where the piece has taken its time from other work. It
-	// holds until the rests come to paceMostLong, so that a large snapshot has shorter ones left.
-	paceLongRest, paceMostLong = 7, paceMost / 2
-	// paceBusy is how long a node is taken to be busy after it did something.
+	// pacePiece is the minimum amount of work between two sleeps.
+	pacePiece = 200 * time.Microsecond
+	// paceLongest caps the time that counts as work, which may include waiting for I/O.
+	paceLongest = 4 * time.Millisecond
+	// paceBusy is how long a member counts as busy after it served a request.
 	paceBusy = 250 * time.Millisecond
-	// paceMost bounds the rests of one snapshot together.
+	// paceMost caps the total time that one snapshot sleeps.
 	paceMost = 2 * time.Minute
 )
 
-// pacer is a writer whose caller works between two writes, and gives way in them.
-// One goroutine uses it.
+// pacer is a writer that throttles its caller. It is not safe for concurrent use.
 type pacer struct {
-	w io.Writer
-	// served counts what the node does for others: if it moves, the node is busy.
-	served func() uint64
-	// restLong reports whether long rests are wanted, and hurry that there is no time for any; nil: never.
-	restLong, hurry func() bool
-	// Nothing rests once done is closed.
-	done <-chan struct{}
+	w      io.Writer
+	served func() uint64   // advances while the member is busy
+	hurry  func() bool     // suspends throttling while true; may be nil
+	done   <-chan struct{} // ends throttling when closed
 
-	seen   uint64
-	moved  time.Time     // when served was last seen to move; zero: not yet
-	since  time.Time     // the end of the last piece and its rest
-	rested time.Duration // in all
+	seen   uint64        // last value of served
+	moved  time.Time     // when served last advanced; zero if it has not
+	since  time.Time     // start of the current piece of work
+	rested time.Duration // total sleep
 }
 
 func newPacer(w io.Writer, served func() uint64, done <-chan struct{}) *pacer {
@@ -55,13 +40,13 @@ func newPacer(w io.Writer, served func() uint64, done <-chan struct{}) *pacer {
 func (p *pacer) Write(b []byte) (int, error) {
 	n, err := p.w.Write(b)
 	if err == nil {
-		p.giveWay()
+		p.throttle()
 	}
 	return n, err
 }
 
-// giveWay rests if a piece is done and the node is busy.
-func (p *pacer) giveWay() {
+// throttle sleeps after a piece of work if the member is busy.
+func (p *pacer) throttle() {
 	now := time.Now()
 	worked := now.Sub(p.since)
 	if worked < pacePiece {
@@ -74,11 +59,7 @@ func (p *pacer) giveWay() {
 	if p.moved.IsZero() || now.Sub(p.moved) >= paceBusy || p.rested >= paceMost || (p.hurry != nil && p.hurry()) {
 		return
 	}
-	times := time.Duration(paceRest)
-	if p.rested < paceMostLong && p.restLong != nil && p.restLong() {
-		times = paceLongRest
-	}
-	rest := time.NewTimer(times * min(worked, paceLongest))
+	rest := time.NewTimer(paceRest * min(worked, paceLongest))
 	select {
 	case <-rest.C:
 	case <-p.done:
@@ -88,26 +69,21 @@ func (p *pacer) giveWay() {
 	p.rested += p.since.Sub(now)
 }
 
-// Pace returns a writer to write a snapshot of the node's state to, which makes
-// that give way to the node's other work and passes on to w what is written.
-func (n *Node) Pace(w io.Writer) io.Writer {
-	p := newPacer(w, n.served, n.ctx.Done())
-	p.restLong = n.contention.High.Load
-	return p
-}
+// Pace returns a writer that forwards to w and throttles its caller while the member is serving
+// requests. It is meant for writing snapshots.
+func (n *Node) Pace(w io.Writer) io.Writer { return newPacer(w, n.served, n.ctx.Done()) }
 
-// PaceLog is Pace for a copy of the log. That has to keep up with the writes, so its rests are never long.
-func (n *Node) PaceLog(w io.Writer) io.Writer { return newPacer(w, n.served, n.ctx.Done()) }
+// PaceLog is Pace for a copy of the log.
+func (n *Node) PaceLog(w io.Writer) io.Writer { return n.Pace(w) }
 
-// paceOwn is Pace for the member's own snapshot, which rests less as the log grows.
+// paceOwn is Pace for the member's own snapshot, which is not throttled once it is late.
 func (n *Node) paceOwn(w io.Writer) io.Writer {
 	p := newPacer(w, n.served, n.ctx.Done())
-	p.restLong = func() bool { return n.contention.High.Load() && n.snapshots.early() }
 	p.hurry = n.snapshots.late
 	return p
 }
 
-// served counts what this node does for others: entries applied, reads proven.
+// served counts the entries applied and the reads served.
 func (n *Node) served() uint64 {
 	count := n.store.Index()
 	for i := range n.counters.reads {

@@ -83,27 +83,21 @@ func TestPacedWorkEnds(t *testing.T) {
 	})
 }
 
-// On contended processors a snapshot rests longer, unless the log would make it late. A copy of the log never does.
-func TestWhatRestsForHowLong(t *testing.T) {
+func TestOnlyALateSnapshotIsNotThrottled(t *testing.T) {
 	const limit = 1 << 20
 	for name, c := range map[string]struct {
-		pace      func(*Node, io.Writer) io.Writer
-		contended bool
-		log       int // bytes since the last snapshot
-		rest      time.Duration
+		pace func(*Node, io.Writer) io.Writer
+		log  int // bytes since the last snapshot
+		rest time.Duration
 	}{
-		"a backup":                {(*Node).Pace, false, 0, 3},
-		"a backup, contended":     {(*Node).Pace, true, 9 * limit, 7},
-		"the log, contended":      {(*Node).PaceLog, true, 0, 3},
-		"a snapshot":              {(*Node).paceOwn, false, limit, 3},
-		"a snapshot, contended":   {(*Node).paceOwn, true, limit, 7},
-		"half of the way to late": {(*Node).paceOwn, true, 3 * limit / 2, 3},
-		"late":                    {(*Node).paceOwn, true, 2 * limit, 0},
+		"a backup":        {(*Node).Pace, 9 * limit, 3},
+		"the log":         {(*Node).PaceLog, 9 * limit, 3},
+		"a snapshot":      {(*Node).paceOwn, 2*limit - 1, 3},
+		"a late snapshot": {(*Node).paceOwn, 2 * limit, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n := &Node{ctx: t.Context(), store: store.New(), counters: new(counters), snapshots: newSnapshotter(limit)}
-				n.contention.High.Store(c.contended)
 				n.snapshots.applied(c.log)
 				w := c.pace(n, io.Discard)
 				n.counters.reads[0].Add(1)
@@ -115,38 +109,6 @@ func TestWhatRestsForHowLong(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestASnapshotIsEarlyUntilHalfOfTheLimitBeyondItsSpan(t *testing.T) {
-	const limit, size, putOff = DefaultSnapshotBytes, 4 * DefaultSnapshotBytes, 1 << 20
-	s := newSnapshotter(limit)
-	s.restored(size)
-	s.putOff = putOff
-	s.applied(size + putOff + limit/2 - 1)
-	require.True(t, s.early())
-	s.applied(1)
-	require.False(t, s.early())
-	require.False(t, s.late())
-}
-
-// The long rests do not use up all the time that there is for rests: a large snapshot goes on with short ones.
-func TestLongRestsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var served uint64
-		p := newPacer(writerFunc(func(b []byte) (int, error) { return len(b), nil }),
-			func() uint64 { served++; return served }, nil)
-		p.restLong = func() bool { return true }
-		restsOf := map[time.Duration]time.Duration{} // by their length
-		for range 40_000 {
-			time.Sleep(time.Millisecond)
-			began := time.Now()
-			_, err := p.Write(nil)
-			require.NoError(t, err)
-			restsOf[time.Since(began)] += time.Since(began)
-		}
-		require.InDelta(t, 60, restsOf[7*time.Millisecond].Seconds(), 0.01)
-		require.InDelta(t, 60, restsOf[3*time.Millisecond].Seconds(), 0.01)
-	})
 }
 
 // Members that apply the same do not take their snapshots at the same entry, and

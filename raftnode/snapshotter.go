@@ -122,13 +122,6 @@ func (s *snapshotter) late() bool {
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
-// early says, while a snapshot is taken, that there is time for long rests: the log is less than half of the limit beyond the span.
-func (s *snapshotter) early() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.bytes-s.putOff < s.span()+s.limit/2
-}
-
 // hasty says that the snapshot that begins now is to save time rather than space: writes have made it late, the limit
 // was not lowered, and the disk has room.
 func (s *snapshotter) hasty(state, free uint64) bool {
