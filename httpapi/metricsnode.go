@@ -110,7 +110,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	counter("trivet_proposals_received_total", "Commands that other members sent on to this one.", func(f *nodeFigures) uint64 { return f.Received })
 	counter("trivet_forwards_total", "Requests to the leader that commands were sent on in.", func(f *nodeFigures) uint64 { return f.Forwards })
 	counter("trivet_groups_held_total", "Deprecated: always 0.", func(f *nodeFigures) uint64 { return f.Held })
-	gauge("trivet_processors_crowded", "1 if the processors are contended: then the node makes fewer and larger batches of writes, and slower snapshots. Else 0.", func(f *nodeFigures) float64 { return bit(f.Crowded) })
+	gauge("trivet_processors_crowded", "Deprecated: always 0.", func(f *nodeFigures) float64 { return bit(f.Crowded) })
 	histogram("trivet_entry_commands", "Commands in one log entry that the node proposed as the leader.", func(f *nodeFigures) raftnode.Histogram { return f.EntryCommands })
 	histogram("trivet_entry_size_bytes", "Bytes of one log entry that the node proposed as the leader.", func(f *nodeFigures) raftnode.Histogram { return f.EntryBytes })
 

@@ -35,8 +35,7 @@ type Config struct {
 	// peer port. Default: what it listens on.
 	AdvertisePeer string
 	// PeerListener, if set, is used instead of listening on PeerAddr. The
-	// Node owns it and closes it. If the network of its address is "memory", the member
-	// takes itself to be in a test, and does not adapt to the load of the machine.
+	// Node owns it and closes it.
 	PeerListener net.Listener
 	// Dial connects to another member's peer port. Default: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)

@@ -29,7 +29,7 @@
 //	logentry      the checksum beside each log entry
 //	disk          bolt files and folders after a crash
 //	raftconf      who the members are, and which data folder each is
-//	cpu           whether the processors are contended, and what to do then
+//	cpu           yielding before a batch is closed
 //	memdisk, memnet   a disk and a network in virtual time, for tests
 //
 // The files of this package connect them, around one raft.Raft and one store.Store. They share a package because

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/raftnode/internal/cpu"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
@@ -64,7 +63,6 @@ type Node struct {
 	formed       atomic.Bool
 	liveness     *liveness
 	introduce    introductions
-	contention   cpu.Contention
 	space        func() (free, size uint64) // of the data folder's disk
 
 	silence silence

@@ -53,9 +53,7 @@ type Stats struct {
 	Forwards, Forwarded, Received, Retried uint64
 	// Held is always 0. It is kept for compatibility.
 	Held uint64
-	// Crowded says that what can run in this process waits for processors for a good part
-	// of the time that it runs, so that one group of writes is under way at a time
-	// (cpu/contention.go), and waits for callers that come back. Snapshots then rest longer (pace.go).
+	// Crowded is always false. It is kept for compatibility.
 	Crowded bool
 	// EntryCommands and EntryBytes are over the log entries that this node
 	// proposed as the leader.
@@ -244,7 +242,6 @@ func (n *Node) Stats() Stats {
 		BoundedStaleness: c.bounded.seconds(),
 		HashComparisons:  c.comparisons.Load(), HashMismatches: c.mismatches.Load(),
 		ProposalsFailed: map[ProposalFailure]uint64{},
-		Crowded:         n.contention.High.Load(),
 	}
 	s.LogDirect = n.LogDirect()
 	for i := range c.reads {

@@ -11,13 +11,11 @@ const (
 	maxBatchBytes    = 256 << 10
 )
 
-// MaxInFlight is the most entries that are proposed and not yet applied, and the most forwards without an
-// answer. With two, the leader's disk writes one entry while the followers write the one before. More would
-// make batches smaller, and a batch costs the same however small it is: a sync on each member, a request to
-// each follower, and the goroutines that wake for it. With one, a few callers wait for each other. It is
-// better all the same if the processors are contended (package cpu); delay.go makes up for that wait.
+// MaxInFlight is the maximum number of unapplied entries, and of unanswered forwards. With two, the
+// leader writes one entry while the followers write the previous one. More would make batches
+// smaller, and each batch costs a sync on every member and a request to every follower.
 //
-// MaxInFlightFar is the same between data centres, where an entry travels for much longer than its sync takes.
+// MaxInFlightFar applies between data centers, where a round trip takes much longer than a sync.
 const (
 	MaxInFlight    = 2
 	MaxInFlightFar = 4
@@ -49,41 +47,11 @@ type Batch struct {
 	Commands [][]byte
 }
 
-// mustWait says that the queue has to wait, because as many batches are under way as may be, or because too
-// few proposals wait. A batch costs the same for one proposal as for fifty, so none goes out beside a larger one.
-// Without that rule, the first caller that a large batch answers would come back, go out alone, and take the
-// place of a batch with all the others. Nobody waits longer by this rule than if only one batch were under way.
-//
-// If the processors are contended, only a single command goes out beside others, and only beside single ones; or a large proposal.
-func (q *Queue) mustWait(underWay int, largest batchSize) bool {
-	if underWay == 0 {
-		return false
-	}
-	single := largest.commands == 1 && len(q.queue) == 1 && q.queue[0].to-q.queue[0].from == 1
-	return underWay >= q.InFlight || len(q.queue) < largest.proposals ||
-		(!single && !q.largeWaits() && q.cpuContended())
-}
-
-// largeProposal is so many commands that they cost more than a batch of their own does.
-const largeProposal = 96
-
-// largeWaits reports whether such a proposal of this member's own callers is next. Its caller has gathered it, and may have another one under way,
-// with which it takes turns (client/batcher.go). The queue must not be empty.
-func (q *Queue) largeWaits() bool {
-	s := q.queue[0]
-	return !s.p.hop && s.to-s.from >= largeProposal
-}
-
-// cpuContended says that the processors are.
-func (q *Queue) cpuContended() bool { return q.CPUContended != nil && q.CPUContended() }
-
-// batchSize is how many proposals, or parts of them, and how many commands a batch has.
-type batchSize struct{ proposals, commands int }
-
-func (g *Batch) size() batchSize { return batchSize{len(g.segments), g.count} }
-
-func (s batchSize) max(o batchSize) batchSize {
-	return batchSize{max(s.proposals, o.proposals), max(s.commands, o.commands)}
+// mustWait reports whether the next batch must wait, because the maximum number of batches is in
+// flight or because it would be smaller than one of them. Without the second condition, the first
+// caller to return from a large batch would occupy a slot alone and delay all the others.
+func (q *Queue) mustWait(inFlight, largestProposals int) bool {
+	return inFlight > 0 && (inFlight >= q.InFlight || len(q.queue) < largestProposals)
 }
 
 // encode copies the commands, with their stamps, into what a forward sends. It needs Queue.mu, which guards the

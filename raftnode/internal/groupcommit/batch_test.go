@@ -155,63 +155,6 @@ func TestGroupsWaitForWhoCanRun(t *testing.T) {
 	})
 }
 
-// One batch at a time if processors are what they would wait for, but for single
-// proposals.
-func TestOneGroupAtATimeWhereItIsCrowded(t *testing.T) {
-	d := newFakeQueue()
-	d.lead(3)
-	contended := true
-	d.InFlight = MaxInFlight
-	d.CPUContended = func() bool { return contended }
-	submit := func() {
-		_, problem := d.submit(commandsOf(1, 10), false)
-		require.Nil(t, problem)
-		d.dispatchAll()
-	}
-	submit()
-	submit()
-	require.Len(t, d.entries, 2, "each of one proposal")
-	submit()
-	submit()
-	d.commit(t, 0, 10, 1)
-	d.dispatchAll()
-	require.Len(t, d.entries, 2, "two wait for the other")
-	d.commit(t, 1, 11, 1)
-	d.dispatchAll()
-	require.Len(t, d.entries, 3)
-	submit()
-	submit()
-	require.Len(t, d.entries, 3, "so do two beside two")
-	contended = false
-	d.dispatchAll()
-	require.Len(t, d.entries, 4)
-}
-
-// A proposal of many commands, a client's batch or another member's batch, is no single one.
-func TestBatchesAreNotLone(t *testing.T) {
-	d := newFakeQueue()
-	d.lead(3)
-	d.InFlight = MaxInFlight
-	d.CPUContended = func() bool { return true }
-	submit := func(commands int) {
-		_, problem := d.submit(commandsOf(commands, 10), true)
-		require.Nil(t, problem)
-		d.dispatchAll()
-	}
-	submit(1)
-	submit(2)
-	require.Len(t, d.entries, 1, "many do not go beside one")
-	d.commit(t, 0, 10, 1)
-	d.dispatchAll()
-	require.Len(t, d.entries, 2)
-	submit(1)
-	require.Len(t, d.entries, 2, "nor one beside many")
-	d.commit(t, 1, 11, 2)
-	d.dispatchAll()
-	submit(1)
-	require.Len(t, d.entries, 4)
-}
-
 // As many entries are under way at one time as may be, and what waits meanwhile goes together.
 func TestEntriesUnderWay(t *testing.T) {
 	for most := 1; most < 5; most++ {

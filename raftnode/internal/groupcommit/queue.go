@@ -49,9 +49,6 @@ type Config struct {
 	Self     string // the id of this member
 	MaxBytes int64  // of commands that wait and are under way; more are refused
 	InFlight int    // most entries, and most forwards, under way: see MaxInFlight
-	// CPUContended says that the processors are contended: then there is one batch under way at a time,
-	// and it waits for callers that come back (batchDelay), with the exceptions of mustWait. nil: never.
-	CPUContended func() bool
 	// Apply gives raft an entry; it returns when raft has taken it or is gone.
 	Apply func(raft.Log)
 	// Forward sends a batch to a member and calls Forwarded in the end.
@@ -99,10 +96,10 @@ type Queue struct {
 	session *session // this node's; nil while there is none
 	opening bool     // a SessionOpen is queued or under way
 
-	forwards  int       // under way to forwardee, in this epoch
-	sent      batchSize // of the last of them
-	forwardee string    // the leader that they go to
-	epoch     uint64    // counts the changes of forwardee
+	forwards  int    // under way to forwardee, in this epoch
+	sent      int    // proposals in the last of them
+	forwardee string // the leader that they go to
+	epoch     uint64 // counts the changes of forwardee
 	epochCtx  context.Context
 	endEpoch  context.CancelFunc // nil before the first
 	holdUntil time.Time
@@ -239,9 +236,9 @@ func (q *Queue) dispatchAll() time.Duration {
 			return 0
 		}
 		if lead := q.lead; lead != nil {
-			var largest batchSize
+			largest := 0
 			for _, g := range q.entries {
-				largest = largest.max(g.size())
+				largest = max(largest, len(g.segments))
 			}
 			if q.mustWait(len(q.entries), largest) || q.paused == lead.Term {
 				q.mu.Unlock()
@@ -285,7 +282,7 @@ func (q *Queue) dispatchAll() time.Duration {
 			continue
 		}
 		q.forwards++
-		q.sent = g.size()
+		q.sent = len(g.segments)
 		g.epoch, g.Ctx = q.epoch, q.epochCtx
 		g.encode()
 		q.stats.Forwards++
