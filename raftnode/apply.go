@@ -160,9 +160,6 @@ type writtenSnapshot struct {
 
 func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 	n := f.n
-	if !n.snapshots.isLast() { // the last one is read by the next start
-		bypassCache(sink)
-	}
 	var last io.ReaderAt
 	if file := n.snaps.openState(f.written.id); file != nil {
 		defer file.Close()

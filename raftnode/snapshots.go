@@ -140,13 +140,6 @@ func (s *snapshotSink) Close() error {
 	return err
 }
 
-// bypassCache keeps a snapshot that Create has begun out of the page cache.
-func bypassCache(sink raft.SnapshotSink) {
-	if onDisk, ok := sink.(*snapshotSink).SnapshotSink.(*snapshotdir.Sink); ok {
-		onDisk.BypassCache()
-	}
-}
-
 // lastError returns why Open failed, nil if it did not.
 func (s *snapshotStore) lastError() error {
 	s.mu.Lock()

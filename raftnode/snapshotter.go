@@ -142,13 +142,6 @@ func (s *snapshotter) last(stateBytes uint64) bool {
 	return s.stopping
 }
 
-// isLast says that last has returned true.
-func (s *snapshotter) isLast() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.stopping
-}
-
 // due returns what was applied since the last snapshot, and whether that is
 // enough for another.
 func (s *snapshotter) due() (bytes int64, due bool) {

@@ -105,21 +105,10 @@ func noise(n int) []byte {
 func TestBothStoresReadWhatEitherWrote(t *testing.T) {
 	d, rafts := openBoth(t)
 	index := uint64(0)
-	for _, size := range []int{0, 1, directStepBytes, stepBytes - 1, stepBytes, 2*stepBytes + 1} {
+	for _, size := range []int{0, 1, stepBytes - 1, stepBytes, 2*stepBytes + 1} {
 		for way, begun := range map[string]func() raft.SnapshotSink{
 			"raft's": func() raft.SnapshotSink { return begin(t, rafts, index) },
-			"cached": func() raft.SnapshotSink { return begin(t, d, index) },
-			"direct": func() raft.SnapshotSink {
-				sink := begin(t, d, index).(*Sink)
-				sink.BypassCache()
-				return sink
-			},
-			"direct, but refused": func() raft.SnapshotSink {
-				sink := begin(t, d, index).(*Sink)
-				sink.BypassCache()
-				sink.state.step = sink.state.step[1:1]
-				return sink
-			},
+			"ours":   func() raft.SnapshotSink { return begin(t, d, index) },
 		} {
 			t.Log(way, size)
 			index++
@@ -320,38 +309,14 @@ func TestAnAddressThatIsNotUTF8IsNoDamage(t *testing.T) {
 func TestAllIsSyncedBeforeASnapshotHasItsName(t *testing.T) {
 	defer func(file func(*os.File) error, folder func(string) error) { syncFile, syncFolder = file, folder }(syncFile, syncFolder)
 	d := open(t, t.TempDir())
-	for _, bypass := range []bool{false, true} {
-		sink := begin(t, d, 1).(*Sink)
-		if bypass {
-			possible := setDirect(sink.state.file, true) == nil
-			sink.BypassCache()
-			require.Equal(t, possible, sink.state.direct)
-		}
-		var synced []string
-		syncFolder = func(path string) error {
-			synced = append(synced, fmt.Sprint(filepath.Base(path), " ", slices.Contains(folders(t, d), sink.ID())))
-			return nil
-		}
-		syncFile = func(f *os.File) error { return syncFolder(f.Name()) }
-		want := []string{"state.bin false", "state.bin false", "meta.json false", sink.ID() + ".tmp false", filepath.Base(d.path) + " true"}
-		if sink.state.direct {
-			want = want[1:] // only at the end
-		}
-		finish(t, sink, noise(stepBytes+1))
-		require.Equal(t, want, synced)
+	sink := begin(t, d, 1)
+	var synced []string
+	syncFolder = func(path string) error {
+		synced = append(synced, fmt.Sprint(filepath.Base(path), " ", slices.Contains(folders(t, d), sink.ID())))
+		return nil
 	}
-}
-
-// A write to the log waits behind a step, so one that needs no sync is short.
-func TestDirectStepsAreShort(t *testing.T) {
-	sink := begin(t, open(t, t.TempDir()), 1).(*Sink)
-	defer sink.Cancel()
-	sink.state.direct = true // whether or not this file system has such writes
-	for steps := range 3 {
-		_, err := sink.Write(noise(128<<10 + 1))
-		require.NoError(t, err)
-		info, err := sink.state.file.Stat()
-		require.NoError(t, err)
-		require.EqualValues(t, (steps+1)*128<<10, info.Size())
-	}
+	syncFile = func(f *os.File) error { return syncFolder(f.Name()) }
+	want := []string{"state.bin false", "state.bin false", "meta.json false", sink.ID() + ".tmp false", filepath.Base(d.path) + " true"}
+	finish(t, sink, noise(stepBytes+1))
+	require.Equal(t, want, synced)
 }

@@ -53,9 +53,6 @@ func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Co
 // ID returns the name that the snapshot gets.
 func (s *Sink) ID() string { return s.meta.ID }
 
-// BypassCache has the state written past the page cache, where the system allows it. That is cheaper for a snapshot that is not read soon.
-func (s *Sink) BypassCache() { s.state.bypassCache() }
-
 // Write adds to the state. After an error, Close fails too.
 func (s *Sink) Write(p []byte) (int, error) {
 	if s.ended {
