@@ -159,16 +159,16 @@ func (n *Node) takeSnapshots() {
 			return
 		}
 		woke := time.Now()
-		if _, due := n.snapshots.due(); due && n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes, n.writesWait) {
-			n.log.Info("the disk has no room to put off a snapshot; if heavy writes are slow, free twice the state's size and a tenth of the disk",
+		if _, due := n.snapshots.due(); due && n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes) {
+			n.log.Info("not enough disk space to defer a snapshot; if heavy writes are slow, free twice the size of the state plus 10% of the disk",
 				"state_bytes", n.stateBytes(), "usable_bytes", n.freeBytes())
 		}
 		before, due := n.snapshots.due()
 		if !due || n.ctx.Err() != nil {
 			continue
 		}
-		if waited := time.Since(woke); waited > (lightWindows+1)*lullWindow {
-			n.log.Info("taking a snapshot that heavy writes have put off", "waited", waited.Round(time.Second), "log_bytes", n.snapshots.behind(), "gives_way", !n.snapshots.late())
+		if waited := time.Since(woke); waited > 2*lullWindow {
+			n.log.Info("taking a snapshot that was deferred by heavy writes", "waited", waited.Round(time.Second), "log_bytes", n.snapshots.behind(), "gives_way", !n.snapshots.late())
 		}
 		n.reuseLogFiles()
 		start := time.Now()

@@ -70,28 +70,20 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 		limit, state, free int64
 		rate               func(at time.Duration) int
 		grows              bool // the state, faster than the log
-		writesWait         bool
 		stops, restored    time.Duration
 		least, most        time.Duration
 		late, shortOfRoom  bool
 	}{
-		{name: "without end", limit: limit, state: state, free: 10 * state, rate: always(heavy), least: full, most: full + lullWindow, late: true},
-		{name: "new keys", limit: limit, state: state, grows: true, free: 10 * state, rate: always(heavy), least: full, most: full + lullWindow, late: true},
-		{name: "until the state is replaced", limit: limit, state: state, free: 10 * state, rate: always(heavy), restored: time.Second, least: lullWindow, most: lullWindow},
-		{name: "until a lull", limit: limit, state: state, free: 10 * state, rate: until(time.Minute), least: time.Minute, most: time.Minute + 2*lullWindow},
-		{name: "light writes", limit: limit, state: state, free: 10 * state, rate: always(heavyLog / 4), least: 12 * time.Second, most: 12 * time.Second},
-		{name: "hardly any writes", limit: limit, state: state, free: 10 * state, rate: always(30 << 10), most: lullWindow},
+		{name: "without end", limit: limit, state: state, free: 10 * state, rate: always(heavy), least: full, most: full + time.Second, late: true},
+		{name: "new keys", limit: limit, state: state, grows: true, free: 10 * state, rate: always(heavy), least: full, most: full + time.Second, late: true},
+		{name: "until the state is replaced", limit: limit, state: state, free: 10 * state, rate: always(heavy), restored: time.Second / 4, least: time.Second, most: time.Second},
+		{name: "until a lull", limit: limit, state: state, free: 10 * state, rate: until(time.Minute), least: time.Minute + lullWindow, most: time.Minute + lullWindow},
+		{name: "light writes", limit: limit, state: state, free: 10 * state, rate: always(heavyBytesPerSecond - 1), least: 12 * time.Second, most: 12 * time.Second},
 		{name: "collections of ten seconds are no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
-			rate: func(at time.Duration) int { return max(heavyLog/16, int(at/(10*time.Second))%2*heavy) }},
+			rate: func(at time.Duration) int { return max(heavyBytesPerSecond/16, int(at/(10*time.Second))%2*heavy) }},
 		{name: "a stall of a second is no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
 			rate: func(at time.Duration) int { return int(at/time.Second) % 2 * heavy }},
-		{name: "nor is one of ten seconds while writes wait", limit: limit, state: state, free: 10 * state, writesWait: true, least: full, most: 3 * full, late: true,
-			rate: func(at time.Duration) int { return int(at/(10*time.Second)) % 2 * heavy }},
-		{name: "nor are forty slow seconds while writes wait", limit: limit, state: state, free: 10 * state, writesWait: true, least: full, most: 3 * full, late: true,
-			rate: func(at time.Duration) int { return max(heavyLog/16, int(at/(40*time.Second))%2*heavy) }},
-		{name: "light writes that always wait", limit: limit, state: state, free: 10 * state, writesWait: true, rate: always(heavyLog / 16), least: 48 * time.Second, most: 48 * time.Second},
-		{name: "heavy writes that wait fill no disk", limit: limit, state: state, free: 2*state + heavy, writesWait: true, rate: always(heavy), most: lullWindow, shortOfRoom: true},
-		{name: "until the disk is short of room", limit: limit, state: state, free: 2*state + 10*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + lullWindow, shortOfRoom: true},
+		{name: "until the disk is short of room", limit: limit, state: state, free: 2*state + 10*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + time.Second, shortOfRoom: true},
 		{name: "until the node stops", limit: limit, state: state, free: 10 * state, rate: always(heavy), stops: time.Second, least: time.Second, most: time.Second},
 		{name: "the room is not known", limit: limit, state: state, rate: always(heavy), shortOfRoom: true},
 		{name: "a small state", limit: limit, state: limit, free: 10 * state, rate: always(heavy)},
@@ -125,7 +117,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 						return uint64(c.state + 2*(s.behind()-c.limit))
 					}
 					return uint64(c.state)
-				}, func() uint64 { return uint64(max(0, c.free-(s.behind()-c.limit))) }, func() bool { return c.writesWait })
+				}, func() uint64 { return uint64(max(0, c.free-(s.behind()-c.limit))) })
 				require.GreaterOrEqual(t, time.Since(began), c.least)
 				require.LessOrEqual(t, time.Since(began), c.most)
 				require.Equal(t, c.shortOfRoom, shortOfRoom)
@@ -152,9 +144,9 @@ func TestStandingStillIsNoLull(t *testing.T) {
 		s.applied(DefaultSnapshotBytes)
 		s.waitForLull(nil, func() uint64 { return state }, func() uint64 {
 			time.Sleep(2 * lullWindow) // virtual
-			time.AfterFunc(time.Second, func() { s.applied(state / 8) })
+			time.AfterFunc(time.Second/2, func() { s.applied(state / 8) })
 			return 10 * state
-		}, func() bool { return false })
+		})
 		require.EqualValues(t, state, s.behind())
 	})
 }
@@ -216,7 +208,7 @@ func TestSimASnapshotWaitsForALull(t *testing.T) {
 		{"a crash", diskSize, func(s *sim, n *Node, taken func() uint64) {
 			began := time.Now()
 			s.crash(n.ID())
-			require.Less(s.t, time.Since(began), lullWindow/10, "the wait holds up no stop")
+			require.Less(s.t, time.Since(began), 300*time.Millisecond, "the wait holds up no stop")
 			require.Zero(s.t, taken())
 		}},
 		{"a disk near its last tenth", diskSize/10 + keys*valueBytes, func(s *sim, _ *Node, taken func() uint64) {
@@ -242,31 +234,6 @@ func TestSimASnapshotWaitsForALull(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestSimWritesWaitForASlowDiskOrALeader(t *testing.T) {
-	runSim(t, 3, nil, func(s *sim) {
-		requireAll := func(want bool) {
-			for _, n := range s.up() {
-				require.Equal(s.t, want, n.writesWait(), n.ID())
-			}
-		}
-		leader := s.leader()
-		time.Sleep(time.Second) // virtual
-		requireAll(false)
-
-		s.slow(100*time.Millisecond, time.Millisecond)
-		go simPut(leader, "k", "v", time.Second)
-		time.Sleep(50 * time.Millisecond)
-		requireAll(true)
-		time.Sleep(time.Second)
-		requireAll(false)
-
-		alone := s.followers()[0]
-		s.isolate(alone.ID())
-		time.Sleep(lullWindow)
-		require.True(s.t, alone.writesWait())
-	})
 }
 
 func TestOnlyALateSnapshotWithRoomIsHasty(t *testing.T) {
