@@ -165,11 +165,7 @@ func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 		defer file.Close()
 		last = file
 	}
-	write := view.WriteSnapshotAfter
-	if n.snapshots.hasty(n.stateBytes(), n.freeBytes()) {
-		write = view.WriteSnapshotInHaste
-	}
-	layout, err := write(n.paceOwn(sink), f.written.layout, last)
+	layout, err := view.WriteSnapshotAfter(n.paceOwn(sink), f.written.layout, last)
 	if err == nil {
 		f.written = writtenSnapshot{sink.ID(), layout}
 		n.counters.snapshotCopied.Add(uint64(layout.CopiedBytes))

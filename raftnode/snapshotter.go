@@ -122,15 +122,6 @@ func (s *snapshotter) late() bool {
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
-// hasty says that the snapshot that begins now is to save time rather than space: writes have made it late, the limit
-// was not lowered, and the disk has room.
-func (s *snapshotter) hasty(state, free uint64) bool {
-	late := s.late()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return late && s.patient && !s.stopping && hasRoom(state, free)
-}
-
 // hasRoom says that so many free bytes are enough for the snapshot of a state, and to spare.
 func hasRoom(state, free uint64) bool { return free >= 2*state }
 

@@ -1,8 +1,6 @@
 package raftnode
 
 import (
-	"math/rand/v2"
-	"slices"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -234,41 +232,4 @@ func TestSimASnapshotWaitsForALull(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestOnlyALateSnapshotWithRoomIsHasty(t *testing.T) {
-	const limit, state = DefaultSnapshotBytes, maxStopBytes
-	s := newSnapshotter(limit)
-	s.applied(limit)
-	require.False(t, s.hasty(state, 2*state))
-	s.applied(limit)
-	require.True(t, s.hasty(state, 2*state))
-	require.False(t, s.hasty(state, 2*state-1))
-	require.True(t, s.last(state))
-	require.False(t, s.hasty(state, 2*state), "the last one before a stop")
-	s = newSnapshotter(limit - 1)
-	s.applied(2 * limit)
-	require.False(t, s.hasty(state, 2*state), "a lowered limit")
-}
-
-func TestSimALateSnapshotCompressesLess(t *testing.T) {
-	size := func(behind int64) (bytes int64) {
-		runSim(t, 1, func(c *Config) { c.SnapshotBytes = DefaultSnapshotBytes }, func(s *sim) {
-			n, source, value := s.leader(), rand.NewChaCha8([32]byte{}), make([]byte, 500_000)
-			for i := range 20 {
-				for part := range slices.Chunk(value, 100) {
-					_, _ = source.Read(part[:70])
-				}
-				require.Nil(s.t, simPut(n, strconv.Itoa(i), string(value), time.Second))
-			}
-			synctest.Wait()
-			n.snapshots.mu.Lock()
-			n.snapshots.bytes, n.space = behind, func() (uint64, uint64) { return 1 << 40, 1 << 40 }
-			n.snapshots.mu.Unlock()
-			require.NoError(s.t, n.snapshot())
-			bytes = n.snaps.bytes.Load()
-		})
-		return bytes
-	}
-	require.Greater(t, size(2*DefaultSnapshotBytes), size(DefaultSnapshotBytes)*11/10)
 }

@@ -70,7 +70,7 @@
 // share), watchlarge.go (many changes to many watched ranges), watchread.go (how a slow watcher
 // catches up).
 //
-// Files: hash.go (the state hash), snapshot.go, snapshotpieces.go, snapshotraw.go and snapshotrest.go (the file format, and writing
+// Files: hash.go (the state hash), snapshot.go, snapshotpieces.go and snapshotrest.go (the file format, and writing
 // it), restore.go, keyorder.go, positions.go, restorerest.go and tail.go (reading and checking it),
 // upload.go, restorecommit.go and backup.go (replacing the state through the log).
 //

@@ -26,7 +26,7 @@ import (
 // errors in a file of gigabytes it misses one in 2^32, and xxhash64 one in 2^64, while being
 // faster. Neither protects against somebody who changes a file on purpose; but whoever may restore
 // a snapshot may write anything.) zstd's own checksum is off. There may be several of its frames
-// (snapshotpieces.go), and some may hold their records as they are (snapshotraw.go).
+// (snapshotpieces.go); earlier releases also wrote raw blocks.
 //
 // A record is a uvarint with its length in bytes, and a SnapshotRecord of that length. The order
 // is:

@@ -47,24 +47,25 @@ type piece struct {
 // WriteSnapshotAfter is WriteSnapshot, and copies what has not changed from file, for which an earlier call has returned last. Either may be nil.
 // What cannot be read from file, or is not as it was written, is encoded anew.
 func (v *View) WriteSnapshotAfter(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
-	return v.writePieces(w, last, file, pieceBytes, thorough)
+	return v.writePieces(w, last, file, pieceBytes)
 }
 
-// WriteSnapshotInHaste is WriteSnapshotAfter, and does not compress random-looking values after pieces that have shrunk by less than
-// half. So the file may be larger, and so may the later ones that copy from it.
+// WriteSnapshotInHaste is equivalent to WriteSnapshotAfter.
+//
+// Deprecated: Use WriteSnapshotAfter.
 func (v *View) WriteSnapshotInHaste(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
-	return v.writePieces(w, last, file, pieceBytes, hasty)
+	return v.WriteSnapshotAfter(w, last, file)
 }
 
-func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, most int, e effort) (*SnapshotLayout, error) {
+func (v *View) writePieces(w io.Writer, last *SnapshotLayout, file io.ReaderAt, most int) (*SnapshotLayout, error) {
 	p := &pieceWriter{view: v, most: most, layout: &SnapshotLayout{state: weak.Make(v.state), revision: v.stats.Revision}}
 	if last == nil || file == nil || last.state != p.layout.state || last.revision > p.layout.revision {
 		last = &SnapshotLayout{}
 	}
 	err := v.writeFile(w, func(enc *zstd.Encoder, to io.Writer) error {
 		p.file = frameWriter{w: to, offset: int64(snapshotPreludeBytes), sum: xxhash.New()}
-		p.coder = newPieceCoder(enc, &p.file, e)
-		p.out.w = p.coder
+		enc.Reset(&p.file)
+		p.enc, p.out.w = enc, enc
 		return v.writeAround(&p.out, func() { p.writeVersions(last, file) })
 	})
 	if err != nil {
@@ -78,10 +79,10 @@ type pieceWriter struct {
 	view   *View
 	most   int
 	layout *SnapshotLayout
-	// Records go through out and coder to file.
-	out   recordWriter
-	coder *pieceCoder
-	file  frameWriter
+	// Records go through out and enc to file.
+	out  recordWriter
+	enc  *zstd.Encoder
+	file frameWriter
 	// now is the piece that is being written.
 	now piece
 }
@@ -101,7 +102,6 @@ func (f *frameWriter) Write(b []byte) (int, error) {
 
 func (p *pieceWriter) writeVersions(last *SnapshotLayout, file io.ReaderAt) {
 	p.endPiece() // what comes before the versions
-	p.coder.forget()
 	from := ""
 	var frame []byte
 	for _, old := range last.settled {
@@ -135,7 +135,6 @@ func (p *pieceWriter) encode(start, end string) {
 	p.view.eachRetained(start, end, func(key string, versions []*keyindex.Version) bool {
 		if p.now.keys++; p.now.keys == 1 {
 			p.now.first = key
-			p.coder.begin()
 		}
 		p.now.last = key
 		p.now.records += uint64(len(versions))
@@ -151,7 +150,8 @@ func (p *pieceWriter) endPiece() {
 	if p.out.bytes == 0 || p.out.flush() != nil {
 		return
 	}
-	p.out.err = p.coder.end(int64(p.out.bytes))
+	p.out.err = p.enc.Close()
+	p.enc.Reset(&p.file)
 	// A tombstone is retained with the version before it, so a single record is of a live one.
 	p.endFrame(p.now, p.now.keys > 0 && p.now.records == p.now.keys && p.out.bytes >= p.most/4)
 	p.now, p.out.bytes = piece{}, 0
@@ -160,7 +160,6 @@ func (p *pieceWriter) endPiece() {
 // copy writes the frame of an old piece.
 func (p *pieceWriter) copy(old piece, frame []byte) {
 	p.endPiece()
-	p.coder.forget()
 	for part := range slices.Chunk(frame, flushBytes) { // the caller may pause between two writes
 		if p.out.err == nil {
 			_, p.out.err = p.file.Write(part)

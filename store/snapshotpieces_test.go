@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -40,7 +41,7 @@ func (x *series) next() float64 {
 	require.NoError(x.t, err)
 	defer v.Close()
 	var file bytes.Buffer
-	x.layout, err = v.writePieces(&file, x.layout, bytes.NewReader(x.file), 500, thorough)
+	x.layout, err = v.writePieces(&file, x.layout, bytes.NewReader(x.file), 500)
 	require.NoError(x.t, err)
 	x.file = file.Bytes()
 	restored := New()
@@ -86,7 +87,7 @@ func TestASnapshotCopiesNothingThatIsWrong(t *testing.T) {
 		do(t, x.s, putOp(pieceKey(key), "w"))
 	}
 	x.next()
-	layout, err := older.writePieces(io.Discard, x.layout, bytes.NewReader(x.file), 500, thorough)
+	layout, err := older.writePieces(io.Discard, x.layout, bytes.NewReader(x.file), 500)
 	require.NoError(t, err)
 	require.Zero(t, layout.CopiedBytes, "from a later snapshot")
 
@@ -115,15 +116,9 @@ func (w *failsOnce) Write(p []byte) (int, error) {
 func TestASnapshotInPiecesReportsEachFailedWrite(t *testing.T) {
 	x := newSeries(t, "v")
 	do(t, x.s, putOp(pieceKey(500), "w"))
-	x.requireFailuresReported()
-}
-
-// requireFailuresReported has each write of the next snapshot fail in turn.
-func (x *series) requireFailuresReported() {
-	t := x.t
 	for after := 0; ; after++ {
 		w := &failsOnce{after}
-		_, err := view(t, x.s, 0).writePieces(w, x.layout, bytes.NewReader(x.file), 500, thorough)
+		_, err := view(t, x.s, 0).writePieces(w, x.layout, bytes.NewReader(x.file), 500)
 		if w.after >= 0 {
 			require.NoError(t, err)
 			return
@@ -160,5 +155,20 @@ func BenchmarkSnapshotAfter(b *testing.B) {
 				b.ReportMetric(float64(file.Len())/(1<<20), "MiB")
 			})
 		}
+	}
+}
+
+// Release b60dee51 stored incompressible pieces in raw zstd blocks. It wrote this file.
+func TestSnapshotWithUncompressedPiecesIsRestored(t *testing.T) {
+	file, err := os.ReadFile("testdata/snapshotraw.golden")
+	require.NoError(t, err)
+	s := New()
+	require.NoError(t, s.Restore(bytes.NewReader(file)))
+	source, want := rand.NewChaCha8([32]byte{}), make([]byte, 1000)
+	for i := range 7 {
+		_, _ = source.Read(want)
+		item, found, _ := s.Get([]byte(pieceKey(i)))
+		require.True(t, found)
+		require.Equal(t, want, item.Value)
 	}
 }
