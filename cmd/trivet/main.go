@@ -18,7 +18,7 @@
 //   - Nodes: serve.go (start and stop), serveflags.go, serveconfig.go (what follows from the flags),
 //     listen.go, pauselisten.go, logging.go and hold.go. As a service: settings.go, notify.go and
 //     norestart.go. What a node sets on its machine: servetune.go, hosttune/processors.go,
-//     hosttune/garbage.go, hosttune/monitor.go, hosttune/keeper.go.
+//     hosttune/garbage.go, hosttune/monitor.go.
 //   - What it does, for Go's tools: pprof.go.
 //   - A local cluster: dev.go, devdir.go (its folder), devnode.go (one process), devwatch.go (what
 //     happens to it).

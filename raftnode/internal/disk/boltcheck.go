@@ -42,8 +42,7 @@ func checkBolt(path string, locked time.Duration) (err error) {
 	}()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, PreLoadFreelist: true, Timeout: locked})
 	if errors.Is(err, berrors.ErrTimeout) {
-		return fmt.Errorf("%s is in use by another process, for %v by now: if that is the mem-keeper of a member that was killed, "+
-			"end it with kill -9, and start this one again", path, locked)
+		return fmt.Errorf("%s is in use by another process (waited %v for its lock); stop that process and start this member again", path, locked)
 	}
 	if err != nil {
 		return fmt.Errorf("%s is damaged: %w", path, err)
