@@ -1,8 +1,7 @@
-// Package hosttune has Go's runtime and the kernel give a node what it needs, and no more: memory for
-// garbage, processors, wake-ups, a quick end.
+// Package hosttune adapts the Go runtime to a member's load. It affects only speed and memory use.
+// Each adjustment is disabled by an environment variable:
 //
-// Its rule: nothing depends on it but speed and memory. What a user has set (GOGC, GOMEMLIMIT,
-// GOMAXPROCS, a timer slack) is left as it is.
-//
-// Reading order: garbage.go, processors.go, collections.go, monitor.go, keeper.go; each says what it gains.
+//	garbage.go     GC percentage                      GOGC or GOMEMLIMIT
+//	processors.go  number of processors               GOMAXPROCS
+//	monitor.go     timer slack of the monitor thread  TRIVET_TIMER_SLACK=off
 package hosttune

@@ -76,9 +76,10 @@ const (
 	Started
 )
 
-// BoundGarbage sets the share until the context ends. A node that is CatchingUp and does nothing counts as Started.
+// BoundGarbage adjusts the GC percentage until ctx is done. It does nothing if GOGC or GOMEMLIMIT is
+// set. An idle member that is CatchingUp counts as Started.
 func BoundGarbage(ctx context.Context, phase func() Phase) {
-	if userBoundsGarbage() {
+	if os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" {
 		return
 	}
 	var share garbageShare
@@ -109,17 +110,13 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 				set = percent
 			}
 			if giveBack {
-				withCollectors(func() {
-					runtime.GC() // what lies in a sync.Pool outlives one collection
-					debug.FreeOSMemory()
-				})
+				runtime.GC() // what lies in a sync.Pool outlives one collection
+				debug.FreeOSMemory()
 				share.saw(readHeap())
 			}
 		}
 	}()
 }
-
-func userBoundsGarbage() bool { return os.Getenv("GOGC") != "" || os.Getenv("GOMEMLIMIT") != "" }
 
 // startShare is the share of a node that starts, with a heap of a size. It is not known
 // what lives of a snapshot that was restored, until the first collection after it: all
@@ -226,13 +223,11 @@ func (g *garbageShare) saw(heap heapState) {
 
 type heapState struct {
 	live       uint64  // bytes that the last collection found
-	goal       uint64  // bytes of objects at which the next one is to end
 	objects    uint64  // bytes of objects, dead or alive
 	held       uint64  // objects, and the bytes of what is free and not given back
 	collecting float64 // seconds of processor time so far
 	// collections counts them, allocated the bytes that were ever allocated.
 	collections, allocated uint64
-	automatic              uint64 // collections that the runtime began
 }
 
 // costSince returns the mean seconds of processor time of the collections after an earlier state. There must have been one.
@@ -247,8 +242,7 @@ func readHeap() heapState {
 		// With what marks while nothing else in this process wants the processor: other
 		// processes do, and who wants it next waits until the marking looks up.
 		{Name: "/cpu/classes/gc/total:cpu-seconds"},
-		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/goal:bytes"},
-		{Name: "/gc/cycles/automatic:gc-cycles"},
+		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"},
 	}
 	metrics.Read(s)
 	return heapState{
@@ -258,7 +252,5 @@ func readHeap() heapState {
 		collecting:  s[3].Value.Float64(),
 		collections: s[4].Value.Uint64(),
 		allocated:   s[5].Value.Uint64(),
-		goal:        s[6].Value.Uint64(),
-		automatic:   s[7].Value.Uint64(),
 	}
 }

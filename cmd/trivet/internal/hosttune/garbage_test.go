@@ -140,7 +140,6 @@ func TestReadHeap(t *testing.T) {
 	heap := readHeap()
 	require.NotZero(t, heap.allocated)
 	require.NotZero(t, heap.live)
-	require.Greater(t, heap.goal, heap.live)
 }
 
 // While a node starts, a small heap may gather a number of bytes and a large one

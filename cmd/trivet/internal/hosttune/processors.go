@@ -5,26 +5,16 @@ import (
 	"os"
 	"runtime"
 	"runtime/metrics"
-	"sync"
 	"time"
 )
 
-// How many processors the runtime of a node works on (GOMAXPROCS): as many as the
-// node keeps busy, and not all that the machine has. Each time something becomes
-// runnable the runtime wakes a thread for a processor that is idle, which looks for
-// work, finds that it was done meanwhile, and sleeps again. A node's work is a chain
-// of short steps, in which nearly each wakes the next, so where most processors are
-// idle much of its time goes there; and where several nodes share a machine, or a node
-// and the services that use it, that time is the others'.
+// GOMAXPROCS follows the number of CPUs that the member keeps busy. Whenever a goroutine becomes
+// runnable, the runtime wakes a thread for an idle processor, which usually finds the work already
+// taken. A member's work is a chain of short steps, so idle processors cost it a lot of CPU time.
 //
-// A node has all processors as it starts. It gives up one where it would not have been
-// busy without it for a while, and has twice as many, up to all, within a tenth of a
-// second of those it has being busy. Where others keep the machine's processors busy
-// it may have less of them than it wants and not look busy: so it has twice as many as
-// well where its goroutines wait for long. A long collection has all (collections.go).
-//
-// Where GOMAXPROCS is set, the runtime has as many as it says. The number at the start
-// is the most there are: a limit of a container that changes later is not followed.
+// A member starts with all processors and releases one when it has not needed it for a while. It
+// doubles the number when those it has are busy, or when its goroutines wait a long time to run
+// because other processes occupy the CPUs. Later changes to a container's CPU limit are ignored.
 const (
 	processorsEvery = 100 * time.Millisecond
 	// fullyBusy is the part of its processors' time a node takes that wants more,
@@ -40,25 +30,14 @@ const (
 	longWaits = 0.5
 )
 
-var (
-	// available is how many processors there are for the process.
-	available = runtime.GOMAXPROCS(0)
-	// forCollections is how many of them a long collection gets.
-	forCollections = collectors(available, runtime.NumCPU())
-)
+// available is GOMAXPROCS at process start.
+var available = runtime.GOMAXPROCS(0)
 
-// changing is held to change the number, and for as long as withCollectors has changed it.
-var changing sync.Mutex
-
-func setProcessors(n int) {
-	changing.Lock()
-	defer changing.Unlock()
-	runtime.GOMAXPROCS(n)
-}
-
-// BoundProcessors sets the number until the context ends. While held says that the node makes long system
-// calls or computes for long, it has two at least: either keeps one of them until the runtime's monitor takes
-// it away (monitor.go), and nothing else would run meanwhile. The node need not look busy then, as it may wait for its disk.
+// BoundProcessors adjusts GOMAXPROCS until ctx is done. It does nothing if the environment variable
+// GOMAXPROCS is set.
+//
+// While held reports that the member makes long system calls or computations, it keeps at least two
+// processors, because the runtime's monitor is slow to reclaim the occupied one (monitor.go).
 func BoundProcessors(ctx context.Context, held func() bool) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
@@ -66,49 +45,31 @@ func BoundProcessors(ctx context.Context, held func() bool) {
 	if _, ok := processorTime(); !ok {
 		return
 	}
-	setProcessors(available) // a node that this process had before may have left fewer
-	go followLoad(ctx, held, process{readUsage, readHeap, setProcessors, collectAfter})
+	runtime.GOMAXPROCS(available) // an earlier member in this process may have lowered it
+	go followLoad(ctx, held)
 }
 
-// process is what followLoad asks of the runtime.
-type process struct {
-	usage         func() usage
-	heap          func() heapState
-	setProcessors func(n int)
-	collectAfter  func(done uint64)
-}
-
-// followLoad is the loop of BoundProcessors.
-func followLoad(ctx context.Context, held func() bool, self process) {
+func followLoad(ctx context.Context, held func() bool) {
 	tick := time.NewTicker(processorsEvery)
 	defer tick.Stop()
 	p := processors{least: 1, most: available, n: available}
-	var next nextCollection
-	last := self.usage()
-	// A collection makes the node seem busy, and it would take processors when that work is over. So after anything that may have
-	// lasted for one, the next look begins anew.
-	lookAnew := func() {
-		last = self.usage()
-		tick.Reset(processorsEvery)
-	}
+	last := readUsage()
 	for {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return
 		}
-		now, n := self.usage(), p.n
+		now, n := readUsage(), p.n
 		if p.least = 1; held() {
 			p.least = 2
 		}
 		wanted := p.look((now.used-last.used).Seconds()/now.at.Sub(last.at).Seconds(), now.waits.since(last.waits))
 		if last = now; wanted != n {
-			self.setProcessors(wanted)
-			lookAnew()
-		}
-		if heap := self.heap(); next.due(heap, min(n, wanted) < forCollections, now.at) && !userBoundsGarbage() {
-			self.collectAfter(heap.collections)
-			lookAnew()
+			runtime.GOMAXPROCS(wanted)
+			// That may have waited for a garbage collection, which must not count as load.
+			last = readUsage()
+			tick.Reset(processorsEvery)
 		}
 	}
 }
