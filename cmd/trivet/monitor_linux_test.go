@@ -180,3 +180,14 @@ func TestIsNode(t *testing.T) {
 		require.False(t, isNode(args), args)
 	}
 }
+
+func TestCalmMonitorCanBeDisabled(t *testing.T) {
+	t.Setenv(hosttune.SlackSwitch, "off")
+	_, lines := slackOf(t, "now")
+	if len(lines) < 3 {
+		t.Skip("reading the slack of other threads requires CAP_SYS_NICE")
+	}
+	for _, thread := range lines[1:] {
+		require.Equal(t, strconv.Itoa(hosttune.Slack()), strings.Fields(thread)[2], lines)
+	}
+}

@@ -3,29 +3,33 @@ package hosttune
 import (
 	"os"
 	"runtime"
+	"sync"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// slackEvery is how often a thread is given the usual slack.
+// slackEvery is the interval between checks for new threads.
 const slackEvery = 100 * time.Millisecond
 
-// CalmMonitor has the runtime's monitor thread look less often. It may start the
-// process anew, and is called before anything is opened, by the process's first thread.
-// If it cannot be done, everything is as it was.
+// CalmMonitor makes the runtime's monitor thread wake less often. It may re-execute the process, so
+// it must be called before anything is opened. It does nothing if SlackSwitch is "off", if the slack
+// is not the default (systemd's TimerSlackNSec), or if a step fails.
 //
-// Any thread may execve, and what was the first is gone then. So is what belonged to
-// that one alone: the signal that the process is to get when its parent dies
-// (PR_SET_PDEATHSIG; childAttr). A node would outlive the dev that started it.
+// It must be called on the main thread. An execve from another thread would lose the parent-death
+// signal (PR_SET_PDEATHSIG), and a member would outlive the trivet dev that started it.
 func CalmMonitor() {
 	if os.Getenv(SlackIsSet) != "" {
 		os.Unsetenv(SlackIsSet)
-		takeSlackBack()
+		SetSlack(UsualSlack)
+		go keepUsualSlack()
 		return
 	}
-	runtime.LockOSThread() // whose slack it is, and which goes on as the process
+	if os.Getenv(SlackSwitch) == "off" {
+		return
+	}
+	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if unix.Gettid() != os.Getpid() || Slack() != UsualSlack {
 		return
@@ -38,22 +42,41 @@ func CalmMonitor() {
 	if Slack() == MonitorSlack {
 		_ = syscall.Exec(path, os.Args, append(os.Environ(), SlackIsSet+"=1"))
 	}
-	SetSlack(UsualSlack) // no such luck
+	SetSlack(UsualSlack) // the exec failed
 }
 
-// takeSlackBack gives threads the usual slack again and again, one each time: whichever
-// it runs on, which is one that much runs on. So those that matter have it soon. (There
-// is no end to it, as the monitor makes threads too, and they have what it has.)
-func takeSlackBack() {
-	SetSlack(UsualSlack)
-	go func() {
-		for range time.Tick(slackEvery) {
-			SetSlack(UsualSlack)
+// keepUsualSlack restores the default slack on the threads that run goroutines. It runs for the life
+// of the process, because the monitor also creates threads, which inherit its slack.
+func keepUsualSlack() {
+	known := 0
+	for range time.Tick(slackEvery) {
+		SetSlack(UsualSlack) // over time, this reaches the threads that are never idle
+		if n := threadCount(); n > known {
+			resetIdleThreads(n)
+			known = threadCount()
 		}
-	}()
+	}
 }
 
-// Slack is this thread's, in nanoseconds; 0 if it cannot be told.
+// resetIdleThreads restores the default slack on this thread and on all idle ones. It occupies one
+// thread after another until the runtime runs out and has to exceed the given number of threads.
+func resetIdleThreads(threads int) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	SetSlack(UsualSlack)
+	if threadCount() <= threads {
+		var next sync.WaitGroup
+		next.Go(func() { resetIdleThreads(threads) })
+		next.Wait()
+	}
+}
+
+func threadCount() int {
+	n, _ := runtime.ThreadCreateProfile(nil)
+	return n
+}
+
+// Slack returns the calling thread's timer slack in nanoseconds, or 0 if it is unknown.
 func Slack() int {
 	n, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err != nil {
@@ -62,7 +85,7 @@ func Slack() int {
 	return n
 }
 
-// SetSlack sets this thread's.
+// SetSlack sets the calling thread's timer slack.
 func SetSlack(nanoseconds uintptr) {
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, nanoseconds, 0, 0, 0)
 }
