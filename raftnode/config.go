@@ -72,6 +72,9 @@ type Config struct {
 	// LogStore is "wal" (raft-wal) or "boltdb". Default: what the data folder
 	// has, "wal" for a new one.
 	LogStore string
+	// DisableDirectIO writes the log through the page cache, with fdatasync, even where io_uring
+	// and O_DIRECT are available. The file format is the same.
+	DisableDirectIO bool
 	// SnapshotBytes is how many bytes of log entries are applied between one
 	// snapshot and the next, at most: members draw by chance up to a quarter less,
 	// so that not all take theirs at the same moment. Default 256 MiB.

@@ -86,7 +86,11 @@ func openStorage(c *Config, log hclog.Logger) (s *storage, err error) {
 			return nil, err
 		}
 	}
-	if s, err = openStores(dir, c, id, fresh, wal.Open, log); err != nil {
+	openWAL := wal.Open
+	if c.DisableDirectIO {
+		openWAL = wal.OpenBuffered
+	}
+	if s, err = openStores(dir, c, id, fresh, openWAL, log); err != nil {
 		return nil, err
 	}
 	closeStores := s.close

@@ -21,15 +21,16 @@ import (
 // config returns the configuration of the node, as far as the command line has it.
 func (f *serveFlags) config() (raftnode.Config, error) {
 	cfg := raftnode.Config{
-		ID:            f.id,
-		DataDir:       f.data,
-		ClusterToken:  f.clusterToken,
-		Timing:        raftnode.TimingLAN,
-		LogStore:      f.logStore.value,
-		SnapshotBytes: int64(f.snapshotBytes),
-		History:       f.history,
-		Quota:         uint64(f.quota),
-		Version:       version(),
+		ID:              f.id,
+		DataDir:         f.data,
+		ClusterToken:    f.clusterToken,
+		Timing:          raftnode.TimingLAN,
+		LogStore:        f.logStore.value,
+		DisableDirectIO: !f.directIO,
+		SnapshotBytes:   int64(f.snapshotBytes),
+		History:         f.history,
+		Quota:           uint64(f.quota),
+		Version:         version(),
 	}
 	if f.timing.value == "wan" {
 		cfg.Timing = raftnode.TimingWAN

@@ -32,6 +32,7 @@ type serveFlags struct {
 	logSlow                   time.Duration
 	otlp, pprof               string
 	insecure                  bool
+	directIO                  bool
 	noRestartStatus           int
 	closedFlags
 	allowHost []string
@@ -110,6 +111,7 @@ status is that of --no-restart-status. The log goes to standard error; the line
 	f.timing = choiceFlag(cmd, "timing", "how far the members are from each other", "lan", "wan")
 	f.logStore = choiceFlag(cmd, "log-store", "what keeps the log; by default what the data folder has, wal in a new one", raftnode.LogStoreWAL, raftnode.LogStoreBoltDB)
 	f.logStore.value = "" // use the kind that the folder has
+	flags.BoolVar(&f.directIO, "direct-io", true, "write the log with io_uring and O_DIRECT where available; if false, use the page cache and fdatasync")
 	f.etcdFlags.add(flags)
 	flags.Var(&f.quota, "quota", "most live data, keys and values; the leader's holds for all; 0 for no bound")
 	flags.Var(&f.maxValue, "max-value", "longest value; if it is not set, --etcd takes all that etcd takes, requests of 1.5MiB")

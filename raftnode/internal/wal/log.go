@@ -166,6 +166,12 @@ func (l *Log) DeleteRange(from, to uint64) error {
 // Open opens the log in dir; its own bolt file may be damaged.
 func Open(dir string, log hclog.Logger) (*Log, error) { return open(dir, log, &begunSegment{}) }
 
+// OpenBuffered is Open without direct I/O: it writes through the page cache and calls fdatasync.
+func OpenBuffered(dir string, log hclog.Logger) (*Log, error) {
+	files := segmentFiles{VFS: fs.New(), syncData: fdatasync}
+	return openOver(dir, log, &metadb.BoltMetaDB{}, files, wal.DefaultSegmentSize, &begunSegment{})
+}
+
 // OpenToRecover is Open, but takes a log whose newest segment is gone: see Lost and AcceptLoss.
 func OpenToRecover(dir string, log hclog.Logger) (*Log, error) {
 	return open(dir, log, &begunSegment{tolerant: true})
