@@ -6,7 +6,8 @@
 //  1. One writer. Readers of a copy of the Tree need no lock, because a published version never changes, except for
 //     its link to the version before it (chain.go says why that is safe).
 //  2. The garbage collector does not follow the Table's pointers. So a chain (a key and its versions) goes into the Tree
-//     before the Table, and leaves the Table before the Tree.
+//     before the Table, and leaves the Table before the Tree. With -race or the build tag
+//     plainpointers, the Table holds ordinary pointers instead (slot_plain.go).
 //
 // Reading order: version.go (a value and its numbers, in one allocation), chain.go (a key and its
 // versions, and why readers need no lock), record.go (one allocation for a pointer and the bytes behind it), tree.go,

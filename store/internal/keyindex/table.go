@@ -2,7 +2,6 @@ package keyindex
 
 import (
 	"hash/maphash"
-	"unsafe"
 )
 
 // Table finds the chain of a key by the key's hash, for point reads and writes. That takes two
@@ -44,35 +43,9 @@ type tableShard struct {
 // So a search can end at the first slot that is empty.
 type tableBucket [bucketChains]tableSlot
 
-// tableSlot is 20 bits of a chain's hash, and its address; 0 if it is empty. Go's heap has addresses of 48 bits (heapAddrBits in
-// package runtime) and moves nothing, and chains have sizes that are multiples of 16. With ten million keys, 11 of the 20 bits choose the
-// bucket, and one search in a hundred looks at a chain in vain.
-//
-// For the garbage collector it is a number. It would find nothing here that is not in the tree. But it would read it in the
-// order of the hashes, which means for each key a line of memory that is in no cache, and a page
-// that the processor must look up: two thirds of the time for marking ten million keys.
-type tableSlot uint64
-
-const (
-	addressBits, alignBits = 44, pointerBytes / 8 * 4 // an address of 32 bits fits as it is
-	// keptHash is what a slot has of the lower half of a hash.
-	keptHash = 1<<32 - 1<<(addressBits-32)
-)
-
-func newSlot(hash uint32, c *Chain) tableSlot {
-	address := uint64(uintptr(unsafe.Pointer(c)))
-	if address&^((1<<addressBits-1)<<alignBits) != 0 {
-		panic("keyindex: this platform has addresses that do not fit into the table")
-	}
-	return tableSlot(uint64(hash&keptHash)<<32 | address>>alignBits)
-}
-
-func (s tableSlot) hash() uint32 { return uint32(s>>32) & keptHash }
-
-func (s tableSlot) chain() *Chain {
-	address := uintptr(s & (1<<addressBits - 1) << alignBits)
-	return *(**Chain)(unsafe.Pointer(&address))
-}
+// keptHash selects the 20 bits of a hash's lower half that a slot stores. With ten million keys, 11
+// of them choose the bucket, and one search in a hundred compares a key needlessly.
+const keptHash = 1<<32 - 1<<12
 
 var TableSeed = maphash.MakeSeed()
 
@@ -101,7 +74,7 @@ func (t *Table) Find(key string) *Chain {
 	low := uint32(hash) & keptHash
 	for i := s.home(low); ; i = s.next(i) {
 		for _, slot := range &s.buckets[i] {
-			if slot == 0 || slot.hash() == low && slot.chain().Key() == key {
+			if slot.empty() || slot.hash() == low && slot.chain().Key() == key {
 				return slot.chain()
 			}
 		}
@@ -223,13 +196,13 @@ func (b *tableBucket) index(c *Chain) int {
 	return -1
 }
 
-func (b *tableBucket) full() bool { return b[bucketChains-1] != 0 }
+func (b *tableBucket) full() bool { return !b[bucketChains-1].empty() }
 
 // taken returns the slots that are not empty.
 func (b *tableBucket) taken() []tableSlot {
 	n := 0
 	for _, slot := range b {
-		if slot != 0 {
+		if !slot.empty() {
 			n++
 		}
 	}
@@ -243,7 +216,7 @@ func (b *tableBucket) push(slot tableSlot) { b[len(b.taken())] = slot }
 func (b *tableBucket) drop(at int) (full bool) {
 	full, last := b.full(), len(b.taken())-1
 	b[at] = b[last]
-	b[last] = 0
+	b[last] = newSlot(0, nil)
 	return full
 }
 

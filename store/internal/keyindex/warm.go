@@ -106,7 +106,7 @@ func (t *Table) LikeAll(hashes []uint64, chains []*Chain) (sum uint64) {
 func (t *Table) loadBuckets(hashes []uint64) (sum uint64) {
 	for _, hash := range hashes {
 		if s := t.Shard(hash); len(s.buckets) > 0 {
-			sum += uint64(s.buckets[s.home(uint32(hash))][0])
+			sum += uint64(s.buckets[s.home(uint32(hash))][0].hash())
 		}
 	}
 	return sum
@@ -121,7 +121,7 @@ func (s *tableShard) Like(hash uint64) *Chain {
 	low := uint32(hash) & keptHash
 	for i := s.home(low); ; i = s.next(i) {
 		for _, slot := range &s.buckets[i] {
-			if slot == 0 || slot.hash() == low {
+			if slot.empty() || slot.hash() == low {
 				return slot.chain()
 			}
 		}
