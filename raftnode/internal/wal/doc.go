@@ -13,7 +13,8 @@
 // Reading order: log.go (opening, and the change from one segment file to the next), files.go (how a
 // batch is written and synced), directio.go (writes past the page cache, if the system supports them), latewrites.go
 // (writes that the kernel finishes after the process has died), marks.go, tail.go and begun.go (where the log ends after a crash), scan.go
-// (reading all of it at a start), encode.go and reuse.go (buffers and files that are used again).
+// (reading all of it at a start), encode.go and reuse.go (buffers and files that are reused), trim.go (space
+// released after a truncation).
 //
 // Tests: powerloss_test.go simulates a loss of power between any two writes; tail_test.go tears and damages
 // batches; encode_test.go compares the files with those that raft-wal writes.

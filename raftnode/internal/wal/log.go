@@ -42,6 +42,7 @@ import (
 // memory that is used again (encode.go).
 type Log struct {
 	*wal.WAL
+	logger   hclog.Logger
 	rotation *rotation
 	dir      string
 	files    types.VFS
@@ -160,7 +161,11 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	}
 	l.closing.Lock()
 	defer l.closing.Unlock()
-	return l.WAL.DeleteRange(from, to)
+	if err := l.WAL.DeleteRange(from, to); err != nil {
+		return err
+	}
+	l.trimSealed()
+	return nil
 }
 
 // Open opens the log in dir; its own bolt file may be damaged.
@@ -210,7 +215,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	begun.path = filepath.Join(dir, "wal-meta.db")
 	defer disk.RecoverDamage(begun.path, &err)
 	r, encoder, marks := &rotation{}, &batchEncoder{}, &batchMarks{}
-	spares := newSpareFiles(dir, marks)
+	spares := newSpareFiles(dir, marks, int64(segmentBytes))
 	if own, ok := files.(segmentFiles); ok { // tests also run on raft-wal's
 		own.spares = spares
 		files = own
@@ -228,7 +233,9 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 		meta.Close()
 		return nil, err
 	}
-	return &Log{WAL: w, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, encoder: encoder, begun: begun}, nil
+	l = &Log{WAL: w, logger: log, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, encoder: encoder, begun: begun}
+	l.trimSealed()
+	return l, nil
 }
 
 // filer makes and opens segment files.

@@ -17,8 +17,9 @@ import (
 // A spare file keeps its old name until it is used, so raft-wal removes it at the next start, like any segment that
 // wal-meta.db does not list. A crash may undo the new name until the first batch is synced, as it may undo a new file.
 type spareFiles struct {
-	dir   string
-	marks *batchMarks
+	dir          string
+	marks        *batchMarks
+	segmentBytes int64
 	// rename is os.Rename, but in tests.
 	rename func(from, to string) error
 
@@ -31,8 +32,8 @@ type spareFiles struct {
 // right before a snapshot.
 const maxSpares = 4
 
-func newSpareFiles(dir string, marks *batchMarks) *spareFiles {
-	return &spareFiles{dir: dir, marks: marks, rename: os.Rename}
+func newSpareFiles(dir string, marks *batchMarks, segmentBytes int64) *spareFiles {
+	return &spareFiles{dir: dir, marks: marks, segmentBytes: segmentBytes, rename: os.Rename}
 }
 
 // ReuseFiles has the log write new segments over old ones from now on. The caller must have made sure that the first release
@@ -49,6 +50,9 @@ func (s *spareFiles) keep(name string) bool {
 	defer s.mu.Unlock()
 	if len(s.names) == maxSpares || !s.allowed {
 		return false
+	}
+	if info, err := os.Stat(filepath.Join(s.dir, name)); err != nil || info.Size() < s.segmentBytes {
+		return false // a trimmed file (trim.go) has no space reserved for a segment
 	}
 	s.names = append(s.names, name)
 	return true
