@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"strings"
 	"time"
@@ -51,12 +52,25 @@ func (s *Server) caller(ctx context.Context) (*access.Token, error) {
 	return token, nil
 }
 
-// may refuses a read that the caller's token does not allow now. It must be called after the data was read.
+// may returns an error unless the caller's token currently passes the check.
 func (s *Server) may(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem) error {
 	if p := s.gate.May(caller, check); p != nil {
 		return errorOf(ctx, p)
 	}
 	return nil
+}
+
+// read authorizes the caller, waits until the local store is fresh enough, and calls do. It then
+// authorizes the caller again, and a failure takes precedence over do's error; see gate.May.
+func (s *Server) read(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem, serializable bool, do func() error) error {
+	if err := s.may(ctx, caller, check); err != nil {
+		return err
+	}
+	if err := s.awaitRead(ctx, serializable); err != nil {
+		return err
+	}
+	err := do()
+	return cmp.Or(s.may(ctx, caller, check), err)
 }
 
 // awaitRead waits until the local store is fresh enough. A serializable read takes it as it is.

@@ -67,10 +67,8 @@ func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb
 	caller, err := s.caller(ctx)
 	defer func() { s.audit(ctx, pb.Maintenance_MoveLeader_FullMethodName, caller, err) }()
 	if err == nil {
-		err = s.awaitRead(ctx, false) // the token may have been revoked
-	}
-	if err == nil {
-		err = s.may(ctx, caller, (*access.Token).ForAdmin)
+		// The empty read catches up with a revocation at another member.
+		err = s.read(ctx, caller, (*access.Token).ForAdmin, false, func() error { return nil })
 	}
 	if err != nil {
 		return nil, err

@@ -26,19 +26,20 @@ func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 	if err != nil {
 		return nil, err
 	}
-	if err := s.awaitRead(ctx, r.Serializable); err != nil {
-		return nil, err
-	}
 	var resp *pb.RangeResponse
-	if len(r.RangeEnd) == 0 && r.Revision <= 0 && !filtered(r) {
-		resp = s.getOne(r)
-	} else if resp, err = s.rangeNow(ctx, r); err != nil {
+	check := func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) }
+	err = s.read(ctx, caller, check, r.Serializable, func() (err error) {
+		if len(r.RangeEnd) == 0 && r.Revision <= 0 && !filtered(r) {
+			resp = s.getOne(r)
+			return nil
+		}
+		resp, err = s.rangeNow(ctx, r)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	if caller != nil {
-		err = s.may(ctx, caller, func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) })
-	}
-	return resp, err
+	return resp, nil
 }
 
 // mayRange returns what the token lacks to read the keys.
@@ -201,7 +202,11 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
 	ctx := stream.Context()
+	check := func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) }
 	caller, err := s.caller(ctx)
+	if err == nil {
+		err = s.may(ctx, caller, check)
+	}
 	if err == nil {
 		err = s.awaitRead(ctx, r.Serializable)
 	}
@@ -227,7 +232,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 			part.Header, part.Count = s.header(now), int64(v.Count(keyRange(r.Key, r.RangeEnd)))
 		}
 		v.Close()
-		if err := s.may(ctx, caller, func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) }); err != nil {
+		if err := s.may(ctx, caller, check); err != nil {
 			return err
 		}
 		if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: part}); err != nil || done {

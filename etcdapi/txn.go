@@ -46,23 +46,19 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 	if p := store.Check(op, s.limits); p != nil {
 		return nil, errorOf(ctx, p)
 	}
-	if err := s.awaitRead(ctx, serializable); err != nil {
-		return nil, err
-	}
-	v, err := s.node.Store().View(0)
-	if err != nil {
-		return nil, errorOf(ctx, s.gate.Problem(err, false))
-	}
-	defer v.Close()
-	// Even an error reveals which branch was taken, so authorize first.
-	if err := s.may(ctx, caller, func(t *access.Token) *trivetpb.Problem { return t.Op(op) }); err != nil {
-		return nil, err
-	}
-	result := v.Do(op)
-	if result.Problem != nil {
-		return nil, errorOf(ctx, result.Problem)
-	}
-	return result, nil
+	var result *trivetpb.Result
+	err := s.read(ctx, caller, func(t *access.Token) *trivetpb.Problem { return t.Op(op) }, serializable, func() error {
+		v, err := s.node.Store().View(0)
+		if err != nil {
+			return errorOf(ctx, s.gate.Problem(err, false))
+		}
+		defer v.Close()
+		if result = v.Do(op); result.Problem != nil {
+			return errorOf(ctx, result.Problem)
+		}
+		return nil
+	})
+	return result, err
 }
 
 // serializable reports whether all that the txn reads may be old.

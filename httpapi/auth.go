@@ -20,8 +20,8 @@ import (
 //   - What a write needs is decided when it is applied (store/apitoken.go): every command carries the
 //     id of its caller's token (call.propose). A write that the token does not allow now is refused
 //     here already, so that it does not fill the log.
-//   - What a read needs is decided here, after the data was read (call.may). So no caller sees what was
-//     written after its token was revoked.
+//   - A read is authorized here (call.may), before it touches the store and again before it responds.
+//     See gate.May.
 //   - What a request needs that is neither is in the table of routes: see need.
 //
 // A caller without a token may do everything if the node asks for none (Config.RequireToken), and
@@ -204,11 +204,6 @@ func (c *call) mayReadRange(keys *trivetpb.KeyRange) *trivetpb.Problem {
 
 func (c *call) mayDo(op *trivetpb.Op) *trivetpb.Problem {
 	return c.may(func(t *access.Token) *trivetpb.Problem { return t.Op(op) })
-}
-
-// mayReadLease refuses a caller that may not use the lease, or not read one of its keys.
-func (c *call) mayReadLease(l *store.LeaseInfo, keys []string) *trivetpb.Problem {
-	return c.may(func(t *access.Token) *trivetpb.Problem { return gate.ReadsLease(t, l, keys) })
 }
 
 // firstProblem returns the first problem that is not nil.

@@ -145,7 +145,11 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 			continue
 		}
 		if store.ReadOnly(op.Op) && len(op.Guards) == 0 {
-			b.reads = append(b.reads, i)
+			if p := c.mayDo(op.Op); p != nil {
+				b.results[i] = &trivetpb.Result{Problem: p}
+			} else {
+				b.reads = append(b.reads, i)
+			}
 			continue
 		}
 		guards, p := mergeGuards(c.guards, op.Guards)

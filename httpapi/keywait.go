@@ -24,7 +24,7 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 	if p := c.awaitRead(o); p != nil {
 		return false, p
 	}
-	// Without this check, how long the answer takes would tell when the key changes.
+	// The token may have been revoked in the meantime, and the wait would reveal when the key changes.
 	if p := c.mayRead(access.Keys, []byte(key)); p != nil {
 		return false, p
 	}

@@ -34,6 +34,9 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	if p := c.mayRead(access.Keys, []byte(key)); p != nil {
+		return p
+	}
 	if waits {
 		if revision != 0 {
 			return badRequest("revision and wait_revision exclude each other: an old revision does not change")

@@ -125,7 +125,7 @@ func (s *Server) getLease(c *call) *trivetpb.Problem {
 	if !ok || !still {
 		return &trivetpb.Problem{Code: trivetpb.Code_LEASE_NOT_FOUND}
 	}
-	if p := c.mayReadLease(&info, keys); p != nil {
+	if p := s.gate.MayReadLease(c.caller, &info, keys); p != nil {
 		return p
 	}
 	doc := c.newDocument(jsonType)

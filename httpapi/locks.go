@@ -92,6 +92,9 @@ func (s *Server) getLock(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	if p := c.mayRead(access.Locks, name); p != nil {
+		return p
+	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
@@ -131,11 +134,15 @@ func (s *Server) listLocks(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	check := func(t *access.Token) *trivetpb.Problem { return t.Prefix(access.Locks, prefix, access.Read) }
+	if p := c.may(check); p != nil {
+		return p
+	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
 	locks, more := s.node.Store().Locks(string(prefix), after, limit)
-	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Prefix(access.Locks, prefix, access.Read) }); p != nil {
+	if p := c.may(check); p != nil {
 		return p
 	}
 	doc := c.newDocument(jsonType)

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/access"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -30,6 +31,9 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 	// This must come before the defaults: the fingerprint must cover only what the request says, so
 	// that a repeat is recognized even if the instance has changed since.
 	command := c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolJoin{PoolJoin: join}})
+	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
+		return p
+	}
 	if p := c.fillInstance(join, given); p != nil {
 		return p
 	}
@@ -66,6 +70,9 @@ func (c *call) fillInstance(join *trivetpb.PoolJoin, given strictjson.FieldSet) 
 	}
 	c.fresh = false // the answer is not that of a read
 	have, _, ok := c.srv.node.Store().PoolInstance(string(join.Pool), string(join.Id))
+	if p := c.mayReadPool(string(join.Pool)); p != nil {
+		return p
+	}
 	if !ok || have.Token != join.Token {
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
 			Detail: "no instance " + strictjson.Shown(string(join.Id)) + " with that token is in pool " + strictjson.Shown(string(join.Pool)) + ": it has left, was replaced, or its ttl was over"}
@@ -86,6 +93,9 @@ func (c *call) fillInstance(join *trivetpb.PoolJoin, given strictjson.FieldSet) 
 func (s *Server) getInstance(c *call) *trivetpb.Problem {
 	pool, id, p := c.poolMember("instance")
 	if p != nil {
+		return p
+	}
+	if p := c.mayReadPool(pool); p != nil {
 		return p
 	}
 	if p := c.awaitFreshness(); p != nil {

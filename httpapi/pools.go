@@ -30,6 +30,10 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 		return p
 	}
 	info, ok := s.node.Store().Pool(name)
+	if p := c.mayReadPool(name); p != nil { // the token may have been revoked since the write
+		p.Unknown = true
+		return p
+	}
 	if !ok {
 		return goneAfterWrite("pool " + strictjson.Shown(name) + " was deleted right after")
 	}
@@ -109,6 +113,10 @@ func noPool(name string) *trivetpb.Problem {
 
 // listPools serves GET /v1/pools.
 func (s *Server) listPools(c *call) *trivetpb.Problem {
+	check := func(t *access.Token) *trivetpb.Problem { return t.All(access.Pools, access.Read) }
+	if p := c.may(check); p != nil {
+		return p
+	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
@@ -116,7 +124,7 @@ func (s *Server) listPools(c *call) *trivetpb.Problem {
 	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.revision)
 	doc.buf.b = append(doc.buf.b, `,"pools":`...)
 	pools := s.node.Store().Pools()
-	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.All(access.Pools, access.Read) }); p != nil {
+	if p := c.may(check); p != nil {
 		return p
 	}
 	doc.appendArray(len(pools), func(b []byte, i int) []byte { return append(appendPool(append(b, '{'), &pools[i]), '}') })
@@ -129,6 +137,9 @@ func (s *Server) listPools(c *call) *trivetpb.Problem {
 func (s *Server) getPool(c *call) *trivetpb.Problem {
 	name, p := c.poolName()
 	if p != nil {
+		return p
+	}
+	if p := c.mayReadPool(name); p != nil {
 		return p
 	}
 	if p := c.awaitFreshness(); p != nil {
@@ -210,6 +221,9 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 	if byKey == byNumber {
 		return badRequest("either parameter key or partition says whose owner is asked for")
 	}
+	if p := c.mayReadPool(name); p != nil {
+		return p
+	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
@@ -253,6 +267,9 @@ func partitionOf(key []byte, partitions int) int {
 func (s *Server) getTargets(c *call) *trivetpb.Problem {
 	name, p := c.poolName()
 	if p != nil {
+		return p
+	}
+	if p := c.mayReadPool(name); p != nil {
 		return p
 	}
 	if p := c.awaitFreshness(); p != nil {

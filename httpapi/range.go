@@ -167,6 +167,9 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	if p := c.mayReadRange(rq.keys); p != nil {
+		return p
+	}
 	v, p := c.view(rq.freshness, rq.revision)
 	if p != nil {
 		return p

@@ -244,6 +244,9 @@ func (s *Server) txn(c *call) *trivetpb.Problem {
 }
 
 func (c *call) readTxn(op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivetpb.Result, *trivetpb.Problem) {
+	if p := c.mayDo(op); p != nil {
+		return nil, p
+	}
 	v, p := c.view(freshness, 0)
 	if p != nil {
 		return nil, p

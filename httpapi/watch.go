@@ -101,6 +101,9 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	if p := s.nodeStopped(); p != nil {
 		return p // fails early, because the stream would only end with the same problem
 	}
+	if p := c.mayReadRange(wq.keys); p != nil {
+		return p
+	}
 	w, items, p := c.openWatch(&wq)
 	if p != nil {
 		return p

@@ -3,7 +3,6 @@ package store
 import (
 	"crypto/sha256"
 	"iter"
-	"strconv"
 	"unicode/utf8"
 
 	"github.com/tidwall/btree"
@@ -153,43 +152,47 @@ func (a *applier) mayUseLease(id uint64) *trivetpb.Problem {
 	if !ok {
 		return nil // which is said when the lease is looked up
 	}
-	return l.refuses(a.caller, id)
+	if !l.usableBy(a.caller) {
+		return a.caller.DenyLease(id)
+	}
+	return nil
 }
 
 // mayEndLease is mayUseLease for the end of a lease, which deletes its keys. A lease that was made without a token
 // is for everybody, and its keys are not.
 func (a *applier) mayEndLease(id uint64) *trivetpb.Problem {
 	if l, ok := a.leases.get(id); ok && l.owner == "" && l.lock == "" && l.pool == "" {
-		return l.refusesKeys(a.caller)
+		if !l.keysWritableBy(a.caller) {
+			return a.caller.DenyLease(id)
+		}
+		return nil
 	}
 	return a.mayUseLease(id)
 }
 
-// refusesKeys returns what a caller lacks to write all keys of the lease.
-func (l *lease) refusesKeys(caller *access.Token) *trivetpb.Problem {
+// keysWritableBy reports whether the caller may write all keys of the lease.
+func (l *lease) keysWritableBy(caller *access.Token) bool {
 	for _, key := range l.run.keys.Keys() {
-		if p := caller.One(access.Keys, keyBytes(key), access.Write); p != nil {
-			return p
+		if caller.One(access.Keys, keyBytes(key), access.Write) != nil {
+			return false
 		}
 	}
-	return nil
+	return true
 }
 
-// refuses returns what a caller lacks to renew or end the lease, or to attach keys to it. The lease of
-// a lock, of an instance of a pool, or of a key with a ttl, is for whoever may write that. Any other
-// belongs to the name that made it.
-func (l *lease) refuses(caller *access.Token, id uint64) *trivetpb.Problem {
+// usableBy reports whether the caller may renew or revoke the lease, or attach keys to it. The lease
+// of a lock, a pool instance or a key with a TTL requires write permission for that object. Any
+// other lease belongs to the token name that created it.
+func (l *lease) usableBy(caller *access.Token) bool {
 	switch {
 	case l.lock != "":
-		return caller.One(access.Locks, keyBytes(l.lock), access.Write)
+		return caller.One(access.Locks, keyBytes(l.lock), access.Write) == nil
 	case l.pool != "":
-		return caller.One(access.Pools, keyBytes(l.pool), access.Write)
+		return caller.One(access.Pools, keyBytes(l.pool), access.Write) == nil
 	case l.own:
-		return l.refusesKeys(caller)
-	case !caller.Owns(l.owner):
-		return caller.NotOwner("lease " + strconv.FormatUint(id, 10))
+		return l.keysWritableBy(caller)
 	}
-	return nil
+	return caller.Owns(l.owner)
 }
 
 // ownerName returns the name under which the current command makes leases and sessions.

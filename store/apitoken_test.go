@@ -155,7 +155,7 @@ func TestLeasesAndSessionsBelongToAName(t *testing.T) {
 		}
 		r := at(t, s, 1001, by(3, c()))
 		require.Equal(t, trivetpb.Code_PERMISSION_DENIED, r.Problem.GetCode(), what)
-		require.Contains(t, r.Problem.Detail, "lacks: to be of the name that made", what)
+		require.Contains(t, r.Problem.Detail, "lacks: ownership of", what)
 	}
 	fine(t, s, 1002, by(2, keepAlive(lease)), by(4, keepAlive(lease)), keepAlive(lease), by(2, keepSession(session)))
 	// In one entry, the session is found without being looked up again, and its owner all the same.

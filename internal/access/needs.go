@@ -225,7 +225,13 @@ func (t *Token) Owns(owner string) bool { return t.Admin || owner == "" || owner
 
 // NotOwner is the problem of a token that does not own what it names.
 func (t *Token) NotOwner(what string) *trivetpb.Problem {
-	return t.lacks("to be of the name that made " + what)
+	return t.lacks("ownership of " + what)
+}
+
+// DenyLease returns the error for a lease that the token may not use. It does not name the key, lock
+// or pool that the lease belongs to: lease IDs are easy to guess.
+func (t *Token) DenyLease(id uint64) *trivetpb.Problem {
+	return t.NotOwner("lease " + strconv.FormatUint(id, 10) + ", or permission for its keys, lock or pool")
 }
 
 var (

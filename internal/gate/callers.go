@@ -3,6 +3,7 @@ package gate
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"trivet/internal/access"
 	"trivet/raftnode"
@@ -80,8 +81,11 @@ func Unauthenticated(format string, args ...any) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_UNAUTHENTICATED, Detail: fmt.Sprintf(format, args...)}
 }
 
-// May runs a check by the caller's token as it is now; a nil caller may do everything. A read must call it after it
-// has read the data, and before it answers: see store.APITokens.
+// May runs a check against the current state of the caller's token. A nil caller may do everything.
+//
+// A read calls May twice: before it touches the store, so that neither the error nor the cost of a
+// forbidden request depends on the data, and again before it responds, so that a revoked token never
+// sees a later write (see store.APITokens).
 func (g *Gate) May(caller *access.Token, check func(*access.Token) *trivetpb.Problem) *trivetpb.Problem {
 	if caller == nil {
 		return nil
@@ -102,22 +106,44 @@ func Sign(caller *access.Token, commands []*trivetpb.Command) {
 	}
 }
 
-// ReadsLease returns what a token lacks to see the lease and these keys of it.
-func ReadsLease(t *access.Token, l *store.LeaseInfo, keys []string) *trivetpb.Problem {
-	switch {
-	case l.Lock != "":
-		if p := t.One(access.Locks, []byte(l.Lock), access.Read); p != nil {
-			return p
+// MayReadLease checks that the caller may see the lease and the given keys of it.
+func (g *Gate) MayReadLease(caller *access.Token, l *store.LeaseInfo, keys []string) *trivetpb.Problem {
+	return g.May(caller, func(t *access.Token) *trivetpb.Problem {
+		allowed := t.Owns(l.Owner)
+		switch {
+		case l.Lock != "":
+			allowed = t.One(access.Locks, []byte(l.Lock), access.Read) == nil
+		case l.Pool != "":
+			allowed = t.One(access.Pools, []byte(l.Pool), access.Read) == nil
+		case l.Owner == "" && l.Keys == 1 && len(keys) == 0: // the TTL of a single key
+			keys, _, _ = g.node.Store().LeaseKeys(l.ID, 1)
 		}
-	case l.Pool != "":
-		if p := t.One(access.Pools, []byte(l.Pool), access.Read); p != nil {
-			return p
+		hidden := func(key string) bool { return t.One(access.Keys, []byte(key), access.Read) != nil }
+		if !allowed || slices.ContainsFunc(keys, hidden) {
+			return t.DenyLease(l.ID)
 		}
-	case !t.Owns(l.Owner):
-		return t.NotOwner("this lease")
-	}
-	for _, key := range keys {
-		if p := t.One(access.Keys, []byte(key), access.Read); p != nil {
+		return nil
+	})
+}
+
+// checkReplays withholds stored results from a token that was revoked while its command was in
+// flight. The state machine no longer knows such a token's name, so it has replayed the result
+// without checking who owns the session or idempotency key.
+func (g *Gate) checkReplays(ctx context.Context, commands []*trivetpb.Command, results []*trivetpb.Result) *trivetpb.Problem {
+	current := false
+	for i, c := range commands {
+		if !results[i].GetReplayed() || c.Token == 0 || c.Session == 0 && len(c.IdempotencyKey) == 0 {
+			continue
+		}
+		if !current { // this member may not have applied the revocation yet
+			if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
+				return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: "could not confirm that the token is still valid: retry the request"}
+			}
+			current = true
+		}
+		if g.Tokens().Find(c.Token) == nil {
+			p := Unauthenticated("token %s was revoked or expired while the request was in flight", access.FormatID(c.Token))
+			p.Unknown = true
 			return p
 		}
 	}

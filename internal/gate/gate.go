@@ -66,6 +66,9 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 		// It is not known which result belongs to which command.
 		return nil, g.Problem(errors.New("the node returned another number of results than commands"), true)
 	}
+	if p := g.checkReplays(ctx, commands, results); p != nil {
+		return nil, p
+	}
 	return results, nil
 }
 
