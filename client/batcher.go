@@ -78,7 +78,6 @@ type batcher struct {
 	// senders is the number of goroutines that send batches; inFlight holds their batches.
 	senders  int
 	inFlight []*batch
-	pause    writePause // of writes
 	inline   inlineState
 }
 
@@ -126,7 +125,6 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 	br.queue = append(br.queue, a)
 	br.waiting++
 	br.bytes += len(a.wire)
-	br.pause.callWaits(br.waiting, br.full())
 	start := br.maySend(br.senders)
 	if start {
 		br.senders++

@@ -18,9 +18,6 @@ func (br *batcher) run() {
 		b.send()
 		took := time.Since(began)
 		b.awaitCallers(took)
-		if br.write {
-			br.pauseAfter(b.initial, took)
-		}
 	}
 }
 
