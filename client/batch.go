@@ -47,7 +47,6 @@ type batch struct {
 	size     int  // estimate of the body's size
 	deadline time.Time
 	ctx      batchContext
-	woken    wokenCallers
 	// session is the one that the writes have their seqs from; nil if they have none.
 	session *session
 	// maxPart is how many calls go in one request; 0 for all.
@@ -424,9 +423,8 @@ func (b *batch) finish(list []*call) {
 	if b.session != nil {
 		b.session.conclude(list)
 	}
-	b.expectCallers(list)
 	for _, a := range list {
-		if !b.wake(a) {
+		if !a.end() {
 			if t := a.ticket.Load(); t != nil {
 				t.record(a)
 			}

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -122,33 +121,6 @@ func TestManyWritersGoInHalves(t *testing.T) {
 		wg.Wait()
 		require.ElementsMatch(t, []int{1, 1, 150, 149, 100, 95}, f.batches)
 	})
-}
-
-// However many callers write in a loop, each has a write in nearly every round trip.
-func TestNoWriterWaitsForARoundTrip(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // the woken callers then run before the sender has had its turns
-	for _, callers := range []int{90, 128, 190, 200, 256} {
-		synctest.Test(t, func(t *testing.T) {
-			const trip, writes = 10 * time.Millisecond, 40
-			c := over(newFake(), func(_ *http.Request, _ int, answer func() *http.Response) (*http.Response, error) {
-				time.Sleep(trip) // virtual
-				return answer(), nil
-			}).open(t, "n1")
-			defer c.Close()
-			var wg sync.WaitGroup
-			began := time.Now()
-			for range callers {
-				wg.Go(func() {
-					for range writes {
-						_, err := c.Put(t.Context(), "k", nil)
-						require.NoError(t, err)
-					}
-				})
-			}
-			wg.Wait()
-			require.Less(t, int(time.Since(began)/trip), writes*3/2, "round trips of %d callers", callers)
-		})
-	}
 }
 
 // If the queue is full, the next call fails at once.

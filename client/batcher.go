@@ -10,16 +10,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// Calls made at the same time share requests: group commit on the client's side. Calls that can
-// share a request wait in the same batcher: all writes in one, and reads in one for each freshness
-// that callers ask for. A batcher keeps only a few batches in flight. A call that comes while one
-// more batch may be sent goes out at once; any other waits and joins the next batch. Nothing else
-// delays a call, with two exceptions: the next batch waits briefly for the callers of the one that
-// has just completed (returning.go), and writes wait for callers that are still reading
-// (writepause.go).
+// Concurrent calls share requests, like group commit on the server. There is one batcher for writes
+// and one for each read freshness, and each keeps only a few batches in flight. A call is sent
+// immediately if another batch is allowed, and otherwise joins the next batch.
 //
-// A batcher is not tied to a node. The node is chosen when a batch is sent (members.order), so a
-// node that hangs delays only the batches already sent to it, never the calls still in the queue.
+// The member is chosen when a batch is sent (members.order), so an unresponsive member delays only
+// the batches already sent to it.
 
 const (
 	// batchCalls and batchBytes limit one batch. Servers accept 4,096 operations and 16 MiB by
@@ -48,7 +44,6 @@ const (
 
 	// Many writers are the third exception: they go in two halves of at least halfCalls. Such a batch costs more by its calls than by
 	// itself, and the client works on one half while the cluster has the other.
-	// Members know the same number as groupcommit's largeProposal.
 	halfCalls = 96
 
 	// A batch of reads is late once it has taken longer than lateAfter, and lateFactor times as
@@ -114,7 +109,6 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 			Detail: fmt.Sprintf("%d calls with %d bytes wait in the client already", waiting, bytes),
 		}
 	}
-	br.c.returning.called()
 	noDeadline := a.noDeadline // read now: once the call is queued, others may change it
 	if br.maySendInline() {
 		b := br.newInlineBatch(a)
@@ -138,9 +132,6 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 	}
 	return nil
 }
-
-// full reports whether enough calls wait to fill a batch. The caller must hold mu.
-func (br *batcher) full() bool { return br.waiting >= br.maxCalls || br.bytes >= br.maxBytes }
 
 // removeCanceled tells the batcher that a waiting call was canceled. The call stays in the queue
 // until its turn comes; if most of the queue is canceled calls, they are removed.
@@ -187,7 +178,7 @@ func (br *batcher) maySend(senders int) bool {
 			under += len(b.calls)
 		}
 	}
-	// A sole sender that waits for its callers divides them itself. Taking the first halfCalls from it could leave too few for another batch.
+	// A sole sender that is completing its batch divides the waiting calls itself. Taking the first halfCalls from it could leave too few for another batch.
 	if br.write && senders == 1 && br.waiting >= halfCalls && !(completing && br.senders == 1) {
 		return true
 	}

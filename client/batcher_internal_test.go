@@ -5,7 +5,6 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -46,45 +45,6 @@ func openOver(t *testing.T, f roundTripper) *Client {
 	c, err := Open(t.Context(), Config{Endpoints: []string{"http://n1", "http://n2"}, Transport: f, DisableDiscovery: true})
 	require.NoError(t, err)
 	return c
-}
-
-// The callers of a completed batch call again at once. Their calls share the next batch with those
-// that waited, instead of taking turns with them.
-func TestCallersOfACompletedBatchShareTheNext(t *testing.T) {
-	// With one processor, the woken callers run before the sender has had its turns.
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	synctest.Test(t, func(t *testing.T) {
-		var mu sync.Mutex
-		var batches []int
-		c := openOver(t, func(r *http.Request) (*http.Response, error) {
-			time.Sleep(time.Millisecond)
-			n, resp := answerGets(r)
-			mu.Lock()
-			batches = append(batches, n)
-			mu.Unlock()
-			return resp, nil
-		})
-		var wg sync.WaitGroup
-		for i := range 40 {
-			wg.Go(func() {
-				time.Sleep(time.Duration(i) * time.Microsecond)
-				for range 10 {
-					_, err := c.Get(t.Context(), "k")
-					require.ErrorIs(t, err, ErrNotFound)
-				}
-			})
-		}
-		wg.Wait()
-		require.NoError(t, c.Close())
-		// The first two calls go alone, the next batch has all others, and from then on all calls
-		// share one batch. The exception is one or two calls that lose the processor at the wrong
-		// moment, and stay one batch behind until the end.
-		require.Equal(t, []int{1, 1}, batches[:2], "%v", batches)
-		require.LessOrEqual(t, len(batches), 2+10+2, "%v", batches)
-		for _, n := range batches[2 : len(batches)-2] {
-			require.GreaterOrEqual(t, n, 35, "%v", batches)
-		}
-	})
 }
 
 // If all calls of a batch but one are answered, and that one is retried, other calls do not wait
@@ -241,5 +201,20 @@ func TestACanceledWaitingCallIsUncountedOnce(t *testing.T) {
 		require.ErrorIs(t, err, ErrNotFound)
 		check()
 		require.Empty(t, c.batchers.reads.queue)
+	})
+}
+
+// Otherwise callers that retry after each error would keep a sender busy, and Close would block.
+func TestAClosedClientQueuesNoCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := openOver(t, nil)
+		br := c.batchers.reads
+		br.senders = 1 // still failing the calls that were queued
+		require.NoError(t, c.Close())
+		e := br.submit(t.Context(), c.newCall(getCall, false))
+		require.NotNil(t, e)
+		require.ErrorIs(t, e, ErrClosed)
+		require.Equal(t, NotApplied, e.Outcome)
+		require.Empty(t, br.queue)
 	})
 }

@@ -33,8 +33,6 @@ type call struct {
 	unsending sync.Mutex
 	// ready gets a value when result, err or cancelErr is set.
 	ready chan struct{}
-	// woken, if set, is told when the caller of an ended call runs again.
-	woken *wokenCallers
 
 	// session and seq identify a write. They do not change while state is sent.
 	session *session
@@ -187,10 +185,6 @@ func (a *call) wait(ctx context.Context) *Error {
 	}
 	if a.state.Load() != ended {
 		return a.cancelErr
-	}
-	if a.woken != nil {
-		a.woken.running()
-		a.woken = nil
 	}
 	return a.err
 }

@@ -37,7 +37,6 @@ type Client struct {
 	// many do.
 	batchers        batchers
 	calls           sync.Pool // of *call
-	returning       returningCallers
 	sessions        sessions
 	updateTurns     *updateTurns
 	timeouts        timeouts

@@ -1,6 +1,6 @@
 package client
 
-import "time"
+import "runtime"
 
 // The goroutines that send the batches of a batcher.
 
@@ -14,10 +14,8 @@ func (br *batcher) run() {
 		if br.write && b.initial >= halfCalls {
 			br.dispatch() // the other half
 		}
-		began := time.Now()
 		b.send()
-		took := time.Since(began)
-		b.awaitCallers(took)
+		runtime.Gosched() // let the woken callers run before the next batch is formed
 	}
 }
 

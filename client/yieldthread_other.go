@@ -1,6 +1,0 @@
-//go:build !linux
-
-package client
-
-// yieldThread does nothing on this system: see returningCallers.await.
-func yieldThread() {}
