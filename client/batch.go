@@ -40,9 +40,6 @@ type batch struct {
 	calls    []*call
 	initial  int  // number of calls when it was made
 	late     bool // see batcher.markLate; guarded by the batcher's mu
-	inline   bool // sent by its caller
-	canceled bool // its caller canceled it; guarded by the batcher's mu
-	answered bool // it has ended, and every call got an answer from a node
 	tried    bool // it was attempted since its writes got their seqs
 	size     int  // estimate of the body's size
 	deadline time.Time
@@ -62,7 +59,7 @@ type batch struct {
 var errWithdrawn = errors.New("a call was withdrawn before it was sent")
 
 // send sends the batch, again if need be, until all its calls have ended. It gives up when the client
-// is closed, when b.ctx is canceled, or answerGrace after the last of the calls' deadlines.
+// is closed, or answerGrace after the last of the calls' deadlines.
 func (b *batch) send() {
 	c, ctx := b.batcher.c, &b.ctx
 	ctx.begin(c, b.deadline.Add(answerGrace))
@@ -89,8 +86,7 @@ func (b *batch) send() {
 	r.attemptFunc = func(_ context.Context, n *node, timeout time.Duration) *Error {
 		return b.attempt(n, r, timeout)
 	}
-	err := c.run(ctx, r)
-	if b.answered = err == nil; err != nil {
+	if err := c.run(ctx, r); err != nil {
 		b.fail(err.(*Error))
 	}
 }

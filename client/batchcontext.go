@@ -27,7 +27,7 @@ type batchContext struct {
 	cancelStandard context.CancelCauseFunc
 }
 
-// begin makes the context usable. Only cancel may be called before it, and end must be called after it.
+// begin makes the context usable. The caller must call end.
 func (x *batchContext) begin(c *Client, deadline time.Time) {
 	x.client, x.deadline = c, deadline
 	x.alarm = c.alarms.at(deadline, func() { x.cancel(context.DeadlineExceeded) })

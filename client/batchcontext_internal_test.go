@@ -73,14 +73,3 @@ func TestTheContextOfABatchEnds(t *testing.T) {
 		}
 	}
 }
-
-// A caller's context may end before the batch that the caller sends has begun.
-func TestABatchCanBeCanceledBeforeItBegins(t *testing.T) {
-	c := &Client{ctx: t.Context()}
-	defer c.alarms.close()
-	var ctx batchContext
-	ctx.cancel(errSlow)
-	ctx.begin(c, time.Now().Add(time.Hour))
-	defer ctx.end()
-	require.Equal(t, errSlow, context.Cause(&ctx))
-}

@@ -73,20 +73,18 @@ type batcher struct {
 	// senders is the number of goroutines that send batches; inFlight holds their batches.
 	senders  int
 	inFlight []*batch
-	inline   inlineState
 }
 
 func newBatcher(c *Client, write bool, fresh freshness) *batcher {
-	br := &batcher{c: c, write: write, fresh: fresh, maxBytes: batchBytes, maxCalls: batchCalls, spread: spreadCalls, inline: inlineState{wait: 1}}
+	br := &batcher{c: c, write: write, fresh: fresh, maxBytes: batchBytes, maxCalls: batchCalls, spread: spreadCalls}
 	if fresh.lists {
 		br.maxCalls, br.spread = batchLists, spreadLists
 	}
 	return br
 }
 
-// submit queues the call and makes sure that a sender takes it, or sends it in this goroutine
-// (inline.go). If it fails, the call was not queued, and the error is ErrOverloaded, ErrClosed or
-// the context's.
+// submit queues the call and makes sure that a sender takes it. If it fails, the call was not
+// queued, and the error is ErrOverloaded, ErrClosed or the error of ctx.
 func (br *batcher) submit(ctx context.Context, a *call) *Error {
 	if ctx.Err() != nil {
 		return a.cancelError(context.Cause(ctx), NotApplied)
@@ -110,12 +108,6 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 		}
 	}
 	noDeadline := a.noDeadline // read now: once the call is queued, others may change it
-	if br.maySendInline() {
-		b := br.newInlineBatch(a)
-		br.mu.Unlock()
-		br.sendInline(ctx, b, noDeadline)
-		return nil
-	}
 	br.queue = append(br.queue, a)
 	br.waiting++
 	br.bytes += len(a.wire)
@@ -191,7 +183,7 @@ func (br *batcher) maySend(senders int) bool {
 func (br *batcher) take(completed *batch) *batch {
 	br.mu.Lock()
 	defer br.mu.Unlock()
-	br.complete(completed)
+	br.inFlight = slices.DeleteFunc(br.inFlight, func(b *batch) bool { return b == completed })
 	if !br.maySend(br.senders - 1) {
 		br.senders--
 		return nil
@@ -238,18 +230,6 @@ func (br *batcher) mostCalls() int {
 	return min((callers+1)/2, br.maxCalls)
 }
 
-// complete removes a batch from those in flight, and returns false if it is not one of them. The
-// caller must hold mu.
-func (br *batcher) complete(b *batch) bool {
-	i := slices.Index(br.inFlight, b)
-	if i < 0 {
-		return false
-	}
-	br.inFlight = slices.Delete(br.inFlight, i, i+1)
-	br.inline.record(b)
-	return true
-}
-
 // markLate marks a batch in flight as late, so that waiting calls need not wait for it.
 func (br *batcher) markLate(b *batch) {
 	br.mu.Lock()
@@ -261,15 +241,8 @@ func (br *batcher) markLate(b *batch) {
 // dispatch starts a sender if calls wait and another batch may be sent. It is needed whenever a
 // batch in flight stops blocking the next one: there may be no further call that would start a
 // sender.
-func (br *batcher) dispatch() { br.dispatchAfter(nil) }
-
-// dispatchAfter is dispatch after a batch that its caller sent has ended: the batch and its sender
-// are removed first. nil is for none.
-func (br *batcher) dispatchAfter(completed *batch) {
+func (br *batcher) dispatch() {
 	br.mu.Lock()
-	if br.complete(completed) {
-		br.senders--
-	}
 	start := br.waiting > 0 && br.maySend(br.senders)
 	if start {
 		br.senders++

@@ -1,8 +1,11 @@
 package client
 
 import (
+	"bufio"
 	"context"
 	"net"
+	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -46,5 +49,43 @@ func TestABatchGoesWithoutACallThatIsWithdrawnWhileItConnects(t *testing.T) {
 		require.Equal(t, 1, <-arrived)
 		require.Empty(t, arrived)
 		require.Zero(t, time.Since(began), "it has paused as after a failure")
+	})
+}
+
+// pipeToNode returns a connection to a node without keys. arrived is told how many gets each request has, and says whether to answer it.
+func pipeToNode(arrived func(calls int) bool) net.Conn {
+	conn, other := net.Pipe()
+	go func() {
+		for r := bufio.NewReader(other); ; {
+			req, err := http.ReadRequest(r)
+			if err != nil {
+				return
+			}
+			if calls, resp := answerGets(req); arrived(calls) {
+				_ = resp.Write(other)
+			}
+		}
+	}()
+	return conn
+}
+
+func TestACallWithoutDeadlineEndsAtTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 500 * time.Millisecond
+		c, err := Open(t.Context(), Config{Endpoints: []string{"http://a.test"}, DisableDiscovery: true, Timeout: timeout})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, c.Close()) }()
+		var hangs atomic.Bool
+		c.batchConns.Dial = func(context.Context, string, string) (net.Conn, error) {
+			return pipeToNode(func(int) bool { return !hangs.Load() }), nil
+		}
+		_, err = c.Get(context.Background(), "k")
+		require.ErrorIs(t, err, ErrNotFound)
+		synctest.Wait()
+		hangs.Store(true)
+		began := time.Now()
+		_, err = c.Get(context.Background(), "k")
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, timeout, time.Since(began))
 	})
 }

@@ -54,22 +54,20 @@ func serveHeld(t *testing.T) *held {
 
 func (h *held) hold(part string) { h.held.Store(&part) }
 
-// open opens a client that sends its next single calls inline, if cfg allows it.
+// open opens a client with an established session and connection.
 func (h *held) open(t *testing.T, cfg client.Config) *client.Client {
 	cfg.Endpoints, cfg.DisableDiscovery = []string{h.url}, true
 	c := open(t, cfg)
-	for range 10 { // the first goes to a sender goroutine, which may still be there at the next one
-		_, err := c.Put(within(t), "warm", nil)
-		require.NoError(t, err)
-		_, err = c.Get(within(t), "warm")
-		require.NoError(t, err)
-	}
+	_, err := c.Put(within(t), "warm", nil)
+	require.NoError(t, err)
+	_, err = c.Get(within(t), "warm")
+	require.NoError(t, err)
 	return c
 }
 
-// A call ends with its context, whoever sends it. A write that was sent is then unknown, and can be
-// resolved. The error is the same in both cases.
-func TestAnInlineCallEndsWithItsContext(t *testing.T) {
+// A call ends with its context. A write that was sent is then unknown, and can be
+// resolved.
+func TestACallEndsWithItsContext(t *testing.T) {
 	cause := errors.New("the user has left")
 	for name, end := range map[string]struct {
 		timeout time.Duration
@@ -125,8 +123,8 @@ func TestASessionIsOpenedThoughItsCallerGivesUp(t *testing.T) {
 	require.EqualValues(t, 1, h.opened)
 }
 
-// Close ends an inline call and waits for it.
-func TestCloseEndsAnInlineCall(t *testing.T) {
+// Close ends a call in flight and waits for it.
+func TestCloseEndsACall(t *testing.T) {
 	h := serveHeld(t)
 	c := h.open(t, client.Config{})
 	h.hold("/v1/batch")
