@@ -153,7 +153,7 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 	if r.upload != nil {
 		defer r.upload.watch(func() { cancel(errSlow) })()
 	} else if limit += r.grace; limit < timeLeft(ctx) {
-		defer c.alarms.stop(c.alarms.after(limit, func() { cancel(errSlow) }))
+		defer time.AfterFunc(limit, func() { cancel(errSlow) }).Stop()
 	}
 	if r.checkEvery > 0 {
 		defer c.monitor(ctx, n, r.checkEvery, cancel)()

@@ -133,14 +133,14 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		}
 		began := time.Now()
 		n.inFlight.Add(1)
-		var late *alarm
+		var late *time.Timer
 		if !b.batcher.write {
-			late = c.alarms.at(began.Add(max(lateAfter, lateFactor*n.estimate())), func() { b.batcher.markLate(b) })
+			late = time.AfterFunc(max(lateAfter, lateFactor*n.estimate()), func() { b.batcher.markLate(b) })
 		}
 		e := b.exchange(n, r, limit)
 		b.tried = true
 		if late != nil {
-			c.alarms.stop(late)
+			late.Stop()
 		}
 		if counted {
 			n.inFlight.Add(-1)

@@ -17,7 +17,7 @@ import (
 type batchContext struct {
 	client   *Client
 	deadline time.Time
-	alarm    *alarm
+	timer    *time.Timer
 
 	mu       sync.Mutex
 	cause    error        // of cancel
@@ -30,11 +30,11 @@ type batchContext struct {
 // begin makes the context usable. The caller must call end.
 func (x *batchContext) begin(c *Client, deadline time.Time) {
 	x.client, x.deadline = c, deadline
-	x.alarm = c.alarms.at(deadline, func() { x.cancel(context.DeadlineExceeded) })
+	x.timer = time.AfterFunc(time.Until(deadline), func() { x.cancel(context.DeadlineExceeded) })
 }
 
 func (x *batchContext) end() {
-	x.client.alarms.stop(x.alarm)
+	x.timer.Stop()
 	x.interrupts(nil)
 	x.cancel(context.Canceled)
 }

@@ -67,7 +67,7 @@ func TestTheContextOfABatchEnds(t *testing.T) {
 					exchange()
 					require.Equal(t, tc.cause, <-failed, "one that begins afterwards")
 					ctx.end()
-					require.Empty(t, c.alarms.list)
+					require.False(t, ctx.timer.Stop(), "the timer was still running")
 				})
 			})
 		}

@@ -23,8 +23,8 @@ func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 func (b *batch) exchangeDirectly(n *node, r *request, limit time.Duration) (_ *Error, done bool) {
 	c, x := b.batcher.c, new(h1.Exchange)
 	b.ctx.interrupts(x)
-	if at := time.Now().Add(limit + r.grace); at.Before(b.ctx.deadline) {
-		defer c.alarms.stop(c.alarms.at(at, func() { x.Interrupt(errSlow) }))
+	if wait := limit + r.grace; wait < time.Until(b.ctx.deadline) {
+		defer time.AfterFunc(wait, func() { x.Interrupt(errSlow) }).Stop()
 	}
 	resp, err := x.Do(c.batchConns, &h1.Post{
 		Base: n.base, Path: r.path, Query: r.queryWithin(limit, make(queryOf, 0, 4)),

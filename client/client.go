@@ -40,7 +40,6 @@ type Client struct {
 	sessions        sessions
 	updateTurns     *updateTurns
 	timeouts        timeouts
-	alarms          alarms
 	caches          caches
 	queues          queues
 	undos           undos
@@ -129,7 +128,7 @@ func (c *Client) Close() error {
 	c.closed = true
 	c.mu.Unlock()
 	c.cancel(ErrClosed)
-	c.alarms.close()
+	c.timeouts.stop()
 	c.running.Wait()
 	c.undos.close()
 	c.sessions.close()

@@ -7,7 +7,7 @@ import (
 )
 
 // Config.Timeout for calls that wait for a batch or are in one, if their context has no deadline.
-// One alarm serves all of them: a timer for each call would cost more.
+// They share one timer.
 
 // expire ends the calls whose Config.Timeout is over, and returns the earliest deadline of the
 // others. It holds mu throughout. A call leaves its batch under mu before it ends and is used
@@ -43,17 +43,26 @@ func (br *batcher) expire(now time.Time) (next time.Time) {
 
 // timeouts schedules the sweep that ends these calls. It checks all of them when the first is due.
 type timeouts struct {
-	mu        sync.Mutex
-	scheduled bool
+	mu    sync.Mutex
+	timer *time.Timer // nil if no sweep is scheduled
 }
 
 // schedule schedules a sweep at the deadline, unless there will be one before.
 func (t *timeouts) schedule(c *Client, deadline time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.scheduled && c.ctx.Err() == nil {
-		t.scheduled = true
-		c.alarms.at(deadline, func() { _ = c.background(c.sweepTimeouts) })
+	if t.timer == nil && c.ctx.Err() == nil {
+		t.timer = time.AfterFunc(time.Until(deadline), func() { _ = c.background(c.sweepTimeouts) })
+	}
+}
+
+// stop cancels the scheduled sweep, if any.
+func (t *timeouts) stop() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.timer != nil {
+		t.timer.Stop()
+		t.timer = nil
 	}
 }
 
@@ -61,9 +70,7 @@ func (t *timeouts) schedule(c *Client, deadline time.Time) {
 func (c *Client) sweepTimeouts() {
 	// First of all: a call that comes from here on schedules its own sweep, and one that came
 	// before is seen by this one.
-	c.timeouts.mu.Lock()
-	c.timeouts.scheduled = false
-	c.timeouts.mu.Unlock()
+	c.timeouts.stop()
 	now := time.Now()
 	var next time.Time
 	for _, br := range c.allBatchers() {
