@@ -9,29 +9,26 @@ import (
 	"trivet/trivetpb"
 )
 
-// A call is encoded as a BatchOp of trivet.proto. Gets, puts and txns are encoded by hand, since making messages for them would be most of the
-// cost. Tests compare the bytes with those of the generated code.
+// A call is encoded as a BatchOp of trivet.proto. Gets and puts are encoded by hand, because allocating
+// their messages would be most of their cost. Tests compare the bytes with those of the generated code.
 
 // The field numbers in trivet.proto.
 const (
 	batchOpOp, batchOpGuards = 1, 3
 
-	opPutField, opGetField, opTxnField = 1, 3, 6
+	opPutField, opGetField = 1, 3
 
 	getKey                                                       = 1
 	putKey, putValue, putLease, putPrev, putPrecondition, putTTL = 1, 2, 3, 4, 5, 6
 	preconditionKind, preconditionRevision                       = 1, 2
-
-	txnIf, txnThen, txnElse                                                               = 1, 2, 3
-	compareKey, compareRange, compareTarget, compareRelation, compareNumber, compareValue = 1, 2, 3, 4, 5, 6
 )
 
 func (a *call) encodeGet(key string) {
-	a.key, a.wire = key, appendGet(a.wire[:0], batchOpOp, key)
+	a.key, a.wire = key, appendGet(a.wire[:0], key)
 }
 
 func (a *call) encodePut(key string, value []byte, p *params) {
-	a.key, a.wire = key, appendGuards(appendPut(a.wire[:0], batchOpOp, key, value, p), p.guards)
+	a.key, a.wire = key, appendGuards(appendPut(a.wire[:0], key, value, p), p.guards)
 }
 
 func (a *call) encodeOp(op *trivetpb.Op, guards []guard) {
@@ -39,18 +36,18 @@ func (a *call) encodeOp(op *trivetpb.Op, guards []guard) {
 }
 
 // appendOpHead begins a field with an Op, and makes room for the rest of it: size bytes of a PutOp or a GetOp, whose field in the Op is kind.
-func appendOpHead(b []byte, field, kind protowire.Number, size int) []byte {
+func appendOpHead(b []byte, kind protowire.Number, size int) []byte {
 	op := protoout.SizeLen(size)
-	return protoout.Len(protoout.Len(slices.Grow(b, protoout.SizeLen(op)), field, op), kind, size)
+	return protoout.Len(protoout.Len(slices.Grow(b, protoout.SizeLen(op)), batchOpOp, op), kind, size)
 }
 
 // appendGet appends a field with an Op that is a get.
-func appendGet(b []byte, field protowire.Number, key string) []byte {
-	return protoout.Content(appendOpHead(b, field, opGetField, protoout.SizeContent(len(key))), getKey, key)
+func appendGet(b []byte, key string) []byte {
+	return protoout.Content(appendOpHead(b, opGetField, protoout.SizeContent(len(key))), getKey, key)
 }
 
 // appendPut appends a field with an Op that is a put.
-func appendPut(b []byte, field protowire.Number, key string, value []byte, p *params) []byte {
+func appendPut(b []byte, key string, value []byte, p *params) []byte {
 	const longestOptions = 39
 	var options []byte
 	if p != &noParams {
@@ -61,7 +58,7 @@ func appendPut(b []byte, field protowire.Number, key string, value []byte, p *pa
 		}
 		options = protoout.Uint(options, putTTL, uint64(p.ttl.Milliseconds()))
 	}
-	b = appendOpHead(b, field, opPutField, protoout.SizeContent(len(key))+protoout.SizeContent(len(value))+len(options))
+	b = appendOpHead(b, opPutField, protoout.SizeContent(len(key))+protoout.SizeContent(len(value))+len(options))
 	return append(protoout.Content(protoout.Content(b, putKey, key), putValue, value), options...)
 }
 
@@ -107,4 +104,61 @@ func (r KeyRange) proto() *trivetpb.KeyRange {
 		p.End = end
 	}
 	return p
+}
+
+// proto returns the message of a validated transaction.
+func (t *Txn) proto() *trivetpb.Op {
+	txn := &trivetpb.TxnOp{If: protos(t.compares, (*Compare).proto), Then: protos(t.then, (*Op).proto), Else: protos(t.elseOps, (*Op).proto)}
+	return &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: txn}}
+}
+
+func protos[T, M any](list []T, proto func(*T) M) []M {
+	messages := make([]M, len(list))
+	for i := range list {
+		messages[i] = proto(&list[i])
+	}
+	return messages
+}
+
+var compareTargets = map[string]trivetpb.Compare_Target{
+	"value": trivetpb.Compare_VALUE, "version": trivetpb.Compare_VERSION, "create_revision": trivetpb.Compare_CREATE_REVISION,
+	"mod_revision": trivetpb.Compare_MOD_REVISION, "lease": trivetpb.Compare_LEASE,
+}
+
+var compareRelations = map[string]trivetpb.Compare_Relation{
+	"==": trivetpb.Compare_EQUAL, "!=": trivetpb.Compare_NOT_EQUAL, "<": trivetpb.Compare_LESS,
+	"<=": trivetpb.Compare_LESS_OR_EQUAL, ">": trivetpb.Compare_GREATER, ">=": trivetpb.Compare_GREATER_OR_EQUAL,
+}
+
+func (cmp *Compare) proto() *trivetpb.Compare {
+	m := &trivetpb.Compare{Target: compareTargets[cmp.target], Relation: compareRelations[cmp.op], Number: cmp.number, Value: cmp.value}
+	if cmp.prefix {
+		m.Range = Prefix(cmp.key).proto()
+	} else {
+		m.Key = []byte(cmp.key)
+	}
+	return m
+}
+
+func (op *Op) proto() *trivetpb.Op {
+	switch op.kind {
+	case opPut:
+		p := op.params
+		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
+			Key: []byte(op.key), Value: op.value, Lease: p.lease, Prev: p.prev, TtlMs: uint64(p.ttl.Milliseconds()),
+		}}}
+	case opGet:
+		return &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: []byte(op.key)}}}
+	case opTxn:
+		return op.txn.proto()
+	case opDelete:
+		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Key: []byte(op.key), Prev: op.prev}}}
+	case opDeleteRange:
+		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: op.keys.proto(), Prev: op.prev}}}
+	case opAdd:
+		return &trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: []byte(op.key), Delta: op.delta}}}
+	case opRange, opCount:
+		return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: op.rangeProto()}}
+	}
+	return nil // an empty Op, which servers refuse
 }

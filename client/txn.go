@@ -91,7 +91,7 @@ func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) 
 		br = t.c.readBatcher(fresh)
 	}
 	a.key = t.writtenKey() // for Resolve
-	a.encodeTxn(t, p.guards)
+	a.encodeOp(t.proto(), p.guards)
 	if e := t.c.submit(ctx, br, a); e != nil {
 		if e.ticket != nil {
 			e.ticket.setOps(slices.Concat(t.then, t.elseOps))

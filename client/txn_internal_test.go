@@ -12,7 +12,7 @@ import (
 )
 
 // One call encodes them all, so each follows others in the same buffer.
-func TestTxnsAreEncodedAsByTheGeneratedCode(t *testing.T) {
+func TestTxnEncoding(t *testing.T) {
 	put := func(key, value string) *trivetpb.Op {
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}
 	}
@@ -71,7 +71,7 @@ func TestTxnsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	}
 	a := &call{kind: txnCall}
 	for _, step := range append(steps, steps...) {
-		a.encodeTxn(step.txn, step.guards)
+		a.encodeOp(step.txn.proto(), step.guards)
 		want := &trivetpb.BatchOp{Op: &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: step.want}}}
 		for _, g := range step.guards {
 			want.Guards = append(want.Guards, &trivetpb.Guard{Lock: []byte(g.lock), Token: g.token})
@@ -80,20 +80,4 @@ func TestTxnsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, wire, a.wire, step.name)
 	}
-}
-
-func TestTheUsualTxnIsEncodedWithoutAllocating(t *testing.T) {
-	var a call
-	txn := new(Txn).If(Exists("k")).Then(OpPut("a", make([]byte, 256)), OpPut("b", nil, WithLease(7))).Else(OpGet("k"))
-	require.Zero(t, testing.AllocsPerRun(10, func() { a.encodeTxn(txn, nil) }))
-}
-
-func TestALargeTxnGetsItsBufferAtOnce(t *testing.T) {
-	value := make([]byte, 4096)
-	inner := new(Txn).If(ValueOf("k").Equal(value)).Else(slices.Repeat([]Op{OpPut("a", value)}, 256)...)
-	txn := new(Txn).Then(inner.elseOps...).Else(OpTxn(inner))
-	var a call
-	a.encodeTxn(txn, nil)
-	require.LessOrEqual(t, len(a.wire), txn.roughSize())
-	require.Less(t, cap(a.wire), len(a.wire)+len(a.wire)/32)
 }
