@@ -89,3 +89,26 @@ func TestACallWithoutDeadlineEndsAtTheTimeout(t *testing.T) {
 		require.Equal(t, timeout, time.Since(began))
 	})
 }
+
+func TestDisableFastPathSendsBatchesThroughNetHTTP(t *testing.T) {
+	for _, disabled := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c, err := Open(t.Context(), Config{Endpoints: []string{"http://a.test"}, DisableDiscovery: true, DisableFastPath: disabled})
+			require.NoError(t, err)
+			defer func() { require.NoError(t, c.Close()) }()
+			viaNetHTTP := make(chan bool, 1)
+			dial := func(netHTTP bool) func(context.Context, string, string) (net.Conn, error) {
+				return func(context.Context, string, string) (net.Conn, error) {
+					return pipeToNode(func(int) bool { viaNetHTTP <- netHTTP; return true }), nil
+				}
+			}
+			c.ownTransport.DialContext = dial(true)
+			if c.batchConns != nil {
+				c.batchConns.Dial = dial(false)
+			}
+			_, err = c.Get(t.Context(), "k")
+			require.ErrorIs(t, err, ErrNotFound)
+			require.Equal(t, disabled, <-viaNetHTTP)
+		})
+	}
+}

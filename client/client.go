@@ -20,7 +20,7 @@ type Client struct {
 	// transport carries all requests that have no transport of their own below. ownTransport is the
 	// same one if the client made it, and nil if it is Config.Transport. batchConns carry the
 	// batches that may be sent again; nil if the connections are made by the caller
-	// (Config.Transport or DialContext).
+	// (Config.Transport or DialContext), and with Config.DisableFastPath.
 	transport    http.RoundTripper
 	ownTransport *http.Transport
 	batchConns   *h1.Conns
@@ -100,7 +100,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 		c.transport = c.ownTransport
 		c.healthTransport = h1.NewTransport(c.ctx, cfg.conns())
 		c.healthTransport.MaxIdleConnsPerHost = 1 // at most one health check runs at a time for each node
-		if cfg.DialContext == nil {
+		if cfg.DialContext == nil && !cfg.DisableFastPath {
 			// It cannot be checked whether the other end has closed a connection that the caller
 			// made.
 			c.batchConns = h1.NewConns(c.ctx, cfg.conns(), c.ownTransport)

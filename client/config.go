@@ -52,6 +52,9 @@ type Config struct {
 	// ends, and saves opening and closing one. Such a write is sent again only if it was certainly
 	// not applied.
 	DisableSessions bool
+	// DisableFastPath sends all requests through net/http. By default, batches use the client's own
+	// HTTP/1.1 implementation, which takes less CPU time. Transport and DialContext imply it.
+	DisableFastPath bool
 	// Transport, if set, carries the requests instead of the client's own connections: a handler in
 	// the same process, for example. It must send each request at most once. The client cannot see
 	// whether a byte was sent through it. So a write that fails there has an unknown outcome,
