@@ -8,34 +8,42 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"time"
 
 	"trivet/client"
 )
 
-func main() {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
-	defer cancel()
-	switch args := os.Args[1:]; {
-	case len(args) == 1 && args[0] == "use":
+// commands holds the subcommands. Files with a build tag add those that need a later feature level.
+var commands = map[string]func(ctx context.Context, args []string){
+	"use": func(ctx context.Context, _ []string) {
 		useStore()
 		useMember(ctx)
 		useTestCluster(ctx)
-	case len(args) == 2 && args[0] == "fill":
-		fill(ctx, open(args[1]))
-	case len(args) == 2 && args[0] == "contents":
-		contents(ctx, open(args[1]), args[1])
-	default:
-		fmt.Fprintln(os.Stderr, "usage: trivet-compat use | fill URL | contents URL")
+	},
+	"fill":     func(ctx context.Context, args []string) { fill(ctx, open(args[0])) },
+	"contents": func(ctx context.Context, args []string) { contents(ctx, open(args[0]), args[0]) },
+}
+
+// config is the configuration of every client, without endpoints.
+var config = client.Config{Timeout: 30 * time.Second}
+
+func main() {
+	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
+		fmt.Fprintln(os.Stderr, "usage: trivet-compat COMMAND [ARGUMENT...]; commands:", slices.Sorted(maps.Keys(commands)))
 		os.Exit(2)
 	}
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	commands[os.Args[1]](ctx, os.Args[2:])
 }
 
 func open(url string) *client.Client {
-	c, err := client.Open(context.Background(), client.Config{Endpoints: []string{url}, Timeout: 30 * time.Second})
-	check(err)
-	return c
+	cfg := config
+	cfg.Endpoints = []string{url}
+	return must(client.Open(context.Background(), cfg))
 }
 
 // check ends the program where something fails that has to succeed.

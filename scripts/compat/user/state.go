@@ -51,7 +51,8 @@ func contents(ctx context.Context, c *client.Client, url string) {
 		say("item", item(i)...)
 	}
 	status := must(c.Status(ctx, url))
-	say("status", status.Revision, status.CompactRevision, status.Keys, status.Bytes)
+	say("revision", status.Revision, status.CompactRevision)
+	say("status", status.Keys, status.Bytes)
 	for l, err := range c.Leases(ctx) {
 		check(err)
 		info := must(c.LeaseInfo(ctx, l.ID))
