@@ -18,6 +18,7 @@ const (
 	tokensPath   = "/v1/tokens"
 	snapshotPath = "/v1/snapshot"
 	logPath      = "/v1/log"
+	advancePath  = "/v1/advance"
 	compactPath  = "/v1/compact"
 	statusPath   = "/v1/status"
 	readyPath    = "/readyz"

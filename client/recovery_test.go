@@ -75,7 +75,7 @@ func TestARecoveryOfTheCluster(t *testing.T) {
 		require.Equal(t, "old", string(it.Value))
 		_, err = c.Get(ctx, "k/lost", client.Stale())
 		require.ErrorIs(t, err, client.ErrNotFound, "and it does not wait for a revision that is gone")
-		require.Less(t, c.Revision(), before)
+		require.Greater(t, c.Revision(), before)
 		_, err = cache.Get(ctx, "k/lost")
 		require.ErrorIs(t, err, client.ErrNotFound)
 		time.Sleep(10 * time.Second) // so that the watches must find out without any other call

@@ -4,26 +4,26 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 )
 
-// A client belongs to the cluster of the first node that answered, and accepts no answer from
-// another cluster. There is one exception: if an operator recovers a cluster from what is left of
-// it (trivet recover), the recovered cluster has a new id, and the client moves to it. Its nodes
-// name the earlier ids in every answer, in the header Trivet-Recovered-From.
+// A client is bound to the cluster of the first member that responds, and rejects responses from
+// any other cluster, except from a successor: one that was recovered or restored from the client's
+// own, or later from a common ancestor. Members list their cluster's ancestors in the
+// Trivet-Recovered-From header.
 //
-// Writes that only the lost members had are gone then, and the new cluster uses their revisions
-// again for other changes. So a revision means something only together with its timeline, and a
-// recovery begins a new one. Whatever the client remembers by revision is void if it has an old
-// timeline: weak reads start again, watches are told that the history is gone, and caches are
-// copied again. Sessions, leases and locks go on if the new cluster has them, because it never
-// gives out one of their ids again.
+// A successor may lack writes that the client has seen, so it starts a new timeline, and whatever
+// the client remembers by revision is discarded: watches end as compacted or resynchronize, and
+// caches reload. Sessions, leases and locks continue if the successor has them.
 
 // timeline is one sequence of revisions: a cluster from its start, or from its recovery.
 type timeline struct {
 	// cluster is the cluster's id; nil before any node has named it.
 	cluster atomic.Pointer[string]
+	// ancestors is the latest Trivet-Recovered-From header of the cluster; nil if there was none.
+	ancestors atomic.Pointer[string]
 	// revision is the highest in any answer.
 	revision atomic.Uint64
 }
@@ -66,39 +66,70 @@ func (c *Client) timeline() *timeline { return c.members.timeline.Load() }
 func (c *Client) timelineOf(r *request, n *node, resp *http.Response) (*timeline, *Error) {
 	tl := c.timeline()
 	told := resp.Header.Get("Trivet-Cluster")
+	ancestors := resp.Header.Get("Trivet-Recovered-From")
 	if told == "" || tl.accepts(told) {
+		tl.noteAncestors(ancestors)
 		return tl, nil
 	}
-	if next := c.followRecovery(told, strings.Split(resp.Header.Get("Trivet-Recovered-From"), ", ")); next != nil {
+	revision, _ := strconv.ParseUint(resp.Header.Get("Trivet-Revision"), 10, 64) // 0 if absent
+	if next := c.followRecovery(told, ancestors, revision); next != nil {
 		return next, nil
 	}
 	e := r.newError(r.hasSession)
 	e.Code, e.Status, e.Retryable = codeWrongCluster, resp.StatusCode, true
 	e.Node = nodeName(n, resp.Header)
-	e.Detail = fmt.Sprintf("the node at %s belongs to the cluster %s, which was not recovered from %s, the one of this client: "+
-		"see that all endpoints are of one cluster, and open a new client if this is the one that is meant", n.url, shown(told), shown(c.timeline().id()))
+	e.Detail = fmt.Sprintf("the member at %s belongs to cluster %s, which was not recovered or restored from this client's cluster %s: "+
+		"check the endpoints, or open a new client to use that cluster", n.url, shown(told), shown(c.timeline().id()))
 	return nil, e
 }
 
-// followRecovery moves the client to a recovered cluster, if the client's own is among those that
-// it was recovered from, and returns the new timeline; else nil.
-func (c *Client) followRecovery(cluster string, from []string) *timeline {
+// noteAncestors records a Trivet-Recovered-From header. A restore can extend it at any time.
+func (tl *timeline) noteAncestors(header string) {
+	if old := tl.ancestors.Load(); header != "" && (old == nil || *old != header) {
+		tl.ancestors.Store(new(header))
+	}
+}
+
+// precedes reports whether a cluster with these ancestors and this revision is a successor.
+func (tl *timeline) precedes(cluster, ancestors string, revision uint64) bool {
+	var ours []string
+	if header := tl.ancestors.Load(); header != nil {
+		ours = strings.Split(*header, ", ")
+	}
+	theirs := strings.Split(ancestors, ", ")
+	if slices.Contains(theirs, tl.id()) && !slices.Contains(ours, cluster) {
+		return true
+	}
+	// Revisions jump to the wall clock, so the later of two related clusters has the higher one.
+	related := slices.ContainsFunc(theirs, func(id string) bool { return id == tl.id() || slices.Contains(ours, id) })
+	return related && revision > max(tl.revision.Load(), minJumpedRevision)
+}
+
+// minJumpedRevision is below every revision that follows a jump. Recoveries by earlier releases
+// did not jump, so their revisions do not tell which cluster is later.
+const minJumpedRevision = 1 << 48
+
+// followRecovery moves the client to the cluster and returns the new timeline. It returns nil if
+// the cluster is not a successor.
+func (c *Client) followRecovery(cluster, ancestors string, revision uint64) *timeline {
 	c.timelineMu.Lock()
 	defer c.timelineMu.Unlock()
 	own := c.timeline()
 	if own.accepts(cluster) {
 		return own // another answer was first
 	}
-	if !slices.Contains(from, own.id()) {
+	if !own.precedes(cluster, ancestors, revision) {
 		return nil
 	}
 	next := new(timeline)
 	next.cluster.Store(&cluster)
+	next.noteAncestors(ancestors)
+	next.noteRevision(revision)
 	c.members.timeline.Store(next)
 	// Writes that have a seq keep their session, which the new cluster may know. New writes get a
 	// new session, which it certainly knows.
 	c.sessions.rotate()
-	c.cfg.Logger.Warn("trivet: the cluster was recovered from what was left of it, and the client goes on with that",
+	c.cfg.Logger.Warn("trivet: the cluster was recovered or restored; continuing with its successor",
 		"before", own.id(), "now", cluster)
 	return next
 }
