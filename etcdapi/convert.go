@@ -20,7 +20,7 @@ func idOf(name string) uint64 {
 
 // header returns the header of an answer as of a revision.
 func (s *Server) header(revision uint64) *pb.ResponseHeader {
-	return &pb.ResponseHeader{ClusterId: s.cluster, MemberId: s.member, RaftTerm: s.node.Term(), Revision: int64(revision)}
+	return &pb.ResponseHeader{ClusterId: idOf(s.node.ClusterID()), MemberId: s.member, RaftTerm: s.node.Term(), Revision: int64(revision)}
 }
 
 // headerNow returns the header of an answer that is about no key.

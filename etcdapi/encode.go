@@ -59,7 +59,7 @@ const watchHeadBytes = 64
 // watchHead appends what comes before the events of an answer.
 func (s *Server) watchHead(b []byte, id int64, revision uint64, fragment bool) []byte {
 	var room [48]byte
-	h := protoout.Uint(room[:0], headerCluster, s.cluster)
+	h := protoout.Uint(room[:0], headerCluster, idOf(s.node.ClusterID()))
 	h = protoout.Uint(h, headerMember, s.member)
 	h = protoout.Uint(h, headerRevision, revision)
 	h = protoout.Uint(h, headerTerm, s.node.Term())

@@ -125,7 +125,7 @@ type Server struct {
 	gate   *gate.Gate
 	limits store.Limits
 	// cluster and member are the numbers by which etcd calls them.
-	cluster, member uint64
+	member          uint64
 	watching, conns slots
 	pace            pace
 	metrics         *metrics
@@ -149,8 +149,8 @@ func New(node Node, cfg Config) (*Server, error) {
 	s := &Server{
 		node: node, cfg: cfg, gate: gate.New(node, cfg.RequireToken, cfg.Logger),
 		// etcd's limit for operations is checked before; this lets through what a request becomes.
-		limits:  store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
-		cluster: idOf(node.ClusterID()), member: idOf(node.ID()),
+		limits:   store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
+		member:   idOf(node.ID()),
 		watching: slots{most: int64(cfg.MaxWatches)},
 		conns:    slots{most: int64(cfg.MaxConns)},
 		inside:   bufconn.Listen(1 << 20),

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // noStore is the Cache-Control of answers that no cache may keep. Without the header, a cache may
@@ -19,8 +20,8 @@ func (c *call) header() {
 	} else {
 		c.set("Cache-Control", noStore)
 	}
-	if c.srv.recoveredFrom != "" {
-		c.set("Trivet-Recovered-From", c.srv.recoveredFrom)
+	if ids := recoveredFrom(c.srv.node); len(ids) > 0 {
+		c.set("Trivet-Recovered-From", strings.Join(ids, ", "))
 	}
 	if c.fresh {
 		c.setFreshness()

@@ -161,6 +161,9 @@ const fingerprintBytes = store.FingerprintBytes
 // callFingerprint returns the fingerprint of a request with a single command. The command must have
 // its guards, and no identity yet.
 func callFingerprint(command *trivetpb.Command) []byte {
+	if command.GetAdvance() != nil { // it contains the time, which differs in a retry
+		return fingerprint("advance", 0, nil)
+	}
 	return fingerprint("call", 1, func(int) marshaler { return command })
 }
 

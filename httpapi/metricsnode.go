@@ -50,6 +50,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 
 	gauge("trivet_uptime_seconds", "Time since the node started.", func(f *nodeFigures) float64 { return f.uptime })
 	gauge("trivet_node_failed", "1 if the node has taken itself out of service, else 0.", func(f *nodeFigures) float64 { return bit(f.Failed) })
+	gauge("trivet_split_brain", "1 if the member is in contact with another cluster that has the same initial members, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.SplitBrain) })
 	gauge("trivet_node_draining", "1 if the node is about to stop, else 0.", func(f *nodeFigures) float64 { return bit(f.draining) })
 	row(prometheus.GaugeValue, "trivet_certificate_expiry_timestamp_seconds", "When the certificate for callers ends, in Unix time; absent without TLS.",
 		func(_ *nodeFigures, emit func(float64, ...string)) {

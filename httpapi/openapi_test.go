@@ -244,6 +244,8 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		{"POST", "/v1/compact", "/v1/compact", `{"revision":1}`, nil},
 		{"POST", "/v1/compact", "/v1/compact", `{"revision":1}`, []string{"Idempotency-Key: c"}},
 		{"POST", "/v1/compact", "/v1/compact", `{"revision":9007199254740991}`, nil},
+		{"POST", "/v1/advance", "/v1/advance", `{"at_least":9007199254740991}`, nil},
+		{"POST", "/v1/advance", "/v1/advance", `{}`, nil},
 		{"GET", "/v1/snapshot", "/v1/snapshot", "", nil},
 		{"HEAD", "/v1/snapshot", "/v1/snapshot", "", nil},
 		{"GET", "/v1/log", "/v1/log", "", nil},

@@ -312,12 +312,15 @@ func (u *upload) sendChunk(chunk []byte) *trivetpb.Problem {
 // applied. Otherwise a second commit could find nothing staged, and it would be unknown whether the
 // first one was the reason.
 func (u *upload) commit() (*trivetpb.Result, *trivetpb.Problem) {
-	command := &trivetpb.Command{Command: &trivetpb.Command_RestoreCommit{RestoreCommit: &trivetpb.RestoreCommit{
-		Upload: u.id, Size: uint64(u.size),
-	}}}
 	// Once the commit is proposed, it continues even if the caller disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.c.r.Context()), restoreCommitTimeout)
 	defer cancel()
+	commit, p := u.newCommit(ctx)
+	if p != nil {
+		u.abort()
+		return nil, p
+	}
+	command := &trivetpb.Command{Command: &trivetpb.Command_RestoreCommit{RestoreCommit: commit}}
 	result, p := u.propose(ctx, command, func(p *trivetpb.Problem) bool {
 		return !p.Unknown && (p.Code == trivetpb.Code_NO_LEADER || p.Code == trivetpb.Code_OVERLOADED)
 	})
@@ -325,6 +328,30 @@ func (u *upload) commit() (*trivetpb.Result, *trivetpb.Problem) {
 		u.abort()
 	}
 	return result, p
+}
+
+// newCommit returns the commit command, with what the state machine needs for a revision jump.
+func (u *upload) newCommit(ctx context.Context) (*trivetpb.RestoreCommit, *trivetpb.Problem) {
+	s, file := u.c.srv, u.info.Header
+	commit := &trivetpb.RestoreCommit{Upload: u.id, Size: uint64(u.size)}
+	switch p := s.gate.AwaitLevel(ctx, store.LevelLineage, "revision jumps"); {
+	case p.GetCode() == trivetpb.Code_UPGRADING:
+		s.cfg.Logger.Warn("restoring without a revision jump, because not all members are upgraded; " +
+			"if the backup is from another cluster, restore it again after the upgrade")
+		return commit, nil
+	case p != nil:
+		return nil, p
+	}
+	commit.UnixMicros = uint64(time.Now().UnixMicro())
+	if commit.UnixMicros <= max(file.Revision, file.NextToken) {
+		s.cfg.Logger.Warn("the wall clock is behind the backup's revision, so revisions may be issued twice; correct the clock", "revision", file.Revision)
+	}
+	// An older file does not name its cluster. If that was started with the same command line as
+	// this one, its ID was the origin.
+	if n, ok := s.node.(interface{ Origin() string }); ok && file.Cluster == "" {
+		commit.Source = n.Origin()
+	}
+	return commit, nil
 }
 
 // abort makes the members discard what was staged. If it fails, they discard it by themselves after

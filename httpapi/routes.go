@@ -147,6 +147,9 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/compact", methods: map[string]method{
 			http.MethodPost: {s.compact, nil, needsAdmin},
 		}},
+		{path: "/v1/advance", methods: map[string]method{
+			http.MethodPost: {s.advance, nil, needsAdmin},
+		}},
 		{path: "/v1/watch", watch: true, methods: map[string]method{
 			http.MethodGet: {s.watch, []string{"key", "key64", "prefix", "prefix64", "start", "start64", "end", "end64",
 				"from_revision", "oldest", "initial", "prev", "follow"}, needsRule},

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -85,8 +84,6 @@ type Server struct {
 	// logs is the quota for callers that read the log.
 	logs    quota
 	audited *gate.Audit
-	// recoveredFrom is the value of Trivet-Recovered-From in every answer, "" for no such header.
-	recoveredFrom string
 	// progress writes the progress frames of the watches.
 	progress *progress
 	scrapes  quota
@@ -139,8 +136,6 @@ func New(node Node, cfg Config) (*Server, error) {
 		progress:   newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
 		scrapes:    quota{limit: maxScrapes},
 		stopping:   make(chan struct{}),
-
-		recoveredFrom: strings.Join(recoveredFrom(node), ", "),
 	}
 	s.life, s.endLife = context.WithCancel(context.Background())
 	s.metrics = newMetrics(s)

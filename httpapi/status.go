@@ -29,6 +29,9 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 		b = appendText(b, "failed", st.Failed)
 		b = append(b, ',')
 	}
+	if st.Twins != "" {
+		b = append(appendText(b, "twins", st.Twins), ',')
+	}
 	b = appendNumber(b, `"term":`, st.Term)
 	b = s.appendRecoveredFrom(b)
 	b = appendNumber(b, `,"commit_index":`, st.CommitIndex)
@@ -42,8 +45,8 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// recoveredFrom returns the ids that the cluster had before it was recovered (trivet recover), the
-// latest one last. Most clusters have none.
+// recoveredFrom returns the IDs of the clusters that this one was recovered or restored from,
+// oldest first. Most clusters have none.
 func recoveredFrom(node Node) []string {
 	if n, ok := node.(interface{ RecoveredFrom() []string }); ok {
 		return n.RecoveredFrom()
@@ -53,11 +56,12 @@ func recoveredFrom(node Node) []string {
 
 // appendRecoveredFrom appends these ids as a further field, or nothing if there are none.
 func (s *Server) appendRecoveredFrom(b []byte) []byte {
-	if s.recoveredFrom == "" {
+	ids := recoveredFrom(s.node)
+	if len(ids) == 0 {
 		return b
 	}
 	b = append(b, `,"recovered_from":[`...)
-	for i, id := range recoveredFrom(s.node) {
+	for i, id := range ids {
 		if i > 0 {
 			b = append(b, ',')
 		}
@@ -71,6 +75,9 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 	cs, err := s.node.Cluster(c.begin())
 	if err != nil {
 		return s.problemOf(err, false)
+	}
+	if cs.Cluster == "" { // clients bind themselves to the ID in this response
+		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the cluster has not been bootstrapped yet"}
 	}
 	b := append([]byte{}, '{')
 	b = appendText(b, "cluster", cs.Cluster)

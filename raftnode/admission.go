@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -85,12 +86,12 @@ func (e *foreignFolderError) Error() string {
 }
 
 // NeverAgain reports whether an error of Open or Node.Err means that this member can never run over this data
-// folder: it was removed from the cluster, the others know it by another folder, or the folder is another
-// member's. Starting it again in the same way cannot help then. All other errors may pass: a disk gets space,
+// folder: it was removed from the cluster, the others know it by another folder, or the folder is an older copy or
+// another member's. Starting it again in the same way cannot help then. All other errors may pass: a disk gets space,
 // an address becomes free, another member is corrected.
 func NeverAgain(err error) bool {
 	foreign := (*foreignFolderError)(nil)
-	return errors.Is(err, ErrRemoved) || errors.Is(err, errRefusedFolder) || errors.As(err, &foreign)
+	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrRolledBack) || errors.Is(err, errRefusedFolder) || errors.As(err, &foreign)
 }
 
 // peerAdmission decides for the peer port who is a member.
@@ -103,9 +104,23 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (answered func(*t
 	h.Incarnation, h.JoinedAt = n.storage.incarnation, n.storage.joinedAt
 	h.ConfigIndex = n.confs.Claim()
 	h.Address, h.Forming = n.cfg.AdvertisePeer, n.forming()
-	h.Level = n.store.KnownLevel()
+	h.ClusterId = cmp.Or(n.ClusterID(), n.storage.cluster)
+	h.Level, h.Seen = n.store.KnownLevel(), n.witness.seen(id)
 	round := n.bootstrapper.currentRound()
 	return func(r *trivetpb.HelloReply) error { return n.answered(id, round, r) }
+}
+
+// refuseOtherCluster implements peer.Port.OtherCluster.
+func (n *Node) refuseOtherCluster(h *trivetpb.Hello, r *trivetpb.HelloReply) bool {
+	// The bootstrapper deals with initial members. Any other caller proves that a cluster runs.
+	if !h.Forming && (!n.forming() || n.storage.peers[h.From] == "") {
+		n.metCluster(h.ClusterId, h.From, h.Address)
+	}
+	same := n.sameCluster(h)
+	if r.ClusterId = n.ClusterID(); !same {
+		peer.RefuseCluster(h, r, n.cfg.ID, cmp.Or(r.ClusterId, n.storage.cluster))
+	}
+	return !same
 }
 
 // Admit says in r whether the caller may stay.
@@ -114,6 +129,15 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	r.ConfigIndex = k.Index
 	r.Incarnation, r.JoinedAt = n.storage.incarnation, n.storage.joinedAt
 	r.Forming = n.forming()
+	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
+		return
+	}
+	r.Seen = n.witness.seen(h.From)
+	if err := n.checkProgress(h.From, h.Seen); err != nil {
+		r.Refused = err.Error()
+		return
+	}
+	r.Progress = n.progress()
 	known, there := raftconf.ServerOf(k.Newest, h.From)
 	if at := n.storage.peers[h.From]; r.Forming && at != "" {
 		known, there = raft.Server{Address: raft.ServerAddress(at)}, true
@@ -135,6 +159,9 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 
 // answered takes the answer of a member that this one called in the given round (bootstrapper.round).
 func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
+	if err := n.checkProgress(id, r.Seen); err != nil {
+		return err
+	}
 	fail := n.fail
 	if n.forming() {
 		fail = func(err error) { n.fail(foundCluster{err}) }
@@ -146,6 +173,9 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 		// One that has begun goes on, whatever an address of its cluster leads to by
 		// now: the others may have moved, and look for it where it is.
 		fail(fmt.Errorf("%w: %s", errOtherCluster, r.Refused))
+	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER:
+		address, _ := n.peerAddress(id) // empty if the member has just been removed
+		n.metCluster(r.ClusterId, id, address)
 	case r.Code == trivetpb.HelloReply_OTHER_FOLDER:
 		fail(fmt.Errorf("%w: %s", errRefusedFolder, r.Refused))
 	case r.Refused != "":
@@ -160,6 +190,7 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 		case there && raftconf.FolderOf(s) == "" && r.JoinedAt > max(k.Index, 1) && !mutant.On("later-folder"):
 			return fmt.Errorf("%w: at entry %d, and this member knows who the members were at entry %d", errLaterFolder, r.JoinedAt, k.Index)
 		}
+		n.witness.observe(id, r.Progress)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -25,6 +26,7 @@ import (
 type bootstrapper struct {
 	self, folder string   // this member's id and data folder
 	ids          []string // of all first members, in order
+	origin       string
 
 	mu sync.Mutex
 	// answers has the last answer of each other first member, by id.
@@ -41,6 +43,8 @@ type bootstrapper struct {
 	final bool
 	// inCluster is set if a committed configuration has this member's folder.
 	inCluster bool
+	// cluster is the ID of that cluster.
+	cluster string
 }
 
 // firstAnswer is the answer of another first member.
@@ -52,7 +56,7 @@ type firstAnswer struct {
 }
 
 func newBootstrapper(self string, s *storage) *bootstrapper {
-	b := &bootstrapper{self: self, folder: s.incarnation, ids: slices.Sorted(maps.Keys(s.peers)), answers: map[string]firstAnswer{}}
+	b := &bootstrapper{origin: s.cluster, self: self, folder: s.incarnation, ids: slices.Sorted(maps.Keys(s.peers)), answers: map[string]firstAnswer{}}
 	b.updateProposal()
 	if s.formed {
 		b.proposal, b.final = s.folders, true
@@ -92,7 +96,7 @@ func (b *bootstrapper) addAnswer(id string, round uint64, r *trivetpb.HelloReply
 	case b.final || round < b.answers[id].round:
 		return
 	case r.Named:
-		b.inCluster = true
+		b.inCluster, b.cluster = true, cmp.Or(r.ClusterId, b.origin)
 		return
 	case len(r.Folders) == 0 || !raftconf.IsFolderName(r.Incarnation):
 		return // from a version or a cluster whose configurations have no folders
@@ -166,6 +170,31 @@ func (b *bootstrapper) foundInCluster() bool {
 	return b.inCluster
 }
 
+// clusterID returns the ID of the cluster that this member bootstraps or has found itself in.
+func (b *bootstrapper) clusterID() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.inCluster && !b.final {
+		return b.cluster
+	}
+	return bootstrapID(b.origin, b.proposal)
+}
+
+// expects reports whether a running cluster results from the bootstrap that is in progress.
+func (b *bootstrapper) expects(cluster string) bool {
+	if cluster == b.clusterID() {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, a := range b.answers {
+		if cluster == bootstrapID(b.origin, a.proposal) {
+			return true
+		}
+	}
+	return false
+}
+
 // forming reports whether this first member has not begun yet.
 func (n *Node) forming() bool { return !n.formed.Load() }
 
@@ -225,12 +254,12 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 		n.formed.Store(true)
 		return nil
 	}
-	if !s.formed && len(s.peers) > 1 && !mutant.On("begin-alone") {
+	if !s.formed && (len(s.peers) > 1 || n.cfg.FindClusters != nil) && !mutant.On("begin-alone") {
 		return nil // form does it, once the others agree
 	}
 	if !s.formed {
 		s.folders = n.bootstrapper.currentProposal()
-		if err := s.setFormed(s.folders); err != nil {
+		if err := n.setFormed(s.folders); err != nil {
 			return err
 		}
 	}
@@ -257,6 +286,19 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 	return nil
 }
 
+// setFormed records the agreed data directories and the cluster ID that follows from them.
+func (n *Node) setFormed(folders map[string]string) error {
+	cluster := n.bootstrapper.clusterID()
+	err := n.storage.setFormed(cluster, folders)
+	if err == nil {
+		n.cluster.Store(&cluster)
+	}
+	return err
+}
+
+// findInterval is how often a member looks for a running cluster while it waits for the others.
+const findInterval = 2 * time.Second
+
 // formPause is the time between calls to the other first members. It grows to maxFormPause while
 // nothing changes.
 const (
@@ -266,9 +308,30 @@ const (
 
 // form calls the other first members until all agree, and then begins.
 func (n *Node) form() {
-	pause, round := formPause, uint64(0)
+	if n.forming() && len(n.storage.peers) == 1 {
+		// No other initial member can object. But if this ID belongs to a running cluster, its
+		// members call this address at least once per heartbeat timeout.
+		select {
+		case <-time.After(2 * n.cfg.Timing.Heartbeat):
+		case <-n.ctx.Done():
+			return
+		}
+	}
+	pause, round, searched := formPause, uint64(0), time.Now()
 	for waited, warned := time.Duration(0), false; n.forming(); waited += pause {
-		if n.bootstrapper.decide() {
+		absent, disagreeing := n.bootstrapper.pending()
+		agreed := len(absent)+len(disagreeing) == 0
+		if agreed || time.Since(searched) > findInterval {
+			if err := n.findRunningCluster(); err != nil {
+				n.fail(err)
+				return
+			}
+			searched = time.Now()
+		}
+		if n.ctx.Err() != nil { // the search was cut short
+			return
+		}
+		if agreed && n.bootstrapper.decide() {
 			n.begin()
 			return
 		}
@@ -320,7 +383,7 @@ func (n *Node) begin() {
 	folders := n.bootstrapper.currentProposal()
 	// This must come before the configuration, which lets the member vote: after a crash, a
 	// folder that is not in the state "formed" is made again, and its votes would be lost.
-	if err := n.storage.setFormed(folders); err != nil {
+	if err := n.setFormed(folders); err != nil {
 		n.fail(fmt.Errorf("that the first members have met cannot be written down: %w", err))
 		return
 	}
@@ -336,17 +399,19 @@ func (n *Node) begin() {
 		return
 	}
 	n.formed.Store(true)
-	n.log.Info("the first members have met", "cluster", n.cluster)
+	n.log.Info("the first members have met", "cluster", n.ClusterID())
 	n.changed()
 }
 
 // follow makes this member wait for the leader, because a majority has begun without it.
 func (n *Node) follow() {
-	if err := n.storage.follows(); err != nil {
+	cluster := n.bootstrapper.clusterID()
+	if err := n.storage.follows(cluster); err != nil {
 		n.fail(fmt.Errorf("that the others have begun cannot be written down: %w", err))
 		return
 	}
+	n.cluster.Store(&cluster)
 	n.formed.Store(true)
-	n.log.Info("the other first members have begun, with this one among them", "cluster", n.cluster)
+	n.log.Info("the other first members have begun, with this one among them", "cluster", n.ClusterID())
 	n.changed()
 }

@@ -124,6 +124,7 @@ func TestSimCrashInTheMiddleOfTheBeginning(t *testing.T) {
 		for _, id := range s.ids {
 			disk.folders[id] = s.members[id].disk.incarnation
 		}
+		disk.cluster = bootstrapID(originOf(s.peers(), ""), disk.folders)
 		stable, err := raftstore.NewStable(disk, "simulated stable store", nil)
 		require.NoError(t, err)
 		require.NoError(t, stable.Claim("n3", true))
@@ -153,7 +154,7 @@ func TestSimFirstMemberOfAnotherClusterStops(t *testing.T) {
 		other = true
 		err := s.awaitFailure(s.start("n3"))
 		require.ErrorIs(t, err, errOtherCluster)
-		require.ErrorContains(t, err, "belongs to cluster sim, not another")
+		require.ErrorContains(t, err, "belongs to cluster "+before.ClusterID()+", not another")
 		s.crash("n3")
 		require.Nil(t, simPut(before, "k", "v", time.Second))
 		require.Equal(t, before, s.leader())

@@ -2,13 +2,10 @@ package raftnode
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"sort"
 	"strings"
 	"time"
 
@@ -57,6 +54,12 @@ type Config struct {
 	InitialCluster []Peer
 	// ClusterToken tells clusters apart whose InitialCluster is the same.
 	ClusterToken string
+	// FindClusters, if set, is called before an initial member bootstraps. It returns the IDs of
+	// the clusters that are running where this member would otherwise join, each with the address
+	// that responded. If it finds one, the member stops with ErrFoundCluster. A sole initial
+	// member then also waits two Timing.Heartbeat for calls from such a cluster, instead of
+	// bootstrapping within Open.
+	FindClusters func(context.Context) map[string]string
 	// Join has a running cluster let this member in, in place of InitialCluster.
 	// Open calls it once if DataDir knows no cluster yet, and again at the next
 	// start if a crash came in between: to let the same incarnation in twice is
@@ -240,20 +243,6 @@ func checkPeers(peers []Peer) error {
 		ids[p.ID], addrs[p.Addr] = true, true
 	}
 	return nil
-}
-
-// clusterID is the identity of a new cluster: a hash of what all its first
-// members are told alike. A member that was told something else has another
-// id, and the handshake of the peer port tells them so.
-func clusterID(peers []Peer, token string) string {
-	sorted := append([]Peer(nil), peers...)
-	sort.Slice(sorted, func(i, j int) bool { return sorted[i].ID < sorted[j].ID })
-	h := sha256.New()
-	fmt.Fprintf(h, "trivet cluster 1\n%q\n", token)
-	for _, p := range sorted {
-		fmt.Fprintf(h, "%q %q\n", p.ID, p.Addr)
-	}
-	return hex.EncodeToString(h.Sum(nil)[:8])
 }
 
 // withDefaults fills in the defaults and checks the whole.

@@ -60,10 +60,14 @@ type identity struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster"`
 	ID      string `json:"id"`
+	// Origin is what Cluster was in the state "new" (clusterid.go).
+	Origin string `json:"origin,omitempty"`
 	// RecoveredFrom are the clusters that this one is what was left of (Recover), the last
 	// one last. Members that join have it from those that let them in.
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
 	State         string   `json:"state"`
+	// RecoverySalt makes the new cluster ID unique, in the state "recovering".
+	RecoverySalt string `json:"recovery_salt,omitempty"`
 	// LogStore is what the log was made with; another kind cannot read it.
 	LogStore string `json:"log_store"`
 	// Incarnation names this data folder, drawn at random when it was made; empty
@@ -254,7 +258,8 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		made.State, made.JoinedAt = stateNew, 1
 		// It may have been let in as one that joins, without hearing of that (Config.Join): then it still wants its vote.
 		made.BecomesVoter = id != nil && id.BecomesVoter
-		made.Cluster = clusterID(c.InitialCluster, c.ClusterToken)
+		made.Origin = originOf(c.InitialCluster, c.ClusterToken)
+		made.Cluster = made.Origin
 		made.Peers = addresses(c.InitialCluster)
 	}
 	for _, name := range others { // of a member that has never run
@@ -265,9 +270,12 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	return &made, true, d.setIdentity(&made)
 }
 
+// incarnationBytes was 8 in releases that do not derive cluster IDs from incarnations.
+const incarnationBytes = 10
+
 // newIncarnation draws the name of a data folder.
 func newIncarnation() string {
-	var b [8]byte
+	var b [incarnationBytes]byte
 	rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }

@@ -210,7 +210,7 @@ func TestSimMemberAddedBeforeItHasAFolder(t *testing.T) {
 		srv, _ := raftconf.ServerOf(leader.configuration(), "n4")
 		require.Empty(t, raftconf.FolderOf(srv))
 		m := s.members["n4"]
-		m.disk.joined = &Joined{Cluster: "sim", Index: c.Index, Members: s.peers()}
+		m.disk.joined = &Joined{Cluster: s.leader().ClusterID(), Index: c.Index, Members: s.peers()}
 		m.in = true
 		s.start("n4")
 		_, err = leader.PromoteMember(ctx, "n4")

@@ -9,6 +9,7 @@ import (
 	"trivet/internal/mutant"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -41,7 +42,7 @@ func (n *Node) followLeadership(notices <-chan bool) {
 				n.proposer.Serve(&groupcommit.Leadership{Term: term, Since: time.Now()})
 				continue
 			}
-			marker, err := n.proposer.Mark(term, n.settings())
+			marker, err := n.proposer.Mark(n.marker(term, n.settings()))
 			if err != nil {
 				n.fail(err)
 				return
@@ -51,6 +52,15 @@ func (n *Node) followLeadership(notices <-chan bool) {
 			return
 		}
 	}
+}
+
+// marker returns a Marker with the given settings. It names the cluster until the state does.
+func (n *Node) marker(term uint64, settings *trivetpb.Settings) *trivetpb.Marker {
+	m := &trivetpb.Marker{Term: term, Settings: settings}
+	if max(n.store.Level(), settings.Level) >= store.LevelLineage && n.store.Lineage().Cluster != n.ClusterID() {
+		m.Cluster, m.UnixMicros = n.ClusterID(), uint64(time.Now().UnixMicro())
+	}
+	return m
 }
 
 // settings are those of this member, for all while it leads. If the configuration

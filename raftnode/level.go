@@ -89,7 +89,7 @@ func (n *Node) raiseLevel(lead *groupcommit.Leadership, level uint64) error {
 	settings := n.cfg.settings()
 	settings.Level = level
 	command, err := (&trivetpb.Command{Command: &trivetpb.Command_Marker{
-		Marker: &trivetpb.Marker{Term: lead.Term, Settings: settings},
+		Marker: n.marker(lead.Term, settings),
 	}}).MarshalVT()
 	if err != nil {
 		return err

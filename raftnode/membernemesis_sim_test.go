@@ -212,7 +212,7 @@ func (s *sim) letIn(ctx context.Context, id string, via *Node, replica bool) err
 	if err != nil {
 		return err
 	}
-	joined := &Joined{Cluster: "sim", Index: c.Index}
+	joined := &Joined{Cluster: via.ClusterID(), Index: c.Index}
 	for _, other := range c.Members {
 		joined.Members = append(joined.Members, Peer{ID: other.ID, Addr: other.Peer})
 	}

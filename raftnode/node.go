@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,10 +30,10 @@ import (
 // compares its state with the leader's; one that meets the other first members, until
 // a new cluster begins; one that has the cluster know this member as it is; one that
 // keeps the liveness streams, and one for each of those; one that replaces a dead
-// leader; and short ones for forwards, confirmations and other questions (spawn).
+// leader; two that record progress (rollback.go); and short ones for forwards, confirmations and other questions (spawn).
 type Node struct {
 	cfg     Config
-	cluster string
+	cluster atomic.Pointer[string] // nil before the bootstrap
 	log     *slog.Logger
 	started time.Time
 	// advertise is where the others are to look for this member.
@@ -62,6 +61,8 @@ type Node struct {
 	changing     chan struct{} // holds a place for each change of the membership that waits
 	formed       atomic.Bool
 	liveness     *liveness
+	witness      *witness
+	twins        twins
 	introduce    introductions
 	space        func() (free, size uint64) // of the data folder's disk
 
@@ -163,13 +164,6 @@ func (n *Node) ID() string { return n.cfg.ID }
 
 // Term is the present term of Raft, as far as this node knows.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
-
-// ClusterID is the id of the member's cluster.
-func (n *Node) ClusterID() string { return n.cluster }
-
-// RecoveredFrom returns the ids of the clusters that this one is what was left of, the last
-// one last: see Recover. Their callers are to go on with this one.
-func (n *Node) RecoveredFrom() []string { return slices.Clone(n.storage.recoveredFrom) }
 
 // PeerAddr is the address that the peer port listens on.
 func (n *Node) PeerAddr() string { return n.port.Ln.Addr().String() }

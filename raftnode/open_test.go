@@ -466,14 +466,28 @@ func TestOpenTakesASnapshotOfALaterTerm(t *testing.T) {
 	write(t, n, 1)
 }
 
-// A torn last write is what a crash leaves, and no damage.
+// A torn last write is what a crash leaves, unless the member had recorded it as committed.
 func TestOpenTakesATornLastWrite(t *testing.T) {
-	dir := written(t, 20, nil)
+	dir := written(t, 1, nil)
+	n, err := openAlone(t, dir, nil)
+	require.NoError(t, err)
+	write(t, n, 1)
+	stable := filepath.Join(dir, "raft", "stable.db")
+	beforeTheWrite, err := os.ReadFile(stable)
+	require.NoError(t, err)
+	write(t, n, 20)
+	closeNode(t, n)
 	path := tailSegment(t, dir)
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)
 	flip(t, path, int64(len(bytes.TrimRight(b, "\x00")))-48, 0xff) // within the last batch
-	n, err := openAlone(t, dir, nil)
+
+	_, err = openAlone(t, dir, nil)
+	require.ErrorIs(t, err, ErrRolledBack)
+	require.ErrorContains(t, err, "once held committed entry")
+
+	require.NoError(t, os.WriteFile(stable, beforeTheWrite, 0o600))
+	n, err = openAlone(t, dir, nil)
 	require.NoError(t, err)
 	defer closeNode(t, n)
 	write(t, n, 1)

@@ -2,14 +2,11 @@ package raftnode
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"slices"
-	"sort"
 	"sync/atomic"
 	"time"
 
@@ -46,7 +43,8 @@ type Recovery struct {
 // a cluster of its own, for when a majority of the old one is lost for good. The
 // process that uses the folder must have ended. Entries that no majority had, and
 // nobody was told of, may be taken for committed; acknowledged ones that only the
-// lost members had are gone.
+// lost members had are gone. When the new cluster elects its first leader, its revision and
+// fencing tokens jump beyond any that the old one issued.
 //
 // confirm is asked before anything is written that a start would not write too; its error is returned. A crash leaves a folder that only
 // Recover takes, which goes on from there. Where several survivors are listed,
@@ -73,6 +71,11 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 	case !slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id.ID }):
 		return Recovery{}, fmt.Errorf("data folder %s is of member %s, which is not in the list", dir, id.ID)
 	}
+	// Two recoveries of the same copy must not yield the same cluster ID. Several survivors cannot
+	// share a random value, because each computes the ID by itself.
+	if id.RecoverySalt = cmp.Or(id.RecoverySalt, newIncarnation()); len(peers) > 1 {
+		id.RecoverySalt = ""
+	}
 	c := Config{ID: id.ID, DataDir: dir, Logger: log, DiskTimeout: time.Minute}
 	plan, err := recoverStores(d, c, id, peers, confirm)
 	if err != nil || plan.Lost == "" {
@@ -91,7 +94,7 @@ func recoverStores(d *dataDir, c Config, id *identity, peers []Peer, confirm fun
 		return Recovery{}, err
 	}
 	defer s.close()
-	r := &recovery{log: log, store: store.New(), storage: s, recoveries: len(id.RecoveredFrom) + 1}
+	r := &recovery{log: log, store: store.New(), storage: s, from: store.Lineage{Cluster: id.Cluster, Ancestors: id.RecoveredFrom}}
 	var plan Recovery
 	if err = r.open(&c); err == nil {
 		plan, err = r.plan(id, peers)
@@ -124,7 +127,7 @@ func recoverStores(d *dataDir, c Config, id *identity, peers []Peer, confirm fun
 	// Callers of the old cluster learn by it that they are to go on with this one.
 	id.RecoveredFrom = append(id.RecoveredFrom, id.Cluster)
 	id.State, id.Cluster, id.JoinedAt = stateReady, plan.NewCluster, 1
-	id.Peers, id.BecomesVoter = addresses(peers), false
+	id.Peers, id.BecomesVoter, id.RecoverySalt = addresses(peers), false, ""
 	return plan, d.setIdentity(id)
 }
 
@@ -142,9 +145,9 @@ type recovery struct {
 	before  raft.Configuration
 	// stale says that the log behind the snapshot is of another history (leaveOutStaleLog).
 	stale bool
-	// recoveries is how many the cluster has been through with this one.
-	recoveries int
-	failed     error // the first failure below raft, which drops it
+	// from is the cluster that is being left.
+	from   store.Lineage
+	failed error // the first failure below raft, which drops it
 }
 
 // open puts the guards around the stores and makes the checks of a start.
@@ -212,14 +215,8 @@ func (r *recovery) plan(id *identity, peers []Peer) (Recovery, error) {
 	for _, s := range r.before.Servers {
 		p.Before = append(p.Before, ConfiguredMember{ID: string(s.ID), Peer: raftconf.PeerOf(s), Voter: s.Suffrage == raft.Voter})
 	}
-	sorted := slices.Clone(peers)
-	sort.Slice(sorted, func(i, j int) bool { return sorted[i].ID < sorted[j].ID })
-	h := sha256.New()
-	fmt.Fprintf(h, "trivet recovered cluster 1\n%q %d %d %x\n", id.Cluster, r.term, r.last, stats.Hash)
-	for _, peer := range sorted {
-		fmt.Fprintf(h, "%q %q\n", peer.ID, peer.Addr)
-	}
-	p.NewCluster = hex.EncodeToString(h.Sum(nil)[:8])
+	salt := fmt.Sprintf("trivet recovered cluster 2\n%d %d %x %s\n", r.term, r.last, stats.Hash, id.RecoverySalt)
+	p.NewCluster = deriveID(id.Cluster, salt, addresses(peers))
 	return p, nil
 }
 
@@ -253,7 +250,7 @@ func (r *recovery) replay() error {
 		}
 	}
 	r.store.Advance(r.last)
-	r.store.SkipDraws(r.recoveries)
+	r.store.Detach(r.from)
 	return r.failed
 }
 
@@ -338,7 +335,7 @@ func (f *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	// Entries that are no commands do not get here; a snapshot ends after them.
 	f.store.Advance(f.last)
-	f.store.SkipDraws(f.recoveries)
+	f.store.Detach(f.from)
 	view, err := f.store.View(0)
 	if err != nil {
 		return nil, err

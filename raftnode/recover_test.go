@@ -50,7 +50,8 @@ func TestRecoverKeepsWhatWasThere(t *testing.T) {
 				n, err = openAlone(t, dir, func(c *Config) { c.InitialCluster = nil })
 				require.NoError(t, err)
 				require.Equal(t, r.NewCluster, n.ClusterID())
-				require.Equal(t, before.Revision, n.store.Revision())
+				awaitApplied(t, n)
+				require.Greater(t, n.store.Stats().CompactRevision, max(before.Revision, 1<<48))
 				require.Equal(t, map[string]string{"n1": n.storage.incarnation}, raftconf.FoldersOf(n.configuration()))
 				write(t, n, 1)
 				before = n.store.Stats()
@@ -73,22 +74,25 @@ func awaitApplied(t *testing.T, n *Node) {
 // The survivors of a cluster have the same new cluster only if they have the
 // same to bring to it.
 func TestRecoveredClustersAreOneOnlyWithOneState(t *testing.T) {
+	recoverWithN2 := func(dir string) (Recovery, error) {
+		return Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}, {"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
+	}
 	dir := written(t, 5, nil)
 	same := filepath.Join(t.TempDir(), "same")
 	require.NoError(t, os.CopyFS(same, os.DirFS(dir)))
-	a, err := recoverAlone(t, dir)
+	a, err := recoverWithN2(dir)
 	require.NoError(t, err)
 
 	more := filepath.Join(t.TempDir(), "more")
 	require.NoError(t, os.CopyFS(more, os.DirFS(same)))
-	b, err := recoverAlone(t, same)
+	b, err := recoverWithN2(same)
 	require.NoError(t, err)
 	require.Equal(t, a.NewCluster, b.NewCluster)
 	n, err := openAlone(t, more, nil)
 	require.NoError(t, err)
 	write(t, n, 1)
 	closeNode(t, n)
-	c, err := recoverAlone(t, more)
+	c, err := recoverWithN2(more)
 	require.NoError(t, err)
 	require.NotEqual(t, a.NewCluster, c.NewCluster)
 }
@@ -146,6 +150,8 @@ func TestRecoverInSteps(t *testing.T) {
 	require.NoError(t, err)
 	first, err := d.identity()
 	require.NoError(t, err)
+	first.RecoverySalt = "drawn by the first attempt"
+	require.NoError(t, d.setIdentity(first))
 	d.close()
 	r, err := recoverAlone(t, dir)
 	require.NoError(t, err)
@@ -194,7 +200,7 @@ func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, done.NewCluster, n.ClusterID())
 			write(t, n, 1)
-			require.Equal(t, done.Revision+1, n.store.Stats().Revision)
+			require.Greater(t, n.store.Stats().CompactRevision, done.Revision)
 			closeNode(t, n)
 		})
 	}
@@ -279,7 +285,7 @@ func TestRecoverBesideOddSnapshots(t *testing.T) {
 	n, err := openAlone(t, dir, func(c *Config) { c.InitialCluster = nil })
 	require.NoError(t, err)
 	defer closeNode(t, n)
-	require.Equal(t, plan.Revision, n.store.Revision())
+	require.Equal(t, plan.Keys, n.store.Stats().Keys)
 	require.DirExists(t, newest+".bak")
 }
 
@@ -321,4 +327,23 @@ func TestRecoverIgnoresConfigurationsThatASnapshotReplaces(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, resumed.Before, 2)
 	require.Equal(t, whole.NewCluster, resumed.NewCluster)
+}
+
+func TestRecoveringOneCopyTwiceReusesNothing(t *testing.T) {
+	original := written(t, 5, nil)
+	var cluster string
+	var revision uint64
+	for range 2 {
+		dir := filepath.Join(t.TempDir(), "copy")
+		require.NoError(t, os.CopyFS(dir, os.DirFS(original)))
+		_, err := recoverAlone(t, dir)
+		require.NoError(t, err)
+		n, err := openAlone(t, dir, nil)
+		require.NoError(t, err)
+		write(t, n, 5)
+		require.NotEqual(t, cluster, n.ClusterID())
+		require.Greater(t, n.store.Stats().CompactRevision, revision)
+		cluster, revision = n.ClusterID(), n.store.Revision()
+		closeNode(t, n)
+	}
 }

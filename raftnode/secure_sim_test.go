@@ -247,7 +247,7 @@ func (l liar) Introduce(_ string, h *trivetpb.Hello) func(*trivetpb.HelloReply) 
 
 // call connects to a member as somebody, and returns why it is refused.
 func (s *securedSim) call(to, as string, with *PeerTLS, says liar) error {
-	p := peer.NewPort(s.net.Listen("stranger"), "sim", as, testLog(s.t))
+	p := peer.NewPort(s.net.Listen("stranger"), s.up()[0].ClusterID(), as, testLog(s.t))
 	defer p.Close()
 	p.Address = func(string) (string, error) { return memnet.Addr(to), nil }
 	p.DialTo = func(ctx context.Context, address string) (net.Conn, error) {

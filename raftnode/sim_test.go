@@ -120,7 +120,7 @@ func (s *sim) config(id string) Config {
 		Logger: testLog(s.t),
 		// A quiet cluster writes nothing by itself: simulations count on it.
 		firstLevel: store.Level,
-		storage:    m.disk.storage("sim", s.peers()),
+		storage:    m.disk.storage(originOf(s.peers(), ""), s.peers()),
 		// The harder case: a leader that is deposed leaves more behind.
 		inFlight: groupcommit.MaxInFlightFar,
 		onApplied: func(index, hash uint64) {

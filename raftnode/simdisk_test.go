@@ -7,6 +7,7 @@ type simDisk struct {
 	*memdisk.Disk
 	boot bool // has been used
 	// What member.json holds.
+	cluster      string // once bootstrapped
 	incarnation  string
 	joined       *Joined
 	formed       bool
@@ -33,23 +34,30 @@ func (d *simDisk) storage(cluster string, peers []Peer) *storage {
 		snapshots: memdisk.Snapshots{Disk: d.Disk}, fresh: !d.boot,
 		close:       func() {},
 		incarnation: d.incarnation, joinedAt: 1,
-		joins:     d.joined != nil,
-		joined:    func() error { return nil },
-		formed:    d.formed,
-		folders:   d.folders,
-		setFormed: func(f map[string]string) error { return locked(func() { d.formed, d.folders = true, f }) },
-		follows:   func() error { return locked(func() { d.joined = &Joined{Cluster: cluster, Index: 1, Members: peers} }) },
-		arrived:   func() error { return locked(func() { d.arrived = true }) },
-		settled:   func() error { return locked(func() { d.becomesVoter = false }) },
-		closed:    func() error { return locked(func() { d.tlsOnly = true }) },
+		joins:   d.joined != nil,
+		joined:  func() error { return nil },
+		formed:  d.formed,
+		folders: d.folders,
+		setFormed: func(id string, f map[string]string) error {
+			return locked(func() { d.formed, d.cluster, d.folders = true, id, f })
+		},
+		follows: func(id string) error {
+			return locked(func() { d.joined = &Joined{Cluster: id, Index: 1, Members: peers} })
+		},
+		arrived: func() error { return locked(func() { d.arrived = true }) },
+		settled: func() error { return locked(func() { d.becomesVoter = false }) },
+		closed:  func() error { return locked(func() { d.tlsOnly = true }) },
 	}
 	s.waits.Store(!d.arrived)
 	s.tlsOnly.Store(d.tlsOnly)
 	d.boot = true
 	s.peers = addresses(peers)
 	s.becomesVoter.Store(d.becomesVoter)
+	if d.cluster != "" {
+		s.cluster = d.cluster
+	}
 	if d.joined != nil {
-		s.joinedAt, s.peers = d.joined.Index, addresses(d.joined.Members)
+		s.cluster, s.joinedAt, s.peers = d.joined.Cluster, d.joined.Index, addresses(d.joined.Members)
 	}
 	return s
 }

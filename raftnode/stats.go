@@ -25,6 +25,8 @@ type Stats struct {
 	// Failed says that the node took itself out of service, Diverged that it did
 	// so because its state differs from the others'.
 	Failed, Diverged bool
+	// SplitBrain reports whether Status.Twins lists any cluster.
+	SplitBrain bool
 
 	// Voters is how many members vote, by the configuration that this node knows.
 	Voters int
@@ -229,7 +231,7 @@ func (n *Node) Stats() Stats {
 		Term: n.raft.CurrentTerm(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.store.Index(), LastIndex: n.raft.LastIndex(),
 		HasLeader:     n.leaderID() != "",
 		LeaderChanges: c.leaderChanges.Load(), Elections: c.elections.Load(), Replacements: c.replacements.Load(), Wins: c.wins.Load(),
-		Failed: n.failure() != nil, Diverged: c.diverged.Load(),
+		Failed: n.failure() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeTwins() != "",
 		EntryCommands: c.entryCommands.read(1), EntryBytes: c.entryBytes.read(1),
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),

@@ -26,6 +26,8 @@ type Status struct {
 	Version       string
 	Uptime        time.Duration
 	Failed        string // why the node took itself out of service; empty if it has not
+	// Twins describes other running clusters with the same initial members; empty if none is known.
+	Twins string
 }
 
 // Status returns this node's own view, without asking anybody.
@@ -33,7 +35,7 @@ func (n *Node) Status() Status {
 	s := n.store.Stats()
 	st := Status{
 		Node:         n.cfg.ID,
-		Cluster:      n.cluster,
+		Cluster:      n.ClusterID(),
 		Role:         n.role(),
 		Leader:       n.leaderID(),
 		Term:         n.raft.CurrentTerm(),
@@ -42,6 +44,7 @@ func (n *Node) Status() Status {
 		StateHash:    s.Hash,
 		Version:      n.cfg.Version,
 		Uptime:       time.Since(n.started),
+		Twins:        n.describeTwins(),
 	}
 	if err := n.failure(); err != nil {
 		st.Failed = err.Error()
@@ -102,7 +105,7 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 		}
 	}
 	cs := ClusterStatus{
-		Cluster: n.cluster,
+		Cluster: n.ClusterID(),
 		Leader:  n.leaderID(),
 		Term:    n.raft.CurrentTerm(),
 		Members: make([]Member, len(servers)),
@@ -157,6 +160,7 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		Leader:       n.leaderID(),
 		Resigned:     n.leaving(),
 		Level:        n.store.KnownLevel(),
+		Progress:     n.progress(),
 	}
 	if err := n.failure(); err != nil {
 		r.Failed = err.Error()

@@ -18,7 +18,8 @@ import (
 
 // storage is what raft keeps its things in, still unguarded.
 type storage struct {
-	cluster string
+	// cluster is the ID in member.json at the start: the origin, if the member had not bootstrapped.
+	cluster, origin string
 	// recoveredFrom is that of member.json.
 	recoveredFrom []string
 	log           raft.LogStore
@@ -45,8 +46,8 @@ type storage struct {
 	// setFormed says; follows, if it finds that they have begun with it.
 	formed    bool
 	folders   map[string]string
-	setFormed func(folders map[string]string) error
-	follows   func() error
+	setFormed func(cluster string, folders map[string]string) error
+	follows   func(cluster string) error
 	// waits is set while the member has applied no configuration that has it;
 	// arrived is called when it has.
 	waits   atomic.Bool
@@ -128,6 +129,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 	}
 	s = &storage{
 		cluster:       id.Cluster,
+		origin:        id.Origin,
 		recoveredFrom: id.RecoveredFrom,
 
 		fresh:       fresh,
@@ -141,10 +143,10 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 		joined:  func() error { return change(func() { id.State = stateJoined }) },
 		formed:  id.State != stateNew,
 		folders: id.Folders,
-		setFormed: func(folders map[string]string) error {
-			return change(func() { id.State, id.Folders = stateFormed, folders })
+		setFormed: func(cluster string, folders map[string]string) error {
+			return change(func() { id.State, id.Cluster, id.Folders = stateFormed, cluster, folders })
 		},
-		follows: func() error { return change(func() { id.State = stateJoined }) },
+		follows: func(cluster string) error { return change(func() { id.State, id.Cluster = stateJoined, cluster }) },
 		arrived: func() error { return change(func() { id.State, id.Folders = stateReady, nil }) },
 		settled: func() error { return change(func() { id.BecomesVoter = false }) },
 		closed:  func() error { return change(func() { id.TLSOnly = true }) },

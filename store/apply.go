@@ -50,7 +50,7 @@ type applier struct {
 	// state is a new one after a RestoreCommit.
 	*state
 	store    *Store
-	replaced bool
+	replaced bool // by a restore or a jump: watchers cannot continue
 	ready    *prepared
 	// first is where the entry's changes begin in the history, mark where those of the current
 	// command begin. before is the totals at that point.
@@ -168,6 +168,9 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 			return unknownBefore(what)
 		}
 	}
+	if a.settings.Level < LevelLineage && jumps(c) {
+		return unknownBefore(revisionJumps)
+	}
 	if p := checkPlain(c, longestTTL(a.settings.Level)); p != nil {
 		return p
 	}
@@ -198,6 +201,8 @@ func (a *applier) plain(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.
 		a.expire()
 	case *trivetpb.Command_Compact:
 		return a.compactTo(c.Compact.Revision)
+	case *trivetpb.Command_Advance:
+		a.advance(c.Advance.AtLeast)
 	case *trivetpb.Command_LeaseGrant:
 		return a.leaseGrant(c.LeaseGrant, result)
 	case *trivetpb.Command_LeaseKeepAlive:

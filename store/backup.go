@@ -23,8 +23,8 @@ type backupBounds struct {
 const mostChanges = MaxHistoryBytes / ItemOverheadBytes
 
 // MaxBackupRevision is the greatest revision, and the greatest lock token, in a backup that can be
-// restored: half of what every JSON reader keeps exactly. With a million writes a second, a cluster
-// reaches it after 142 years.
+// restored: half of what every JSON parser represents exactly. The wall clock, to which revisions
+// jump, reaches it in the year 2112.
 const MaxBackupRevision = 1 << 52
 
 // check returns an error if the keys so far have more than the allowed bytes.
@@ -125,6 +125,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	st.table.Fill(st.tree)
 	st.revision = in.header.Revision
 	st.nextID, st.nextToken = in.header.NextId, in.header.NextToken
+	st.seed, st.lineage = in.rest.seed, in.rest.lineage
 	st.clockMS = clockMS
 	in.rest.leases.m.Scan(func(id uint64, l lease) bool {
 		if !l.holds() {

@@ -43,6 +43,14 @@ func checkPlain(c *trivetpb.Command, longestTTL uint64) *trivetpb.Problem {
 		return checkTTL(c.SessionOpen.TtlMs, MaxSessionTTLMS)
 	case *trivetpb.Command_RestoreChunk:
 		return checkChunk(c.RestoreChunk)
+	case *trivetpb.Command_RestoreCommit:
+		if invalidClusterID(c.RestoreCommit.Source) {
+			return problemf(trivetpb.Code_BAD_REQUEST, "the source is not a cluster ID")
+		}
+	case *trivetpb.Command_Advance:
+		if n := c.Advance.AtLeast; n > MaxBackupRevision {
+			return problemf(trivetpb.Code_BAD_REQUEST, "cannot advance to revision %d: the maximum is %d", n, uint64(MaxBackupRevision))
+		}
 	case *trivetpb.Command_PoolPut:
 		return checkPoolPut(c.PoolPut, longestTTL)
 	case *trivetpb.Command_PoolDelete:

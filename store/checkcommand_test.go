@@ -17,6 +17,7 @@ func everyCommand() map[string]*trivetpb.Command {
 	return map[string]*trivetpb.Command{
 		"op":                 opCommand(putOp("a", "")),
 		"marker":             seedMarker(1),
+		"advance":            advanceTo(1),
 		"compact":            compactTo(1),
 		"lease_grant":        grant(1000),
 		"lease_keep_alive":   keepAlive(1),

@@ -35,6 +35,7 @@ const (
 	hashChunk   = 'C'
 	hashDraws   = 'R'
 	hashOwner   = 'O'
+	hashLineage = 'G'
 
 	hashAPIToken  = 'T'
 	hashHadTokens = 't'
@@ -105,7 +106,7 @@ func stateHash(sum, rest uint64, stats Stats) uint64 {
 // tokens are drawn. If there is none of these it is 0 and left out of the state's hash, which is
 // then the same as in versions that did not have them.
 func (st *state) restHash() uint64 {
-	rest := st.totals.rest
+	rest := st.totals.rest + st.lineage.hash()
 	if st.upload != nil {
 		rest += st.upload.hash()
 	}

@@ -115,6 +115,8 @@ func knownCommand(c *trivetpb.Command) error {
 		return knownPlain(c.TokenUse)
 	case *trivetpb.Command_Compact:
 		return knownPlain(c.Compact)
+	case *trivetpb.Command_Advance:
+		return knownPlain(c.Advance)
 	case *trivetpb.Command_RestoreChunk:
 		return knownPlain(c.RestoreChunk)
 	case *trivetpb.Command_RestoreCommit:

@@ -40,9 +40,10 @@ import (
 //	6  what etcd's API needs: txns in txns, ranges that are sorted, filtered or of an
 //	   earlier revision (ranges.go), compaction on demand (history.go), leases whose id
 //	   the caller chooses, and puts that keep the value or the lease
+//	7  the lineage of the state, and revision jumps (lineage.go)
 
 // Level is the newest level that this version knows.
-const Level = 6
+const Level = 7
 
 // The level from which on something is so.
 const (
@@ -61,6 +62,9 @@ const LevelPools = 3
 // LevelEtcd is the level from which on the state machine has what etcd's API needs.
 const LevelEtcd = 6
 
+// LevelLineage is the first level at which the state records its cluster and revisions can jump.
+const LevelLineage = 7
+
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a
 // version can read if it knows no higher level.
 func formatOf(level uint64) uint32 {
@@ -71,8 +75,10 @@ func formatOf(level uint64) uint32 {
 		return 3 // 3 added the level
 	case level < LevelTokens:
 		return 4 // 4 added pools
+	case level < LevelLineage:
+		return 5 // 5 added API tokens
 	}
-	return 5 // 5 added API tokens
+	return 6 // 6 added the lineage
 }
 
 // Level returns the state's level.
@@ -89,6 +95,9 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 // in the command needs it. Members of earlier versions would refuse the command, or stop at it. The
 // level is 0 if all versions know the command. CheckCommand must have accepted it.
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
+	if jumps(c) {
+		return LevelLineage, revisionJumps
+	}
 	if what := etcdsIn(c); what != "" {
 		return LevelEtcd, what
 	}
@@ -102,6 +111,14 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 		return LevelPools, "pools"
 	}
 	return 0, ""
+}
+
+const revisionJumps = "revision jumps"
+
+// jumps reports whether the command needs LevelLineage.
+func jumps(c *trivetpb.Command) bool {
+	r := c.GetRestoreCommit()
+	return c.GetAdvance() != nil || r.GetUnixMicros() != 0 || r.GetSource() != ""
 }
 
 func unknownBefore(what string) *trivetpb.Problem {

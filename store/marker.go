@@ -18,19 +18,14 @@ func (a *applier) marker(m *trivetpb.Marker) {
 	if s == nil {
 		return
 	}
-	level := a.settings.Level
 	a.settings = Settings{
 		HistoryMS:        s.HistoryMs,
 		HistoryRevisions: s.HistoryRevisions,
 		QuotaBytes:       s.QuotaBytes,
-		Level:            max(a.settings.Level, s.Level),
+		Level:            a.settings.Level,
 	}
-	if mutant.On("level-goes-back") {
-		a.settings.Level = s.Level
-	}
-	if level < levelDetailUncounted && a.settings.Level >= levelDetailUncounted && !mutant.On("words-counted-once") {
-		a.recount()
-	}
+	a.raiseLevel(s.Level)
+	a.adoptCluster(m)
 	// 0 means the default. History cannot be switched off, only be made as short as one revision or
 	// one millisecond.
 	if a.settings.HistoryMS == 0 {
@@ -38,5 +33,16 @@ func (a *applier) marker(m *trivetpb.Marker) {
 	}
 	if a.settings.HistoryRevisions == 0 {
 		a.settings.HistoryRevisions = DefaultHistoryRevisions
+	}
+}
+
+func (a *applier) raiseLevel(level uint64) {
+	before := a.settings.Level
+	a.settings.Level = max(before, level)
+	if mutant.On("level-goes-back") {
+		a.settings.Level = level
+	}
+	if before < levelDetailUncounted && a.settings.Level >= levelDetailUncounted && !mutant.On("words-counted-once") {
+		a.recount()
 	}
 }

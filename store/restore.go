@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"runtime"
+	"slices"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -287,7 +288,7 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("the first record is not the header")
 	case s == nil || s.HistoryMs == 0 || s.HistoryRevisions == 0:
 		return corruptf("the header has no settings")
-	case hasUnknown(h) || hasUnknown(s):
+	case hasUnknown(h) || hasUnknown(s), s.Level < LevelLineage && (h.Cluster != "" || len(h.Ancestors) > 0):
 		return corruptf("the header has a field that is not known")
 	case h.CompactRevision < 1 || h.CompactRevision > h.Revision:
 		return corruptf("compact revision %d and revision %d", h.CompactRevision, h.Revision)
@@ -297,6 +298,8 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("the header has what format %d has not", in.format)
 	case in.format != formatOf(s.Level) && (in.format > 2 || s.Level != 0):
 		return corruptf("format %d and level %d", in.format, s.Level)
+	case invalidClusterID(h.Cluster), len(h.Ancestors) > maxAncestors, slices.ContainsFunc(h.Ancestors, invalidClusterID):
+		return corruptf("the header has an invalid lineage")
 	case h.HadTokens && s.Level < LevelTokens:
 		return corruptf("the header has what level %d has not", s.Level)
 	case s.Level > in.level:
@@ -308,6 +311,7 @@ func (in *snapshotReader) readHeader() error {
 	in.rest.clockMS, in.rest.settings = h.ClockMs, in.settings
 	in.rest.seed, in.rest.nextID, in.rest.nextToken = h.Seed, h.NextId, h.NextToken
 	in.rest.hadAPITokens = h.HadTokens
+	in.rest.lineage = &Lineage{h.Cluster, h.Ancestors}
 	return nil
 }
 

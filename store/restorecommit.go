@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 
 	"trivet/internal/mutant"
@@ -54,6 +55,7 @@ func (u *upload) prepare(clockMS uint64, s Settings) *prepared {
 // and the keys attached to those, because their holders belong to the old state. The next lock
 // token is greater than all that were given out in either state, so that tokens always increase,
 // whatever the file says. API tokens stay as they are: who may do what is not for an old file to say.
+// A file from another history also makes the revision and the tokens jump (lineage.go).
 func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *trivetpb.Problem {
 	u := a.upload
 	if u == nil || u.id != c.Upload {
@@ -82,9 +84,18 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	if quota := a.settings.QuotaBytes; quota != 0 && st.totals.bytes > quota {
 		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds %d bytes, and the store's quota is %d", st.totals.bytes, quota)
 	}
-	st.index, st.clockMS, st.settings, st.seed = a.index, a.clockMS, a.settings, a.seed
-	st.revision = max(a.revision, st.revision) + 1
-	st.compactRevision = st.revision
+	// This cluster knows every number issued since the file was written only if it wrote the file
+	// itself and has not been rolled back.
+	ownPast := st.seed == a.seed && st.lineage.Cluster == a.lineage.Cluster && st.revision <= a.revision && st.nextToken <= a.nextToken
+	var target uint64
+	lineage := a.lineage
+	if !ownPast && c.UnixMicros != 0 {
+		target = st.jumpTarget(c.UnixMicros)
+		lineage = lineage.inherit(st.lineage.Ancestors...).inherit(cmp.Or(st.lineage.Cluster, c.Source))
+	}
+	st.index, st.clockMS, st.settings, st.seed, st.lineage = a.index, a.clockMS, a.settings, a.seed, lineage
+	st.revision = max(a.revision, st.revision)
+	st.jumpTo(target)
 	st.nextID = max(a.nextID, st.nextID)
 	if !mutant.On("token-not-raised") {
 		st.nextToken = max(a.nextToken, st.nextToken)

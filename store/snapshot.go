@@ -161,6 +161,8 @@ func (v *View) snapshotHeader() *trivetpb.SnapshotHeader {
 		NextId:    v.rest.nextID,
 		NextToken: v.rest.nextToken,
 		HadTokens: v.rest.hadAPITokens,
+		Cluster:   v.rest.lineage.Cluster,
+		Ancestors: v.rest.lineage.Ancestors,
 	}
 }
 

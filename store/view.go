@@ -34,6 +34,7 @@ type View struct {
 type frozenRest struct {
 	hash                    uint64
 	seed, nextID, nextToken uint64
+	lineage                 *Lineage
 	leases                  *btree.Map[uint64, lease]
 	locks                   *btree.Map[string, lock]
 	waiters                 *btree.Map[uint64, waiter]
@@ -109,6 +110,7 @@ func (st *state) view(revision uint64) (*View, error) {
 			seed:      st.seed,
 			nextID:    st.nextID,
 			nextToken: st.nextToken,
+			lineage:   st.lineage,
 			leases:    st.leases.frozen,
 			locks:     st.locks.frozen,
 			waiters:   st.waiters.frozen,

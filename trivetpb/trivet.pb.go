@@ -618,7 +618,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{76, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{77, 0}
 }
 
 type MembershipRequest_Change int32
@@ -681,7 +681,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{102, 0}
 }
 
 // Item is a key as it stands at some revision. The words are etcd's.
@@ -3149,6 +3149,7 @@ type Command struct {
 	//	*Command_TokenRevoke
 	//	*Command_TokenUse
 	//	*Command_Compact
+	//	*Command_Advance
 	Command isCommand_Command `protobuf_oneof:"command"`
 	// session is the id of an open session, 0 for none.
 	Session uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
@@ -3440,6 +3441,15 @@ func (x *Command) GetCompact() *Compact {
 	return nil
 }
 
+func (x *Command) GetAdvance() *Advance {
+	if x != nil {
+		if x, ok := x.Command.(*Command_Advance); ok {
+			return x.Advance
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -3597,6 +3607,10 @@ type Command_Compact struct {
 	Compact *Compact `protobuf:"bytes,39,opt,name=compact,proto3,oneof"`
 }
 
+type Command_Advance struct {
+	Advance *Advance `protobuf:"bytes,40,opt,name=advance,proto3,oneof"`
+}
+
 func (*Command_Op) isCommand_Command() {}
 
 func (*Command_Marker) isCommand_Command() {}
@@ -3648,6 +3662,8 @@ func (*Command_TokenRevoke) isCommand_Command() {}
 func (*Command_TokenUse) isCommand_Command() {}
 
 func (*Command_Compact) isCommand_Command() {}
+
+func (*Command_Advance) isCommand_Command() {}
 
 // Guard holds while that lock is held with that token or, where it names a pool,
 // while that partition is owned with it.
@@ -5086,6 +5102,52 @@ func (x *Compact) GetRevision() uint64 {
 	return 0
 }
 
+// Advance raises the revision and the fencing tokens to at least at_least, and compacts all history.
+// From level 7.
+type Advance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtLeast       uint64                 `protobuf:"varint,1,opt,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Advance) Reset() {
+	*x = Advance{}
+	mi := &file_trivet_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Advance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Advance) ProtoMessage() {}
+
+func (x *Advance) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Advance.ProtoReflect.Descriptor instead.
+func (*Advance) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Advance) GetAtLeast() uint64 {
+	if x != nil {
+		return x.AtLeast
+	}
+	return 0
+}
+
 // Expire ends what is due by the replicated clock, the earliest first and a
 // bounded number at a time. Only a leader proposes it.
 type Expire struct {
@@ -5096,7 +5158,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5170,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5183,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{56}
+	return file_trivet_proto_rawDescGZIP(), []int{57}
 }
 
 // RestoreChunk stages a part of a snapshot file. offset 0 begins the upload.
@@ -5137,7 +5199,7 @@ type RestoreChunk struct {
 
 func (x *RestoreChunk) Reset() {
 	*x = RestoreChunk{}
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5149,7 +5211,7 @@ func (x *RestoreChunk) String() string {
 func (*RestoreChunk) ProtoMessage() {}
 
 func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5162,7 +5224,7 @@ func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreChunk.ProtoReflect.Descriptor instead.
 func (*RestoreChunk) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{57}
+	return file_trivet_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RestoreChunk) GetUpload() uint64 {
@@ -5193,14 +5255,19 @@ type RestoreCommit struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Upload uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
 	// size is how many bytes the whole file has.
-	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	Size uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	// unix_micros is the proposer's wall clock, to which the revision jumps if the file is not from
+	// this cluster's own past. From level 7.
+	UnixMicros uint64 `protobuf:"varint,3,opt,name=unix_micros,json=unixMicros,proto3" json:"unix_micros,omitempty"`
+	// source is the ID of the cluster that wrote the file, if the file is too old to record it.
+	Source        string `protobuf:"bytes,4,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RestoreCommit) Reset() {
 	*x = RestoreCommit{}
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5212,7 +5279,7 @@ func (x *RestoreCommit) String() string {
 func (*RestoreCommit) ProtoMessage() {}
 
 func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5225,7 +5292,7 @@ func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreCommit.ProtoReflect.Descriptor instead.
 func (*RestoreCommit) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{58}
+	return file_trivet_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RestoreCommit) GetUpload() uint64 {
@@ -5242,6 +5309,20 @@ func (x *RestoreCommit) GetSize() uint64 {
 	return 0
 }
 
+func (x *RestoreCommit) GetUnixMicros() uint64 {
+	if x != nil {
+		return x.UnixMicros
+	}
+	return 0
+}
+
+func (x *RestoreCommit) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
 type RestoreAbort struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Upload        uint64                 `protobuf:"varint,1,opt,name=upload,proto3" json:"upload,omitempty"`
@@ -5251,7 +5332,7 @@ type RestoreAbort struct {
 
 func (x *RestoreAbort) Reset() {
 	*x = RestoreAbort{}
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5263,7 +5344,7 @@ func (x *RestoreAbort) String() string {
 func (*RestoreAbort) ProtoMessage() {}
 
 func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5276,7 +5357,7 @@ func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAbort.ProtoReflect.Descriptor instead.
 func (*RestoreAbort) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{59}
+	return file_trivet_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RestoreAbort) GetUpload() uint64 {
@@ -5297,14 +5378,18 @@ type Marker struct {
 	// seed is drawn at random by the leader; the first one that reaches the state
 	// stays. Ids of leases and sessions are drawn from it, so that those of one
 	// cluster mean nothing in another.
-	Seed          uint64 `protobuf:"varint,3,opt,name=seed,proto3" json:"seed,omitempty"`
+	Seed uint64 `protobuf:"varint,3,opt,name=seed,proto3" json:"seed,omitempty"`
+	// cluster is the ID of the leader's cluster. If the state belongs to another one, it was
+	// recovered, and its revision jumps to unix_micros, the leader's wall clock. From level 7.
+	Cluster       string `protobuf:"bytes,4,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	UnixMicros    uint64 `protobuf:"varint,5,opt,name=unix_micros,json=unixMicros,proto3" json:"unix_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Marker) Reset() {
 	*x = Marker{}
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5316,7 +5401,7 @@ func (x *Marker) String() string {
 func (*Marker) ProtoMessage() {}
 
 func (x *Marker) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5329,7 +5414,7 @@ func (x *Marker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Marker.ProtoReflect.Descriptor instead.
 func (*Marker) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{60}
+	return file_trivet_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Marker) GetTerm() uint64 {
@@ -5353,6 +5438,20 @@ func (x *Marker) GetSeed() uint64 {
 	return 0
 }
 
+func (x *Marker) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *Marker) GetUnixMicros() uint64 {
+	if x != nil {
+		return x.UnixMicros
+	}
+	return 0
+}
+
 // Settings are the limits that the state machine itself keeps.
 type Settings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5371,7 +5470,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5383,7 +5482,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5396,7 +5495,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{61}
+	return file_trivet_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Settings) GetHistoryMs() uint64 {
@@ -5450,7 +5549,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5462,7 +5561,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5475,7 +5574,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{62}
+	return file_trivet_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -5684,14 +5783,18 @@ type SnapshotHeader struct {
 	NextId    uint64 `protobuf:"varint,8,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"`
 	NextToken uint64 `protobuf:"varint,9,opt,name=next_token,json=nextToken,proto3" json:"next_token,omitempty"`
 	// had_tokens: there is or was an API token.
-	HadTokens     bool `protobuf:"varint,10,opt,name=had_tokens,json=hadTokens,proto3" json:"had_tokens,omitempty"`
+	HadTokens bool `protobuf:"varint,10,opt,name=had_tokens,json=hadTokens,proto3" json:"had_tokens,omitempty"`
+	// cluster is the ID of the cluster that the state belongs to. ancestors are the clusters that it
+	// was recovered or restored from, oldest first. From format 6.
+	Cluster       string   `protobuf:"bytes,11,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Ancestors     []string `protobuf:"bytes,12,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5703,7 +5806,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5716,7 +5819,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{63}
+	return file_trivet_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -5789,6 +5892,20 @@ func (x *SnapshotHeader) GetHadTokens() bool {
 	return false
 }
 
+func (x *SnapshotHeader) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *SnapshotHeader) GetAncestors() []string {
+	if x != nil {
+		return x.Ancestors
+	}
+	return nil
+}
+
 // SnapshotVersion is one retained version of a key. A key's versions come
 // together, oldest first, keys in byte order.
 type SnapshotVersion struct {
@@ -5811,7 +5928,7 @@ type SnapshotVersion struct {
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5823,7 +5940,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5836,7 +5953,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{64}
+	return file_trivet_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -5914,7 +6031,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5926,7 +6043,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5939,7 +6056,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{65}
+	return file_trivet_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -5976,7 +6093,7 @@ type SnapshotLease struct {
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5988,7 +6105,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6001,7 +6118,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{66}
+	return file_trivet_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -6065,7 +6182,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6077,7 +6194,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6090,7 +6207,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{67}
+	return file_trivet_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -6124,7 +6241,7 @@ type SnapshotWaiter struct {
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6136,7 +6253,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6149,7 +6266,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{68}
+	return file_trivet_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -6182,7 +6299,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6194,7 +6311,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6207,7 +6324,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{69}
+	return file_trivet_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -6271,7 +6388,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6283,7 +6400,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6296,7 +6413,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{70}
+	return file_trivet_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -6361,7 +6478,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6373,7 +6490,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6386,7 +6503,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{71}
+	return file_trivet_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -6439,7 +6556,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6451,7 +6568,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6464,7 +6581,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{72}
+	return file_trivet_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -6533,7 +6650,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6545,7 +6662,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6558,7 +6675,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{73}
+	return file_trivet_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -6627,7 +6744,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6639,7 +6756,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6652,7 +6769,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{74}
+	return file_trivet_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6684,14 +6801,16 @@ type Hello struct {
 	// begun yet.
 	Forming bool `protobuf:"varint,24,opt,name=forming,proto3" json:"forming,omitempty"`
 	// level is the newest level of the state machine that the caller knows.
-	Level         uint64 `protobuf:"varint,25,opt,name=level,proto3" json:"level,omitempty"`
+	Level uint64 `protobuf:"varint,25,opt,name=level,proto3" json:"level,omitempty"`
+	// seen is the latest progress that the caller has seen of the called member.
+	Seen          *Progress `protobuf:"bytes,26,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6703,7 +6822,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6716,7 +6835,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{75}
+	return file_trivet_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -6789,6 +6908,13 @@ func (x *Hello) GetLevel() uint64 {
 	return 0
 }
 
+func (x *Hello) GetSeen() *Progress {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
 type HelloReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// refused is empty where the caller is welcome, else the reason.
@@ -6809,14 +6935,20 @@ type HelloReply struct {
 	// named: the newest committed configuration has the caller with its data folder.
 	Named bool `protobuf:"varint,27,opt,name=named,proto3" json:"named,omitempty"`
 	// append_frames: the answering member takes AppendRequests on a stream of raft's.
-	AppendFrames  bool `protobuf:"varint,28,opt,name=append_frames,json=appendFrames,proto3" json:"append_frames,omitempty"`
+	AppendFrames bool `protobuf:"varint,28,opt,name=append_frames,json=appendFrames,proto3" json:"append_frames,omitempty"`
+	// cluster_id is the responding member's; empty while it is bootstrapping.
+	ClusterId string `protobuf:"bytes,29,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// seen is the latest progress that the responding member has seen of the caller.
+	Seen *Progress `protobuf:"bytes,30,opt,name=seen,proto3" json:"seen,omitempty"`
+	// progress is the responding member's own.
+	Progress      *Progress `protobuf:"bytes,31,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6828,7 +6960,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6841,7 +6973,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{76}
+	return file_trivet_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -6907,6 +7039,181 @@ func (x *HelloReply) GetAppendFrames() bool {
 	return false
 }
 
+func (x *HelloReply) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *HelloReply) GetSeen() *Progress {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
+}
+
+func (x *HelloReply) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// Progress describes what a data directory holds durably. No field ever decreases, unless the
+// directory is replaced by an older copy.
+type Progress struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Incarnation string                 `protobuf:"bytes,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// start identifies the latest start of a process on the directory.
+	Start uint64 `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"`
+	Term  uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
+	// index is a committed log entry.
+	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Progress) Reset() {
+	*x = Progress{}
+	mi := &file_trivet_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Progress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Progress) ProtoMessage() {}
+
+func (x *Progress) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Progress.ProtoReflect.Descriptor instead.
+func (*Progress) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Progress) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *Progress) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *Progress) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Progress) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// ProgressRecord is kept in a member's stable store to detect rollbacks.
+type ProgressRecord struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// cluster is the cluster that the record applies to; empty before the bootstrap.
+	Cluster string `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	// starts are the member's own most recent starts, in increasing order.
+	Starts []uint64 `protobuf:"varint,2,rep,packed,name=starts,proto3" json:"starts,omitempty"`
+	// committed is an entry of the member's own log that it knows to be committed.
+	Committed uint64 `protobuf:"varint,3,opt,name=committed,proto3" json:"committed,omitempty"`
+	// peers is the latest progress seen of each other member, by ID.
+	Peers map[string]*Progress `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// rolled_back is the evidence that this directory is an older copy; empty if there is none.
+	RolledBack    string `protobuf:"bytes,5,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProgressRecord) Reset() {
+	*x = ProgressRecord{}
+	mi := &file_trivet_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProgressRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProgressRecord) ProtoMessage() {}
+
+func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
+func (*ProgressRecord) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *ProgressRecord) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *ProgressRecord) GetStarts() []uint64 {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
+}
+
+func (x *ProgressRecord) GetCommitted() uint64 {
+	if x != nil {
+		return x.Committed
+	}
+	return 0
+}
+
+func (x *ProgressRecord) GetPeers() map[string]*Progress {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *ProgressRecord) GetRolledBack() string {
+	if x != nil {
+		return x.RolledBack
+	}
+	return ""
+}
+
 // AppendRequest is Raft's AppendEntries, from the member that opened the stream.
 type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6922,7 +7229,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6934,7 +7241,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6947,7 +7254,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -7001,7 +7308,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7320,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7333,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -7087,7 +7394,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7099,7 +7406,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7112,7 +7419,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -7173,7 +7480,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7185,7 +7492,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7198,7 +7505,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -7375,7 +7682,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7387,7 +7694,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7400,7 +7707,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -7568,7 +7875,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7580,7 +7887,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7593,7 +7900,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -7621,7 +7928,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7633,7 +7940,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7646,7 +7953,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -7690,7 +7997,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7702,7 +8009,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7715,7 +8022,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -7738,7 +8045,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7750,7 +8057,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7763,7 +8070,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -7797,7 +8104,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7809,7 +8116,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7822,7 +8129,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -7842,7 +8149,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7854,7 +8161,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7867,7 +8174,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -7891,7 +8198,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7903,7 +8210,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7916,7 +8223,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -7949,7 +8256,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +8268,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +8281,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -8002,7 +8309,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8014,7 +8321,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8027,7 +8334,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -8078,7 +8385,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8090,7 +8397,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8103,7 +8410,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -8141,7 +8448,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8153,7 +8460,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8166,7 +8473,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -8215,7 +8522,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8227,7 +8534,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8240,7 +8547,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -8336,14 +8643,16 @@ type MemberReply struct {
 	// etcd is the URL of the member's etcd API; empty if it serves none.
 	Etcd string `protobuf:"bytes,24,opt,name=etcd,proto3" json:"etcd,omitempty"`
 	// activity has the last minutes, oldest first; only if it was asked for.
-	Activity      []*ActivitySample `protobuf:"bytes,25,rep,name=activity,proto3" json:"activity,omitempty"`
+	Activity []*ActivitySample `protobuf:"bytes,25,rep,name=activity,proto3" json:"activity,omitempty"`
+	// progress is the member's own; absent while it is bootstrapping.
+	Progress      *Progress `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8355,7 +8664,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8368,7 +8677,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -8469,6 +8778,13 @@ func (x *MemberReply) GetActivity() []*ActivitySample {
 	return nil
 }
 
+func (x *MemberReply) GetProgress() *Progress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
 // CertifyRequest asks a member that has the CA's key for a certificate of the asker's API.
 type CertifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8481,7 +8797,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8809,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8822,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -8527,7 +8843,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8539,7 +8855,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8552,7 +8868,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -8584,7 +8900,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8596,7 +8912,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8609,7 +8925,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -8644,7 +8960,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8656,7 +8972,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8669,7 +8985,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -8711,7 +9027,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8723,7 +9039,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8736,7 +9052,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -8818,7 +9134,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8830,7 +9146,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8843,7 +9159,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -8907,7 +9223,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8919,7 +9235,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8932,7 +9248,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -9172,7 +9488,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bprefixes\x18\x05 \x03(\fR\bprefixes\"R\n" +
 	"\x05Entry\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
-	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\"\xc3\r\n" +
+	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\"\xf3\r\n" +
 	"\aCommand\x12\x1f\n" +
 	"\x02op\x18\x01 \x01(\v2\r.trivet.v1.OpH\x00R\x02op\x12+\n" +
 	"\x06marker\x18\x02 \x01(\v2\x11.trivet.v1.MarkerH\x00R\x06marker\x128\n" +
@@ -9204,7 +9520,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\ftoken_create\x18$ \x01(\v2\x16.trivet.v1.TokenCreateH\x00R\vtokenCreate\x12;\n" +
 	"\ftoken_revoke\x18% \x01(\v2\x16.trivet.v1.TokenRevokeH\x00R\vtokenRevoke\x122\n" +
 	"\ttoken_use\x18& \x01(\v2\x13.trivet.v1.TokenUseH\x00R\btokenUse\x12.\n" +
-	"\acompact\x18' \x01(\v2\x12.trivet.v1.CompactH\x00R\acompact\x12\x18\n" +
+	"\acompact\x18' \x01(\v2\x12.trivet.v1.CompactH\x00R\acompact\x12.\n" +
+	"\aadvance\x18( \x01(\v2\x12.trivet.v1.AdvanceH\x00R\aadvance\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12(\n" +
@@ -9327,21 +9644,29 @@ const file_trivet_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\fR\x02by\"%\n" +
 	"\aCompact\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\b\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\"$\n" +
+	"\aAdvance\x12\x19\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\b\n" +
 	"\x06Expire\"R\n" +
 	"\fRestoreChunk\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\";\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"t\n" +
 	"\rRestoreCommit\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"&\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1f\n" +
+	"\vunix_micros\x18\x03 \x01(\x04R\n" +
+	"unixMicros\x12\x16\n" +
+	"\x06source\x18\x04 \x01(\tR\x06source\"&\n" +
 	"\fRestoreAbort\x12\x16\n" +
-	"\x06upload\x18\x01 \x01(\x04R\x06upload\"a\n" +
+	"\x06upload\x18\x01 \x01(\x04R\x06upload\"\x9c\x01\n" +
 	"\x06Marker\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12/\n" +
 	"\bsettings\x18\x02 \x01(\v2\x13.trivet.v1.SettingsR\bsettings\x12\x12\n" +
-	"\x04seed\x18\x03 \x01(\x04R\x04seed\"\x8d\x01\n" +
+	"\x04seed\x18\x03 \x01(\x04R\x04seed\x12\x18\n" +
+	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1f\n" +
+	"\vunix_micros\x18\x05 \x01(\x04R\n" +
+	"unixMicros\"\x8d\x01\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"history_ms\x18\x01 \x01(\x04R\thistoryMs\x12+\n" +
@@ -9363,7 +9688,7 @@ const file_trivet_proto_rawDesc = "" +
 	" \x01(\v2\x17.trivet.v1.SnapshotPoolH\x00R\x04pool\x129\n" +
 	"\binstance\x18\v \x01(\v2\x1b.trivet.v1.SnapshotInstanceH\x00R\binstance\x12+\n" +
 	"\x05token\x18\f \x01(\v2\x13.trivet.v1.APITokenH\x00R\x05tokenB\b\n" +
-	"\x06record\"\xc3\x02\n" +
+	"\x06record\"\xfb\x02\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12)\n" +
@@ -9378,7 +9703,9 @@ const file_trivet_proto_rawDesc = "" +
 	"next_token\x18\t \x01(\x04R\tnextToken\x12\x1d\n" +
 	"\n" +
 	"had_tokens\x18\n" +
-	" \x01(\bR\thadTokens\"\xfb\x01\n" +
+	" \x01(\bR\thadTokens\x12\x18\n" +
+	"\acluster\x18\v \x01(\tR\acluster\x12\x1c\n" +
+	"\tancestors\x18\f \x03(\tR\tancestors\"\xfb\x01\n" +
 	"\x0fSnapshotVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
@@ -9452,7 +9779,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\vhandover_ms\x18\b \x01(\x04R\n" +
 	"handoverMs\"*\n" +
 	"\x0eSnapshotFooter\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecords\"\x92\x02\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\"\xbb\x02\n" +
 	"\x05Hello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x1d\n" +
 	"\n" +
@@ -9464,7 +9791,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\fconfig_index\x18\x16 \x01(\x04R\vconfigIndex\x12\x18\n" +
 	"\aaddress\x18\x17 \x01(\tR\aaddress\x12\x18\n" +
 	"\aforming\x18\x18 \x01(\bR\aforming\x12\x14\n" +
-	"\x05level\x18\x19 \x01(\x04R\x05level\"\xdc\x03\n" +
+	"\x05level\x18\x19 \x01(\x04R\x05level\x12'\n" +
+	"\x04seen\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\x04seen\"\xd5\x04\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12.\n" +
@@ -9475,7 +9803,11 @@ const file_trivet_proto_rawDesc = "" +
 	"\aforming\x18\x18 \x01(\bR\aforming\x12<\n" +
 	"\afolders\x18\x1a \x03(\v2\".trivet.v1.HelloReply.FoldersEntryR\afolders\x12\x14\n" +
 	"\x05named\x18\x1b \x01(\bR\x05named\x12#\n" +
-	"\rappend_frames\x18\x1c \x01(\bR\fappendFrames\x1a:\n" +
+	"\rappend_frames\x18\x1c \x01(\bR\fappendFrames\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x1d \x01(\tR\tclusterId\x12'\n" +
+	"\x04seen\x18\x1e \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12/\n" +
+	"\bprogress\x18\x1f \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
@@ -9483,7 +9815,23 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04NONE\x10\x00\x12\x10\n" +
 	"\fNOT_A_MEMBER\x10\x01\x12\x10\n" +
 	"\fOTHER_FOLDER\x10\x02\x12\x11\n" +
-	"\rOTHER_CLUSTER\x10\x03J\x04\b\x19\x10\x1aR\x04knew\"\xb4\x01\n" +
+	"\rOTHER_CLUSTER\x10\x03J\x04\b\x19\x10\x1aR\x04knew\"l\n" +
+	"\bProgress\x12 \n" +
+	"\vincarnation\x18\x01 \x01(\tR\vincarnation\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x12\n" +
+	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\x8c\x02\n" +
+	"\x0eProgressRecord\x12\x18\n" +
+	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
+	"\x06starts\x18\x02 \x03(\x04R\x06starts\x12\x1c\n" +
+	"\tcommitted\x18\x03 \x01(\x04R\tcommitted\x12:\n" +
+	"\x05peers\x18\x04 \x03(\v2$.trivet.v1.ProgressRecord.PeersEntryR\x05peers\x12\x1f\n" +
+	"\vrolled_back\x18\x05 \x01(\tR\n" +
+	"rolledBack\x1aM\n" +
+	"\n" +
+	"PeersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
+	"\x05value\x18\x02 \x01(\v2\x13.trivet.v1.ProgressR\x05value:\x028\x01\"\xb4\x01\n" +
 	"\rAppendRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x1d\n" +
 	"\n" +
@@ -9594,7 +9942,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05leads\x18\b \x01(\bR\x05leads\x12\x12\n" +
 	"\x04term\x18\t \x01(\x04R\x04term\x12\x16\n" +
 	"\x06silent\x18\n" +
-	" \x03(\tR\x06silent\"\xa6\x03\n" +
+	" \x03(\tR\x06silent\"\xd7\x03\n" +
 	"\vMemberReply\x12\x10\n" +
 	"\x03api\x18\x01 \x01(\tR\x03api\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
@@ -9612,7 +9960,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\rconfiguration\x18\x16 \x01(\fR\rconfiguration\x12!\n" +
 	"\fconfig_index\x18\x17 \x01(\x04R\vconfigIndex\x12\x12\n" +
 	"\x04etcd\x18\x18 \x01(\tR\x04etcd\x125\n" +
-	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\"*\n" +
+	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
+	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\"*\n" +
 	"\x0eCertifyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\"J\n" +
 	"\fCertifyReply\x12 \n" +
@@ -9712,7 +10061,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -9780,53 +10129,57 @@ var file_trivet_proto_goTypes = []any{
 	(*TokenRevoke)(nil),           // 63: trivet.v1.TokenRevoke
 	(*TokenUse)(nil),              // 64: trivet.v1.TokenUse
 	(*Compact)(nil),               // 65: trivet.v1.Compact
-	(*Expire)(nil),                // 66: trivet.v1.Expire
-	(*RestoreChunk)(nil),          // 67: trivet.v1.RestoreChunk
-	(*RestoreCommit)(nil),         // 68: trivet.v1.RestoreCommit
-	(*RestoreAbort)(nil),          // 69: trivet.v1.RestoreAbort
-	(*Marker)(nil),                // 70: trivet.v1.Marker
-	(*Settings)(nil),              // 71: trivet.v1.Settings
-	(*SnapshotRecord)(nil),        // 72: trivet.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 73: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 74: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 75: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 76: trivet.v1.SnapshotLease
-	(*SnapshotLock)(nil),          // 77: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 78: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 79: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 80: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 81: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 82: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 83: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 84: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 85: trivet.v1.Hello
-	(*HelloReply)(nil),            // 86: trivet.v1.HelloReply
-	(*AppendRequest)(nil),         // 87: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 88: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 89: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 90: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 91: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 92: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 93: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 94: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 95: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 96: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 97: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 98: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 99: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 100: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 101: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 102: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 103: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 104: trivet.v1.MemberReply
-	(*CertifyRequest)(nil),        // 105: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 106: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 107: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 108: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 109: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 110: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 111: trivet.v1.ConfiguredMember
-	nil,                           // 112: trivet.v1.HelloReply.FoldersEntry
+	(*Advance)(nil),               // 66: trivet.v1.Advance
+	(*Expire)(nil),                // 67: trivet.v1.Expire
+	(*RestoreChunk)(nil),          // 68: trivet.v1.RestoreChunk
+	(*RestoreCommit)(nil),         // 69: trivet.v1.RestoreCommit
+	(*RestoreAbort)(nil),          // 70: trivet.v1.RestoreAbort
+	(*Marker)(nil),                // 71: trivet.v1.Marker
+	(*Settings)(nil),              // 72: trivet.v1.Settings
+	(*SnapshotRecord)(nil),        // 73: trivet.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 74: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 75: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 76: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 77: trivet.v1.SnapshotLease
+	(*SnapshotLock)(nil),          // 78: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 79: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 80: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 81: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 82: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 83: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 84: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 85: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 86: trivet.v1.Hello
+	(*HelloReply)(nil),            // 87: trivet.v1.HelloReply
+	(*Progress)(nil),              // 88: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 89: trivet.v1.ProgressRecord
+	(*AppendRequest)(nil),         // 90: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 91: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 92: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 93: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 94: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 95: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 96: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 97: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 98: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 99: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 100: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 101: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 102: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 103: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 104: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 105: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 106: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 107: trivet.v1.MemberReply
+	(*CertifyRequest)(nil),        // 108: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 109: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 110: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 111: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 112: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 113: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 114: trivet.v1.ConfiguredMember
+	nil,                           // 115: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 116: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	13,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -9881,7 +10234,7 @@ var file_trivet_proto_depIdxs = []int32{
 	10,  // 49: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
 	42,  // 50: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
 	12,  // 51: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	70,  // 52: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	71,  // 52: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
 	44,  // 53: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
 	45,  // 54: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
 	46,  // 55: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
@@ -9892,10 +10245,10 @@ var file_trivet_proto_depIdxs = []int32{
 	51,  // 60: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
 	52,  // 61: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
 	53,  // 62: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	66,  // 63: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	67,  // 64: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	68,  // 65: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	69,  // 66: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	67,  // 63: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	68,  // 64: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	69,  // 65: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	70,  // 66: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
 	54,  // 67: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
 	55,  // 68: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
 	56,  // 69: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
@@ -9906,63 +10259,70 @@ var file_trivet_proto_depIdxs = []int32{
 	63,  // 74: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
 	64,  // 75: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
 	65,  // 76: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
-	43,  // 77: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	61,  // 78: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	6,   // 79: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	7,   // 80: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	60,  // 81: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	71,  // 82: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	73,  // 83: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	74,  // 84: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	75,  // 85: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	84,  // 86: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	76,  // 87: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	77,  // 88: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	79,  // 89: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	80,  // 90: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	81,  // 91: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	82,  // 92: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	83,  // 93: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	60,  // 94: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	71,  // 95: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	22,  // 96: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	78,  // 97: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	22,  // 98: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	23,  // 99: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	54,  // 100: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	8,   // 101: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	112, // 102: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	88,  // 103: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	92,  // 104: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	94,  // 105: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	96,  // 106: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	98,  // 107: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	102, // 108: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	100, // 109: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	107, // 110: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	109, // 111: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	105, // 112: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	93,  // 113: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	95,  // 114: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	97,  // 115: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	99,  // 116: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	104, // 117: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	101, // 118: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	108, // 119: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	110, // 120: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	106, // 121: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	23,  // 122: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	21,  // 123: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	21,  // 124: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	103, // 125: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	9,   // 126: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	21,  // 127: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	111, // 128: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	129, // [129:129] is the sub-list for method output_type
-	129, // [129:129] is the sub-list for method input_type
-	129, // [129:129] is the sub-list for extension type_name
-	129, // [129:129] is the sub-list for extension extendee
-	0,   // [0:129] is the sub-list for field type_name
+	66,  // 77: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
+	43,  // 78: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	61,  // 79: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	6,   // 80: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	7,   // 81: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	60,  // 82: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	72,  // 83: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	74,  // 84: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	75,  // 85: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	76,  // 86: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	85,  // 87: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	77,  // 88: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	78,  // 89: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	80,  // 90: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	81,  // 91: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	82,  // 92: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	83,  // 93: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	84,  // 94: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	60,  // 95: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	72,  // 96: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	22,  // 97: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	79,  // 98: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	22,  // 99: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	23,  // 100: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	54,  // 101: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	88,  // 102: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	8,   // 103: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	115, // 104: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	88,  // 105: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	88,  // 106: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	116, // 107: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	91,  // 108: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	95,  // 109: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	97,  // 110: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	99,  // 111: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	101, // 112: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	105, // 113: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	103, // 114: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	110, // 115: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	112, // 116: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	108, // 117: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	96,  // 118: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	98,  // 119: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	100, // 120: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	102, // 121: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	107, // 122: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	104, // 123: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	111, // 124: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	113, // 125: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	109, // 126: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	23,  // 127: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	21,  // 128: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	21,  // 129: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	106, // 130: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	88,  // 131: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	9,   // 132: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	21,  // 133: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	114, // 134: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	88,  // 135: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	136, // [136:136] is the sub-list for method output_type
+	136, // [136:136] is the sub-list for method input_type
+	136, // [136:136] is the sub-list for extension type_name
+	136, // [136:136] is the sub-list for extension extendee
+	0,   // [0:136] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -10018,9 +10378,10 @@ func file_trivet_proto_init() {
 		(*Command_TokenRevoke)(nil),
 		(*Command_TokenUse)(nil),
 		(*Command_Compact)(nil),
+		(*Command_Advance)(nil),
 	}
 	file_trivet_proto_msgTypes[44].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[62].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[63].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
 		(*SnapshotRecord_Clock)(nil),
@@ -10034,7 +10395,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Instance)(nil),
 		(*SnapshotRecord_Token)(nil),
 	}
-	file_trivet_proto_msgTypes[80].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[83].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -10045,7 +10406,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Membership)(nil),
 		(*PeerRequest_Certify)(nil),
 	}
-	file_trivet_proto_msgTypes[81].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[84].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -10062,7 +10423,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   103,
+			NumMessages:   107,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -133,6 +133,9 @@ func examineCluster(ctx context.Context, c *rawClient, endpoints []string, timeo
 	if len(versions) == 0 {
 		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no node answers", Remedy: "if there is one, name its nodes: --endpoints URL,…"}}, 0
 	}
+	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
+		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, then empty the data directories of one and join its members to the other"}}, live
+	}
 	if several := s.several(); several != "" { // every other finding would mix them up
 		remedy := cmp.Or(s.leftBehind(), "name the nodes of one of them in --endpoints")
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, live

@@ -116,6 +116,7 @@ type nodeStatus struct {
 	Uptime          string `json:"uptime"`
 	Version         string `json:"version"`
 	Failed          string `json:"failed"`
+	Twins           string `json:"twins,omitempty"`
 	// RecoveredFrom has the earlier ids of a cluster that was recovered (trivet recover).
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,6 +15,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+
+	"trivet/raftnode"
 )
 
 func newStatus() *cobra.Command {
@@ -30,8 +33,9 @@ and print a line for each; those that do not answer have a line too.
             committed it has not applied yet
   REVISION  of the node's data, KEYS and BYTES what is in it
 
-Exit status 1 if a voter of the cluster is unreachable or has failed, or if a
-member that trivet recover has left behind still runs; 3 where no node answers.`,
+The exit status is 1 if a voter is unreachable or has failed, if there is a split
+brain, or if a member of a cluster that was recovered or restored elsewhere is
+still running. It is 3 if no member responds.`,
 		Example: `  trivet status
   trivet status --json | jq '.nodes[] | select(.health != "ok")'`,
 		Args: takes(0, 0),
@@ -62,7 +66,7 @@ member that trivet recover has left behind still runs; 3 where no node answers.`
 			}
 			return failf(exitUnserved, "unavailable: no node answers")
 		}
-		if wrong := strings.Trim(s.leftBehind()+"; "+s.gone(), "; "); err == nil && wrong != "" {
+		if wrong := strings.Trim(cmp.Or(s.leftBehind(), s.splitBrain())+"; "+s.gone(), "; "); err == nil && wrong != "" {
 			return failf(exitNo, "%s", wrong)
 		}
 		return err
@@ -261,7 +265,30 @@ func (s clusterStatus) leftBehind() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover, and start no other member of the old cluster: a majority of them would take writes that the recovered one never sees"
+	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover or restore, and start no other member of the old cluster: a majority of them would take writes that the recovered one never sees"
+}
+
+// splitBrain describes two clusters that run in the place of one; "" if there is no sign of that.
+func (s clusterStatus) splitBrain() string {
+	const remedy = "; both may accept writes, so stop the one that should not exist"
+	for _, a := range s.Nodes {
+		if a.cluster() == "" {
+			continue
+		}
+		if a.Status.Twins != "" {
+			return fmt.Sprintf("split brain: %s of cluster %s is in contact with %s%s", a.name(), a.cluster(), a.Status.Twins, remedy)
+		}
+		for _, b := range s.Nodes {
+			switch {
+			case a.Endpoint == b.Endpoint || !raftnode.SameOrigin(a.cluster(), b.cluster()):
+			case a.cluster() != b.cluster():
+				return fmt.Sprintf("split brain: %s is in cluster %s and %s in cluster %s, which have the same initial members%s", a.name(), a.cluster(), b.name(), b.cluster(), remedy)
+			case a.Status.Role == "leader" && b.Status.Role == "leader": // earlier releases gave twins the same ID
+				return fmt.Sprintf("split brain, unless leadership is just changing: %s and %s both claim to lead cluster %s%s", a.name(), b.name(), a.cluster(), remedy)
+			}
+		}
+	}
+	return ""
 }
 
 // gone says which voters do not work, and what that means; "" if all do.

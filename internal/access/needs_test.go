@@ -58,6 +58,7 @@ func rows() []row {
 		{name: "op: txn, the last of several", c: op(txn(&trivetpb.TxnOp{Then: []*trivetpb.Op{get, get, putK2}})),
 			needs: append(needs(Keys, "k2", Write), needs(Keys, "k", Read)...)},
 		{name: "op: a txn in a txn", c: op(txn(&trivetpb.TxnOp{Then: []*trivetpb.Op{txn(&trivetpb.TxnOp{Else: []*trivetpb.Op{put}})}})), needs: writeKeys},
+		{name: "advance", c: &trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{}}}, admin: true},
 		{name: "compact", c: &trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{}}}, admin: true},
 		{name: "op: a guard by a lock", c: guarded, needs: append(needs(Locks, "l", Read), readKeys...)},
 		{name: "op: a guard by a partition", c: owned, needs: append(needs(Pools, "p", Read), readKeys...)},

@@ -437,17 +437,18 @@ func (q *Queue) tellEmptied() {
 }
 
 // Mark returns the entry of a term's marker.
-func (q *Queue) Mark(term uint64, settings *trivetpb.Settings) (raft.Log, error) {
+func (q *Queue) Mark(m *trivetpb.Marker) (raft.Log, error) {
+	m.Seed = q.seed
 	data, err := (&trivetpb.Entry{Commands: []*trivetpb.Command{{
-		Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{Term: term, Settings: settings, Seed: q.seed}},
+		Command: &trivetpb.Command_Marker{Marker: m},
 	}}}).MarshalVT()
 	if err != nil {
 		return raft.Log{}, err
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.marked = term
+	q.marked = m.Term
 	g := &Batch{marker: true}
-	q.note(g, term)
+	q.note(g, m.Term)
 	return q.logOf(g, data), nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -36,6 +37,13 @@ func New() *Disk {
 		Entries: map[uint64]*raft.Log{}, Kv: map[string][]byte{},
 		Delay: func() time.Duration { return 300 * time.Microsecond },
 	}
+}
+
+// Clone returns a copy of what is synced, like a volume snapshot.
+func (d *Disk) Clone() *Disk {
+	d.Mu.Lock()
+	defer d.Mu.Unlock()
+	return &Disk{Entries: maps.Clone(d.Entries), First: d.First, Last: d.Last, Kv: maps.Clone(d.Kv), Snaps: slices.Clone(d.Snaps), Delay: d.Delay}
 }
 
 // sync is what every write goes through.

@@ -41,6 +41,9 @@ type Port struct {
 	// Members is the member's word on who it is and who may talk to it; nil: all
 	// that address finds.
 	Members Members
+	// OtherCluster reports whether a caller belongs to another cluster, and if so fills in the
+	// refusal. By default the caller must name the ID given to NewPort.
+	OtherCluster func(*trivetpb.Hello, *trivetpb.HelloReply) bool
 	// TLS, if it is set, is how this member proves who it is. Without it the port speaks no TLS.
 	TLS *TLS
 	// Seen, if it is set, is called when a member has connected.
@@ -129,6 +132,12 @@ var errPlaceLost = errors.New("closed for a newer connection")
 func NewPort(ln net.Listener, cluster, id string, log *slog.Logger) *Port {
 	return &Port{
 		Ln: ln, cluster: cluster, ID: id, log: log,
+		OtherCluster: func(h *trivetpb.Hello, r *trivetpb.HelloReply) bool {
+			if h.ClusterId != cluster {
+				RefuseCluster(h, r, id, cluster)
+			}
+			return h.ClusterId != cluster
+		},
 		raft:    make(chan net.Conn),
 		Stop:    make(chan struct{}),
 		Conns:   map[net.Conn]Conn{},
@@ -136,6 +145,12 @@ func NewPort(ln net.Listener, cluster, id string, log *slog.Logger) *Port {
 		refused: map[string]string{},
 		spares:  map[string][]net.Conn{},
 	}
+}
+
+// RefuseCluster fills in the response of a member to a caller from another cluster.
+func RefuseCluster(h *trivetpb.Hello, r *trivetpb.HelloReply, member, cluster string) {
+	r.Code = trivetpb.HelloReply_OTHER_CLUSTER
+	r.Refused = fmt.Sprintf("member %s belongs to cluster %s, not %s (is --initial-cluster the same on every member? After trivet recover, stop the members that were left behind)", member, cluster, h.ClusterId)
 }
 
 // Start begins to accept.
@@ -222,12 +237,11 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 	refused := p.distrusts(with) // first: nothing else is said to strangers
 	var reply trivetpb.HelloReply
 	switch {
+	case (refused == "" || with.Signed && with.CertID == hello.From) && hello.Protocol == peerProtocol && p.OtherCluster(&hello, &reply):
+		refused = reply.Refused // this cluster's configuration cannot vouch for a member of another one
 	case refused != "":
 	case hello.Protocol != peerProtocol:
 		refused = fmt.Sprintf("member %s speaks peer protocol %d, not %d", p.ID, peerProtocol, hello.Protocol)
-	case hello.ClusterId != p.cluster:
-		reply.Code = trivetpb.HelloReply_OTHER_CLUSTER
-		refused = fmt.Sprintf("member %s belongs to cluster %s, not %s (is --initial-cluster the same on every member? After trivet recover, stop the members that were left behind)", p.ID, p.cluster, hello.ClusterId)
 	case hello.To != p.ID:
 		refused = fmt.Sprintf("this is member %s, not %s", p.ID, hello.To)
 	case hello.From == p.ID || !ValidID(hello.From):

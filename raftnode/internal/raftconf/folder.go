@@ -56,7 +56,7 @@ import (
 const LevelFolders = 1
 
 // IsFolderName reports whether s has the form of an incarnation: 1 to 64 of 0-9, a-z, A-Z. This
-// version's are 16 of 0-9a-f. (No regular expression: the leader asks this for reads at followers.)
+// version's are 20 of 0-9a-f. (No regular expression: the leader asks this for reads at followers.)
 func IsFolderName(s string) bool {
 	if len(s) < 1 || len(s) > 64 {
 		return false

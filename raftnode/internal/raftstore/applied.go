@@ -2,6 +2,21 @@ package raftstore
 
 import "fmt"
 
+// committed returns the last entry that was applied here, since this start or before it.
+func (g *Log) committed() uint64 { return max(g.Applied(), g.Committed) }
+
+// DurablyCommitted returns a committed entry that this member will still have after a crash. A
+// follower may apply entries before it has synced them.
+func (g *Log) DurablyCommitted() uint64 {
+	index := g.committed()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.unsynced) > 0 {
+		index = min(index, g.unsynced[0].Index-1)
+	}
+	return index
+}
+
 // keepsApplied refuses to cut off what was applied: raft truncates a log where
 // the leader's differs, which can only be behind what is committed. If it is
 // not, the cluster has lost acknowledged writes (members came back with less than
@@ -18,7 +33,8 @@ func (g *Log) keepsApplied(from, to uint64) error {
 	if err != nil {
 		return err
 	}
-	if from > first && to >= last && from <= g.Applied() {
+	snapshot, _ := g.SnapshotEnd()
+	if (from > first || from > snapshot) && to >= last && from <= g.committed() {
 		return g.lostWrites(from)
 	}
 	return nil
@@ -30,7 +46,7 @@ func (g *Log) ConfirmApplied(index, term uint64) error {
 	end, endTerm := g.SnapshotEnd()
 	differs := index == end && term != endTerm || index < end && term > endTerm // terms never fall
 	// Until the leader's snapshot is restored, the log may still have what that replaces.
-	if !differs && index != end && index <= g.Applied() {
+	if !differs && index != end && index <= g.committed() {
 		here, err := g.TermOf(index)
 		if err != nil {
 			return err

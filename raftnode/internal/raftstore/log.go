@@ -53,6 +53,8 @@ type Log struct {
 	MayQueue func() bool
 	// Applied returns the index of the last entry that was applied.
 	Applied func() uint64
+	// Committed is the last entry that was known to be committed before this start.
+	Committed uint64
 	// Counted is called after entries were written and synced, with the time
 	// before.
 	Counted func(start time.Time, logs []*raft.Log)

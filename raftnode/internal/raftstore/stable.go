@@ -139,6 +139,15 @@ func (s *Stable) Get(key []byte) ([]byte, error) {
 	return s.get(key)
 }
 
+// GetOptional is Get, but returns nil if the key does not exist.
+func (s *Stable) GetOptional(key []byte) ([]byte, error) {
+	b, err := s.get(key)
+	if err == errStableNotFound {
+		return nil, nil
+	}
+	return b, err
+}
+
 func (s *Stable) get(key []byte) ([]byte, error) {
 	b, err := s.inner.Get(key)
 	if err != nil && err.Error() != errStableNotFound.Error() {

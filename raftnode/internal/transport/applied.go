@@ -113,6 +113,11 @@ func (t *Transport) has(index, term uint64) (bool, error) {
 	if index <= t.applied() {
 		return true, t.log.ConfirmApplied(index, term)
 	}
+	if index <= t.log.Committed {
+		if err := t.log.ConfirmApplied(index, term); err != nil {
+			return false, err
+		}
+	}
 	here, err := t.log.TermOf(index)
 	return here == term && !mutant.On("snapshot-of-log"), err
 }

@@ -1,0 +1,37 @@
+package httpapi
+
+import (
+	"net/http"
+	"time"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/trivetpb"
+)
+
+var advanceFields = []string{"at_least"}
+
+// maxAdvanceSkew is how far at_least may be ahead of the wall clock. A later restore relies on
+// revisions staying behind it.
+const maxAdvanceSkew = time.Minute
+
+// advance serves POST /v1/advance, which jumps the revision ahead and compacts all history.
+func (s *Server) advance(c *call) *trivetpb.Problem {
+	var atLeast uint64
+	if _, p := c.readForm(smallDocumentBytes, form{advanceFields, strictjson.Fields(), func(d *decoder, _ int) (err *strictjson.Error) {
+		atLeast, err = d.Uint(maxNumber)
+		return err
+	}}); p != nil {
+		return p
+	}
+	now := uint64(time.Now().UnixMicro())
+	if atLeast > now+uint64(maxAdvanceSkew.Microseconds()) {
+		return badRequest("at_least is %d, but revisions must not overtake the wall clock, which is %d in Unix microseconds", atLeast, now)
+	}
+	result, p := c.proposeOne(&trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{AtLeast: max(atLeast, now)}}})
+	if p != nil {
+		return p
+	}
+	b := appendNumber(nil, `{"revision":`, result.Revision)
+	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	return nil
+}

@@ -1,0 +1,243 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
+
+	"trivet/raftnode/internal/raftconf"
+	"trivet/trivetpb"
+)
+
+// A data directory that was replaced by an older copy has forgotten votes and acknowledged entries,
+// and must not take part in Raft. It cannot tell by itself, so members witness each other's
+// progress. In every handshake each side tells the other what it has seen of it, and the other
+// compares that with what it has now. Progress is reported only once it is durable, so a member
+// with an intact directory never fails the comparison, however long a message was delayed.
+//
+// Progress is recorded only from responses: a response proves that the peer passed the comparison,
+// so an older copy cannot overwrite the evidence against it.
+
+// ErrRolledBack is wrapped by the error of a member whose data directory has lost state that it
+// once held durably.
+var ErrRolledBack = errors.New("the data directory is an older copy, or has lost synced writes")
+
+const (
+	// witnessInterval is how often a voter asks for the progress of peers, while there are writes.
+	witnessInterval = 250 * time.Millisecond
+	// saveInterval limits how often progress in the log is written to the stable store.
+	saveInterval = time.Second
+	// maxStarts is how many of its own starts a member remembers.
+	maxStarts = 256
+)
+
+var keyProgress = []byte("TrivetProgress")
+
+// witness holds the member's ProgressRecord. Only keepProgress writes it to disk after Open.
+type witness struct {
+	urgent chan struct{} // requests a save; capacity 1
+
+	mu     sync.Mutex
+	record *trivetpb.ProgressRecord
+}
+
+func (w *witness) saveSoon() {
+	select {
+	case w.urgent <- struct{}{}:
+	default:
+	}
+}
+
+// seen returns the latest progress seen of a peer, or nil. The result is never modified.
+func (w *witness) seen(id string) *trivetpb.Progress {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.record.Peers[id]
+}
+
+// observe records the progress that a peer reported in a response.
+func (w *witness) observe(id string, p *trivetpb.Progress) {
+	if p == nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	old := w.record.Peers[id]
+	if old.GetIncarnation() != p.Incarnation {
+		old = nil
+	}
+	w.record.Peers[id] = &trivetpb.Progress{
+		Incarnation: p.Incarnation, Start: max(p.Start, old.GetStart()), Term: max(p.Term, old.GetTerm()), Index: max(p.Index, old.GetIndex()),
+	}
+	if old != nil && p.Start > old.Start {
+		w.saveSoon()
+	}
+}
+
+func (n *Node) rolledBack(evidence string) error {
+	return fmt.Errorf("%w: %s; remove member %s and add it again with an empty directory, or run trivet recover if no quorum has newer data",
+		ErrRolledBack, evidence, n.cfg.ID)
+}
+
+// openProgress loads the record, checks the log against it, and records this start.
+func (n *Node) openProgress() error {
+	r := new(trivetpb.ProgressRecord)
+	b, err := n.stable.GetOptional(keyProgress)
+	if err != nil {
+		return err
+	}
+	if err := r.UnmarshalVT(b); err != nil {
+		return fmt.Errorf("%s: decoding %s: %w", n.storage.where, keyProgress, err)
+	}
+	if r.Cluster != "" && r.Cluster != n.ClusterID() { // recovered since
+		r.Reset()
+	}
+	if r.RolledBack != "" {
+		return n.rolledBack(r.RolledBack)
+	}
+	snapshot, _ := n.logs.SnapshotEnd()
+	if last := max(n.commits.held, snapshot); last < r.Committed {
+		return n.rolledBack(fmt.Sprintf("the log in %s ends at entry %d, but once held committed entry %d", n.logs.Where, last, r.Committed))
+	}
+	n.logs.Committed = r.Committed
+
+	// The clock only serves to tell two starts of the same copy apart, and may be wrong.
+	start := uint64(time.Now().UnixNano())
+	if len(r.Starts) > 0 {
+		start = max(start, slices.Max(r.Starts)+1+start%1e6)
+	}
+	r.Cluster, r.Starts = n.ClusterID(), append(r.Starts[max(0, len(r.Starts)+1-maxStarts):], start)
+	if r.Peers == nil {
+		r.Peers = map[string]*trivetpb.Progress{}
+	}
+	n.witness = &witness{record: r, urgent: make(chan struct{}, 1)}
+	return n.saveProgress(r)
+}
+
+func (n *Node) saveProgress(r *trivetpb.ProgressRecord) error {
+	b, err := r.MarshalVT()
+	if err != nil {
+		return err
+	}
+	return n.stable.Set(keyProgress, b)
+}
+
+// progress returns this member's own. It is nil before the bootstrap, when a restart still empties
+// the directory.
+func (n *Node) progress() *trivetpb.Progress {
+	if n.forming() {
+		return nil
+	}
+	starts := n.witness.record.Starts // constant after Open
+	return &trivetpb.Progress{
+		Incarnation: n.storage.incarnation, Start: starts[len(starts)-1], Term: n.raft.CurrentTerm(), Index: n.logs.DurablyCommitted(),
+	}
+}
+
+// checkProgress compares what a peer has seen of this member with what it has. If it returns an
+// error, the member is about to stop, and will not start on this directory again.
+func (n *Node) checkProgress(peer string, seen *trivetpb.Progress) error {
+	missing := n.missing(seen)
+	w := n.witness
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if missing != "" && w.record.RolledBack == "" {
+		w.record.RolledBack = fmt.Sprintf("member %s has seen %s", peer, missing)
+		w.saveSoon()
+	}
+	if w.record.RolledBack != "" {
+		return n.rolledBack(w.record.RolledBack)
+	}
+	return nil
+}
+
+// missing describes the part of seen that this directory lacks; "" if there is none.
+func (n *Node) missing(seen *trivetpb.Progress) string {
+	if seen.GetIncarnation() != n.storage.incarnation {
+		return ""
+	}
+	starts := n.witness.record.Starts
+	snapshot, _ := n.logs.SnapshotEnd() // raft counts a received snapshot only after applying it
+	switch last, term := max(n.raft.LastIndex(), snapshot), n.raft.CurrentTerm(); {
+	case seen.Index > last:
+		return fmt.Sprintf("it with committed entry %d, but its log ends at entry %d", seen.Index, last)
+	case seen.Term > term:
+		return fmt.Sprintf("it in term %d, but it is in term %d", seen.Term, term)
+	case !slices.Contains(starts, seen.Start) && (len(starts) < maxStarts || seen.Start > starts[0]):
+		return fmt.Sprintf("a start at %s of which it has no record", time.Unix(0, int64(seen.Start)).UTC().Format(time.RFC3339))
+	}
+	return ""
+}
+
+// keepProgress writes the record whenever it has changed, and a last time when the member stops.
+func (n *Node) keepProgress() {
+	tick := time.NewTicker(saveInterval)
+	defer tick.Stop()
+	var saved *trivetpb.ProgressRecord
+	for stopped := false; !stopped; {
+		select {
+		case <-tick.C:
+		case <-n.witness.urgent:
+		case <-n.ctx.Done():
+			stopped = true
+		}
+		if n.failure() != nil {
+			return
+		}
+		r := n.progressRecord()
+		if proto.Equal(r, saved) {
+			continue
+		}
+		if err := n.saveProgress(r); err != nil {
+			n.fail(err)
+		} else if saved = r; r.RolledBack != "" {
+			n.fail(n.rolledBack(r.RolledBack))
+		}
+	}
+}
+
+// progressRecord brings the record up to date and returns a copy.
+func (n *Node) progressRecord() *trivetpb.ProgressRecord {
+	k, committed := n.confs.Known(), n.logs.DurablyCommitted()
+	w := n.witness
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.record.Cluster, w.record.Committed = n.ClusterID(), max(committed, w.record.Committed)
+	maps.DeleteFunc(w.record.Peers, func(id string, _ *trivetpb.Progress) bool {
+		return !raftconf.HasServer(k.Newest, id) && !raftconf.HasServer(k.Certain, id)
+	})
+	return proto.CloneOf(w.record)
+}
+
+// witnessPeers makes a voter ask the peers whose recorded progress is behind its own. That catches
+// copies taken while a member was running, which a count of starts alone would miss.
+func (n *Node) witnessPeers() {
+	tick := time.NewTicker(witnessInterval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-n.ctx.Done():
+			return
+		}
+		if self, ok := raftconf.ServerOf(n.configuration(), n.cfg.ID); !ok || self.Suffrage != raft.Voter {
+			continue
+		}
+		for _, id := range n.others() {
+			if n.liveness.isConnected(id) && n.witness.seen(id).GetIndex() < n.store.Index() {
+				n.spawn(func() { // an unresponsive peer must not delay the others
+					ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
+					defer cancel()
+					n.witness.observe(id, n.askMember(ctx, id).GetProgress())
+				})
+			}
+		}
+	}
+}

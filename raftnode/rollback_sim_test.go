@@ -1,0 +1,83 @@
+package raftnode
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// copyDisk returns a function that stops the member and puts back the disk as it is now.
+func (s *sim) copyDisk(id string) (rollBack func()) {
+	disk := s.members[id].disk
+	old := disk.Clone()
+	return func() {
+		s.crash(id)
+		disk.Disk = old.Clone()
+	}
+}
+
+func TestSimAnOlderCopyIsRefused(t *testing.T) {
+	for evidence, later := range map[string]func(s *sim){
+		"with committed entry": func(s *sim) { s.converge() },
+		"of which it has no record": func(s *sim) {
+			s.crash("n2")
+			s.start("n2")
+		},
+	} {
+		t.Run(evidence, func(t *testing.T) {
+			runSim(t, 3, nil, func(s *sim) {
+				s.makeLead(s.node("n1"))
+				s.converge()
+				time.Sleep(2 * saveInterval) // virtual
+				rollBack := s.copyDisk("n2")
+				later(s)
+				time.Sleep(2 * saveInterval) // virtual
+				s.crash("n3")
+				require.Nil(s.t, simPut(s.node("n1"), "acknowledged", "by n1 and n2", time.Second))
+				s.crash("n1")
+				rollBack()
+				for range 5 { // restarts must not make the copy look new
+					s.start("n2")
+					s.crash("n2")
+				}
+				old := s.start("n2")
+				s.start("n3")
+				time.Sleep(5 * time.Second) // virtual
+				require.ErrorIs(s.t, old.Err(), ErrRolledBack)
+				require.ErrorContains(s.t, old.Err(), evidence)
+				require.True(s.t, NeverAgain(old.Err()))
+
+				s.crash("n2")
+				_, err := Open(s.config("n2"))
+				require.ErrorIs(s.t, err, ErrRolledBack, "the refusal is remembered")
+				value, err := simGet(s.start("n1"), "acknowledged", 10*time.Second)
+				require.NoError(s.t, err)
+				require.Equal(s.t, "by n1 and n2", value)
+			})
+		})
+	}
+}
+
+// A replica witnesses nobody between handshakes, so only its own record protects its log.
+func TestSimCommittedEntriesAreNotTruncatedAfterARestart(t *testing.T) {
+	runSimWith(t, 1, 1, nil, func(s *sim) {
+		s.join("n2", s.leader(), true)
+		s.converge()
+		time.Sleep(3 * time.Second) // virtual
+		rollBack := s.copyDisk("n1")
+		s.converge()
+		time.Sleep(2 * saveInterval) // virtual
+		s.crash("n2")
+		before := s.members["n2"].disk.Clone()
+		rollBack()
+		s.start("n1")
+		for range 10 {
+			require.Nil(s.t, simPut(s.leader(), "another", "history", time.Second))
+		}
+		replica := s.start("n2")
+		time.Sleep(30 * time.Second) // virtual
+		require.ErrorContains(s.t, replica.Err(), "the cluster has lost acknowledged writes")
+		require.Equal(s.t, before.Entries, s.members["n2"].disk.Clone().Entries)
+	})
+}

@@ -1,0 +1,128 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"trivet/raftnode/internal/peer"
+	"trivet/trivetpb"
+)
+
+// A twin is another running cluster with the same origin (clusterid.go): usually the result of a
+// wiped initial member that bootstrapped again. A member does not bootstrap while it knows of one.
+// If it learns of one later, it reports it and keeps running, because only an operator can tell
+// which of the two has the data that matters.
+
+const (
+	// twinMemory is how long a twin is reported after the last contact. Members redial their
+	// peers every second.
+	twinMemory = 5 * time.Second
+	maxTwins   = 16
+	// findTimeout bounds a call of Config.FindClusters.
+	findTimeout = 3 * time.Second
+)
+
+// twins holds the recent contacts with twins, by cluster ID.
+type twins struct {
+	mu       sync.Mutex
+	contacts map[string]twinContact
+}
+
+type twinContact struct {
+	member string
+	at     time.Time
+}
+
+// add records a contact, and reports whether the cluster is new.
+func (t *twins) add(cluster, member string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expire()
+	_, known := t.contacts[cluster]
+	if !known && len(t.contacts) >= maxTwins {
+		return false
+	}
+	t.contacts[cluster] = twinContact{member, time.Now()}
+	return !known
+}
+
+func (t *twins) expire() {
+	maps.DeleteFunc(t.contacts, func(_ string, c twinContact) bool { return time.Since(c.at) > twinMemory })
+}
+
+// recent returns one member of each twin, by cluster ID.
+func (t *twins) recent() map[string]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.expire()
+	members := map[string]string{}
+	for cluster, c := range t.contacts {
+		members[cluster] = c.member
+	}
+	return members
+}
+
+// sameCluster reports whether a caller may belong to this member's cluster. Until both have
+// bootstrapped, only their origins can be compared.
+func (n *Node) sameCluster(h *trivetpb.Hello) bool {
+	own := n.ClusterID()
+	if own == "" {
+		return SameOrigin(h.ClusterId, n.storage.cluster)
+	}
+	return h.ClusterId == own || h.Forming && SameOrigin(h.ClusterId, own)
+}
+
+// metCluster records a contact with a member of the given cluster, if that is a twin.
+func (n *Node) metCluster(cluster, member, address string) {
+	if !SameOrigin(cluster, n.storage.cluster) || !n.isTwin(cluster) || !peer.ValidID(cluster) || !peer.ValidID(member) {
+		return
+	}
+	if n.twins.add(cluster, fmt.Sprintf("member %s at %.260q", member, address)) && !n.forming() {
+		n.log.Error("split brain: another cluster with the same initial members is running; stop the one that should not exist",
+			"cluster", n.ClusterID(), "other_cluster", cluster, "peer", member, "address", address)
+	}
+}
+
+// isTwin excludes the clusters that this one has replaced on purpose. Their members report this
+// one as a twin instead.
+func (n *Node) isTwin(cluster string) bool {
+	return cluster != n.ClusterID() && !slices.Contains(n.RecoveredFrom(), cluster)
+}
+
+// describeTwins lists the twins for users; "" if there are none.
+func (n *Node) describeTwins() string {
+	var all []string
+	for cluster, member := range n.twins.recent() {
+		if !n.forming() && n.isTwin(cluster) {
+			all = append(all, fmt.Sprintf("cluster %s (%s)", cluster, member))
+		}
+	}
+	slices.Sort(all)
+	return strings.Join(all, ", ")
+}
+
+// findRunningCluster returns an error if a cluster runs that is not the one being bootstrapped.
+func (n *Node) findRunningCluster() error {
+	found := map[string]string{}
+	if n.cfg.FindClusters != nil {
+		ctx, cancel := context.WithTimeout(n.ctx, findTimeout)
+		defer cancel()
+		maps.Copy(found, n.cfg.FindClusters(ctx))
+	}
+	maps.Copy(found, n.twins.recent())
+	if len(found) > 0 {
+		n.callFirstMembers() // one of them may have bootstrapped since it last responded
+	}
+	for cluster, where := range found {
+		if !n.bootstrapper.expects(cluster) {
+			return foundCluster{fmt.Errorf("refusing to bootstrap a second cluster: cluster %s is already running (%s); "+
+				"remove member %s from it and start with --join, or stop all its members first", cluster, where, n.cfg.ID)}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,90 @@
+package raftnode
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// growAndWipe adds voters until they are a quorum, wipes all initial members, and returns the cluster ID.
+func (s *sim) growAndWipe() string {
+	for _, id := range s.ids[len(s.first):] {
+		s.join(id, s.leader(), false)
+		s.awaitRole(id, "voter")
+	}
+	s.converge()
+	cluster := s.leader().ClusterID()
+	for _, id := range s.first {
+		s.wipe(id)
+	}
+	time.Sleep(time.Minute) // virtual: the others back off as far as they ever do
+	return cluster
+}
+
+func TestSimWipedInitialMembersDoNotBootstrapAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		initial, restarted int
+		join               bool
+	}{
+		"the only one, called by its peers": {1, 1, false},
+		"the only one, asking":              {1, 1, true},
+		"all of several, asking":            {2, 2, true},
+		"one of several, asking":            {2, 1, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runSimWith(t, c.initial, c.initial+1, nil, func(s *sim) {
+				cluster, found := s.growAndWipe(), map[string]string{}
+				if c.join {
+					found[cluster] = "somewhere"
+					s.isolate(s.first...)
+				}
+				s.change = func(c *Config) { c.FindClusters = func(context.Context) map[string]string { return found } }
+				for _, id := range s.first[:c.restarted] {
+					s.start(id)
+				}
+				time.Sleep(10 * time.Second) // virtual
+				for _, id := range s.first[:c.restarted] {
+					require.ErrorIs(s.t, s.node(id).Err(), ErrFoundCluster)
+					require.ErrorContains(s.t, s.node(id).Err(), cluster)
+					require.Empty(s.t, s.node(id).ClusterID())
+				}
+			})
+		})
+	}
+}
+
+func TestSimTwinsReportEachOther(t *testing.T) {
+	for name, change := range map[string]func(*Config){"plain": func(*Config) {}, "TLS": newTestCerts(t).forAll(nil)} {
+		t.Run(name, func(t *testing.T) {
+			runSimWith(t, 1, 2, change, func(s *sim) {
+				cluster := s.growAndWipe()
+				s.isolate("n1")
+				s.change = func(c *Config) {
+					change(c)
+					c.onApplied, c.onLeading = nil, nil // it has a history of its own
+				}
+				twin := s.start("n1")
+				require.Nil(s.t, simPut(twin, "k", "v", 5*time.Second))
+				require.NotEqual(s.t, cluster, twin.ClusterID())
+				require.True(s.t, SameOrigin(cluster, twin.ClusterID()))
+				s.heal()
+				time.Sleep(time.Minute) // virtual
+				require.Contains(s.t, twin.Status().Twins, cluster)
+				require.Contains(s.t, s.node("n2").Status().Twins, twin.ClusterID())
+				require.True(s.t, s.node("n3").Stats().SplitBrain)
+				s.crash("n1")
+				time.Sleep(2 * twinMemory) // virtual
+				require.Empty(s.t, s.node("n2").Status().Twins)
+				s.converge()
+			})
+		})
+	}
+}
+
+func TestABootstrapWithAnEarlierReleaseKeepsTheOriginAsID(t *testing.T) {
+	origin := originOf([]Peer{{"n2", "127.0.0.1:7172"}, {"n1", "127.0.0.1:7171"}}, "")
+	require.Equal(t, "8e86d9936b0ac069", origin)
+	require.Equal(t, origin, bootstrapID(origin, map[string]string{"n1": newIncarnation(), "n2": "0123456789abcdef"}))
+}

@@ -1,0 +1,121 @@
+package store
+
+import (
+	"slices"
+
+	"trivet/trivetpb"
+)
+
+// A restored or recovered state does not know how far its original cluster got afterwards, nor
+// whether the same state was restored before. To avoid issuing a revision, fencing token or ID a
+// second time, it jumps to the wall clock in Unix microseconds, which the proposer puts into the
+// log entry. That is above all earlier numbers as long as no cluster's counters overtake the clock.
+// docs/design/recovery.md has the assumptions.
+
+const (
+	// blindJump is the size of a jump when the wall clock is evidently wrong.
+	blindJump = 1 << 32
+	// maxAncestors bounds the lineage, which every HTTP response carries.
+	maxAncestors = 16
+	// maxClusterIDBytes bounds a cluster ID in a lineage.
+	maxClusterIDBytes = 64
+)
+
+// Lineage names the cluster that a state belongs to, and those whose state it inherited. It is
+// empty below LevelLineage. Callers must not modify it.
+type Lineage struct {
+	Cluster string
+	// Ancestors are the most recent clusters that the state was recovered or restored from,
+	// oldest first.
+	Ancestors []string
+}
+
+// Lineage returns the state's lineage without locking.
+func (s *Store) Lineage() Lineage { return *s.lineage.Load() }
+
+// inherit returns a copy of l with ids as its most recent ancestors.
+func (l *Lineage) inherit(ids ...string) *Lineage {
+	all := slices.Clone(l.Ancestors)
+	for _, id := range ids {
+		if id != "" && id != l.Cluster {
+			all = append(slices.DeleteFunc(all, func(known string) bool { return known == id }), id)
+		}
+	}
+	return &Lineage{l.Cluster, all[max(0, len(all)-maxAncestors):]}
+}
+
+// hash is 0 for the empty lineage, so that states of earlier levels keep their hash.
+func (l *Lineage) hash() (h uint64) {
+	if l.Cluster != "" {
+		h = mix(hashLineage, textHash(l.Cluster))
+	}
+	for _, id := range l.Ancestors {
+		h = mix(hashLineage, h, textHash(id))
+	}
+	return h
+}
+
+// invalidClusterID reports whether id is unsafe to send in a list in an HTTP header.
+func invalidClusterID(id string) bool {
+	return len(id) > maxClusterIDBytes || slices.ContainsFunc([]byte(id), func(c byte) bool { return c <= ' ' || c > '~' || c == ',' })
+}
+
+// jumpTo raises all counters to at least n, starts a new revision and compacts everything before it.
+func (st *state) jumpTo(n uint64) {
+	st.revision = max(st.revision+1, n)
+	st.compactRevision = st.revision
+	st.nextID = max(st.nextID, n)
+	st.nextToken = max(st.nextToken, n)
+}
+
+// jumpTarget returns a number above all that another continuation of this state may have issued.
+func (st *state) jumpTarget(unixMicros uint64) uint64 {
+	highest := max(st.revision, st.nextToken)
+	if unixMicros <= max(highest, blindJump) || unixMicros > MaxBackupRevision {
+		return highest + blindJump
+	}
+	return unixMicros
+}
+
+// advance is jumpTo in the middle of an entry. Watchers end with COMPACTED.
+func (a *applier) advance(n uint64) {
+	a.jumpTo(n)
+	a.replaced = true
+}
+
+// adoptCluster records the cluster that a marker names. If the state belonged to another one, this
+// is the first entry after a recovery.
+func (a *applier) adoptCluster(m *trivetpb.Marker) {
+	old := a.lineage
+	if a.settings.Level < LevelLineage || m.Cluster == "" || m.Cluster == old.Cluster || invalidClusterID(m.Cluster) {
+		return
+	}
+	a.lineage = (&Lineage{m.Cluster, old.Ancestors}).inherit(old.Cluster)
+	if old.Cluster != "" {
+		a.advance(a.jumpTarget(m.UnixMicros))
+	}
+}
+
+// Detach prepares the state of the given cluster to continue in another one, whose first marker
+// then makes the revision jump. It raises the state to LevelLineage. It is deterministic and
+// idempotent, and must not run concurrently with Apply.
+func (s *Store) Detach(from Lineage) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a := applier{state: s.state, store: s}
+	a.raiseLevel(LevelLineage)
+	a.rehash()
+	a.lineage = (&Lineage{Cluster: from.Cluster}).inherit(from.Ancestors...).inherit(a.lineage.Ancestors...)
+	s.show()
+}
+
+// SkipDraws raises the counters of IDs and fencing tokens to at least recoveries × 2^32.
+//
+// Deprecated: Use Detach, which also covers revisions and repeated recoveries of one state.
+func (s *Store) SkipDraws(recoveries int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	first := uint64(recoveries) * blindJump
+	s.state.nextID = max(s.state.nextID, first)
+	s.state.nextToken = max(s.state.nextToken, first)
+}
