@@ -187,7 +187,7 @@ func (m *members) order(write bool) []*node { return m.orderStaying(write, false
 
 // orderStaying is order. With stays, a read may go to the node of the last such read (see stay).
 func (m *members) orderStaying(write, stays bool) []*node {
-	turn := int(m.turn.Add(1) - 1)
+	turn := int((m.turn.Add(1) - 1) % (1 << 30)) // must not overflow a 32-bit int below
 	now := int64(time.Since(m.start))
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -127,7 +127,7 @@ type rawItem struct {
 }
 
 // plainItemTags has a bit for the tag of each field that every item has.
-const plainItemTags = 1<<(1<<3|2) | 1<<(2<<3|2) | 1<<(3<<3) | 1<<(4<<3) | 1<<(5<<3)
+const plainItemTags uint64 = 1<<(1<<3|2) | 1<<(2<<3|2) | 1<<(3<<3) | 1<<(4<<3) | 1<<(5<<3)
 
 // read decodes an item. lacks says which required field is missing; nil if none is.
 func (it *rawItem) read(b []byte) (err, lacks error) {
