@@ -235,3 +235,297 @@ func (qs *queues) forget(lease *KeptLease) {
 		qs.kept = nil
 	}
 }
+
+// Job is a job that was taken from a Queue. Its methods may be called by any number of goroutines.
+type Job struct {
+	q       *Queue
+	id      string
+	value   []byte
+	attempt int
+	// mark is the value of the key that says who does the job; nobody else has it.
+	mark  []byte
+	lease *KeptLease
+
+	mu sync.Mutex
+	// ending is the error of a Done whose outcome is unknown, and then the reason to ask before the next one.
+	ending error
+	done   bool
+}
+
+// ID returns the job's ID, which Push returned.
+func (j *Job) ID() string { return j.id }
+
+// Value returns what was pushed. It belongs to the caller.
+func (j *Job) Value() []byte { return j.value }
+
+// Attempt returns how often the job was taken, this time included. A job that no worker survives can so be told from others.
+func (j *Job) Attempt() int { return j.attempt }
+
+// Lost is closed when another worker may have the job, because this Client had no contact with the cluster for too long, and when
+// the Client is closed. Err says which. See KeptLease.Done.
+func (j *Job) Lost() <-chan struct{} { return j.lease.Done() }
+
+// Err is nil as long as the job is this worker's, as far as the client knows. Done knows for certain.
+func (j *Job) Err() error { return j.lease.Err() }
+
+// Done ends the job: nobody gets it again. In the same step it does the given operations, such as to write the job's result, so
+// that each job has its effect in the cluster once.
+//
+// If the job is another worker's by now, nothing is written, and the error is ErrJobLost. If the error matches ErrUnknown, Done may
+// be called again with the same operations: it first finds out what became of the call before. Any other error leaves the job with
+// this worker.
+func (j *Job) Done(ctx context.Context, ops ...Op) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.done {
+		return nil
+	}
+	if j.ending != nil {
+		r, err := j.q.c.Resolve(ctx, j.ending)
+		if err != nil {
+			return err
+		}
+		j.ending = nil
+		if r.Applied && r.Txn != nil && r.Txn.Succeeded {
+			j.done = true
+			return nil
+		}
+	}
+	q := j.q
+	err := j.commit(ctx, append([]Op{OpDelete(q.data() + j.id), OpDelete(q.jobs() + j.id), OpDelete(q.taken() + j.id), OpDelete(q.tries() + j.id)}, ops...))
+	if errors.Is(err, ErrUnknown) {
+		j.ending = err
+	}
+	j.done = err == nil
+	return err
+}
+
+// Release gives the job back, and the next worker gets it at once. The error is ErrJobLost if another worker has it already.
+func (j *Job) Release(ctx context.Context) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.done {
+		return j.lost("it is done")
+	}
+	return j.release(ctx)
+}
+
+func (j *Job) release(ctx context.Context) error {
+	return j.commit(ctx, []Op{OpDelete(j.q.taken() + j.id)})
+}
+
+// commit does the operations if the job is still this worker's.
+func (j *Job) commit(ctx context.Context, ops []Op) error {
+	r, err := j.q.c.Txn().If(ValueOf(j.q.taken() + j.id).Equal(j.mark)).Then(ops...).Commit(ctx)
+	if err == nil && !r.Succeeded {
+		return j.lost("another worker may have it")
+	}
+	return err
+}
+
+func (j *Job) lost(why string) error {
+	return &Error{op: "job " + shown(j.id) + " of queue " + shown(j.q.name), Code: codeJobLost, Detail: why, Outcome: NotApplied}
+}
+
+// freeJobs finds jobs that nobody does, for all goroutines of a Client that take from a queue. One of them searches, and leaves
+// what it has found for the others, so that they do not all reach for the same job.
+type freeJobs struct {
+	// turn is held by the goroutine that looks for a job.
+	turn chan struct{}
+
+	mu sync.Mutex
+	// found are jobs that nobody did when they were found, in their order.
+	found []string
+	// claiming are jobs that goroutines of this Client are about to take.
+	claiming map[string]bool
+	// losses is how many jobs in a row another client was first with. Then the order among the found jobs does not matter any more,
+	// and each client chooses at random.
+	losses int
+	// missed is set if a job may have become free while it was in claiming, where no search since has counted it.
+	missed bool
+	// wake ends the wait for another job, nil if nobody waits.
+	wake context.CancelFunc
+}
+
+// searchedJobs is the least number of jobs that a search looks at.
+const searchedJobs = 64
+
+// lostTogether is how many jobs in a row may be another client's until those that were found count as out of date.
+const lostTogether = 3
+
+// maxRangeItems is the greatest limit that a server takes.
+const maxRangeItems = 10_000
+
+// next returns a job that probably nobody does. If there is none, it returns "", or waits for one until ctx ends.
+func (f *freeJobs) next(ctx context.Context, q *Queue, wait bool) (id string, err error) {
+	if !wait { // whoever has the turn may wait for long
+		if id := f.pop(); id != "" {
+			return id, nil
+		}
+		if _, err := f.search(ctx, q); err != nil {
+			return "", err // and none popped, which nobody would claim or put back
+		}
+		return f.pop(), nil
+	}
+	select {
+	case f.turn <- struct{}{}:
+		defer func() { <-f.turn }()
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+	for {
+		if id := f.pop(); id != "" {
+			return id, nil
+		}
+		revision, err := f.search(ctx, q)
+		if err != nil {
+			return "", err
+		}
+		if id := f.pop(); id != "" {
+			return id, nil
+		}
+		if err := f.await(ctx, q, revision); err != nil {
+			return "", err
+		}
+	}
+}
+
+// pop removes a job from those found, and marks it as being claimed.
+func (f *freeJobs) pop() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if len(f.found) == 0 {
+		return ""
+	}
+	at := 0
+	if f.losses > 0 {
+		at = rand.IntN(len(f.found))
+	}
+	id := f.found[at]
+	f.found = append(f.found[:at], f.found[at+1:]...)
+	f.claiming[id] = true
+	return id
+}
+
+// unclaim is for a job that this Client has taken.
+func (f *freeJobs) unclaim(id string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.claiming, id)
+	f.losses = 0
+}
+
+// lost is for a job that another client was first with.
+func (f *freeJobs) lost(id string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.claiming, id)
+	f.missed = true
+	if f.losses++; f.losses%lostTogether == 0 {
+		f.found = nil
+	}
+	if f.wake != nil { // the other client may have given it back by now
+		f.wake()
+	}
+}
+
+// putBack is for a job that was not taken, and may still be free. Whoever waits is told, because the cluster has no news of it.
+func (f *freeJobs) putBack(id string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.claiming, id)
+	f.found = append(f.found, id)
+	if f.wake != nil {
+		f.wake()
+	}
+}
+
+// search looks for jobs that nobody does, from the first one on. It returns the revision that it has seen.
+func (f *freeJobs) search(ctx context.Context, q *Queue) (revision uint64, err error) {
+	f.mu.Lock()
+	f.missed = false
+	f.mu.Unlock()
+	for most := searchedJobs; ; most *= 2 {
+		limit := OpRangeOption(Limit(most))
+		if most > maxRangeItems {
+			limit = NoLimit()
+		}
+		r, err := q.c.Txn().Then(
+			OpRange(Prefix(q.taken()), KeysOnly(), NoLimit()),
+			OpRange(Prefix(q.jobs()), KeysOnly(), limit),
+		).Commit(ctx)
+		if err != nil {
+			return 0, err
+		}
+		taken := map[string]bool{}
+		for _, it := range r.Results[0].Range.Items {
+			taken[strings.TrimPrefix(it.Key, q.taken())] = true
+		}
+		jobs := r.Results[1].Range
+		if f.add(q, jobs.Items, taken) || uint64(len(jobs.Items)) == jobs.Count {
+			return r.Revision, nil
+		}
+		most = max(most, len(taken)) // so that the next round finds one, unless others take it first
+	}
+}
+
+// add adds those jobs that nobody does, and reports whether there are any. Several searches at a time may find the same ones.
+func (f *freeJobs) add(q *Queue, jobs []Item, taken map[string]bool) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	known := make(map[string]bool, len(f.found))
+	for _, id := range f.found {
+		known[id] = true
+	}
+	for _, it := range jobs {
+		if id := strings.TrimPrefix(it.Key, q.jobs()); !taken[id] && !f.claiming[id] && !known[id] {
+			f.found = append(f.found, id)
+		}
+	}
+	return len(f.found) > 0
+}
+
+// await waits for a job that is pushed or given back after the revision.
+func (f *freeJobs) await(ctx context.Context, q *Queue, revision uint64) error {
+	waiting, wake := context.WithCancel(ctx)
+	defer wake()
+	f.mu.Lock()
+	put := len(f.found) > 0 || f.missed // since the search
+	f.wake = wake
+	f.mu.Unlock()
+	defer func() {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.wake = nil
+	}()
+	if put {
+		return nil
+	}
+	keys := Between(q.jobs(), q.tries())
+	for frame, err := range q.c.Watch(waiting, keys, FromRevision(revision+1), WithResync()) {
+		if err != nil && waiting.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+		if frame.Kind == FrameReset {
+			return nil // whatever has changed, the next search sees it
+		}
+		ended := map[string]bool{}
+		var free []Item
+		for _, e := range frame.Events {
+			if id, is := strings.CutPrefix(e.Item.Key, q.jobs()); is && e.Type == EventPut {
+				free = append(free, e.Item)
+			} else if is {
+				ended[id] = true
+			} else if id, is := strings.CutPrefix(e.Item.Key, q.taken()); is && e.Type != EventPut {
+				free = append(free, Item{Key: q.jobs() + id})
+			}
+		}
+		if f.add(q, free, ended) {
+			return nil
+		}
+	}
+	return ctx.Err()
+}
