@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"trivet/client/internal/apitoken"
 	"trivet/client/internal/h1"
 )
 
@@ -102,7 +103,7 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 	if len(endpoints) == 0 {
 		return c, nil, errors.New("no endpoint is named: the host is missing, as in http://127.0.0.1:7071")
 	}
-	if err := checkToken(c.Token); err != nil {
+	if err := apitoken.Check(c.Token); err != nil {
 		return c, nil, err
 	}
 	if c.Token != "" && c.TokenFile != "" {

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"trivet/client/internal/apitoken"
 )
 
 // The API token that requests show, and what happens if it changes.
@@ -36,7 +38,7 @@ func newCredential(token string) *credential {
 	if token == "" {
 		return nil
 	}
-	return &credential{"Bearer " + token, isSecret(token)}
+	return &credential{"Bearer " + token, apitoken.Valid(token)}
 }
 
 // shows reports whether a request to the node shows the token. With Config.TLS, a token of the cluster is
@@ -67,7 +69,7 @@ func (cs *credentials) open(cfg *Config) error {
 	if cs.file != "" {
 		var again bool
 		var err error
-		if token, again, err = readTokenFile(cs.file); err != nil {
+		if token, again, err = apitoken.ReadFile(cs.file); err != nil {
 			return err
 		}
 		if !again {
@@ -94,7 +96,7 @@ func (cs *credentials) look() {
 	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	token, _, err := readTokenFile(cs.file)
+	token, _, err := apitoken.ReadFile(cs.file)
 	cs.looked.Store(int64(time.Since(cs.start)))
 	if err != nil {
 		if !cs.complained {

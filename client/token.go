@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"trivet/client/internal/apitoken"
 	"trivet/trivetpb"
 )
 
@@ -90,7 +91,7 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
-	secret, doc.Hash = secretOf(random)
+	secret, doc.Hash = apitoken.New(random)
 	r := &request{op: op, method: http.MethodPost, path: tokensPath, write: true, wantsSession: true, kind: otherCall, key: op}
 	r.setJSON(doc)
 	r.decode = func(a *answer) (err error) {
@@ -156,7 +157,7 @@ func (c *Client) TokenSelf(ctx context.Context) (Token, error) {
 // it end. It takes an admin's token. id may also be the whole text of the token. The error is
 // ErrTokenNotFound if there is no such token (any more).
 func (c *Client) TokenRevoke(ctx context.Context, id string) error {
-	if rest, whole := strings.CutPrefix(id, secretPrefix); whole {
+	if rest, whole := strings.CutPrefix(id, apitoken.Prefix); whole {
 		id, _, _ = strings.Cut(rest, ".") // the secret must not be in a path, nor in an error
 	}
 	op := "revoke token " + strconv.Quote(id)

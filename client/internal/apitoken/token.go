@@ -1,4 +1,4 @@
-package client
+package apitoken
 
 import (
 	"bytes"
@@ -15,16 +15,12 @@ import (
 	"unicode/utf8"
 )
 
-// The text of API tokens: how the client makes it, and how it reads it from a file. No error here has
-// a part of a token in it.
-
 // maxTokenFile is the largest file that is read for a token.
 const maxTokenFile = 64 << 10
 
-// readTokenFile returns the token in a file, which may be as an editor, a shell or Windows saves it:
-// with a byte order mark, in UTF-16, with spaces and line ends around the token. It also reports
-// whether the file can be read again. That is not so for a pipe, such as <(command) of a shell.
-func readTokenFile(path string) (token string, again bool, err error) {
+// ReadFile returns the token in a UTF-8 or UTF-16 file, ignoring a byte order mark and surrounding
+// white space. It also reports whether the file can be read again, which is false for a pipe.
+func ReadFile(path string) (token string, again bool, err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return "", true, err
@@ -58,10 +54,10 @@ func tokenIn(data []byte) (string, error) {
 	if len(words) != 1 {
 		return "", fmt.Errorf("it has %d words, and should have a token alone", len(words))
 	}
-	if err := checkToken(words[0]); err != nil {
+	if err := Check(words[0]); err != nil {
 		return "", err
 	}
-	if strings.HasPrefix(words[0], secretPrefix) && !isSecret(words[0]) {
+	if strings.HasPrefix(words[0], Prefix) && !Valid(words[0]) {
 		return "", errors.New("its token is not whole: one is tv1., 16 digits, a dot and 43 characters")
 	}
 	return words[0], nil
@@ -94,8 +90,8 @@ func utf8Of(b []byte) (string, error) {
 	return string(b), nil
 }
 
-// checkToken refuses a token that cannot be sent in a header.
-func checkToken(token string) error {
+// Check returns an error if the token cannot be sent in an HTTP header.
+func Check(token string) error {
 	for i := range len(token) {
 		if token[i] <= ' ' || token[i] > '~' {
 			return fmt.Errorf("the token has a byte at %d that is no visible ASCII", i)
@@ -104,24 +100,24 @@ func checkToken(token string) error {
 	return nil
 }
 
-// An API token is tv1.ID.SECRET. SECRET is 32 random bytes in base64url, and ID is the first 8 bytes
-// of their SHA-256, in hexadecimal digits. The cluster keeps the SHA-256 alone.
-const secretPrefix = "tv1."
+// Prefix starts every API token. The format is tv1.ID.SECRET, where SECRET is 32 random bytes in
+// base64url and ID is the first 8 bytes of their SHA-256 in hex. The cluster stores only the hash.
+const Prefix = "tv1."
 
-// secretOf returns the token with these random bytes, and their hash in hexadecimal digits.
-func secretOf(random [32]byte) (token, hash string) {
+// New returns the token for the given random bytes, and their hash in hex.
+func New(random [32]byte) (token, hash string) {
 	sum := sha256.Sum256(random[:])
 	hash = hex.EncodeToString(sum[:])
-	return secretPrefix + hash[:16] + "." + base64.RawURLEncoding.EncodeToString(random[:]), hash
+	return Prefix + hash[:16] + "." + base64.RawURLEncoding.EncodeToString(random[:]), hash
 }
 
-// isSecret reports whether the text is a whole API token.
-func isSecret(text string) bool {
-	_, secret, _ := strings.Cut(strings.TrimPrefix(text, secretPrefix), ".")
+// Valid reports whether text is a complete, well-formed API token.
+func Valid(text string) bool {
+	_, secret, _ := strings.Cut(strings.TrimPrefix(text, Prefix), ".")
 	random, err := base64.RawURLEncoding.Strict().DecodeString(secret)
 	if err != nil || len(random) != 32 {
 		return false
 	}
-	token, _ := secretOf([32]byte(random))
+	token, _ := New([32]byte(random))
 	return token == text
 }
