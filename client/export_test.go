@@ -3,6 +3,8 @@ package client
 import (
 	"testing"
 	"time"
+
+	"trivet/client/internal/routebody"
 )
 
 // StreamConns returns the number of connections for watches.
@@ -18,7 +20,7 @@ var FollowKeys = (*Client).followKeys
 // WaitForContinue sets how long Route waits for an owner's "100 Continue", until the end of a test
 // that must not be parallel.
 func WaitForContinue(t *testing.T, d time.Duration) {
-	was := routeContinue
-	routeContinue = d
-	t.Cleanup(func() { routeContinue = was })
+	was := routebody.ContinueTimeout
+	routebody.ContinueTimeout = d
+	t.Cleanup(func() { routebody.ContinueTimeout = was })
 }

@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+
+	"trivet/client/internal/routebody"
 )
 
 var errNotOwner = errors.New("the instance does not own the partition")
@@ -21,7 +23,7 @@ type forwarding struct {
 	*routing
 	owner poolOwner
 	// streamed is nil if the body is kept.
-	streamed *streamedBody
+	streamed *routebody.Stream
 	// Either the answer begins or the wait for it is given up, whichever sets decided first.
 	decided atomic.Bool
 	// made says that ReverseProxy has come as far as making the request for the owner.
@@ -34,8 +36,8 @@ type forwarding struct {
 func (t *routing) forward(owner poolOwner) bool {
 	if t.body == nil {
 		var err error
-		if t.body, err = readRoutedBody(t.r); err != nil {
-			refuseBody(t.w, err)
+		if t.body, err = routebody.Read(t.r); err != nil {
+			routebody.Reject(t.w, err)
 			return true
 		}
 	}
@@ -43,8 +45,8 @@ func (t *routing) forward(owner poolOwner) bool {
 	err := f.exchange()
 	switch {
 	case err == nil:
-	case f.streamed != nil && f.streamed.failure() != nil:
-		refuseBody(t.w, f.streamed.failure())
+	case f.streamed != nil && f.streamed.Err() != nil:
+		routebody.Reject(t.w, f.streamed.Err())
 	case !f.made:
 		http.Error(t.w, "the request cannot be forwarded: "+err.Error(), http.StatusBadRequest)
 	case f.answer != nil && f.answer.Body == nil:
@@ -65,7 +67,7 @@ func (t *routing) forward(owner poolOwner) bool {
 func (f *forwarding) exchange() (failed error) {
 	ctx, cancel := context.WithCancelCause(f.r.Context())
 	defer cancel(nil)
-	request := f.body.in(f.r).WithContext(ctx)
+	request := f.body.Attach(f.r).WithContext(ctx)
 	proxy := &httputil.ReverseProxy{
 		Transport:      f.transport,
 		Rewrite:        f.rewrite,
@@ -76,8 +78,8 @@ func (f *forwarding) exchange() (failed error) {
 		proxy.Transport = f.fresh
 	}
 	switch {
-	case !f.body.kept():
-		request, f.streamed = startStreaming(request)
+	case !f.body.Buffered():
+		request, f.streamed = routebody.StartStream(request)
 		proxy.FlushInterval = -1 // the caller may wait for the answer before it sends the rest
 	case f.idempotent():
 		// If the owner hangs, the request waits only as long as that instance owns the partition.
@@ -116,11 +118,11 @@ func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 		p.Out.ContentLength, p.Out.TransferEncoding = -1, []string{"chunked"}
 	}
 	// The caller of a kept body has had its "100 Continue". For a streamed one the owner is asked,
-	// in lower case, so that the transport leaves the waiting to streamedBody.
+	// in lower case, so that the transport leaves the waiting to routebody.Stream.
 	p.Out.Header.Del("Expect")
 	if f.streamed != nil {
 		p.Out.Header["expect"] = p.In.Header["Expect"]
-		f.streamed.trailerOut = p.Out.Trailer
+		f.streamed.TrailerOut = p.Out.Trailer
 	}
 }
 
@@ -168,7 +170,7 @@ func (f *forwarding) accept(a *http.Response) error {
 	}
 	f.m.closeIfLeaving(f.w) // ReverseProxy clears the header after an answer of 1xx
 	if f.streamed != nil {
-		f.streamed.answered(f.w, f.r, a.StatusCode)
+		f.streamed.OnResponse(f.w, f.r, a.StatusCode)
 	}
 	return nil
 }
@@ -178,7 +180,7 @@ func (t *routing) mayRepeat(failed error) bool {
 	var dial *net.OpError
 	unsent := errors.As(failed, &dial) && dial.Op == "dial" // and nothing of the body was read
 	harmless := errors.Is(failed, errNotOwner) || t.idempotent()
-	return t.r.Context().Err() == nil && (unsent || harmless && t.body.kept())
+	return t.r.Context().Err() == nil && (unsent || harmless && t.body.Buffered())
 }
 
 func (t *routing) idempotent() bool {

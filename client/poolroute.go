@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"strconv"
 	"time"
+
+	"trivet/client/internal/routebody"
 )
 
 const (
@@ -103,7 +105,7 @@ type routing struct {
 	r                *http.Request
 	key              string
 	// body is nil until the request is forwarded.
-	body *routedBody
+	body *routebody.Body
 }
 
 func (t *routing) serve() {
@@ -137,7 +139,7 @@ func (t *routing) serve() {
 func (t *routing) serveAs(own *Ownership) {
 	r := t.r
 	if t.body != nil {
-		r = t.body.in(r)
+		r = t.body.Attach(r)
 	}
 	t.next.ServeHTTP(t.w, r.WithContext(context.WithValue(own.Context(), ownershipKey{}, own)))
 }
@@ -156,7 +158,7 @@ func (t *routing) handOn(owner poolOwner) bool {
 	switch {
 	case owner.token < token || owner.token == token && owner.mine:
 		return false // the sender knows more than this instance so far
-	case mayBeStreamed(t.r) && t.m.life.Err() == nil:
+	case routebody.MayBeStreamed(t.r) && t.m.life.Err() == nil:
 		// With each step the token grows, so no request goes in a circle.
 		return owner.token > token && owner.address != "" && t.forward(owner)
 	}

@@ -1,0 +1,3 @@
+// Package routebody handles the body of a request that one pool instance forwards to another. A
+// small body is buffered so that the request can be retried; any other is streamed once.
+package routebody
