@@ -44,19 +44,22 @@ const (
 	maxOwnerBytes = 1024
 )
 
-// Lock acquires a lock. If others hold it, Lock waits: first come, first served. It waits until ctx
-// ends, unless WithWait says otherwise. The lock is then kept alive in the background until Unlock,
-// or until the Client is closed; it does not depend on ctx.
+// Lock acquires the named lock, waiting in FIFO order until ctx is done or the limit set by
+// [WithWait] is reached. The lock is then renewed in the background, independently of ctx, until
+// Unlock is called or the client is closed.
 //
-// The error is ErrLocked, with Error.Holder, if the lock was not free in time. The cluster has the last
-// tenth of ctx's time, 100 ms at most, to say so. If its answer is later, as is usual with a deadline of
-// some milliseconds, the error matches ErrUnknown and the context's. The caller does not hold the
-// lock then either, and has nothing to resolve. If ctx has no
-// deadline and no node serves the request for Config.Timeout, it is ErrUnavailable. If ctx ends
-// while Lock waits, or the Client is closed, the request leaves the queue in the background, and
-// Close waits for that. While a member runs the first release, it leaves only when its turn comes.
-// If the process or the Client ends before it has left, the lock may still be given to it, and is
-// free again when the ttl is over (but see LeaveWithConnection).
+// If the lock does not become free in time, Lock returns [ErrLocked] and sets Error.Holder. The
+// last tenth of the context's time, up to 100 ms, is reserved for that response. If it arrives
+// later, as is common with deadlines of a few milliseconds, the error matches [ErrUnknown] and the
+// context's error. The caller does not hold the lock in that case and need not call Resolve. If ctx
+// has no deadline and no member serves the request for Config.Timeout, Lock returns
+// [ErrUnavailable].
+//
+// If ctx is done or the client is closed during the wait, the request is removed from the queue in
+// the background, and Close waits for the removal. While any member runs the first release, removal
+// happens only when the request reaches the head of the queue. If the process or client stops
+// before the removal, the request may still be granted and then holds the lock until its TTL
+// expires; see [LeaveWithConnection].
 func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	p := params{ttl: defaultLockTTL}
 	for _, o := range opts {
@@ -80,7 +83,8 @@ func (c *Client) Lock(ctx context.Context, name string, opts ...LockOption) (*Lo
 	return a.run(ctx)
 }
 
-// TryLock acquires a lock if it is free. If not, the error is ErrLocked, with Error.Holder.
+// TryLock acquires the named lock without waiting. If the lock is held, TryLock returns [ErrLocked]
+// and sets Error.Holder.
 func (c *Client) TryLock(ctx context.Context, name string, opts ...LockOption) (*Lock, error) {
 	return c.Lock(ctx, name, append(opts[:len(opts):len(opts)], WithWait(0))...)
 }

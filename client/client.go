@@ -11,8 +11,8 @@ import (
 	"trivet/client/internal/h1"
 )
 
-// Client is a connection to a cluster, or rather as many connections as it takes. Its methods may
-// be called by any number of goroutines.
+// Client is a client for a Trivet cluster. It manages its own connections and is safe for
+// concurrent use.
 type Client struct {
 	cfg         Config
 	credentials credentials
@@ -64,12 +64,10 @@ type Client struct {
 	closed     bool
 }
 
-// Open returns a Client. It checks the configuration and contacts no node: if the cluster is down
-// when a service starts, the first call deals with that, within its own context. To make sure that
-// a cluster is there, call Cluster.
+// Open validates cfg and returns a Client. It does not contact the cluster, so it succeeds even if
+// the cluster is down. To verify connectivity, call [Client.Cluster].
 //
-// ctx is used only by Open itself and is not kept. The error says what is wrong with the
-// configuration, or is ctx's.
+// Open does not retain ctx. It fails only if cfg is invalid or ctx is done.
 func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("trivet: open: %w", err)
@@ -113,16 +111,16 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// Close ends the calls in progress, waits for them, makes the cluster forget the session of this
-// Client, and closes all connections. The calls fail with ErrClosed, and with ErrUnknown too if a
-// write had been sent. Close does not wait for the caller's own functions, such as that of an
-// Update, which may call Close themselves. For the session it waits half a second at most; a
-// twentieth of a second if no node has answered lately; and not at all if all nodes refuse
-// connections. If a call has waited for a lock, Close also waits up to half a second until that has
-// left the queue.
+// Close cancels the calls in progress, waits for them to return, and closes the client's session
+// and connections. Those calls and all later ones fail with [ErrClosed]; the error also matches
+// [ErrUnknown] if a write had been sent. Close does not wait for callbacks, such as the function
+// passed to Update, so a callback may call Close.
 //
-// Later calls fail with ErrClosed. Calling Close again does no harm. The error is always nil; it is
-// there so that a Client is an io.Closer.
+// Closing the session takes at most 500 ms, or 50 ms if no member has responded recently, and no
+// time if all members refuse connections. Close waits up to another 500 ms for pending lock
+// requests to leave their queues.
+//
+// Close may be called more than once. It always returns nil.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.closed = true
@@ -143,11 +141,11 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// Revision returns the highest revision of the cluster that any answer has told this Client, 0
-// before the first. A read with MinRevision(c.Revision()) sees everything that the Client has seen
-// or written, whichever node answers.
+// Revision returns the highest revision that the client has seen in a response, or 0 before the
+// first response. A read with MinRevision(c.Revision()) observes everything that the client has
+// read or written, on any member.
 //
-// After a recovery of the cluster (trivet recover) it starts again, as the cluster's revisions do.
+// The value is reset when the client moves to a recovered cluster (trivet recover).
 func (c *Client) Revision() uint64 { return c.timeline().revision.Load() }
 
 // now returns the time since the client was opened, by the monotonic clock.

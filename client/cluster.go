@@ -9,62 +9,61 @@ import (
 	"trivet/trivetpb"
 )
 
-// Cluster is all members, as the node that answered sees them.
+// Cluster describes a cluster as seen by the responding member.
 type Cluster struct {
-	// ID is the cluster's id.
+	// ID is the cluster ID.
 	ID string
-	// Leader is the id of the leader; empty if none is known.
+	// Leader is the leader's ID, or empty if no leader is known.
 	Leader  string
 	Term    uint64
 	Members []Member
 }
 
-// Member is one member.
+// Member describes a cluster member.
 type Member struct {
 	ID string
-	// API is the address of its HTTP API; empty if that could not be learned.
+	// API is the address of the member's HTTP API, or empty if it is unknown.
 	API string
-	// Peer is the address of its peer port.
+	// Peer is the address of the member's peer port.
 	Peer string
-	// Role is voter or replica.
+	// Role is "voter" or "replica".
 	Role   string
 	Leader bool
-	// Healthy says that it answered and serves.
+	// Healthy reports whether the member responded and is serving requests.
 	Healthy bool
-	// AppliedIndex is the last log entry that it has applied; Lag is how many entries it is behind
-	// the node that answered.
+	// AppliedIndex is the index of the last applied log entry. Lag is the number of entries by
+	// which the member trails the responding member.
 	AppliedIndex, Lag uint64
-	// LastContact is how long ago it was last heard from; negative for never.
+	// LastContact is the time since the member was last seen, or negative if it never was.
 	LastContact time.Duration
 	Version     string
-	// Etcd is the URL at which it serves etcd's API; empty if it does not.
+	// Etcd is the URL of the member's etcd API, or empty if that API is disabled.
 	Etcd string
 }
 
-// Status is the status of one node.
+// Status is the status of one member.
 type Status struct {
 	Node, Cluster string
-	// Role is leader, follower, candidate or replica.
+	// Role is "leader", "follower", "candidate" or "replica".
 	Role string
-	// Leader is the id of the leader; empty if none is known.
+	// Leader is the leader's ID, or empty if no leader is known.
 	Leader                    string
 	Term                      uint64
 	CommitIndex, AppliedIndex uint64
-	// Revision is the revision of the node's own state, CompactRevision the oldest one that can
-	// still be read.
+	// Revision is the member's current revision. CompactRevision is the oldest readable revision.
 	Revision, CompactRevision uint64
-	// StateHash is equal on all nodes with the same AppliedIndex.
+	// StateHash is identical on all members with the same AppliedIndex.
 	StateHash string
-	// Keys and Bytes are the size of the present state.
+	// Keys and Bytes give the size of the current state.
 	Keys, Bytes uint64
 	Watchers    uint64
 	Uptime      time.Duration
 	Version     string
-	// Failed is why the node has stopped serving; empty if it has not.
+	// Failed is the reason why the member stopped serving, or empty if it has not.
 	Failed string
 }
 
-// Cluster asks any node about the cluster and its members.
+// Cluster returns information about the cluster and its members.
 func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
 	var doc clusterJSON
 	if err := c.do(ctx, clusterRequest(&doc)); err != nil {
@@ -84,9 +83,8 @@ func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
 	return cl, nil
 }
 
-// Status asks one node about itself: the one at the URL, such as an endpoint or a Member.API (which
-// may be only a host and port). It does not ask another node instead, and does not retry: if the
-// node does not answer, the error is ErrUnavailable.
+// Status returns the status of the member at the given URL or HOST:PORT, such as a Member.API. It
+// neither retries nor fails over, and returns [ErrUnavailable] if the member does not respond.
 func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	op := "status of " + nodeURL
 	u, err := parseEndpoint(nodeURL)

@@ -9,13 +9,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// Compact forgets the history before a revision, which stays the oldest that can be read
-// (AtRevision). The present items stay, however old they are. The cluster forgets old history by
-// itself; this frees the memory of old values earlier. It takes an admin's token, if the cluster
-// asks for tokens.
+// Compact discards the history before the given revision, which becomes the oldest readable one.
+// Current items are not affected. The cluster compacts automatically; Compact frees the memory
+// sooner. On a secured cluster it requires an admin token.
 //
-// The error is ErrCompacted if there is nothing to forget, because the revision is the oldest
-// already, or is older, and ErrFutureRevision if it does not exist yet.
+// Compact returns [ErrCompacted] if there is no history before the revision, and
+// [ErrFutureRevision] if the revision does not exist yet.
 func (c *Client) Compact(ctx context.Context, revision uint64, opts ...IdempotencyOption) error {
 	op := "compact to revision " + strconv.FormatUint(revision, 10)
 	if revision == 0 {

@@ -17,64 +17,67 @@ import (
 	"trivet/client/internal/h1"
 )
 
-// Config is how a Client is opened. Zero values have the stated defaults. Open checks it.
+// Config configures a Client. Zero values select the documented defaults.
 type Config struct {
-	// Endpoints are URLs of nodes, such as "http://127.0.0.1:7071". Any node is enough to find the
-	// others. A path before that of the API is kept, for nodes behind a proxy. One string may have
-	// several URLs separated by commas, like TRIVET_ENDPOINTS. Default: http://127.0.0.1:7071, 7072
-	// and 7073.
+	// Endpoints lists member URLs, such as "http://127.0.0.1:7071". One reachable member is enough
+	// to discover the others. A URL may include a path prefix for a proxy, and an element may hold
+	// several comma-separated URLs, like TRIVET_ENDPOINTS. The default is ports 7071, 7072 and 7073
+	// on http://127.0.0.1.
 	//
-	// All must belong to one cluster. The client belongs to the cluster of the first node that
-	// answers, and accepts no answer from another (code wrong_cluster).
+	// All endpoints must belong to one cluster. The client binds to the first cluster that responds
+	// and rejects responses from any other with the code wrong_cluster.
 	Endpoints []string
-	// Token is the secret that is sent with every request. Default: none.
+	// Token is an optional API token that is sent with every request.
 	Token string
-	// TokenFile is the path of a file with the token, instead of Token. The client reads it at Open,
-	// looks at it again every few seconds while it is used, and at once if a node refuses the token.
-	// So a token can be replaced without a restart: write the new one to the file, wait a few seconds,
-	// and then revoke the old one. No write fails or is applied twice by that if both tokens have the
-	// same name. The file may have spaces, line ends and a byte order mark, and may be UTF-16.
-	TokenFile string
-	// Timeout limits each call whose context has no deadline, and each page of a list. Default 10
-	// s.
-	Timeout time.Duration
-	// TLS is used for https endpoints; it is cloned. Default: the system's roots. If it is set, API tokens
-	// are not sent to http endpoints.
-	TLS *tls.Config
-	// DisableDiscovery makes the client use only Endpoints. Otherwise it learns the members' own
-	// addresses from them, and returns to Endpoints only if no member answers. Set it if clients
-	// cannot reach the addresses that the members advertise: for example behind a load balancer,
-	// which is then the only endpoint.
+	// TokenFile is the path of a file that contains the API token, as an alternative to Token. The
+	// file is read by Open, every few seconds while the client is in use, and whenever a member
+	// rejects the token. It may be UTF-8 or UTF-16; a byte order mark and surrounding white space
+	// are ignored.
 	//
-	// Host names are looked up for every new connection, and idle connections are closed every
-	// minute, so that the client notices when a name points elsewhere.
+	// To rotate a token, write the new one to the file, wait a few seconds, and revoke the old one.
+	// If both tokens have the same name, no write fails or is applied twice.
+	TokenFile string
+	// Timeout limits each call whose context has no deadline, and each page of a list. The default
+	// is 10 seconds.
+	Timeout time.Duration
+	// TLS configures connections to https endpoints. Open clones it. If it is nil, the system's
+	// root certificates are used. If it is set, API tokens are not sent to http endpoints.
+	TLS *tls.Config
+	// DisableDiscovery restricts the client to Endpoints. By default, the client uses the addresses
+	// that the members advertise and falls back to Endpoints only if no member responds. Set it if
+	// the advertised addresses are unreachable, for example behind a load balancer.
+	//
+	// Host names are resolved for each new connection and idle connections are closed every minute,
+	// so the client follows DNS changes.
 	DisableDiscovery bool
-	// DisableSessions makes writes go without a session. It is for a program that writes once and
-	// ends, and saves opening and closing one. Such a write is sent again only if it was certainly
-	// not applied.
+	// DisableSessions sends writes without a session, which saves a short-lived program the cost of
+	// opening and closing one. Such a write is retried only if it is known not to have been
+	// applied.
 	DisableSessions bool
 	// DisableFastPath sends all requests through net/http. By default, batches use the client's own
 	// HTTP/1.1 implementation, which takes less CPU time. Transport and DialContext imply it.
 	DisableFastPath bool
-	// Transport, if set, carries the requests instead of the client's own connections: a handler in
-	// the same process, for example. It must send each request at most once. The client cannot see
-	// whether a byte was sent through it. So a write that fails there has an unknown outcome,
-	// unless the error is one of dialling (*net.OpError). Close does not close it. For Watch it
-	// must return an answer as soon as its headers have arrived, and the body as it arrives.
+	// Transport, if non-nil, replaces the client's own connections, for example with an in-process
+	// handler. It must send each request at most once. To support Watch, it must return a response
+	// as soon as the headers arrive and stream the body. Close does not close it.
+	//
+	// The client cannot tell whether a Transport has sent any data, so the outcome of a failed
+	// write is unknown unless the error is a *net.OpError from dialing.
 	Transport http.RoundTripper
-	// DialContext, if set, makes the connections: through a proxy, over a Unix socket, or in memory
-	// (trivettest). It gets "tcp" and HOST:PORT, and has two seconds. The connections belong to the
-	// client, which uses them as its own. Default: net.Dialer. Not with Transport.
+	// DialContext, if non-nil, creates the client's connections, for example through a proxy or a
+	// Unix socket. It is called with "tcp" and HOST:PORT and must return within two seconds. The
+	// client owns the returned connection. The default is a net.Dialer. It cannot be combined with
+	// Transport.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
-	// MaxConnsPerNode limits the connections to one node. A call that needs one more waits for one,
-	// within its context. Half of them are reserved for batches; batches may also use the others.
-	// Default 512. Not with Transport.
+	// MaxConnsPerNode limits the number of connections to each member. At the limit, calls wait for
+	// a free connection. Half of the connections are reserved for batches, which may also use the
+	// rest. The default is 512. It cannot be combined with Transport.
 	MaxConnsPerNode int
-	// MaxResponseBytes limits one answer; a larger one fails the call. The default, 64 MiB, is
-	// enough for the largest page of a list.
+	// MaxResponseBytes is the maximum size of a response. A larger response fails the call. The
+	// default of 64 MiB holds the largest page of a list.
 	MaxResponseBytes int64
-	// Logger gets the failures that the client handles by itself, at debug level, and what looks
-	// like a wrong configuration, as warnings. Default: nothing is logged.
+	// Logger receives failures that the client handles itself at debug level, and likely
+	// misconfigurations as warnings. If it is nil, nothing is logged.
 	Logger *slog.Logger
 }
 
@@ -145,8 +148,8 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 	return c, endpoints, nil
 }
 
-// ParseEndpoint returns the URL of a node as a Client uses it. Beside URLs it accepts what people
-// write: HOST:PORT, HOST alone for the port 7071, spaces around it, and the API's /v1 after it.
+// ParseEndpoint returns the normalized URL of an endpoint. It accepts a URL, HOST:PORT, or HOST for
+// port 7071, and ignores surrounding white space and a trailing /v1.
 func ParseEndpoint(text string) (string, error) {
 	u, err := parseEndpoint(text)
 	if err != nil {

@@ -6,31 +6,32 @@ import (
 	"iter"
 )
 
-// Election is one election among any number of candidates, of which one leads at a time. It is made
-// by Client.Election, holds nothing, and may be used by any number of goroutines.
+// Election elects one leader at a time from any number of candidates. Create one with
+// [Client.Election]. It holds no resources and is safe for concurrent use.
 //
-// It consists of a lock and a key of the same name. The holder of the lock leads, and the key has
-// the value that the leader has published, for as long as it leads. The key is attached to the
-// lock's lease, so it is deleted when the leadership ends, however that happens.
+// An election consists of a lock and a key with the same name. The lock holder is the leader, and
+// the key stores the value that it publishes. The key is attached to the lock's lease, so it is
+// deleted whenever the leadership ends.
 type Election struct {
 	c    *Client
 	name string
 }
 
-// Election returns the election with this name, which is also the key of the leader's value. It
-// does not contact the cluster. An invalid name is refused by the calls.
+// Election returns a handle for the named election. The name is also the key of the leader's value.
+// Election does not contact the cluster; the handle's methods report an invalid name.
 func (c *Client) Election(name string) *Election { return &Election{c, name} }
 
-// Leadership is an election that was won. It is kept alive until Resign, or until it is lost.
+// Leadership represents a won election. It is renewed in the background until it is resigned or
+// lost.
 type Leadership struct {
 	lock *Lock
 }
 
-// Campaign waits until this candidate leads: first come, first served, as with Lock, whose options
-// it takes and whose errors it returns. A change of the cluster's own leader, or the loss of a
-// node, only delays it. value is what others learn about the leader (Leader, Observe).
+// Campaign blocks until the caller is elected, and publishes value for Leader and Observe.
+// Candidates are elected in FIFO order. The options and errors are those of [Client.Lock]. A
+// failover within the cluster only delays the call.
 //
-// If the value cannot be written, the candidate resigns, and Campaign returns the error of Put.
+// If the value cannot be written, Campaign resigns and returns the error from Put.
 func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOption) (*Leadership, error) {
 	if err := checkKey("campaign for "+shown(e.name), e.name); err != nil {
 		return nil, err
@@ -51,21 +52,21 @@ func (e *Election) Campaign(ctx context.Context, value []byte, opts ...LockOptio
 	return l, nil
 }
 
-// Context is for the leader's work: it ends before anybody else can lead. See Lock.Context.
+// Context returns a context that is canceled before another candidate can be elected. See
+// [Lock.Context].
 func (l *Leadership) Context() context.Context { return l.lock.Context() }
 
-// Err is nil while the leadership is held. See Lock.Err.
+// Err returns nil while the leadership is held. See [Lock.Err].
 func (l *Leadership) Err() error { return l.lock.Err() }
 
-// Token is the fencing token: a later leader has a greater one.
+// Token returns the fencing token, which increases with each leader.
 func (l *Leadership) Token() uint64 { return l.lock.Token() }
 
-// Guard makes a write apply only while this leadership is held, whatever the clock of this process
-// says. A leader should use it for all its writes.
+// Guard returns an option that applies a write only while this leadership is held, regardless of
+// the local clock. A leader should guard all its writes.
 func (l *Leadership) Guard() GuardOption { return l.lock.Guard() }
 
-// Proclaim replaces the value that others learn. The error is ErrGuardFailed if the leadership was
-// lost.
+// Proclaim replaces the published value. It returns [ErrGuardFailed] if the leadership was lost.
 func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	_, err := l.lock.c.Put(ctx, l.lock.name, value, WithLease(l.lock.Lease()), l.Guard())
 	if errors.Is(err, ErrLeaseNotFound) {
@@ -76,20 +77,20 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	return err
 }
 
-// Resign ends the leadership: the value is deleted, and the next candidate leads. It is
-// Lock.Unlock.
+// Resign gives up the leadership, which deletes the published value and elects the next candidate.
+// It behaves like [Lock.Unlock].
 func (l *Leadership) Resign(ctx context.Context) error { return l.lock.Unlock(ctx) }
 
-// Leader returns the leader's value, as an item. Its CreateRevision is different for each
-// leadership. The error is ErrNotFound if nobody leads.
+// Leader returns the item that holds the leader's value, or [ErrNotFound] if there is no leader.
+// Each leadership has a distinct CreateRevision.
 func (e *Election) Leader(ctx context.Context, opts ...GetOption) (Item, error) {
 	return e.c.Get(ctx, e.name, opts...)
 }
 
-// Observe yields the leader's value now, and whenever it changes, until ctx ends or the caller
-// breaks off. A nil item means that nobody leads. No change is left out, even if the caller is
-// slow; but if the watch was away for longer than the cluster keeps its history, it goes on with
-// the present leader. An error comes as the last pair, as with Watch.
+// Observe yields the leader's current value and each change to it, until ctx is done or the caller
+// stops iterating. A nil item means that there is no leader. A slow caller misses no changes unless
+// they have been compacted, in which case Observe resumes with the current leader. An error ends
+// the iteration, as with Watch.
 func (e *Election) Observe(ctx context.Context) iter.Seq2[*Item, error] {
 	return func(yield func(*Item, error) bool) {
 		if err := checkKey("observe "+shown(e.name), e.name); err != nil {

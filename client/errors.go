@@ -9,14 +9,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// Outcome is what became of a write that failed.
+// Outcome describes whether a failed write took effect.
 type Outcome int
 
 const (
-	// Unknown: the write may have been applied, or may yet be. It is the zero value, because an
-	// outcome that is not proven is unknown.
+	// Unknown means that the write may have been applied or may still be applied. It is the zero
+	// value.
 	Unknown Outcome = iota
-	// NotApplied: it certainly was not applied, and will not be.
+	// NotApplied means that the write was not applied and never will be.
 	NotApplied
 )
 
@@ -27,88 +27,88 @@ func (o Outcome) String() string {
 	return "unknown"
 }
 
-// The errors that callers distinguish, with errors.Is. An error may match several.
+// Sentinel errors for use with [errors.Is]. An error may match more than one.
 var (
-	// ErrUnknown: the write may have been applied, or may yet be; Client.Resolve finds out. (Repeat a write
-	// that has an idempotency key instead.) Every other error of a write proves that it was not applied. No error of a read matches it.
+	// ErrUnknown means that a write may have been applied or may still be applied. Use
+	// Client.Resolve to find out, or retry the write if it has an idempotency key. Any other error
+	// guarantees that the write was not applied. Reads never return ErrUnknown.
 	ErrUnknown = errors.New("trivet: the outcome is unknown")
 
-	// ErrNotFound: there is no such key (at the revision that was read).
+	// ErrNotFound means that the key does not exist at the revision that was read.
 	ErrNotFound = errors.New("trivet: not found")
-	// ErrConflict: the condition of a write (IfRevision, IfAbsent, IfExists) does not hold.
-	// Error.ModRevision is the key's present one, 0 if the key does not exist.
+	// ErrConflict means that a precondition (IfRevision, IfAbsent or IfExists) failed.
+	// Error.ModRevision is the key's current revision, or 0 if the key does not exist.
 	ErrConflict = errors.New("trivet: the condition does not hold")
-	// ErrGuardFailed: the lock is not held, or the partition is not owned, with the token of the
-	// write's guard (any more). Also: a lock could not be released because it is not held with the
-	// given token.
+	// ErrGuardFailed means that a guarded write or an unlock used a fencing token that does not
+	// currently hold the lock or own the partition.
 	ErrGuardFailed = errors.New("trivet: the guarding lock or partition is not held")
-	// ErrLocked: another holder has the lock. Error.Holder says which.
+	// ErrLocked means that the lock is already held. Error.Holder identifies the holder.
 	ErrLocked = errors.New("trivet: the lock is held")
-	// ErrLeaseNotFound: there is no such lease (any more).
+	// ErrLeaseNotFound means that the lease does not exist or has expired.
 	ErrLeaseNotFound = errors.New("trivet: lease not found")
-	// ErrLeaseLost: a lease that was kept alive has ended or, as far as the client knows, may have
-	// ended. ErrLockLost: the same for a lock.
+	// ErrLeaseLost means that a lease being kept alive was revoked, has expired or may have
+	// expired. ErrLockLost is the equivalent for a lock.
 	ErrLeaseLost = errors.New("trivet: the lease is lost")
 	ErrLockLost  = errors.New("trivet: the lock is lost")
-	// ErrJobLost: the job of a Queue is not this worker's any more.
+	// ErrJobLost means that this worker no longer owns the job.
 	ErrJobLost = errors.New("trivet: the job is lost")
-	// ErrPoolNotFound: there is no such pool, no such instance in it (any more), or the partition
-	// has no owner.
+	// ErrPoolNotFound means that the pool or instance does not exist, or that the partition has no
+	// owner.
 	ErrPoolNotFound = errors.New("trivet: pool or instance not found")
-	// ErrPoolConflict: the state of the pool does not allow the call. Error.Detail says why.
+	// ErrPoolConflict means that the call conflicts with the state of the pool. Error.Detail gives
+	// the reason.
 	ErrPoolConflict = errors.New("trivet: the pool does not allow it")
-	// ErrIdempotencyKeyReused: the idempotency key was used for another write.
+	// ErrIdempotencyKeyReused means that the idempotency key was already used for a different
+	// write.
 	ErrIdempotencyKeyReused = errors.New("trivet: the idempotency key belongs to another write")
-	// ErrSessionExpired: the cluster no longer knows the write's session, because it had not heard
-	// from this process for a minute, or because its state was replaced by a snapshot. The error
-	// also matches ErrUnknown, for good. Later writes get a new session.
+	// ErrSessionExpired means that the write's session no longer exists, because the client was out
+	// of contact for a minute or the cluster was restored from a snapshot. The error also matches
+	// ErrUnknown and cannot be resolved. Later writes use a new session.
 	ErrSessionExpired = errors.New("trivet: the session has expired")
-	// ErrNotANumber: the value that Add should change is not a decimal number.
+	// ErrNotANumber means that Add found a value that is not a decimal integer.
 	ErrNotANumber = errors.New("trivet: not a number")
-	// ErrOverflow: the sum of Add does not fit into an int64.
+	// ErrOverflow means that the result of Add does not fit in an int64.
 	ErrOverflow = errors.New("trivet: overflow")
-	// ErrCompacted: the cluster no longer has the revision. Error.CompactRevision is the oldest
-	// that it has, Error.Revision the present one.
+	// ErrCompacted means that the revision has been compacted. Error.CompactRevision is the oldest
+	// available revision and Error.Revision is the current one.
 	ErrCompacted = errors.New("trivet: the revision is compacted")
-	// ErrFutureRevision: the revision does not exist yet. Error.Revision is the
-	// present one.
+	// ErrFutureRevision means that the revision does not exist yet. Error.Revision is the current
+	// revision.
 	ErrFutureRevision = errors.New("trivet: the revision is in the future")
-	// ErrTooLarge: the request or its answer is too large. Error.Limit is the limit.
+	// ErrTooLarge means that the request or response exceeds Error.Limit.
 	ErrTooLarge = errors.New("trivet: too large")
-	// ErrBadRequest: the request itself is wrong, and will be wrong again.
+	// ErrBadRequest means that the request is invalid and should not be retried.
 	ErrBadRequest = errors.New("trivet: bad request")
-	// ErrDenied is both of the next two.
+	// ErrDenied matches any error that matches ErrUnauthenticated or ErrPermissionDenied.
 	ErrDenied = errors.New("trivet: denied")
-	// ErrUnauthenticated: the cluster asks for a token and has got none, or does not know it: it was
-	// revoked, has ended, or is of another cluster. If Config.TokenFile has another token by then, the
-	// client tries that first.
+	// ErrUnauthenticated means that the API token is missing, revoked, expired or from another
+	// cluster. Before returning it, the client checks Config.TokenFile for a new token.
 	ErrUnauthenticated = errors.New("trivet: no valid token")
-	// ErrPermissionDenied: the token does not allow this. Error.Detail says what it lacks.
+	// ErrPermissionDenied means that the API token lacks a permission, which Error.Detail names.
 	ErrPermissionDenied = errors.New("trivet: the token does not allow it")
-	// ErrTokenNotFound: there is no such API token (any more).
+	// ErrTokenNotFound means that the API token does not exist.
 	ErrTokenNotFound = errors.New("trivet: API token not found")
-	// ErrMemberConflict: the present membership does not allow the change.
+	// ErrMemberConflict means that the change conflicts with the current membership.
 	ErrMemberConflict = errors.New("trivet: the membership does not allow it")
-	// ErrQuota: the store is full. Reads and deletes still work.
+	// ErrQuota means that the storage quota is exhausted. Reads and deletes still succeed.
 	ErrQuota = errors.New("trivet: the quota is exceeded")
 
-	// ErrUnavailable: the cluster, or the way to it, could not serve the call in its time. The same
-	// call may succeed later. Whether it is safe to repeat a write is another question: see
-	// ErrUnknown. ErrOverloaded, ErrNoLeader and ErrNotFresh are kinds of it.
+	// ErrUnavailable means that the cluster was unreachable or could not serve the call in time.
+	// The call may succeed later, but check for ErrUnknown before retrying a write. ErrOverloaded,
+	// ErrNoLeader and ErrNotFresh are special cases of it.
 	ErrUnavailable = errors.New("trivet: unavailable")
-	// ErrOverloaded: a node's queue was full for the whole time of the call, or the client's own
-	// queue is full.
+	// ErrOverloaded means that the client's queue is full, or that a member's queue was full for
+	// the duration of the call.
 	ErrOverloaded = errors.New("trivet: overloaded")
-	// ErrNoLeader: the cluster had no leader for the whole time of the call.
+	// ErrNoLeader means that the cluster had no leader for the duration of the call.
 	ErrNoLeader = errors.New("trivet: no leader")
-	// ErrNotFresh: no node reached the revision of MinRevision in the call's time.
+	// ErrNotFresh means that no member reached the required minimum revision in time.
 	ErrNotFresh = errors.New("trivet: not fresh")
 
-	// ErrDocument: a value is not a JSON document of the View's type, or the value to write cannot
-	// be encoded.
+	// ErrDocument means that a View could not decode or encode a value as JSON.
 	ErrDocument = errors.New("trivet: not a document of the type")
 
-	// ErrClosed: the Client was closed before or during the call.
+	// ErrClosed means that the client was closed before or during the call.
 	ErrClosed = errors.New("trivet: the client is closed")
 )
 
@@ -196,30 +196,31 @@ var sentinels = map[string][]error{
 	codeDocument:     {ErrDocument},
 }
 
-// Error says why a call failed. All methods but Open and Close return their errors as *Error. Use
-// errors.Is with the errors above; the causes (context.DeadlineExceeded, a *net.OpError) match too.
+// Error describes a failed call. All calls except Open and Close return errors of type *Error. With
+// [errors.Is], it matches this package's sentinel errors as well as underlying causes such as
+// context.DeadlineExceeded.
 type Error struct {
-	// Code is a problem code of the HTTP API or one of the client's own: unavailable (no answer),
-	// bad_response (an answer that no node gives), wrong_cluster (an answer from another cluster),
-	// lease_lost, lock_lost, not_a_document (of a View), local_failure (the caller's own reader or
-	// writer failed), token_not_found, canceled, closed, timeout.
+	// Code is an error code of the HTTP API or one of these client codes: unavailable (no
+	// response), bad_response (invalid response), wrong_cluster (response from another cluster),
+	// lease_lost, lock_lost, not_a_document (from a View), local_failure (the caller's reader or
+	// writer failed), token_not_found, canceled, closed or timeout.
 	Code string
-	// Status is the HTTP status of the answer; 0 if there was none.
+	// Status is the HTTP status code, or 0 if there was no response.
 	Status int
-	// Detail is a sentence for people. May be empty.
+	// Detail is an optional human-readable explanation.
 	Detail string
-	// Outcome is what became of a write. For a read it is NotApplied.
+	// Outcome reports whether a write may have taken effect. It is NotApplied for reads.
 	Outcome Outcome
-	// Retryable says that the same call may succeed later. Outcome says whether it is safe to
-	// repeat it.
+	// Retryable reports whether the same call may succeed later. Outcome determines whether a retry
+	// is safe.
 	Retryable bool
-	// ModRevision goes with ErrConflict, CompactRevision with ErrCompacted,
-	// Revision with ErrCompacted and ErrFutureRevision, Limit with ErrTooLarge.
+	// ModRevision is set for ErrConflict, CompactRevision for ErrCompacted, Revision for
+	// ErrCompacted and ErrFutureRevision, and Limit for ErrTooLarge.
 	ModRevision, CompactRevision, Revision, Limit uint64
-	// Holder goes with ErrLocked; nil if the node did not name the holder.
+	// Holder is set for ErrLocked if the response identified the holder.
 	Holder *LockHolder
-	// Node is the id of the node that answered, or else the URL of the node that did not. Empty if
-	// no node was asked.
+	// Node is the ID of the member that responded, or the URL of the member that did not. It is
+	// empty if no member was contacted.
 	Node string
 
 	// ticket lets Resolve find out the outcome; nil if it cannot.
@@ -235,7 +236,7 @@ type Error struct {
 	retryAfter time.Duration
 }
 
-// Error returns, for example,
+// Error returns a message such as:
 //
 //	trivet: put "carts/7": precondition_failed: the key is at revision 7 (node n2)
 func (e *Error) Error() string {
@@ -261,7 +262,7 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Is reports whether the error matches target, one of the errors above.
+// Is reports whether the error matches the sentinel error target.
 func (e *Error) Is(target error) bool {
 	if target == ErrUnknown {
 		return e.Outcome == Unknown
@@ -274,7 +275,7 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// Unwrap returns the causes.
+// Unwrap returns the underlying errors.
 func (e *Error) Unwrap() []error { return e.causes }
 
 // attemptError is the failure of one attempt, as a cause of the call's error. It matches the same

@@ -7,17 +7,16 @@ import (
 	"time"
 )
 
-// KeptLease is a lease that is kept alive in the background. Its methods may be called by any
-// number of goroutines.
+// KeptLease is a lease that is renewed in the background. It is safe for concurrent use.
 type KeptLease struct {
 	lease Lease
 	k     *keeper
 }
 
-// KeepAlive keeps a lease alive until ctx ends, the Client is closed, or the lease is lost: see
-// KeptLease.Done. It renews the lease once before it returns, then three times within each ttl, and
-// at least once an hour. At the end the lease is not revoked: it runs out. The error is
-// ErrLeaseNotFound if the lease has already ended.
+// KeepAlive renews a lease until ctx is done, the client is closed or the lease is lost; see
+// [KeptLease.Done]. It renews the lease once before returning, then three times per TTL and at
+// least once an hour. When renewal stops, the lease is left to expire and is not revoked. KeepAlive
+// returns [ErrLeaseNotFound] if the lease no longer exists.
 func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 	sent := time.Now()
 	credential := c.credentials.keep() // the lease may belong to its name
@@ -41,19 +40,18 @@ func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 // Lease returns the lease.
 func (l *KeptLease) Lease() Lease { return l.lease }
 
-// Done is closed when the lease is no longer kept alive: it has ended or may have ended, the
-// context of KeepAlive has ended, or the Client was closed. Err says which.
+// Done returns a channel that is closed when renewal stops: the lease is or may be lost, the
+// context passed to KeepAlive is done, or the client is closed. Err returns the reason.
 //
-// The client concludes by itself, without the cluster, that the lease may have ended. It counts the
-// ttl from when it sent the last successful renewal, on this machine's monotonic clock, and takes
-// off a margin: a tenth of the ttl, at most a second (or a thousandth, if the ttl is hours). The
-// cluster cannot have ended the lease before that. If the machine or the process stands still for a
-// while, so does this clock; only a guard (WithGuard) helps then.
+// The client detects possible expiry without contacting the cluster. It measures the TTL on the
+// local monotonic clock from when it sent the last successful renewal, less a safety margin: a
+// tenth of the TTL up to one second, or a thousandth for very long TTLs. The lease cannot expire
+// earlier. This does not protect a process or machine that is suspended; use [WithGuard] for that.
 func (l *KeptLease) Done() <-chan struct{} { return l.k.life.Done() }
 
-// Err is nil while the lease is kept alive, ErrLeaseLost once it has ended or may have, else the
-// context's error or ErrClosed. It matches ErrDenied too if the lease was not renewed because of the
-// token. It looks at the clock itself, and so may know a moment before Done does.
+// Err returns nil while the lease is being renewed. Afterwards it returns [ErrLeaseLost], the
+// context's error or [ErrClosed]. The error also matches [ErrDenied] if renewal failed because of
+// the API token. Err reads the clock, so it may report a loss slightly before Done does.
 func (l *KeptLease) Err() error { return l.k.err() }
 
 // keeper renews something that has a ttl, and knows when it may have ended.

@@ -6,9 +6,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// KeyRange is a set of neighbouring keys, in byte order. It is made by Key, Prefix, Between, From
-// or All. The zero value is not a range, and every call refuses it, so that a forgotten range never
-// means every key.
+// KeyRange is a contiguous range of keys in byte order. Create one with Key, Prefix, Between, From
+// or All. The zero value is invalid, so an uninitialized range never selects every key.
 type KeyRange struct {
 	kind       rangeKind
 	start, end string
@@ -25,23 +24,23 @@ const (
 	rangeAll
 )
 
-// Key is a single key.
+// Key returns the range that contains a single key.
 func Key(key string) KeyRange { return KeyRange{kind: rangeKey, start: key, end: key + "\x00"} }
 
-// Prefix is the keys that start with prefix. An empty prefix is every key: List and Count accept
-// that, but deletions refuse it and need All.
+// Prefix returns the range of keys that start with prefix. List and Count treat an empty prefix as
+// all keys; deletions reject it and require [All].
 func Prefix(prefix string) KeyRange { return KeyRange{kind: rangePrefix, start: prefix} }
 
-// Between is the keys k with start <= k < end. An empty end is refused: use From if there is no
-// end.
+// Between returns the range of keys k with start <= k < end. An empty end is invalid; use [From]
+// for an unbounded range.
 func Between(start, end string) KeyRange {
 	return KeyRange{kind: rangeBetween, start: start, end: end}
 }
 
-// From is the keys k with start <= k. An empty start is refused: use All.
+// From returns the range of keys k with start <= k. An empty start is invalid; use [All] instead.
 func From(start string) KeyRange { return KeyRange{kind: rangeFrom, start: start} }
 
-// All is every key.
+// All returns the range of all keys.
 func All() KeyRange { return KeyRange{kind: rangeAll} }
 
 // check refuses a range that is probably a mistake.
@@ -74,7 +73,7 @@ func (r KeyRange) addTo(q *queryOf) {
 	}
 }
 
-// String describes the range: `prefix "a/"`.
+// String returns a description such as `prefix "a/"`.
 func (r KeyRange) String() string {
 	switch r.kind {
 	case rangeKey:

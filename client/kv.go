@@ -11,53 +11,53 @@ import (
 	"trivet/trivetpb"
 )
 
-// Item is a key with its value and numbers, as of some revision. The terms are etcd's.
+// Item is a key with its value and metadata at some revision. The fields have the same meaning as
+// in etcd.
 type Item struct {
-	// Key may hold any bytes.
+	// Key may contain arbitrary bytes.
 	Key string
-	// Value belongs to the caller. It is nil if it was not asked for (KeysOnly), else not nil.
+	// Value is owned by the caller. It is nil only if values were omitted with KeysOnly.
 	Value []byte
-	// CreateRevision is the revision of the write that created the key. A deletion and a later
-	// write create it anew.
+	// CreateRevision is the revision at which the key was most recently created.
 	CreateRevision uint64
 	// ModRevision is the revision of the last write to the key.
 	ModRevision uint64
-	// Version counts the writes since the key was created; the first one makes it 1.
+	// Version is the number of writes since the key was created, starting at 1.
 	Version uint64
-	// Lease is the id of the lease that the key is attached to; 0 if there is none.
+	// Lease is the ID of the lease that the key is attached to, or 0.
 	Lease uint64
 }
 
-// PutResult is what a put did.
+// PutResult is the result of a put.
 type PutResult struct {
-	// Revision is the revision that the write made: the key's ModRevision now.
+	// Revision is the revision created by the write, which is the key's new ModRevision.
 	Revision uint64
 	// Version is the key's new version.
 	Version uint64
-	// Created says that the key did not exist before.
+	// Created reports whether the write created the key.
 	Created bool
-	// Prev is the item before the write, with WithPrev; nil if there was none.
+	// Prev is the previous item if WithPrev was given and the key existed, and nil otherwise.
 	Prev *Item
-	// Replayed says that an earlier write with the same idempotency key was applied, and this is
-	// its answer.
+	// Replayed reports whether this is the stored result of an earlier write with the same
+	// idempotency key.
 	Replayed bool
 }
 
-// DeleteResult is what a deletion did.
+// DeleteResult is the result of a delete.
 type DeleteResult struct {
-	// Revision is the revision that the write made or, if there was nothing to delete, the present
-	// one.
+	// Revision is the revision created by the write, or the current revision if nothing was
+	// deleted.
 	Revision uint64
 	// Deleted is the number of deleted keys.
 	Deleted uint64
-	// Prev is the deleted items, with WithPrev.
+	// Prev holds the deleted items if WithPrev was given.
 	Prev []Item
-	// Replayed is as in PutResult.
+	// Replayed has the same meaning as in PutResult.
 	Replayed bool
 }
 
-// Get returns the item at a key. The error is ErrNotFound if there is none; with AtRevision also
-// ErrCompacted or ErrFutureRevision.
+// Get returns the item for a key, or [ErrNotFound] if the key does not exist. With AtRevision, it
+// may also return [ErrCompacted] or [ErrFutureRevision].
 func (c *Client) Get(ctx context.Context, key string, opts ...GetOption) (Item, error) {
 	p := paramsOf(opts, GetOption.toGet)
 	if p.hasRevision {
@@ -159,10 +159,11 @@ func itemOfHeaders(key string, a *answer) (Item, error) {
 	return it, nil
 }
 
-// Put writes a value. It does not change the value, and does not use it after it has returned. The
-// error is ErrConflict if the condition of an option does not hold, ErrGuardFailed if a guard does
-// not hold, ErrLeaseNotFound if there is no such lease, ErrTooLarge if the value is longer than the
-// cluster accepts, and ErrQuota if the store is full.
+// Put sets the value of a key. It neither modifies nor retains value.
+//
+// Put returns [ErrConflict] if a precondition fails, [ErrGuardFailed] if a guard fails,
+// [ErrLeaseNotFound] if the lease does not exist, [ErrTooLarge] if the value exceeds the cluster's
+// limit, and [ErrQuota] if the store is full.
 func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutOption) (PutResult, error) {
 	p := paramsOf(opts, PutOption.toPut)
 	if p.hasIdempotencyKey || len(value) > batchBytes {
@@ -188,8 +189,8 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutO
 	return put, nil
 }
 
-// Delete deletes a key. If the key does not exist, DeleteResult.Deleted is 0, which is not an error
-// unless a condition makes it one (ErrConflict).
+// Delete deletes a key. If the key does not exist, it succeeds with DeleteResult.Deleted set to 0,
+// unless a precondition fails with [ErrConflict].
 func (c *Client) Delete(ctx context.Context, key string, opts ...DeleteOption) (DeleteResult, error) {
 	p := paramsOf(opts, DeleteOption.toDelete)
 	op := "delete " + shown(key)
@@ -207,7 +208,7 @@ func (c *Client) Delete(ctx context.Context, key string, opts ...DeleteOption) (
 	return c.delete(ctx, a, &trivetpb.DeleteOp{Key: []byte(key), Prev: p.prev, Precondition: p.condition.proto()}, p)
 }
 
-// DeleteRange deletes all keys in a range at one revision.
+// DeleteRange atomically deletes all keys in a range.
 func (c *Client) DeleteRange(ctx context.Context, keys KeyRange, opts ...WriteOption) (DeleteResult, error) {
 	op := "delete " + keys.String()
 	p := paramsOf(opts, WriteOption.toWrite)
@@ -238,9 +239,9 @@ func (c *Client) delete(ctx context.Context, a *call, op *trivetpb.DeleteOp, p *
 	return deleted, nil
 }
 
-// Add adds delta to the number at a key and returns the sum. If the key does not exist, it counts
-// from 0. The value is decimal text, which Get returns and Put may set. The error is ErrNotANumber
-// if the value is not a number, and ErrOverflow if the sum is out of range.
+// Add atomically adds delta to the integer stored at key and returns the new value. A missing key
+// counts as 0. The integer is stored as decimal text, which Get and Put can access. Add returns
+// [ErrNotANumber] if the value is not an integer, and [ErrOverflow] if the result is out of range.
 func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...WriteOption) (int64, error) {
 	p := paramsOf(opts, WriteOption.toWrite)
 	if p.hasIdempotencyKey {

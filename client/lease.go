@@ -12,32 +12,33 @@ import (
 	"trivet/trivetpb"
 )
 
-// Lease is a lifetime that keys can be attached to (WithLease). When it ends they are all deleted,
-// at one revision. It ends when it is revoked, or when its ttl is over and nobody has kept it
-// alive. The cluster decides that, by its own clock.
+// Lease limits the lifetime of the keys attached to it with [WithLease]. When the lease is revoked
+// or expires, they are deleted atomically. A lease expires if it is not renewed within its TTL, as
+// measured by the cluster.
 type Lease struct {
 	ID  uint64
 	TTL time.Duration
 }
 
-// LeaseInfo is a lease as it stood when it was read.
+// LeaseInfo describes a lease at the time it was read.
 type LeaseInfo struct {
 	Lease
-	// Remaining is what is left of the ttl; 0 if the lease is about to end.
+	// Remaining is the time until the lease expires, or 0 if expiry is imminent.
 	Remaining time.Duration
-	// KeyCount is how many keys are attached to it.
+	// KeyCount is the number of attached keys.
 	KeyCount uint64
-	// Lock is the name of the lock that is held by the lease; empty if there is none.
+	// Lock is the name of the lock held with this lease, if any.
 	Lock string
-	// Pool is the name of the pool that has an instance with this lease; empty if there is none.
+	// Pool is the name of the pool in which an instance uses this lease, if any.
 	Pool string
-	// Keys are the first of its keys, in byte order, at most 10,000; MoreKeys says that there are
-	// more. Leases does not set them.
+	// Keys holds the first 10,000 attached keys in byte order, and MoreKeys reports whether there
+	// are more. Client.Leases sets neither.
 	Keys     []string
 	MoreKeys bool
 }
 
-// LeaseGrant creates a lease. ttl is 1 s to ten years, in whole milliseconds.
+// LeaseGrant creates a lease. The TTL must be a whole number of milliseconds between one second and
+// ten years.
 func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...IdempotencyOption) (Lease, error) {
 	const op = "grant a lease"
 	r := &request{op: op, method: http.MethodPost, path: leasesPath, write: true, wantsSession: true, kind: otherCall, key: op}
@@ -56,8 +57,8 @@ func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...Idem
 	return lease, nil
 }
 
-// LeaseKeepAlive starts the lease's ttl again, once; KeepAlive does so repeatedly. It is tried
-// again after any failure. The error is ErrLeaseNotFound if the lease has ended.
+// LeaseKeepAlive renews a lease once, retrying after any failure. It returns [ErrLeaseNotFound] if
+// the lease no longer exists. To renew a lease continuously, use [Client.KeepAlive].
 func (c *Client) LeaseKeepAlive(ctx context.Context, id uint64) (Lease, error) {
 	return c.leaseKeepAlive(ctx, id, 0, nil)
 }
@@ -83,8 +84,8 @@ func (c *Client) leaseKeepAlive(ctx context.Context, id uint64, timeout time.Dur
 	return lease, nil
 }
 
-// LeaseRevoke ends a lease and deletes its keys, at one revision. The error is ErrLeaseNotFound if
-// the lease had already ended.
+// LeaseRevoke revokes a lease and atomically deletes its keys. It returns [ErrLeaseNotFound] if the
+// lease no longer exists.
 func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...IdempotencyOption) (DeleteResult, error) {
 	op := "revoke " + shownLease(id)
 	if e := checkLeaseID(op, id); e != nil {
@@ -94,7 +95,7 @@ func (c *Client) LeaseRevoke(ctx context.Context, id uint64, opts ...Idempotency
 	return c.sendDeletion(ctx, r, All(), paramsOf(opts, IdempotencyOption.toWrite)) // any key may be attached to it
 }
 
-// LeaseInfo returns a lease with its keys. The error is ErrLeaseNotFound if there is no such lease.
+// LeaseInfo returns a lease and its keys, or [ErrLeaseNotFound] if the lease does not exist.
 func (c *Client) LeaseInfo(ctx context.Context, id uint64, opts ...Freshness) (LeaseInfo, error) {
 	op := shownLease(id)
 	p := freshnessParams(opts)
@@ -117,9 +118,9 @@ func (c *Client) LeaseInfo(ctx context.Context, id uint64, opts ...Freshness) (L
 	return info, nil
 }
 
-// Leases yields all leases in the order of their ids. They are fetched in pages while the caller
-// goes on, each page from its own revision; a lease that exists all the time comes once. An error
-// comes as the last pair, as with List.
+// Leases returns an iterator over all leases in ID order. Pages are fetched on demand and may come
+// from different revisions, but a lease that exists throughout is yielded exactly once. An error
+// ends the iteration, as with List.
 func (c *Client) Leases(ctx context.Context, opts ...Freshness) iter.Seq2[LeaseInfo, error] {
 	return func(yield func(LeaseInfo, error) bool) {
 		if err := c.leases(ctx, opts, func(l LeaseInfo) bool { return yield(l, nil) }); err != nil {

@@ -22,15 +22,14 @@ const (
 	pageItems = 10_000
 )
 
-// List yields the items of a range in the order of their keys. They are fetched in parts while the
-// caller goes on, all from the revision of the first part: what is written meanwhile is not seen.
-// The sequence may be used again, which lists again.
+// List returns an iterator over the items of a range in key order. Pages are fetched on demand, all
+// at the revision of the first, so concurrent writes are not visible. Iterating again starts a new
+// list.
 //
-// Items belong to the caller. Those that came together may share memory: an item that is kept for
-// long keeps up to 32 KiB.
+// The caller owns the items. Items may share memory, so retaining one can keep up to 32 KiB alive.
 //
-// An error comes as the last pair, with the zero Item. It may come after some items: ErrCompacted
-// if the caller took longer than the cluster keeps old revisions.
+// On failure, the iterator yields a zero Item with the error and stops. This can happen after some
+// items, for example with [ErrCompacted] if the revision is compacted during the iteration.
 //
 //	for item, err := range c.List(ctx, client.Prefix("carts/")) {
 //		if err != nil {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// Lock is a lock that was acquired by Client.Lock or TryLock. It is held until Unlock, or until it
-// is lost. Its methods may be called by any number of goroutines.
+// Lock is a distributed lock acquired with [Client.Lock] or [Client.TryLock]. It is held until it
+// is unlocked or lost. It is safe for concurrent use.
 type Lock struct {
 	c    *Client
 	name string
@@ -25,42 +25,41 @@ type Lock struct {
 // Name returns the lock's name.
 func (l *Lock) Name() string { return l.name }
 
-// Token returns the fencing token. Each holder of a lock has a greater one than all before it.
-// Another system that refuses lower tokens is safe from writes of earlier holders.
+// Token returns the fencing token, which increases with each holder. An external system can exclude
+// former holders by rejecting lower tokens.
 func (l *Lock) Token() uint64 { return l.held.Token }
 
-// Lease returns the id of the lease that the lock is held by. Keys attached to it (WithLease) are
-// deleted when the lock is unlocked or lost.
+// Lease returns the ID of the lock's lease. Keys attached to it are deleted when the lock is
+// released or lost.
 func (l *Lock) Lease() uint64 { return l.held.Lease }
 
-// Guard is WithGuard for this lock: a write with it is applied only while the lock is held.
+// Guard returns an option that applies a write only while this lock is held. See [WithGuard].
 func (l *Lock) Guard() GuardOption { return WithGuard(l.name, l.held.Token) }
 
-// Context is for the work that needs the lock. It ends when the lock is unlocked, when it is lost
-// or may be lost, and when the Client is closed. context.Cause says which, as Err does. It has the
-// values of the context that was given to Lock, but does not end with it.
+// Context returns a context for work that requires the lock. It is canceled when the lock is
+// released, when it is or may be lost, or when the client is closed; context.Cause returns the same
+// reason as Err. It inherits the values, but not the cancellation, of the context passed to Lock.
 //
-// The client concludes by itself, without the cluster, that the lock may be lost. It counts the ttl
-// from when it sent the last successful renewal, on this machine's monotonic clock, and takes off a
-// margin: a tenth of the ttl, at most a second (or a thousandth, if the ttl is hours). The cluster
-// cannot have given the lock to another holder before that, and the work has the margin to stop in.
-// If the machine or the process stands still for a while, so does this clock; Guard is for that
-// case.
+// The client detects a possible loss without contacting the cluster. It measures the TTL on the
+// local monotonic clock from when it sent the last successful renewal, less a safety margin: a
+// tenth of the TTL up to one second, or a thousandth for very long TTLs. The work therefore has
+// that margin to stop before the lock can pass to another holder. This does not protect a process
+// or machine that is suspended; use [Lock.Guard] for that.
 func (l *Lock) Context() context.Context { return l.k.life }
 
-// Lost is closed when Context ends.
+// Lost is shorthand for Context().Done().
 func (l *Lock) Lost() <-chan struct{} { return l.k.life.Done() }
 
-// Err is nil while the lock is held, ErrLockLost once it is lost or may be, and another error after
-// Unlock or Close. It looks at the clock itself, and so may know a moment before Lost does.
+// Err returns nil while the lock is held, [ErrLockLost] once it is or may be lost, and another
+// error after Unlock or Close. Err reads the clock, so it may report a loss slightly before Lost
+// does.
 func (l *Lock) Err() error { return l.k.err() }
 
-// Unlock releases the lock. The next in the queue then holds it, and keys attached to its lease are
-// deleted. Unlock is tried again after any failure until ctx ends, so ctx should not be one that
-// has already ended. The error is ErrGuardFailed if the lock was lost before. Whatever the error,
-// the lock is no longer kept alive, and is free when its ttl is over.
+// Unlock releases the lock to the next waiter and deletes the keys attached to its lease. It
+// retries until ctx is done, so do not pass a canceled context. It returns [ErrGuardFailed] if the
+// lock was already lost. Even if Unlock fails, renewal stops and the lock expires after its TTL.
 //
-// A second Unlock returns what the first did.
+// Later calls return the result of the first.
 func (l *Lock) Unlock(ctx context.Context) error {
 	l.k.stop()
 	l.mu.Lock()

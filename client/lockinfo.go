@@ -9,33 +9,32 @@ import (
 	"time"
 )
 
-// LockHolder is the holder of a lock, or a request that waits for it.
+// LockHolder describes the holder of a lock or a waiter.
 type LockHolder struct {
-	// Token is the fencing token: each holder of a lock has a greater one than all before it. A
-	// waiting request already has one, but does not hold the lock yet.
+	// Token is the fencing token, which increases with each holder. A waiter is assigned its token
+	// before it acquires the lock.
 	Token uint64
-	// Lease is the lease that the lock is held by; 0 for a waiting request.
+	// Lease is the ID of the lock's lease, or 0 for a waiter.
 	Lease uint64
-	// Owner is what the holder says about itself (WithOwner).
+	// Owner is the description given with WithOwner.
 	Owner string
-	// TTL is the lock's ttl; 0 for a waiting request.
+	// TTL is the lock's TTL, or 0 for a waiter.
 	TTL time.Duration
-	// Remaining is what is left of the ttl or, for a waiting request, of the wait; 0 in
-	// Error.Holder.
+	// Remaining is the time until the lock expires or the wait times out. It is 0 in Error.Holder.
 	Remaining time.Duration
 }
 
-// LockInfo is a lock as it stood when it was read.
+// LockInfo describes a lock at the time it was read.
 type LockInfo struct {
 	Name string
-	// Holder is nil if nobody holds the lock.
+	// Holder is nil if the lock is free.
 	Holder *LockHolder
-	// Queue has the first of the waiting requests, in their order; Waiting is the number of all.
+	// Queue lists the first waiters in order. Waiting is the total number of waiters.
 	Queue   []LockHolder
 	Waiting uint64
 }
 
-// GetLock returns who holds a lock and who waits for it. It is not an error if nobody holds it.
+// GetLock returns the holder and the waiters of a lock. A free lock is not an error.
 func (c *Client) GetLock(ctx context.Context, name string, opts ...Freshness) (LockInfo, error) {
 	op := shownLock(name)
 	p := freshnessParams(opts)
@@ -68,9 +67,10 @@ func (c *Client) GetLock(ctx context.Context, name string, opts ...Freshness) (L
 	return info, nil
 }
 
-// Locks yields the locks that are held and whose names begin with the prefix, in byte order, without their queues
-// (LockInfo.Waiting has the length). They are fetched in pages while the caller goes on, each page from its own moment; a lock
-// that is held all the time comes once. An error comes as the last pair, as with List.
+// Locks returns an iterator over the held locks whose names start with prefix, in byte order. It
+// sets LockInfo.Waiting but not LockInfo.Queue. Pages are fetched on demand and may reflect
+// different times, but a lock that is held throughout is yielded exactly once. An error ends the
+// iteration, as with List.
 func (c *Client) Locks(ctx context.Context, prefix string, opts ...Freshness) iter.Seq2[LockInfo, error] {
 	return func(yield func(LockInfo, error) bool) {
 		if err := c.locks(ctx, prefix, opts, func(l LockInfo) bool { return yield(l, nil) }); err != nil {

@@ -8,18 +8,19 @@ import (
 	"time"
 )
 
-// LogSave writes applied entries of the cluster's log to w, from the one with this index on, or from the next one that
-// the cluster writes if fromIndex is 0. Together with a snapshot from before (SnapshotSave), they give every state in
-// between. docs/http-api.md has the format, and trivet backup uses it. It takes an admin's token, if the cluster asks
-// for tokens.
+// LogSave writes applied log entries to w, starting at fromIndex, or at the next new entry if
+// fromIndex is 0. Together with an earlier snapshot from SnapshotSave, they allow point-in-time
+// recovery, as in trivet backup. The format is described in docs/http-api.md; it starts with a
+// header even if there are no entries. On a secured cluster, LogSave requires an admin token.
 //
-// The call ends once w has all entries that were acknowledged before the call, or when wait is over, which is at most a
-// minute; but after some 16 MiB in any case. The next call goes on with the index after the last entry. What is
-// written begins with a header, also if there are no entries.
+// LogSave returns once it has written all entries acknowledged before the call, when wait (at most
+// one minute) has elapsed, or after about 16 MiB. To continue, call it with the index after the
+// last entry.
 //
-// The error is ErrCompacted if the entry is gone from the logs of all nodes that answer, ErrFutureRevision if the log
-// ends more than one entry before it, and ErrNotFound if the nodes are of a version without this call. As with
-// SnapshotSave, w has a useless part if an error comes after something was written; each entry before it can be used.
+// It returns [ErrCompacted] if no responding member still has the entry, [ErrFutureRevision] if
+// fromIndex is more than one past the end of the log, and [ErrNotFound] if the members are too old
+// to support the call. After an error, the output may end with a partial entry; the preceding
+// entries are valid.
 func (c *Client) LogSave(ctx context.Context, fromIndex uint64, wait time.Duration, w io.Writer) error {
 	r := &request{
 		op: "read the log", method: http.MethodGet, path: logPath, header: http.Header{"Accept": {octetStream}},

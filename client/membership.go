@@ -16,18 +16,18 @@ import (
 
 // AddedMember is the result of AddMember.
 type AddedMember struct {
-	// Role is voter or replica.
+	// Role is "voter" or "replica".
 	Role string
-	// CatchingUp: it is to become a voter, and is not one yet. If its node was started as a voter,
-	// it asks for the rest itself.
+	// CatchingUp reports whether the member has yet to be promoted to voter. A member that was
+	// started as a voter requests the promotion itself.
 	CatchingUp bool
-	// Changed is false if it was already so.
+	// Changed reports whether the call changed the membership.
 	Changed bool
 }
 
-// AddMember adds a member whose peer port is at peer (HOST:PORT); role is "voter" or "replica". A
-// voter is added as a replica, and promoted if it catches up within the call's time. A node that is
-// started to join asks for this itself.
+// AddMember adds a member with the peer address HOST:PORT and the role "voter" or "replica". A
+// voter is added as a replica and promoted if it catches up before the call times out. A member
+// started with --join makes this request itself.
 func (c *Client) AddMember(ctx context.Context, id, peer, role string) (AddedMember, error) {
 	var doc struct {
 		Role       string `json:"role"`
@@ -42,17 +42,16 @@ func (c *Client) AddMember(ctx context.Context, id, peer, role string) (AddedMem
 	return AddedMember(doc), err
 }
 
-// RemoveMember removes a member, which may be the leader, and reports whether it was a member. Its
-// node stops by itself.
+// RemoveMember removes a member, which may be the leader, and reports whether it was in the
+// cluster. The removed member shuts down.
 func (c *Client) RemoveMember(ctx context.Context, id string) (bool, error) {
 	changed, _, err := c.changeMember(ctx, "remove member ", http.MethodDelete, id, "")
 	return changed, err
 }
 
-// RemoveKnownMember is RemoveMember for an id that a person has typed. If there is no such member,
-// and none with this id was removed in the last ten minutes, the error has the code not_found, like
-// that of PromoteMember. A cluster of an earlier version cannot tell, and there it is the same as
-// RemoveMember.
+// RemoveKnownMember is like RemoveMember but detects mistyped IDs. It returns an error with the
+// code not_found unless the member exists or was removed in the last ten minutes. On older clusters
+// it behaves like RemoveMember.
 func (c *Client) RemoveKnownMember(ctx context.Context, id string) (bool, error) {
 	changed, unknown, err := c.changeMember(ctx, "remove member ", http.MethodDelete, id, "")
 	if err == nil && unknown {
@@ -61,21 +60,21 @@ func (c *Client) RemoveKnownMember(ctx context.Context, id string) (bool, error)
 	return changed, err
 }
 
-// PromoteMember makes a replica a voter, once it has caught up, and reports whether it was a
-// replica.
+// PromoteMember promotes a replica to voter once it has caught up, and reports whether the role
+// changed.
 func (c *Client) PromoteMember(ctx context.Context, id string) (bool, error) {
 	changed, _, err := c.changeMember(ctx, "promote member ", http.MethodPost, id, "/promote")
 	return changed, err
 }
 
-// DemoteMember makes a voter a replica, and reports whether it was a voter.
+// DemoteMember demotes a voter to replica and reports whether the role changed.
 func (c *Client) DemoteMember(ctx context.Context, id string) (bool, error) {
 	changed, _, err := c.changeMember(ctx, "demote member ", http.MethodPost, id, "/demote")
 	return changed, err
 }
 
-// TransferLeadership makes a voter the leader; "" is for the most suitable one. It returns the new
-// leader, empty if that is not known yet.
+// TransferLeadership transfers leadership to the given voter, or to the most suitable one if the ID
+// is empty. It returns the new leader's ID, or "" if that is not yet known.
 func (c *Client) TransferLeadership(ctx context.Context, to string) (leader string, err error) {
 	document := map[string]string{}
 	if to != "" {

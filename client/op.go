@@ -4,8 +4,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Op is one operation of a Txn: see OpPut, OpDelete, OpDeleteRange, OpAdd, OpGet,
-// OpRange, OpCount and OpTxn. The zero Op is refused.
+// Op is an operation in a transaction. See OpPut, OpDelete, OpDeleteRange, OpAdd, OpGet, OpRange,
+// OpCount and OpTxn. The zero value is invalid.
 type Op struct {
 	kind  opKind
 	key   string
@@ -30,7 +30,8 @@ const (
 	opTxn         opKind = "txn"
 )
 
-// OpPut writes a value, which must not be changed before the Txn is committed.
+// OpPut sets the value of a key. The caller must not modify value until the transaction is
+// committed.
 func OpPut(key string, value []byte, opts ...OpPutOption) Op {
 	return Op{kind: opPut, key: key, value: value, params: paramsOf(opts, OpPutOption.toOpPut)}
 }
@@ -45,27 +46,27 @@ func OpDeleteRange(keys KeyRange, opts ...OpWriteOption) Op {
 	return Op{kind: opDeleteRange, keys: keys, params: paramsOf(opts, OpWriteOption.toOpWrite)}
 }
 
-// OpAdd adds delta to the number at a key. If the key does not exist, it counts from 0. If the
-// value is not a number, or the sum is out of range, the whole Txn fails, with ErrNotANumber or
-// ErrOverflow.
+// OpAdd adds delta to the integer stored at key. A missing key counts as 0. The transaction fails
+// with [ErrNotANumber] if the value is not an integer, and with [ErrOverflow] if the result is out
+// of range.
 func OpAdd(key string, delta int64) Op {
 	return Op{kind: opAdd, key: key, delta: delta, params: &noParams}
 }
 
-// OpGet reads a key, which need not exist. Like OpRange and OpCount it sees what earlier operations
-// of the same Txn wrote.
+// OpGet reads a key, which need not exist. Like OpRange and OpCount, it observes earlier writes in
+// the same transaction.
 func OpGet(key string) Op { return Op{kind: opGet, key: key, params: &noParams} }
 
-// OpRange reads the items of a range, at most 1,000 unless Limit says otherwise.
+// OpRange reads the items in a range. The default limit is 1,000 items.
 func OpRange(keys KeyRange, opts ...OpRangeOption) Op {
 	return Op{kind: opRange, keys: keys, params: paramsOf(opts, OpRangeOption.toOpRange)}
 }
 
-// OpCount counts the keys in a range. For the count at an earlier revision, use OpRange with
-// AtRevision and Limit(1), and RangeResult.Count.
+// OpCount counts the keys in a range. To count at an earlier revision, use OpRange with AtRevision
+// and Limit(1) and read RangeResult.Count.
 func OpCount(keys KeyRange) Op { return Op{kind: opCount, keys: keys, params: &noParams} }
 
-// OpTxn does Then or Else of another transaction, as that one's comparisons decide:
+// OpTxn executes a nested transaction:
 //
 //	c.Txn().
 //		If(client.Absent("seats/1")).
@@ -75,9 +76,9 @@ func OpCount(keys KeyRange) Op { return Op{kind: opCount, keys: keys, params: &n
 //			Then(client.OpPut("seats/2", name)))).
 //		Commit(ctx)
 //
-// All comparisons see the state before the whole Txn. Each key may still be written only once, where
-// an inner transaction counts with both its branches. Transactions may be 16 deep in each other. The
-// operation is t as it is now: later changes of t have no effect on it.
+// All comparisons are evaluated against the state before the outermost transaction. Each key may be
+// written only once, counting both branches of a nested transaction. The maximum depth is 16. Later
+// changes to t do not affect the operation.
 func OpTxn(t *Txn) Op {
 	if t == nil {
 		return Op{}
@@ -114,8 +115,8 @@ func (op *Op) check(call string, txns int) *Error {
 	return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Op is no operation")
 }
 
-// OpResult is what an operation of a Txn did or read. Only the field for its kind of operation is
-// set; the others are nil.
+// OpResult is the result of an operation in a transaction. Only the field that corresponds to the
+// operation is non-nil.
 type OpResult struct {
 	Put    *PutResult    // OpPut
 	Delete *DeleteResult // OpDelete, OpDeleteRange
@@ -125,25 +126,25 @@ type OpResult struct {
 	Txn    *TxnResult    // OpTxn
 }
 
-// AddResult is what OpAdd did.
+// AddResult is the result of OpAdd.
 type AddResult struct {
-	// Value is the sum.
+	// Value is the new value.
 	Value int64
 }
 
-// GetResult is what OpGet read.
+// GetResult is the result of OpGet.
 type GetResult struct {
-	// Found says whether the key exists. If not, Item is zero.
+	// Found reports whether the key exists. If it does not, Item is the zero value.
 	Found bool
 	Item  Item
 }
 
-// RangeResult is what OpRange or OpCount read.
+// RangeResult is the result of OpRange or OpCount.
 type RangeResult struct {
 	// Items is empty for OpCount.
 	Items []Item
-	// Count is the number of keys in the whole range, also beyond the limit.
+	// Count is the number of keys in the range, regardless of the limit.
 	Count uint64
-	// More says that the limit left out some keys.
+	// More reports whether the limit truncated Items.
 	More bool
 }

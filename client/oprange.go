@@ -8,9 +8,9 @@ import (
 
 // Which items an OpRange returns, and in which order.
 
-// SortByVersion and the others make an OpRange return the items in the order of this, from the
-// least on, or from the greatest with Reverse. Items that are equal in it are in the order of their
-// keys. Limit applies after sorting. Without any of these, items are in the order of their keys.
+// SortByVersion sorts the results of OpRange by version instead of by key. Like the other SortBy
+// options, it sorts in ascending order unless Reverse is given, breaks ties by key, and takes
+// effect before Limit.
 func SortByVersion() SelectOption        { return sortBy(trivetpb.RangeOp_VERSION) }
 func SortByCreateRevision() SelectOption { return sortBy(trivetpb.RangeOp_CREATE_REVISION) }
 func SortByModRevision() SelectOption    { return sortBy(trivetpb.RangeOp_MOD_REVISION) }
@@ -20,29 +20,30 @@ func sortBy(sort trivetpb.RangeOp_Sort) SelectOption {
 	return selecting(func(s *selection) { s.sort = sort })
 }
 
-// MinModRevision makes an OpRange return only items whose ModRevision is at least this. Like the
-// three below, it does not change RangeResult.Count.
+// MinModRevision sets an inclusive lower bound on the ModRevision of the items that OpRange
+// returns. Revision bounds do not affect RangeResult.Count.
 func MinModRevision(revision uint64) SelectOption {
 	return selecting(func(s *selection) { s.minMod = revision })
 }
 
-// MaxModRevision is for items whose ModRevision is at most this, which is at least 1.
+// MaxModRevision sets an inclusive upper bound on the ModRevision of the items that OpRange
+// returns. The bound must be at least 1.
 func MaxModRevision(revision uint64) SelectOption {
 	return selecting(func(s *selection) { s.maxMod, s.hasMaxMod = revision, true })
 }
 
-// MinCreateRevision is MinModRevision for the CreateRevision.
+// MinCreateRevision is like MinModRevision but filters by CreateRevision.
 func MinCreateRevision(revision uint64) SelectOption {
 	return selecting(func(s *selection) { s.minCreate = revision })
 }
 
-// MaxCreateRevision is MaxModRevision for the CreateRevision.
+// MaxCreateRevision is like MaxModRevision but filters by CreateRevision.
 func MaxCreateRevision(revision uint64) SelectOption {
 	return selecting(func(s *selection) { s.maxCreate, s.hasMaxCreate = revision, true })
 }
 
-// NoLimit makes an OpRange return all items of the range, however many. If the results of the Txn
-// are larger than 8 MiB together, it fails with ErrTooLarge.
+// NoLimit makes OpRange return all items in the range. The transaction fails with [ErrTooLarge] if
+// its results exceed 8 MiB in total.
 func NoLimit() SelectOption {
 	return SelectOption{func(p *params) { p.limit, p.hasLimit, p.noLimit = 0, false, true }}
 }

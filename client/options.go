@@ -8,70 +8,73 @@ import (
 	"trivet/trivetpb"
 )
 
-// Each call accepts the options that make sense for it; others do not compile. If two options of a
-// call set the same thing, the later one counts.
+// Each call has its own option type, so passing an unsupported option is a compile-time error. If
+// two options set the same parameter, the last one wins.
 type (
-	// GetOption is a Freshness or AtRevision.
+	// GetOption is an option for Get: a Freshness or AtRevision.
 	GetOption interface{ toGet(*params) }
-	// ListOption is a Freshness, AtRevision, Limit, KeysOnly, Reverse or RevisionTo.
+	// ListOption is an option for List: a Freshness, AtRevision, Limit, KeysOnly, Reverse or
+	// RevisionTo.
 	ListOption interface{ toList(*params) }
-	// CountOption is a Freshness or AtRevision.
+	// CountOption is an option for Count: a Freshness or AtRevision.
 	CountOption interface{ toCount(*params) }
-	// TxnOption is WithGuard, WithOwnership or WithIdempotencyKey or, for a Txn that only reads,
-	// a Freshness.
+	// TxnOption is an option for Txn.Commit: WithGuard, WithOwnership or WithIdempotencyKey or, for
+	// a Txn that only reads, a Freshness.
 	TxnOption interface{ toTxn(*params) }
-	// PutOption is IfRevision, IfAbsent, IfExists, WithLease, WithTTL, WithPrev,
+	// PutOption is an option for Put: IfRevision, IfAbsent, IfExists, WithLease, WithTTL, WithPrev,
 	// WithGuard, WithOwnership or WithIdempotencyKey.
 	PutOption interface{ toPut(*params) }
-	// DeleteOption is IfRevision, IfExists, WithPrev, WithGuard, WithOwnership or
-	// WithIdempotencyKey.
+	// DeleteOption is an option for Delete: IfRevision, IfExists, WithPrev, WithGuard,
+	// WithOwnership or WithIdempotencyKey.
 	DeleteOption interface{ toDelete(*params) }
-	// WriteOption is WithGuard, WithOwnership or WithIdempotencyKey.
+	// WriteOption is an option for DeleteRange and Add: WithGuard, WithOwnership or
+	// WithIdempotencyKey.
 	WriteOption interface{ toWrite(*params) }
-	// WatchOption is FromRevision, Initial, WithProgress, WithResync or WithPrev.
+	// WatchOption is an option for Watch: FromRevision, Initial, WithProgress, WithResync or
+	// WithPrev.
 	WatchOption interface{ toWatch(*params) }
-	// LockOption is WithTTL, WithWait, WithOwner or LeaveWithConnection.
+	// LockOption is an option for Lock: WithTTL, WithWait, WithOwner or LeaveWithConnection.
 	LockOption interface{ toLock(*params) }
-	// OpPutOption is WithLease, WithTTL or WithPrev.
+	// OpPutOption is an option for OpPut: WithLease, WithTTL or WithPrev.
 	OpPutOption interface{ toOpPut(*params) }
-	// OpWriteOption is WithPrev.
+	// OpWriteOption is an option for OpDelete and OpDeleteRange: WithPrev.
 	OpWriteOption interface{ toOpWrite(*params) }
-	// OpRangeOption is Limit, KeysOnly, Reverse, AtRevision, NoLimit, one of the SortBy functions, or a
-	// bound such as MinModRevision.
+	// OpRangeOption is an option for OpRange: Limit, KeysOnly, Reverse, AtRevision, NoLimit, one of
+	// the SortBy functions, or a bound such as MinModRevision.
 	OpRangeOption interface{ toOpRange(*params) }
 )
 
-// The types of the options: one for each set of calls.
+// Concrete option types. Each is accepted by a different set of calls.
 type (
-	// Freshness is how fresh a read must be.
+	// Freshness selects the consistency level of a read.
 	Freshness struct{ set func(*params) }
-	// ReadOption goes with Get, List, Count and OpRange.
+	// ReadOption is accepted by Get, List, Count and OpRange.
 	ReadOption struct{ set func(*params) }
-	// RangeOption goes with List and OpRange.
+	// RangeOption is accepted by List and OpRange.
 	RangeOption struct{ set func(*params) }
-	// OrderOption goes with List and OpRange.
+	// OrderOption is accepted by List and OpRange.
 	OrderOption struct{ set func(*params) }
-	// ResultOption goes with List.
+	// ResultOption is accepted by List.
 	ResultOption struct{ set func(*params) }
-	// SelectOption goes with OpRange.
+	// SelectOption is accepted by OpRange.
 	SelectOption struct{ set func(*params) }
-	// ConditionOption goes with Put and Delete.
+	// ConditionOption is accepted by Put and Delete.
 	ConditionOption struct{ set func(*params) }
-	// CreateOption goes with Put.
+	// CreateOption is accepted by Put.
 	CreateOption struct{ set func(*params) }
-	// PrevOption goes with Put, Delete, OpPut, OpDelete, OpDeleteRange and Watch.
+	// PrevOption is accepted by Put, Delete, OpPut, OpDelete, OpDeleteRange and Watch.
 	PrevOption struct{ set func(*params) }
-	// LeaseOption goes with Put and OpPut.
+	// LeaseOption is accepted by Put and OpPut.
 	LeaseOption struct{ set func(*params) }
-	// TTLOption goes with Put, OpPut and Lock.
+	// TTLOption is accepted by Put, OpPut and Lock.
 	TTLOption struct{ set func(*params) }
-	// FollowOption goes with Watch.
+	// FollowOption is accepted by Watch.
 	FollowOption struct{ set func(*params) }
-	// QueueOption goes with Lock.
+	// QueueOption is accepted by Lock.
 	QueueOption struct{ set func(*params) }
-	// GuardOption goes with Put, Delete, DeleteRange, Add and Txn. The zero value guards nothing, and is refused.
+	// GuardOption is accepted by Put, Delete, DeleteRange, Add and Txn. The zero value is invalid.
 	GuardOption struct{ guard guard }
-	// IdempotencyOption goes with every write.
+	// IdempotencyOption is accepted by every write.
 	IdempotencyOption struct{ set func(*params) }
 )
 
@@ -114,85 +117,83 @@ func (o IdempotencyOption) toDelete(p *params) { o.set(p) }
 func (o IdempotencyOption) toWrite(p *params)  { o.set(p) }
 func (o IdempotencyOption) toTxn(p *params)    { o.set(p) }
 
-// Linearizable reads see every write that was acknowledged anywhere before the read began. It is
-// the default.
+// Linearizable makes a read observe every write that was acknowledged before it began. This is the
+// default.
 func Linearizable() Freshness {
 	return Freshness{func(p *params) { p.linearizable = true }}
 }
 
-// MaxStaleness reads see every write that was acknowledged more than d before the read began. They
-// cost nothing extra if the node can prove by itself that it is that fresh, and has everything that
-// this Client has seen. It may be combined with MinRevision. d must be above zero.
+// MaxStaleness makes a read observe every write that was acknowledged more than d before it began.
+// The duration must be positive. A member serves the read locally if it can prove that it is fresh
+// enough. The option may be combined with MinRevision.
 //
-// These reads, and the weaker ones below, are never behind what this Client has seen or written
-// before, whichever node answers. The price is a wait if a read comes right after a write, for as
-// long as a change takes from node to node. And a node that is cut off from the others cannot
-// answer a Client that has seen more elsewhere (ErrNotFresh, after other nodes were asked too).
+// Reads with MaxStaleness, MinRevision or Stale also observe everything that this client has read
+// or written. A read that immediately follows a write may therefore wait for replication. A
+// partitioned member cannot serve a client that has seen a later revision; if no other member can
+// either, the read fails with [ErrNotFresh].
 func MaxStaleness(d time.Duration) Freshness {
 	return Freshness{func(p *params) { p.bounded, p.maxStaleness = true, d }}
 }
 
-// MinRevision reads see the given revision and all before it; the node waits until it has them. It
-// is for a revision that another process has passed on: reads wait for those that this Client has
-// seen (Client.Revision) in any case. The error is ErrNotFresh if the revision did not arrive in
-// the call's time.
+// MinRevision makes a read wait until the member has applied the given revision, typically one
+// received from another process. Reads wait for [Client.Revision] even without this option. The
+// read fails with [ErrNotFresh] if the revision is not reached in time.
 func MinRevision(revision uint64) Freshness {
 	return Freshness{func(p *params) { p.session, p.minRevision = true, revision }}
 }
 
-// Stale reads see some past state, but nothing older than this Client has seen. They need no
-// leader, only a node that has that much.
+// Stale lets a read observe any state that is at least as recent as what this client has seen. It
+// does not require a leader.
 func Stale() Freshness {
 	return Freshness{func(p *params) { p.stale = true }}
 }
 
-// AnyState reads see whatever the answering node has, and every node that runs can serve them. They
-// may be behind what this Client has seen or written. Two such reads may be answered by two nodes,
-// the second by the one that is further behind.
+// AnyState lets any running member serve a read from its local state. The result may predate this
+// client's own writes, and successive reads may go backwards.
 func AnyState() Freshness {
 	return Freshness{func(p *params) { p.anyState = true }}
 }
 
-// AtRevision reads the state as of an old revision. The error is ErrCompacted if the cluster no
-// longer has the revision, and ErrFutureRevision if it does not exist yet. An OpRange then sees
-// nothing of what its Txn writes.
+// AtRevision reads the state at a past revision. The read fails with [ErrCompacted] if the revision
+// has been compacted, and with [ErrFutureRevision] if it does not exist yet. With this option,
+// OpRange does not observe the writes of its own transaction.
 func AtRevision(revision uint64) ReadOption {
 	return ReadOption{func(p *params) { p.revision, p.hasRevision = revision, true }}
 }
 
-// Limit ends a range after n items; n is at least 1.
+// Limit restricts the result to n items, where n must be at least 1.
 func Limit(n int) RangeOption {
 	return RangeOption{func(p *params) { p.limit, p.hasLimit, p.noLimit = n, true, false }}
 }
 
-// KeysOnly leaves the values out: Item.Value is nil.
+// KeysOnly omits values, leaving Item.Value nil.
 func KeysOnly() RangeOption {
 	return RangeOption{func(p *params) { p.keysOnly = true }}
 }
 
-// Reverse lists from the last key to the first. An OpRange that is sorted by something else has the
-// greatest first.
+// Reverse returns items in descending order of their key, or of the attribute selected by a SortBy
+// option.
 func Reverse() OrderOption {
 	return OrderOption{func(p *params) { p.reverse = true }}
 }
 
-// RevisionTo stores the revision that the list is read at, before the first item comes, and also if there is none. A Watch of
-// the same keys with FromRevision(revision + 1) has every change since. Lists that run at the same time need an option each.
+// RevisionTo stores the revision of a list before the first item is yielded, even if the list is
+// empty. A Watch with FromRevision(revision + 1) then delivers every later change. Concurrent lists
+// must not share the option.
 func RevisionTo(revision *uint64) ResultOption {
 	return ResultOption{func(p *params) { p.revisionTo = revision }}
 }
 
-// IfRevision applies the write only if the key's ModRevision is still the given one; else the write
-// fails with ErrConflict. With Put, 0 is the revision of a key that does not exist, so the
-// ModRevision of the zero Item creates the key. With Delete 0 is refused.
+// IfRevision makes a write fail with [ErrConflict] unless the key's ModRevision equals the given
+// revision. For Put, 0 requires that the key does not exist. For Delete, 0 is invalid.
 func IfRevision(modRevision uint64) ConditionOption {
 	return ConditionOption{func(p *params) {
 		p.condition = condition{kind: ifRevision, revision: modRevision}
 	}}
 }
 
-// IfExists applies the write only if the key exists. IfRevision of 1 or more asks for that too, and stays in force beside it. Of conditions that
-// contradict each other, the later one counts.
+// IfExists applies a write only if the key exists. It does not override IfRevision with a nonzero
+// revision, which implies it. If conditions contradict each other, the last one wins.
 func IfExists() ConditionOption {
 	return ConditionOption{func(p *params) {
 		if p.condition.revision == 0 {
@@ -201,109 +202,105 @@ func IfExists() ConditionOption {
 	}}
 }
 
-// IfAbsent applies the Put only if the key does not exist. Of conditions that contradict each other, the later one counts.
+// IfAbsent applies a Put only if the key does not exist. If conditions contradict each other, the
+// last one wins.
 func IfAbsent() CreateOption {
 	return CreateOption{func(p *params) { p.condition = condition{kind: ifAbsent} }}
 }
 
-// WithPrev adds the item as it was before to the result, or to the events of a Watch.
+// WithPrev includes the previous item in a write's result or in watch events.
 func WithPrev() PrevOption {
 	return PrevOption{func(p *params) { p.prev = true }}
 }
 
-// FromRevision makes a Watch begin with the changes of a revision, which may be a past one or the
-// next one. The error is ErrCompacted if the cluster no longer has the revision, and
-// ErrFutureRevision if it is greater than the next one.
+// FromRevision starts a Watch at the given revision, inclusive. The watch fails with [ErrCompacted]
+// if the revision has been compacted, and with [ErrFutureRevision] if it is later than the next
+// revision.
 func FromRevision(revision uint64) FollowOption {
 	return FollowOption{func(p *params) { p.from, p.hasFrom = revision, true }}
 }
 
-// Initial makes a Watch begin with the existing items (FrameItems), followed by FrameSynced and
-// then every change since.
+// Initial makes a Watch yield the existing items (FrameItems) and FrameSynced before any changes.
 func Initial() FollowOption {
 	return FollowOption{func(p *params) { p.initial = true }}
 }
 
-// WithProgress makes a Watch report up to which revision it has come while nothing changes
-// (FrameProgress).
+// WithProgress makes an idle Watch periodically report its revision in a FrameProgress.
 func WithProgress() FollowOption {
 	return FollowOption{func(p *params) { p.progress = true }}
 }
 
-// WithResync makes a Watch continue if the cluster no longer has the history that it needs, instead
-// of ending with ErrCompacted. It yields FrameReset, then the items that exist now (FrameItems) and
-// FrameSynced, as Initial does, and then every change since. Keys that are not among the new items
-// were deleted meanwhile.
+// WithResync makes a Watch resynchronize instead of failing with [ErrCompacted]. The watch yields
+// FrameReset, the current items (FrameItems) and FrameSynced, and then resumes with changes. Keys
+// that are missing from the new items have been deleted.
 func WithResync() FollowOption {
 	return FollowOption{func(p *params) { p.resync = true }}
 }
 
-// WithLease attaches the key to a lease (LeaseGrant): it is deleted when the lease ends. A later
-// write of the key without this option detaches it. The error is ErrLeaseNotFound if there is no
-// such lease. Of WithLease and WithTTL, the later one counts.
+// WithLease attaches the key to a lease, so that it is deleted when the lease expires or is
+// revoked. Writing the key without this option detaches it. The write fails with [ErrLeaseNotFound]
+// if the lease does not exist. If both WithLease and WithTTL are given, the last one wins.
 func WithLease(id uint64) LeaseOption {
 	return LeaseOption{func(p *params) { p.lease, p.hasLease, p.ttl, p.hasTTL = id, true, 0, false }}
 }
 
-// WithTTL attaches the key to a lease of its own that nobody keeps alive. The cluster deletes the
-// key after ttl, by its own clock, unless it is written again before. ttl is 1 s to ten years, in
-// whole milliseconds.
+// WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after
+// ttl unless it is overwritten. The TTL must be a whole number of milliseconds between one second
+// and ten years.
 //
-// With Lock, it is how long the lock stays held after it was last renewed, so that it becomes free
-// if its holder is gone. The default there is 10 s.
+// For Lock, it sets how long the lock remains held after its last renewal. The default is 10
+// seconds.
 func WithTTL(ttl time.Duration) TTLOption {
 	return TTLOption{func(p *params) { p.ttl, p.hasTTL, p.lease, p.hasLease = ttl, true, 0, false }}
 }
 
-// WithWait limits the wait for a lock to d; with 0 the lock is taken only if it is free.
+// WithWait limits the wait for a lock to d. If d is 0, the lock is acquired only if it is free.
 func WithWait(d time.Duration) QueueOption {
 	return QueueOption{func(p *params) { p.wait, p.hasWait = d, true }}
 }
 
-// WithOwner says who holds the lock or waits for it, for others to see: see LockHolder. It is UTF-8
-// of at most 1,024 bytes.
+// WithOwner sets the description that others see in LockHolder.Owner. It must be valid UTF-8 of at
+// most 1,024 bytes.
 func WithOwner(owner string) QueueOption {
 	return QueueOption{func(p *params) { p.owner = owner }}
 }
 
-// LeaveWithConnection makes the cluster remove a waiting request for a lock from the queue as soon
-// as its connection is cut, because the context, the Client or the process has ended. It is for
-// programs that are killed while they wait, or that end without Client.Close.
-// The price: if the request's node stops, the request starts again at the end of the queue. If the
-// node was killed, what the request left behind there may hold the lock for a ttl.
+// LeaveWithConnection removes a lock request from the queue as soon as its connection closes. Use
+// it in programs that may be killed while waiting or that exit without calling Client.Close. In
+// exchange, the request moves to the back of the queue if its member stops. If the member is
+// killed, the orphaned request may hold the lock for one TTL.
 //
-// Without this option a request keeps its position whatever happens to its node. If it is given up,
-// the Client takes it out of the queue.
+// By default, a request keeps its position across member failures, and the client removes it when
+// the call is canceled.
 func LeaveWithConnection() QueueOption {
 	return QueueOption{func(p *params) { p.leaves = true }}
 }
 
-// WithGuard applies the write only while the lock is held with this token (Lock.Token); else the
-// write fails with ErrGuardFailed. The cluster checks that in the same step as the write. So a
-// process that was suspended and has lost the lock without noticing cannot write. A write may have
-// up to 16 guards, for different locks.
+// WithGuard makes a write fail with [ErrGuardFailed] unless the lock is held with the given fencing
+// token (see [Lock.Token]). The check is atomic with the write, so a process that lost the lock
+// while suspended cannot write. A write may have up to 16 guards, each for a different lock.
 func WithGuard(lock string, token uint64) GuardOption {
 	return GuardOption{guard{lock: lock, token: token}}
 }
 
-// WithOwnership applies the write only while the partition of the pool is owned with this token
-// (PartitionOwner.Token); else the write fails with ErrGuardFailed. The cluster checks that in the
-// same step as the write. So an instance that was suspended and has lost its partitions without
-// noticing cannot write. An owner that was asked to release the partition may write until it has. A
-// write may have up to 16 guards, for locks and partitions together.
+// WithOwnership makes a write fail with [ErrGuardFailed] unless the pool's partition is owned with
+// the given fencing token (see PartitionOwner.Token). The check is atomic with the write, so an
+// instance that lost the partition while suspended cannot write. An owner that has been asked to
+// release the partition may write until it does so. A write may have up to 16 lock and partition
+// guards in total.
 func WithOwnership(pool string, partition int, token uint64) GuardOption {
 	return GuardOption{guard{pool: pool, partition: partition, token: token}}
 }
 
-// WithIdempotencyKey identifies the write, with 1 to 128 visible ASCII characters, so that the
-// cluster applies it once. For at least 10 minutes, a repeat from anywhere gets the first one's
-// answer (Replayed), and a different write with the same key fails with ErrIdempotencyKeyReused. So
-// the client repeats the write after any failure, as it does with reads, even if the outcome of an
-// attempt is unknown. The caller may do the same after ErrUnknown, with the same call.
+// WithIdempotencyKey ensures that a write is applied at most once. The key must consist of 1 to 128
+// visible ASCII characters. For at least 10 minutes, a retry from any process returns the original
+// result with Replayed set, and a different write with the same key fails with
+// [ErrIdempotencyKeyReused]. The client retries such a write after any failure, and the caller may
+// retry it after [ErrUnknown].
 //
-// The cluster keeps every key's answer for that time, so a key for each write of a busy service
-// costs it memory. A Txn with a key is sent as JSON, of at most 16 MiB: binary values take a third more
-// there, and a control character in text six bytes.
+// The cluster keeps each result in memory for that time, which adds up at high write rates. A
+// transaction with an idempotency key is sent as JSON of at most 16 MiB, in which binary values
+// grow by a third and each control character takes six bytes.
 func WithIdempotencyKey(key string) IdempotencyOption {
 	return IdempotencyOption{func(p *params) { p.idempotencyKey, p.hasIdempotencyKey = key, true }}
 }

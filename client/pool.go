@@ -18,128 +18,130 @@ const (
 	drainPart = 20 * time.Second
 )
 
-// Pool is a pool of instances of one service. It knows the instances, and which of them owns which
-// partition of the service's data. It is only a handle and need not be closed. Its methods may be
-// called by any number of goroutines.
+// Pool is a handle for a pool, which tracks the instances of a service and assigns partitions to
+// them. It need not be closed and is safe for concurrent use.
 //
-// Errors match ErrPoolNotFound if there is no such pool or instance.
+// Its methods return [ErrPoolNotFound] if the pool or instance does not exist.
 type Pool struct {
 	c    *Client
 	name string
 }
 
-// PoolSettings are a pool's settings. A field that is 0 keeps its present value or, in a new pool,
-// gets the default.
+// PoolSettings configures a pool. A zero field keeps its current value, or selects the default for
+// a new pool.
 type PoolSettings struct {
-	// Partitions is the number of partitions, 1 to 4,096; default 256. It cannot be changed later.
+	// Partitions is the number of partitions, from 1 to 4,096. The default is 256. It cannot be
+	// changed later.
 	Partitions int
-	// TTL is how long an instance counts as alive after it was last heard from, 1 s to ten years;
-	// default 10 s.
+	// TTL is how long an instance is considered alive after its last renewal, from one second to
+	// ten years. The default is 10 seconds.
 	TTL time.Duration
-	// Moves is how many partitions may be moving at the same time to balance the pool, 1 to 4,096;
-	// default 16. Those of instances that drain are not counted.
+	// Moves is the maximum number of concurrent partition moves for rebalancing, from 1 to 4,096.
+	// The default is 16. Moves from draining instances do not count.
 	Moves int
-	// Settle is how long the pool waits after an instance has joined before it balances, up to 1
-	// min; default 1 s. A negative value is for no wait.
+	// Settle is the delay between a join and rebalancing, up to one minute. The default is one
+	// second. A negative value disables the delay.
 	Settle time.Duration
-	// Handover is how long an owner may take to release a partition that it is asked for, 1 s to 10
-	// min; default 10 s.
+	// Handover is how long an owner may take to release a partition on request, from one second to
+	// 10 minutes. The default is 10 seconds.
 	Handover time.Duration
 }
 
-// PoolInfo is a pool's settings and present numbers.
+// PoolInfo holds a pool's settings and current counts.
 type PoolInfo struct {
 	Name string
 	PoolSettings
-	// InstanceCount is the number of instances, Draining how many of them are leaving.
+	// InstanceCount is the number of instances, of which Draining are leaving.
 	InstanceCount, Draining int
-	// Owned is how many partitions have an owner, Releasing how many of them their owner was asked
-	// to release.
+	// Owned is the number of partitions with an owner, of which Releasing are being handed over.
 	Owned, Releasing int
-	// BalanceIn is the time until the pool is balanced; 0 if that is not planned.
+	// BalanceIn is the time until the next rebalancing, or 0 if none is scheduled.
 	BalanceIn time.Duration
 }
 
-// PoolStatus is a pool with its instances, owners and followers.
+// PoolStatus describes a pool with its instances, partition owners and followers.
 type PoolStatus struct {
 	PoolInfo
-	// Instances are in the order of their ids, Owners in that of the partitions (without those that
-	// have no owner), and Followers in that of their ids.
+	// Instances and Followers are sorted by ID. Owners is sorted by partition and omits unowned
+	// partitions.
 	Instances []PoolInstance
 	Owners    []PartitionOwner
 	Followers []PoolFollower
 }
 
-// InstanceState says how an instance takes part in its pool.
+// InstanceState is the lifecycle state of an instance.
 type InstanceState string
 
 const (
-	// InstanceReady: it gets requests and partitions.
+	// InstanceReady means that the instance receives requests and partitions.
 	InstanceReady InstanceState = "ready"
-	// InstanceDraining: it gets no more of either, and still has partitions.
+	// InstanceDraining means that the instance receives no new requests or partitions but still
+	// owns partitions.
 	InstanceDraining InstanceState = "draining"
-	// InstanceDrained: it has no partitions any more.
+	// InstanceDrained means that the instance has released all its partitions.
 	InstanceDrained InstanceState = "drained"
-	// InstanceLeft: it has left the pool (DrainStatus).
+	// InstanceLeft, in a DrainStatus, means that the instance has left the pool.
 	InstanceLeft InstanceState = "left"
 )
 
-// PoolInstance is an instance as the pool knows it.
+// PoolInstance describes an instance in a pool.
 type PoolInstance struct {
 	ID, Address, Zone string
 	Weight            int
 	State             InstanceState
-	// Token is greater than that of every instance that joined before. Lease is the instance's
-	// lease, which ends after Remaining if it is not renewed.
+	// Token increases with each instance that joins. Lease is the instance's lease, which expires
+	// after Remaining unless it is renewed.
 	Token, Lease uint64
 	Remaining    time.Duration
-	// Owned is how many partitions it owns, Releasing how many of them it was asked to release.
+	// Owned is the number of partitions that the instance owns, of which Releasing are being handed
+	// over.
 	Owned, Releasing int
 }
 
 // PartitionOwner is the owner of a partition.
 type PartitionOwner struct {
 	Partition int
-	// Instance is the owner's id. Address is where it can be reached; Describe does not set it, see
-	// Instances there.
+	// Instance and Address are the owner's ID and address. Describe leaves Address empty; see
+	// PoolStatus.Instances.
 	Instance, Address string
-	// Token is new for each ownership, and greater than all before it: see WithOwnership.
+	// Token is the fencing token, which increases with each ownership. See WithOwnership.
 	Token uint64
-	// Releasing: the owner was asked to release the partition, and has Remaining to do so.
+	// Releasing reports whether the owner has been asked to release the partition, which it must do
+	// within Remaining.
 	Releasing bool
 	Remaining time.Duration
 }
 
-// PoolFollower is a load balancer, for example, that follows the pool's state. It has applied all
+// PoolFollower describes a process, such as a load balancer, that tracks a pool. It has applied all
 // changes up to Revision.
 type PoolFollower struct {
 	ID       string
 	Revision uint64
 }
 
-// DrainStatus is how far a drain has come.
+// DrainStatus describes the progress of a drain.
 type DrainStatus struct {
 	ID    string
 	State InstanceState
-	// Partitions is how many the instance still has.
+	// Partitions is the number of partitions that the instance still owns.
 	Partitions int
-	// WaitingFor are the followers that may still send requests to the instance.
+	// WaitingFor lists the followers that may still send requests to the instance.
 	WaitingFor []string
 }
 
-// Done reports whether the instance owns nothing any more and no follower sends it requests: then
-// it may close its listener.
+// Done reports whether the instance owns no partitions and no follower sends it requests, so that
+// it can close its listener.
 func (s DrainStatus) Done() bool {
 	return (s.State == InstanceDrained || s.State == InstanceLeft) && len(s.WaitingFor) == 0
 }
 
-// Pool returns the pool with this name. It does not check that the pool exists.
+// Pool returns a handle for the named pool. It does not check that the pool exists.
 func (c *Client) Pool(name string) *Pool { return &Pool{c: c, name: name} }
 
 // Name returns the pool's name.
 func (p *Pool) Name() string { return p.name }
 
-// Pools returns all pools, by name.
+// Pools returns all pools, sorted by name.
 func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
 	var doc struct {
 		Pools *[]poolJSON `json:"pools"`
@@ -164,9 +166,9 @@ func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
 	return infos, nil
 }
 
-// Create creates the pool or, if it exists, changes its settings. It states how the pool should be,
-// so every instance may call it when it starts. The error is ErrPoolConflict if the pool has
-// another number of partitions.
+// Create creates the pool or updates its settings. It is idempotent, so every instance may call it
+// at startup. It returns [ErrPoolConflict] if the pool exists with a different number of
+// partitions.
 func (p *Pool) Create(ctx context.Context, s PoolSettings) (PoolInfo, error) {
 	r := p.request("create", http.MethodPut, "")
 	r.write, r.idempotent = true, true
@@ -221,8 +223,8 @@ func (p *Pool) Describe(ctx context.Context) (PoolStatus, error) {
 	return status, nil
 }
 
-// Delete deletes the pool. If it has instances, force must be set, else the error is
-// ErrPoolConflict; the instances then find out that they are no longer in it.
+// Delete deletes the pool. If the pool has instances, Delete returns [ErrPoolConflict] unless force
+// is true, in which case they are removed.
 func (p *Pool) Delete(ctx context.Context, force bool) error {
 	r := p.write("delete", http.MethodDelete, "")
 	if force {
@@ -239,9 +241,9 @@ func (p *Pool) Delete(ctx context.Context, force bool) error {
 	})
 }
 
-// Drain asks an instance to release its partitions, and gives it no more partitions or requests.
-// Then it waits up to wait for the end of that, and returns how far it has come; see
-// DrainStatus.Done. The drain goes on whether or not anybody waits for it.
+// Drain asks an instance to release its partitions and stops assigning it partitions and requests.
+// It waits up to wait for completion and returns the progress; see [DrainStatus.Done]. An
+// unfinished drain continues after the call returns.
 func (p *Pool) Drain(ctx context.Context, id string, wait time.Duration) (DrainStatus, error) {
 	return p.drain(ctx, id, 0, wait)
 }
@@ -289,8 +291,8 @@ func (p *Pool) drainPart(ctx context.Context, id string, token uint64, wait time
 	return DrainStatus{ID: id, State: doc.State, Partitions: doc.Partitions, WaitingFor: doc.WaitingFor}, err
 }
 
-// Remove removes an instance from the pool at once, and its partitions go to others. It is for an
-// instance that is known to be dead, or was drained: work that it has in progress may be lost.
+// Remove immediately removes an instance and reassigns its partitions. Work in progress may be
+// lost, so use it only for dead or drained instances.
 func (p *Pool) Remove(ctx context.Context, id string) error {
 	var doc struct {
 		Left bool `json:"left"`
@@ -304,15 +306,15 @@ func (p *Pool) Remove(ctx context.Context, id string) error {
 	})
 }
 
-// Owner returns the owner of the partition that a key belongs to. The error is ErrPoolNotFound if
-// there is none at the moment.
+// Owner returns the owner of the key's partition, or [ErrPoolNotFound] if the partition is
+// currently unowned.
 func (p *Pool) Owner(ctx context.Context, key string) (PartitionOwner, error) {
 	r := p.request("owner of "+shown(key)+" in", http.MethodGet, "/owner")
 	r.query.addBytes("key", key)
 	return p.owner(ctx, r)
 }
 
-// PartitionOwner returns the owner of a partition, as Owner does.
+// PartitionOwner is like Owner but takes a partition number.
 func (p *Pool) PartitionOwner(ctx context.Context, partition int) (PartitionOwner, error) {
 	r := p.request("owner of partition "+strconv.Itoa(partition)+" in", http.MethodGet, "/owner")
 	r.query.add("partition", strconv.Itoa(partition))
@@ -334,9 +336,9 @@ func (p *Pool) owner(ctx context.Context, r *request) (PartitionOwner, error) {
 	return doc.owner(), err
 }
 
-// Follow tells the pool that a follower has applied all changes up to a revision. A drain ends only
-// when all followers have applied it. A follower that is not heard from for ttl, 1 s to ten years,
-// no longer counts as one.
+// Follow records that a follower has applied all changes up to a revision. A drain completes only
+// when all followers have applied it. The follower expires unless Follow is called again within
+// ttl, which ranges from one second to ten years.
 func (p *Pool) Follow(ctx context.Context, id string, revision uint64, ttl time.Duration) error {
 	r := p.request("follow "+shown(id)+" of", http.MethodPut, "/followers/"+escaped(id))
 	// A repeat that arrives after a later call does no harm: it names an older revision, and so
@@ -357,7 +359,7 @@ func (p *Pool) Follow(ctx context.Context, id string, revision uint64, ttl time.
 	})
 }
 
-// Unfollow removes a follower: nothing waits for it any more.
+// Unfollow removes a follower, so that drains no longer wait for it.
 func (p *Pool) Unfollow(ctx context.Context, id string) error {
 	r := p.request("unfollow "+shown(id)+" of", http.MethodDelete, "/followers/"+escaped(id))
 	r.write, r.idempotent = true, true

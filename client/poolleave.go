@@ -12,19 +12,19 @@ import (
 // markLeaving records that the instance will leave the pool.
 func (m *PoolMember) markLeaving() { m.leaveOnce.Do(func() { close(m.leaving) }) }
 
-// Drain is the first half of leaving a pool, for SIGTERM. The instance gets no more partitions,
-// releases each one as soon as it is not in use, and load balancers stop sending it requests. It
-// goes on serving meanwhile, also on new connections. When Drain returns, the instance gets no more
-// requests: finish those in progress, close the listener, and call Leave.
+// Drain starts a graceful shutdown. The instance receives no new partitions and releases each one
+// as soon as it is unused, and load balancers stop sending it requests. It must keep serving,
+// including on new connections, until Drain returns. Then finish the requests in flight, close the
+// listener and call Leave:
 //
 //	<-sigterm
 //	err := m.Drain(ctx)
 //	server.Shutdown(ctx)
 //	m.Leave(ctx)
 //
-// Drain waits until all followers of the pool have acknowledged it (`trivet pool haproxy` is one)
-// or, if there are none, for Instance.Linger. The error is the context's if that takes longer than
-// ctx, or than 30 s if ctx has no deadline.
+// Drain waits until all of the pool's followers, such as trivet pool haproxy, have acknowledged it,
+// or for Instance.Linger if there are none. It returns a context error if ctx is done first, or
+// after 30 seconds if ctx has no deadline.
 func (m *PoolMember) Drain(ctx context.Context) error {
 	m.markLeaving()
 	if _, ok := ctx.Deadline(); !ok {
@@ -99,8 +99,8 @@ func (m *PoolMember) followed(ctx context.Context) bool {
 	return err == nil && len(status.Followers) > 0
 }
 
-// Leave removes the instance from the pool, after a Drain if there was none. If the Drain fails or
-// takes longer than ctx, the instance leaves all the same, and the error is Drain's.
+// Leave removes the instance from the pool, draining it first if necessary. If the drain fails or
+// times out, the instance still leaves and Leave returns the error from Drain.
 func (m *PoolMember) Leave(ctx context.Context) error {
 	drained := m.Drain(ctx)
 	m.end(context.Canceled)
@@ -134,8 +134,9 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 	return err
 }
 
-// Healthz answers the health checks of load balancers: 200 while the instance should get requests,
-// 404 once it is leaving. Balancers that do not follow the pool learn about a drain from that.
+// Healthz serves load balancer health checks. It responds with 200 while the instance should
+// receive requests and with 404 once it is leaving, which signals a drain to balancers that do not
+// follow the pool.
 func (m *PoolMember) Healthz() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")

@@ -13,25 +13,24 @@ import (
 	"trivet/trivetpb"
 )
 
-// Instance is a process that joins a pool.
+// Instance describes a process that joins a pool.
 type Instance struct {
-	// Address is where other instances and load balancers reach it, as HOST:PORT. An address
-	// belongs to one process at a time: an instance that joins with the same address replaces the
-	// earlier one.
+	// Address is the HOST:PORT at which other instances and load balancers reach the process.
+	// Joining replaces any instance with the same address.
 	Address string
-	// ID names the instance in the pool, with letters, digits and ._-:[]; default: the address.
-	// Each living instance needs a different one.
+	// ID identifies the instance and must be unique among live instances. It may contain letters,
+	// digits and the characters ._-:[] and defaults to Address.
 	ID string
-	// Weight is the instance's share of requests and partitions compared with that of others, 1 to
-	// 256; default 1.
+	// Weight is the instance's relative share of requests and partitions, from 1 to 256. The
+	// default is 1.
 	Weight int
-	// Zone is only shown to people: a rack, for example.
+	// Zone is an informational label, such as a rack name.
 	Zone string
-	// Replace makes it replace an instance with the same ID at another address, which must be known
-	// to be dead.
+	// Replace allows replacing an instance with the same ID at a different address. That instance
+	// must be known to be dead.
 	Replace bool
-	// Linger is how long Drain goes on serving if no load balancer follows the pool, for balancers
-	// that only call Healthz now and then; default 5 s, negative for not at all.
+	// Linger is how long Drain waits if the pool has no followers, which gives load balancers time
+	// to poll Healthz. The default is 5 seconds. A negative value disables the wait.
 	Linger time.Duration
 }
 
@@ -41,12 +40,11 @@ const (
 	defaultDrain = 30 * time.Second
 )
 
-// PoolMember is this process as an instance in a pool. Pool.Join makes it, and it lasts until
-// Leave. Its methods may be called by any number of goroutines.
+// PoolMember represents this process's membership in a pool, from [Pool.Join] until Leave. It is
+// safe for concurrent use.
 //
-// It is kept alive in the background. If the cluster does not hear from it for the pool's ttl, for
-// example because the process was suspended, its partitions go to others, and it joins again as
-// soon as it can.
+// The membership is renewed in the background. If it expires, for example because the process was
+// suspended for the pool's TTL, its partitions are reassigned and it rejoins automatically.
 type PoolMember struct {
 	p  *Pool
 	in Instance
@@ -91,11 +89,11 @@ type PoolMember struct {
 	releaseReady chan struct{}
 }
 
-// Join adds this process to the pool, which must exist (Create). The process must be ready to
-// serve: requests come within milliseconds. ctx is only for joining.
+// Join adds this process to an existing pool. The process must be ready to serve, because requests
+// can arrive within milliseconds. The context applies only to the call itself.
 //
-// The error is ErrPoolNotFound if there is no such pool, and ErrPoolConflict if another instance
-// with the same ID is alive at another address.
+// Join returns [ErrPoolNotFound] if the pool does not exist, and [ErrPoolConflict] if a live
+// instance at another address has the same ID.
 func (p *Pool) Join(ctx context.Context, in Instance) (*PoolMember, error) {
 	if e := in.fill("join pool " + shown(p.name)); e != nil {
 		return nil, e
@@ -143,35 +141,36 @@ func (in *Instance) fill(op string) *Error {
 	return nil
 }
 
-// ID returns the instance's id.
+// ID returns the instance's ID.
 func (m *PoolMember) ID() string { return m.in.ID }
 
-// Address returns where others reach the instance.
+// Address returns the instance's advertised address.
 func (m *PoolMember) Address() string { return m.in.Address }
 
-// Token returns the instance's token. It is greater than that of every instance that joined before,
-// and changes if the instance has to join again.
+// Token returns the instance's token, which increases with each instance that joins. It changes if
+// the instance rejoins.
 func (m *PoolMember) Token() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.token
 }
 
-// Lease returns the instance's lease. Keys attached to it (WithLease) are deleted when the instance
-// is gone. It changes if the instance has to join again.
+// Lease returns the ID of the instance's lease, which changes if the instance rejoins. Keys
+// attached to it are deleted when the instance leaves or expires.
 func (m *PoolMember) Lease() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.lease
 }
 
-// Context ends when the instance is out of the pool for good: after Leave, when another process has
-// replaced it, and when the Client is closed. context.Cause says which; it matches ErrPoolConflict
-// if another process has replaced it.
+// Context returns a context that is canceled when the membership ends permanently: after Leave,
+// when the client is closed, or when another process replaces the instance. In the last case,
+// context.Cause matches [ErrPoolConflict].
 func (m *PoolMember) Context() context.Context { return m.life }
 
-// Leaving is closed once the instance is to leave the pool: because of Drain, of Leave, or because
-// somebody else drains it (Pool.Drain, or `trivet pool drain`). It must serve until Drain returns.
+// Leaving returns a channel that is closed when the instance starts to drain, whether through
+// Drain, Leave, [Pool.Drain] or trivet pool drain. The instance must keep serving until Drain
+// returns.
 func (m *PoolMember) Leaving() <-chan struct{} { return m.leaving }
 
 type joinedJSON struct {

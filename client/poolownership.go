@@ -10,19 +10,18 @@ import (
 	"time"
 )
 
-// PartitionOf returns the partition that a key belongs to, in a pool with this many: CRC-32 (IEEE)
-// of the key, modulo their number. Load balancers compute the same; HAProxy as crc32,mod(256).
+// PartitionOf returns the partition of a key: its CRC-32 (IEEE) modulo the number of partitions.
+// The HAProxy equivalent for 256 partitions is crc32,mod(256).
 func PartitionOf(key string, partitions int) int {
 	return int(crc32.ChecksumIEEE([]byte(key)) % uint32(partitions))
 }
 
-// Ownership says that this instance owns a partition, for as long as Context lasts. No other
-// instance owns the partition during that time, so what this one keeps of its data in memory is
-// up to date.
+// Ownership represents exclusive ownership of a partition until its Context is canceled. During
+// that time, the instance can safely cache the partition's data.
 //
-// There is one exception. If the instance is removed from the pool while it is alive (Pool.Remove,
-// a forced Delete, a restored backup, another process at its address), it learns about that some
-// milliseconds late. Writes with Guard are safe then too.
+// The exception is forced removal of a live instance by Pool.Remove, a forced Delete, a restore or
+// another process joining at its address, which the instance notices a few milliseconds late.
+// Writes that use Guard are safe even then.
 type Ownership struct {
 	m      *PoolMember
 	t      *tenure
@@ -34,23 +33,22 @@ type Ownership struct {
 // Partition returns the partition's number.
 func (o *Ownership) Partition() int { return o.t.partition }
 
-// Token returns the fencing token: a later owner of the partition has a greater one.
+// Token returns the fencing token, which increases with each owner of the partition.
 func (o *Ownership) Token() uint64 { return o.t.token }
 
-// Guard makes a write apply only while this ownership lasts, whatever the clock of this process
-// says: see WithOwnership. An owner should use it for all its writes.
+// Guard returns an option that applies a write only while this ownership lasts, regardless of the
+// local clock. An owner should guard all its writes. See [WithOwnership].
 func (o *Ownership) Guard() GuardOption {
 	return WithOwnership(o.m.p.name, o.t.partition, o.t.token)
 }
 
-// Context is for the work that needs the partition. It ends before anybody else can own the
-// partition, which the client concludes from this machine's monotonic clock, without the cluster
-// (see Lock.Context). It also ends after Done, and with the context that was given to Owner or came
-// with Assigned, whose values it has.
+// Context returns a context for work on the partition. It is canceled before another instance can
+// own the partition, based on the local monotonic clock (see [Lock.Context]), and by Done. It
+// derives from the context passed to Owner or Assigned.
 func (o *Ownership) Context() context.Context { return o.ctx }
 
-// Done says that the work is over. A partition that must move to another instance does so when all
-// its users are done.
+// Done marks the work as finished. A pending handover proceeds once all users of the partition have
+// called Done.
 func (o *Ownership) Done() {
 	o.once.Do(func() {
 		o.cancel(context.Canceled)
@@ -61,11 +59,11 @@ func (o *Ownership) Done() {
 	})
 }
 
-// Owner returns the ownership of the partition that the key belongs to, if this instance owns it.
-// The caller must call Done, or let ctx end, as that of an HTTP request does with its answer.
+// Owner returns the ownership of the key's partition if this instance owns it. The caller must call
+// Done or cancel ctx, as net/http does when a handler returns.
 //
-// It returns false if another instance owns the partition or is about to: Route sends the request
-// there, and PartitionOwner names it.
+// Owner returns false if another instance owns the partition or is about to. Use Route to forward
+// the request, or PartitionOwner to find the owner.
 func (m *PoolMember) Owner(ctx context.Context, key string) (*Ownership, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -92,9 +90,9 @@ func (m *PoolMember) use(ctx context.Context, t *tenure, until context.Context) 
 	return o
 }
 
-// Assigned yields each partition that this instance owns, now or later, for work in the background.
-// The Context of these ownerships ends as soon as the partition must move to another instance. That
-// instance gets it only after Done, so Done must be called:
+// Assigned yields each partition that this instance owns now or acquires later, for background
+// work. An ownership's Context is canceled as soon as the partition must move. The handover waits
+// for Done, which the caller must call:
 //
 //	for own := range m.Assigned(ctx) {
 //		go func() {
@@ -103,7 +101,7 @@ func (m *PoolMember) use(ctx context.Context, t *tenure, until context.Context) 
 //		}()
 //	}
 //
-// The sequence ends with ctx, and when the instance is out of the pool.
+// The iteration ends when ctx is done or the instance leaves the pool.
 func (m *PoolMember) Assigned(ctx context.Context) iter.Seq[*Ownership] {
 	return func(yield func(*Ownership) bool) {
 		given := map[int]*tenure{}

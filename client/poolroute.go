@@ -28,35 +28,32 @@ const (
 
 type ownershipKey struct{}
 
-// OwnershipOf returns the ownership with which Route serves a request; nil if there is none.
+// OwnershipOf returns the ownership under which Route is serving a request, or nil.
 func OwnershipOf(ctx context.Context) *Ownership {
 	o, _ := ctx.Value(ownershipKey{}).(*Ownership)
 	return o
 }
 
-// Route returns a handler that has each request served by the instance that owns its key. It is for
-// load balancers that cannot find the owner themselves. key returns the key of a request, empty if
-// any instance may serve it.
+// Route returns a handler that routes each request to the instance that owns its key, for load
+// balancers that cannot do so themselves. The key function returns a request's key, or "" if any
+// instance may serve it. It must not consume the body, as Request.FormValue does.
 //
-// If this instance owns the partition, next serves the request; OwnershipOf finds the ownership in
-// its context. Otherwise the request is forwarded to the owner. While a partition moves from one
-// owner to the next, its requests wait, usually for some milliseconds.
+// If this instance owns the partition, next serves the request and can call [OwnershipOf].
+// Otherwise the request is forwarded to the owner. During a handover, requests wait, typically for
+// a few milliseconds.
 //
-// A request is forwarded with the path and query that its caller sent (Request.RequestURI), so
-// Instance.Address must serve the same handlers as the way in. The request passes them, and key, at
-// both instances. key must leave the body to be read: Request.FormValue does not.
+// Forwarding preserves Request.RequestURI, so Instance.Address must serve the same handler chain,
+// and the chain runs on both instances. Forwarded requests carry the Trivet-Routed header, which
+// the load balancer must strip from external requests.
 //
-// A body of up to 256 KiB is read to its end and kept, so that it can be sent again. A longer one is
-// streamed, as is one of unknown length that comes over HTTP/1 with "Expect: 100-continue".
+// Bodies of up to 256 KiB are buffered for retries. Larger bodies are streamed, as are HTTP/1
+// bodies of unknown length with "Expect: 100-continue".
 //
-// Forwarded requests have the header Trivet-Routed. The load balancer must remove it from requests
-// that come from outside.
-//
-// If an owner breaks off, the request is sent again if nothing of it was sent, or if a repeat does
-// no harm. That is so for GET, HEAD and OPTIONS, and for requests with an Idempotency-Key, which
-// the service must pass on with its writes. Such a harmless request is also sent again if its owner
-// does not answer and meanwhile loses the partition. Both need a kept body. Otherwise the answer is
-// 502. It is 503 if the partition had no owner for 15 s.
+// If the owner fails, a request is retried if none of it was sent, or if it is idempotent and its
+// body is buffered. Idempotent requests are GET, HEAD, OPTIONS and those with an Idempotency-Key
+// header, which the service must pass on to its writes. They are also retried if an unresponsive
+// owner loses the partition. Other failures result in status 502. If the partition has no owner for
+// 15 seconds, the status is 503.
 func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) http.Handler {
 	transport := &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,

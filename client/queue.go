@@ -28,18 +28,19 @@ const queuesPrefix = "queues/"
 // jobTTL is how long a job of a client that is gone stays taken.
 const jobTTL = 10 * time.Second
 
-// Queue is a queue of jobs for any number of workers, first in, first out. It is made by Client.Queue, and may be used by any
-// number of goroutines.
+// Queue is a FIFO job queue shared by any number of workers. Create one with [Client.Queue]. It is
+// safe for concurrent use.
 type Queue struct {
 	c    *Client
 	name string
 	free *freeJobs
 }
 
-// Queue returns the queue with this name, which has 1 to 1,024 bytes and no slash. It does not contact the cluster. An invalid
-// name is refused by the calls. The Client remembers every queue that it was asked for.
+// Queue returns a handle for the named queue. The name must be 1 to 1,024 bytes long and contain no
+// slash. Queue does not contact the cluster; the handle's methods report an invalid name. The
+// client retains every handle that it returns.
 //
-// With API tokens, who uses the queue has to write the keys that begin with queues/NAME/.
+// On a secured cluster, using the queue requires write permission for the prefix queues/NAME/.
 func (c *Client) Queue(name string) *Queue {
 	return &Queue{c, name, c.queues.of(name)}
 }
@@ -59,8 +60,9 @@ func (q *Queue) jobs() string  { return queuesPrefix + q.name + "/jobs/" }
 func (q *Queue) taken() string { return queuesPrefix + q.name + "/taken/" }
 func (q *Queue) tries() string { return queuesPrefix + q.name + "/tries/" }
 
-// Push adds a job, and returns its ID. The job comes after all whose Push has returned anywhere. If the error matches
-// ErrUnknown, Client.Resolve finds out whether the job is there. A job may have as many bytes as a value.
+// Push appends a job and returns its ID. The job is ordered after all jobs whose Push has already
+// returned, on any client. The size limit is that of a value. After [ErrUnknown], use
+// [Client.Resolve] to find out whether the job was added.
 func (q *Queue) Push(ctx context.Context, job []byte) (id string, err error) {
 	if e := q.check("push to queue " + shown(q.name)); e != nil {
 		return "", e
@@ -74,8 +76,8 @@ func (q *Queue) Push(ctx context.Context, job []byte) (id string, err error) {
 	return id, err
 }
 
-// OpPush adds a job in a Txn: it is there if the Txn's other writes are, and otherwise not. The job comes after all that this
-// Client has heard of.
+// OpPush returns an operation that appends a job atomically with the rest of a transaction. The job
+// is ordered after all jobs that this client has observed.
 func (q *Queue) OpPush(job []byte) Op {
 	if q.check("") != nil {
 		return Op{} // which Commit refuses
@@ -89,7 +91,7 @@ func (q *Queue) push(id string, job []byte) *Txn {
 
 func (q *Queue) newID() string { return fmt.Sprintf("%016x-%016x", q.c.Revision(), rand.Uint64()) }
 
-// Len returns how many jobs there are, those included that are being done, and how many are being done.
+// Len returns the total number of jobs and how many of them are in progress.
 func (q *Queue) Len(ctx context.Context) (jobs, taken uint64, err error) {
 	if e := q.check("length of queue " + shown(q.name)); e != nil {
 		return 0, 0, e
@@ -101,13 +103,15 @@ func (q *Queue) Len(ctx context.Context) (jobs, taken uint64, err error) {
 	return r.Results[0].Range.Count, r.Results[1].Range.Count, nil
 }
 
-// Take takes the first job that nobody does, and waits until there is one or ctx ends. The job belongs to this Client until Done
-// or Release. If the Client is closed or its process is gone before that, another worker gets the job, ten seconds later.
+// Take claims the first available job, blocking until there is one or ctx is done. The client owns
+// the job until Done or Release is called. If the client is closed or its process exits first, the
+// job becomes available again after ten seconds.
 //
-// If the outcome of an attempt is unknown, the error matches ErrUnknown, and a job that was taken is given back in the background.
+// If the outcome of a claim is unknown, Take returns [ErrUnknown] and releases the job in the
+// background.
 func (q *Queue) Take(ctx context.Context) (*Job, error) { return q.take(ctx, true) }
 
-// TryTake takes the first job that nobody does. The error is ErrNotFound if there is none.
+// TryTake claims the first available job, or returns [ErrNotFound] if there is none.
 func (q *Queue) TryTake(ctx context.Context) (*Job, error) { return q.take(ctx, false) }
 
 func (q *Queue) take(ctx context.Context, wait bool) (*Job, error) {
@@ -236,7 +240,7 @@ func (qs *queues) forget(lease *KeptLease) {
 	}
 }
 
-// Job is a job that was taken from a Queue. Its methods may be called by any number of goroutines.
+// Job is a job taken from a Queue. It is safe for concurrent use.
 type Job struct {
 	q       *Queue
 	id      string
@@ -252,28 +256,30 @@ type Job struct {
 	done   bool
 }
 
-// ID returns the job's ID, which Push returned.
+// ID returns the job's ID, as returned by Push.
 func (j *Job) ID() string { return j.id }
 
-// Value returns what was pushed. It belongs to the caller.
+// Value returns the job's payload. The caller owns the slice.
 func (j *Job) Value() []byte { return j.value }
 
-// Attempt returns how often the job was taken, this time included. A job that no worker survives can so be told from others.
+// Attempt returns the number of times the job has been taken, including this one. Use it to detect
+// jobs that repeatedly crash their workers.
 func (j *Job) Attempt() int { return j.attempt }
 
-// Lost is closed when another worker may have the job, because this Client had no contact with the cluster for too long, and when
-// the Client is closed. Err says which. See KeptLease.Done.
+// Lost returns a channel that is closed when the client is closed, or has been out of contact for
+// so long that another worker may own the job. Err returns the reason. See [KeptLease.Done].
 func (j *Job) Lost() <-chan struct{} { return j.lease.Done() }
 
-// Err is nil as long as the job is this worker's, as far as the client knows. Done knows for certain.
+// Err returns nil as long as the client believes that it owns the job. Only Done verifies ownership
+// with the cluster.
 func (j *Job) Err() error { return j.lease.Err() }
 
-// Done ends the job: nobody gets it again. In the same step it does the given operations, such as to write the job's result, so
-// that each job has its effect in the cluster once.
+// Done removes the job from the queue and atomically applies the given operations, such as storing
+// a result, so that they take effect exactly once.
 //
-// If the job is another worker's by now, nothing is written, and the error is ErrJobLost. If the error matches ErrUnknown, Done may
-// be called again with the same operations: it first finds out what became of the call before. Any other error leaves the job with
-// this worker.
+// If another worker now owns the job, Done writes nothing and returns [ErrJobLost]. After
+// [ErrUnknown], Done may be called again with the same operations, and first resolves the previous
+// attempt. After any other error, this worker still owns the job.
 func (j *Job) Done(ctx context.Context, ops ...Op) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -300,7 +306,8 @@ func (j *Job) Done(ctx context.Context, ops ...Op) error {
 	return err
 }
 
-// Release gives the job back, and the next worker gets it at once. The error is ErrJobLost if another worker has it already.
+// Release returns the job to the queue, where it is available immediately. It returns [ErrJobLost]
+// if another worker already owns the job.
 func (j *Job) Release(ctx context.Context) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()

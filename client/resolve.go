@@ -101,36 +101,34 @@ func (t *ticket) giveUp() {
 	t.lost = true
 }
 
-// Resolution is what became of a write.
+// Resolution is the final outcome of a write.
 type Resolution struct {
-	// Applied says that the write was applied. If it is false, the write was not applied and never
-	// will be.
+	// Applied reports whether the write was applied. If it is false, the write never will be.
 	Applied bool
-	// If the write was applied, the field of its kind is set: Put, Delete (for DeleteRange too),
+	// If the write was applied, the corresponding field is set: Put, Delete (also for DeleteRange),
 	// Add, Txn, or Lease (for LeaseGrant and LeaseRevoke).
 	OpResult
 	Txn   *TxnResult
 	Lease *Lease
-	// Err is why the write failed, if it reached the cluster and failed there: ErrConflict, for
-	// example. It is nil if the write was applied or never arrived.
+	// Err is the error with which the cluster rejected the write, such as ErrConflict. It is nil if
+	// the write was applied or never arrived.
 	Err error
 }
 
-// Resolve finds out what became of a write whose error matched ErrUnknown. err is that error, or
-// one that wraps it. If Resolve succeeds, the answer is final: a write that was not applied will
-// not be applied later either. Resolve asks the cluster until the context ends, and may be called
-// again.
+// Resolve determines the outcome of a write that failed with [ErrUnknown]. The argument must be or
+// wrap the write's error. The result is final: a write reported as not applied will never be
+// applied. Resolve retries until ctx is done and may be called again.
 //
-// The answer is kept for 10 minutes, for up to 1,024 such writes at a time, and only as long as the
-// write's session lasts. The session ends after a minute without any
-// contact with the cluster, or when it and then a later one were filled with 16 MiB of answers that
-// could not be acknowledged. After that the error matches ErrUnknown for good, and
-// ErrSessionExpired. It also ends with the Client's Close; then the error matches ErrUnknown, and
-// ErrClosed or ErrSessionExpired. A write that has not arrived cannot be resolved while its session has no room
-// for another answer; the error then matches ErrUnknown.
+// Outcomes are retained for 10 minutes, for up to 1,024 writes at a time, and only while the
+// write's session exists. A session expires after a minute without contact with the cluster, or
+// when both it and a later session have accumulated 16 MiB of unacknowledged results. From then on,
+// the error matches ErrUnknown and [ErrSessionExpired]. After Close, it matches ErrUnknown and
+// either ErrClosed or ErrSessionExpired. Resolve also returns ErrUnknown if the write never arrived
+// and its session has no room for another result.
 //
-// The error is ErrBadRequest if err is not of a write in a session of this Client. That says nothing about the write. Requests for
-// locks are in no session (see Lock), nor are writes with WithIdempotencyKey: repeat those with the same key instead.
+// Resolve returns [ErrBadRequest], which implies nothing about the outcome, if err is not from a
+// write in one of this client's sessions. Lock requests and writes with an idempotency key do not
+// use sessions; retry the latter with the same key instead.
 func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	var failed *Error
 	if !errors.As(err, &failed) || failed.ticket == nil || failed.ticket.session.client != c {

@@ -14,50 +14,51 @@ import (
 	"trivet/trivetpb"
 )
 
-// Token is an API token, without its secret, as it stood when it was read.
+// Token describes an API token at the time it was read. It does not include the secret.
 type Token struct {
-	// ID has 16 hexadecimal digits. It is also in the token's text: tv1.ID.SECRET.
+	// ID consists of 16 hexadecimal digits. It also appears in the full token, tv1.ID.SECRET.
 	ID string
-	// Name owns what the token makes: leases, sessions and idempotency keys. Tokens with the same name
-	// share these.
+	// Name is the owner of the leases, sessions and idempotency keys created with the token. Tokens
+	// with the same name share them.
 	Name  string
 	Rules []TokenRule
-	// Admin allows everything, Metrics to read the metrics of nodes.
+	// Admin grants all permissions. Metrics grants access to the members' metrics.
 	Admin, Metrics bool
-	// Join lets one new member into the cluster, and allows nothing else. UsedBy is that member; empty
-	// if there was none yet.
+	// Join marks a token that only allows one new member to join. UsedBy is that member's ID, or
+	// empty if the token is unused.
 	Join   bool
 	UsedBy string
-	// Age is how long ago the token was created. Remaining is the time until it ends; 0 if it does not.
+	// Age is the time since the token was created. Remaining is the time until it expires, or 0 if
+	// it never does.
 	Age, Remaining time.Duration
 }
 
-// TokenRule gives a right for all names with a prefix. Of several rules that fit a name, the one with
-// the longest prefix decides. What no rule names is not allowed.
+// TokenRule grants a permission on all names with a prefix. The longest matching prefix wins, and
+// access is denied if no rule matches.
 type TokenRule struct {
-	// Of is what the names are: keys, locks or pools.
+	// Of selects keys, locks or pools.
 	Of RuleKind
-	// Prefix is the beginning of the names; empty for all.
+	// Prefix selects the names. An empty prefix matches all names.
 	Prefix string
 	Right  Right
 }
 
-// RuleKind is what a TokenRule is about.
+// RuleKind is the kind of resource that a TokenRule applies to.
 type RuleKind string
 
 const (
 	RuleOfKeys  RuleKind = "keys"
-	RuleOfLocks RuleKind = "locks" // and elections
+	RuleOfLocks RuleKind = "locks" // includes elections
 	RuleOfPools RuleKind = "pools"
 )
 
-// Right is what a TokenRule allows.
+// Right is the permission that a TokenRule grants.
 type Right string
 
 const (
 	RightNone  Right = "none"
 	RightRead  Right = "read"
-	RightWrite Right = "write" // and to read
+	RightWrite Right = "write" // includes read
 )
 
 // NewToken describes a token to create. Only Name is required.
@@ -65,14 +66,14 @@ type NewToken struct {
 	Name                 string
 	Rules                []TokenRule
 	Admin, Metrics, Join bool
-	// TTL is how long the token is valid, 1 s to ten years; 0 for no end. A join token needs one.
+	// TTL is the token's lifetime, from one second to ten years, or 0 for no expiry. It is required
+	// for join tokens.
 	TTL time.Duration
 }
 
-// TokenCreate creates an API token, and returns its secret: the text that callers give to Config.Token.
-// It takes an admin's token. The secret is made here, and the cluster gets only its hash, so nobody can
-// read it again. If the error matches ErrUnknown, there may be a token that nobody has the secret of;
-// Tokens shows it.
+// TokenCreate creates an API token and returns its secret, for use as Config.Token. It requires an
+// admin token. The client generates the secret and sends only its hash, so it cannot be retrieved
+// later. After [ErrUnknown], an unusable token may have been created; Tokens lists it.
 func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, created Token, err error) {
 	op := "create a token " + strconv.Quote(t.Name)
 	doc := newTokenJSON{Name: t.Name, Rules: []ruleJSON{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join}
@@ -104,7 +105,7 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 	return secret, created, nil
 }
 
-// Tokens returns all API tokens, in the order of their ids. It takes an admin's token.
+// Tokens returns all API tokens, sorted by ID. It requires an admin token.
 func (c *Client) Tokens(ctx context.Context, opts ...Freshness) ([]Token, error) {
 	r := &request{op: "tokens", method: http.MethodGet, path: tokensPath}
 	p := freshnessParams(opts)
@@ -138,8 +139,8 @@ func (c *Client) Tokens(ctx context.Context, opts ...Freshness) ([]Token, error)
 	return tokens, nil
 }
 
-// TokenSelf returns the token that this Client shows. The error is ErrTokenNotFound if the Client has
-// none, and the cluster asks for none.
+// TokenSelf describes the client's own API token. It returns [ErrTokenNotFound] if the client has
+// no token and the cluster does not require one.
 func (c *Client) TokenSelf(ctx context.Context) (Token, error) {
 	r := &request{op: "own token", method: http.MethodGet, path: tokensPath + "/self"}
 	var own Token
@@ -153,9 +154,9 @@ func (c *Client) TokenSelf(ctx context.Context) (Token, error) {
 	return own, nil
 }
 
-// TokenRevoke revokes a token. From then on no write with it is applied, at any node, and watches with
-// it end. It takes an admin's token. id may also be the whole text of the token. The error is
-// ErrTokenNotFound if there is no such token (any more).
+// TokenRevoke revokes an API token, given its ID or full text. Afterwards no member applies writes
+// made with the token, and its watches are terminated. TokenRevoke requires an admin token and
+// returns [ErrTokenNotFound] if the token does not exist.
 func (c *Client) TokenRevoke(ctx context.Context, id string) error {
 	if rest, whole := strings.CutPrefix(id, apitoken.Prefix); whole {
 		id, _, _ = strings.Cut(rest, ".") // the secret must not be in a path, nor in an error

@@ -7,7 +7,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Txn is a transaction that is being put together:
+// Txn builds a transaction:
 //
 //	res, err := c.Txn().
 //		If(client.Unchanged(item), client.Absent("orders/7")).
@@ -15,12 +15,12 @@ import (
 //		Else(client.OpGet(item.Key)).
 //		Commit(ctx)
 //
-// If all comparisons hold, all operations of Then are done, else all of Else: at one revision, with
-// nothing in between, or not at all. A Txn may write each key only once. It belongs to one
-// goroutine, and may be committed more than once.
+// If all comparisons are true, the Then operations are executed; otherwise the Else operations are.
+// The transaction is applied atomically at one revision and may write each key only once. A Txn may
+// be committed repeatedly, but is not safe for concurrent use.
 //
-// If, Then and Else have up to 512 elements each, and all txns in it 512 together. A request has up to 16 MiB
-// by default.
+// If, Then and Else each accept up to 512 elements, and all nested transactions together another
+// 512. By default, a request is limited to 16 MiB.
 type Txn struct {
 	c             *Client
 	compares      []Compare
@@ -30,42 +30,43 @@ type Txn struct {
 // Txn returns a new, empty transaction.
 func (c *Client) Txn() *Txn { return &Txn{c: c} }
 
-// If adds comparisons. Without any, the operations of Then are done.
+// If adds comparisons. A transaction without comparisons executes its Then operations.
 func (t *Txn) If(compares ...Compare) *Txn {
 	t.compares = append(t.compares, compares...)
 	return t
 }
 
-// Then adds operations for the case that every comparison holds.
+// Then adds operations to execute if all comparisons are true.
 func (t *Txn) Then(ops ...Op) *Txn {
 	t.then = append(t.then, ops...)
 	return t
 }
 
-// Else adds operations for the case that some comparison does not hold.
+// Else adds operations to execute if any comparison is false.
 func (t *Txn) Else(ops ...Op) *Txn {
 	t.elseOps = append(t.elseOps, ops...)
 	return t
 }
 
-// TxnResult is what a Txn did.
+// TxnResult is the result of a transaction.
 type TxnResult struct {
-	// Succeeded says which branch was done: Then, or Else.
+	// Succeeded is true if the Then branch was executed, and false for Else.
 	Succeeded bool
-	// Revision is the revision that the Txn made or, if it changed nothing, the one that it saw.
+	// Revision is the revision that the transaction created or, if it changed nothing, the revision
+	// that it read.
 	Revision uint64
-	// Results has the result of each operation of the branch, in their order.
+	// Results holds the results of the executed operations, in order.
 	Results []OpResult
-	// Replayed is as in PutResult. It is not set in Results.
+	// Replayed has the same meaning as in PutResult. It is not set within Results.
 	Replayed bool
 }
 
-// Commit sends the transaction. It is not an error if a comparison does not hold: see
-// TxnResult.Succeeded. A Txn that only reads may say how fresh the data must be, and is retried
-// like a read. Any other is a write: it is retried as the package documentation says of writes, and
-// may have guards and an idempotency key. If an operation fails (ErrNotANumber, ErrOverflow,
-// ErrLeaseNotFound, ErrQuota) or a guard does not hold (ErrGuardFailed), the Txn fails and nothing
-// is applied.
+// Commit executes the transaction. A false comparison is not an error; see TxnResult.Succeeded.
+//
+// A read-only transaction accepts a [Freshness] and is retried like a read. Any other transaction
+// is retried like a write and accepts guards and an idempotency key. Nothing is applied if an
+// operation fails (ErrNotANumber, ErrOverflow, ErrLeaseNotFound, ErrQuota) or a guard fails
+// (ErrGuardFailed).
 func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) {
 	p := paramsOf(opts, TxnOption.toTxn)
 	// Guards are checked when writes are applied, so a txn with guards is sent as a write even if

@@ -10,29 +10,28 @@ import (
 	"strings"
 )
 
-// View is the keys with a prefix, whose values are JSON documents of one type. It is made by JSON,
-// holds nothing, and may be used by any number of goroutines.
+// View provides typed access to the JSON documents under a key prefix. Create one with [JSON]. It
+// holds no resources and is safe for concurrent use.
 //
-// Its keys are without the prefix: the view of "users/" has the item "users/7" at "7". Errors name
-// the whole key.
+// Keys are relative to the prefix: in a view of "users/", the key "7" refers to "users/7". Errors
+// report the full key.
 type View[T any] struct {
 	c      *Client
 	prefix string
 	strict bool
 }
 
-// ViewOption is DisallowUnknownFields.
+// ViewOption is an option for [JSON]. See DisallowUnknownFields.
 type ViewOption func(*viewOptions)
 
 type viewOptions struct{ strict bool }
 
-// DisallowUnknownFields makes reads fail with ErrDocument if a document has fields that T does not
-// have. By default such fields are ignored, so that an older version of a service can read what a
-// newer one writes. But if the older one then calls Update, the fields are lost, which this option
-// prevents.
+// DisallowUnknownFields makes reads fail with [ErrDocument] if a document has fields that T lacks.
+// By default they are ignored, which lets an older version of a service read newer documents, but
+// its Update then drops those fields.
 func DisallowUnknownFields() ViewOption { return func(o *viewOptions) { o.strict = true } }
 
-// JSON returns the typed view of a prefix. It uses encoding/json.
+// JSON returns a typed view of a prefix that uses encoding/json.
 func JSON[T any](c *Client, prefix string, opts ...ViewOption) View[T] {
 	var o viewOptions
 	for _, opt := range opts {
@@ -41,17 +40,17 @@ func JSON[T any](c *Client, prefix string, opts ...ViewOption) View[T] {
 	return View[T]{c: c, prefix: prefix, strict: o.strict}
 }
 
-// Document is a value of a view, with its item.
+// Document is a decoded value together with its item.
 type Document[T any] struct {
 	// Key is the key without the view's prefix.
 	Key   string
 	Value T
-	// Item is the whole item. Its Key has the prefix, its Value is the JSON.
+	// Item is the underlying item, with the full key and the raw JSON.
 	Item Item
 }
 
-// Get returns the document at a key. The errors are those of Client.Get, and ErrDocument if the
-// value is not a JSON document of the type.
+// Get returns the document for a key. It returns [ErrDocument] if the value cannot be decoded, and
+// otherwise fails like [Client.Get].
 func (v View[T]) Get(ctx context.Context, key string, opts ...GetOption) (Document[T], error) {
 	it, err := v.c.Get(ctx, v.prefix+key, opts...)
 	if err != nil {
@@ -60,8 +59,8 @@ func (v View[T]) Get(ctx context.Context, key string, opts ...GetOption) (Docume
 	return v.document(it)
 }
 
-// Put writes a document. The errors are those of Client.Put, and ErrDocument if the value cannot be
-// encoded; then nothing is written.
+// Put stores a document. It returns [ErrDocument] without writing if the value cannot be encoded,
+// and otherwise fails like [Client.Put].
 func (v View[T]) Put(ctx context.Context, key string, value T, opts ...PutOption) (PutResult, error) {
 	text, err := v.encode(key, value)
 	if err != nil {
@@ -75,10 +74,10 @@ func (v View[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (
 	return v.c.Delete(ctx, v.prefix+key, opts...)
 }
 
-// Update changes a document as if nobody else wrote at the same time. f gets the present value, or
-// the zero T if there is none, and changes it. The document keeps its lease, and so the rest of its
-// ttl. The rules for f, and the errors, are those of Client.Update; an error of f aborts. Update
-// returns the document as it was written.
+// Update atomically modifies a document and returns the stored result. It calls f with the current
+// value, or with the zero T if the document does not exist. The document keeps its lease and
+// remaining TTL. An error from f aborts the update. See [Client.Update] for the requirements on f
+// and for other errors.
 func (v View[T]) Update(ctx context.Context, key string, f func(value *T, exists bool) error, opts ...WriteOption) (T, error) {
 	var value T
 	_, err := v.c.Update(ctx, func(tx *Tx) error {
@@ -119,9 +118,9 @@ func isNotFound(err error) bool {
 	return ok && e.Is(ErrNotFound)
 }
 
-// List yields the documents in the order of their keys, as Client.List does. A value that is not a
-// document of the type comes with ErrDocument and its key, and the list continues after it. Any
-// other error ends the list.
+// List returns an iterator over the documents in key order, like [Client.List]. For a value that
+// cannot be decoded, it yields the key with [ErrDocument] and continues. Any other error ends the
+// iteration.
 func (v View[T]) List(ctx context.Context, opts ...ListOption) iter.Seq2[Document[T], error] {
 	return func(yield func(Document[T], error) bool) {
 		for it, err := range v.c.List(ctx, Prefix(v.prefix), opts...) {
@@ -136,24 +135,24 @@ func (v View[T]) List(ctx context.Context, opts ...ListOption) iter.Seq2[Documen
 	}
 }
 
-// DocumentEvent is a change of a document.
+// DocumentEvent describes a change to a document.
 type DocumentEvent[T any] struct {
 	Document[T]
-	// Deleted says that the document was deleted: Value is the zero T.
+	// Deleted reports whether the document was deleted, in which case Value is the zero T.
 	Deleted bool
-	// Reset says that everything yielded before is void and will be yielded again, because the
-	// cluster no longer has the history. No other field is set.
+	// Reset means that the watch is resynchronizing because its history was compacted. Discard all
+	// documents; the current ones follow. No other field is set.
 	Reset bool
-	// Synced says that all existing documents have been yielded, and what follows is new. Only
-	// Revision is set with it.
+	// Synced means that all existing documents have been yielded and only changes follow. The only
+	// other field set is Revision.
 	Synced bool
 	// Revision is the revision of the change.
 	Revision uint64
 }
 
-// Watch yields the existing documents, then every change, in order, like Client.Watch with Initial
-// and WithResync. A value that is not a document of the type comes with ErrDocument and its key,
-// and the watch continues. Any other error ends it.
+// Watch yields the existing documents and then each change in order, like [Client.Watch] with
+// Initial and WithResync. For a value that cannot be decoded, it yields the key with [ErrDocument]
+// and continues. Any other error ends the iteration.
 func (v View[T]) Watch(ctx context.Context) iter.Seq2[DocumentEvent[T], error] {
 	return func(yield func(DocumentEvent[T], error) bool) {
 		for f, err := range v.c.Watch(ctx, Prefix(v.prefix), Initial(), WithResync()) {

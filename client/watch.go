@@ -7,17 +7,16 @@ import (
 	"trivet/trivetpb"
 )
 
-// WatchFrame is what a Watch yields. Most loops look only at Events.
+// WatchFrame is an element of a watch stream. Most callers only need Events.
 type WatchFrame struct {
 	Kind FrameKind
-	// Revision is that of the change, for a FrameChange. For the other kinds the watch has yielded
-	// everything up to Revision; it is 0 for a FrameReset.
+	// Revision is the revision of a FrameChange, and 0 for a FrameReset. For other kinds, it is the
+	// revision up to which the watch is complete.
 	Revision uint64
-	// Events are the changes of a FrameChange: all of one revision, in the order in which they were
-	// made.
+	// Events holds the changes of a FrameChange in order. They all belong to one revision.
 	Events []Event
-	// Items are those of a FrameItems, in the order of their keys. Their bytes must not be changed,
-	// nor those of Events.
+	// Items holds the items of a FrameItems in key order. The caller must not modify the bytes in
+	// Items or Events.
 	Items []Item
 }
 
@@ -25,37 +24,37 @@ type WatchFrame struct {
 type FrameKind int
 
 const (
-	// FrameChange: a revision that changed keys of the range.
+	// FrameChange carries the changes that one revision made to the range.
 	FrameChange FrameKind = iota + 1
-	// FrameItems: some of the items that existed when the watch began (Initial).
+	// FrameItems carries some of the items that existed when the watch started. See Initial.
 	FrameItems
-	// FrameSynced: the watch has yielded everything that existed before it began (the items, or the
-	// revisions since FromRevision), and what follows is new. It comes once, even if there was
-	// nothing to yield, and again after a FrameReset. From then on no change is missed.
+	// FrameSynced marks the end of the initial items, or of the history requested with
+	// FromRevision. It is sent once, even if nothing precedes it, and again after each FrameReset.
+	// No later change is missed.
 	FrameSynced
-	// FrameReset: the items yielded so far are void, and come again, as of a later revision. It
-	// comes if the node was lost before all initial items were yielded and, with WithResync, if the
-	// cluster no longer has the history.
+	// FrameReset invalidates the items yielded so far, which are sent again at a later revision. It
+	// occurs if the member fails during the initial items or, with WithResync, if the history has
+	// been compacted.
 	FrameReset
-	// FrameProgress: there was no other change up to the revision. It comes about every ten seconds
-	// with WithProgress, from a node that knows a leader.
+	// FrameProgress confirms that there are no further changes up to its revision. With
+	// WithProgress, it is sent about every ten seconds while the member has a leader.
 	FrameProgress
 )
 
-// Event is the change of a key. Other watches of the Client may get the same Event, so its bytes
-// must not be changed. The events of one frame may share memory: clone a value that you keep for
-// long, or it keeps the whole frame.
+// Event describes a change to a key. Watches on the same client may share an Event, so the caller
+// must not modify its bytes. The events of a frame may share memory; clone a value to retain it
+// without the rest of the frame.
 type Event struct {
 	Type EventType
 	// Item is the item after a put. For a deletion only its Key and ModRevision are set.
 	Item Item
-	// Prev is the item before the change, with WithPrev; nil if there was none.
+	// Prev is the previous item if WithPrev was given and the key existed, and nil otherwise.
 	Prev *Item
-	// Expired says that the key was deleted because its lease ended.
+	// Expired reports whether the key was deleted along with its lease.
 	Expired bool
 }
 
-// EventType is what happened to a key.
+// EventType distinguishes puts from deletes.
 type EventType int
 
 const (
@@ -63,7 +62,7 @@ const (
 	EventDelete
 )
 
-// String returns put or delete.
+// String returns "put" or "delete".
 func (t EventType) String() string {
 	switch t {
 	case EventPut:
@@ -74,10 +73,10 @@ func (t EventType) String() string {
 	return "no event"
 }
 
-// Watch yields every change in a range of keys, one revision in each frame, in order, none missing
-// and none twice: from now on, or as the options say. It goes on until ctx ends, the caller breaks
-// off, or it cannot go on. If its node stops, is cut off from the others, or is silent for 25 s,
-// the watch continues at another node, at the next revision.
+// Watch returns an iterator over the changes to a key range. It yields each revision exactly once
+// and in order, by default starting with the next change. It runs until ctx is done, the caller
+// stops iterating or an error occurs. If its member stops, is partitioned or is silent for 25
+// seconds, the watch resumes on another member.
 //
 //	for frame, err := range c.Watch(ctx, client.Prefix("carts/")) {
 //		if err != nil {
@@ -88,23 +87,20 @@ func (t EventType) String() string {
 //		}
 //	}
 //
-// An error comes as the last pair. It is ErrCompacted if the cluster no longer has the next
-// revision: the watch, or the caller in its loop, was away for longer than the cluster keeps its
-// history, or the cluster was restored from a snapshot. Then the only way is to begin again with
-// Initial, which WithResync does by itself. It is ErrTooLarge if a frame is larger than
-// Config.MaxResponseBytes. Otherwise it is the context's error, ErrClosed, or the error of a wrong
-// request. That no node answers is not an error: the watch tries again until ctx ends.
+// An error ends the iteration. [ErrCompacted] means that the next revision is no longer available,
+// because the watch fell too far behind or the cluster was restored from a snapshot; restart with
+// [Initial], or use [WithResync]. [ErrTooLarge] means that a frame exceeds Config.MaxResponseBytes.
+// The other errors are the context's error, ErrClosed and rejections of the request. If the cluster
+// is unreachable, the watch retries until ctx is done.
 //
-// The sequence may be used again, which begins a new watch, but by one goroutine at a time. While
-// the caller works on a frame, later changes wait in the cluster. So a watch holds one frame and 16
-// KiB of what follows, and over HTTP/2 128 KiB more.
+// Iterating again starts a new watch, but the iterator is not safe for concurrent use. While the
+// caller processes a frame, later changes stay in the cluster: a watch buffers one frame and 16
+// KiB, plus 128 KiB over HTTP/2.
 //
-// All watches of a Client together need two connections to a node that speaks HTTP/2: the first
-// watch has its own, and up to 4,096 others share one; beyond that there is another. Watches of the
-// same keys (with the same choice of WithPrev) share a stream, which is decoded once. Together they
-// hold up to a megabyte for the slower ones among them; a watch that falls further behind continues
-// by itself. So a hundred watches of the same keys cost little more than one, in this process and
-// in the cluster.
+// A client's first watch has its own connection. Further watches share HTTP/2 connections, up to
+// 4,096 on each. Watches with the same range and WithPrev setting share a stream that is decoded
+// once, so duplicates are cheap. A shared stream buffers up to a megabyte for slow watches; one
+// that falls further behind moves to its own stream.
 func (c *Client) Watch(ctx context.Context, keys KeyRange, opts ...WatchOption) iter.Seq2[WatchFrame, error] {
 	var p params
 	for _, o := range opts {
