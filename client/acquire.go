@@ -92,11 +92,11 @@ func (c *Client) TryLock(ctx context.Context, name string, opts ...LockOption) (
 func (p *params) checkLock(op string) *Error {
 	switch {
 	case p.wait < 0:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the wait is negative")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "wait must not be negative")
 	case len(p.owner) > maxOwnerBytes:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the owner has %d bytes, the most is %d", len(p.owner), maxOwnerBytes)
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "owner is %d bytes long; the maximum is %d", len(p.owner), maxOwnerBytes)
 	case !utf8.ValidString(p.owner):
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the owner is no UTF-8")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "owner is not valid UTF-8")
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ type acquisition struct {
 }
 
 // errContinued ends the wait of a request because the next one takes over its position.
-var errContinued = errors.New("the next request takes over the place in the queue")
+var errContinued = errors.New("superseded by the next request, which keeps the queue position")
 
 // waits reports whether there is time left to wait. A wait is whole milliseconds.
 func (a *acquisition) waits(ctx context.Context) bool {

@@ -107,7 +107,7 @@ type answer struct {
 
 var (
 	// errSlow ends an attempt because the node did not begin to answer in time.
-	errSlow = errors.New("the node did not begin to answer in time")
+	errSlow = errors.New("timed out waiting for response headers")
 )
 
 const (
@@ -185,7 +185,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 	resp, err := c.transport.RoundTrip(c.httpRequest(ctx, n, r, body, left))
 	body.Detach()
 	if err == nil && resp == nil {
-		err = errors.New("the Transport returned neither an answer nor an error")
+		err = errors.New("the Transport returned neither a response nor an error")
 	}
 	if err != nil {
 		certain := isDialError(err)
@@ -208,7 +208,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 		}
 		if watched.Refused() {
 			if err = errWithdrawn; !certain {
-				err = errors.New("the connection was cut")
+				err = errors.New("connection closed unexpectedly")
 			}
 		}
 		return nil, r.noAnswer(n, certain, err)
@@ -314,11 +314,11 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 		return e
 	}
 	if enc := resp.Header.Get("Content-Encoding"); enc != "" && enc != "identity" {
-		return r.badResponse(n, a, fmt.Errorf("the answer has a Content-Encoding %s that was not asked for", shown(enc)))
+		return r.badResponse(n, a, fmt.Errorf("response has unexpected Content-Encoding %s", shown(enc)))
 	}
 	if resp.ContentLength < 0 && len(resp.TransferEncoding) == 0 && a.mediaType == octetStream {
 		// Such a body ends when the connection does: half a value would look complete.
-		return r.badResponse(n, a, errors.New("the answer says nothing of its length"))
+		return r.badResponse(n, a, errors.New("response does not declare its length"))
 	}
 	switch {
 	case a.status >= 400:
@@ -383,7 +383,7 @@ func (r *request) badResponse(n *node, a *answer, err error) *Error {
 	if mediaType == "" {
 		mediaType = "without a Content-Type"
 	}
-	e.Detail = fmt.Sprintf("the answer is none of Trivet's: status %d, %s", a.status, mediaType)
+	e.Detail = fmt.Sprintf("not a Trivet response: status %d, %s", a.status, mediaType)
 	if err != nil {
 		e.Detail += ": " + err.Error()
 		e.causes = []error{err}

@@ -56,7 +56,7 @@ type batch struct {
 
 // errWithdrawn ends an attempt because one of its calls was withdrawn while it waited for a
 // connection.
-var errWithdrawn = errors.New("a call was withdrawn before it was sent")
+var errWithdrawn = errors.New("a call was canceled before it was sent")
 
 // send sends the batch, again if need be, until all its calls have ended. It gives up when the client
 // is closed, or answerGrace after the last of the calls' deadlines.
@@ -312,7 +312,7 @@ func markSent(part []*call) bool {
 // stay in the batch, and the error returned says most about why.
 func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error) {
 	if a.mediaType != protobufType {
-		return nil, errors.New("it is no batch of results")
+		return nil, errors.New("expected a batch response")
 	}
 	newest, results, err := b.results(a.body, asked)
 	if err != nil {
@@ -323,7 +323,7 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 		// call was canceled: Resolve may have sent a probe under its seq, and then this is the
 		// probe's answer.
 		if res.Problem == nil && !b.calls[i].fits(res) && !b.calls[i].canceled() {
-			return nil, fmt.Errorf("result %d is none of its operation", i)
+			return nil, fmt.Errorf("result %d does not match its operation", i)
 		}
 	}
 	name := a.header.Get("Trivet-Node")

@@ -104,7 +104,7 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 		br.mu.Unlock()
 		return &Error{
 			op: a.name(), Code: trivetpb.Code_OVERLOADED.Info().Name, Outcome: NotApplied, Retryable: true,
-			Detail: fmt.Sprintf("%d calls with %d bytes wait in the client already", waiting, bytes),
+			Detail: fmt.Sprintf("client queue is full with %d calls and %d bytes", waiting, bytes),
 		}
 	}
 	noDeadline := a.noDeadline // read now: once the call is queued, others may change it

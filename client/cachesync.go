@@ -91,7 +91,7 @@ func (k *Cache) follow(synced chan<- error) {
 		}
 		// A frame that is too large, for example. Somebody may correct that. Until then the cache relies
 		// on asking, and its reads fail if that fails too.
-		k.c.cfg.Logger.Debug("trivet: the watch of a cache failed", "keys", k.keys.String(), "error", err)
+		k.c.cfg.Logger.Debug("trivet: cache watch failed", "keys", k.keys.String(), "error", err)
 		if errors.Is(err, ErrDenied) {
 			if !k.awaitToken(shown, err) {
 				return
@@ -252,7 +252,7 @@ func (c *Client) changesSince(ctx context.Context, keys KeyRange, after uint64, 
 	r.decode = func(a *answer) error {
 		frames, revision, sent = nil, 0, asked
 		if a.mediaType != protobufType {
-			return errors.New("it is no stream of frames")
+			return errors.New("expected a stream of watch frames")
 		}
 		w := &watch{keys: keys, next: after + 1}
 		in := newFrameReader(bytes.NewReader(a.body), int64(len(a.body)))
@@ -263,14 +263,14 @@ func (c *Client) changesSince(ctx context.Context, keys KeyRange, after uint64, 
 				break
 			}
 			if err != nil {
-				return fmt.Errorf("a frame: %w", err)
+				return fmt.Errorf("invalid frame: %w", err)
 			}
 			if wire.kind == wireError {
-				return errors.New("it ended with " + strconv.Quote(wire.problem.Code.Info().Name))
+				return errors.New("stream ended with " + strconv.Quote(wire.problem.Code.Info().Name))
 			}
 			f, err := w.apply(&wire)
 			if err != nil {
-				return fmt.Errorf("a frame: %w", err)
+				return fmt.Errorf("invalid frame: %w", err)
 			}
 			switch f.Kind {
 			case FrameChange:
@@ -280,7 +280,7 @@ func (c *Client) changesSince(ctx context.Context, keys KeyRange, after uint64, 
 			}
 		}
 		if revision == 0 {
-			return errors.New("it has no synced frame")
+			return errors.New("stream has no synced frame")
 		}
 		return nil
 	}

@@ -86,7 +86,7 @@ func TestIfExistsLeavesIfRevisionInForce(t *testing.T) {
 func TestAZeroGuardIsRefused(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	_, err := c.Put(ctx, "k", nil, client.GuardOption{})
-	require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrBadRequest), "the guard is empty")
+	require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrBadRequest), "empty guard")
 	_, err = c.Txn().Then(client.OpPut("k", nil)).Commit(ctx, client.GuardOption{})
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 }

@@ -18,7 +18,7 @@ import (
 func (c *Client) Compact(ctx context.Context, revision uint64, opts ...IdempotencyOption) error {
 	op := "compact to revision " + strconv.FormatUint(revision, 10)
 	if revision == 0 {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "Compact takes a revision from 1 on")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "Compact requires a revision of at least 1")
 	}
 	r := &request{op: op, method: http.MethodPost, path: compactPath, write: true, wantsSession: true, kind: otherCall, key: op}
 	if e := r.identify(opts); e != nil {

@@ -99,27 +99,27 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 			return c, nil, fmt.Errorf("endpoint %q: %w", text, err)
 		}
 		if slices.ContainsFunc(endpoints, func(e *url.URL) bool { return e.String() == u.String() }) {
-			return c, nil, fmt.Errorf("endpoint %q is given twice", text)
+			return c, nil, fmt.Errorf("duplicate endpoint %q", text)
 		}
 		endpoints = append(endpoints, u)
 	}
 	if len(endpoints) == 0 {
-		return c, nil, errors.New("no endpoint is named: the host is missing, as in http://127.0.0.1:7071")
+		return c, nil, errors.New("no endpoints: missing host; use a URL such as http://127.0.0.1:7071")
 	}
 	if err := apitoken.Check(c.Token); err != nil {
 		return c, nil, err
 	}
 	if c.Token != "" && c.TokenFile != "" {
-		return c, nil, errors.New("Token and TokenFile exclude each other")
+		return c, nil, errors.New("Token and TokenFile are mutually exclusive")
 	}
 	if c.Transport != nil && c.TLS != nil {
-		return c, nil, errors.New("TLS and Transport exclude each other: a Transport makes its own connections")
+		return c, nil, errors.New("TLS and Transport are mutually exclusive")
 	}
 	if c.Transport != nil && c.DialContext != nil {
-		return c, nil, errors.New("DialContext and Transport exclude each other: a Transport makes its own connections")
+		return c, nil, errors.New("DialContext and Transport are mutually exclusive")
 	}
 	if c.Transport != nil && c.MaxConnsPerNode != 0 {
-		return c, nil, errors.New("MaxConnsPerNode and Transport exclude each other: a Transport makes its own connections")
+		return c, nil, errors.New("MaxConnsPerNode and Transport are mutually exclusive")
 	}
 	for _, f := range []struct {
 		name  string
@@ -177,11 +177,11 @@ func parseEndpoint(text string) (*url.URL, error) {
 	case u.Scheme != "http" && u.Scheme != "https":
 		return nil, errors.New("need a URL such as http://127.0.0.1:7071")
 	case u.Hostname() == "":
-		return nil, errors.New("the host is missing, as in http://127.0.0.1:7071")
+		return nil, errors.New("missing host; use a URL such as http://127.0.0.1:7071")
 	case u.User != nil:
-		return nil, errors.New("a user and password are not taken, use Token")
+		return nil, errors.New("URL must not contain a user or password; use Token")
 	case u.RawQuery != "" || u.ForceQuery || u.Fragment != "":
-		return nil, errors.New("a query or fragment is not taken")
+		return nil, errors.New("URL must not contain a query or fragment")
 	}
 	if bare && u.Port() == "" {
 		u.Host = strings.TrimSuffix(u.Host, ":") + ":" + defaultPort

@@ -100,7 +100,7 @@ func (cs *credentials) look() {
 	cs.looked.Store(int64(time.Since(cs.start)))
 	if err != nil {
 		if !cs.complained {
-			cs.log.Warn("trivet: the file with the token cannot be read, and the client goes on with the token that it had", "error", err)
+			cs.log.Warn("trivet: cannot read the token file; keeping the current token", "error", err)
 		}
 		cs.complained = true
 		return
@@ -109,7 +109,7 @@ func (cs *credentials) look() {
 	next := newCredential(token)
 	if old := cs.present.Load(); old.header != next.header {
 		cs.present.Store(next)
-		cs.log.Info("trivet: the token has changed", "file", cs.file)
+		cs.log.Info("trivet: loaded a new token", "file", cs.file)
 	}
 }
 

@@ -114,7 +114,7 @@ func TestFilesWithTokens(t *testing.T) {
 	_, err := client.Open(t.Context(), client.Config{TokenFile: path + "/none"})
 	require.ErrorContains(t, err, path)
 	_, err = client.Open(t.Context(), client.Config{TokenFile: path, Token: token})
-	require.ErrorContains(t, err, "exclude each other")
+	require.ErrorContains(t, err, "mutually exclusive")
 }
 
 // A token is replaced while calls are made, and no call fails. The old one is revoked right after the
@@ -170,7 +170,7 @@ func TestReplacingATokenFailsNoCall(t *testing.T) {
 	callers.Wait()
 	require.NoError(t, lock.Unlock(ctx))
 	require.NoError(t, c.Close())
-	require.Contains(t, log.String(), "the token has changed")
+	require.Contains(t, log.String(), "loaded a new token")
 	for _, token := range tokens {
 		require.NotContains(t, log.String(), token[len("tv1.")+17:])
 	}

@@ -113,7 +113,7 @@ func (c *Client) learnMembers() {
 			return
 		}
 		if e != nil {
-			c.cfg.Logger.Debug("trivet: learning the members failed", "node", n.url, "error", e)
+			c.cfg.Logger.Debug("trivet: member discovery failed", "node", n.url, "error", e)
 			if e.Code == codeUnavailable {
 				c.members.avoid(n)
 			}
@@ -127,7 +127,7 @@ func (c *Client) adopt(n *node, doc *clusterJSON) bool {
 	if known := c.timeline(); !known.accepts(doc.Cluster) {
 		// Most likely the endpoints belong to two clusters. To alternate between the two would be
 		// worse than to stay with either.
-		c.cfg.Logger.Warn("trivet: a node belongs to another cluster, what it tells of its members is ignored",
+		c.cfg.Logger.Warn("trivet: ignoring the member list from a different cluster",
 			"node", n.url, "cluster", doc.Cluster, "own", known.id())
 		return false
 	}

@@ -71,7 +71,7 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	_, err := l.lock.c.Put(ctx, l.lock.name, value, WithLease(l.lock.Lease()), l.Guard())
 	if errors.Is(err, ErrLeaseNotFound) {
 		// The lease belongs to the lock, so the lock has ended with it.
-		e := &Error{op: "proclaim " + shown(l.lock.name), Code: codeLockLost, Detail: "it has ended", Outcome: NotApplied, causes: []error{err, ErrGuardFailed}}
+		e := &Error{op: "proclaim " + shown(l.lock.name), Code: codeLockLost, Detail: "it has expired or was revoked", Outcome: NotApplied, causes: []error{err, ErrGuardFailed}}
 		return e
 	}
 	return err

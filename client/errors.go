@@ -32,13 +32,13 @@ var (
 	// ErrUnknown means that a write may have been applied or may still be applied. Use
 	// Client.Resolve to find out, or retry the write if it has an idempotency key. Any other error
 	// guarantees that the write was not applied. Reads never return ErrUnknown.
-	ErrUnknown = errors.New("trivet: the outcome is unknown")
+	ErrUnknown = errors.New("trivet: outcome unknown")
 
 	// ErrNotFound means that the key does not exist at the revision that was read.
 	ErrNotFound = errors.New("trivet: not found")
 	// ErrConflict means that a precondition (IfRevision, IfAbsent or IfExists) failed.
 	// Error.ModRevision is the key's current revision, or 0 if the key does not exist.
-	ErrConflict = errors.New("trivet: the condition does not hold")
+	ErrConflict = errors.New("trivet: precondition failed")
 	// ErrGuardFailed means that a guarded write or an unlock used a fencing token that does not
 	// currently hold the lock or own the partition.
 	ErrGuardFailed = errors.New("trivet: the guarding lock or partition is not held")
@@ -48,19 +48,19 @@ var (
 	ErrLeaseNotFound = errors.New("trivet: lease not found")
 	// ErrLeaseLost means that a lease being kept alive was revoked, has expired or may have
 	// expired. ErrLockLost is the equivalent for a lock.
-	ErrLeaseLost = errors.New("trivet: the lease is lost")
-	ErrLockLost  = errors.New("trivet: the lock is lost")
+	ErrLeaseLost = errors.New("trivet: lease lost")
+	ErrLockLost  = errors.New("trivet: lock lost")
 	// ErrJobLost means that this worker no longer owns the job.
-	ErrJobLost = errors.New("trivet: the job is lost")
+	ErrJobLost = errors.New("trivet: job lost")
 	// ErrPoolNotFound means that the pool or instance does not exist, or that the partition has no
 	// owner.
 	ErrPoolNotFound = errors.New("trivet: pool or instance not found")
 	// ErrPoolConflict means that the call conflicts with the state of the pool. Error.Detail gives
 	// the reason.
-	ErrPoolConflict = errors.New("trivet: the pool does not allow it")
+	ErrPoolConflict = errors.New("trivet: conflict with the state of the pool")
 	// ErrIdempotencyKeyReused means that the idempotency key was already used for a different
 	// write.
-	ErrIdempotencyKeyReused = errors.New("trivet: the idempotency key belongs to another write")
+	ErrIdempotencyKeyReused = errors.New("trivet: idempotency key was used for a different write")
 	// ErrSessionExpired means that the write's session no longer exists, because the client was out
 	// of contact for a minute or the cluster was restored from a snapshot. The error also matches
 	// ErrUnknown and cannot be resolved. Later writes use a new session.
@@ -71,7 +71,7 @@ var (
 	ErrOverflow = errors.New("trivet: overflow")
 	// ErrCompacted means that the revision has been compacted. Error.CompactRevision is the oldest
 	// available revision and Error.Revision is the current one.
-	ErrCompacted = errors.New("trivet: the revision is compacted")
+	ErrCompacted = errors.New("trivet: revision has been compacted")
 	// ErrFutureRevision means that the revision does not exist yet. Error.Revision is the current
 	// revision.
 	ErrFutureRevision = errors.New("trivet: the revision is in the future")
@@ -83,15 +83,15 @@ var (
 	ErrDenied = errors.New("trivet: denied")
 	// ErrUnauthenticated means that the API token is missing, revoked, expired or from another
 	// cluster. Before returning it, the client checks Config.TokenFile for a new token.
-	ErrUnauthenticated = errors.New("trivet: no valid token")
+	ErrUnauthenticated = errors.New("trivet: missing or invalid token")
 	// ErrPermissionDenied means that the API token lacks a permission, which Error.Detail names.
-	ErrPermissionDenied = errors.New("trivet: the token does not allow it")
+	ErrPermissionDenied = errors.New("trivet: permission denied")
 	// ErrTokenNotFound means that the API token does not exist.
 	ErrTokenNotFound = errors.New("trivet: API token not found")
 	// ErrMemberConflict means that the change conflicts with the current membership.
-	ErrMemberConflict = errors.New("trivet: the membership does not allow it")
+	ErrMemberConflict = errors.New("trivet: conflict with the current membership")
 	// ErrQuota means that the storage quota is exhausted. Reads and deletes still succeed.
-	ErrQuota = errors.New("trivet: the quota is exceeded")
+	ErrQuota = errors.New("trivet: quota exceeded")
 
 	// ErrUnavailable means that the cluster was unreachable or could not serve the call in time.
 	// The call may succeed later, but check for ErrUnknown before retrying a write. ErrOverloaded,
@@ -103,10 +103,10 @@ var (
 	// ErrNoLeader means that the cluster had no leader for the duration of the call.
 	ErrNoLeader = errors.New("trivet: no leader")
 	// ErrNotFresh means that no member reached the required minimum revision in time.
-	ErrNotFresh = errors.New("trivet: not fresh")
+	ErrNotFresh = errors.New("trivet: required revision not reached")
 
 	// ErrDocument means that a View could not decode or encode a value as JSON.
-	ErrDocument = errors.New("trivet: not a document of the type")
+	ErrDocument = errors.New("trivet: invalid document")
 
 	// ErrClosed means that the client was closed before or during the call.
 	ErrClosed = errors.New("trivet: the client is closed")

@@ -302,7 +302,7 @@ func TestAnEmptyPageThatSaysMoreEndsAList(t *testing.T) {
 	c := open(t, client.Config{Endpoints: []string{f.url}, DisableDiscovery: true})
 	n := 0
 	for _, err := range c.List(t.Context(), client.All(), client.Reverse()) { // which does not go in a batch
-		require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrUnavailable), "the page is empty")
+		require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrUnavailable), "empty page")
 		n++
 	}
 	require.Equal(t, 1, n)

@@ -64,13 +64,13 @@ func (f freshness) query(seen uint64) (q queryOf) {
 func (p *params) freshness(op func() string, seen uint64) (f freshness, e *Error) {
 	switch {
 	case p.linearizable && (p.bounded || p.stale || p.anyState):
-		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "Linearizable excludes MaxStaleness, Stale and AnyState")
+		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "Linearizable cannot be combined with MaxStaleness, Stale or AnyState")
 	case p.anyState && (p.bounded || p.stale || p.session):
-		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "AnyState excludes MaxStaleness, MinRevision and Stale")
+		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "AnyState cannot be combined with MaxStaleness, MinRevision or Stale")
 	case p.stale && p.bounded:
-		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "Stale excludes MaxStaleness")
+		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "Stale cannot be combined with MaxStaleness")
 	case p.bounded && p.maxStaleness <= 0:
-		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "MaxStaleness must be above zero")
+		return f, refusal(op(), trivetpb.Code_BAD_REQUEST, "MaxStaleness must be positive")
 	}
 	switch {
 	case p.anyState:
@@ -104,7 +104,7 @@ func (p *params) addFreshness(op string, seen uint64, q *queryOf) *Error {
 func (p *params) addRead(op string, seen uint64, q *queryOf) *Error {
 	if p.hasRevision {
 		if p.revision == 0 {
-			return refusal(op, trivetpb.Code_BAD_REQUEST, "AtRevision takes a revision from 1 on")
+			return refusal(op, trivetpb.Code_BAD_REQUEST, "AtRevision requires a revision of at least 1")
 		}
 		q.add("revision", strconv.FormatUint(p.revision, 10))
 	}

@@ -41,7 +41,7 @@ const (
 )
 
 // errElsewhere ends a request at a node that does not serve, because another node does.
-var errElsewhere = errors.New("the node does not serve, and another does")
+var errElsewhere = errors.New("member is unavailable; switching to a healthy one")
 
 // health is the state of a node's health checks.
 type health struct {

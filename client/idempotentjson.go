@@ -163,7 +163,7 @@ func (j *txnResultJSON) result(t *Txn, revision uint64) (TxnResult, error) {
 	}
 	ops := t.branch(*j.Succeeded)
 	if len(j.Results) != len(ops) {
-		return TxnResult{}, fmt.Errorf("the txn has %d operations, the document %d results", len(ops), len(j.Results))
+		return TxnResult{}, fmt.Errorf("transaction has %d operations but the response has %d results", len(ops), len(j.Results))
 	}
 	res := TxnResult{Succeeded: *j.Succeeded, Revision: revision, Results: make([]OpResult, len(ops))}
 	for i := range ops {
@@ -189,7 +189,7 @@ func (op *Op) result(data json.RawMessage, revision uint64) (res OpResult, err e
 	}
 	if status.Problem != nil || status.Status < 200 || status.Status > 299 {
 		// If an operation had failed, so would the whole txn.
-		return res, errors.New("an operation of a txn that was done has failed")
+		return res, errors.New("committed transaction contains a failed operation")
 	}
 	switch op.kind {
 	case opPut:

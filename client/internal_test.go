@@ -186,17 +186,17 @@ func TestConfig(t *testing.T) {
 	}{
 		{Config{Endpoints: []string{"http://a b"}}, "need a URL such as"},
 		{Config{Endpoints: []string{"ftp://h"}}, "need a URL"},
-		{Config{Endpoints: []string{"http://"}}, "the host is missing"},
+		{Config{Endpoints: []string{"http://"}}, "missing host"},
 		{Config{Endpoints: []string{"http://u:p@h"}}, "use Token"},
 		{Config{Endpoints: []string{"http://h?x=1"}}, "query"},
-		{Config{Endpoints: []string{"http://h", "http://H/"}}, "given twice"},
-		{Config{Endpoints: []string{""}}, "the host is missing, as in"},
-		{Config{Endpoints: []string{" ,", ""}}, "the host is missing, as in"},
+		{Config{Endpoints: []string{"http://h", "http://H/"}}, "duplicate endpoint"},
+		{Config{Endpoints: []string{""}}, "missing host; use a URL"},
+		{Config{Endpoints: []string{" ,", ""}}, "missing host; use a URL"},
 		{Config{Token: "s3cret\r\nX: y"}, "visible ASCII"},
 		{Config{Timeout: -1}, "Timeout is negative"},
 		{Config{MaxResponseBytes: -1}, "MaxResponseBytes is negative"},
-		{Config{Transport: http.DefaultTransport, MaxConnsPerNode: 1}, "exclude each other"},
-		{Config{Transport: http.DefaultTransport, DialContext: new(net.Dialer).DialContext}, "exclude each other"},
+		{Config{Transport: http.DefaultTransport, MaxConnsPerNode: 1}, "mutually exclusive"},
+		{Config{Transport: http.DefaultTransport, DialContext: new(net.Dialer).DialContext}, "mutually exclusive"},
 	} {
 		_, err := Open(t.Context(), tt.cfg)
 		require.ErrorContains(t, err, tt.want)
@@ -259,9 +259,9 @@ func TestTheErrorOfAWriteThatWaitedForItsSession(t *testing.T) {
 	}
 	r := &request{op: "put", write: true}
 	require.EqualError(t, r.contextError(context.DeadlineExceeded, late(openSessionOp)),
-		"trivet: put: timeout: the call's time is up; the session that the write needs was not open yet")
+		"trivet: put: timeout: deadline exceeded; still waiting for a session to open")
 	require.EqualError(t, r.contextError(context.DeadlineExceeded, late("batch")),
-		"trivet: put: timeout: the call's time is up; attempt 1 was not answered yet")
+		"trivet: put: timeout: deadline exceeded; no response to attempt 1")
 }
 
 // Two clocks that are each wrong by a ten-thousandth, in opposite directions, stay within the

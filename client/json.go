@@ -11,7 +11,7 @@ import (
 // The JSON documents of the API. Decoding accepts unknown fields, which a newer server may send,
 // but not missing ones: the `{}` of a proxy must not count as a result.
 
-var errNotJSON = errors.New("it is no JSON document")
+var errNotJSON = errors.New("expected a JSON document")
 
 // decodeJSON decodes the document of an answer into v.
 func decodeJSON(a *answer, v any) error {
@@ -21,7 +21,7 @@ func decodeJSON(a *answer, v any) error {
 	err := json.Unmarshal(a.body, v)
 	var mismatch *json.UnmarshalTypeError
 	if errors.As(err, &mismatch) { // without the names of our types
-		return fmt.Errorf("the document has a JSON %s at byte %d that does not belong there", mismatch.Value, mismatch.Offset)
+		return fmt.Errorf("unexpected JSON %s at byte %d", mismatch.Value, mismatch.Offset)
 	}
 	if err != nil {
 		return fmt.Errorf("the document is malformed: %w", err)

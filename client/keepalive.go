@@ -149,7 +149,7 @@ func (k *keeper) renewOnce() {
 		k.refused = err
 		k.mu.Unlock()
 	case errors.Is(err, ErrLeaseNotFound), errors.Is(err, ErrGuardFailed):
-		k.lose("it has ended", err)
+		k.lose("it has expired or was revoked", err)
 	}
 }
 
@@ -165,7 +165,7 @@ func (k *keeper) err() error {
 		k.mu.Lock()
 		refused := k.refused
 		k.mu.Unlock()
-		k.lose("it was not renewed in time and may have ended", refused)
+		k.lose("it was not renewed in time and may have expired", refused)
 	}
 	return context.Cause(k.life)
 }

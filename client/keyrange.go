@@ -47,15 +47,15 @@ func All() KeyRange { return KeyRange{kind: rangeAll} }
 func (r KeyRange) check(op string, deleting bool) *Error {
 	switch {
 	case r.kind == rangeNone:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the zero KeyRange is no range: use Key, Prefix, Between, From or All")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "the zero KeyRange is invalid; use Key, Prefix, Between, From or All")
 	case r.kind == rangeKey:
 		return checkKey(op, r.start)
 	case r.kind == rangeBetween && r.end == "":
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "Between has no end: use From if that is meant")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "Between requires an end; use From for an unbounded range")
 	case r.kind == rangeFrom && r.start == "":
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "From has no start: use All if every key is meant")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "From requires a start; use All to select every key")
 	case deleting && r.kind == rangePrefix && r.start == "":
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "an empty prefix would delete every key: use All if that is meant")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "an empty prefix would delete every key; use All if that is intended")
 	}
 	return nil
 }

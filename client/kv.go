@@ -135,7 +135,7 @@ func (c *Client) getAt(ctx context.Context, key string, p *params) (Item, error)
 // itemOfHeaders makes an item from a raw value and the headers that came with it.
 func itemOfHeaders(key string, a *answer) (Item, error) {
 	if a.status != http.StatusOK || a.mediaType != octetStream {
-		return Item{}, errors.New("it is no value")
+		return Item{}, errors.New("expected a raw value")
 	}
 	it := Item{Key: key, Value: a.body}
 	if it.Value == nil {
@@ -195,7 +195,7 @@ func (c *Client) Delete(ctx context.Context, key string, opts ...DeleteOption) (
 	p := paramsOf(opts, DeleteOption.toDelete)
 	op := "delete " + shown(key)
 	if p.condition == (condition{kind: ifRevision}) {
-		return DeleteResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "IfRevision(0) asks to delete a key that is not there")
+		return DeleteResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "IfRevision(0) is invalid for a delete")
 	}
 	if p.hasIdempotencyKey {
 		return c.deleteAlone(ctx, key, p)
@@ -268,7 +268,7 @@ func checkKey(op, key string) *Error {
 	case key == "":
 		return refusal(op, trivetpb.Code_BAD_KEY, "the key is empty")
 	case len(key) > maxKeyBytes:
-		return refusal(op, trivetpb.Code_BAD_KEY, "the key has %d bytes, the most is %d", len(key), maxKeyBytes)
+		return refusal(op, trivetpb.Code_BAD_KEY, "key is %d bytes long; the maximum is %d", len(key), maxKeyBytes)
 	}
 	return nil
 }

@@ -154,7 +154,7 @@ func (c *Client) leases(ctx context.Context, opts []Freshness, visit func(LeaseI
 				return missing("leases")
 			}
 			if doc.Next != "" && len(*doc.Leases) == 0 {
-				return errors.New("the page is empty and not the last")
+				return errors.New("empty page before the end of the list")
 			}
 			for i := range *doc.Leases {
 				info, err := (*doc.Leases)[i].info()
@@ -222,7 +222,7 @@ func shownLease(id uint64) string { return "lease " + strconv.FormatUint(id, 10)
 
 func checkLeaseID(op string, id uint64) *Error {
 	if id == 0 {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "a lease's id is not 0")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "lease ID must not be 0")
 	}
 	return nil
 }

@@ -187,9 +187,9 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 		case err != nil:
 			return err
 		case page.n > want:
-			return fmt.Errorf("the page has %d items, %d were asked for", page.n, want)
+			return fmt.Errorf("page has %d items but %d were requested", page.n, want)
 		case page.more && page.n == 0:
-			return errors.New("the page is empty and not the last")
+			return errors.New("empty page before the end of the list")
 		}
 		return nil
 	}
@@ -202,7 +202,7 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 // pageOf decodes a page.
 func pageOf(a *answer, keysOnly bool) (*listPage, error) {
 	if a.mediaType != protobufType {
-		return nil, errors.New("it is no page of a list")
+		return nil, errors.New("expected a list page")
 	}
 	return protoPage(a.body, keysOnly)
 }

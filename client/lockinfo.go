@@ -111,7 +111,7 @@ func (c *Client) locks(ctx context.Context, prefix string, opts []Freshness, vis
 				return missing("locks")
 			}
 			if doc.Next != "" && len(*doc.Locks) == 0 {
-				return errors.New("the page is empty and not the last")
+				return errors.New("empty page before the end of the list")
 			}
 			page, cursor = nil, doc.Next
 			for _, l := range *doc.Locks {

@@ -112,7 +112,7 @@ func (op *Op) check(call string, txns int) *Error {
 	case opTxn:
 		return op.txn.check(call, txns+1)
 	}
-	return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Op is no operation")
+	return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Op is invalid")
 }
 
 // OpResult is the result of an operation in a transaction. Only the field that corresponds to the

@@ -79,13 +79,13 @@ func (p *params) checkRange(call string) *Error {
 	s := p.selected()
 	switch {
 	case p.hasRevision && p.revision == 0:
-		return refusal(call, trivetpb.Code_BAD_REQUEST, "AtRevision takes a revision from 1 on")
+		return refusal(call, trivetpb.Code_BAD_REQUEST, "AtRevision requires a revision of at least 1")
 	case s.hasMaxMod && s.maxMod == 0, s.hasMaxCreate && s.maxCreate == 0:
-		return refusal(call, trivetpb.Code_BAD_REQUEST, "MaxModRevision and MaxCreateRevision take a revision from 1 on")
+		return refusal(call, trivetpb.Code_BAD_REQUEST, "MaxModRevision and MaxCreateRevision require a revision of at least 1")
 	case s.hasMaxMod && s.minMod > s.maxMod:
-		return refusal(call, trivetpb.Code_BAD_REQUEST, "MinModRevision is above MaxModRevision")
+		return refusal(call, trivetpb.Code_BAD_REQUEST, "MinModRevision is greater than MaxModRevision")
 	case s.hasMaxCreate && s.minCreate > s.maxCreate:
-		return refusal(call, trivetpb.Code_BAD_REQUEST, "MinCreateRevision is above MaxCreateRevision")
+		return refusal(call, trivetpb.Code_BAD_REQUEST, "MinCreateRevision is greater than MaxCreateRevision")
 	}
 	return p.checkLimit(call)
 }

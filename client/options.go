@@ -27,7 +27,7 @@ type (
 	// DeleteOption is an option for Delete: IfRevision, IfExists, WithPrev, WithGuard,
 	// WithOwnership or WithIdempotencyKey.
 	DeleteOption interface{ toDelete(*params) }
-	// WriteOption is an option for DeleteRange and Add: WithGuard, WithOwnership or
+	// WriteOption is an option for DeleteRange, Add and Update: WithGuard, WithOwnership or
 	// WithIdempotencyKey.
 	WriteOption interface{ toWrite(*params) }
 	// WatchOption is an option for Watch: FromRevision, Initial, WithProgress, WithResync or

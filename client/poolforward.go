@@ -58,7 +58,7 @@ func (t *routing) forward(owner poolOwner) bool {
 	case t.mayRepeat(err):
 		return false
 	default:
-		http.Error(t.w, "the instance that owns the partition broke off", http.StatusBadGateway)
+		http.Error(t.w, "connection to the partition owner failed", http.StatusBadGateway)
 	}
 	return true
 }

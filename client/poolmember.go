@@ -124,10 +124,10 @@ func (in *Instance) fill(op string) *Error {
 	host, port, err := net.SplitHostPort(in.Address)
 	n, bad := strconv.ParseUint(port, 10, 16)
 	if err != nil || bad != nil || n == 0 {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the address %s is not HOST:PORT, as in 10.0.0.1:8080", shown(in.Address))
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "address %s is not HOST:PORT, such as 10.0.0.1:8080", shown(in.Address))
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the address %s says where the process listens, not where others reach it: name this machine's own address", shown(in.Address))
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "address %s is a wildcard; use an address at which other hosts can reach this process", shown(in.Address))
 	}
 	if in.ID == "" {
 		in.ID = in.Address
@@ -371,7 +371,7 @@ func (m *PoolMember) rejoin(ctx context.Context) {
 	}
 	for _, other := range status.Instances {
 		if other.ID == m.in.ID || other.Address == m.in.Address {
-			e := refusal("stay in pool "+shown(m.p.name), trivetpb.Code_POOL_CONFLICT, "the instance %s at %s has taken the place of this one: give each process an address and an id of its own", shown(other.ID), other.Address)
+			e := refusal("stay in pool "+shown(m.p.name), trivetpb.Code_POOL_CONFLICT, "replaced by instance %s at %s; each process needs a unique address and ID", shown(other.ID), other.Address)
 			m.end(e)
 			return
 		}

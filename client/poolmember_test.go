@@ -197,13 +197,13 @@ func TestTwoInstancesWithOneAddress(t *testing.T) {
 		require.Equal(t, "10.0.0.1:80", two.ID())
 		<-one.Context().Done()
 		require.ErrorIs(t, context.Cause(one.Context()), client.ErrPoolConflict)
-		require.ErrorContains(t, context.Cause(one.Context()), "an address and an id of its own")
+		require.ErrorContains(t, context.Cause(one.Context()), "a unique address and ID")
 		require.NoError(t, one.Leave(ctx), "there is nothing to leave")
 		require.Equal(t, []int{4}, owners(t, partitionKeys(4), two))
 
 		for _, address := range []string{":80", "0.0.0.0:80", "[::]:80"} {
 			_, err = p.Join(ctx, client.Instance{Address: address})
-			require.ErrorContains(t, err, "name this machine's own address")
+			require.ErrorContains(t, err, "is a wildcard")
 		}
 		for _, address := range []string{"", "h", "h:0", "h:x"} {
 			_, err = p.Join(ctx, client.Instance{Address: address})

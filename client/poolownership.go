@@ -199,8 +199,8 @@ func (m *PoolMember) loseAll(cause error) {
 }
 
 var (
-	errOwnershipLost  = errors.New("trivet: the partition may be another instance's")
-	errOwnershipAsked = errors.New("trivet: another instance is to have the partition")
+	errOwnershipLost  = errors.New("trivet: partition ownership may have been lost")
+	errOwnershipAsked = errors.New("trivet: partition is being handed over to another instance")
 )
 
 // startRelease records that the pool has asked for the partition.

@@ -45,13 +45,13 @@ func (p *Pool) do(ctx context.Context, r *request, doc any, check func() error) 
 
 func checkPoolName(op, name string) *Error {
 	if len(name) < 1 || len(name) > maxPoolName {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the name of the pool has %d characters, it takes 1 to %d", len(name), maxPoolName)
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "pool name has %d characters; it must have 1 to %d", len(name), maxPoolName)
 	}
 	for i := range len(name) {
 		switch ch := name[i]; {
 		case 'a' <= ch && ch <= 'z', 'A' <= ch && ch <= 'Z', '0' <= ch && ch <= '9', ch == '.', ch == '_', ch == '-':
 		default:
-			return refusal(op, trivetpb.Code_BAD_REQUEST, "the name of the pool may have letters, digits and ._- only")
+			return refusal(op, trivetpb.Code_BAD_REQUEST, "pool name may contain only letters, digits and ._-")
 		}
 	}
 	return nil

@@ -125,7 +125,7 @@ func (t *routing) serve() {
 		case <-ctx.Done():
 			retry.Stop()
 			t.w.Header().Set("Retry-After", "1")
-			http.Error(t.w, "nobody owns the partition of this request at the moment", http.StatusServiceUnavailable)
+			http.Error(t.w, "the partition for this request currently has no owner", http.StatusServiceUnavailable)
 			return
 		}
 		retry.Stop()

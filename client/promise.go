@@ -51,7 +51,7 @@ func (r *request) addPromises(p *params) *Error {
 // refuses a whole batch for the wrong guards of one call.
 func (p *params) checkGuards(op string) *Error {
 	if len(p.guards) > maxGuards {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "a write takes up to %d guards, not %d", maxGuards, len(p.guards))
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "a write may have at most %d guards, got %d", maxGuards, len(p.guards))
 	}
 	for i, g := range p.guards {
 		if e := g.check(op); e != nil {
@@ -59,11 +59,11 @@ func (p *params) checkGuards(op string) *Error {
 		}
 		switch {
 		case g.token == 0:
-			return refusal(op, trivetpb.Code_BAD_REQUEST, "the guard of the %s has no token", g.guarding())
+			return refusal(op, trivetpb.Code_BAD_REQUEST, "guard for %s has no token", g.guarding())
 		case g.token > neverRevision:
-			return refusal(op, trivetpb.Code_BAD_REQUEST, "the guard of the %s has the token %d, which none has", g.guarding(), g.token)
+			return refusal(op, trivetpb.Code_BAD_REQUEST, "guard for %s has invalid token %d", g.guarding(), g.token)
 		case slices.ContainsFunc(p.guards[:i], func(o guard) bool { return o.guarding() == g.guarding() }):
-			return refusal(op, trivetpb.Code_BAD_REQUEST, "two guards name the %s", g.guarding())
+			return refusal(op, trivetpb.Code_BAD_REQUEST, "duplicate guard for %s", g.guarding())
 		}
 	}
 	return nil
@@ -73,9 +73,9 @@ func (p *params) checkGuards(op string) *Error {
 func (g guard) check(op string) *Error {
 	switch {
 	case g == guard{}:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the guard is empty: make one with WithGuard or WithOwnership")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "empty guard; use WithGuard or WithOwnership")
 	case g.pool == "" && g.lock == "" && g.partition != 0:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "a guard by partition names no pool")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "partition guard has no pool name")
 	case g.pool == "":
 		return checkLockName(op, g.lock)
 	case g.partition < 0 || g.partition >= maxPartitions:
@@ -117,7 +117,7 @@ func (p *params) addLease(op string, q *queryOf) *Error {
 func (p *params) checkLease(op string) *Error {
 	switch {
 	case p.hasLease && p.lease == 0:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the lease has no id")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "lease ID must not be 0")
 	case p.hasTTL:
 		return checkTTL(op, p.ttl)
 	}
@@ -126,18 +126,18 @@ func (p *params) checkLease(op string) *Error {
 
 func checkTTL(op string, ttl time.Duration) *Error {
 	if ttl < minTTL || ttl > maxTTL || ttl%time.Millisecond != 0 {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "a ttl of %v: it takes whole milliseconds from a second to ten years", ttl)
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "invalid TTL %v: must be whole milliseconds between one second and ten years", ttl)
 	}
 	return nil
 }
 
 func checkIdempotencyKey(op, key string) *Error {
 	if len(key) < 1 || len(key) > maxIdempotencyKey {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the idempotency key has %d characters, it takes 1 to %d", len(key), maxIdempotencyKey)
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "idempotency key has %d characters; it must have 1 to %d", len(key), maxIdempotencyKey)
 	}
 	for i := range len(key) {
 		if key[i] <= ' ' || key[i] > '~' {
-			return refusal(op, trivetpb.Code_BAD_REQUEST, "the idempotency key takes visible ASCII characters only")
+			return refusal(op, trivetpb.Code_BAD_REQUEST, "idempotency key may contain only visible ASCII characters")
 		}
 	}
 	return nil
@@ -145,7 +145,7 @@ func checkIdempotencyKey(op, key string) *Error {
 
 func checkLockName(op, name string) *Error {
 	if len(name) < 1 || len(name) > maxLockName {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the name of the lock has %d bytes, it takes 1 to %d", len(name), maxLockName)
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "lock name has %d bytes; it must have 1 to %d", len(name), maxLockName)
 	}
 	return nil
 }

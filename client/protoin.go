@@ -16,7 +16,7 @@ import (
 // Decoded data never points into the buffer that it was decoded from, because that is used again.
 // The keys and values of a page or a frame are copied together: see arena.
 
-var errMalformed = errors.New("it is malformed")
+var errMalformed = errors.New("malformed protobuf message")
 
 // protoField reads the next field of b: its number, and the integer or the bytes that it has. ok is
 // false if b is malformed.

@@ -50,7 +50,7 @@ const maxQueueName = 1024
 
 func (q *Queue) check(op string) *Error {
 	if q.name == "" || len(q.name) > maxQueueName || strings.Contains(q.name, "/") {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "a queue's name has 1 to %d bytes and no slash", maxQueueName)
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "queue name must have 1 to %d bytes and no slash", maxQueueName)
 	}
 	return nil
 }
@@ -135,7 +135,7 @@ func (q *Queue) take(ctx context.Context, wait bool) (*Job, error) {
 		case err != nil:
 			return nil, err
 		case id == "":
-			return nil, (&request{op: op}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND, Detail: "nothing is to be done"}, "")
+			return nil, (&request{op: op}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND, Detail: "no job is available"}, "")
 		}
 		if job, err := q.claim(ctx, id); job != nil || err != nil {
 			return job, err
@@ -312,7 +312,7 @@ func (j *Job) Release(ctx context.Context) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.done {
-		return j.lost("it is done")
+		return j.lost("job is already done")
 	}
 	return j.release(ctx)
 }
@@ -325,7 +325,7 @@ func (j *Job) release(ctx context.Context) error {
 func (j *Job) commit(ctx context.Context, ops []Op) error {
 	r, err := j.q.c.Txn().If(ValueOf(j.q.taken() + j.id).Equal(j.mark)).Then(ops...).Commit(ctx)
 	if err == nil && !r.Succeeded {
-		return j.lost("another worker may have it")
+		return j.lost("job may have been taken by another worker")
 	}
 	return err
 }

@@ -133,7 +133,7 @@ func (c *Client) Resolve(ctx context.Context, err error) (Resolution, error) {
 	var failed *Error
 	if !errors.As(err, &failed) || failed.ticket == nil || failed.ticket.session.client != c {
 		return Resolution{}, refusal("resolve", trivetpb.Code_BAD_REQUEST,
-			"the error is of no write in a session of this client, so its outcome stays as it was; repeat a write that has an idempotency key with the same key")
+			"cannot resolve an error that is not from a write in this client's sessions; if the write has an idempotency key, retry it with the same key")
 	}
 	t := failed.ticket
 	defer t.recordIn(&c.caches)
@@ -181,7 +181,7 @@ func (t *ticket) answer(op, node string) (*Resolution, *Error) {
 	case t.lost:
 		return nil, &Error{
 			op: op, Code: "session_expired", Node: node,
-			Detail: "the identity of the write is given up, so that its outcome can not be found out any more",
+			Detail: "the outcome of the write is no longer retained",
 		}
 	}
 	return nil, nil
@@ -285,7 +285,7 @@ func (c *Client) probe(ctx context.Context, op string, t *ticket) (result *trive
 		refused = nil
 		var resp trivetpb.BatchResponse
 		if a.mediaType != protobufType || resp.UnmarshalVT(a.body) != nil || len(resp.Results) != 1 {
-			return errors.New("it is no batch of one result")
+			return errors.New("expected a batch response with one result")
 		}
 		from = a.header.Get("Trivet-Node")
 		result = resp.Results[0]

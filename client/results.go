@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-var errMalformedResults = errors.New("the batch of results is malformed")
+var errMalformedResults = errors.New("malformed batch response")
 
 // results decodes the BatchResponse to the first asked calls, each result into memory of its call.
 // It also returns the highest revision in it.
@@ -36,7 +36,7 @@ func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb
 				return 0, nil, errMalformedResults
 			}
 			if len(list) == asked {
-				return 0, nil, fmt.Errorf("the batch has %d operations, the answer more results", asked)
+				return 0, nil, fmt.Errorf("batch has %d operations but the response has more results", asked)
 			}
 			res := b.calls[len(list)].decode(body[:number])
 			if res == nil {
@@ -58,7 +58,7 @@ func (b *batch) results(body []byte, asked int) (newest uint64, list []*trivetpb
 	}
 	b.decoded = list
 	if len(list) != asked {
-		return 0, nil, fmt.Errorf("the batch has %d operations, the answer %d results", asked, len(list))
+		return 0, nil, fmt.Errorf("batch has %d operations but the response has %d results", asked, len(list))
 	}
 	return newest, list, nil
 }

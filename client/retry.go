@@ -326,7 +326,7 @@ func (r *request) contextError(cause error, past *attemptLog) error {
 	case errors.Is(cause, ErrClosed):
 		e.Code, e.Detail = codeClosed, "the client was closed"
 	case errors.Is(cause, context.DeadlineExceeded):
-		e.Code, e.Detail, e.Retryable = codeTimeout, "the call's time is up", true
+		e.Code, e.Detail, e.Retryable = codeTimeout, "deadline exceeded", true
 	default:
 		e.Code, e.Detail, e.Retryable = codeCanceled, cause.Error(), true
 		if !errors.Is(cause, context.Canceled) { // a cause that the caller has set
@@ -345,13 +345,13 @@ func (r *request) contextError(cause error, past *attemptLog) error {
 	}
 	switch {
 	case last.Status == 0 && errors.Is(last, cause) && last.op == openSessionOp:
-		e.Detail += "; the session that the write needs was not open yet"
+		e.Detail += "; still waiting for a session to open"
 	case last.Status == 0 && errors.Is(last, cause):
-		e.Detail += fmt.Sprintf("; attempt %d was not answered yet", past.attempts)
+		e.Detail += fmt.Sprintf("; no response to attempt %d", past.attempts)
 	case past.attempts == 1:
-		e.Detail += "; before that: " + what
+		e.Detail += "; last error: " + what
 	default:
-		e.Detail += fmt.Sprintf("; before that, in %d attempts: %s", past.attempts, what)
+		e.Detail += fmt.Sprintf("; last error after %d attempts: %s", past.attempts, what)
 	}
 	return e
 }

@@ -382,7 +382,7 @@ func (s *sessions) get(ctx context.Context, failed func(*Error)) (*session, *Err
 			// A write without a session is not repeated if its node is lost before the answer
 			// arrives. To refuse writes for that reason would turn a full session table into an
 			// outage.
-			s.c.cfg.Logger.Warn("trivet: no session, writes go without an identity for a while", "error", e)
+			s.c.cfg.Logger.Warn("trivet: cannot open a session; temporarily sending writes without deduplication", "error", e)
 			s.noSessionUntil = time.Now().Add(noSessionFor)
 			e = nil
 		}
@@ -544,7 +544,7 @@ func (c *Client) keepSession(s *session) {
 	case e.Code == "session_expired":
 		s.expire()
 	default:
-		c.cfg.Logger.Debug("trivet: keeping a session alive failed", "error", err)
+		c.cfg.Logger.Debug("trivet: failed to renew session", "error", err)
 	}
 }
 
@@ -557,7 +557,7 @@ func (c *Client) closeSession(ctx context.Context, s *session) {
 	r := sessionRequest(http.MethodDelete, s)
 	r.bestEffort = true
 	if err := c.run(ctx, r); err != nil {
-		c.cfg.Logger.Debug("trivet: closing a session failed", "error", err)
+		c.cfg.Logger.Debug("trivet: failed to close session", "error", err)
 	}
 }
 

@@ -131,7 +131,7 @@ func TestASnapshotThatBreaksOff(t *testing.T) {
 		var file bytes.Buffer
 		err := c.SnapshotSave(t.Context(), &file, nil)
 		e := requireError(t, err, client.NotApplied, client.ErrUnavailable, io.ErrUnexpectedEOF)
-		require.ErrorContains(t, e, "save a snapshot: unavailable: the answer broke off")
+		require.ErrorContains(t, e, "save a snapshot: unavailable: response was interrupted")
 		require.Equal(t, "half a", file.String())
 		require.Len(t, s.asked, 3)
 

@@ -33,7 +33,7 @@ type stream struct {
 }
 
 // errIdle ends a stream because nothing arrived for too long.
-var errIdle = errors.New("nothing came for too long")
+var errIdle = errors.New("timed out waiting for data")
 
 // openStream sends the request to one node, which must answer within timeout, with a body of
 // the media type. The caller must close the stream.
@@ -87,7 +87,7 @@ func (c *Client) refusesStream(n *node, r *request, resp *http.Response, mediaTy
 	}
 	whole := *r
 	whole.decode = func(*answer) error {
-		return fmt.Errorf("it is no stream of %s that says where it ends", mediaType)
+		return fmt.Errorf("expected a %s stream with a length or chunked encoding", mediaType)
 	}
 	return c.receive(&whole, n, resp)
 }
@@ -100,7 +100,7 @@ func mediaTypeOf(resp *http.Response) string {
 // brokenOff is the error of a stream that ended too early.
 func (r *request) brokenOff(n *node, err error) *Error {
 	e := r.noAnswer(n, false, err)
-	e.Detail = "the answer broke off: " + err.Error()
+	e.Detail = "response was interrupted: " + err.Error()
 	return e
 }
 
@@ -323,7 +323,7 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 	}
 	resp, e := c.send(ctx, n, r, left)
 	if e == nil {
-		c.cfg.Logger.Debug("trivet: a node does not speak HTTP/2", "node", n.url, "error", err)
+		c.cfg.Logger.Debug("trivet: member does not support HTTP/2", "node", n.url, "error", err)
 		n.http2.Store(int64(time.Since(c.members.start)+http1For) + http2Proven)
 	}
 	return resp, e

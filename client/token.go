@@ -86,7 +86,7 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 	for _, rule := range t.Rules {
 		sent, ok := rule.json()
 		if !ok {
-			return "", Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "a rule is of keys, locks or pools, and not of %q", string(rule.Of))
+			return "", Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks or pools, not %q", string(rule.Of))
 		}
 		doc.Rules = append(doc.Rules, sent)
 	}
@@ -163,7 +163,7 @@ func (c *Client) TokenRevoke(ctx context.Context, id string) error {
 	}
 	op := "revoke token " + strconv.Quote(id)
 	if id == "" {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "the id is missing")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "missing token ID")
 	}
 	r := &request{op: op, method: http.MethodDelete, path: tokensPath + "/" + url.PathEscape(id), write: true, wantsSession: true, kind: otherCall, key: op}
 	r.decode = func(a *answer) error {

@@ -77,7 +77,7 @@ func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) 
 		return TxnResult{}, e
 	}
 	if write && p.asksFreshness() {
-		return TxnResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "a freshness goes with a txn that only reads and has no guard")
+		return TxnResult{}, refusal(op, trivetpb.Code_BAD_REQUEST, "freshness options require a read-only transaction without guards")
 	}
 	if p.hasIdempotencyKey {
 		return t.commitAlone(ctx, write, p)
@@ -146,11 +146,11 @@ const maxTxnDepth = 16
 // check refuses what no server accepts. depth is how deep the Txn is in others, itself included.
 func (t *Txn) check(call string, depth int) *Error {
 	if depth > maxTxnDepth {
-		return refusal(call, trivetpb.Code_BAD_REQUEST, "transactions may be %d deep in each other, and these are deeper", maxTxnDepth)
+		return refusal(call, trivetpb.Code_BAD_REQUEST, "transactions cannot be nested more than %d deep", maxTxnDepth)
 	}
 	for _, cmp := range t.compares {
 		if cmp.op == "" {
-			return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Compare is no comparison")
+			return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Compare is invalid")
 		}
 		if !cmp.prefix {
 			if e := checkKey(call, cmp.key); e != nil {

@@ -129,12 +129,12 @@ func TestOptionsOfOpRange(t *testing.T) {
 			}
 		}
 		for says, opts := range map[string]options{
-			"AtRevision takes a revision from 1 on":           {client.AtRevision(0)},
-			"take a revision from 1 on":                       {client.MaxModRevision(0)},
-			"MinModRevision is above MaxModRevision":          {client.MinModRevision(3), client.MaxModRevision(2)},
-			"MinCreateRevision is above MaxCreateRevision":    {client.MinCreateRevision(3), client.MaxCreateRevision(2)},
-			"Limit must be at least 1":                        {client.Limit(0)},
-			"MaxModRevision and MaxCreateRevision take a rev": {client.MaxCreateRevision(0)},
+			"AtRevision requires a revision of at least 1":        {client.AtRevision(0)},
+			"require a revision of at least 1":                    {client.MaxModRevision(0)},
+			"MinModRevision is greater than MaxModRevision":       {client.MinModRevision(3), client.MaxModRevision(2)},
+			"MinCreateRevision is greater than MaxCreateRevision": {client.MinCreateRevision(3), client.MaxCreateRevision(2)},
+			"Limit must be at least 1":                            {client.Limit(0)},
+			"MaxModRevision and MaxCreateRevision require a rev":  {client.MaxCreateRevision(0)},
 		} {
 			_, err := c.Txn().Then(client.OpRange(client.All(), opts...)).Commit(ctx)
 			require.Contains(t, requireError(t, err, client.NotApplied, client.ErrBadRequest).Detail, says)

@@ -203,7 +203,7 @@ func (v View[T]) document(it Item) (Document[T], error) {
 	}
 	if err == nil {
 		if _, more := d.Token(); more != io.EOF {
-			err = fmt.Errorf("there is more behind the document, from byte %d on", d.InputOffset())
+			err = fmt.Errorf("unexpected data after the document at byte %d", d.InputOffset())
 		}
 	}
 	if err != nil {
@@ -225,6 +225,6 @@ func (v View[T]) encode(key string, value T) ([]byte, error) {
 func (v View[T]) fails(what, key string, err error) *Error {
 	return &Error{
 		op: what + " " + shown(key), Code: codeDocument, Outcome: NotApplied, causes: []error{err},
-		Detail: fmt.Sprintf("it is no %T in JSON: %v", *new(T), err),
+		Detail: fmt.Sprintf("cannot decode JSON as %T: %v", *new(T), err),
 	}
 }

@@ -32,7 +32,7 @@ const (
 )
 
 // errShrunk: the file ended before its size.
-var errShrunk = errors.New("it became shorter meanwhile")
+var errShrunk = errors.New("file was truncated during the upload")
 
 // rewind begins an attempt.
 func (u *upload) rewind() error {

@@ -117,9 +117,9 @@ func (c *Client) Watch(ctx context.Context, keys KeyRange, opts ...WatchOption) 
 func (p *params) checkWatch(op string) *Error {
 	switch {
 	case p.hasFrom && p.from == 0:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "FromRevision takes a revision from 1 on")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "FromRevision requires a revision of at least 1")
 	case p.hasFrom && p.initial:
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "FromRevision and Initial exclude each other: the changes follow the items")
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "FromRevision and Initial are mutually exclusive")
 	}
 	return nil
 }

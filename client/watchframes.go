@@ -55,7 +55,7 @@ func (f *wireFrame) check() error {
 	case f.kind != wireError && f.revision == 0:
 		return missing("revision")
 	case f.revision == math.MaxUint64:
-		return errors.New("no revision follows its revision")
+		return errors.New("frame revision is out of range")
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ const (
 )
 
 // errOtherTimeline ends a watch because the cluster was recovered.
-var errOtherTimeline = errors.New("the cluster was recovered from what was left of it, and its revisions are others now")
+var errOtherTimeline = errors.New("the cluster was recovered and its revision history has changed")
 
 // watch is a Watch in progress. Between two connections its whole state is how far it has come.
 type watch struct {
@@ -132,7 +132,7 @@ rounds:
 			if r.verdict(e) == final {
 				return r.failure(ctx, e, &past)
 			}
-			w.c.cfg.Logger.Debug("trivet: a watch goes on elsewhere", "next", w.next, "error", e)
+			w.c.cfg.Logger.Debug("trivet: resuming watch on another member", "next", w.next, "error", e)
 			otherNodes = otherNodes || r.verdict(e) == anywhere
 			asked = max(asked, e.retryAfter)
 			if w.begun && !w.synced {
@@ -263,7 +263,7 @@ func (w *watch) follow(ctx context.Context, n *node, r *request, timeout time.Du
 // were maxMalformed of them.
 func (w *watch) badFrame(r *request, n *node, s *stream, err error) *Error {
 	a := &answer{status: http.StatusOK, header: s.header, mediaType: protobufType}
-	e := r.badResponse(n, a, fmt.Errorf("a frame: %w", err))
+	e := r.badResponse(n, a, fmt.Errorf("invalid frame: %w", err))
 	w.malformed++
 	e.Retryable = w.malformed < maxMalformed
 	return e
@@ -276,7 +276,7 @@ func (w *watch) apply(in *wireFrame) (f WatchFrame, err error) {
 	switch in.kind {
 	case wireItems:
 		if !w.initial || w.synced {
-			return f, errors.New("items that nobody asked for")
+			return f, errors.New("received initial items that were not requested")
 		}
 		w.begun = true
 		out.Kind, out.Items = FrameItems, in.items
@@ -303,7 +303,7 @@ func (w *watch) apply(in *wireFrame) (f WatchFrame, err error) {
 	case wireChange:
 		switch {
 		case w.initial && !w.synced:
-			return f, errors.New("a change before the initial items are through")
+			return f, errors.New("received a change before the end of the initial items")
 		case in.revision < w.next:
 			return f, nil // already yielded
 		}

@@ -372,7 +372,7 @@ func (w *watch) followFeed(ctx context.Context, past *attemptLog, visit func(Wat
 			continue
 		case droppedPart:
 			w.fellBehind = true
-			w.c.cfg.Logger.Debug("trivet: a watch is slower than others of the same, and goes on by itself", "next", w.next)
+			w.c.cfg.Logger.Debug("trivet: moving a slow watch from a shared stream to its own", "next", w.next)
 			return false, nil
 		}
 		f.noteConsumed(part)

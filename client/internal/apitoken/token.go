@@ -33,7 +33,7 @@ func ReadFile(path string) (token string, again bool, err error) {
 	again = info.Mode().IsRegular()
 	data, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
 	if err == nil && len(data) > maxTokenFile {
-		err = errors.New("it is too large for a file with a token")
+		err = errors.New("token file is too large")
 	}
 	if err == nil {
 		token, err = tokenIn(data)
@@ -52,13 +52,13 @@ func tokenIn(data []byte) (string, error) {
 	}
 	words := strings.Fields(text)
 	if len(words) != 1 {
-		return "", fmt.Errorf("it has %d words, and should have a token alone", len(words))
+		return "", fmt.Errorf("file must contain only a token, but has %d words", len(words))
 	}
 	if err := Check(words[0]); err != nil {
 		return "", err
 	}
 	if strings.HasPrefix(words[0], Prefix) && !Valid(words[0]) {
-		return "", errors.New("its token is not whole: one is tv1., 16 digits, a dot and 43 characters")
+		return "", errors.New("incomplete token: expected tv1., 16 hex digits, a dot and 43 characters")
 	}
 	return words[0], nil
 }
@@ -76,7 +76,7 @@ func utf8Of(b []byte) (string, error) {
 	}
 	if order != nil {
 		if len(b)%2 != 0 {
-			return "", errors.New("it is UTF-16, and ends in half a character: save it again, as UTF-8")
+			return "", errors.New("truncated UTF-16 text; save the file as UTF-8")
 		}
 		units := make([]uint16, len(b)/2)
 		for i := range units {
@@ -85,7 +85,7 @@ func utf8Of(b []byte) (string, error) {
 		return string(utf16.Decode(units)), nil
 	}
 	if !utf8.Valid(b) {
-		return "", errors.New("it is not UTF-8 text: save it again, as UTF-8")
+		return "", errors.New("not UTF-8 text; save the file as UTF-8")
 	}
 	return string(b), nil
 }
@@ -94,7 +94,7 @@ func utf8Of(b []byte) (string, error) {
 func Check(token string) error {
 	for i := range len(token) {
 		if token[i] <= ' ' || token[i] > '~' {
-			return fmt.Errorf("the token has a byte at %d that is no visible ASCII", i)
+			return fmt.Errorf("token byte %d is not a visible ASCII character", i)
 		}
 	}
 	return nil

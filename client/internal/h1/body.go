@@ -58,7 +58,7 @@ func PutBuffer(b *bytes.Buffer) {
 }
 
 // ErrTooLarge: the answer is larger than the limit of ReadAtMost.
-var ErrTooLarge = errors.New("the answer is larger than MaxResponseBytes")
+var ErrTooLarge = errors.New("response is larger than MaxResponseBytes")
 
 // ReadAtMost reads r to its end, into buf, and fails with ErrTooLarge after limit bytes. size is
 // the announced size; negative if it is not known.

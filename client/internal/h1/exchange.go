@@ -28,7 +28,7 @@ const (
 var (
 	// ErrUseTransport says that nothing was sent, and that the request has to go through the Transport: all
 	// connections to its node are in use, or its head is not plain.
-	ErrUseTransport = errors.New("the request is for net/http's Transport")
+	ErrUseTransport = errors.New("request must be sent through net/http")
 	// ErrRefused says that nothing was sent, because Post.OnConn returned false.
 	ErrRefused = errors.New("the request was withdrawn")
 )
@@ -231,7 +231,7 @@ func (c *conn) exchange(p *Post) (*http.Response, error) {
 			return resp, nil
 		}
 	}
-	return nil, fmt.Errorf("more than %d interim answers", maxInterim)
+	return nil, fmt.Errorf("more than %d informational responses", maxInterim)
 }
 
 // write writes the request in one piece.
@@ -252,7 +252,7 @@ type limitedReader struct {
 	left int64
 }
 
-var errHeaderTooLarge = fmt.Errorf("the header of the answer is larger than %d bytes", MaxAnswerHeader)
+var errHeaderTooLarge = fmt.Errorf("response headers exceed %d bytes", MaxAnswerHeader)
 
 func (l *limitedReader) Read(p []byte) (int, error) {
 	if l.left <= 0 {

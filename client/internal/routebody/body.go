@@ -67,10 +67,10 @@ func (b *Body) Attach(r *http.Request) *http.Request {
 // Reject responds to a request whose body could not be read.
 func Reject(w http.ResponseWriter, err error) {
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		http.Error(w, "the request's body is too large", http.StatusRequestEntityTooLarge)
+		http.Error(w, "request body is too large", http.StatusRequestEntityTooLarge)
 		return
 	}
-	http.Error(w, "the request did not come whole", http.StatusBadRequest)
+	http.Error(w, "request body is incomplete", http.StatusBadRequest)
 }
 
 // Stream is a body being sent to one instance, which the transport reads in its own goroutine.
