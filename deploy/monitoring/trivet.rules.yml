@@ -13,7 +13,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "No member answers Prometheus."}
       - alert: TrivetTwoLeaders
-        expr: sum by (job) (trivet_raft_is_leader) > 1
+        expr: sum by (job) (trivet_raft_is_leader) > 1 or max by (job) (trivet_split_brain) == 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The members of this job are more than one cluster."}
