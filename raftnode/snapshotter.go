@@ -233,7 +233,7 @@ func (n *Node) snapshotLast(ctx context.Context) {
 // SnapshotBytes, so that a follower that was away shortly needs no snapshot.
 func (n *Node) snapshot() error {
 	rc := n.raft.ReloadableConfig()
-	rc.TrailingLogs = n.logs.Trailing(n.cfg.SnapshotBytes / 4)
+	rc.TrailingLogs = max(1, n.logs.Trailing(n.cfg.SnapshotBytes/4)) // a backup compares the last entry with its archive
 	if err := n.raft.ReloadConfig(rc); err != nil {
 		return err
 	}
