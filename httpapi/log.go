@@ -15,17 +15,16 @@ import (
 )
 
 const (
-	// maxLogs is how many callers a node sends its log to at the same time.
+	// maxLogs is the maximum number of concurrent log requests per member.
 	maxLogs = 4
-	// maxLogBytes is the size from which on an answer has no more entries.
+	// maxLogBytes is the size at which a response ends.
 	maxLogBytes = 16 << 20
-	// logRest is how long entries gather before they are read. Each time costs about as much as a put, and they are
-	// still in memory then.
+	// logRest is how long entries accumulate between reads. Each read costs about as much as a put, and entries this
+	// recent are still in memory.
 	logRest = 100 * time.Millisecond
 )
 
-// logNode is what a node needs to serve its log. It is not part of Node, so that the nodes of other programs stay
-// Nodes.
+// logNode is the optional interface for serving the log. Adding it to Node would break other implementations.
 type logNode interface {
 	ReadLog(index uint64, visit func(raftnode.LogEntry) bool) (next uint64, err error)
 	AwaitApplied(ctx context.Context, index uint64) error
@@ -34,19 +33,18 @@ type logNode interface {
 
 var _ logNode = (*raftnode.Node)(nil)
 
-// getLog serves GET /v1/log: the entries of the log that are applied, from an index on, as package logstream writes
-// them. A backup that has them, and a snapshot from before, has every state in between.
+// getLog serves GET /v1/log: the applied log entries from an index on, in the logstream format. Together with an earlier
+// snapshot, they determine every state in between.
 //
-// An answer ends once it has everything that was acknowledged before the request, or with ?wait= when that time is
-// over; and always after maxLogBytes. So the caller goes on with a new request, which proves anew that the node has
-// not fallen behind, and that the caller may still read.
+// A response ends once it includes every write acknowledged before the request or, with ?wait=, when that time has
+// elapsed; and always after maxLogBytes. Each new request confirms that the member is up to date and that the client is
+// still authorized.
 //
-// The caller sees nothing that it could not have learned from snapshots: entries of Raft's own, such as
-// configurations, are sent without their data.
+// Internal Raft entries, such as configuration changes, are sent without their data.
 func (s *Server) getLog(c *call) *trivetpb.Problem {
 	node, ok := s.node.(logNode)
 	if !ok {
-		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this node does not serve its log"}
+		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member does not serve its log"}
 	}
 	if p := noPrecondition(c.r.Header); p != nil {
 		return p
@@ -57,13 +55,13 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 	}
 	wait, _, p := c.query.duration("wait")
 	if p == nil && wait > maxTimeout {
-		p = badRequest("parameter wait is %v, the most is %v", wait, maxTimeout)
+		p = badRequest("parameter wait is %v, but the maximum is %v", wait, maxTimeout)
 	}
 	if p != nil {
 		return p
 	}
 	if !s.logs.take(1) {
-		return c.overloaded(refusedLogs, fmt.Sprintf("the node sends its log to %d callers already", maxLogs))
+		return c.overloaded(refusedLogs, fmt.Sprintf("the member is already sending its log to %d clients", maxLogs))
 	}
 	defer s.logs.release(1)
 	if p := c.awaitRead(raftnode.ReadOptions{Consistency: raftnode.Linearizable}); p != nil {
@@ -75,7 +73,7 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 		from = next
 	}
 	if from > next {
-		return &trivetpb.Problem{Code: trivetpb.Code_FUTURE_REVISION, Detail: fmt.Sprintf("the log ends with entry %d", next-1)}
+		return &trivetpb.Problem{Code: trivetpb.Code_FUTURE_REVISION, Detail: fmt.Sprintf("the log ends at entry %d", next-1)}
 	}
 	w := &logWriter{c: c, buf: logstream.AppendHeader(make([]byte, 0, snapshotChunk), logstream.Header{
 		Cluster: s.node.ClusterID(), Seed: data.Seed(), First: from,
@@ -84,8 +82,8 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 	c.set("Content-Type", octetStream)
 	err := w.gather(node, &from)
 	if err == nil && wait > 0 && c.r.Method != http.MethodHead {
-		c.releaseSlot() // it must not take one from short requests
-		w.flush()       // the caller learns at once that it is served
+		c.releaseSlot() // a long poll must not hold a slot that short requests need
+		w.flush()       // send the headers immediately
 		err = w.follow(node, from, wait)
 	}
 	if err == nil || c.started {
@@ -93,12 +91,12 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 	}
 	switch gone := errors.Is(err, raftnode.ErrLogGone); {
 	case c.started && (err == nil || gone):
-		return nil // if it is gone, the next request learns that
+		return nil // the next request reports a compaction
 	case c.started:
 		s.cfg.Logger.Error("httpapi: the log could not be read", "error", err)
 		panic(http.ErrAbortHandler)
 	case gone:
-		return &trivetpb.Problem{Code: trivetpb.Code_COMPACTED, Detail: fmt.Sprintf("log entry %d is gone from this node's log: take a snapshot, and go on after its index", from)}
+		return &trivetpb.Problem{Code: trivetpb.Code_COMPACTED, Detail: fmt.Sprintf("log entry %d has been compacted on this member: take a snapshot and continue after its index", from)}
 	case err == nil:
 		err = w.err
 	}
@@ -110,14 +108,13 @@ type logWriter struct {
 	c    *call
 	buf  []byte
 	sent int
-	err  error // the first write error, or why the caller may read no more
+	err  error // the first write error, or an authorization failure
 }
 
-// full reports whether the answer must end.
+// full reports whether the response must end.
 func (w *logWriter) full() bool { return w.err != nil || w.sent+len(w.buf) >= maxLogBytes }
 
-// gather reads what is applied, from next on, and sends it whenever there is enough for a chunk. The error is
-// ReadLog's.
+// gather buffers the applied entries from next on, and sends each full chunk. It returns ReadLog's error.
 func (w *logWriter) gather(node logNode, next *uint64) (err error) {
 	paced := node.PaceLog(w)
 	*next, err = node.ReadLog(*next, func(e raftnode.LogEntry) bool {
@@ -137,7 +134,7 @@ func (w *logWriter) gather(node logNode, next *uint64) (err error) {
 	return err
 }
 
-// follow sends what is applied during wait.
+// follow sends the entries that are applied during wait.
 func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(w.c.r.Context(), wait)
 	defer cancel()
@@ -152,18 +149,18 @@ func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error 
 		if err := w.gather(node, &next); err != nil {
 			return err
 		}
-		w.flush() // if the cluster is lost in the next moment, the caller has it
+		w.flush() // so that the client has the entries even if the cluster fails now
 	}
 	return nil
 }
 
-// Write sends what was gathered. It has this form for PaceLog, which makes its caller rest between two pieces of work.
+// Write flushes the buffer. It implements io.Writer so that PaceLog can throttle between chunks.
 func (w *logWriter) Write([]byte) (int, error) {
 	w.flush()
 	return 0, w.err
 }
 
-// flush sends what was gathered, if the caller may still have it.
+// flush sends the buffer if the client is still authorized.
 func (w *logWriter) flush() {
 	if w.err != nil {
 		return

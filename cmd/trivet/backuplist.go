@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"text/tabwriter"
@@ -11,12 +12,12 @@ import (
 	"trivet/internal/backup"
 )
 
-// archiveJSON describes what a backup of one cluster has.
+// archiveJSON describes an archive.
 type archiveJSON struct {
 	Cluster string `json:"cluster"`
-	// Spans are the times without a gap, the oldest first.
+	// Spans are the gapless time ranges, oldest first.
 	Spans []spanJSON `json:"spans"`
-	// EndsInGap says that there is more after the last span, which cannot be restored.
+	// EndsInGap is true if the latest state cannot be restored.
 	EndsInGap bool `json:"ends_in_gap"`
 }
 
@@ -27,6 +28,8 @@ type spanJSON struct {
 	Index     uint64     `json:"first_index"`
 	LastIndex uint64     `json:"last_index"`
 	Snapshots []fullJSON `json:"snapshots"`
+	// Restorable is false if all of the snapshots are corrupt.
+	Restorable bool `json:"restorable"`
 }
 
 type fullJSON struct {
@@ -50,14 +53,17 @@ func newBackupList() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "list --from TARGET",
-		Short: "Show what can be restored, and what is verified",
-		Long: `Show the times from which any moment can be restored, and the snapshots in them. A
-snapshot is verified by replay if the log since the one before it leads to the
-same state, and by read if it was only read back.`,
+		Short: "List the archives in a backup and their restorable time ranges",
+		Long: `List each archive with its restorable time ranges and snapshots. VERIFIED is
+replay if the log from the previous snapshot yields the same state, read if only
+checksums were compared, and failed if the snapshot or the log before it is
+unusable.
+
+Only object names are read. Use trivet backup verify to detect corruption.`,
 		Example: `  trivet backup list --from s3://backups/trivet`,
 		Args:    takes(0, 0),
 	}
-	cmd.Flags().StringVar(&from, "from", "", "folder or bucket with the backup")
+	cmd.Flags().StringVar(&from, "from", "", "directory or bucket that contains the backup")
 	f.addS3(cmd)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = action(exitNo, func(cmd *cobra.Command, _ []string) error {
@@ -71,26 +77,28 @@ same state, and by read if it was only read back.`,
 		if err != nil {
 			return err
 		}
-		var all []archiveJSON
+		all := []archiveJSON{}
+		var unreadable error
 		for _, a := range archives {
 			contents, err := a.Contents(ctx)
 			if err != nil {
-				return err
+				unreadable = errors.Join(unreadable, err)
+				continue
 			}
-			all = append(all, describe(a.Folder, contents))
+			all = append(all, describe(a.Name, contents))
 		}
 		if asJSON {
-			return newJSON(cmd.OutOrStdout()).Encode(all)
+			return errors.Join(newJSON(cmd.OutOrStdout()).Encode(all), unreadable)
 		}
-		return printArchives(cmd.OutOrStdout(), all)
+		return errors.Join(printArchives(cmd.OutOrStdout(), all), unreadable)
 	})
 	return cmd
 }
 
-func describe(folder string, c backup.Contents) archiveJSON {
-	a := archiveJSON{Cluster: folder, EndsInGap: c.EndsInGap}
+func describe(name string, c backup.Contents) archiveJSON {
+	a := archiveJSON{Cluster: name, EndsInGap: c.EndsInGap(), Spans: []spanJSON{}}
 	for _, s := range c.Spans {
-		span := spanJSON{From: s.First.At, Until: s.Until, Revision: s.First.Revision, Index: s.First.Index, LastIndex: s.Through}
+		span := spanJSON{From: s.First.At, Until: s.Until, Revision: s.First.Revision, Index: s.First.Index, LastIndex: s.Through, Restorable: s.Restorable}
 		for _, full := range s.Fulls {
 			span.Snapshots = append(span.Snapshots, fullJSONOf("", full, c.Verified(full)))
 		}
@@ -110,7 +118,11 @@ func printArchives(out io.Writer, all []archiveJSON) error {
 			if i > 0 {
 				fmt.Fprintln(table, "a gap")
 			}
-			fmt.Fprintf(table, "any moment from %s to %s\n", moment(s.From), moment(s.Until))
+			if s.Restorable {
+				fmt.Fprintf(table, "any moment from %s to %s\n", moment(s.From), moment(s.Until))
+			} else {
+				fmt.Fprintf(table, "no intact snapshot from %s to %s\n", moment(s.From), moment(s.Until))
+			}
 			fmt.Fprintln(table, "  SNAPSHOT\tREVISION\tINDEX\tBYTES\tENCRYPTED\tVERIFIED")
 			for _, f := range s.Snapshots {
 				encrypted := "no"
@@ -127,5 +139,5 @@ func printArchives(out io.Writer, all []archiveJSON) error {
 	return table.Flush()
 }
 
-// moment returns a time as restore takes it.
+// moment formats a time as restore --to accepts it.
 func moment(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }

@@ -29,14 +29,15 @@ func newRestore() *cobra.Command {
 	f := &restoreFlags{}
 	cmd := &cobra.Command{
 		Use:   "restore --from TARGET --to TIME|REVISION",
-		Short: "Restore any moment from a backup",
-		Long: `Make the state of a moment again from a backup of trivet backup run. With -o it
-goes into a file, which is an ordinary snapshot: nothing else changes. Without, it
-takes the place of the whole state of the cluster, as with snapshot restore.
+		Short: "Restore a point in time from a backup",
+		Long: `Rebuild the state at a point in time from a backup. With -o, write it to a
+snapshot file and leave the cluster unchanged. Otherwise replace the cluster's
+entire state, as trivet snapshot restore does.
 
---to takes a time, with a time zone or in that of this machine, or the number of a
-revision. --at and --revision are the same for one of them. Without any, the last
-state of the backup is restored.`,
+--to takes a revision or a time, which is local unless it has a time zone. The
+default is the latest state in the backup. If a gap makes the requested state
+unreachable, the command fails and shows how to restore the state before the
+gap.`,
 		Example: `  trivet restore --from /mnt/backups --to 2026-12-24T15:04:05Z -o state.snapshot
   trivet restore --from s3://backups --to "2026-12-24 16:04" -o state.snapshot
   trivet restore --from s3://backups/trivet --revision 48211`,
@@ -44,16 +45,16 @@ state of the backup is restored.`,
 	}
 	f.clusterFlags = addClusterFlags(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&f.from, "from", "", "folder or bucket with the backup")
-	flags.StringVar(&f.to, "to", "", "the moment: a time or a revision")
-	flags.StringVar(&f.at, "at", "", "the moment, as a time")
-	flags.Uint64Var(&f.revision, "revision", 0, "the moment, as the last revision to have")
-	flags.Uint64Var(&f.index, "index", 0, "the moment, as the last log entry to have")
-	flags.StringVarP(&f.out, "output", "o", "", "write a snapshot file, and leave the cluster alone; - for standard output")
-	flags.BoolVar(&f.force, "force", false, "replace a file that is no snapshot")
-	flags.BoolVar(&f.yes, "yes", false, "do not ask before the cluster's state is replaced")
+	flags.StringVar(&f.from, "from", "", "directory or bucket that contains the backup")
+	flags.StringVar(&f.to, "to", "", "time or revision to restore")
+	flags.StringVar(&f.at, "at", "", "time to restore")
+	flags.Uint64Var(&f.revision, "revision", 0, "last revision to include")
+	flags.Uint64Var(&f.index, "index", 0, "last log entry to include")
+	flags.StringVarP(&f.out, "output", "o", "", "write a snapshot file instead of changing the cluster; - for standard output")
+	flags.BoolVar(&f.force, "force", false, "overwrite the output file even if it is not a snapshot")
+	flags.BoolVar(&f.yes, "yes", false, "replace the cluster's state without confirmation")
 	for _, flag := range []string{"to", "at", "revision", "index"} {
-		notFromEnv(cmd, flag) // TRIVET_TO is that of trivet backup run
+		notFromEnv(cmd, flag) // TRIVET_TO belongs to trivet backup run
 	}
 	_ = cmd.MarkFlagFilename("output")
 	needValues(cmd, "output")
@@ -63,19 +64,19 @@ state of the backup is restored.`,
 	return cmd
 }
 
-// moment returns what the flags name.
+// moment returns the restore point that the flags specify.
 func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
 	given := 0
 	for _, flag := range []string{"to", "at", "revision", "index"} {
 		if one := f.cmd.Flags().Lookup(flag); one.Changed {
 			if text := strings.TrimSpace(one.Value.String()); strings.Trim(text, "0") == "" {
-				return m, fmt.Errorf("--%s is %s: name the moment, or leave the flag out for the newest", flag, cmp.Or(text, "empty"))
+				return m, fmt.Errorf("--%s is %s: specify a restore point, or omit the flag for the latest state", flag, cmp.Or(text, "empty"))
 			}
 			given++
 		}
 	}
 	if given > 1 {
-		return m, errors.New("--to, --at, --revision and --index exclude each other")
+		return m, errors.New("--to, --at, --revision and --index are mutually exclusive")
 	}
 	m.Revision, m.Index = f.revision, f.index
 	text, flag := f.at, "at"
@@ -93,12 +94,12 @@ func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
 		return m, fmt.Errorf("--%s: %w", flag, err)
 	}
 	if m.Time.After(now) {
-		return m, fmt.Errorf("--%s: %s has not come yet", flag, text)
+		return m, fmt.Errorf("--%s: %s is in the future", flag, text)
 	}
 	return m, nil
 }
 
-// parseMoment parses a time. Without a time zone it is in that of this machine.
+// parseMoment parses a time, which is local unless it has a time zone.
 func parseMoment(text string) (time.Time, error) {
 	plain := strings.TrimSpace(text)
 	if n := len(time.DateOnly); len(plain) > n && plain[n] == ' ' {
@@ -119,7 +120,7 @@ func parseMoment(text string) (time.Time, error) {
 
 func (f *restoreFlags) run(cmd *cobra.Command) error {
 	if f.from == "" {
-		return failf(exitUsage, "--from is missing: the folder or bucket of trivet backup run")
+		return failf(exitUsage, "--from is missing: specify the directory or bucket that contains the backup")
 	}
 	m, err := f.moment(time.Now())
 	if err != nil {
@@ -132,9 +133,16 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	}
 	ctx, stop := interruptible(cmd.Context())
 	defer stop()
-	archive, err := f.archive(ctx, f.from)
+	series, err := f.series(ctx, cmd.ErrOrStderr(), f.from)
 	if err != nil {
 		return err
+	}
+	archive, err := series.For(ctx, m)
+	if err != nil {
+		return err
+	}
+	if len(series) > 1 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: using archive %s\n", archive.Name)
 	}
 	var r backup.Restored
 	write := func(w io.Writer) error {
@@ -153,8 +161,8 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	case "":
 		return f.intoCluster(cmd, write, func() error {
 			f.notice(cmd.ErrOrStderr(), m, r)
-			if f.yes && m != (backup.Moment{}) && !r.Reached { // nobody reads that in time
-				return errors.New("the backup does not reach that moment, so nothing was restored: try again in some seconds, name an earlier moment, or none for the newest")
+			if f.yes && m != (backup.Moment{}) && !r.Reached { // with --yes, the notice would come too late
+				return errors.New("the backup does not reach that point, so nothing was restored: retry in a few seconds, specify an earlier point, or omit it for the latest state")
 			}
 			return nil
 		})
@@ -171,22 +179,25 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	return err
 }
 
-// notice says how the state may differ from what was asked for.
-func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
-	for _, err := range r.Skipped {
-		fmt.Fprintf(w, "trivet: an earlier snapshot was used in the place of a damaged one: %v\n", err)
-	}
-	switch {
-	case r.Gap:
-		fmt.Fprintf(w, "trivet: the backup has more behind a gap; this is the state before it, as of %s\n", moment(r.At))
-	case m.Revision > r.Revision && r.Reached:
-		fmt.Fprintf(w, "trivet: revision %d is one of several that were made in one step; this is the state before that step, revision %d\n", m.Revision, r.Revision)
-	case m != backup.Moment{} && !r.Reached:
-		fmt.Fprintf(w, "trivet: the backup ends at %s, with revision %d; whether more was written until %s is not known\n", moment(r.At), r.Revision, m)
+// warnSkipped reports the unreadable objects that a restore did without.
+func warnSkipped(w io.Writer, skipped []error) {
+	for _, err := range skipped {
+		fmt.Fprintf(w, "trivet: warning: skipped an unreadable object: %v\n", err)
 	}
 }
 
-// intoCluster puts the state in the place of the cluster's.
+// notice explains how the restored state may differ from the requested one.
+func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
+	warnSkipped(w, r.Skipped)
+	switch {
+	case m.Revision > r.Revision && r.Reached:
+		fmt.Fprintf(w, "trivet: the cluster passed revision %d within one atomic step; this is the state before that step, revision %d\n", m.Revision, r.Revision)
+	case m != backup.Moment{} && !r.Reached:
+		fmt.Fprintf(w, "trivet: the backup ends at %s, with revision %d; any writes between then and %s are missing\n", moment(r.At), r.Revision, m)
+	}
+}
+
+// intoCluster replaces the cluster's state with the restored one.
 func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) error, check func() error) error {
 	if !f.yes && !canAsk(cmd) { // before minutes of work
 		return failf(exitUsage, "%s, or -o FILE for a file", unasked)
@@ -209,7 +220,7 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 	return f.replaceState(cmd, file, "the backup", f.yes)
 }
 
-// replaceState verifies a snapshot, asks unless yes is set, and puts it in the place of the cluster's state.
+// replaceState verifies a snapshot, asks for confirmation unless yes is set, and restores it into the cluster.
 func (f *clusterFlags) replaceState(cmd *cobra.Command, file *os.File, name string, yes bool) error {
 	info, err := verifyGiven(file)
 	if err != nil {

@@ -1,242 +1,162 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"trivet/internal/backup/target"
 )
 
-// Archive is what a target has of one cluster.
+// Archive is the backup of one history of one cluster.
 type Archive struct {
-	// Folder is the name of the cluster's folder: its id, and a part of its seed.
-	Folder string
+	// Name is the archive's directory in the target.
+	Name   string
 	target target.Target
 	keys   Keys
+	// superseded is set by Series.For if the backup continues in another archive, so that this one ends in a gap.
+	superseded bool
 }
 
-// Archives returns the archives in a target, by the names of their folders. The error names the target if there are
-// none.
+// directories returns every top-level directory as an Archive, ordered by cluster and generation.
+func directories(ctx context.Context, t target.Target, keys Keys) ([]*Archive, error) {
+	names, err := t.Dirs(ctx)
+	var all []*Archive
+	for _, name := range names {
+		all = append(all, &Archive{Name: name, target: t, keys: keys})
+	}
+	slices.SortStableFunc(all, func(a, b *Archive) int {
+		x, y := a.generation(), b.generation()
+		return cmp.Or(cmp.Compare(x.cluster, y.cluster), cmp.Compare(x.number, y.number))
+	})
+	return all, err
+}
+
+// Archives returns the archives in a target, ordered by cluster and generation, including those without a snapshot.
+// It fails if there are none.
 func Archives(ctx context.Context, t target.Target, keys Keys) ([]*Archive, error) {
-	folders, err := t.Folders(ctx)
+	all, err := directories(ctx, t, keys)
 	if err != nil {
 		return nil, err
 	}
 	var found []*Archive
-	for _, folder := range folders {
-		a := &Archive{folder, t, keys}
-		fulls, err := a.Fulls(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if len(fulls) > 0 {
+	for _, a := range all {
+		// Unreadable directories such as lost+found are skipped. An unreadable archive is kept, and fails when it is
+		// used: skipping it could select an older one.
+		empty, err := a.empty(ctx)
+		if err == nil && !empty || err != nil && clusterName.MatchString(a.generation().cluster) {
 			found = append(found, a)
 		}
 	}
-	if len(found) == 0 && slices.Contains(folders, strings.TrimSuffix(fullFolder, "/")) {
-		return nil, fmt.Errorf("%s is the folder of one cluster: name the folder that it is in, as --to of the backup did", t)
+	switch {
+	case len(found) > 0:
+		return found, nil
+	case slices.ContainsFunc(all, func(a *Archive) bool { return a.Name+"/" == fullDir }):
+		return nil, fmt.Errorf("%s is a single archive: specify its parent directory, which was the backup's --to", t)
 	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("%s has no backups: is that what trivet backup run writes to?", t)
-	}
-	return found, nil
+	return nil, fmt.Errorf("%s has no backups: check that it is the --to of trivet backup", t)
 }
 
-func (a *Archive) list(ctx context.Context, folder, after string) ([]target.Object, error) {
+func (a *Archive) generation() generation { return parseGeneration(a.Name) }
+
+func (a *Archive) empty(ctx context.Context) (bool, error) {
+	if fulls, err := a.Fulls(ctx); err != nil || len(fulls) > 0 {
+		return false, err
+	}
+	end, err := a.end(ctx)
+	return end.index == 0, err
+}
+
+// list returns the objects in one of the archive's directories whose names parse and sort after the given name.
+func list[T any](ctx context.Context, a *Archive, dir, after string, parse func(target.Object) (T, bool)) ([]T, error) {
 	if after != "" {
-		after = a.Folder + "/" + after
+		after = a.path(dir + after)
 	}
-	objects, err := a.target.List(ctx, a.Folder+"/"+folder, after)
-	for i := range objects {
-		objects[i].Name = strings.TrimPrefix(objects[i].Name, a.Folder+"/")
+	objects, err := a.target.List(ctx, a.path(dir), after)
+	var found []T
+	for _, o := range objects {
+		o.Name = strings.TrimPrefix(o.Name, a.path(""))
+		if v, ok := parse(o); ok {
+			found = append(found, v)
+		}
 	}
-	return objects, err
+	return found, err
 }
 
-// Fulls returns the snapshots, the oldest first.
+// Fulls returns the snapshots in log order.
 func (a *Archive) Fulls(ctx context.Context) ([]Full, error) {
-	objects, err := a.list(ctx, fullFolder, "")
-	var fulls []Full
-	for _, o := range objects {
-		if f, ok := parseFull(o.Name); ok {
-			f.Bytes = o.Size
-			fulls = append(fulls, f)
-		}
-	}
-	return fulls, err
+	return list(ctx, a, fullDir, "", func(o target.Object) (Full, bool) {
+		f, ok := parseFull(o.Name)
+		f.Bytes = o.Size
+		return f, ok
+	})
 }
 
-// Logs returns the pieces of the log that have entries after an index, ordered by their last entries.
+// Logs returns the segments that contain entries after the given index, ordered by their last entry.
 func (a *Archive) Logs(ctx context.Context, after uint64) ([]Log, error) {
-	objects, err := a.list(ctx, logFolder, fmt.Sprintf("%s%016d", logFolder, after+1))
-	var logs []Log
-	for _, o := range objects {
-		if l, ok := parseLog(o.Name); ok {
-			l.Bytes = o.Size
-			logs = append(logs, l)
-		}
-	}
-	return logs, err
+	return list(ctx, a, logDir, fmt.Sprintf("%016d", after+1), func(o target.Object) (Log, bool) { return parseLog(o.Name) })
 }
 
-// Checks returns the outcomes of verifying snapshots.
+// Checks returns the recorded verification results in log order.
 func (a *Archive) Checks(ctx context.Context) ([]Check, error) {
-	objects, err := a.list(ctx, checkFolder, "")
-	var checks []Check
-	for _, o := range objects {
-		if c, ok := parseCheck(o.Name); ok {
-			checks = append(checks, c)
-		}
-	}
-	return checks, err
+	return list(ctx, a, checkDir, "", func(o target.Object) (Check, bool) { return parseCheck(o.Name) })
 }
 
-// cover chooses pieces of the log that together have the entries from next on, without a gap, up to upTo or as far as
-// they go. It returns them in order, and the index of the last entry that they have; next-1 if there are none. Two
-// archivers write pieces that overlap.
-func cover(logs []Log, next, upTo uint64) (chosen []Log, through uint64) {
-	sorted := slices.Clone(logs)
-	slices.SortFunc(sorted, func(a, b Log) int { return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(b.Last, a.Last)) })
-	through = next - 1
-	var best Log
-	for i := 0; through < upTo; {
-		for ; i < len(sorted) && sorted[i].First <= through+1; i++ {
-			if sorted[i].Last > best.Last {
-				best = sorted[i]
-			}
-		}
-		if best.Last <= through {
-			break
-		}
-		chosen, through = append(chosen, best), best.Last
-	}
-	return chosen, through
+func (a *Archive) anchors(ctx context.Context) ([]anchor, error) {
+	return list(ctx, a, anchorDir, "", func(o target.Object) (anchor, bool) { return parseAnchor(o.Name) })
 }
 
-// Span is a time without a gap: every state in it can be restored.
-type Span struct {
-	// First is the snapshot that it begins with.
-	First Full
-	// Fulls has all snapshots in it.
-	Fulls []Full
-	// Through is the last log entry in it, Until the time of that.
-	Through uint64
-	Until   time.Time
+// corruptLogs returns the segments that a verification has marked as corrupt.
+func (a *Archive) corruptLogs(ctx context.Context) ([]Log, error) {
+	return list(ctx, a, corruptDir, "", func(o target.Object) (Log, bool) { return parseLog(strings.TrimPrefix(o.Name, corruptDir)) })
 }
 
-// Spans returns what can be restored, the oldest first.
-func Spans(fulls []Full, logs []Log) []Span {
-	var spans []Span
-	for _, f := range fulls {
-		if n := len(spans); n > 0 && f.Index <= spans[n-1].Through {
-			s := &spans[n-1]
-			s.Fulls = append(s.Fulls, f)
-			if f.Index == s.Through && f.At.After(s.Until) {
-				s.Until = f.At // nothing was written in between
-			}
-			continue
-		}
-		s := Span{First: f, Fulls: []Full{f}, Through: f.Index, Until: f.At}
-		chosen, through := cover(logs, f.Index+1, ^uint64(0))
-		if len(chosen) > 0 {
-			s.Through = through
-			if last := chosen[len(chosen)-1]; last.At.After(s.Until) {
-				s.Until = last.At
-			}
-		}
-		spans = append(spans, s)
-	}
-	return spans
-}
+// path returns an object's name within the target.
+func (a *Archive) path(name string) string { return a.Name + "/" + name }
 
-// open opens an object for reading, decrypted.
-func (a *Archive) open(ctx context.Context, name string, encrypted bool) (io.ReadCloser, error) {
-	r, err := a.target.Open(ctx, a.Folder+"/"+name)
-	if err != nil || !encrypted {
-		return r, err
-	}
-	plain, err := a.keys.decrypt(r)
-	if err != nil {
-		r.Close()
-		return nil, fmt.Errorf("%s: %w", a.where(name), err)
-	}
-	return struct {
-		io.Reader
-		io.Closer
-	}{plain, r}, nil
-}
-
-// where names an object for users.
+// where returns an object's location for use in messages.
 func (a *Archive) where(name string) string {
-	return strings.TrimSuffix(a.target.String(), "/") + "/" + a.Folder + "/" + name
+	return strings.TrimSuffix(a.target.String(), "/") + "/" + a.path(name)
 }
 
-// create stores an object. One that is there already has the same content, from another archiver or from an attempt
-// whose answer was lost.
+// Where returns a snapshot's location for use in messages.
+func (a *Archive) Where(f Full) string { return a.where(f.name()) }
+
+// create stores an object. An existing object of that name counts as success: it comes from another archiver, or from
+// an attempt whose response was lost.
 func (a *Archive) create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
-	err := a.target.Create(ctx, a.Folder+"/"+name, r, size)
+	err := a.target.Create(ctx, a.path(name), r, size)
 	if errors.Is(err, target.ErrExists) {
 		return nil
 	}
 	return err
 }
 
-// checkEncryption refuses to go on without encryption after an encrypted snapshot. fulls are the archive's.
-func (a *Archive) checkEncryption(fulls []Full) error {
-	if len(fulls) > 0 && fulls[len(fulls)-1].Encrypted && !a.keys.encrypts() {
-		return fmt.Errorf("%s is encrypted, and --age-recipient is missing: give it, or give --to another place for a backup without encryption", a.where(""))
+// write is create for content in memory.
+func (a *Archive) write(ctx context.Context, name string, content []byte) error {
+	return a.create(ctx, name, bytes.NewReader(content), int64(len(content)))
+}
+
+// checkWritable fails if the archive does not accept new objects.
+func (a *Archive) checkWritable(ctx context.Context) error {
+	name := logDir + ".probe-" + rand.Text()
+	if err := a.write(ctx, name, nil); err != nil {
+		return fmt.Errorf("cannot write to %s: %w", a.target, err)
 	}
+	_ = a.target.Remove(ctx, a.path(name)) // append-only targets keep it, and readers ignore it
 	return nil
 }
 
-// Where names a snapshot for users.
-func (a *Archive) Where(f Full) string { return a.where(f.name()) }
-
-// Contents is what an archive has.
-type Contents struct {
-	Spans  []Span
-	Checks []Check
-	// EndsInGap says that the log goes on behind a gap after the last span, and has no snapshot there.
-	EndsInGap bool
-}
-
-// Contents lists everything.
-func (a *Archive) Contents(ctx context.Context) (c Contents, err error) {
-	fulls, err := a.Fulls(ctx)
-	if err != nil || len(fulls) == 0 {
-		return c, err
+// last returns the last element of s, or the zero value if s is empty.
+func last[T any](s []T) (v T) {
+	if len(s) > 0 {
+		v = s[len(s)-1]
 	}
-	logs, err := a.Logs(ctx, fulls[0].Index)
-	if err != nil {
-		return c, err
-	}
-	c.Spans = Spans(fulls, logs)
-	through := c.Spans[len(c.Spans)-1].Through
-	c.EndsInGap = slices.ContainsFunc(logs, func(l Log) bool { return l.Last > through })
-	c.Checks, err = a.Checks(ctx)
-	return c, err
-}
-
-// Verified says how a snapshot is verified: by replay, by read, or no; failed if the last attempt found that it, or the
-// log before it, is not good.
-func (c Contents) Verified(f Full) string {
-	how := "no"
-	for _, check := range c.Checks {
-		switch {
-		case !check.of(f):
-		case check.Failed:
-			return "failed"
-		case check.Base < check.Index:
-			how = "replay"
-		case how == "no":
-			how = "read"
-		}
-	}
-	return how
+	return v
 }

@@ -4,52 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
-	"trivet/client"
 	"trivet/internal/backup/target"
-	"trivet/internal/logstream"
 )
 
-// Source is the cluster. *client.Client is one.
-type Source interface {
-	// SnapshotSave writes a snapshot of the present state.
-	SnapshotSave(ctx context.Context, w io.Writer, progress func(bytes int64)) error
-	// LogSave writes log entries from an index on; see client.Client.
-	LogSave(ctx context.Context, fromIndex uint64, wait time.Duration, w io.Writer) error
-}
-
-var _ Source = (*client.Client)(nil)
-
-// Config is what an Archiver needs.
+// Config configures an Archiver.
 type Config struct {
 	Source Source
 	Target target.Target
 	Keys   Keys
-	// Every is how much of the log is lost at most if the cluster and this process end together: a second to a minute.
+	// Every is the interval between log segments, from a second to a minute. That much is lost if the cluster and this
+	// process fail together.
 	Every time.Duration
-	// FullEvery is how often a snapshot is taken.
+	// FullEvery is the interval between snapshots.
 	FullEvery time.Duration
-	// Keep is how long any moment can be restored. What is older is removed, but never before there is a verified
-	// snapshot that is at least a day old. 0 is for ever.
+	// Keep is the retention period; 0 keeps everything. Objects are removed only once they precede a verified snapshot
+	// that is at least a day old.
 	Keep time.Duration
-	// Replay verifies each snapshot by replaying the log since the one before. That takes as much memory as a member
-	// of the cluster has. Without it, each is only read back.
+	// Replay verifies each snapshot by replaying the log from the previous one, which needs as much memory as a member.
+	// Otherwise only checksums are compared.
 	Replay bool
-	// Spool is the folder for a snapshot on its way; empty for the system's.
-	Spool  string
+	// Spool is the directory for temporary snapshot files; empty for the system default.
+	Spool string
+	// Logger is required.
 	Logger *slog.Logger
-	// Report is called whenever one of the figures has changed, by one goroutine at a time. May be nil.
+	// Report, if not nil, is called whenever a metric changes. Calls are serialized.
 	Report func(Report)
 }
 
-// Archiver copies a cluster's log into a target while the cluster writes it, and takes snapshots now and then.
+// Archiver continuously copies a cluster's log to a target and takes periodic snapshots.
 //
-// Goroutines, all ended by Run: the caller's copies the log (logs.go); another takes snapshots and verifies them
-// (fulls.go).
+// The goroutine that calls Run copies the log (logs.go). A second one, which Run joins, takes and verifies snapshots
+// (monitor.go).
 type Archiver struct {
 	cfg Config
 
@@ -60,195 +50,216 @@ type Archiver struct {
 // New returns an Archiver.
 func New(cfg Config) *Archiver { return &Archiver{cfg: cfg} }
 
-// The pauses after something has failed.
+// Bounds of the exponential backoff between retries.
 const (
-	firstPause = time.Second
-	mostPause  = time.Minute
-	// finishTime is how long what was received may take to get to the target when the archiver stops.
-	finishTime = 10 * time.Second
+	minBackoff = time.Second
+	maxBackoff = time.Minute
 )
 
-// errOtherCluster ends the work on an archive if the cluster is another one now: it was recovered, or began anew.
-var errOtherCluster = errors.New("the cluster is another one now")
-
-// Run archives until ctx ends, and then returns nil. Whatever the cluster and the target do, it goes on: it logs what
-// fails, and tries again. The error is for what only a person can mend: at the start, that the target cannot be read,
-// or is encrypted and there are no recipients, or that the cluster refuses the caller; later, that the cluster has lost what it had acknowledged.
+// Run archives until ctx is canceled, and then returns nil. When the cluster's history changes, it starts a new archive.
+//
+// It fails if the cluster rejects the caller or the target is not writable at startup, if it would continue an encrypted
+// backup unencrypted, or if the endpoints switch to an unrelated cluster. All other failures are logged and retried.
 func (a *Archiver) Run(ctx context.Context) error {
-	for started := false; ; started = true {
-		header, err := a.identify(ctx, !started)
-		if ctx.Err() != nil {
-			return nil
-		} else if err != nil {
-			return err
+	started := false
+	for backoff := minBackoff; ctx.Err() == nil; {
+		began := time.Now()
+		s, err := a.attach(ctx)
+		if err == nil {
+			started, backoff = true, minBackoff
+			err = s.run(ctx)
 		}
-		archive := &Archive{folderOf(header.Cluster, header.Seed), a.cfg.Target, a.cfg.Keys}
-		err = a.archive(ctx, archive, header)
 		switch {
 		case ctx.Err() != nil:
-			return nil
-		case errors.Is(err, errOtherCluster):
-			a.cfg.Logger.Warn("the cluster was recovered or began anew; its backup begins anew too", "before", archive.Folder)
+		case replaced(err):
+			return fmt.Errorf("the endpoints now serve a different cluster; restart the backup to start an archive for it: %w", err)
+		case historyChanged(err):
+			a.cfg.Logger.Warn("the cluster no longer matches the archive; checking where to continue")
+			sleep(ctx, minBackoff-time.Since(began))
+		case errors.Is(err, errNoRecipient), !started && !retryable(err):
+			return explainSource(err)
 		default:
-			return err
+			a.failed("cannot start the backup", err)
+			sleep(ctx, backoff)
+			backoff = min(2*backoff, maxBackoff)
 		}
 	}
+	return nil
 }
 
-// identify asks which cluster it is, and where its log ends.
-func (a *Archiver) identify(ctx context.Context, first bool) (logstream.Header, error) {
-	for pause := firstPause; ; pause = min(2*pause, mostPause) {
-		header, err := a.present(ctx)
-		if err == nil || ctx.Err() != nil || first && !retryable(err) {
-			return header, explainSource(err)
-		}
-		a.failed("the cluster does not answer", err)
-		sleep(ctx, pause)
-	}
-}
-
-// present returns the beginning of a log stream that begins with the next entry.
-func (a *Archiver) present(ctx context.Context) (logstream.Header, error) {
-	p := piece{}
-	if err := a.cfg.Source.LogSave(ctx, 0, 0, &p.raw); err != nil {
-		return logstream.Header{}, err
-	}
-	err := p.parse()
-	return p.header, err
-}
-
-// retryable reports whether the same call may succeed later without anybody doing something.
-func retryable(err error) bool {
-	var e *client.Error
-	return errors.As(err, &e) && e.Retryable
-}
-
-// explainSource adds what to do to an error of the cluster.
-func explainSource(err error) error {
-	switch {
-	case errors.Is(err, client.ErrUnauthenticated), errors.Is(err, client.ErrPermissionDenied):
-		return fmt.Errorf("%w: backups take an admin's token (trivet token create backup --admin)", err)
-	case errors.Is(err, client.ErrNotFound):
-		return fmt.Errorf("%w: the members are of a version that does not serve its log: upgrade them first", err)
-	}
-	return err
-}
-
-// session is the work on one archive.
+// session writes one archive, for as long as the cluster provably continues it.
 type session struct {
 	*Archiver
 	archive *Archive
-	header  logstream.Header
-	// wanted has a value if a snapshot is needed now.
-	wanted chan struct{}
+	cluster clusterLog
+	// gaplessFrom is the index after which every entry should be in the archive.
+	gaplessFrom uint64
 
 	mu sync.Mutex
-	// through is the last entry that is in the target. moved is closed when it changes.
-	through uint64
-	moved   chan struct{}
+	// position is the last entry copied. Only the log goroutine changes it, and closes moved when it does. Its compare is
+	// nil if the cluster had already compacted that entry when the archive was started.
+	position mark
+	moved    chan struct{}
+	// Every write acknowledged before copiedAt is at or before position.
+	copiedAt time.Time
+	// restorable is true while a snapshot and the log after it reach position.
+	restorable bool
 }
 
-// archive copies the log and takes snapshots until ctx ends or something goes wrong for good.
-func (a *Archiver) archive(ctx context.Context, archive *Archive, header logstream.Header) error {
-	s := &session{Archiver: a, archive: archive, header: header, wanted: make(chan struct{}, 1), moved: make(chan struct{})}
-	fulls, err := archive.Fulls(ctx)
+// attach finds the cluster's archive and the entry to continue after.
+func (a *Archiver) attach(ctx context.Context) (*session, error) {
+	header, _, err := peek(ctx, a.cfg.Source, 0)
+	if err != nil {
+		return nil, err
+	}
+	s := &session{Archiver: a, cluster: clusterLog{a.cfg.Source, header.Cluster, header.Seed}, moved: make(chan struct{})}
+	if s.archive, err = a.locate(ctx, s.cluster); err != nil {
+		return nil, err
+	}
+	end, err := s.archive.end(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if end.index == 0 {
+		err = s.startAt(ctx, header.First-1)
+	} else {
+		err = s.resume(ctx, end)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s, s.archive.checkWritable(ctx)
+}
+
+// startAt starts an empty archive at the cluster's last entry.
+func (s *session) startAt(ctx context.Context, index uint64) error {
+	s.position, s.gaplessFrom = mark{index: index}, index
+	e, err := s.cluster.entry(ctx, index)
+	if errors.Is(err, errUnproven) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	s.position = markOf(e)
+	return s.archive.writeAnchor(ctx, e)
+}
+
+// resume continues an archive at the earliest useful entry that the cluster still has. That refills segments lost since
+// the last snapshot, and the log before any one-off snapshots taken while no archiver was running.
+func (s *session) resume(ctx context.Context, end mark) error {
+	c, err := s.archive.Contents(ctx)
 	if err != nil {
 		return err
 	}
-	if err := archive.checkEncryption(fulls); err != nil {
-		return err
+	logEnd := last(c.logs).Last
+	var span Span // the last one with a log, or else the first
+	for i, candidate := range c.Spans {
+		if i == 0 || candidate.Fulls[0].Index <= logEnd {
+			span = candidate
+		}
 	}
-	checks, err := archive.Checks(ctx)
-	if err != nil {
-		return err
-	}
-	next := header.First
-	if len(fulls) > 0 {
-		newest := fulls[len(fulls)-1]
-		logs, err := archive.Logs(ctx, newest.Index)
-		if err != nil {
+	s.gaplessFrom = span.First.Index
+	for _, index := range slices.Compact([]uint64{span.Through, logEnd, last(c.Spans).Through, end.index}) {
+		if index == 0 || index < span.Through {
+			continue
+		}
+		e, err := s.cluster.entry(ctx, index)
+		if errors.Is(err, errUnproven) {
+			continue
+		} else if err != nil {
 			return err
 		}
-		_, through := cover(logs, newest.Index+1, ^uint64(0))
-		next = through + 1
-	}
-	if next > header.First {
-		// Another archiver may have written what has come since.
-		if now, err := a.present(ctx); err == nil && now.Seed == header.Seed {
-			header.First = max(header.First, now.First)
+		if archived := max(logEnd, span.Through); index > archived && archived > 0 {
+			s.gaplessFrom = index
+			s.cfg.Logger.Warn("the archive has a gap, because the cluster has compacted its log", "missing_from", archived+1, "missing_to", index)
+			s.update(func(r *Report) { r.Gaps++ })
 		}
+		s.position = markOf(e)
+		return s.cluster.contains(ctx, end) // again, to show that e is of the archive's history
 	}
-	if next > header.First {
-		return fmt.Errorf("the cluster's log ends with entry %d, and %s has entries up to %d: the cluster has lost what it had acknowledged, "+
-			"or was put back to an older copy of its folders; keep that backup, and give --to another place", header.First-1, archive.where(""), next-1)
-	}
-	if len(fulls) > 0 && !fulls[len(fulls)-1].Encrypted && archive.keys.encrypts() {
-		s.want() // checkEncryption looks only at the newest snapshot, so take an encrypted one now
-	}
-	s.through = next - 1
-	a.update(func(r *Report) { r.begin(archive.Folder, fulls, checks) })
-	a.cfg.Logger.Info("backing up", "to", archive.where(""), "from_index", next, "snapshots", len(fulls), "encrypted", archive.keys.encrypts())
+	return errUnproven
+}
 
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var fulling sync.WaitGroup
-	fulling.Go(func() {
-		if err := s.takeFulls(ctx, fulls); err != nil {
-			cancel(err)
+// run copies the log and takes snapshots until ctx is canceled or the history changes.
+func (s *session) run(ctx context.Context) error {
+	s.update(func(r *Report) {
+		if r.Archive != s.archive.Name {
+			r.Archive, r.Covered = s.archive.Name, time.Time{}
+			r.setSnapshots(Contents{})
 		}
 	})
-	err = s.copyLog(ctx, next)
-	cancel(err)
-	fulling.Wait()
-	return context.Cause(ctx)
+	s.cfg.Logger.Info("backing up", "to", s.archive.where(""), "from_index", s.position.index+1, "encrypted", s.cfg.Keys.encrypts())
+	active, stop := context.WithCancelCause(ctx)
+	var snapshots sync.WaitGroup
+	snapshots.Go(func() { stop((&monitor{session: s}).run(ctx, active)) })
+	stop(s.copyLog(active))
+	snapshots.Wait()
+	return context.Cause(active)
 }
 
-// want has a snapshot taken now.
-func (s *session) want() {
-	select {
-	case s.wanted <- struct{}{}:
-	default:
-	}
-}
-
-// advance records that the target has the log up to an entry.
-func (s *session) advance(through uint64) {
+// advance records that the log was copied up to an entry.
+func (s *session) advance(position mark) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.through = through
+	s.position = position
 	close(s.moved)
 	s.moved = make(chan struct{})
 }
 
-// await returns once the target has the log up to an entry.
-func (s *session) await(ctx context.Context, index uint64) error {
+// copied returns the index of the last entry copied, and a channel that is closed when that changes.
+func (s *session) copied() (uint64, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.position.index, s.moved
+}
+
+// await waits until the log was copied up to an index, and reports whether that happened before ctx was canceled.
+func (s *session) await(ctx context.Context, index uint64) bool {
 	for {
-		s.mu.Lock()
-		through, moved := s.through, s.moved
-		s.mu.Unlock()
+		through, moved := s.copied()
 		if through >= index {
-			return nil
+			return true
 		}
 		select {
 		case <-moved:
 		case <-ctx.Done():
-			return ctx.Err()
+			return false
 		}
 	}
 }
 
-// failed logs and counts a failure that is tried again.
+// updateCovered applies a change to copiedAt or restorable. Report.Covered advances only while the archive is restorable.
+func (s *session) updateCovered(change func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	change()
+	if s.restorable && !s.copiedAt.IsZero() {
+		s.update(func(r *Report) { r.Covered = s.copiedAt })
+	}
+}
+
+// failed logs and counts a failure that will be retried.
 func (a *Archiver) failed(what string, err error) {
-	a.cfg.Logger.Warn(what+"; it is tried again", "error", explainSource(err))
+	a.cfg.Logger.Warn(what+"; will retry", "error", explainSource(err))
 	a.update(func(r *Report) { r.Failures++ })
 }
 
-// sleep returns after d, or when ctx ends.
+// retry calls attempt at least once, and until it succeeds or ctx is canceled. It returns the last error.
+func (a *Archiver) retry(ctx context.Context, what string, attempt func() error) error {
+	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
+		err := attempt()
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		a.failed(what, err)
+		sleep(ctx, backoff)
+	}
+}
+
+// sleep returns after d, or when ctx is canceled.
 func sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 }

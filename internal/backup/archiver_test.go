@@ -25,7 +25,7 @@ import (
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// work is an Archiver at work, in virtual time.
+// work is an Archiver with a fake cluster and target, in virtual time.
 type work struct {
 	t       *testing.T
 	c       *cluster
@@ -101,14 +101,15 @@ func (w *work) write(n int) {
 	}
 }
 
+// archive returns the newest archive that has a snapshot.
 func (w *work) archive() *Archive {
 	w.t.Helper()
 	all, err := Archives(w.t.Context(), w.to, w.cfg.Keys)
 	require.NoError(w.t, err)
-	return all[len(all)-1]
+	return last(slices.DeleteFunc(all, func(a *Archive) bool { return len(w.to.of(a.path(fullDir))) == 0 }))
 }
 
-// requireLast checks that the last state comes back.
+// requireLast checks that the latest state can be restored.
 func (w *work) requireLast() Restored {
 	w.t.Helper()
 	var b bytes.Buffer
@@ -118,7 +119,7 @@ func (w *work) requireLast() Restored {
 	return r
 }
 
-func TestAnArchiverAtWork(t *testing.T) {
+func TestArchiverCopiesVerifiesAndResumes(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		began := time.Now()
 		w.write(60)
@@ -132,10 +133,10 @@ func TestAnArchiverAtWork(t *testing.T) {
 		require.Len(t, w.to.of("/full/"), 2)
 		require.Len(t, w.to.of(".verified"), 2)
 		w.write(5)
-		require.NoError(t, w.stop()) // takes along what there is
+		require.NoError(t, w.stop()) // flushes the last entries
 		require.EqualValues(t, 66, w.requireLast().Index)
 
-		// Another process goes on where that one ended.
+		// A new process resumes where that one stopped.
 		w.write(20)
 		w.start()
 		time.Sleep(6 * time.Hour)
@@ -146,9 +147,7 @@ func TestAnArchiverAtWork(t *testing.T) {
 		w.requireLast()
 		fulls, err := w.archive().Fulls(t.Context())
 		require.NoError(t, err)
-		logged, err := w.archive().Logs(t.Context(), 0)
-		require.NoError(t, err)
-		spans := Spans(fulls, logged)
+		spans := w.contents().Spans
 		require.Len(t, spans, 1)
 		require.EqualValues(t, 96, spans[0].Through)
 		checks, err := w.archive().Checks(t.Context())
@@ -165,8 +164,8 @@ func TestAnArchiverAtWork(t *testing.T) {
 	})
 }
 
-// Whatever the cluster and the target do, nothing is lost that the cluster still has.
-func TestAnArchiverGoesOn(t *testing.T) {
+// Outages lose nothing that is still in the cluster's log.
+func TestArchiverSurvivesOutages(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
 		w.c.fail(&client.Error{Code: "unavailable", Detail: "no node answers", Retryable: true})
@@ -185,7 +184,7 @@ func TestAnArchiverGoesOn(t *testing.T) {
 	})
 }
 
-// A snapshot that cannot be had, kept on its way or written is taken later, and what was written in between is there.
+// A snapshot that fails to download, spool or upload is retried, and the log is copied meanwhile.
 func TestSnapshotsThatFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
@@ -214,43 +213,7 @@ func TestSnapshotsThatFail(t *testing.T) {
 	})
 }
 
-// If the log is gone, the backup says from when to when, and goes on with a new snapshot.
-func TestAGap(t *testing.T) {
-	run(t, func(t *testing.T, w *work) {
-		w.write(20)
-		w.c.fail(&client.Error{Code: "unavailable", Retryable: true})
-		time.Sleep(time.Minute)
-		w.write(30)
-		w.c.forget(40)
-		w.c.fail(nil)
-		time.Sleep(2 * time.Minute)
-		w.write(20)
-		time.Sleep(time.Minute)
-		require.EqualValues(t, 1, w.report().Gaps)
-		require.Contains(t, w.log.String(), "missing_from=22 missing_to=51")
-		w.requireLast()
-		a := w.archive()
-		fulls, err := a.Fulls(t.Context())
-		require.NoError(t, err)
-		logs, err := a.Logs(t.Context(), 0)
-		require.NoError(t, err)
-		spans := Spans(fulls, logs)
-		require.Len(t, spans, 2)
-		require.EqualValues(t, 21, spans[0].Through)
-		require.EqualValues(t, 51, spans[1].First.Index)
-
-		// A moment in the gap cannot be restored. The last one before it can, by its number.
-		_, err = a.Restore(t.Context(), Moment{Time: spans[0].Until.Add(30 * time.Second)}, &bytes.Buffer{}, nil)
-		require.ErrorContains(t, err, "has a gap before")
-		_, err = a.Restore(t.Context(), Moment{Index: 30}, &bytes.Buffer{}, nil)
-		require.ErrorContains(t, err, "has a gap before log entry 30")
-		r, err := a.Restore(t.Context(), Moment{Index: 21}, &bytes.Buffer{}, nil)
-		require.NoError(t, err)
-		require.True(t, r.Reached)
-	})
-}
-
-// A bucket that somebody has emptied is noticed, and filled again.
+// An emptied target is detected and refilled.
 func TestAnEmptiedTarget(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
@@ -258,7 +221,7 @@ func TestAnEmptiedTarget(t *testing.T) {
 		clear(w.to.objects)
 		w.to.mu.Unlock()
 		time.Sleep(2 * time.Minute)
-		require.Contains(t, w.log.String(), "somebody has removed it")
+		require.Contains(t, w.log.String(), "the newest snapshot is lost")
 		w.write(10)
 		time.Sleep(10 * time.Second)
 		require.Len(t, w.to.of("/full/"), 1)
@@ -266,8 +229,8 @@ func TestAnEmptiedTarget(t *testing.T) {
 	})
 }
 
-// A damaged object is found by the next verification, which says so in the log, in the figures and in the archive.
-func TestDamageIsNoticed(t *testing.T) {
+// The next verification reports a corrupt object in the log, the metrics and the archive.
+func TestCorruptionIsDetected(t *testing.T) {
 	for what, damage := range map[string]func(w *work, name string){
 		"a changed byte": func(w *work, name string) {
 			w.to.change(name, func(b []byte) []byte { b[len(b)/2] ^= 1; return b })
@@ -276,18 +239,18 @@ func TestDamageIsNoticed(t *testing.T) {
 			w.to.change(name, func(b []byte) []byte { return b[:len(b)/2] })
 		},
 	} {
-		for _, folder := range []string{"/log/", "/full/"} {
+		for _, dir := range []string{"/log/", "/full/"} {
 			run(t, func(t *testing.T, w *work) {
 				w.write(20)
 				time.Sleep(time.Minute)
-				damaged := w.to.of(folder)[0]
+				damaged := w.to.of(dir)[0]
 				damage(w, damaged)
 				time.Sleep(6 * time.Hour)
-				require.EqualValues(t, 1, w.report().FailedChecks, what)
+				require.EqualValues(t, 1, w.report().FailedChecks, "%s: %s", what, w.log.String())
 				require.Contains(t, w.log.String(), "THE BACKUP IS NOT GOOD")
 				require.Contains(t, w.log.String(), damaged)
 				require.Len(t, w.to.of(".failed"), 1)
-				require.Contains(t, string(w.to.objects[w.to.of(".failed")[0]]), "damaged")
+				require.Contains(t, string(w.to.objects[w.to.of(".failed")[0]]), "corrupt")
 				w.requireLast() // from the new snapshot
 			})
 		}
@@ -300,29 +263,29 @@ func TestTheEndOfTheLogIsVerified(t *testing.T) {
 		w.write(40)
 		time.Sleep(time.Minute)
 		a := w.archive()
-		r, err := a.VerifyEnd(t.Context())
+		r, err := a.Verifier().Latest(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, w.requireLast().Revision, r.Revision)
 		contents, err := a.Contents(t.Context())
 		require.NoError(t, err)
-		require.False(t, contents.EndsInGap)
+		require.False(t, contents.EndsInGap())
 
 		middle := w.to.of("/log/")[1]
 		w.to.change(middle, func(b []byte) []byte { return b[:len(b)/2] })
-		_, err = a.VerifyEnd(t.Context())
-		require.ErrorIs(t, err, ErrDamaged)
+		_, err = a.Verifier().Latest(t.Context())
+		require.ErrorIs(t, err, ErrCorrupt)
 
 		require.NoError(t, w.to.Remove(t.Context(), middle))
-		_, err = a.VerifyEnd(t.Context())
-		require.ErrorContains(t, err, "lacks log entry")
+		_, err = a.Verifier().Latest(t.Context())
+		require.ErrorContains(t, err, "missing log entry")
 		contents, err = a.Contents(t.Context())
 		require.NoError(t, err)
-		require.True(t, contents.EndsInGap)
+		require.True(t, contents.EndsInGap())
 	})
 }
 
-// What is read back is compared, and another snapshot takes the place of one that is of no use.
-func TestASnapshotThatIsDamagedOnItsWay(t *testing.T) {
+// A snapshot that reads back differently is replaced.
+func TestSnapshotCorruptedInTransit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.to.garbles = 2
@@ -332,17 +295,17 @@ func TestASnapshotThatIsDamagedOnItsWay(t *testing.T) {
 		require.Len(t, w.to.of("/full/"), 3)
 		require.Len(t, w.to.of(".failed"), 2)
 		require.EqualValues(t, 2, w.report().FailedChecks)
-		require.Contains(t, w.log.String(), "damaged on its way")
+		require.Contains(t, w.log.String(), "not stored intact")
 		require.Empty(t, w.requireLast().Skipped)
 	})
 }
 
-// A log that leads elsewhere than to the next snapshot is noticed, although each object is whole.
-func TestALogThatLeadsElsewhere(t *testing.T) {
+// A log that does not reproduce the next snapshot is detected, although every object is intact.
+func TestInconsistentLogIsDetected(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
 		time.Sleep(time.Minute)
-		// What the log has was never applied.
+		// The state diverges from the log.
 		w.c.mu.Lock()
 		other := newCluster(t, 7)
 		w.c.mu.Unlock()
@@ -354,42 +317,12 @@ func TestALogThatLeadsElsewhere(t *testing.T) {
 		w.c.state = other.state
 		w.c.mu.Unlock()
 		time.Sleep(6 * time.Hour)
-		require.Contains(t, w.log.String(), "does not lead from the one to the other")
+		require.Contains(t, w.log.String(), "the archive is inconsistent")
 		require.EqualValues(t, 1, w.report().FailedChecks)
 	})
 }
 
-// A cluster that began anew has another archive, although its id is the same. One that lost what it had
-// acknowledged is not written over the old one.
-func TestAnotherCluster(t *testing.T) {
-	run(t, func(t *testing.T, w *work) {
-		w.write(20)
-		anew := newCluster(t, 8)
-		w.c.mu.Lock()
-		w.c.state, w.c.entries, w.c.first = anew.state, anew.entries, 1
-		w.c.mu.Unlock()
-		w.write(10)
-		time.Sleep(time.Minute)
-		folders, err := w.to.Folders(t.Context())
-		require.NoError(t, err)
-		require.Len(t, folders, 2)
-		require.Contains(t, w.log.String(), "begins anew")
-		w.requireLast()
-	})
-	synctest.Test(t, func(t *testing.T) {
-		w := newWork(t)
-		w.start()
-		w.write(20)
-		older := newCluster(t, 7)
-		w.c.mu.Lock()
-		w.c.state, w.c.entries, w.c.first = older.state, older.entries, 1
-		w.c.mu.Unlock()
-		time.Sleep(time.Minute)
-		require.ErrorContains(t, w.stop(), "has lost what it had acknowledged")
-	})
-}
-
-// Two archivers write to the same target, and do no harm.
+// Two archivers can share a target.
 func TestTwoArchivers(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		time.Sleep(5 * time.Second)
@@ -408,8 +341,8 @@ func TestTwoArchivers(t *testing.T) {
 	})
 }
 
-// What is old goes, once a verified snapshot has taken its place.
-func TestOldBackupsGo(t *testing.T) {
+// Old objects expire once a verified snapshot supersedes them.
+func TestOldBackupsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
 		w.cfg.Keep, w.cfg.Every = 3*24*time.Hour, time.Minute
@@ -431,17 +364,17 @@ func TestOldBackupsGo(t *testing.T) {
 		_, err = w.archive().Restore(t.Context(), Moment{Time: time.Now().Add(-9 * 24 * time.Hour)}, &bytes.Buffer{}, nil)
 		require.ErrorContains(t, err, "does not go back to")
 
-		// Nothing goes if nothing newer is verified.
+		// Nothing expires without a newer verified snapshot.
 		for _, name := range w.to.of(".verified") {
 			require.NoError(t, w.to.Remove(t.Context(), name))
 		}
-		removed, err := w.archive().Expire(t.Context(), time.Now())
+		expiry, err := w.archive().Expire(t.Context(), time.Now())
 		require.NoError(t, err)
-		require.Zero(t, removed)
+		require.Zero(t, expiry.Removed)
 	})
 }
 
-// A leader's clock is ahead of the archiver's. The moment is the leader's, also beside a snapshot.
+// Restore times follow the leader's clock, even if it is ahead of the archiver's.
 func TestClocksThatDiffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
@@ -460,14 +393,15 @@ func TestClocksThatDiffer(t *testing.T) {
 	})
 }
 
-// What a newer version wrote is not called damaged.
+// Objects written by a newer version are not reported as corrupt.
 func TestANewerVersion(t *testing.T) {
 	run(t, func(t *testing.T, w *work) {
 		w.write(20)
+		w.remove(w.to.of(".verified")...) // its checksum would reveal the edit
 		w.to.change(w.to.of("/full/")[0], func(b []byte) []byte { b[len("TRIVETSN")] = 99; return b })
 		_, err := w.archive().Restore(t.Context(), Moment{}, &bytes.Buffer{}, nil)
-		require.ErrorContains(t, err, "use the version of trivet that the cluster has")
-		require.NotErrorIs(t, err, ErrDamaged)
+		require.ErrorContains(t, err, "use the same version of trivet as the cluster")
+		require.NotErrorIs(t, err, ErrCorrupt)
 	})
 }
 
@@ -506,7 +440,7 @@ func TestEncryptedBackups(t *testing.T) {
 		w.write(20)
 		require.NoError(t, w.stop())
 		for name, b := range w.to.objects {
-			require.True(t, strings.HasSuffix(name, ".age") || strings.Contains(name, "/checks/"), name)
+			require.True(t, strings.HasSuffix(name, ".age") || strings.Contains(name, "/checks/") || len(b) == 0, name)
 			require.NotContains(t, string(b), "plain text")
 		}
 		require.Len(t, w.to.of(".verified"), 2, "read back")
@@ -517,15 +451,15 @@ func TestEncryptedBackups(t *testing.T) {
 		w.requireLast()
 		fulls, err := w.archive().Fulls(t.Context())
 		require.NoError(t, err)
-		check, err := w.archive().Verify(t.Context(), fulls[1], fulls)
+		check, err := w.archive().Verifier().Snapshot(t.Context(), fulls[1])
 		require.NoError(t, err)
 		require.Equal(t, fulls[0].Index, check.Base)
 
-		stranger, err := age.GenerateX25519Identity()
+		other, err := age.GenerateX25519Identity()
 		require.NoError(t, err)
-		w.cfg.Keys.Identities = []age.Identity{stranger}
+		w.cfg.Keys.Identities = []age.Identity{other}
 		_, err = w.archive().Restore(t.Context(), Moment{}, &bytes.Buffer{}, nil)
-		require.ErrorContains(t, err, "another key")
+		require.ErrorContains(t, err, "not in --age-identity")
 		_, err = ParseRecipients([]string{key.String()})
 		require.ErrorContains(t, err, "secret key")
 	})
@@ -534,7 +468,7 @@ func TestEncryptedBackups(t *testing.T) {
 func TestMetricsFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "trivet.prom")
 	for i := range 2 {
-		require.NoError(t, WriteMetrics(path, Report{Folder: "a", Covered: time.UnixMilli(1_700_000_000_500), Failures: uint64(i)}))
+		require.NoError(t, WriteMetrics(path, Report{Archive: "a", Covered: time.UnixMilli(1_700_000_000_500), Failures: uint64(i)}))
 	}
 	b, err := os.ReadFile(path)
 	require.NoError(t, err)

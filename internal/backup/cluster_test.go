@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"strings"
 	"sync"
 	"testing"
@@ -67,7 +68,25 @@ func (c *cluster) apply(t testing.TB, commands ...*trivetpb.Command) {
 	c.written = make(chan struct{})
 }
 
-// forget drops the log up to an entry.
+// rollBack discards the entries after an index. The cluster then elects a leader and writes n other entries, all before
+// any reader notices.
+func (c *cluster) rollBack(t testing.TB, index uint64, n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := replayer{state: store.New()}
+	kept := append(c.entries[:index:index], logstream.Entry{Index: index + 1, At: time.Now(), Kind: logstream.Other})
+	for _, e := range kept {
+		e.Data = bytes.Clone(e.Data)
+		require.NoError(t, p.apply(e))
+	}
+	fork := &cluster{state: p.state, entries: kept, clock: index + 1, written: make(chan struct{})}
+	for range n {
+		fork.apply(t, put("after", "rollback"), put("n", "0"))
+	}
+	c.state, c.entries, c.clock = fork.state, fork.entries, fork.clock
+}
+
+// forget compacts the log up to an entry.
 func (c *cluster) forget(upTo uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -115,8 +134,14 @@ func (c *cluster) LogSave(ctx context.Context, from uint64, wait time.Duration, 
 	over := time.NewTimer(wait)
 	defer over.Stop()
 	began := false
+	var state *store.Store
 	for {
 		c.mu.Lock()
+		if began && state != c.state { // the members were restarted
+			c.mu.Unlock()
+			return nil
+		}
+		state = c.state
 		next, err, written := c.first+uint64(len(c.entries)), c.err, c.written
 		if from == 0 {
 			from = next
@@ -134,7 +159,7 @@ func (c *cluster) LogSave(ctx context.Context, from uint64, wait time.Duration, 
 				out = logstream.AppendHeader(nil, logstream.Header{Cluster: c.id, Seed: c.state.Seed(), First: from})
 				began = true
 			}
-			for ; from < next; from++ {
+			for ; from < next && len(out) < segmentBytes; from++ {
 				out = logstream.AppendEntry(out, c.entries[from-c.first])
 			}
 		}
@@ -145,7 +170,7 @@ func (c *cluster) LogSave(ctx context.Context, from uint64, wait time.Duration, 
 		if _, err := w.Write(out); err != nil {
 			return err
 		}
-		if wait == 0 {
+		if wait == 0 || len(out) >= segmentBytes {
 			return nil
 		}
 		select {
@@ -163,8 +188,11 @@ type memory struct {
 	mu      sync.Mutex
 	objects map[string][]byte
 	err     error // of every call, if not nil
-	// garbles is how many snapshots are changed on their way.
+	// garbles is how many snapshots are corrupted in transit.
 	garbles int
+	// readOnly rejects writes, and denied is a prefix that cannot be listed.
+	readOnly bool
+	denied   string
 }
 
 func newMemory() *memory { return &memory{objects: map[string][]byte{}} }
@@ -183,6 +211,9 @@ func (m *memory) Create(_ context.Context, name string, r io.ReaderAt, size int6
 	defer m.mu.Unlock()
 	if err != nil || m.err != nil {
 		return errors.Join(err, m.err)
+	}
+	if m.readOnly {
+		return fs.ErrPermission
 	}
 	if _, there := m.objects[name]; there {
 		return target.ErrExists
@@ -206,6 +237,9 @@ func (m *memory) Open(_ context.Context, name string) (io.ReadCloser, error) {
 }
 
 func (m *memory) List(_ context.Context, prefix, after string) ([]target.Object, error) {
+	if m.denied != "" && strings.HasPrefix(prefix, m.denied) {
+		return nil, fs.ErrPermission
+	}
 	var found []target.Object
 	for _, name := range m.names() {
 		if strings.HasPrefix(name, prefix) && name > after {
@@ -219,15 +253,15 @@ func (m *memory) List(_ context.Context, prefix, after string) ([]target.Object,
 	return found, m.err
 }
 
-func (m *memory) Folders(context.Context) ([]string, error) {
-	var folders []string
+func (m *memory) Dirs(context.Context) ([]string, error) {
+	var dirs []string
 	for _, name := range m.names() {
-		folder, _, _ := strings.Cut(name, "/")
-		if len(folders) == 0 || folders[len(folders)-1] != folder {
-			folders = append(folders, folder)
+		dir, _, _ := strings.Cut(name, "/")
+		if len(dirs) == 0 || dirs[len(dirs)-1] != dir {
+			dirs = append(dirs, dir)
 		}
 	}
-	return folders, nil
+	return dirs, nil
 }
 
 func (m *memory) Remove(_ context.Context, name string) error {

@@ -1,25 +1,36 @@
-// Package backup keeps everything that a cluster writes, outside the cluster: a snapshot now and then, and the log
-// between them. So each state in between can be made again, byte for byte, because the state is a function of the log.
+// Package backup archives a cluster as periodic snapshots plus the log between them. The state is a function of the
+// log, so every intermediate state can be restored byte for byte.
 //
-// Its rule: nothing in a target is ever written over, and nothing is called verified that was not read back from there.
+// It maintains four invariants:
+//
+//  1. Objects are never overwritten.
+//  2. An archive holds one history. A writer extends it only after finding the archive's last entry in the cluster's log.
+//  3. Nothing is reported as verified unless it was read back from the target.
+//  4. A restore uses any intact copy of the data, and fails rather than stop at a gap.
 //
 // # Reading order
 //
-//	target      a folder or a bucket
-//	names.go    what an archive consists of: the names of its objects
-//	archive.go  finding them, and what can be restored
-//	replay.go   reading a snapshot and the log after it into a state
-//	restore.go  the state of a moment, which may be in the middle of a log entry
-//	archiver.go the process that writes an archive: Run
-//	logs.go     copying the log
-//	fulls.go    taking snapshots
-//	verify.go   does the log lead from one snapshot to the next?
-//	expire.go   removing what is old
-//	report.go   figures for Prometheus
-//	keys.go     encryption with age
+//	target       a directory or an S3 bucket
+//	names.go     the archive layout
+//	archive.go   listing and creating objects
+//	contents.go  what a listing says can be restored
+//	read.go      reading objects and classifying failures
+//	replay.go    applying the log to a snapshot
+//	restore.go   point-in-time restore
+//	select.go    choosing among the archives in a target
+//	source.go    reading from the cluster
+//	history.go   proving that the cluster continues an archive
+//	archiver.go  continuous backup
+//	logs.go      copying the log
+//	fulls.go     taking snapshots, and one-off backups
+//	monitor.go   scheduling snapshots and checking that the archive stays restorable
+//	verify.go    verification
+//	expire.go    retention
+//	report.go    Prometheus metrics
+//	keys.go      encryption with age
 //
 // # Tests
 //
-// TestAnyMomentComesBack has a cluster with all kinds of writes, keeps what GET /v1/snapshot says now and then, and
-// compares. The archiver's tests run in virtual time, with a cluster and a target that fail on demand.
+// TestAnyMomentComesBack compares restores with snapshots of a real cluster under mixed load. The other tests run in
+// virtual time against a fake cluster and target that inject faults.
 package backup

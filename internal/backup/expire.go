@@ -2,79 +2,129 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 )
 
-// safeAge is how old a verified snapshot must be before anything older is removed. Until then somebody may find out that
-// it has what they wanted to undo.
-const safeAge = 24 * time.Hour
+// minRetention is how old a verified snapshot must be before anything older is removed. It leaves time to notice that
+// the snapshot already contains a mistake.
+const minRetention = 24 * time.Hour
 
-// expire removes what no moment since Keep needs.
-func (s *session) expire(ctx context.Context) {
-	if s.cfg.Keep <= 0 {
-		return
-	}
-	removed, err := s.archive.Expire(ctx, time.Now().Add(-max(s.cfg.Keep, safeAge)))
-	if removed > 0 {
-		s.cfg.Logger.Info("removed old backups", "objects", removed)
-	}
-	if err != nil && ctx.Err() == nil {
-		s.failed("old backups cannot be removed", err)
-	}
+// Expiry is the result of Archive.Expire.
+type Expiry struct {
+	// Removed is the number of objects removed.
+	Removed int
+	// Base is the intact snapshot that covers the start of the retention period; zero if the archive has none that old.
+	Base Full
+	// Corrupt has an error for each snapshot that could not become the base.
+	Corrupt []error
 }
 
-// Expire removes all objects that no moment from oldest on needs. It removes nothing before the newest snapshot that
-// was taken by then and is verified.
-func (a *Archive) Expire(ctx context.Context, oldest time.Time) (removed int, err error) {
-	fulls, err := a.Fulls(ctx)
-	if err != nil {
-		return 0, err
+// expire applies the retention period to the current archive and the cluster's earlier ones.
+func (m *monitor) expire(ctx context.Context) error {
+	if m.cfg.Keep <= 0 {
+		return nil
 	}
-	checks, err := a.Checks(ctx)
+	oldest := time.Now().Add(-max(m.cfg.Keep, minRetention))
+	all, err := m.generations(ctx, m.cluster)
 	if err != nil {
-		return 0, err
+		return err
 	}
-	base := -1
-	for i, f := range fulls {
-		if !f.At.After(oldest) && isVerified(f, checks) {
-			base = i
+	covered := false // by a later archive
+	for _, a := range slices.Backward(all) {
+		var e Expiry
+		switch {
+		case a.generation().number > m.archive.generation().number:
+			continue
+		case covered && a.Name != m.archive.Name:
+			e.Removed, err = a.removeIfOlder(ctx, oldest)
+		default:
+			e, err = a.Expire(ctx, oldest)
+			covered = e.Base.Index != 0
+		}
+		for _, err := range e.Corrupt {
+			m.alarm("an old snapshot is corrupt; keeping the one before it", err)
+		}
+		if e.Removed > 0 {
+			m.cfg.Logger.Info("removed old backups", "archive", a.Name, "objects", e.Removed)
+		}
+		if err != nil {
+			return err
 		}
 	}
-	if base <= 0 {
-		return 0, nil
-	}
-	first := fulls[base]
-	var names []string
-	logs, err := a.Logs(ctx, 0)
+	return nil
+}
+
+// Expire removes the objects that are not needed to restore any time from oldest on. It first rereads the snapshot that
+// would become the oldest, and falls back to an earlier one if that is corrupt.
+func (a *Archive) Expire(ctx context.Context, oldest time.Time) (e Expiry, err error) {
+	c, err := a.listSnapshots(ctx)
 	if err != nil {
+		return e, err
+	}
+	// A snapshot dated too early by a wrong clock must not expire the recent ones before it.
+	old := c.fulls
+	if i := slices.IndexFunc(old, func(f Full) bool { return f.At.After(oldest) && !inFuture(f.At) }); i >= 0 {
+		old = old[:i]
+	}
+	v := a.Verifier()
+	for _, f := range slices.Backward(old) {
+		if f.At.After(oldest) || !isVerified(f, c.checks) {
+			continue
+		}
+		if err := a.checkSnapshot(ctx, f); errors.Is(err, ErrCorrupt) {
+			v.noteCorrupt(err)
+			e.Corrupt = append(e.Corrupt, err)
+			continue
+		} else if err != nil {
+			return e, err
+		}
+		e.Base = f
+		e.Removed, err = a.removeBefore(ctx, c, f)
+		break
+	}
+	return e, errors.Join(err, v.Save(ctx))
+}
+
+// removeIfOlder removes the whole archive unless it contains anything written after oldest.
+func (a *Archive) removeIfOlder(ctx context.Context, oldest time.Time) (removed int, err error) {
+	c, err := a.Contents(ctx)
+	if err != nil || last(c.logs).At.After(oldest) || last(c.fulls).At.After(oldest) {
 		return 0, err
 	}
-	for _, l := range logs {
-		if l.Last <= first.Index {
-			names = append(names, l.name())
-		}
+	return a.removeBefore(ctx, c, Full{Index: maxNumber})
+}
+
+// removeBefore removes everything that precedes base. Snapshots go before the log, so that an interruption leaves no gap.
+func (a *Archive) removeBefore(ctx context.Context, c Contents, base Full) (removed int, err error) {
+	logs, logErr := a.Logs(ctx, 0)
+	corrupt, corruptErr := a.corruptLogs(ctx)
+	anchors, anchorErr := a.anchors(ctx)
+	if err := errors.Join(logErr, corruptErr, anchorErr); err != nil {
+		return 0, err
 	}
-	for _, f := range fulls[:base] {
-		names = append(names, f.name())
-		for _, c := range checks {
-			if c.of(f) {
-				names = append(names, c.name())
+	removeIf := func(expired bool, name string) {
+		if expired && err == nil {
+			if err = a.target.Remove(ctx, a.path(name)); err == nil {
+				removed++
 			}
 		}
 	}
-	for _, name := range names {
-		if err := a.target.Remove(ctx, a.Folder+"/"+name); err != nil {
-			return removed, err
-		}
-		removed++
+	for _, f := range c.fulls {
+		removeIf(f.stem() < base.stem(), f.name())
 	}
-	return removed, nil
-}
-
-// isVerified reports whether a check of the snapshot has succeeded, and none failed.
-func isVerified(f Full, checks []Check) bool {
-	good := func(c Check) bool { return c.of(f) && !c.Failed }
-	bad := func(c Check) bool { return c.of(f) && c.Failed && c.Base == c.Index }
-	return slices.ContainsFunc(checks, good) && !slices.ContainsFunc(checks, bad)
+	for _, check := range c.checks {
+		removeIf(check.stem() < base.stem(), check.name())
+	}
+	for _, l := range logs {
+		removeIf(l.Last <= base.Index, l.name())
+	}
+	for _, l := range corrupt {
+		removeIf(l.Last <= base.Index, corruptDir+l.name())
+	}
+	for _, n := range anchors {
+		removeIf(n.index < base.Index, n.name())
+	}
+	return removed, err
 }

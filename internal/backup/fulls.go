@@ -9,232 +9,138 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"slices"
+	"sync"
 	"time"
 
+	"trivet/client"
+	"trivet/internal/logstream"
 	"trivet/store"
+	"trivet/trivetpb"
 )
 
-// lookEvery is how often the target is asked whether the newest snapshot is still there.
-const lookEvery = time.Minute
-
-// takeFulls takes a snapshot whenever one is due, until ctx ends. The error is errOtherCluster.
-func (s *session) takeFulls(ctx context.Context, fulls []Full) error {
-	if len(fulls) == 0 {
-		s.want()
-	}
-	wanted := false
-	for pause := firstPause; ; {
-		if !wanted {
-			look := time.NewTimer(max(0, min(lookEvery, s.untilDue(fulls))))
-			select {
-			case <-ctx.Done():
-				look.Stop()
-				return nil
-			case <-s.wanted:
-				look.Stop()
-			case <-look.C:
-				if fulls, wanted = s.look(ctx, fulls); !wanted && s.untilDue(fulls) > 0 {
-					continue
-				}
-			}
-		}
-		wanted = true
-		f, err := s.takeFull(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return nil
-		case errors.Is(err, errOtherCluster):
-			return err
-		case err != nil:
-			s.failed("no snapshot was taken", err)
-			sleep(ctx, pause)
-			pause = min(2*pause, mostPause)
-			continue
-		}
-		if !s.verify(ctx, f, fulls) {
-			sleep(ctx, pause)
-			pause = min(2*pause, mostPause)
-			continue
-		}
-		pause, wanted = firstPause, false
-		fulls = append(fulls, f.Full)
-		s.expire(ctx)
-	}
-}
-
-// untilDue returns how long it is until the next snapshot is due; 0 or less if it is now.
-func (s *session) untilDue(fulls []Full) time.Duration {
-	if len(fulls) == 0 {
-		return lookEvery // the first one is asked for by want
-	}
-	return s.cfg.FullEvery - time.Since(fulls[len(fulls)-1].At)
-}
-
-// look asks the target for its snapshots: another archiver may have written some, and somebody may have removed them.
-func (s *session) look(ctx context.Context, known []Full) (fulls []Full, missing bool) {
-	fulls, err := s.archive.Fulls(ctx)
-	if err != nil {
-		if ctx.Err() == nil {
-			s.failed("the backup cannot be listed", err)
-		}
-		return known, false
-	}
-	if len(known) == 0 {
-		return fulls, false
-	}
-	newest := known[len(known)-1]
-	if slices.ContainsFunc(fulls, func(f Full) bool { return f.name() == newest.name() }) {
-		return fulls, false
-	}
-	s.cfg.Logger.Error("the newest snapshot is gone from the backup: somebody has removed it, or --to leads elsewhere now; a new one is taken",
-		"missing", s.archive.where(newest.name()))
-	s.update(func(r *Report) { r.Failures++ })
-	return fulls, true
-}
-
-// taken is a snapshot that was just taken.
-type taken struct {
+// spooled is a downloaded snapshot.
+type spooled struct {
 	Full
-	seed, stateHash uint64
-	sum             [sha256.Size]byte // of the object
-	// file has the object until close.
+	stateHash uint64
+	// file holds the object until close, and sum is its hexadecimal SHA-256.
 	file *os.File
+	sum  string
 }
 
-func (t *taken) close() {
+func (t *spooled) close() {
 	t.file.Close()
 	os.Remove(t.file.Name())
 }
 
-// take takes a snapshot into a file, encrypted if the backup is. The caller closes it.
-func (a *Archiver) take(ctx context.Context, progress func(bytes int64)) (_ *taken, err error) {
+// admitFunc decides whether a snapshot belongs in an archive. It runs as soon as the header arrives, concurrently with
+// the download, because a busy cluster may compact the snapshot's last entry before the download completes.
+type admitFunc func(context.Context, *trivetpb.SnapshotHeader) error
+
+// Once takes one snapshot of the cluster with the given ID, stores it and reads it back. Like Run, it starts a new archive
+// unless the cluster provably continues its newest one. progress may be nil.
+func (a *Archiver) Once(ctx context.Context, cluster string, progress func(bytes int64)) (*Archive, Full, error) {
+	var archive *Archive
+	var entry logstream.Entry
+	t, err := a.spool(ctx, progress, func(ctx context.Context, h *trivetpb.SnapshotHeader) (err error) {
+		log := clusterLog{a.cfg.Source, cluster, h.Seed}
+		entry, err = log.entry(ctx, h.Index)
+		if err == nil || errors.Is(err, errUnproven) || errors.Is(err, client.ErrNotFound) {
+			archive, err = a.locate(ctx, log)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, Full{}, explainSource(err)
+	}
+	defer t.close()
+	if err := archive.writeAnchor(ctx, entry); err != nil {
+		return nil, Full{}, err
+	}
+	if err := archive.create(ctx, t.name(), t.file, t.Bytes); err != nil {
+		return nil, Full{}, err
+	}
+	check := t.check()
+	err = archive.compareSum(ctx, t.Full, t.sum)
+	if check.Failed = errors.Is(err, ErrCorrupt); err == nil || check.Failed {
+		err = errors.Join(err, archive.record(ctx, check, checkText(err, t.sum)))
+	}
+	return archive, t.Full, err
+}
+
+// admit is the admitFunc of a continuous backup.
+func (s *session) admit(ctx context.Context, h *trivetpb.SnapshotHeader) error {
+	if h.Seed != s.cluster.seed {
+		return errOtherCluster
+	}
+	entry, err := s.cluster.entry(ctx, h.Index)
+	if err != nil && !errors.Is(err, errUnproven) {
+		return err
+	}
+	if err := s.cluster.continues(ctx, s.archive); err != nil {
+		return err
+	}
+	return s.archive.writeAnchor(ctx, entry)
+}
+
+// spool downloads a snapshot to a temporary file, encrypted if configured. The caller must close it.
+func (a *Archiver) spool(ctx context.Context, progress func(bytes int64), admit admitFunc) (_ *spooled, err error) {
 	file, err := os.CreateTemp(a.cfg.Spool, "trivet-backup-*.part")
 	if err != nil {
-		return nil, fmt.Errorf("a snapshot on its way needs a file (--spool): %w", err)
+		return nil, fmt.Errorf("cannot create a temporary file for the snapshot (see --spool): %w", err)
 	}
-	t := &taken{file: file}
-	_ = os.Remove(file.Name()) // a crash leaves nothing; where an open file cannot be removed, close does it
+	t := &spooled{file: file}
+	_ = os.Remove(file.Name()) // so that a crash leaves nothing; close covers systems that cannot unlink open files
 	defer func() {
 		if err != nil {
 			t.close()
 		}
 	}()
 	sum := sha256.New()
-	info, at, err := a.receive(ctx, io.MultiWriter(file, sum), progress)
+	sealed, err := a.cfg.Keys.encrypt(io.MultiWriter(file, sum))
 	if err != nil {
 		return nil, err
 	}
-	size, err := file.Seek(0, io.SeekCurrent)
+	header, at, err := a.download(ctx, sealed, progress, admit)
 	if err != nil {
 		return nil, err
 	}
-	t.Full = Full{Index: info.Header.Index, Revision: info.Header.Revision, At: at.UTC().Truncate(time.Millisecond),
-		Encrypted: a.cfg.Keys.encrypts(), Bytes: size}
-	t.seed, t.stateHash = info.Header.Seed, info.Header.StateHash
-	sum.Sum(t.sum[:0])
-	return t, nil
-}
-
-// takeFull takes a snapshot and writes it to the target.
-func (s *session) takeFull(ctx context.Context) (*taken, error) {
-	t, err := s.take(ctx, nil)
-	if err != nil {
+	if err := sealed.Close(); err != nil {
 		return nil, err
 	}
-	defer t.close()
-	if t.seed != s.header.Seed {
-		return nil, errOtherCluster
-	}
-	// The file is kept until the target takes it: the members are not asked for the whole state again and again.
-	for pause := firstPause; ; pause = min(2*pause, mostPause) {
-		err := s.archive.create(ctx, t.name(), t.file, t.Bytes)
-		if err == nil {
-			break
-		}
-		if ctx.Err() != nil {
-			return nil, err
-		}
-		s.failed("a snapshot cannot be written", err)
-		sleep(ctx, pause)
-	}
-	s.cfg.Logger.Info("took a snapshot", "revision", t.Revision, "index", t.Index, "bytes", t.Bytes)
-	s.update(func(r *Report) { r.Full, r.FullBytes, r.Bytes = t.At, t.Bytes, r.Bytes+uint64(t.Bytes) })
-	return t, nil
+	t.Full = Full{Index: header.Index, Revision: header.Revision, At: at.UTC().Truncate(time.Millisecond), Encrypted: a.cfg.Keys.encrypts()}
+	t.stateHash, t.sum = header.StateHash, fmt.Sprintf("%x", sum.Sum(nil))
+	t.Bytes, err = file.Seek(0, io.SeekCurrent)
+	return t, err
 }
 
-// Once takes one snapshot of the cluster with this id, writes it to the target, and reads it back. It returns the
-// archive that has it. progress may be nil.
-func (a *Archiver) Once(ctx context.Context, cluster string, progress func(bytes int64)) (*Archive, Full, error) {
-	t, err := a.take(ctx, progress)
-	if err != nil {
-		return nil, Full{}, explainSource(err)
-	}
-	defer t.close()
-	archive := &Archive{folderOf(cluster, t.seed), a.cfg.Target, a.cfg.Keys}
-	if fulls, err := archive.Fulls(ctx); err != nil {
-		return nil, Full{}, err
-	} else if err := archive.checkEncryption(fulls); err != nil {
-		return nil, Full{}, err
-	}
-	if err := archive.create(ctx, t.name(), t.file, t.Bytes); err != nil {
-		return nil, Full{}, err
-	}
-	if err := archive.readBack(ctx, t); err != nil {
-		return nil, Full{}, err
-	}
-	return archive, t.Full, archive.record(ctx, Check{Index: t.Index, Revision: t.Revision, At: t.At, Base: t.Index}, nil)
-}
-
-// receive writes the cluster's state to w, encrypted if the backup is, and verifies it as it passes. It returns when the
-// state was that.
-func (a *Archiver) receive(ctx context.Context, w io.Writer, progress func(int64)) (info *store.SnapshotInfo, at time.Time, err error) {
-	sealed, err := a.cfg.Keys.encrypt(w)
-	if err != nil {
-		return nil, at, err
-	}
-	r, plain := io.Pipe()
-	verified := make(chan error, 1)
-	go func() {
-		var err error
-		info, err = store.VerifySnapshot(bufio.NewReaderSize(r, 1<<20))
-		r.CloseWithError(err) // the sender need not go on
-		verified <- err
-	}()
-	err = a.cfg.Source.SnapshotSave(ctx, io.MultiWriter(sealed, plain), func(bytes int64) {
-		if at.IsZero() {
-			at = time.Now()
-		}
-		if progress != nil {
-			progress(bytes)
+// download writes a snapshot to w, validating it on the fly. It returns the header and the time at which that arrived.
+func (a *Archiver) download(ctx context.Context, w io.Writer, progress func(int64), admit admitFunc) (header *trivetpb.SnapshotHeader, at time.Time, err error) {
+	ctx, fail := context.WithCancelCause(ctx) // the first failure wins and stops the rest
+	defer fail(nil)
+	var tasks sync.WaitGroup
+	in, out := io.Pipe()
+	tasks.Go(func() {
+		defer out.Close()
+		if err := a.cfg.Source.SnapshotSave(ctx, io.MultiWriter(w, out), progress); err != nil {
+			fail(err)
 		}
 	})
-	plain.CloseWithError(err)
-	bad := <-verified
-	switch {
-	case bad != nil && newer(bad):
-		return nil, at, fmt.Errorf("%w: install the cluster's version of trivet here too", bad)
-	case err != nil:
-		return nil, at, err
-	case bad != nil:
-		return nil, at, fmt.Errorf("what was received is no whole snapshot: %w", bad)
+	var start bytes.Buffer
+	if header, err = store.ReadSnapshotHeader(io.TeeReader(in, &start)); err == nil {
+		at = time.Now()
+		tasks.Go(func() {
+			if err := admit(ctx, header); err != nil {
+				fail(err)
+			}
+		})
+		_, err = store.VerifySnapshot(bufio.NewReaderSize(io.MultiReader(&start, in), 1<<20))
 	}
-	return info, at, sealed.Close()
-}
-
-// readBack checks that the target has a snapshot as it was written.
-func (a *Archive) readBack(ctx context.Context, t *taken) error {
-	r, err := a.target.Open(ctx, a.Folder+"/"+t.name())
-	if err != nil {
-		return err
+	if newer(err) {
+		fail(fmt.Errorf("%w: use the same version of trivet as the cluster", err))
+	} else if err != nil {
+		fail(fmt.Errorf("received an invalid snapshot: %w", err))
 	}
-	defer r.Close()
-	sum := sha256.New()
-	if _, err := io.Copy(sum, r); err != nil {
-		return err
-	}
-	if !bytes.Equal(sum.Sum(nil), t.sum[:]) {
-		return fmt.Errorf("%s: %w: what is read back is not what was written", a.where(t.name()), ErrDamaged)
-	}
-	return nil
+	in.Close()
+	tasks.Wait()
+	return header, at, context.Cause(ctx)
 }

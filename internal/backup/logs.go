@@ -5,168 +5,173 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
 
-	"trivet/client"
 	"trivet/internal/logstream"
 )
 
-// pieceBytes is the size from which on a member's answer has no more entries (httpapi/log.go).
-const pieceBytes = 16 << 20
+const (
+	// segmentBytes is the size at which a member ends a log response (httpapi/log.go).
+	segmentBytes = 16 << 20
+	// flushTimeout is how long a stopping archiver may take to store the last entries.
+	flushTimeout = 10 * time.Second
+)
 
-// piece is a part of the log on its way to the target.
-type piece struct {
-	// raw is a log stream, which is cut after the last whole entry by parse.
-	raw    bytes.Buffer
-	header logstream.Header
-	// last is the index of its last entry; one less than the header's first if it has none.
-	last uint64
-	// at is when the last entry was written.
-	at time.Time
+// copyLog copies the log until ctx is canceled or the history changes. It holds one segment at a time, so a slow target
+// delays the next request and never blocks the cluster.
+func (s *session) copyLog(ctx context.Context) error {
+	// Entries that were received may be the only copy left, so writes outlive ctx.
+	flush, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { sleep(flush, flushTimeout); cancel() })()
+
+	c := copier{session: s}
+	for backoff := minBackoff; ctx.Err() == nil; {
+		switch err := c.copySegment(ctx, flush, s.cfg.Every); {
+		case err == nil || ctx.Err() != nil:
+			backoff = minBackoff
+		case historyChanged(err), replaced(err):
+			return err
+		default:
+			c.interrupted = true
+			s.failed("cannot copy the log", err)
+			sleep(ctx, backoff)
+			backoff = min(2*backoff, maxBackoff)
+		}
+	}
+	if err := c.copySegment(flush, flush, 0); err != nil && !historyChanged(err) {
+		s.cfg.Logger.Warn("stopping before the latest writes were archived; the next run will copy them", "error", err)
+	}
+	return nil
 }
 
-// parse checks the entries, and cuts off what came of one that is not whole.
-func (p *piece) parse() error {
-	r, err := logstream.NewReader(bytes.NewReader(p.raw.Bytes()))
+// copier is the state of the log goroutine.
+type copier struct {
+	*session
+	response bytes.Buffer
+	// interrupted is set if a request has failed since the last segment was stored.
+	interrupted bool
+}
+
+// copySegment copies what the cluster writes within wait. Entries that arrive before an error are still stored.
+func (c *copier) copySegment(ctx, flush context.Context, wait time.Duration) error {
+	covered := time.Now()
+	entries, err := c.next(ctx, wait)
+	if len(entries) > 0 {
+		if err := c.checkOtherWriters(flush, entries); err != nil {
+			return err
+		}
+		if err := c.store(flush, entries); err != nil {
+			return err
+		}
+		c.interrupted = false
+		c.advance(markOf(last(entries)))
+	}
 	if err != nil {
 		return err
 	}
-	p.header, p.last, p.at = r.Header(), r.Header().First-1, time.Time{}
-	for {
-		e, err := r.Next()
-		if err == io.EOF || err == io.ErrUnexpectedEOF {
-			break
-		}
-		if err != nil {
-			return err
-		}
-		p.last = e.Index
-		if e.At.After(p.at) {
-			p.at = e.At
-		}
+	if at := last(entries).At; c.truncated() && at.Before(covered) {
+		covered = at
+	} else if c.truncated() && inFuture(at) {
+		return nil // the leader's clock says nothing about how far behind the archive is
 	}
-	p.raw.Truncate(int(r.Offset()))
+	c.updateCovered(func() { c.copiedAt = covered })
 	return nil
 }
 
-func (p *piece) empty() bool { return p.last < p.header.First }
+// truncated reports whether the last response ended because of its size.
+func (c *copier) truncated() bool { return c.response.Len() >= segmentBytes }
 
-// copyLog copies the log from an index on, until ctx ends. There is one piece in memory at a time: while the target is
-// slow, nothing is asked of the cluster, which holds nothing up for that.
-func (s *session) copyLog(ctx context.Context, next uint64) error {
-	var p piece
-	for pause := firstPause; ctx.Err() == nil; {
-		began := time.Now()
-		err := s.copyPiece(ctx, &p, &next, s.cfg.Every)
-		switch {
-		case err == nil:
-			pause = firstPause
-			covered := began
-			if p.raw.Len() >= pieceBytes { // there is more
-				covered = p.at
-			}
-			s.update(func(r *Report) { r.Covered = covered })
-			continue
-		case ctx.Err() != nil:
-			continue
-		case errors.Is(err, errOtherCluster), errors.Is(err, client.ErrFutureRevision):
-			return errOtherCluster // Run finds out which
-		case errors.Is(err, client.ErrCompacted):
-			if next, err = s.skip(ctx, next); err == nil {
-				continue
-			}
-		}
-		s.failed("the log cannot be read", err)
-		sleep(ctx, pause)
-		pause = min(2*pause, mostPause)
+// next returns the entries after the current position. It requests the last copied entry again, so that each response
+// proves that it continues the same history.
+func (c *copier) next(ctx context.Context, wait time.Duration) ([]logstream.Entry, error) {
+	p := c.position
+	entries, err := c.request(ctx, p.index, wait)
+	switch {
+	case p.compare == nil && errors.Is(err, errUnproven):
+		return c.request(ctx, p.index+1, wait)
+	case len(entries) == 0 && err != nil:
+		return nil, err
+	case len(entries) == 0, p.compare == nil, p.compare(entries[0]) != nil:
+		return nil, errDiverged
+	case len(entries) == 1 && c.truncated(): // the repeated entry filled the response
+		return c.request(ctx, p.index+1, wait)
 	}
-	// What was written up to now comes along.
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTime)
-	defer cancel()
-	if err := s.copyPiece(last, &p, &next, 0); err != nil {
-		s.cfg.Logger.Warn("the last seconds before the stop are not in the backup yet; the next start fetches them", "error", err)
-	}
-	return nil
+	return entries[1:], err
 }
 
-// copyPiece copies what the cluster writes within wait, and moves next behind it. What came before an error counts.
-func (s *session) copyPiece(ctx context.Context, p *piece, next *uint64, wait time.Duration) error {
-	p.raw.Reset()
-	err := s.cfg.Source.LogSave(ctx, *next, wait, &p.raw)
-	if p.raw.Len() == 0 {
+// request returns the complete entries of one response, even if it was cut off by an error.
+func (c *copier) request(ctx context.Context, from uint64, wait time.Duration) ([]logstream.Entry, error) {
+	c.response.Reset()
+	err := c.cfg.Source.LogSave(ctx, from, wait, &c.response)
+	if err != nil && c.response.Len() == 0 {
+		return nil, historyError(err)
+	}
+	header, entries, invalid := parseStream(bytes.NewReader(c.response.Bytes()))
+	if header.First != 0 && !c.cluster.sent(header) {
+		return nil, errOtherCluster
+	}
+	return entries, errors.Join(err, invalid)
+}
+
+// checkOtherWriters catches a rollback to a point after the current position, but before the end of what a snapshot or
+// another archiver has stored. A rollback causes an election or a failed request, so the target is listed only then.
+func (c *copier) checkOtherWriters(ctx context.Context, entries []logstream.Entry) error {
+	if !c.interrupted && !slices.ContainsFunc(entries, func(e logstream.Entry) bool { return e.Kind != logstream.Command }) {
+		return nil
+	}
+	var end mark
+	err := c.retry(ctx, "cannot list the archive", func() (err error) {
+		end, err = c.archive.end(ctx)
+		return err
+	})
+	switch {
+	case err != nil || end.index < entries[0].Index:
+		return err
+	case end.index <= last(entries).Index:
+		return end.compare(entries[end.index-entries[0].Index])
+	}
+	return c.cluster.contains(ctx, end)
+}
+
+// store writes entries as one segment, retrying until ctx is canceled.
+func (c *copier) store(ctx context.Context, entries []logstream.Entry) error {
+	var content bytes.Buffer
+	if err := c.encode(&content, entries); err != nil {
 		return err
 	}
-	if bad := p.parse(); bad != nil {
-		return errors.Join(err, bad)
+	at := slices.MaxFunc(entries, func(a, b logstream.Entry) int { return a.At.Compare(b.At) }).At
+	if at.IsZero() {
+		at = time.Now()
 	}
-	if p.header.Cluster != s.header.Cluster || p.header.Seed != s.header.Seed {
-		return errOtherCluster
-	}
-	if !p.empty() {
-		if err := s.store(ctx, p); err != nil {
-			return err
-		}
-		*next = p.last + 1
-		s.advance(p.last)
+	l := Log{First: entries[0].Index, Last: last(entries).Index, At: at, Sum: sumOf(content.Bytes()), Encrypted: c.cfg.Keys.encrypts()}
+	err := c.retry(ctx, "cannot write a log segment", func() error { return c.archive.write(ctx, l.name(), content.Bytes()) })
+	if err == nil {
+		c.update(func(r *Report) { r.Bytes += uint64(content.Len()) })
 	}
 	return err
 }
 
-// skip goes on after a gap: with the present end of the log, and a new snapshot.
-func (s *session) skip(ctx context.Context, lost uint64) (next uint64, err error) {
-	header, err := s.present(ctx)
-	if err != nil {
-		return lost, err
-	}
-	s.cfg.Logger.Warn("the cluster's log does not go back to where the backup ends, so the backup has a gap; a new snapshot is taken",
-		"missing_from", lost, "missing_to", header.First-1)
-	s.update(func(r *Report) { r.Gaps++ })
-	s.advance(header.First - 1)
-	s.want()
-	return header.First, nil
-}
-
-// store writes a piece to the target, however often that takes, until ctx ends.
-func (s *session) store(ctx context.Context, p *piece) error {
-	content, err := s.encode(p)
+// encode writes entries as a compressed and, if configured, encrypted log stream.
+func (c *copier) encode(w io.Writer, entries []logstream.Entry) error {
+	sealed, err := c.cfg.Keys.encrypt(w)
 	if err != nil {
 		return err
 	}
-	at := p.at
-	if at.IsZero() {
-		at = time.Now()
-	}
-	l := Log{First: p.header.First, Last: p.last, At: at, Sum: sumOf(content), Encrypted: s.archive.keys.encrypts()}
-	for pause := firstPause; ; pause = min(2*pause, mostPause) {
-		err := s.archive.create(ctx, l.name(), bytes.NewReader(content), int64(len(content)))
-		if err == nil {
-			s.update(func(r *Report) { r.Bytes += uint64(len(content)) })
-			return nil
-		}
-		if ctx.Err() == nil {
-			s.failed("a part of the log cannot be written", err)
-			sleep(ctx, pause)
-		}
-		if ctx.Err() != nil {
-			return err
-		}
-	}
-}
-
-// encode compresses a piece and encrypts it.
-func (s *session) encode(p *piece) ([]byte, error) {
-	var out bytes.Buffer
-	sealed, err := s.archive.keys.encrypt(&out)
-	if err != nil {
-		return nil, err
-	}
 	zw, err := zstd.NewWriter(sealed, zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<20))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	_, err = zw.Write(p.raw.Bytes())
-	err = errors.Join(err, zw.Close(), sealed.Close())
-	return out.Bytes(), err
+	buf := logstream.AppendHeader(nil, logstream.Header{Cluster: c.cluster.id, Seed: c.cluster.seed, First: entries[0].Index})
+	for _, e := range entries {
+		buf = logstream.AppendEntry(buf, e)
+		if _, err := zw.Write(buf); err != nil {
+			return err
+		}
+		buf = buf[:0]
+	}
+	return errors.Join(zw.Close(), sealed.Close())
 }

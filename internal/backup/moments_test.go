@@ -21,7 +21,7 @@ import (
 	"trivet/trivettest"
 )
 
-// scribble writes all kinds of things, by a seed, until the context ends. What fails does not matter.
+// scribble performs seeded random writes of every kind until ctx is canceled, ignoring errors.
 func scribble(ctx context.Context, c *client.Client, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for i := 0; ctx.Err() == nil; i++ {
@@ -62,8 +62,7 @@ func scribble(ctx context.Context, c *client.Client, seed uint64) {
 	}
 }
 
-// What GET /v1/snapshot said at a moment comes back byte for byte: under load, over a change of leader, a restart, and a
-// restore that replaces the state.
+// Restores match GET /v1/snapshot byte for byte, under load and across a leader change, a restart and a restore.
 func TestAnyMomentComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := trivettest.Start(t, trivettest.InMemory(), trivettest.History(500))
@@ -124,7 +123,7 @@ func TestAnyMomentComesBack(t *testing.T) {
 	})
 }
 
-// Each revision can be restored, also those in the middle of an entry: the keys are what they were then.
+// Every revision can be restored, including those inside a log entry.
 func TestEachRevisionComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWork(t)
@@ -159,7 +158,7 @@ func TestEachRevisionComesBack(t *testing.T) {
 			restored := store.New()
 			require.NoError(t, restored.Restore(&b))
 			require.Equal(t, r.Revision, restored.Revision())
-			// If several leases end in one step, nothing can be in the middle of that.
+			// Leases that expire in one command cannot be separated.
 			possible := uint64(1)
 			for _, end := range w.c.ends {
 				if end <= revision {

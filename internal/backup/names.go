@@ -10,59 +10,98 @@ import (
 	"time"
 )
 
-// What an archive consists of, by the names of its objects. Each cluster has a folder:
+// An archive is a directory with these objects:
 //
-//	CLUSTER-SEED/full/INDEX-REVISION-TIME.snapshot
-//	CLUSTER-SEED/log/LAST-FIRST-TIME-SUM.zst
-//	CLUSTER-SEED/checks/INDEX-REVISION-TIME-BASE.verified, or .failed
+//	full/INDEX-REVISION-TIME.snapshot
+//	log/LAST-FIRST-TIME-SUM.zst
+//	checks/INDEX-REVISION-TIME-BASE.verified, or .failed
+//	anchors/INDEX-TIME                    empty; see anchor
+//	corrupt/log/LAST-FIRST-TIME-SUM.zst   empty; marks that segment as corrupt
 //
-// Numbers have 16 digits, so names are in the order of the log. A log object is named by its last entry first: so those that
-// come after an index are found without listing all. The names alone say what can be restored.
+// Numbers have 16 digits, enough for 2^53, so names sort in log order. A segment's name starts with its last entry, so a
+// listing can skip everything before an index. The names alone determine what can be restored.
 //
-// SEED tells two clusters apart that began one after the other over emptied folders, and so have the same id.
+// A cluster's first archive is named CLUSTER-SEED, and later ones CLUSTER-SEED.N-CAUSE. The seed distinguishes clusters
+// that were bootstrapped with the same ID.
 const (
-	fullFolder  = "full/"
-	logFolder   = "log/"
-	checkFolder = "checks/"
+	fullDir    = "full/"
+	logDir     = "log/"
+	checkDir   = "checks/"
+	anchorDir  = "anchors/"
+	corruptDir = "corrupt/"
 
 	timeForm = "20060102T150405.000Z"
+	// maxNumber is the largest number that fits in a name.
+	maxNumber = 1e16 - 1
 )
 
-// Full is a snapshot of everything.
+// Full is a snapshot of the whole state.
 type Full struct {
-	// Index is the last log entry in it, Revision the state's.
+	// Index is the last log entry that it includes, and Revision the revision of its state.
 	Index, Revision uint64
-	// At is when it was taken, by the archiver's clock. Nothing in it is later, as far as the clocks agree.
+	// At is when it was taken, by the archiver's clock.
 	At time.Time
-	// Encrypted says that it can only be read with an identity.
+	// Encrypted is true if reading it requires an age identity.
 	Encrypted bool
-	// Bytes is the size of the object; it is not part of the name.
+	// Bytes is the size of the object. It is not part of the name.
 	Bytes int64
 }
 
-// Log is a piece of the log.
+// Log is a log segment.
 type Log struct {
-	// First and Last are the indexes of its entries.
+	// First and Last are the indexes of its first and last entries.
 	First, Last uint64
-	// At is when the last entry was written, by the leader's clock.
+	// At is the latest append time of its entries, by the leader's clock.
 	At time.Time
-	// Sum begins the SHA-256 of the object.
+	// Sum is a prefix of the object's SHA-256.
 	Sum       string
 	Encrypted bool
-	Bytes     int64
 }
 
-// Check is the outcome of verifying a snapshot.
+// Check is the recorded result of verifying a snapshot.
 type Check struct {
-	// Index, Revision and At are those of the snapshot.
+	// Index, Revision and At identify the snapshot.
 	Index, Revision uint64
 	At              time.Time
-	// Base is the index of the snapshot before, from which the log was replayed up to this one. It is Index if
-	// this one was only read back.
+	// Base is the index from which the log was replayed. It equals Index if the check concerns only the snapshot.
 	Base uint64
-	// Failed says that the two differ, or that one could not be read.
+	// Failed is true if the snapshot (Base == Index) or the log before it (Base < Index) is unusable.
 	Failed bool
 }
+
+// anchor identifies an entry of the archive's history that may not be in any segment, such as the last entry of a
+// snapshot. See history.go.
+type anchor struct {
+	index uint64
+	at    time.Time // when the leader appended it
+}
+
+// generation is the parsed name of an archive.
+type generation struct {
+	cluster string // CLUSTER-SEED
+	number  uint64 // from 1
+	cause   string // empty for the first
+}
+
+// Causes of a new generation.
+const (
+	causeGap      = "gap"      // continuity could not be proven
+	causeRollback = "rollback" // continuity was disproven
+)
+
+// name returns the name of a generation after the first.
+func (g generation) name() string { return fmt.Sprintf("%s.%d-%s", g.cluster, g.number, g.cause) }
+
+func (n anchor) name() string {
+	return fmt.Sprintf("%s%016d-%s", anchorDir, n.index, n.at.UTC().Format(timeForm))
+}
+
+// check returns a successful check of the snapshot alone.
+func (f Full) check() Check {
+	return Check{Index: f.Index, Revision: f.Revision, At: f.At, Base: f.Index}
+}
+
+func (c Check) stem() string { return Full{Index: c.Index, Revision: c.Revision, At: c.At}.stem() }
 
 // encryptedSuffix ends the names of encrypted objects.
 const encryptedSuffix = ".age"
@@ -72,11 +111,11 @@ func (f Full) stem() string {
 }
 
 func (f Full) name() string {
-	return fullFolder + f.stem() + ".snapshot" + suffixOf(f.Encrypted)
+	return fullDir + f.stem() + ".snapshot" + suffixOf(f.Encrypted)
 }
 
 func (l Log) name() string {
-	return fmt.Sprintf("%s%016d-%016d-%s-%s.zst%s", logFolder, l.Last, l.First, l.At.UTC().Format(timeForm), l.Sum, suffixOf(l.Encrypted))
+	return fmt.Sprintf("%s%016d-%016d-%s-%s.zst%s", logDir, l.Last, l.First, l.At.UTC().Format(timeForm), l.Sum, suffixOf(l.Encrypted))
 }
 
 func (c Check) name() string {
@@ -84,10 +123,10 @@ func (c Check) name() string {
 	if c.Failed {
 		kind = "failed"
 	}
-	return fmt.Sprintf("%s%s-%016d.%s", checkFolder, Full{Index: c.Index, Revision: c.Revision, At: c.At}.stem(), c.Base, kind)
+	return fmt.Sprintf("%s%s-%016d.%s", checkDir, c.stem(), c.Base, kind)
 }
 
-// of reports whether the check is of this snapshot.
+// of reports whether the check concerns this snapshot.
 func (c Check) of(f Full) bool {
 	return c.Index == f.Index && c.Revision == f.Revision && c.At.Equal(f.At)
 }
@@ -111,12 +150,16 @@ const (
 )
 
 var (
-	fullName  = regexp.MustCompile(`^full/` + numberForm + `-` + numberForm + `-` + timeOfName + `\.snapshot(\.age)?$`)
-	logName   = regexp.MustCompile(`^log/` + numberForm + `-` + numberForm + `-` + timeOfName + `-([0-9a-f]{16})\.zst(\.age)?$`)
-	checkName = regexp.MustCompile(`^checks/` + numberForm + `-` + numberForm + `-` + timeOfName + `-` + numberForm + `\.(verified|failed)$`)
+	fullName   = regexp.MustCompile(`^full/` + numberForm + `-` + numberForm + `-` + timeOfName + `\.snapshot(\.age)?$`)
+	logName    = regexp.MustCompile(`^log/` + numberForm + `-` + numberForm + `-` + timeOfName + `-([0-9a-f]{16})\.zst(\.age)?$`)
+	checkName  = regexp.MustCompile(`^checks/` + numberForm + `-` + numberForm + `-` + timeOfName + `-` + numberForm + `\.(verified|failed)$`)
+	anchorName = regexp.MustCompile(`^anchors/` + numberForm + `-` + timeOfName + `$`)
+
+	clusterName    = regexp.MustCompile(`^[\w-]+-[0-9a-f]{8}$`)
+	generationName = regexp.MustCompile(`^(.+)\.(\d{1,16})-(gap|rollback)$`)
 )
 
-// The parsers return false for names of something else, which is left alone.
+// The parsers return false for unrelated objects, which are ignored and never removed.
 
 func parseFull(name string) (f Full, ok bool) {
 	m := fullName.FindStringSubmatch(name)
@@ -148,7 +191,25 @@ func parseCheck(name string) (c Check, ok bool) {
 	return c, ok
 }
 
-// number parses 16 digits.
+func parseAnchor(name string) (n anchor, ok bool) {
+	m := anchorName.FindStringSubmatch(name)
+	if m == nil {
+		return n, false
+	}
+	n.index = number(m[1])
+	n.at, ok = parseTime(m[2])
+	return n, ok
+}
+
+// parseGeneration accepts any name, because users may rename or copy an archive.
+func parseGeneration(name string) generation {
+	if m := generationName.FindStringSubmatch(name); m != nil {
+		return generation{m[1], number(m[2]), m[3]}
+	}
+	return generation{cluster: name, number: 1}
+}
+
+// number parses up to 16 digits.
 func number(digits string) uint64 {
 	n, _ := strconv.ParseUint(digits, 10, 64)
 	return n
@@ -159,8 +220,8 @@ func parseTime(text string) (time.Time, bool) {
 	return at, err == nil
 }
 
-// folderOf returns the name of a cluster's folder.
-func folderOf(cluster string, seed uint64) string {
+// archiveName returns the name of a cluster's first archive.
+func archiveName(cluster string, seed uint64) string {
 	safe := strings.Map(func(r rune) rune {
 		switch {
 		case r >= 'a' && r <= 'z', r >= 'A' && r <= 'Z', r >= '0' && r <= '9', r == '-', r == '_':

@@ -1,65 +1,38 @@
 package backup
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
-
-	"github.com/klauspost/compress/zstd"
+	"iter"
+	"slices"
 
 	"trivet/internal/logstream"
 	"trivet/store"
 	"trivet/trivetpb"
 )
 
-// ErrDamaged is the error for an object whose content is not what was written.
-var ErrDamaged = errors.New("it is damaged")
-
-// replayer is a state that log entries are applied to, as every member does it.
+// replayer applies log entries to a state, exactly as a member does.
 type replayer struct {
 	state   *store.Store
 	decoder trivetpb.Decoder
 }
 
-// load reads a snapshot into an empty state.
+// load reads a snapshot into a new state.
 func (a *Archive) load(ctx context.Context, f Full) (*replayer, error) {
-	r, err := a.open(ctx, f.name(), f.Encrypted)
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
 	p := &replayer{state: store.New()}
-	if err := p.state.Restore(bufio.NewReaderSize(r, 1<<20)); err != nil {
-		return nil, a.explain(f.name(), err)
-	}
-	if p.state.Index() != f.Index {
-		return nil, fmt.Errorf("%s: %w: it ends with log entry %d", a.where(f.name()), ErrDamaged, p.state.Index())
-	}
-	return p, nil
+	return p, a.readSnapshot(ctx, f, func(r io.Reader) error {
+		err := p.state.Restore(r)
+		if err == nil && p.state.Index() != f.Index {
+			return fmt.Errorf("it ends at log entry %d, which does not match its name", p.state.Index())
+		}
+		return err
+	})
 }
 
-// explain says what is wrong with an object that cannot be read as what its name says.
-func (a *Archive) explain(name string, err error) error {
-	switch {
-	case errors.Is(err, store.ErrSnapshotVersion), errors.Is(err, logstream.ErrVersion), errors.Is(err, store.ErrUnknownCommand):
-		return fmt.Errorf("%s: %w: use the version of trivet that the cluster has", a.where(name), err)
-	case errors.Is(err, store.ErrSnapshotCorrupt), errors.Is(err, logstream.ErrCorrupt), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, zstd.ErrMagicMismatch):
-		return fmt.Errorf("%s: %w: %w", a.where(name), ErrDamaged, err)
-	}
-	return fmt.Errorf("%s: %w", a.where(name), err)
-}
-
-// newer reports whether the error says that an object is written by a newer version, and not that it is damaged.
-func newer(err error) bool {
-	return errors.Is(err, store.ErrSnapshotVersion) || errors.Is(err, logstream.ErrVersion) || errors.Is(err, store.ErrUnknownCommand)
-}
-
-// apply applies an entry, whose data must not be used again.
+// apply applies an entry and takes ownership of its data.
 func (p *replayer) apply(e logstream.Entry) error {
 	if e.Kind != logstream.Command {
 		p.state.Advance(e.Index)
@@ -71,81 +44,118 @@ func (p *replayer) apply(e logstream.Entry) error {
 	}
 	p.decoder.Reset()
 	if err != nil {
-		return fmt.Errorf("log entry %d: %w", e.Index, err)
+		return applyError(e, err)
 	}
 	p.state.Reuse()
 	return nil
 }
 
-// maxLogObject limits how much of an object with a piece of the log is read. It has 16 MiB and one entry, compressed.
-const maxLogObject = 2 * logstream.MaxDataBytes
-
-// walk calls visit with the entries of a piece of the log, from the index after the given one on. The data of an entry
-// belongs to visit. It ends when visit returns false.
-func (a *Archive) walk(ctx context.Context, l Log, after uint64, visit func(logstream.Entry) (bool, error)) (goOn bool, err error) {
-	content, err := a.read(ctx, l)
-	if err != nil {
-		return false, err
+func applyError(e logstream.Entry, err error) error {
+	if newer(err) {
+		return fmt.Errorf("log entry %d: %w: use the same version of trivet as the cluster", e.Index, err)
 	}
-	zr, err := zstd.NewReader(bytes.NewReader(content), zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(32<<20))
-	if err != nil {
-		return false, a.explain(l.name(), err)
-	}
-	defer zr.Close()
-	r, err := logstream.NewReader(zr)
-	if err != nil {
-		return false, a.explain(l.name(), err)
-	}
-	last := uint64(0)
-	for {
-		e, err := r.Next()
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			return false, a.explain(l.name(), err)
-		}
-		if last = e.Index; last <= after {
-			continue
-		}
-		e.Data = bytes.Clone(e.Data) // the state keeps some of it
-		if goOn, err := visit(e); err != nil || !goOn {
-			if err != nil {
-				err = a.explain(l.name(), err)
-			}
-			return false, err
-		}
-	}
-	if r.Header().First != l.First || last != l.Last {
-		return false, fmt.Errorf("%s: %w: it has other entries than its name says", a.where(l.name()), ErrDamaged)
-	}
-	return true, nil
+	return fmt.Errorf("log entry %d: %w", e.Index, err)
 }
 
-// read returns the content of an object with a piece of the log, compressed.
-func (a *Archive) read(ctx context.Context, l Log) ([]byte, error) {
-	r, err := a.target.Open(ctx, a.Folder+"/"+l.name())
-	if err != nil {
-		return nil, err
-	}
-	defer r.Close()
-	sum := sha256.New()
-	in := io.TeeReader(io.LimitReader(r, maxLogObject), sum)
-	plain := io.Reader(in)
-	if l.Encrypted {
-		if plain, err = a.keys.decrypt(in); err != nil {
-			return nil, a.explain(l.name(), err)
+// logReader reads a range of the archived log. It replaces an unreadable segment with any other copy of its entries, and
+// stops early if there is none.
+type logReader struct {
+	archive *Archive
+	logs    []Log // ordered by Last
+	// through is the last entry read so far, and upTo the last one wanted.
+	through, upTo uint64
+	// skipped has an error for each unreadable segment.
+	skipped []error
+}
+
+// readLog returns a reader for the entries in (after, upTo].
+func (a *Archive) readLog(ctx context.Context, after, upTo uint64) (*logReader, error) {
+	logs, err := a.Logs(ctx, after)
+	return &logReader{archive: a, logs: logs, through: after, upTo: upTo}, err
+}
+
+// each calls read with successive segments until it returns false. If read fails, other segments are tried.
+func (r *logReader) each(ctx context.Context, read func(Log) (more bool, err error)) {
+	plan, _ := cover(r.logs, r.through+1, r.upTo)
+	for len(plan) > 0 && ctx.Err() == nil {
+		l := plan[0]
+		switch more, err := read(l); {
+		case err != nil:
+			r.skipped = append(r.skipped, err)
+			r.logs = slices.DeleteFunc(r.logs, func(o Log) bool { return o == l })
+			plan, _ = cover(r.logs, r.through+1, r.upTo)
+		case more:
+			r.through, plan = min(l.Last, r.upTo), plan[1:]
+		default:
+			return
 		}
 	}
-	content, err := io.ReadAll(plain)
-	if _, rest := io.Copy(io.Discard, in); rest != nil {
-		return nil, rest // the target's, and it names the object
+}
+
+// all yields the entries in order. The caller owns their data, and must check ctx afterwards.
+func (r *logReader) all(ctx context.Context) iter.Seq[logstream.Entry] {
+	return func(yield func(logstream.Entry) bool) {
+		var previous mark
+		r.each(ctx, func(l Log) (bool, error) {
+			entries, err := r.archive.entries(ctx, l)
+			if err != nil {
+				return false, err
+			}
+			if previous.index >= l.First && previous.compare(entries[previous.index-l.First]) != nil {
+				return false, r.disagreement(l, previous.index)
+			}
+			previous = markOf(last(entries))
+			if err := r.compareRivals(ctx, l, previous); err != nil {
+				return false, err
+			}
+			for _, e := range entries[r.through+1-l.First : min(l.Last, r.upTo)+1-l.First] {
+				if !yield(e) {
+					return false, nil
+				}
+			}
+			return true, nil
+		})
 	}
-	if hex.EncodeToString(sum.Sum(nil)[:8]) != l.Sum {
-		return nil, fmt.Errorf("%s: %w: it does not match the checksum in its name", a.where(l.name()), ErrDamaged)
+}
+
+// compareRivals checks that the segments ending at the same index as l agree on that entry, since the next segment may
+// continue any of them. Only those with a different time in their name need to be read.
+func (r *logReader) compareRivals(ctx context.Context, l Log, end mark) error {
+	i, _ := slices.BinarySearchFunc(r.logs, l.Last, func(o Log, index uint64) int { return cmp.Compare(o.Last, index) })
+	for ; i < len(r.logs) && r.logs[i].Last == l.Last; i++ {
+		rival := r.logs[i]
+		if rival.At.Equal(l.At) {
+			continue
+		}
+		if entries, err := r.archive.entries(ctx, rival); err == nil && end.compare(last(entries)) != nil {
+			return r.disagreement(l, l.Last)
+		}
 	}
-	if err != nil {
-		return nil, a.explain(l.name(), err)
+	return nil
+}
+
+// disagreement reports that two segments belong to different histories. It ends the read, because there is no telling
+// which one is right.
+func (r *logReader) disagreement(l Log, index uint64) error {
+	r.logs = nil
+	return fmt.Errorf("%w: %s disagrees with another segment about entry %d", ErrDiffers, r.archive.where(l.name()), index)
+}
+
+// checkSums reads the range without decoding it, which needs no key.
+func (r *logReader) checkSums(ctx context.Context) {
+	r.each(ctx, func(l Log) (bool, error) {
+		_, err := r.archive.readSegment(ctx, l)
+		return true, err
+	})
+}
+
+// errMissingEntry means that no object contains a log entry that is needed.
+var errMissingEntry = errors.New("missing log entry")
+
+// stopReason explains why the reader stopped early.
+func (r *logReader) stopReason() error {
+	if len(r.skipped) > 0 {
+		return errors.Join(r.skipped...)
 	}
-	return content, nil
+	return fmt.Errorf("%s: %w %d", r.archive.where(logDir), errMissingEntry, r.through+1)
 }

@@ -3,67 +3,75 @@ package backup
 import (
 	"bytes"
 	"fmt"
-	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 	"time"
+
+	"trivet/internal/atomicfile"
 )
 
-// Report is the figures of an Archiver. Counters begin at 0 with the process.
+// Report holds an Archiver's metrics. Counters start at 0 in each process.
 type Report struct {
-	// Folder is the name of the archive.
-	Folder string
-	// Covered: every write that was acknowledged before it is in the target.
+	// Archive is the name of the archive being written.
+	Archive string
+	// Covered is the time before which every acknowledged write can be restored from that archive; zero if there is none.
 	Covered time.Time
-	// Full is when the newest snapshot was taken, Verified when the newest one that is verified was.
+	// Full and Verified are when the newest snapshot and the newest verified snapshot were taken.
 	Full, Verified time.Time
 	// FullBytes is the size of the newest snapshot.
 	FullBytes int64
-	// Bytes is how much was written, Failures how many attempts at anything failed.
+	// Bytes counts the bytes written, and Failures the operations that failed and were retried.
 	Bytes, Failures uint64
-	// Gaps is how often the cluster's log did not go back far enough.
+	// Gaps counts how often the cluster had compacted entries that the backup needed.
 	Gaps uint64
-	// FailedChecks is how many snapshots were found not to be good.
+	// FailedChecks counts the checks that found missing, corrupt or inconsistent data.
 	FailedChecks uint64
 }
 
-// begin takes over what the archive has.
-func (r *Report) begin(folder string, fulls []Full, checks []Check) {
-	r.Folder, r.Full, r.Verified, r.FullBytes = folder, time.Time{}, time.Time{}, 0
-	for _, f := range fulls {
-		r.Full, r.FullBytes = f.At, f.Bytes
-		if isVerified(f, checks) {
+// setSnapshots sets the snapshot metrics from a listing, ignoring snapshots that are corrupt or dated in the future.
+func (r *Report) setSnapshots(c Contents) {
+	r.Full, r.Verified, r.FullBytes = time.Time{}, time.Time{}, 0
+	for _, f := range slices.Backward(c.fulls) {
+		if inFuture(f.At) || isCorrupt(f, c.checks) {
+			continue
+		}
+		if r.Full.IsZero() {
+			r.Full, r.FullBytes = f.At, f.Bytes
+		}
+		if isVerified(f, c.checks) {
 			r.Verified = f.At
+			return
 		}
 	}
 }
 
-// update changes the report and passes it on.
+// update changes the report and publishes it.
 func (a *Archiver) update(change func(*Report)) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	before := a.report
 	change(&a.report)
-	if a.cfg.Report != nil {
+	if a.cfg.Report != nil && a.report != before {
 		a.cfg.Report(a.report)
 	}
 }
 
-// metric is a figure of a Report for Prometheus.
+// metric exports one field of a Report.
 type metric struct {
 	name, kind, help string
 	value            func(*Report) float64
 }
 
-// Metrics of an archiver, in the order of the file.
+// metrics lists the metrics in output order.
 var metrics = []metric{
-	{"trivet_backup_covered_timestamp_seconds", "gauge", "Every write that was acknowledged before this time is in the backup.", func(r *Report) float64 { return seconds(r.Covered) }},
+	{"trivet_backup_covered_timestamp_seconds", "gauge", "Every write acknowledged before this time can be restored.", func(r *Report) float64 { return seconds(r.Covered) }},
 	{"trivet_backup_last_full_timestamp_seconds", "gauge", "When the newest snapshot in the backup was taken.", func(r *Report) float64 { return seconds(r.Full) }},
-	{"trivet_backup_last_verified_timestamp_seconds", "gauge", "When the newest snapshot was taken that is verified.", func(r *Report) float64 { return seconds(r.Verified) }},
+	{"trivet_backup_last_verified_timestamp_seconds", "gauge", "When the newest verified snapshot was taken.", func(r *Report) float64 { return seconds(r.Verified) }},
 	{"trivet_backup_last_full_bytes", "gauge", "Size of the newest snapshot.", func(r *Report) float64 { return float64(r.FullBytes) }},
 	{"trivet_backup_written_bytes_total", "counter", "Bytes written to the backup.", func(r *Report) float64 { return float64(r.Bytes) }},
-	{"trivet_backup_failures_total", "counter", "Attempts to read from the cluster or to write to the backup that failed.", func(r *Report) float64 { return float64(r.Failures) }},
-	{"trivet_backup_gaps_total", "counter", "Times that the cluster's log did not go back to where the backup ended.", func(r *Report) float64 { return float64(r.Gaps) }},
-	{"trivet_backup_failed_checks_total", "counter", "Snapshots that were found not to be good.", func(r *Report) float64 { return float64(r.FailedChecks) }},
+	{"trivet_backup_failures_total", "counter", "Operations on the cluster or the target that failed and were retried.", func(r *Report) float64 { return float64(r.Failures) }},
+	{"trivet_backup_gaps_total", "counter", "Times the cluster had compacted log entries that the backup needed.", func(r *Report) float64 { return float64(r.Gaps) }},
+	{"trivet_backup_failed_checks_total", "counter", "Checks that found missing, corrupt or inconsistent data.", func(r *Report) float64 { return float64(r.FailedChecks) }},
 }
 
 func seconds(t time.Time) float64 {
@@ -73,28 +81,13 @@ func seconds(t time.Time) float64 {
 	return float64(t.UnixMilli()) / 1000
 }
 
-// WriteMetrics replaces a file by the report in the text format of Prometheus, in one step. node_exporter reads such
-// files (--collector.textfile.directory), if their names end with .prom.
+// WriteMetrics atomically replaces a file with the report in the Prometheus text format. The textfile collector of
+// node_exporter reads such files if their names end in .prom.
 func WriteMetrics(path string, r Report) error {
 	var b bytes.Buffer
 	for _, m := range metrics {
-		fmt.Fprintf(&b, "# HELP %s %s\n# TYPE %s %s\n%s{archive=%q} %s\n", m.name, m.help, m.name, m.kind, m.name, r.Folder,
+		fmt.Fprintf(&b, "# HELP %s %s\n# TYPE %s %s\n%s{archive=%q} %s\n", m.name, m.help, m.name, m.kind, m.name, r.Archive,
 			strings.TrimSuffix(fmt.Sprintf("%.3f", m.value(&r)), ".000"))
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(file.Name())
-	_, err = file.Write(b.Bytes())
-	if cerr := file.Chmod(0o644); err == nil {
-		err = cerr // other users' collectors read it
-	}
-	if cerr := file.Close(); err == nil {
-		err = cerr
-	}
-	if err == nil {
-		err = os.Rename(file.Name(), path)
-	}
-	return err
+	return atomicfile.Write(path, b.Bytes(), atomicfile.Options{Mode: 0o644}) // the collector runs as another user
 }

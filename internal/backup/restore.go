@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"time"
 
@@ -13,13 +15,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// Moment is what to restore: the last state that is not after any of these. The zero Moment is the last state there is.
+// Moment is a restore point: the last state that exceeds none of its limits. The zero Moment is the latest state.
 type Moment struct {
-	// Revision is the last revision to have; 0 for any. A revision may be in the middle of a log entry.
+	// Revision is the last revision to include; 0 for no limit. It may fall inside a log entry.
 	Revision uint64
-	// Index is the last log entry to have; 0 for any.
+	// Index is the last log entry to include; 0 for no limit.
 	Index uint64
-	// Time is when the last entry was written at the latest, by the clock of the leader of that time; zero for any.
+	// Time is the latest append time to include, by the leader's clock; zero for no limit.
 	Time time.Time
 }
 
@@ -32,44 +34,41 @@ func (m Moment) String() string {
 	case !m.Time.IsZero():
 		return m.Time.UTC().Format(time.RFC3339Nano)
 	}
-	return "the last state"
+	return "the latest state"
 }
 
-// before reports whether a snapshot is not after the moment.
+// has reports whether the snapshot is at or before the restore point.
 func (m Moment) has(f Full) bool {
 	return (m.Revision == 0 || f.Revision <= m.Revision) &&
 		(m.Index == 0 || f.Index <= m.Index) &&
 		(m.Time.IsZero() || !f.At.After(m.Time))
 }
 
-// Restored says which state a restore has made.
+// Restored describes the result of a restore.
 type Restored struct {
-	// Base is the snapshot that it began with, Entries how many log entries were applied after it.
+	// Base is the snapshot that it started from, and Entries the number of log entries applied to that.
 	Base    Full
 	Entries uint64
-	// Index, Revision and Keys are the state's.
+	// Index, Revision and Keys describe the restored state.
 	Index, Revision, Keys uint64
-	// At is when the last entry in it was written, or the snapshot was taken.
+	// At is when the last entry was written or the snapshot was taken.
 	At time.Time
-	// Reached says that nothing is missing up to the moment, as far as the archive tells. If not, it ends before the
-	// moment: whether more was written until then is not known.
+	// Reached is true if the archive extends to the requested point. Otherwise it ends earlier, and later writes may exist.
 	Reached bool
-	// Gap says that the last state was asked for, and that the archive has something later, behind a gap.
-	Gap bool
-	// Skipped has the snapshots that could not be read, in whose place an earlier one was used, and why.
+	// Skipped has an error for each object that could not be read. It is set even if the restore fails.
 	Skipped []error
 }
 
-// Restore writes the state of a moment to w, as a snapshot: the very bytes that GET /v1/snapshot would have sent then.
-// It needs as much memory as a member of the cluster. progress may be nil, and is called with the entries that were
-// applied so far.
-func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress func(entries uint64)) (Restored, error) {
-	fulls, err := a.Fulls(ctx)
+// Restore writes the state at m to w, as the same bytes that GET /v1/snapshot would have returned then. Unreadable
+// objects are replaced by earlier snapshots and overlapping segments. If a gap precedes m, it fails without writing.
+//
+// It needs as much memory as a member. progress, if not nil, is called with the number of entries applied.
+func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress func(entries uint64)) (result Restored, err error) {
+	c, err := a.listSnapshots(ctx)
 	if err != nil {
-		return Restored{}, err
+		return result, err
 	}
-	var result Restored
-	for _, base := range slices.Backward(fulls) {
+	for _, base := range slices.Backward(c.fulls) {
 		if !m.has(base) {
 			continue
 		}
@@ -79,29 +78,28 @@ func (a *Archive) Restore(ctx context.Context, m Moment, w io.Writer, progress f
 			continue
 		}
 		state, err := a.load(ctx, base)
-		if errors.Is(err, ErrDamaged) {
-			result.Skipped = append(result.Skipped, err)
-			continue
-		}
-		if err != nil {
+		switch {
+		case err == nil:
+			result.Base, result.At = base, base.At
+			err = a.replayTo(ctx, state, m, c, w, &result, progress)
+			return result, err
+		case ctx.Err() != nil, errors.Is(err, errNoIdentity):
 			return result, err
 		}
-		result.Base, result.At = base, base.At
-		err = a.replayTo(ctx, state, m, fulls, w, &result, progress)
-		return result, err
+		result.Skipped = append(result.Skipped, err)
 	}
 	if len(result.Skipped) > 0 {
-		return result, fmt.Errorf("no snapshot before %s can be read: %w", m, errors.Join(result.Skipped...))
+		return result, fmt.Errorf("cannot restore %s: no readable snapshot (%d tried): %w", m, len(result.Skipped), result.Skipped[0])
 	}
-	if len(fulls) == 0 {
+	if len(c.fulls) == 0 {
 		return result, fmt.Errorf("%s has no snapshot", a.where(""))
 	}
 	return result, fmt.Errorf("the backup does not go back to %s: it begins at %s, with revision %d",
-		m, fulls[0].At.Format(time.RFC3339), fulls[0].Revision)
+		m, c.fulls[0].At.Format(time.RFC3339), c.fulls[0].Revision)
 }
 
-// hasLater reports whether a snapshot has an entry that was written after a time. Its own time is the archiver's, whose
-// clock may be behind that of a leader. The log tells, if the backup has the part that the snapshot ends in.
+// hasLater reports whether a snapshot may include an entry written after the given time. Its own timestamp comes from the
+// archiver's clock, which can lag the leader's, so this consults the segment that holds its last entry, if any.
 func (a *Archive) hasLater(ctx context.Context, f Full, at time.Time) (late bool, err error) {
 	if at.IsZero() {
 		return false, nil
@@ -110,68 +108,70 @@ func (a *Archive) hasLater(ctx context.Context, f Full, at time.Time) (late bool
 	if err != nil {
 		return false, err
 	}
-	chosen, _ := cover(logs, f.Index, f.Index)
-	for _, l := range chosen {
-		_, err = a.walk(ctx, l, 0, func(e logstream.Entry) (bool, error) {
-			late = late || e.At.After(at)
-			return e.Index < f.Index && !late, nil
-		})
+	for _, l := range logs {
+		if l.First > f.Index {
+			continue
+		}
+		if !l.At.After(at) {
+			return false, nil
+		}
+		entries, err := a.entries(ctx, l)
+		if err == nil {
+			return slices.ContainsFunc(entries[:f.Index+1-l.First], func(e logstream.Entry) bool { return e.At.After(at) }), nil
+		} else if errors.Is(err, errNoIdentity) {
+			return false, err
+		}
+		late = true // unless another copy says otherwise
 	}
-	return late, err
+	return late, ctx.Err()
 }
 
-// replayTo applies the log after the base up to the moment, and writes the state.
-func (a *Archive) replayTo(ctx context.Context, p *replayer, m Moment, fulls []Full, w io.Writer, result *Restored, progress func(uint64)) error {
-	logs, err := a.Logs(ctx, result.Base.Index)
+// replayTo applies the log after the base up to m, and writes the state.
+func (a *Archive) replayTo(ctx context.Context, p *replayer, m Moment, listed Contents, w io.Writer, result *Restored, progress func(uint64)) error {
+	r, err := a.readLog(ctx, result.Base.Index, cmp.Or(m.Index, math.MaxUint64))
 	if err != nil {
 		return err
 	}
-	chosen, through := cover(logs, result.Base.Index+1, ^uint64(0))
+	end := max(listed.end, last(r.logs).Last)
 	c := &cutter{replayer: p, to: m}
 	defer c.close()
-	for _, l := range chosen {
-		goOn, err := a.walk(ctx, l, p.state.Index(), func(e logstream.Entry) (bool, error) {
-			if err := ctx.Err(); err != nil {
-				return false, err
-			}
-			done, err := c.apply(e)
-			if err != nil || done {
-				return false, err
-			}
-			result.Entries++
-			if e.At.After(result.At) {
-				result.At = e.At
-			}
-			if progress != nil {
-				progress(result.Entries)
-			}
-			return true, nil
-		})
-		if err != nil {
-			return err
+	for e := range r.all(ctx) {
+		if result.Reached, err = c.apply(e); err != nil || result.Reached {
+			break
 		}
-		if !goOn {
-			result.Reached = true
-			return c.write(w, result)
+		result.Entries++
+		if e.At.After(result.At) || inFuture(result.At) && !e.At.IsZero() {
+			result.At = e.At
+		}
+		if progress != nil {
+			progress(result.Entries)
 		}
 	}
-	// What comes after a gap may still be before the moment.
-	result.Gap = slices.ContainsFunc(logs, func(l Log) bool { return l.First > through+1 }) ||
-		slices.ContainsFunc(fulls, func(f Full) bool { return f.Index > through })
-	exact := m.Index == through || m.Revision != 0 && m.Revision == p.state.Revision()
-	if result.Gap && !exact && m != (Moment{}) {
-		return fmt.Errorf("the backup has a gap before %s: it ends with revision %d of %s, and goes on later; trivet backup list shows what can be restored",
-			m, p.state.Revision(), result.At.UTC().Format(time.RFC3339))
+	result.Skipped = append(result.Skipped, r.skipped...)
+	if err := cmp.Or(err, ctx.Err()); err != nil {
+		return err
 	}
-	result.Reached = exact || !m.Time.IsZero() && slices.ContainsFunc(fulls, func(f Full) bool { return f.Index == through && !f.At.Before(m.Time) })
+	// A later snapshot of the same state shows that nothing was written in between.
+	idle := !m.Time.IsZero() && slices.ContainsFunc(listed.fulls, func(f Full) bool {
+		return f.Index == r.through && !f.At.Before(m.Time) && !inFuture(f.At)
+	})
+	result.Reached = result.Reached || idle || m.Index == r.through || m.Revision != 0 && m.Revision == p.state.Revision()
+	if !result.Reached && (r.through < end || a.superseded) {
+		reason := cmp.Or(last(result.Skipped), r.stopReason())
+		if len(r.skipped) > 0 && !isLoss(reason) {
+			return reason // the entries may well be intact
+		}
+		return fmt.Errorf("the backup has a gap before %s (%w); to restore the last state before the gap, revision %d of %s, use --archive %s --index %d",
+			m, reason, p.state.Revision(), result.At.UTC().Format(time.RFC3339), a.Name, r.through)
+	}
 	return c.write(w, result)
 }
 
-// cutter applies entries up to a moment, which may be in the middle of one.
+// cutter applies entries up to a restore point, which may fall inside an entry.
 type cutter struct {
 	*replayer
 	to Moment
-	// view is the state at the moment, if that is before the last entry that was applied, and stats describes it.
+	// view and stats hold the state at the restore point if the last applied entry went past it.
 	view  *store.View
 	stats store.Stats
 }
@@ -182,10 +182,10 @@ func (c *cutter) close() {
 	}
 }
 
-// apply applies an entry, unless the moment is before it. done reports that the moment is reached.
+// apply applies as much of an entry as precedes the restore point, and reports whether that point was reached.
 func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 	switch {
-	case c.to.Index != 0 && e.Index > c.to.Index, !c.to.Time.IsZero() && e.At.After(c.to.Time):
+	case !c.to.Time.IsZero() && e.At.After(c.to.Time):
 		return true, nil
 	case c.to.Revision == 0 || e.Kind != logstream.Command:
 		return false, c.replayer.apply(e)
@@ -193,13 +193,13 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 	entry, err := c.decoder.Entry(e.Data)
 	defer c.decoder.Reset()
 	if err != nil {
-		return false, fmt.Errorf("log entry %d: %w", e.Index, err)
+		return false, applyError(e, err)
 	}
-	if c.state.Revision()+mostRevisions(entry) <= c.to.Revision {
+	if c.state.Revision()+maxRevisions(entry) <= c.to.Revision {
 		_, err := c.state.Apply(e.Index, entry)
 		return false, err
 	}
-	// The entry may go beyond the revision. Then the state before it is needed.
+	// The entry may pass the revision, so keep the state before it.
 	stats := c.state.Stats()
 	before, err := c.state.View(0)
 	if err != nil {
@@ -208,7 +208,7 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 	results, err := c.state.Apply(e.Index, entry)
 	if err != nil {
 		before.Close()
-		return false, fmt.Errorf("log entry %d: %w", e.Index, err)
+		return false, applyError(e, err)
 	}
 	if c.state.Revision() <= c.to.Revision {
 		before.Close()
@@ -223,11 +223,11 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 	return true, c.cut(e, within)
 }
 
-// mostRevisions returns how many revisions an entry makes at most.
-func mostRevisions(entry *trivetpb.Entry) uint64 {
+// maxRevisions returns an upper bound on how far an entry advances the revision.
+func maxRevisions(entry *trivetpb.Entry) uint64 {
 	for _, command := range entry.Commands {
 		if command.GetOp() == nil {
-			return 1 << 62 // the end of many leases, or a restore
+			return 1 << 62 // lease expiry, a restore or a revision jump
 		}
 	}
 	return uint64(len(entry.Commands))
@@ -257,7 +257,7 @@ func (c *cutter) cut(e logstream.Entry, commands int) error {
 	return nil
 }
 
-// write writes the state at the moment.
+// write writes the state at the restore point.
 func (c *cutter) write(w io.Writer, result *Restored) error {
 	if c.view == nil {
 		view, err := c.state.View(0)

@@ -1,132 +1,187 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"runtime/debug"
 	"slices"
 
 	"trivet/internal/backup/target"
-	"trivet/internal/logstream"
 )
 
-// ErrDiffers is the error if the log does not lead from one snapshot to the next.
-var ErrDiffers = errors.New("the log between two snapshots does not lead from the one to the other")
+// ErrDiffers is returned if intact objects contradict each other, as when the log does not reproduce the next snapshot.
+var ErrDiffers = errors.New("the archive is inconsistent")
 
-// verify reads a new snapshot back, and replays the log since the one before: its outcome must be the new one. The
-// outcome is recorded in the archive. It returns false if the new one is of no use.
-func (s *session) verify(ctx context.Context, t *taken, before []Full) bool {
-	check := Check{Index: t.Index, Revision: t.Revision, At: t.At, Base: t.Index}
-	err := s.archive.readBack(ctx, t)
-	whole := !errors.Is(err, ErrDamaged)
-	if err == nil && s.cfg.Replay && s.archive.keys.canRead() && len(before) > 0 {
-		if err = s.await(ctx, t.Index); err == nil {
-			check.Base, err = s.archive.replayBetween(ctx, before[len(before)-1], t.Full, t.stateHash)
-		}
-		if errors.Is(err, target.ErrMissing) {
-			s.cfg.Logger.Warn("the new snapshot is whole; nothing was replayed, because somebody has removed what came before", "error", err)
-			check.Base, err = t.Index, nil
-		}
-	}
-	switch {
-	case ctx.Err() != nil:
-		return whole
-	case !whole:
-		check.Failed = true
-		s.cfg.Logger.Error("THE BACKUP IS NOT GOOD: the new snapshot was damaged on its way; another one is taken", "error", err)
-		s.update(func(r *Report) { r.FailedChecks++ })
-	case errors.Is(err, ErrDiffers), errors.Is(err, ErrDamaged):
-		check.Failed = true
-		s.cfg.Logger.Error("THE BACKUP IS NOT GOOD: moments before the newest snapshot may be lost", "error", err)
-		s.update(func(r *Report) { r.FailedChecks++ })
-	case err != nil:
-		s.failed("a snapshot could not be verified", err)
-		return true // the next one is
-	default:
-		s.cfg.Logger.Info("verified the snapshot", "revision", t.Revision, "replayed_entries", t.Index-check.Base)
-	}
-	if err := s.archive.record(ctx, check, err); err != nil {
-		s.failed("what came of verifying a snapshot cannot be written", err)
-	} else if !check.Failed {
-		s.update(func(r *Report) { r.Verified = t.At })
-	}
-	return whole
+// isLoss reports whether err shows that archived data is lost, as opposed to inaccessible for now.
+func isLoss(err error) bool {
+	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrDiffers) || errors.Is(err, errMissingEntry) || errors.Is(err, target.ErrMissing)
 }
 
-// record writes down what came of a check.
-func (a *Archive) record(ctx context.Context, c Check, err error) error {
-	text := []byte("verified\n")
-	if c.Failed {
-		text = []byte(err.Error() + "\n")
-	}
-	return a.create(ctx, c.name(), bytes.NewReader(text), int64(len(text)))
+// Verifier verifies an archive. Only Save writes to the target. It is not safe for concurrent use.
+type Verifier struct {
+	archive *Archive
+	// replay is false if only the checksums of the log are compared.
+	replay bool
+	// gaplessFrom is the index after which any gap is a loss.
+	gaplessFrom uint64
+	// Unsaved results: the text of each check, and the names of corrupt segments.
+	checks  map[Check][]byte
+	corrupt []string
 }
 
-// replayBetween replays the log from one snapshot to another, and returns the index from which it did: that of the second
-// one if there is a gap between them. The error is ErrDiffers if the outcome has another state hash, ErrDamaged, or
-// the target's.
-func (a *Archive) replayBetween(ctx context.Context, from, to Full, stateHash uint64) (base uint64, err error) {
-	logs, err := a.Logs(ctx, from.Index)
+// Verifier returns a Verifier that replays the log, which needs the decryption key and as much memory as a member.
+func (a *Archive) Verifier() *Verifier {
+	return &Verifier{archive: a, replay: true, gaplessFrom: math.MaxUint64, checks: map[Check][]byte{}}
+}
+
+// Verification is the result of verifying a snapshot.
+type Verification struct {
+	Check
+	// Gap is true if the log since the previous snapshot is incomplete and nothing shows that it was ever archived.
+	Gap bool
+}
+
+// Snapshot loads f, and checks that replaying the log from the previous snapshot yields the same state.
+func (v *Verifier) Snapshot(ctx context.Context, f Full) (Verification, error) {
+	p, err := v.archive.load(ctx, f)
 	if err != nil {
-		return from.Index, err
+		v.noteCorrupt(err)
+		return Verification{}, err
 	}
-	chosen, through := cover(logs, from.Index+1, to.Index)
-	if through < to.Index {
-		return to.Index, nil
+	result, err := v.logBefore(ctx, f, p.state.Stats().Hash)
+	if err == nil || result.Failed {
+		v.note(result.Check, err, "")
 	}
-	defer debug.FreeOSMemory() // the state is as large as the cluster's
-	p, err := a.load(ctx, from)
-	if err != nil {
-		return from.Index, err
-	}
-	for _, l := range chosen {
-		_, err := a.walk(ctx, l, p.state.Index(), func(e logstream.Entry) (bool, error) {
-			if e.Index > to.Index {
-				return false, nil
-			}
-			return true, errors.Join(ctx.Err(), p.apply(e))
-		})
-		if err != nil {
-			return from.Index, err
-		}
-	}
-	if got := p.state.Stats(); got.Index != to.Index || got.Hash != stateHash {
-		return from.Index, fmt.Errorf("%w: from %s on, it leads to the state %016x at entry %d, and %s has %016x",
-			ErrDiffers, a.where(from.name()), got.Hash, got.Index, a.where(to.name()), stateHash)
-	}
-	return from.Index, nil
+	return result, err
 }
 
-// Verify reads a snapshot, and replays the log from the one before it. It is for a machine that has the key of an
-// encrypted backup, or the memory, which the archiver lacks. The outcome is recorded in the archive. The error is why
-// the backup is not good, or could not be verified.
-func (a *Archive) Verify(ctx context.Context, f Full, fulls []Full) (Check, error) {
-	check := Check{Index: f.Index, Revision: f.Revision, At: f.At, Base: f.Index}
-	p, err := a.load(ctx, f)
-	if err == nil {
-		hash := p.state.Stats().Hash
-		p = nil
-		if i := slices.IndexFunc(fulls, func(o Full) bool { return o.name() == f.name() }); i > 0 {
-			check.Base, err = a.replayBetween(ctx, fulls[i-1], f, hash)
-		}
-	}
-	check.Failed = errors.Is(err, ErrDiffers) || errors.Is(err, ErrDamaged)
-	if err != nil && !check.Failed {
-		return check, err
-	}
-	return check, errors.Join(err, a.record(ctx, check, err))
-}
-
-// VerifyEnd restores the last state, and keeps nothing of it. So it reads the log after the newest snapshot, which
-// Verify does not. The error is why that state cannot be restored, or that the archive has later entries behind a gap.
-func (a *Archive) VerifyEnd(ctx context.Context) (Restored, error) {
-	r, err := a.Restore(ctx, Moment{}, io.Discard, nil)
-	if err == nil && r.Gap {
-		err = fmt.Errorf("%s lacks log entry %d, so nothing after revision %d can be restored: take a new snapshot with trivet backup --to",
-			a.where(logFolder), r.Index+1, r.Revision)
-	}
+// Latest restores the latest state and discards it. This covers the log after the newest snapshot.
+func (v *Verifier) Latest(ctx context.Context) (Restored, error) {
+	r, err := v.archive.Restore(ctx, Moment{}, io.Discard, nil)
+	v.noteCorrupt(r.Skipped...)
 	return r, err
+}
+
+// logBefore verifies the log between the previous intact snapshot and f. A corrupt earlier snapshot is an error, but is
+// recorded against that snapshot and does not fail f's check.
+func (v *Verifier) logBefore(ctx context.Context, f Full, stateHash uint64) (result Verification, earlier error) {
+	defer debug.FreeOSMemory() // the replayed state is as large as the cluster's
+	result.Check = f.check()
+	c, err := v.archive.listSnapshots(ctx)
+	if err != nil {
+		return result, err
+	}
+	for _, base := range slices.Backward(c.usable()) {
+		if base.name() >= f.name() {
+			continue
+		}
+		r, err := v.archive.readLog(ctx, base.Index, f.Index)
+		if err != nil {
+			return result, errors.Join(earlier, err)
+		}
+		if _, through := cover(r.logs, base.Index+1, f.Index); through < f.Index && base.Index < v.gaplessFrom && !hadLog(base, f, c.checks) {
+			result.Gap = true
+			break
+		}
+		var p *replayer
+		if v.replay {
+			p, err = v.archive.load(ctx, base)
+		} else {
+			err = v.archive.checkSnapshot(ctx, base)
+		}
+		if isLoss(err) {
+			v.noteCorrupt(err)
+			earlier = errors.Join(earlier, err)
+			continue
+		} else if err == nil {
+			err = v.readAll(ctx, r, p)
+		}
+		if err == nil && v.replay && p.state.Stats().Hash != stateHash {
+			err = fmt.Errorf("%w: replaying the log from %s yields state hash %016x, but %s has %016x",
+				ErrDiffers, v.archive.Where(base), p.state.Stats().Hash, v.archive.Where(f), stateHash)
+		}
+		if result.Failed = isLoss(err); result.Failed || err == nil && v.replay {
+			result.Base = base.Index
+		}
+		return result, errors.Join(earlier, err)
+	}
+	return result, earlier
+}
+
+// readAll applies all of r to p, or only compares checksums if p is nil.
+func (v *Verifier) readAll(ctx context.Context, r *logReader, p *replayer) error {
+	if p == nil {
+		r.checkSums(ctx)
+	} else {
+		for e := range r.all(ctx) {
+			if err := p.apply(e); err != nil {
+				return err
+			}
+		}
+	}
+	v.noteCorrupt(r.skipped...)
+	if ctx.Err() == nil && r.through < r.upTo {
+		return r.stopReason()
+	}
+	return ctx.Err()
+}
+
+// note remembers a check for Save. sum is the snapshot's SHA-256, if known.
+func (v *Verifier) note(c Check, failure error, sum string) {
+	if !c.Failed {
+		failure = nil
+	}
+	v.checks[c] = checkText(failure, sum)
+}
+
+// noteCorrupt remembers for Save which objects the errors identify as corrupt.
+func (v *Verifier) noteCorrupt(errs ...error) {
+	for _, err := range errs {
+		var corrupt *corruptError
+		if !errors.As(err, &corrupt) {
+			continue
+		}
+		if f, ok := parseFull(corrupt.name); ok {
+			c := f.check()
+			c.Failed = true
+			v.note(c, err, "")
+		} else {
+			v.corrupt = append(v.corrupt, corrupt.name)
+		}
+	}
+}
+
+// Save records the results in the archive, where listings, retention and running archivers see them. It is idempotent.
+func (v *Verifier) Save(ctx context.Context) error {
+	for _, name := range v.corrupt {
+		if err := v.archive.write(ctx, corruptDir+name, nil); err != nil {
+			return err
+		}
+	}
+	for c, text := range v.checks {
+		if err := v.archive.record(ctx, c, text); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// record stores a check.
+func (a *Archive) record(ctx context.Context, c Check, text []byte) error {
+	return a.write(ctx, c.name(), text)
+}
+
+// checkText returns the content of a check object.
+func checkText(failure error, sum string) []byte {
+	text := "verified\n"
+	if failure != nil {
+		text = failure.Error() + "\n"
+	}
+	if sum != "" {
+		text += sumLine(sum)
+	}
+	return []byte(text)
 }

@@ -1,6 +1,5 @@
-// Package logstream is the format in which a node sends applied log entries, and in which a backup keeps
-// them. GET /v1/log answers with it, and internal/backup reads it.
+// Package logstream defines the format of log entries in GET /v1/log responses and in backup archives.
 //
-// Its rule: the format never changes. A later one gets another number, and readers keep knowing the old one.
-// TestTheFormatIsGolden holds the bytes.
+// A format never changes. A new one gets a new version number, and readers continue to support the old ones.
+// TestTheFormatIsGolden pins the bytes.
 package logstream

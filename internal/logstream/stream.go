@@ -26,53 +26,53 @@ import (
 //
 // Numbers are little endian. size is a uvarint: the bytes from index to the end of data. index is a uint64,
 // time an int64 of milliseconds since 1970, kind a byte. checksum is the lower half of the xxhash64 of
-// what size counts. cluster has n bytes.
+// those bytes. cluster has n bytes.
 //
-// A stream may end after any entry. Who wants the rest asks for the next index.
+// A stream may end after any entry. The reader then requests the next index.
 const (
 	magic = "TRIVETLG"
-	// format is the number of the present format.
+	// format is the current format version.
 	format = 1
 
 	headerBytes = len(magic) + 4 + 8 + 8 + 1
-	// entryBytes is what an entry has beside its data.
+	// entryBytes is the size of an entry's fixed fields.
 	entryBytes = 8 + 8 + 1
 	sumBytes   = 4
 
-	// MaxDataBytes is the most data that an entry may have. No entry that a member writes comes near it.
+	// MaxDataBytes is the maximum size of an entry's data. Members write much smaller entries.
 	MaxDataBytes = 256 << 20
 	// maxClusterBytes is the longest cluster id.
 	maxClusterBytes = 255
 )
 
 var (
-	// ErrCorrupt is the error for bytes that are no stream, or were changed.
-	ErrCorrupt = errors.New("the log stream is damaged")
-	// ErrVersion is the error for a stream of a later format.
+	// ErrCorrupt is returned for input that is not a valid stream.
+	ErrCorrupt = errors.New("the log stream is corrupt")
+	// ErrVersion is returned for a stream in a newer format.
 	ErrVersion = errors.New("a newer version wrote the log stream")
 )
 
-// Header is what comes before the entries.
+// Header precedes the entries.
 type Header struct {
-	// Cluster is the cluster's id. Seed is that of its state: a cluster that begins anew over empty
-	// folders may have the same id, but has another seed.
+	// Cluster is the cluster ID. Seed is the random seed of its state, which distinguishes clusters that were
+	// bootstrapped with the same ID.
 	Cluster string
 	Seed    uint64
-	// First is the index of the first entry, also if the stream has none yet.
+	// First is the index of the first entry, even if the stream has no entries.
 	First uint64
 }
 
-// Kind says what an entry is for.
+// Kind is the type of an entry.
 type Kind byte
 
 const (
 	// Command is an entry for the state machine: its data is a trivetpb.Entry.
 	Command Kind = 0
-	// Other is an entry of Raft's own, such as a configuration. It has no data here, and only counts.
+	// Other is an internal Raft entry, such as a configuration change. Its data is omitted.
 	Other Kind = 1
 )
 
-// Entry is a log entry that a node has applied.
+// Entry is an applied log entry.
 type Entry struct {
 	Index uint64
 	// At is when the leader appended the entry, by its clock, in whole milliseconds; zero if unknown.
@@ -81,10 +81,10 @@ type Entry struct {
 	Data []byte
 }
 
-// AppendHeader appends the beginning of a stream. It panics if the cluster's id has more than 255 bytes.
+// AppendHeader appends a stream header. It panics if the cluster ID is longer than 255 bytes.
 func AppendHeader(b []byte, h Header) []byte {
 	if len(h.Cluster) > maxClusterBytes {
-		panic("logstream: the cluster's id is too long")
+		panic("logstream: cluster ID is too long")
 	}
 	b = append(b, magic...)
 	b = binary.LittleEndian.AppendUint32(b, format)
@@ -114,43 +114,37 @@ type Reader struct {
 	in     *bufio.Reader
 	next   uint64
 	buf    []byte
-	offset int64
 }
 
-// NewReader reads the header. The error is ErrCorrupt, ErrVersion, io.ErrUnexpectedEOF if the stream ends
-// before its first entry could begin, or r's.
+// NewReader reads the header. It returns ErrCorrupt, ErrVersion, io.ErrUnexpectedEOF for a truncated header, or an
+// error from r.
 func NewReader(r io.Reader) (*Reader, error) {
 	in := bufio.NewReaderSize(r, 64<<10)
 	var b [headerBytes]byte
 	if _, err := io.ReadFull(in, b[:]); err != nil {
-		return nil, cut(err)
+		return nil, noEOF(err)
 	}
 	if string(b[:len(magic)]) != magic {
-		return nil, fmt.Errorf("%w: it does not begin as one", ErrCorrupt)
+		return nil, fmt.Errorf("%w: bad magic number", ErrCorrupt)
 	}
 	rest := b[len(magic):]
 	if f := binary.LittleEndian.Uint32(rest); f != format {
-		return nil, fmt.Errorf("%w: it has format %d, and this version knows %d", ErrVersion, f, format)
+		return nil, fmt.Errorf("%w: it has format %d, and this version supports %d", ErrVersion, f, format)
 	}
 	h := Header{Seed: binary.LittleEndian.Uint64(rest[4:]), First: binary.LittleEndian.Uint64(rest[12:])}
 	cluster := make([]byte, rest[20])
 	if _, err := io.ReadFull(in, cluster); err != nil {
-		return nil, cut(err)
+		return nil, noEOF(err)
 	}
 	h.Cluster = string(cluster)
-	return &Reader{header: h, in: in, next: h.First, offset: int64(headerBytes + len(cluster))}, nil
+	return &Reader{header: h, in: in, next: h.First}, nil
 }
 
-// Offset returns how long the stream is up to the end of the last entry that Next has returned. That much of it is a
-// stream too.
-func (r *Reader) Offset() int64 { return r.offset }
-
-// Header returns what comes before the entries.
+// Header returns the stream's header.
 func (r *Reader) Header() Header { return r.header }
 
-// Next returns the next entry, whose index is one more than that of the entry before it. Its data is valid
-// until the next call. The error is io.EOF after the last entry, io.ErrUnexpectedEOF if the stream ends
-// within one, ErrCorrupt, or that of the reader below.
+// Next returns the next entry, whose data is valid until the following call. Indexes are consecutive. It returns io.EOF
+// after the last entry, io.ErrUnexpectedEOF for a truncated entry, ErrCorrupt, ErrVersion, or a read error.
 func (r *Reader) Next() (Entry, error) {
 	if _, err := r.in.Peek(1); err != nil {
 		return Entry{}, err
@@ -160,10 +154,10 @@ func (r *Reader) Next() (Entry, error) {
 	case err == io.EOF || err == io.ErrUnexpectedEOF:
 		return Entry{}, io.ErrUnexpectedEOF
 	case err != nil || size < entryBytes || size > entryBytes+MaxDataBytes:
-		return Entry{}, fmt.Errorf("%w: entry %d has an impossible length", ErrCorrupt, r.next)
+		return Entry{}, fmt.Errorf("%w: entry %d has an invalid length", ErrCorrupt, r.next)
 	}
 	if err := r.read(int(size) + sumBytes); err != nil {
-		return Entry{}, cut(err)
+		return Entry{}, noEOF(err)
 	}
 	body, sum := r.buf[:size], binary.LittleEndian.Uint32(r.buf[size:])
 	e := Entry{Index: binary.LittleEndian.Uint64(body), Kind: Kind(body[16]), Data: body[entryBytes:]}
@@ -174,22 +168,21 @@ func (r *Reader) Next() (Entry, error) {
 	case uint32(xxhash.Sum64(body)) != sum:
 		return Entry{}, fmt.Errorf("%w: entry %d does not match its checksum", ErrCorrupt, r.next)
 	case e.Index != r.next:
-		return Entry{}, fmt.Errorf("%w: entry %d is in the place of %d", ErrCorrupt, e.Index, r.next)
+		return Entry{}, fmt.Errorf("%w: got entry %d, expected %d", ErrCorrupt, e.Index, r.next)
 	case e.Kind > Other:
-		return Entry{}, fmt.Errorf("%w: entry %d is of kind %d", ErrVersion, e.Index, e.Kind)
+		return Entry{}, fmt.Errorf("%w: entry %d has unknown kind %d", ErrVersion, e.Index, e.Kind)
 	}
 	r.next++
-	r.offset += int64(len(binary.AppendUvarint(nil, size))) + int64(size) + sumBytes
 	return e, nil
 }
 
-// read reads n bytes into buf. It does not trust n with more memory than has arrived, up to a piece.
+// read reads n bytes into buf. The buffer grows as data arrives, because n is untrusted.
 func (r *Reader) read(n int) error {
-	const piece = 1 << 20
+	const chunk = 1 << 20
 	r.buf = r.buf[:0]
 	for len(r.buf) < n {
 		from := len(r.buf)
-		upTo := min(n, from+piece)
+		upTo := min(n, from+chunk)
 		if cap(r.buf) < upTo {
 			r.buf = append(make([]byte, 0, max(upTo, min(n, 2*cap(r.buf)))), r.buf...)
 		}
@@ -201,8 +194,8 @@ func (r *Reader) read(n int) error {
 	return nil
 }
 
-// cut makes the end of the stream an unexpected one.
-func cut(err error) error {
+// noEOF converts io.EOF to io.ErrUnexpectedEOF.
+func noEOF(err error) error {
 	if err == io.EOF {
 		return io.ErrUnexpectedEOF
 	}

@@ -77,12 +77,8 @@ func TestStreamsAreReadAsTheyWereWritten(t *testing.T) {
 			n %= 8 << 10
 		}
 		_, whole, err := readAll(b[:n])
-		if r, err := NewReader(bytes.NewReader(b[:n])); err == nil {
-			for range whole {
-				_, err := r.Next()
-				require.NoError(t, err)
-			}
-			require.True(t, ends[int(r.Offset())])
+		for i, e := range whole {
+			require.Equal(t, written[i], e)
 		}
 		if ends[n] {
 			require.NoError(t, err)

@@ -1,8 +1,8 @@
-// Package target is where backups are kept: a folder, or a bucket that speaks S3.
+// Package target stores backup objects in a directory or an S3-compatible bucket.
 //
-// Its rule: an object is there as a whole or not at all, and is never written over. So several archivers can write to
-// the same place, and a backup that breaks off leaves nothing that looks like one.
+// Objects are created atomically and never overwritten. Several archivers can therefore share a target, and an
+// interrupted upload leaves nothing that looks like a backup.
 //
-// Begin with target.go, which has the interface. folder.go and s3.go implement it. Both pass the same test
-// (target_test.go); S3 does so against a mock, and against a real service if TRIVET_TEST_VERSITYGW names its program.
+// target.go defines the interface, and directory.go and s3.go implement it. Both pass the same tests (target_test.go).
+// The S3 tests use a mock, and also a real server if TRIVET_TEST_VERSITYGW names its binary.
 package target

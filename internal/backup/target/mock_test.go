@@ -3,6 +3,7 @@ package target
 import (
 	"bytes"
 	"crypto/md5"
+	"encoding/base64"
 	"encoding/pem"
 	"encoding/xml"
 	"fmt"
@@ -26,13 +27,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// mock answers as S3 does, as far as this package asks. It is for faults, and for machines without a real service.
+// mock implements the part of S3 that this package uses, with fault injection.
 type mock struct {
 	mu      sync.Mutex
 	objects map[string][]byte // by bucket and name
 	uploads map[string]map[int][]byte
 	begun   int // uploads
-	// fault may answer a request in the mock's place. It is called without mu.
+	// fault may handle a request instead of the mock. It is called without holding mu.
 	fault func(w http.ResponseWriter, r *http.Request) (done bool)
 }
 
@@ -77,7 +78,12 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, there := m.objects[name]
 	taken := there && r.Header.Get("If-None-Match") == "*"
 	upload := m.uploads[query.Get("uploadId")]
+	sum := md5.Sum(body)
 	switch {
+	case r.Method == http.MethodPut && r.Header.Get("Content-MD5") != base64.StdEncoding.EncodeToString(sum[:]):
+		refuse(w, http.StatusBadRequest, "InvalidRequest") // as under Object Lock
+	case query.Has("uploadId") && upload == nil:
+		refuse(w, http.StatusNotFound, "NoSuchUpload")
 	case bucket != "bucket":
 		refuse(w, http.StatusNotFound, "NoSuchBucket")
 	case r.Method == http.MethodGet && query.Has("list-type"):
@@ -120,7 +126,7 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// listed is an answer to a list, of three names at most.
+// listed is one page of a listing, with at most three names.
 type listed struct {
 	XMLName               xml.Name `xml:"ListBucketResult"`
 	IsTruncated           bool
@@ -136,8 +142,8 @@ func (m *mock) list(w http.ResponseWriter, prefix, delimiter, after string) {
 	var names []string
 	for path := range m.objects {
 		if name := strings.TrimPrefix(path, "bucket/"); strings.HasPrefix(name, prefix) {
-			if folder, _, deeper := strings.Cut(name[len(prefix):], "/"); delimiter != "" && deeper {
-				name = prefix + folder + "/"
+			if dir, _, deeper := strings.Cut(name[len(prefix):], "/"); delimiter != "" && deeper {
+				name = prefix + dir + "/"
 			}
 			if name > after {
 				names = append(names, name)
@@ -146,21 +152,21 @@ func (m *mock) list(w http.ResponseWriter, prefix, delimiter, after string) {
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	var answer listed
+	var response listed
 	if len(names) > 3 {
-		names, answer.IsTruncated, answer.NextContinuationToken = names[:3], true, names[2]
+		names, response.IsTruncated, response.NextContinuationToken = names[:3], true, names[2]
 	}
-	for _, name := range names {
+	for _, name := range slices.Backward(names) { // callers must not rely on the order
 		if strings.HasSuffix(name, "/") {
-			answer.CommonPrefixes = append(answer.CommonPrefixes, struct{ Prefix string }{name})
+			response.CommonPrefixes = append(response.CommonPrefixes, struct{ Prefix string }{name})
 			continue
 		}
-		answer.Contents = append(answer.Contents, struct {
+		response.Contents = append(response.Contents, struct {
 			Key  string
 			Size int
 		}{name, len(m.objects["bucket/"+name])})
 	}
-	_ = xml.NewEncoder(w).Encode(answer)
+	_ = xml.NewEncoder(w).Encode(response)
 }
 
 // hijack cuts the connection of a request.
@@ -170,12 +176,14 @@ func hijack(w http.ResponseWriter) {
 	}
 }
 
-// What a service does for a moment holds up a request, and does not fail it.
-func TestMomentaryFaults(t *testing.T) {
+// Transient faults delay a request but do not fail it.
+func TestTransientFaults(t *testing.T) {
 	content := bytes.Repeat([]byte("0123456789"), 100_000)
 	for what, fault := range map[string]func(m *mock, w http.ResponseWriter, r *http.Request){
 		"500":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 500, "InternalError") },
 		"503":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 503, "SlowDown") },
+		"400":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "RequestTimeout") },
+		"409":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 409, "ConditionalRequestConflict") },
 		"a cut connection": func(_ *mock, w http.ResponseWriter, _ *http.Request) { hijack(w) },
 		"a cut in the middle": func(m *mock, w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodGet || r.URL.Query().Has("list-type") {
@@ -189,7 +197,7 @@ func TestMomentaryFaults(t *testing.T) {
 			_, _ = w.Write(content[:len(content)/2])
 			panic(http.ErrAbortHandler)
 		},
-		"an answer that got lost": func(m *mock, w http.ResponseWriter, r *http.Request) {
+		"a lost response": func(m *mock, w http.ResponseWriter, r *http.Request) {
 			m.fault = nil
 			m.ServeHTTP(httptest.NewRecorder(), r)
 			hijack(w)
@@ -206,7 +214,7 @@ func TestMomentaryFaults(t *testing.T) {
 			}
 			once()
 			if err := create(to, "o", content); err != nil {
-				// It was written, and the answer lost.
+				// It was written, and the response lost.
 				require.ErrorIs(t, err, ErrExists)
 			}
 			once()
@@ -217,18 +225,18 @@ func TestMomentaryFaults(t *testing.T) {
 	}
 }
 
-// What lasts is an error that says what to do.
-func TestLastingFaults(t *testing.T) {
+// Permanent faults produce an error with a remedy.
+func TestPermanentFaults(t *testing.T) {
 	m, to := newMock(t)
 	for code, want := range map[string]struct {
 		status int
 		says   string
 	}{
-		"NoSuchBucket":         {404, "make it"},
-		"AccessDenied":         {403, "refuses the credentials"},
+		"NoSuchBucket":         {404, "create it"},
+		"AccessDenied":         {403, "access denied"},
 		"PermanentRedirect":    {301, "--s3-region"},
-		"XMinioStorageFull":    {507, "make room"},
-		"NotImplemented":       {501, "does not know If-None-Match"},
+		"XMinioStorageFull":    {507, "free some space"},
+		"NotImplemented":       {501, "does not support If-None-Match"},
 		"SomethingElseIsWrong": {400, "SomethingElseIsWrong"},
 	} {
 		m.fault = func(w http.ResponseWriter, _ *http.Request) bool { refuse(w, want.status, code); return true }
@@ -238,7 +246,7 @@ func TestLastingFaults(t *testing.T) {
 	}
 }
 
-// A service that takes a request and does nothing is no reason to wait for ever.
+// A request that makes no progress times out.
 func TestStalledRequests(t *testing.T) {
 	m, to := newMock(t)
 	require.NoError(t, create(to, "o", []byte("x")))
@@ -248,9 +256,23 @@ func TestStalledRequests(t *testing.T) {
 		<-r.Context().Done()
 		return true
 	}
-	require.ErrorContains(t, create(to, "p", []byte("x")), "nothing was transferred for too long")
+	require.ErrorContains(t, create(to, "p", []byte("x")), "the transfer stalled")
 	_, err := to.Open(t.Context(), "o")
-	require.ErrorContains(t, err, "nothing was transferred for too long")
+	require.ErrorContains(t, err, "the transfer stalled")
 	_, err = to.List(t.Context(), "", "")
-	require.ErrorContains(t, err, "nothing was transferred for too long")
+	require.ErrorContains(t, err, "the transfer stalled")
+}
+
+func TestMultipartUploadRestartsAfterAConflict(t *testing.T) {
+	m, to := newMock(t)
+	m.fault = func(w http.ResponseWriter, r *http.Request) bool {
+		conflict := r.Method == http.MethodPost && r.URL.Query().Get("uploadId") == "1"
+		if conflict {
+			refuse(w, http.StatusConflict, "ConditionalRequestConflict")
+		}
+		return conflict
+	}
+	require.NoError(t, create(to, "o", make([]byte, 4*partBytes+1)))
+	require.Equal(t, 2, m.begun)
+	require.Empty(t, m.uploads)
 }

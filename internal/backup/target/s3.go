@@ -3,6 +3,8 @@ package target
 import (
 	"cmp"
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -17,28 +19,28 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// bucket keeps objects in a bucket of an S3 service.
+// bucket stores objects in an S3 bucket.
 //
-// Every write says If-None-Match: *, so the service refuses to write over an object. Credentials come from the variables
-// and files of AWS. The address at which cloud machines get some is never asked.
+// Every write sends If-None-Match: *, so the service refuses to overwrite an object. Credentials come from the standard
+// AWS environment variables and files. The instance metadata service is never queried.
 type bucket struct {
 	core         *minio.Core
 	name, prefix string // prefix is empty or ends with '/'
 	wait         time.Duration
 }
 
-// partBytes is the least size of a part of a large object, one of more than four times that. Each part is read from the
-// file as it is sent, and sent again alone if that fails. Tests have smaller ones; S3 takes them from 5 MiB on.
+// partBytes is the minimum part size. Objects over four times as large use a multipart upload, whose parts are streamed
+// and retried individually. Tests lower it to S3's minimum of 5 MiB.
 var partBytes int64 = 16 << 20
 
 const (
-	// mostParts is less than the 10,000 parts that S3 allows.
-	mostParts = 9000
-	// attempts is how often one request is sent. Whoever writes backups tries again later by itself.
+	// maxParts is less than the 10,000 parts that S3 allows.
+	maxParts = 9000
+	// attempts is the maximum number of times a request is sent.
 	attempts = 5
 )
 
-// firstRetry is the pause after the first attempt. It doubles with each.
+// firstRetry is the initial backoff. It doubles after each attempt.
 var firstRetry = 200 * time.Millisecond
 
 // newBucket returns the target for BUCKET or BUCKET/PREFIX.
@@ -53,13 +55,13 @@ func newBucket(path string, o Options) (*bucket, error) {
 	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" {
-		return nil, fmt.Errorf("the endpoint %q is no URL such as https://s3.example.com", endpoint)
+		return nil, fmt.Errorf("the endpoint %q is not a URL such as https://s3.example.com", endpoint)
 	}
 	from := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
 	if v, err := from.GetWithContext(nil); err != nil || v.AccessKeyID == "" {
-		return nil, errors.New("there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for one in ~/.aws/credentials")
+		return nil, errors.New("there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for a profile in ~/.aws/credentials")
 	} else if strings.ContainsAny(v.AccessKeyID+v.SecretAccessKey+v.SessionToken, "\r\n") {
-		return nil, errors.New("the credentials for S3 have a line end in them: save the file that sets them with the line ends of Unix")
+		return nil, errors.New("the S3 credentials contain a line break: save the file that sets them with Unix line endings")
 	}
 	lookup := minio.BucketLookupAuto
 	if o.PathStyle {
@@ -67,7 +69,7 @@ func newBucket(path string, o Options) (*bucket, error) {
 	}
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds: from, Secure: u.Scheme == "https", BucketLookup: lookup,
-		// The library would send a body again from the same reader, which the attempt before may still be reading.
+		// The library would retry with the same reader, which the previous attempt may still be using.
 		MaxRetries: 1,
 		Region:     cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1"),
 	})
@@ -82,24 +84,47 @@ func (b *bucket) String() string { return strings.TrimSuffix("s3://"+b.name+"/"+
 func (b *bucket) Create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
 	err := b.create(ctx, b.prefix+name, r, size)
 	if err = b.explain(name, err); errors.Is(err, ErrMissing) {
-		return fmt.Errorf("%s: the service refuses a new object as missing, which S3 does not: is the endpoint right?", b)
+		return fmt.Errorf("%s: the service returned NoSuchKey for an upload: check the endpoint", b)
 	}
 	return err
 }
 
 func (b *bucket) create(ctx context.Context, name string, r io.ReaderAt, size int64) error {
 	if size > 4*partBytes {
-		return b.createInParts(ctx, name, r, size)
+		for n := 1; ; n++ {
+			if err := b.createInParts(ctx, name, r, size); n == attempts || !needsNewUpload(err) {
+				return err
+			}
+		}
 	}
-	options := minio.PutObjectOptions{PartSize: uint64(4 * partBytes)}
+	sum, err := contentMD5(r, 0, size)
+	if err != nil {
+		return err
+	}
+	options := minio.PutObjectOptions{}
 	options.SetMatchETagExcept("*")
 	return b.try(ctx, func(ctx context.Context, w *watchdog) error {
-		_, err := b.core.Client.PutObject(ctx, b.name, name, w.reader(r, 0, size), size, options)
+		_, err := b.core.PutObject(ctx, b.name, name, w.reader(r, 0, size), size, sum, "", options)
 		return err
 	})
 }
 
-// createInParts sends a large object. It does not use PutObject, which has no condition for one with parts.
+// contentMD5 returns the Content-MD5 header for a range of r. With an Object Lock retention period, S3 rejects uploads
+// that have no checksum.
+func contentMD5(r io.ReaderAt, from, size int64) (string, error) {
+	sum := md5.New()
+	_, err := io.Copy(sum, io.NewSectionReader(r, from, size))
+	return base64.StdEncoding.EncodeToString(sum.Sum(nil)), err
+}
+
+// needsNewUpload reports whether a multipart upload must start over. S3 requires that after a conflict. An upload also
+// disappears if it was completed but the response was lost; the next one then finds that the object exists.
+func needsNewUpload(err error) bool {
+	code := minio.ToErrorResponse(err).Code
+	return code == "ConditionalRequestConflict" || code == "NoSuchUpload"
+}
+
+// createInParts performs a multipart upload. The library's own does not make the completion conditional.
 func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, size int64) (err error) {
 	var id string
 	err = b.try(ctx, func(ctx context.Context, _ *watchdog) (err error) {
@@ -110,18 +135,22 @@ func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, 
 		return err
 	}
 	defer func() {
-		if err != nil { // the parts would stay, and cost as much as an object
+		if err != nil { // abandoned parts are billed until the upload is aborted
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 			defer cancel()
 			_ = b.core.AbortMultipartUpload(ctx, b.name, name, id)
 		}
 	}()
 	var parts []minio.CompletePart
-	each := max(partBytes, size/mostParts+1)
+	each := max(partBytes, size/maxParts+1)
 	for from := int64(0); from < size; from += each {
 		n := min(each, size-from)
-		err := b.try(ctx, func(ctx context.Context, w *watchdog) error {
-			part, err := b.core.PutObjectPart(ctx, b.name, name, id, len(parts)+1, w.reader(r, from, n), n, minio.PutObjectPartOptions{})
+		sum, err := contentMD5(r, from, n)
+		if err != nil {
+			return err
+		}
+		err = b.try(ctx, func(ctx context.Context, w *watchdog) error {
+			part, err := b.core.PutObjectPart(ctx, b.name, name, id, len(parts)+1, w.reader(r, from, n), n, minio.PutObjectPartOptions{Md5Base64: sum})
 			if err == nil {
 				parts = append(parts, minio.CompletePart{PartNumber: part.PartNumber, ETag: part.ETag})
 			}
@@ -133,19 +162,23 @@ func (b *bucket) createInParts(ctx context.Context, name string, r io.ReaderAt, 
 	}
 	options := minio.PutObjectOptions{}
 	options.SetMatchETagExcept("*")
-	return b.try(ctx, func(ctx context.Context, _ *watchdog) error {
-		_, err := b.core.CompleteMultipartUpload(ctx, b.name, name, id, parts, options)
-		return err
+	var completeErr error
+	err = b.try(ctx, func(ctx context.Context, _ *watchdog) error {
+		if _, completeErr = b.core.CompleteMultipartUpload(ctx, b.name, name, id, parts, options); needsNewUpload(completeErr) {
+			return nil // retrying only this request cannot succeed
+		}
+		return completeErr
 	})
+	return cmp.Or(err, completeErr)
 }
 
-// try calls send until it succeeds, or fails in a way that another attempt will not mend.
+// try calls send, retrying transient errors.
 func (b *bucket) try(ctx context.Context, send func(context.Context, *watchdog) error) error {
 	for n, pause := 1, firstRetry; ; n, pause = n+1, 2*pause {
 		attempt, w := b.watch(ctx)
 		err := w.cause(send(attempt, w))
 		w.stop()
-		if err == nil || n == attempts || ctx.Err() != nil || !momentary(err) {
+		if err == nil || n == attempts || ctx.Err() != nil || !transient(err) {
 			return err
 		}
 		select {
@@ -156,19 +189,24 @@ func (b *bucket) try(ctx context.Context, send func(context.Context, *watchdog) 
 	}
 }
 
-// momentary reports whether an error may be gone in a moment.
-func momentary(err error) bool {
-	answer := minio.ToErrorResponse(err)
-	switch answer.StatusCode {
-	case 0, http.StatusRequestTimeout, http.StatusTooManyRequests: // 0: no answer
+// transient reports whether a request that failed with err should be retried.
+func transient(err error) bool {
+	response := minio.ToErrorResponse(err)
+	switch response.Code {
+	case "RequestTimeout", "IncompleteBody", "BadDigest", // status 400: the body stalled or was corrupted in transit
+		"ConditionalRequestConflict", "OperationAborted": // status 409: a concurrent operation on the same key
 		return true
 	}
-	return answer.StatusCode >= 500 && answer.StatusCode != http.StatusNotImplemented && answer.StatusCode != http.StatusInsufficientStorage
+	switch response.StatusCode {
+	case 0, http.StatusRequestTimeout, http.StatusTooManyRequests: // 0: no response
+		return true
+	}
+	return response.StatusCode >= 500 && response.StatusCode != http.StatusNotImplemented && response.StatusCode != http.StatusInsufficientStorage
 }
 
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	r := &bucketReader{b: b, ctx: ctx, name: name}
-	// Now, so that a missing object is an error of Open.
+	// Connect now, so that Open reports a missing object.
 	return r, b.explain(name, b.try(ctx, func(context.Context, *watchdog) error { return r.open() }))
 }
 
@@ -180,21 +218,25 @@ func (b *bucket) List(ctx context.Context, prefix, after string) ([]Object, erro
 	listed, err := b.list(ctx, options)
 	found := make([]Object, 0, len(listed))
 	for _, o := range listed {
-		found = append(found, Object{strings.TrimPrefix(o.Key, b.prefix), o.Size})
+		if name := strings.TrimPrefix(o.Key, b.prefix); name > after {
+			found = append(found, Object{name, o.Size})
+		}
 	}
+	// Not every service sorts its listings or honors StartAfter.
+	slices.SortFunc(found, func(a, b Object) int { return strings.Compare(a.Name, b.Name) })
 	return found, err
 }
 
-func (b *bucket) Folders(ctx context.Context) ([]string, error) {
+func (b *bucket) Dirs(ctx context.Context) ([]string, error) {
 	listed, err := b.list(ctx, minio.ListObjectsOptions{Prefix: b.prefix})
 	var names []string
 	for _, o := range listed {
-		if name, isFolder := strings.CutSuffix(strings.TrimPrefix(o.Key, b.prefix), "/"); isFolder {
+		if name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, b.prefix), "/"); isDir {
 			names = append(names, name)
 		}
 	}
-	slices.Sort(names) // the service sorts them with the slash
-	return names, err
+	slices.Sort(names) // even a sorted listing compares names with their trailing slash
+	return slices.Compact(names), err
 }
 
 func (b *bucket) list(ctx context.Context, options minio.ListObjectsOptions) (found []minio.ObjectInfo, err error) {
@@ -218,7 +260,7 @@ func (b *bucket) Remove(ctx context.Context, name string) error {
 	}))
 }
 
-// explain names the object, and says what to do about an error.
+// explain adds the object's location and a remedy to an error.
 func (b *bucket) explain(name string, err error) error {
 	if err == nil {
 		return nil
@@ -227,40 +269,40 @@ func (b *bucket) explain(name string, err error) error {
 	if name != "" {
 		where += "/" + name
 	}
-	answer := minio.ToErrorResponse(err)
-	todo := ""
+	response := minio.ToErrorResponse(err)
+	remedy := ""
 	switch {
 	case errors.Is(err, context.Canceled):
 		return err
-	case answer.Code == "PreconditionFailed", answer.StatusCode == http.StatusPreconditionFailed:
+	case response.Code == "PreconditionFailed", response.StatusCode == http.StatusPreconditionFailed:
 		return fmt.Errorf("%s: %w", where, ErrExists)
-	case answer.Code == "NoSuchKey":
+	case response.Code == "NoSuchKey":
 		return fmt.Errorf("%s: %w", where, ErrMissing)
-	case answer.Code == "NoSuchBucket":
-		todo = "there is no such bucket: make it, or name another one"
-	case answer.StatusCode == http.StatusForbidden:
-		todo = "the service refuses the credentials: they need to get, put, list and delete objects in the bucket"
-	case answer.Code == "AuthorizationHeaderMalformed", answer.Code == "PermanentRedirect":
-		todo = "the bucket is in another region: say --s3-region"
-	case answer.StatusCode == http.StatusInsufficientStorage, strings.Contains(answer.Code, "Quota"), strings.Contains(answer.Code, "StorageFull"):
-		todo = "there is no space: make room there, or remove old backups (--keep)"
-	case answer.StatusCode == http.StatusServiceUnavailable, answer.Code == "SlowDown":
-		todo = "the service is overloaded"
-	case answer.StatusCode == http.StatusNotImplemented:
-		todo = "the service does not know If-None-Match, without which a backup could be written over: use another one"
-	case answer.StatusCode == 0:
-		todo = "the service cannot be reached, or does not answer as S3 does: is the endpoint right?"
+	case response.Code == "NoSuchBucket":
+		remedy = "the bucket does not exist: create it or choose another"
+	case response.StatusCode == http.StatusForbidden:
+		remedy = "access denied: the credentials need permission to get, put, list and delete objects in the bucket"
+	case response.Code == "AuthorizationHeaderMalformed", response.Code == "PermanentRedirect":
+		remedy = "the bucket is in another region: specify --s3-region"
+	case response.StatusCode == http.StatusInsufficientStorage, strings.Contains(response.Code, "Quota"), strings.Contains(response.Code, "StorageFull"):
+		remedy = "the storage is full: free some space, or lower --keep"
+	case response.StatusCode == http.StatusServiceUnavailable, response.Code == "SlowDown":
+		remedy = "the service is overloaded"
+	case response.StatusCode == http.StatusNotImplemented:
+		remedy = "the service does not support If-None-Match, which protects backups from being overwritten"
+	case response.StatusCode == 0:
+		remedy = "the service is unreachable or not S3-compatible: check the endpoint"
 	}
-	if todo != "" {
-		return fmt.Errorf("%s: %s (%w)", where, todo, err)
+	if remedy != "" {
+		return fmt.Errorf("%s: %s (%w)", where, remedy, err)
 	}
 	return fmt.Errorf("%s: %w", where, err)
 }
 
-// errStalled ends a request that makes no progress.
-var errStalled = errors.New("nothing was transferred for too long")
+// errStalled is the error of a request that makes no progress.
+var errStalled = errors.New("the transfer stalled")
 
-// watchdog ends a request that transfers nothing for too long: a connection may be dead without an error.
+// watchdog cancels a request that stops transferring data, because a dead connection may never report an error.
 type watchdog struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
@@ -280,7 +322,7 @@ func (w *watchdog) stop() {
 	w.cancel(nil)
 }
 
-// cause returns errStalled in the place of an error that comes of it.
+// cause replaces an error caused by the watchdog with errStalled.
 func (w *watchdog) cause(err error) error {
 	if err != nil && context.Cause(w.ctx) == errStalled {
 		return errStalled
@@ -288,10 +330,10 @@ func (w *watchdog) cause(err error) error {
 	return err
 }
 
-// progress says that something was transferred.
+// progress restarts the timeout.
 func (w *watchdog) progress() { w.timer.Reset(w.wait) }
 
-// reader returns a part of r, whose progress the watchdog sees.
+// reader returns a range of r whose reads count as progress.
 func (w *watchdog) reader(r io.ReaderAt, from, size int64) io.ReadSeeker {
 	return &watched{io.NewSectionReader(r, from, size), w}
 }
@@ -307,7 +349,7 @@ func (r *watched) Read(p []byte) (int, error) {
 	return r.ReadSeeker.Read(p)
 }
 
-// bucketReader reads an object. If the connection breaks, it goes on from there with another one.
+// bucketReader reads an object, and resumes with a range request if the connection breaks.
 type bucketReader struct {
 	b    *bucket
 	ctx  context.Context
@@ -324,7 +366,7 @@ type bucketReader struct {
 func (r *bucketReader) open() error {
 	ctx, w := r.b.watch(r.ctx)
 	options := minio.GetObjectOptions{}
-	if r.etag != "" { // the rest has to be of the same object
+	if r.etag != "" { // the remainder must come from the same object
 		err := errors.Join(options.SetMatchETag(r.etag), options.SetRange(r.offset, 0))
 		if err != nil {
 			w.stop()
@@ -363,8 +405,8 @@ func (r *bucketReader) Read(p []byte) (int, error) {
 			r.Close()
 		}
 		if r.failed++; r.failed >= attempts || r.ctx.Err() != nil {
-			// Not wrapped: an end that comes too early is the connection's, and not damage of the object.
-			return 0, fmt.Errorf("%s/%s: reading it broke off at byte %d of %d: %v", r.b, r.name, r.offset, r.size, err)
+			// Not wrapped: an unexpected EOF here is a network failure, not a truncated object.
+			return 0, fmt.Errorf("%s/%s: the download failed at byte %d of %d: %v", r.b, r.name, r.offset, r.size, err)
 		}
 		select {
 		case <-time.After(pause):

@@ -9,69 +9,68 @@ import (
 	"time"
 )
 
-// Target keeps objects by name. A name has parts of letters, digits, '-', '_' and '.', with '/' between them. All
-// methods may be called by several goroutines at once, and return an error that names the target.
+// Target stores objects by name. A name consists of '/'-separated components made of letters, digits, '-', '_' and '.'.
+// All methods are safe for concurrent use, and their errors name the target.
 type Target interface {
-	// Create stores the size bytes of r under a name. The error is ErrExists if there is such an object, which
-	// stays as it is. After any other error the object may be there or not, but never a part of it.
+	// Create stores size bytes from r. If the object exists, it is left unchanged and the error is ErrExists. After any
+	// other error the object is either complete or absent.
 	Create(ctx context.Context, name string, r io.ReaderAt, size int64) error
-	// Open returns the content of an object, which the caller closes. The error is ErrMissing if there is none.
+	// Open returns an object's content, which the caller must close. It returns ErrMissing if no such object.
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// List returns the objects whose names begin with prefix, ordered by name, from after on and without that.
-	// prefix is empty or ends with '/'.
+	// List returns the objects whose names start with prefix and are greater than after, sorted by name.
+	// prefix must be empty or end with '/'.
 	List(ctx context.Context, prefix, after string) ([]Object, error)
-	// Folders returns the first parts of all names that have several, in order.
-	Folders(ctx context.Context) ([]string, error)
-	// Remove removes an object. It is no error if there is none.
+	// Dirs returns the sorted names of the top-level directories.
+	Dirs(ctx context.Context) ([]string, error)
+	// Remove removes an object. Removing a missing object succeeds.
 	Remove(ctx context.Context, name string) error
-	// String returns what a user calls the target.
+	// String returns the target's path or URL.
 	String() string
 }
 
-// Object is one object of a list.
+// Object is an entry in a listing.
 type Object struct {
 	Name string
 	Size int64
 }
 
 var (
-	// ErrExists is the error for a name that is taken.
-	ErrExists = errors.New("there is such an object already")
-	// ErrMissing is the error for an object that does not exist.
-	ErrMissing = errors.New("there is no such object")
+	// ErrExists is returned when creating an object that already exists.
+	ErrExists = errors.New("object already exists")
+	// ErrMissing is returned when opening an object that does not exist.
+	ErrMissing = errors.New("no such object")
 )
 
-// Options say how to reach a bucket. A folder needs none.
+// Options configure access to a bucket. Directories ignore them.
 type Options struct {
-	// Endpoint is the URL of the S3 service; empty for that of AWS.
+	// Endpoint is the URL of the S3 service; empty for AWS.
 	Endpoint string
 	// Region is the bucket's region; empty for AWS_REGION, or us-east-1.
 	Region string
-	// PathStyle has the bucket in the path of URLs also where it would be in the name of the host.
+	// PathStyle forces path-style URLs instead of virtual-hosted-style URLs.
 	PathStyle bool
 	// Wait limits how long a request may take without any progress; 0 for a minute.
 	Wait time.Duration
 }
 
-// Open returns the target with this name: a folder, or a bucket as s3://BUCKET or s3://BUCKET/PREFIX. It does not
-// check whether it is there.
+// Open returns the target for a directory path, s3://BUCKET or s3://BUCKET/PREFIX. It does not check that it exists.
 func Open(name string, o Options) (Target, error) {
 	name = strings.TrimSpace(name)
 	scheme, rest, isURL := strings.Cut(name, "://")
 	scheme = strings.ToLower(scheme)
 	switch {
 	case name == "":
-		return nil, errors.New("a folder is missing, or a bucket such as s3://bucket/prefix")
+		return nil, errors.New("the target is missing: specify a directory or s3://bucket/prefix")
 	case !isURL && (strings.HasPrefix(scheme, "s3:") || strings.HasPrefix(scheme, "s3//")):
-		return nil, fmt.Errorf("%s: a bucket is named s3://BUCKET/PREFIX; if this is a folder, write ./%[1]s", name)
+		return nil, fmt.Errorf("%s: a bucket is named s3://BUCKET/PREFIX; for a directory, write ./%[1]s", name)
 	case name == "~" || strings.HasPrefix(name, "~/"):
-		return nil, fmt.Errorf("%s: only a shell knows ~, and none has replaced it: give the whole path", name)
+		return nil, fmt.Errorf("%s: ~ was not expanded by a shell: use the full path", name)
 	case !isURL:
-		return newFolder(name), nil
+		return newDirectory(name), nil
 	case scheme == "file":
-		return newFolder(rest), nil
+		return newDirectory(rest), nil
 	case scheme == "s3":
 		return newBucket(rest, o)
 	}
-	return nil, fmt.Errorf("%s: backups go to a folder, or to a bucket such as s3://bucket/prefix", name)
+	return nil, fmt.Errorf("%s: the target must be a directory or s3://bucket/prefix", name)
 }

@@ -51,7 +51,7 @@ func startVersitygw(t *testing.T) (endpoint string) {
 
 // everyTarget runs f with an empty target of each kind.
 func everyTarget(t *testing.T, f func(t *testing.T, to Target)) {
-	t.Run("folder", func(t *testing.T) {
+	t.Run("directory", func(t *testing.T) {
 		to, err := Open(filepath.Join(t.TempDir(), "a", "b"), Options{})
 		require.NoError(t, err)
 		f(t, to)
@@ -96,9 +96,9 @@ func namesOf(t *testing.T, to Target, prefix, after string) []string {
 func TestTargets(t *testing.T) {
 	everyTarget(t, func(t *testing.T, to Target) {
 		require.Empty(t, namesOf(t, to, "", ""))
-		folders, err := to.Folders(t.Context())
+		dirs, err := to.Dirs(t.Context())
 		require.NoError(t, err)
-		require.Empty(t, folders)
+		require.Empty(t, dirs)
 		for _, name := range []string{"c/log/2", "c/log/1", "c/full/1.x", "c-2/log/1", "c/log/10"} {
 			require.NoError(t, create(to, name, []byte(name)))
 		}
@@ -106,9 +106,9 @@ func TestTargets(t *testing.T) {
 		require.Equal(t, "c/log/1", string(read(t, to, "c/log/1")))
 		require.Equal(t, []string{"c-2/log/1", "c/full/1.x", "c/log/1", "c/log/10", "c/log/2"}, namesOf(t, to, "", ""))
 		require.Equal(t, []string{"c/log/10", "c/log/2"}, namesOf(t, to, "c/log/", "c/log/1"))
-		folders, err = to.Folders(t.Context())
+		dirs, err = to.Dirs(t.Context())
 		require.NoError(t, err)
-		require.Equal(t, []string{"c", "c-2"}, folders)
+		require.Equal(t, []string{"c", "c-2"}, dirs)
 
 		require.NoError(t, to.Remove(t.Context(), "c/log/1"))
 		require.NoError(t, to.Remove(t.Context(), "c/log/1"))
@@ -120,7 +120,7 @@ func TestTargets(t *testing.T) {
 	})
 }
 
-// A large object goes in parts, and of several writers of one name one succeeds.
+// Exactly one of several concurrent multipart uploads to the same name succeeds.
 func TestLargeObjects(t *testing.T) {
 	everyTarget(t, func(t *testing.T, to Target) {
 		contents := make([][]byte, 2)
@@ -159,7 +159,7 @@ func (b breaking) ReadAt(p []byte, off int64) (int, error) {
 	return len(p), nil
 }
 
-// A write that breaks off leaves nothing.
+// An interrupted write leaves nothing behind.
 func TestNothingIsThereInPart(t *testing.T) {
 	everyTarget(t, func(t *testing.T, to Target) {
 		for _, size := range []int64{1 << 20, 5 * partBytes} {
@@ -169,7 +169,7 @@ func TestNothingIsThereInPart(t *testing.T) {
 			require.Error(t, to.Create(ended, "part", breaking{size}, size))
 		}
 		require.Empty(t, namesOf(t, to, "", ""))
-		if f, ok := to.(*folder); ok {
+		if f, ok := to.(*directory); ok {
 			require.NoError(t, filepath.WalkDir(f.root, func(path string, d fs.DirEntry, err error) error {
 				require.True(t, err != nil || d.IsDir(), path)
 				return nil
@@ -178,16 +178,7 @@ func TestNothingIsThereInPart(t *testing.T) {
 	})
 }
 
-// Also where two writers look at the same moment whether a name is free, one gets it.
-func TestALinkReplacesNothing(t *testing.T) {
-	dir := t.TempDir()
-	for _, name := range []string{"a", "b"} {
-		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
-	}
-	require.ErrorIs(t, link(filepath.Join(dir, "a"), filepath.Join(dir, "b")), fs.ErrExist)
-}
-
-// What a crash left is removed a day later.
+// Temporary files left by a crash are removed after a day.
 func TestLeftovers(t *testing.T) {
 	dir := t.TempDir()
 	old, young := filepath.Join(dir, ".1.part"), filepath.Join(dir, ".2.part")
@@ -213,12 +204,12 @@ func TestNamesOfTargets(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, want, to.String())
 	}
-	for name, want := range map[string]string{"": "is missing", "s3://": "needs a bucket", "http://b/c": "go to a folder"} {
+	for name, want := range map[string]string{"": "is missing", "s3://": "needs a bucket", "http://b/c": "must be a directory"} {
 		_, err := Open(name, Options{})
 		require.ErrorContains(t, err, want, name)
 	}
 	_, err := Open("s3://b", Options{Endpoint: "s3.example.com"})
-	require.ErrorContains(t, err, "is no URL")
+	require.ErrorContains(t, err, "is not a URL")
 	t.Setenv("AWS_ACCESS_KEY_ID", "")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "")
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
