@@ -79,12 +79,27 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "The certificate of {{ $labels.instance }} ends within two weeks. Callers cannot connect then."}
+      # Remove this rule if you do not use trivet backup run.
+      - alert: TrivetBackupAbsent
+        expr: absent(trivet_backup_covered_timestamp_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "No backup process is reporting metrics."}
+      # abs() keeps a timestamp in the future from silencing these two.
       - alert: TrivetBackupOld
-        expr: time() - max(trivet_backup_covered_timestamp_seconds) > 300
+        expr: min(abs(time() - trivet_backup_covered_timestamp_seconds)) > 300
         for: 1m
         labels: {severity: warning}
-        annotations: {summary: "What was written in the last minutes is not in the backup."}
+        annotations: {summary: "Recent writes cannot be restored from the backup."}
       - alert: TrivetBackupNotVerified
-        expr: time() - max(trivet_backup_last_verified_timestamp_seconds) > 43200
+        expr: min(abs(time() - trivet_backup_last_verified_timestamp_seconds)) > 43200
+        for: 5m
         labels: {severity: warning}
-        annotations: {summary: "No backup of the last twelve hours is known to be good."}
+        annotations: {summary: "No snapshot from the last twelve hours has been verified."}
+      # The second term catches a failure before the first scrape.
+      - alert: TrivetBackupCheckFailed
+        expr: >-
+          increase(trivet_backup_failed_checks_total[1h]) > 0
+          or (trivet_backup_failed_checks_total > 0 unless ignoring (archive) trivet_backup_failed_checks_total offset 1h)
+        labels: {severity: warning}
+        annotations: {summary: "The backup archive {{ $labels.archive }} has missing or corrupt objects."}
