@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"trivet/client/internal/h1"
-	"trivet/internal/mutant"
 )
 
 // Most requests are answered at once, and are sent to another node if the first takes too long. But
@@ -144,7 +143,7 @@ func (c *Client) healthRoundTripper() http.RoundTripper {
 // compare reports whether the node serves and, if it does not, whether another one does.
 func (c *Client) compare(ctx context.Context, n *node, timeout time.Duration) (serves, better bool) {
 	state := c.healthOf(ctx, n, timeout)
-	if state == serving || mutant.On("client-stays") {
+	if state == serving {
 		return true, false
 	}
 	better = c.anotherServes(ctx, n)

@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
-
-	"trivet/internal/mutant"
 )
 
 // progress sends the progress frames of all watches of a server, one to each watch in every
@@ -117,7 +115,7 @@ func (p *progress) run(stop, done chan struct{}) {
 			return
 		case <-look.C:
 			switch {
-			case p.hasLeader(), mutant.On("progress-without-leader"):
+			case p.hasLeader():
 				ledAt = time.Now()
 				p.leaderless.Store(false)
 			case !p.leaderless.Load() && time.Since(ledAt) >= leaderlessFor:

@@ -75,6 +75,7 @@ so little happened that the run shows nothing), 3 it could not be run.`,
 	f.BoolVar(&o.volumes, "volumes", false, "with root: the members' disks are ext4 on block devices, for disk-late in place of the other faults of disks")
 	f.StringSliceVar(&o.endpoints, "endpoints", nil, "URLs of a running cluster's nodes: no faults are done")
 	f.BoolVar(&o.wallClocks, "wall-clocks", false, "build trivet such that the wall clock of each process can jump, and have them do so (the first time that takes minutes)")
+	f.StringVar(&o.overlay, "overlay", "", "overlay file for building trivet, as for go build")
 	f.StringVar(&o.tags, "tags", "", "build tags of the trivet that is built")
 	f.StringVar(&o.binary, "binary", "", "trivet's (default: built from this module)")
 	f.StringSliceVar(&o.serveArgs, "serve-args", nil, "more arguments of every `trivet serve`")

@@ -27,7 +27,7 @@ type options struct {
 	reportDir                string
 	root, rootless, volumes  bool
 	endpoints                []string
-	binary, tags             string
+	binary, tags, overlay    string
 	wallClocks               bool
 	serveArgs                []string
 	pace, timeout, checkTime time.Duration

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
@@ -187,7 +186,7 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 		switch {
 		case !k.Counts(id, r.Incarnation):
 			return errNotItsFolder
-		case there && raftconf.FolderOf(s) == "" && r.JoinedAt > max(k.Index, 1) && !mutant.On("later-folder"):
+		case there && raftconf.FolderOf(s) == "" && r.JoinedAt > max(k.Index, 1):
 			return fmt.Errorf("%w: at entry %d, and this member knows who the members were at entry %d", errLaterFolder, r.JoinedAt, k.Index)
 		}
 		n.witness.observe(id, r.Progress)

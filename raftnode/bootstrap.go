@@ -11,7 +11,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
@@ -139,10 +138,9 @@ func (b *bootstrapper) pendingLocked() (absent, disagreeing []string) {
 		a, ok := b.answers[id]
 		switch {
 		case id == b.self:
-		case b.adopted && mutant.On("begun-is-all"):
 		case !ok:
 			absent = append(absent, id)
-		case (a.round == b.round || mutant.On("stale-agreement")) && a.folder == b.proposal[id] && maps.Equal(a.proposal, b.proposal):
+		case a.round == b.round && a.folder == b.proposal[id] && maps.Equal(a.proposal, b.proposal):
 		case a.round == b.round && a.forming && a.folder != b.proposal[id] && b.adopted:
 			// It lost the folder that the proposal has, and cannot begin with it: waiting
 			// for it would never end.
@@ -254,7 +252,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 		n.formed.Store(true)
 		return nil
 	}
-	if !s.formed && (len(s.peers) > 1 || n.cfg.FindClusters != nil) && !mutant.On("begin-alone") {
+	if !s.formed && (len(s.peers) > 1 || n.cfg.FindClusters != nil) {
 		return nil // form does it, once the others agree
 	}
 	if !s.formed {

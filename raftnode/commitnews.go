@@ -4,8 +4,6 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
-
-	"trivet/internal/mutant"
 )
 
 // A follower learns of a commit with raft's next message. While others write that is the next
@@ -79,7 +77,7 @@ func (n *Node) storedNews() {
 
 // syncedNews notes that the entries up to an index are synced.
 func (n *Node) syncedNews(last uint64) {
-	if (n.news.closely.Load() || n.store.Watchers() > 0) && !mutant.On("no-quiet-news") {
+	if n.news.closely.Load() || n.store.Watchers() > 0 {
 		n.news.synced.Store(last)
 		n.news.quiet.Reset(quietPause)
 	}
@@ -113,7 +111,7 @@ func (n *Node) askWhileWanted() {
 			return
 		}
 		last = min(last, n.lastStored()) // a new leader may have replaced the entries by fewer
-		if !n.newsWanted() || mutant.On("no-news") || n.askOnce(last) {
+		if !n.newsWanted() || n.askOnce(last) {
 			return
 		}
 	}

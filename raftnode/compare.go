@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
@@ -120,9 +119,7 @@ func (n *Node) compareStates() {
 	for {
 		select {
 		case <-tick.C:
-			if !mutant.On("compare-nothing") {
-				n.compareWithLeader()
-			}
+			n.compareWithLeader()
 		case <-n.ctx.Done():
 			return
 		}
@@ -216,7 +213,7 @@ const (
 // if those that have not answered are done without.
 func (c *hashCount) verdict(mine uint64, late bool) (verdict, string) {
 	for hash, members := range c.members {
-		if members <= c.voters/2 || mutant.On("leader-is-right") {
+		if members <= c.voters/2 {
 			continue
 		}
 		if hash == mine {

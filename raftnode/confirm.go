@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
@@ -47,9 +46,6 @@ func (n *Node) committed() (readIndex, error) {
 		return readIndex{}, errNotLeading
 	}
 	ri := readIndex{term: lead.Term, asked: time.Now(), index: max(n.raft.CommitIndex(), lead.Start)}
-	if mutant.On("no-marker") {
-		ri.index = n.store.Index()
-	}
 	if n.raft.CurrentTerm() != lead.Term {
 		return readIndex{}, errNotLeading
 	}
@@ -76,22 +72,19 @@ func (n *Node) ackOfAsker(asker peer.Caller, term uint64) (readIndex, bool) {
 	for _, s := range n.configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			voters++
-		} else if !mutant.On("word-of-nonvoter") {
+		} else {
 			continue
 		}
 		switch string(s.ID) {
 		case n.cfg.ID:
 			yes++
 		case asker.ID:
-			if folder := raftconf.FolderOf(s); folder != "" && folder == asker.Folder || mutant.On("word-of-any-folder") {
+			if folder := raftconf.FolderOf(s); folder != "" && folder == asker.Folder {
 				yes++
 			}
 		}
 	}
-	if mutant.On("word-for-all") {
-		mutant.Note(term)
-	}
-	return ri, yes > voters/2 || yes == 2 && mutant.On("word-is-enough")
+	return ri, yes > voters/2
 }
 
 // readIndexAtOnce answers a follower by the ack that it sent; nil if that is not enough.
@@ -118,17 +111,11 @@ func (n *Node) serveReadIndex(ctx context.Context, _ *trivetpb.ReadIndexRequest)
 // once one of these has failed, or is late.
 func (n *Node) confirm(ctx context.Context) (readIndex, error) {
 	ri, err := n.committed()
-	if err != nil || mutant.On("read-unconfirmed") {
+	if err != nil {
 		return ri, err
-	}
-	if mutant.On("verify-leader") {
-		return ri, n.raft.VerifyLeader().Error()
 	}
 	p := &n.poll
 	yes, voters := p.begin(n.configuration(), n.cfg.ID)
-	if mutant.On("word-for-all") && mutant.Noted() == ri.term {
-		yes++
-	}
 	need := voters/2 + 1
 	if yes >= need {
 		return ri, nil

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -150,9 +149,6 @@ func (n *Node) silent() (bool, time.Duration) {
 // deadLeader returns the leader of this voter's term that it sees dead, or
 // silent if somebody's timeout has passed; "" if there is none.
 func (n *Node) deadLeader() (leader string, term uint64) {
-	if mutant.On("no-fast-path") {
-		return "", 0
-	}
 	s := &n.silence
 	s.mu.Lock()
 	if quiet, _ := n.silent(); !quiet {

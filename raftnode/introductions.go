@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
@@ -31,7 +30,7 @@ const introductionPause = 50 * time.Millisecond
 // introduced says why a caller is not let in that says to be a member by an entry that is not known here. If
 // nobody has told of that yet, the others are asked, and the caller tries again.
 func (n *Node) introduced(k raftconf.Known, c peer.Conn) string {
-	if !n.pinnedVoters(k) || mutant.On("any-claim") {
+	if !n.pinnedVoters(k) {
 		return "" // the cluster or this member is new: the CA's word is all that there is
 	}
 	n.introduce.mu.Lock()

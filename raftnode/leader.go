@@ -6,7 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
@@ -38,10 +37,6 @@ func (n *Node) followLeadership(notices <-chan bool) {
 				continue
 			}
 			n.log.Info("leadership won", "term", term)
-			if mutant.On("no-marker") {
-				n.proposer.Serve(&groupcommit.Leadership{Term: term, Since: time.Now()})
-				continue
-			}
 			marker, err := n.proposer.Mark(n.marker(term, n.settings()))
 			if err != nil {
 				n.fail(err)

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/trivetpb"
 )
@@ -71,7 +70,6 @@ func (n *Node) commonLevel() (level uint64, why string) {
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case r == nil && mutant.On("level-without-all"):
 			case r == nil:
 				level, why = 0, fmt.Sprintf("member %s does not answer", id)
 			case r.Level < level:

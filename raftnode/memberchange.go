@@ -13,7 +13,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
@@ -178,7 +177,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 		}
 	}
 	promote := &changeStep{
-		catchUp: !mutant.On("promote-at-once"),
+		catchUp: true,
 		voters:  append(raftconf.Voters(conf), req.Id),
 		do: func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture {
 			return r.AddVoter(id, s.Address, prev, timeout)
@@ -191,13 +190,13 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 	switch req.Change {
 	case trivetpb.MembershipRequest_ADD:
 		switch {
-		case there && peer != req.Peer && folder != "" && folder == req.Incarnation && !mutant.On("joins-once"):
+		case there && peer != req.Peer && folder != "" && folder == req.Incarnation:
 			// It was let in, did not hear of that, and asks again from elsewhere. It
 			// cannot say so as a member: it does not run before it is let in.
 			return moved(s, address(folder)), nil
 		case there && peer != req.Peer:
 			return nil, conflict("member %s is at %s; to be at %s it only has to be started there with its data folder", req.Id, peer, req.Peer)
-		case there && req.Incarnation != "" && folder != req.Incarnation && (folder != "" || votes) && !mutant.On("any-folder"):
+		case there && req.Incarnation != "" && folder != req.Incarnation && (folder != "" || votes):
 			// A voter without a known folder has one that acknowledged and voted, and
 			// does not ask to be let in.
 			return nil, conflict("member %s %v: remove it and add it again", req.Id, errOtherFolder)
@@ -220,7 +219,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 		switch {
 		case !there:
 			return nil, nil
-		case req.Incarnation != "" && folder != "" && folder != req.Incarnation && !mutant.On("remove-any-folder"):
+		case req.Incarnation != "" && folder != "" && folder != req.Incarnation:
 			return nil, conflict("member %s was replaced since its removal was asked for: ask again to remove the one that is there", req.Id)
 		}
 		step := &changeStep{do: func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture {
@@ -345,9 +344,6 @@ func removalKey(id string) string { return "\x00removed " + id + " " }
 // noteRemoval notes that a member is about to be removed. After an error the term is over,
 // or being handed over, or ctx has ended.
 func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id string) error {
-	if mutant.On("unnoted-removal") {
-		return nil
-	}
 	command, err := (&trivetpb.Command{
 		Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{}}, // of no upload
 		// A key of its own for each, as a repeat is not remembered for longer than the first.
@@ -411,7 +407,7 @@ func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Probl
 	}
 	wg.Wait()
 	slices.Sort(silent)
-	if well <= len(voters)/2 && !mutant.On("no-quorum-check") {
+	if well <= len(voters)/2 {
 		return conflict("of the %d voters that there would be, %d are well: too few for a majority; start %s first, or add others", len(voters), well, strings.Join(silent, ", "))
 	}
 	return nil

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 )
 
@@ -63,7 +62,7 @@ func (p *poll) begin(conf raft.Configuration, self string) (own, voters int) {
 		v.state, v.call = voterGone, peer.Call{}
 	}
 	for _, s := range conf.Servers {
-		if s.Suffrage != raft.Voter && !mutant.On("count-nonvoters") {
+		if s.Suffrage != raft.Voter {
 			continue
 		}
 		voters++

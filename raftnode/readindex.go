@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -141,7 +140,7 @@ func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 // not know what of that is committed before it hears of a leader: an empty state would say that
 // keys do not exist. A stale read waits for nothing.
 func (n *Node) awaitState(ctx context.Context, c Consistency) error {
-	if n.store.Index() > 0 || mutant.On("read-nothing") {
+	if n.store.Index() > 0 {
 		return nil
 	}
 	if c != Stale && n.appliedIndex.wait(ctx, n.ctx.Done(), 1) == nil {
@@ -178,9 +177,6 @@ func (n *Node) awaitRevision(ctx context.Context, revision uint64) error {
 // confirmRead waits until the local state is proven to be as of now, and returns
 // when the confirmation was asked for, which is not before the call.
 func (n *Node) confirmRead(ctx context.Context) (asked time.Time, err error) {
-	if mutant.On("read-local") {
-		return time.Now(), nil
-	}
 	for {
 		signal := n.changes()
 		var ri readIndex
@@ -194,9 +190,6 @@ func (n *Node) confirmRead(ctx context.Context) (asked time.Time, err error) {
 			err = n.appliedIndex.wait(ctx, n.ctx.Done(), ri.index)
 		}
 		if err == nil {
-			if mutant.On("age-from-answer") {
-				ri.asked = time.Now()
-			}
 			n.proved(ri.asked)
 			return ri.asked, nil
 		}
@@ -263,9 +256,6 @@ func (n *Node) ask(ctx context.Context) (readIndex, error) {
 	r := reply.GetReadIndex()
 	if r.GetProblem() != nil {
 		return readIndex{}, r.Problem
-	}
-	if mutant.On("no-commit-news") {
-		return readIndex{term: r.GetTerm(), index: r.GetIndex(), asked: asked}, nil
 	}
 	n.commits.learn(leader, r.GetTerm(), r.GetIndex())
 	return readIndex{term: r.GetTerm(), index: r.GetIndex(), asked: asked}, nil

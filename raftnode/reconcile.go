@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
 )
@@ -42,7 +41,7 @@ func (n *Node) reconcile() {
 			// if this folder is not the member's.
 			there && raftconf.FolderOf(s) == "" && n.store.Level() >= raftconf.LevelFolders && !n.storage.waits.Load(),
 			// It was started with a certificate for the first time, or the state has just got the level.
-			there && raftconf.PinOf(s) == "" && key != "" && n.store.Level() >= raftconf.LevelKeys && !n.storage.waits.Load() && !mutant.On("unpinned"):
+			there && raftconf.PinOf(s) == "" && key != "" && n.store.Level() >= raftconf.LevelKeys && !n.storage.waits.Load():
 			req = &trivetpb.MembershipRequest{
 				Change: trivetpb.MembershipRequest_MOVE, Id: n.cfg.ID, Peer: n.advertise, Incarnation: n.storage.incarnation, Key: n.cfg.PeerTLS.keyBytes(),
 			}

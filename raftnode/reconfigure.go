@@ -5,7 +5,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 )
@@ -40,7 +39,7 @@ func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, thr
 // reconfigured closes the connections that a configuration which has just come or
 // gone does not allow. In the log that is before raft counts by it.
 func (n *Node) reconfigured() {
-	if !n.running() || mutant.On("keep-connections") {
+	if !n.running() {
 		return // at the start: nobody is connected yet
 	}
 	n.port.CutOff()
@@ -55,5 +54,5 @@ func (n peerAdmission) Keeps(c peer.Conn) bool {
 	if c.Incoming {
 		return k.Lets(c.ID, c.Folder, c.Claim)
 	}
-	return (raftconf.HasServer(k.Newest, c.ID) || raftconf.HasServer(k.Certain, c.ID)) && (k.Counts(c.ID, c.Folder) || mutant.On("old-connections"))
+	return (raftconf.HasServer(k.Newest, c.ID) || raftconf.HasServer(k.Certain, c.ID)) && k.Counts(c.ID, c.Folder)
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/wal"
@@ -196,7 +195,7 @@ func (r *recovery) open(c *Config) error {
 // Stale entries of a later term are not recognised. They are replayed without those that led to them; none of them was acknowledged.
 func (r *recovery) leaveOutStaleLog(snapshot *raft.SnapshotMeta) error {
 	next, err := r.logs.TermOf(snapshot.Index + 1)
-	if r.stale = next != 0 && next < snapshot.Term && !mutant.On("recover-stale-log"); r.stale {
+	if r.stale = next != 0 && next < snapshot.Term; r.stale {
 		r.before = snapshot.Configuration
 	}
 	return err

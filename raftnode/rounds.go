@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/cpu"
 )
 
@@ -130,10 +129,6 @@ func (r *rounds) run() {
 		r.mu.Lock()
 		r.now = nil
 		now.conclude(ri, err)
-		if joined := r.next; joined != nil && mutant.On("join-under-way") {
-			joined.conclude(ri, err)
-			r.next = nil
-		}
 		r.mu.Unlock()
 	}
 }

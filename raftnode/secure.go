@@ -10,7 +10,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/internal/certs"
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 )
@@ -120,11 +119,11 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 // distrusts is Distrusts for a member with this pin, "" for none.
 func (n peerAdmission) distrusts(c peer.Conn, pin string) string {
 	switch {
-	case c.Key == "" && n.storage.tlsOnly.Load() && !mutant.On("plain-after-closed"):
+	case c.Key == "" && n.storage.tlsOnly.Load():
 		return fmt.Sprintf("member %s talks to others under TLS only, and member %s does not use it: start %s with --certs", n.cfg.ID, c.ID, c.ID)
-	case c.Key == "" && pin != "" && !mutant.On("plain-for-pinned"):
+	case c.Key == "" && pin != "":
 		return fmt.Sprintf("the cluster knows member %s by its key, and it does not use TLS: start it with --certs, as before", c.ID)
-	case c.Key == "", c.Key == pin, mutant.On("any-key"):
+	case c.Key == "", c.Key == pin:
 		return ""
 	case pin != "":
 		return fmt.Sprintf("member %s %v: %s", c.ID, errOtherKey, otherKeyHint(c.ID))

@@ -9,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -108,9 +107,6 @@ func (a *applier) allowed(c *trivetpb.Command) *trivetpb.Problem {
 		return nil
 	}
 	if a.caller == nil {
-		if mutant.On("revoked-writes") {
-			return nil
-		}
 		return problemf(trivetpb.Code_UNAUTHENTICATED, "the token %s was revoked, or has ended", access.FormatID(c.Token))
 	}
 	if p := a.caller.Command(c); p != nil {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"trivet/internal/access"
-	"trivet/internal/mutant"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -21,14 +20,7 @@ func (a *applier) apply(index uint64, entry *trivetpb.Entry) []*trivetpb.Result 
 	for i, c := range entry.Commands {
 		results[i] = &each[i]
 		a.left = len(entry.Commands) - i
-		if !mutant.On("map-order") {
-			a.command(c, results[i])
-		}
-	}
-	if mutant.On("map-order") {
-		for _, i := range mutant.MapOrder(len(entry.Commands)) {
-			a.command(entry.Commands[i], results[i])
-		}
+		a.command(c, results[i])
 	}
 	a.rehash()
 	if !a.replaced {
@@ -88,9 +80,6 @@ type applier struct {
 // the same answer, even if guards, limits or its token would refuse it now.
 func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	a.findCaller(c)
-	if mutant.On("dedup-off") {
-		c.IdempotencyKey, c.Fingerprint, c.Session, c.Seq, c.Ack = nil, nil, 0, 0, 0
-	}
 	first, problem := a.recall(c)
 	if first != nil {
 		replay(result, first)

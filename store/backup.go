@@ -3,7 +3,6 @@ package store
 import (
 	"io"
 
-	"trivet/internal/mutant"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -30,7 +29,6 @@ const MaxBackupRevision = 1 << 52
 // check returns an error if the keys so far have more than the allowed bytes.
 func (b *backupBounds) check(bytes uint64) error {
 	switch {
-	case mutant.On("backup-unbounded"):
 	case b.quota != 0 && bytes > b.quota:
 		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds more than the store's quota, %d bytes: raise the quota on all nodes, or restore another file", b.quota)
 	case b.memory != 0 && bytes > b.memory:

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"trivet/internal/mutant"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -36,7 +35,7 @@ type budget struct {
 // newBudget returns the budget of a command. walked is how many keys earlier commands of its entry
 // have looked at.
 func newBudget(level, walked uint64) budget {
-	if level < levelBounded || mutant.On("walk-unbounded") {
+	if level < levelBounded {
 		return budget{}
 	}
 	return budget{most: min(MaxWalkedKeys, max(entryWalk-min(walked, entryWalk), leastWalk))}

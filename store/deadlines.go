@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"encoding/binary"
 	"math"
-
-	"trivet/internal/mutant"
 )
 
 // NextDeadline returns the replicated clock that the leader's next Expire command should
@@ -152,7 +150,7 @@ const cutPauseMS = 10
 // nextDeadline returns what NextDeadline does.
 func (st *state) nextDeadline() uint64 {
 	next, _, _ := st.earliest()
-	if st.canCut() && !mutant.On("cut-by-others") {
+	if st.canCut() {
 		next = min(next, after(st.clockMS, cutPauseMS))
 	}
 	if len(st.history.runs) == 0 {

@@ -76,7 +76,7 @@
 //
 // Versions: level.go (what a version may do during an upgrade), recount.go (what a new level
 // changes), check.go and checkcommand.go (what is refused before it is proposed), known.go (what
-// makes a node stop), successor.go (a state that goes on without its other members).
+// makes a node stop), lineage.go (a state that goes on without its other members).
 //
 // # Tests
 //
@@ -101,7 +101,7 @@
 //     the race detector;
 //   - a copy of the trees that is still used after a change: TestStoreIsTheModel.
 //
-// Five more are in the source and are run by scripts/mutants: answers that a snapshot loses, tokens
+// Five more are in tools/mutants and are run by scripts/mutants: answers that a snapshot loses, tokens
 // that a restore takes back, things that end before they are due, guards that are not checked, and
 // a watcher that skips what was compacted.
 //

@@ -1,7 +1,5 @@
 package store
 
-import "trivet/internal/mutant"
-
 // The most that one Expire command ends, so that it delays other writes by only some milliseconds.
 // The leader proposes the next one while more is due. A lease is always ended completely, even if
 // it has more keys. These are part of the state machine and must never change.
@@ -19,9 +17,6 @@ const (
 func (a *applier) expire() {
 	a.expires = true
 	due := a.clockMS
-	if mutant.On("expire-early") {
-		due += 1000
-	}
 	deleted := 0
 	for ended := range MaxExpired {
 		deadlineMS, kind, id := a.earliest()

@@ -3,7 +3,6 @@ package store
 import (
 	"fmt"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -15,9 +14,6 @@ const MaxGuards = 16
 // the store itself: if a holder's lease has ended while the process was suspended, its write is
 // refused.
 func (a *applier) guard(guards []*trivetpb.Guard) *trivetpb.Problem {
-	if mutant.On("guard-ignored") {
-		return nil
-	}
 	for i, g := range guards {
 		var p *trivetpb.Problem
 		if len(g.Pool) > 0 {

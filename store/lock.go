@@ -5,7 +5,6 @@ import (
 
 	"github.com/tidwall/btree"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -66,9 +65,7 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 		if p := a.roomForLock(c); p != nil {
 			return p
 		}
-		if !mutant.On("token-same") || a.nextToken == 0 {
-			a.nextToken++
-		}
+		a.nextToken++
 		l = a.hold(name, lock{}, a.nextToken, c.Owner, c.TtlMs)
 		a.answerHolder(result, l)
 		return nil

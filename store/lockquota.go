@@ -1,7 +1,6 @@
 package store
 
 import (
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -27,7 +26,7 @@ func lockBytes(name, owner string) uint64 {
 // is never refused the lock when its turn comes.
 func (st *state) roomForLock(c *trivetpb.LockAcquire) *trivetpb.Problem {
 	quota := st.settings.QuotaBytes
-	if quota == 0 || st.settings.Level < levelShares || mutant.On("locks-unbounded") {
+	if quota == 0 || st.settings.Level < levelShares {
 		return nil
 	}
 	share := max(quota/lockShare, leastLockQuota)

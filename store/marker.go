@@ -1,7 +1,6 @@
 package store
 
 import (
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -39,10 +38,7 @@ func (a *applier) marker(m *trivetpb.Marker) {
 func (a *applier) raiseLevel(level uint64) {
 	before := a.settings.Level
 	a.settings.Level = max(before, level)
-	if mutant.On("level-goes-back") {
-		a.settings.Level = level
-	}
-	if before < levelDetailUncounted && a.settings.Level >= levelDetailUncounted && !mutant.On("words-counted-once") {
+	if before < levelDetailUncounted && a.settings.Level >= levelDetailUncounted {
 		a.recount()
 	}
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -166,10 +165,6 @@ func (a *applier) poolDrain(c *trivetpb.PoolDrain, result *trivetpb.Result) *tri
 
 // requestRelease asks the owner of a partition to release it.
 func (a *applier) requestRelease(p *pool, i int) {
-	if mutant.On("pool-release-early") {
-		p.free(i)
-		return
-	}
 	x := p.parts[i]
 	owner, _ := p.instances.Get(x.Owner)
 	x.DeadlineMS = after(a.clockMS, owner.handoverMS)
@@ -222,7 +217,7 @@ func (st *state) ownedWith(g *trivetpb.Guard) *trivetpb.Problem {
 	switch x := p.parts[g.Partition]; {
 	case x.Owner == 0:
 		return problemf(trivetpb.Code_GUARD_FAILED, "nobody owns partition %d of the pool %q", g.Partition, g.Pool)
-	case x.Token != g.Token && !mutant.On("pool-token-unchecked"):
+	case x.Token != g.Token:
 		return problemf(trivetpb.Code_GUARD_FAILED, "partition %d of the pool %q is owned with token %d, not %d", g.Partition, g.Pool, x.Token, g.Token)
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -97,9 +96,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	st.revision = max(a.revision, st.revision)
 	st.jumpTo(target)
 	st.nextID = max(a.nextID, st.nextID)
-	if !mutant.On("token-not-raised") {
-		st.nextToken = max(a.nextToken, st.nextToken)
-	}
+	st.nextToken = max(a.nextToken, st.nextToken)
 	st.keepAPITokens(a.state)
 	a.replace(st)
 	return nil

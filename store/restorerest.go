@@ -7,7 +7,6 @@ import (
 	"github.com/tidwall/btree"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -178,12 +177,6 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 		l.lock = in.lockName(m.Lock)
 		in.rest.leases.set(m.Id, l)
 	}
-	if mutant.On("snapshot-no-leases") {
-		l, _ := in.rest.leases.get(m.Id)
-		in.rest.dues.remove(&l.run.due)
-		l.run.due.deadlineMS = never
-		in.rest.dues.push(&l.run.due)
-	}
 	return ""
 }
 
@@ -294,7 +287,7 @@ func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
 		!s.node && (s.bytes+bytes > MaxSessionAnswerBytes || in.rest.clientBytes+bytes > MaxAnswerBytes) {
 		return "the answers are too large"
 	}
-	if in.keep != keepAll || mutant.On("dedup-not-in-snapshot") {
+	if in.keep != keepAll {
 		s.bytes += bytes
 		in.rest.countAnswers(s, 1, bytes, answerHash(s.id, m.Seq, bytes))
 		return ""

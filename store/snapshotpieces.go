@@ -9,7 +9,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/zstd"
 
-	"trivet/internal/mutant"
 	"trivet/store/internal/keyindex"
 )
 
@@ -124,10 +123,10 @@ func (v *View) unchanged(p piece, revision uint64) bool {
 	keys, same := uint64(0), true
 	v.eachRetained(p.first, p.last+"\x00", func(_ string, versions []*keyindex.Version) bool {
 		keys++
-		same = len(versions) == 1 && (versions[0].Mod <= revision || mutant.On("piece-overwritten"))
+		same = len(versions) == 1 && versions[0].Mod <= revision
 		return same
 	})
-	return same && (keys == p.keys || mutant.On("piece-deleted"))
+	return same && keys == p.keys
 }
 
 // encode writes the versions of the keys from start to before end; "" is no end.

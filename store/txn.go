@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"fmt"
 
-	"trivet/internal/mutant"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -37,10 +36,6 @@ func (a *applier) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Resu
 		}
 		if p != nil {
 			return inBranch(p, succeeded, i)
-		}
-		if mutant.On("txn-in-parts") {
-			a.commitChanges()
-			a.before = a.totals
 		}
 	}
 	return nil

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -57,9 +56,6 @@ func (s *Store) Watch(keys *trivetpb.KeyRange, from uint64) (*Watcher, error) {
 	case from <= st.compactRevision:
 		return nil, compactedWatch(from, st)
 	}
-	if mutant.On("watch-repeats") && from > st.compactRevision+1 {
-		from--
-	}
 	w := &Watcher{store: s, group: s.watches.join(keys, st.revision), seen: from - 1, through: from - 1, opened: st.revision}
 	if from > st.revision {
 		w.at = w.group.tail
@@ -114,9 +110,6 @@ func (w *Watcher) Next() (*Frame, error) {
 			w.at = f.after
 		default:
 			w.at = f.after
-			if mutant.On("watch-drops") && (f.Revision+w.opened)%1000 == 0 {
-				continue
-			}
 			w.through = f.Revision
 			return f.whole(), nil
 		}

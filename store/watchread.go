@@ -3,7 +3,6 @@ package store
 import (
 	"sort"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -22,9 +21,7 @@ func (w *Watcher) read() error {
 	defer w.store.mu.RUnlock()
 	st := w.store.state
 	if w.seen < st.compactRevision {
-		if !mutant.On("watch-drops-at-compaction") {
-			return compactedWatch(w.seen+1, st)
-		}
+		return compactedWatch(w.seen+1, st)
 		w.seen, w.sub, w.part = st.compactRevision, 0, nil
 	}
 	if w.seen > st.revision {

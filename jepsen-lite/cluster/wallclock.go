@@ -65,8 +65,8 @@ const (
 
 // BuildWithWallClocks builds a package of the module into dir/trivet such that
 // Jump works on its processes, and returns the path. It builds the standard
-// library anew, which the first time takes a while.
-func BuildWithWallClocks(ctx context.Context, dir, pkg string, tags string) (string, error) {
+// library again, which takes a while the first time. overlays are files for go build -overlay.
+func BuildWithWallClocks(ctx context.Context, dir, pkg string, tags string, overlays ...string) (string, error) {
 	root, err := exec.CommandContext(ctx, "go", "env", "GOROOT").Output()
 	if err != nil {
 		return "", err
@@ -84,9 +84,19 @@ func BuildWithWallClocks(ctx context.Context, dir, pkg string, tags string) (str
 		return "", err
 	}
 	now, shift, overlay := filepath.Join(dir, "time.go.txt"), filepath.Join(dir, "wall.go.txt"), filepath.Join(dir, "overlay.json")
-	replace, err := json.Marshal(map[string]map[string]string{"Replace": {
+	merged := struct{ Replace map[string]string }{map[string]string{
 		filepath.Join(std, "time.go"): now, filepath.Join(std, "jepsen_wall.go"): shift,
-	}})
+	}}
+	for _, file := range overlays {
+		b, err := os.ReadFile(file)
+		if err == nil {
+			err = json.Unmarshal(b, &merged)
+		}
+		if err != nil {
+			return "", fmt.Errorf("overlay %s: %w", file, err)
+		}
+	}
+	replace, err := json.Marshal(merged)
 	if err != nil {
 		return "", err
 	}

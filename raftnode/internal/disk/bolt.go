@@ -2,13 +2,10 @@ package disk
 
 import (
 	"fmt"
-	"path/filepath"
 	"time"
 
 	boltstore "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
-
-	"trivet/internal/mutant"
 )
 
 // RecoverDamage makes a panic of bolt, its answer to damaged pages, an error.
@@ -36,7 +33,6 @@ func OpenBolt(path string, fresh bool) (b *boltstore.BoltStore, err error) {
 		// every start, in a goroutine of its own, where a damaged page is a
 		// panic that nobody can recover.
 		BoltOptions: &bbolt.Options{Timeout: lockedAtMost, FreelistType: bbolt.FreelistMapType},
-		NoSync:      mutant.On("no-fsync") && filepath.Base(path) == "log.db",
 		// Known to every version of this program: times are of no interest here.
 		MsgpackUseNewTimeFormat: true,
 	})

@@ -6,8 +6,6 @@ import (
 	"io"
 	"os"
 	"syscall"
-
-	"trivet/internal/mutant"
 )
 
 // rewriteBolt writes a bolt file once more, the same bytes, before it is opened. After a sync
@@ -20,9 +18,6 @@ import (
 // the power is lost in between, what was on the disk still holds. What is beyond the pages in use is
 // left alone.
 func rewriteBolt(path string, pageBytes, used int64) error {
-	if mutant.On("unsettled-bolt") {
-		return nil
-	}
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package groupcommit
 import (
 	"encoding/binary"
 
-	"trivet/internal/mutant"
 	"trivet/trivetpb"
 )
 
@@ -93,7 +92,7 @@ const (
 // appendStamp appends the stamp to an encoded command. Fields of a message may
 // come in any order, so that is the command with an identity.
 func (s *stamp) appendStamp(b []byte) []byte {
-	if s.session == nil || mutant.On("retry-unstamped") {
+	if s.session == nil {
 		return b
 	}
 	b = binary.AppendUvarint(append(b, tagSession), s.session.id)
@@ -190,7 +189,7 @@ func (q *Queue) expired(c *Command, r *trivetpb.Result) (again bool) {
 	if q.session == c.session {
 		q.session = nil
 	}
-	if c.maybe && !mutant.On("restamp") {
+	if c.maybe {
 		return false
 	}
 	c.stamp = stamp{}

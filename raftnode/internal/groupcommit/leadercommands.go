@@ -4,8 +4,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/internal/mutant"
 )
 
 // The leader's own commands get an entry each, and wait for no batch. The dispatcher gives raft these too, so
@@ -42,9 +40,6 @@ func (q *Queue) ProposeIn(lead *Leadership, command []byte) <-chan struct{} {
 // ProposeExpire is ProposeIn for an Expire, which then ends only what was due in a millisecond that is over.
 // Only one may be under way.
 func (q *Queue) ProposeExpire(lead *Leadership, command []byte) <-chan struct{} {
-	if mutant.On("expire-within-ms") {
-		return q.ProposeIn(lead, command)
-	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !q.proposes(lead) {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/logentry"
 	"trivet/raftnode/internal/peer"
 	"trivet/trivetpb"
@@ -53,13 +52,6 @@ func (q *Queue) Storing(logs []*raft.Log) {
 	for _, l := range logs {
 		if g := q.own(l); g != nil {
 			g.index = l.Index
-			if mutant.On("ack-before-commit") {
-				for _, s := range g.segments {
-					for c := s.from; c < s.to; c++ {
-						q.conclude(s.p, c, &trivetpb.Result{})
-					}
-				}
-			}
 		}
 	}
 }

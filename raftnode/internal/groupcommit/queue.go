@@ -12,7 +12,6 @@ import (
 
 	"trivet/internal/bufpool"
 	"trivet/internal/lazydeadline"
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/cpu"
 	"trivet/raftnode/internal/logentry"
 	"trivet/trivetpb"
@@ -35,12 +34,6 @@ type Leadership struct {
 
 // Now returns the replicated clock, in milliseconds, for an entry that is made now.
 func (l *Leadership) Now() uint64 {
-	switch {
-	case mutant.On("wall-clock"):
-		return uint64(time.Now().UnixMilli())
-	case mutant.On("clock-from-zero"):
-		return uint64(time.Since(l.Since).Milliseconds())
-	}
 	return l.ClockMS + uint64(time.Since(l.Since).Milliseconds())
 }
 

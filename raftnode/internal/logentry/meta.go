@@ -7,8 +7,6 @@ import (
 	"hash/crc32"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/internal/mutant"
 )
 
 // Meta is what travels beside every log entry, in raft.Log.Extensions:
@@ -68,7 +66,7 @@ func Decode(l *raft.Log) (Meta, error) {
 		return Meta{}, ErrChecksum
 	}
 	crc := crc32.Update(crc32.Checksum(b[5:], Castagnoli), Castagnoli, l.Data)
-	if crc != binary.BigEndian.Uint32(b[1:]) && !mutant.On("no-checksum") {
+	if crc != binary.BigEndian.Uint32(b[1:]) {
 		return Meta{}, ErrChecksum
 	}
 	return Meta{

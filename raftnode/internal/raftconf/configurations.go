@@ -5,8 +5,6 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/internal/mutant"
 )
 
 // Configurations is what this member knows of who the members are, with the log
@@ -134,8 +132,7 @@ func (c *Configurations) Known() Known {
 // or by the one that is committed for certain (its removal may come to nothing
 // yet), or by a later one, of which this member has not heard.
 func (k Known) Lets(id, folder string, claim uint64) bool {
-	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index ||
-		mutant.On("removed-folder") && HasServer(k.Newest, id)
+	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index
 }
 
 // Counts says whether what a folder answers may be counted for a member: what is
@@ -146,7 +143,7 @@ func (k Known) Counts(id, folder string) bool {
 	if !ok {
 		s, ok = ServerOf(k.Certain, id)
 	}
-	return !ok || IsFolder(s, folder) || mutant.On("later-folder")
+	return !ok || IsFolder(s, folder)
 }
 
 func ServerOf(conf raft.Configuration, id string) (raft.Server, bool) {

@@ -6,8 +6,6 @@ import (
 	"strings"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/internal/mutant"
 )
 
 // A member whose data folder is gone has forgotten its vote and what it has
@@ -124,7 +122,7 @@ func FoldersOf(conf raft.Configuration) map[string]string {
 // IsFolder says whether a server of a configuration is a member's folder.
 func IsFolder(s raft.Server, folder string) bool {
 	of := FolderOf(s)
-	return of == "" || of == folder || mutant.On("any-folder")
+	return of == "" || of == folder
 }
 
 // hasFolder says whether a configuration has a member with this folder.

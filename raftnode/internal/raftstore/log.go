@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/logentry"
 )
 
@@ -174,7 +173,7 @@ func (g *Log) StoreLogs(logs []*raft.Log) error {
 			}
 			return err
 		}
-		if m.Term != l.Term && !mutant.On("no-fence") {
+		if m.Term != l.Term {
 			return fmt.Errorf("%w: entry %d, term %d, proposed in %d", ErrFenced, l.Index, l.Term, m.Term)
 		}
 	}
@@ -220,9 +219,6 @@ func (g *Log) write(logs []*raft.Log) error {
 	start := time.Now()
 	err := g.Inner.StoreLogs(logs)
 	stop()
-	if err != nil && mutant.On("retry-sync") {
-		return err
-	}
 	if err != nil {
 		err = fmt.Errorf("log in %s: %w", g.Where, err)
 		g.poison(err)
@@ -279,7 +275,7 @@ func (g *Log) watch(entries int) (stop func()) {
 		defer mu.Unlock()
 		if left--; left > 0 {
 			timer.Reset(g.limit / ticks)
-		} else if left == 0 && !mutant.On("no-watch") {
+		} else if left == 0 {
 			g.poison(fmt.Errorf("log in %s: writing %d entries takes longer than %v", g.Where, entries, g.limit))
 		}
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/logentry"
 )
 
@@ -19,7 +18,7 @@ func (g *Log) GetLog(index uint64, l *raft.Log) error {
 	broken, cached := g.broken, g.inMemory(index)
 	atSnapshot, term := index == g.snapshotIndex, g.snapshotTerm
 	g.mu.Unlock()
-	if atSnapshot && index > 1 && (cached == nil || cached.Term != term) && !mutant.On("snapshot-in-log") {
+	if atSnapshot && index > 1 && (cached == nil || cached.Term != term) {
 		return g.readSnapshotEnd(index, term, l)
 	}
 	if cached != nil {

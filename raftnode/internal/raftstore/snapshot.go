@@ -5,8 +5,6 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/internal/mutant"
 )
 
 // A snapshot in the middle of the log
@@ -46,7 +44,7 @@ func (g *Log) Snapshot(index, term uint64) {
 		g.snapshotIndex, g.snapshotTerm = index, term
 	}
 	g.mu.Unlock()
-	if !newer || mutant.On("snapshot-on-log") {
+	if !newer {
 		return
 	}
 	first, err := g.FirstIndex()
@@ -70,7 +68,7 @@ func (g *Log) SnapshotUnopened(err error) {
 	g.mu.Lock()
 	running, end := g.running, g.snapshotIndex
 	g.mu.Unlock()
-	if running && end > g.Applied() && !mutant.On("snapshot-unopened") {
+	if running && end > g.Applied() {
 		g.poison(fmt.Errorf("the leader's snapshot cannot be opened: %w", err))
 	}
 }
@@ -124,4 +122,4 @@ func (g *Log) closeGap(next uint64) error {
 }
 
 // IsMonotonic says no: see above. raft-wal itself takes no gaps.
-func (g *Log) IsMonotonic() bool { return mutant.On("snapshot-in-log") }
+func (g *Log) IsMonotonic() bool { return false }

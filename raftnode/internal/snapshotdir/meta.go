@@ -12,8 +12,6 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/internal/mutant"
 )
 
 const metaName, stateName = "meta.json", "state.bin"
@@ -66,7 +64,7 @@ func readMeta(folder string) (*meta, error) {
 	if err := json.Unmarshal(bytes.TrimPrefix(b, []byte("\ufeff")), m); err != nil {
 		return nil, damaged("its meta.json cannot be read (%v)", err)
 	}
-	if m.Checksum != "" && m.Checksum != m.checksum() && !mutant.On("snapshot-meta-unchecked") {
+	if m.Checksum != "" && m.Checksum != m.checksum() {
 		return nil, damaged("its meta.json does not match its checksum")
 	}
 	return m, nil
@@ -85,7 +83,7 @@ func checkedMeta(folder string) (*meta, error) {
 	switch {
 	case m.Checksum != "" && m.ID != filepath.Base(folder):
 		return nil, fmt.Errorf("it was written as %s: give it that name again, or move it elsewhere if it is a copy", m.ID)
-	case (m.Term != n.term || m.Index != n.index) && !mutant.On("snapshot-misnamed"):
+	case (m.Term != n.term || m.Index != n.index):
 		return nil, damaged("its meta.json speaks of term %d and entry %d, unlike its name", m.Term, m.Index)
 	case m.ID != filepath.Base(folder):
 		return nil, damaged("its meta.json gives it another name, %q", m.ID)

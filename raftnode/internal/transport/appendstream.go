@@ -8,7 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 )
 
@@ -105,7 +104,7 @@ const appendBytes = 1 << 20
 func cutRequest(req *raft.AppendEntriesRequest) {
 	bytes := 0
 	for i, l := range req.Entries {
-		if bytes += len(l.Data); i > 0 && bytes > appendBytes && !mutant.On("append-whole") {
+		if bytes += len(l.Data); i > 0 && bytes > appendBytes {
 			req.Entries = req.Entries[:i]
 			return
 		}
@@ -117,9 +116,6 @@ func (a *appendStreams) timeoutOf(req *raft.AppendEntriesRequest) time.Duration 
 	bytes := 0
 	for _, l := range req.Entries {
 		bytes += len(l.Data)
-	}
-	if mutant.On("append-whole") {
-		bytes = 0
 	}
 	return a.timeout * time.Duration(1+bytes/appendBytes)
 }

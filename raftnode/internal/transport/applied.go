@@ -5,8 +5,6 @@ import (
 	"io"
 
 	"github.com/hashicorp/raft"
-
-	"trivet/internal/mutant"
 )
 
 // A follower may be sent what it has already: its answer was lost, or a request that the leader had given up arrives after all.
@@ -25,7 +23,7 @@ import (
 // It fails if they are of another history.
 func (t *Transport) skipCompacted(req *raft.AppendEntriesRequest) error {
 	index, term := t.log.SnapshotEnd()
-	if req.PrevLogEntry >= index || len(req.Entries) == 0 || mutant.On("resent-compacted") {
+	if req.PrevLogEntry >= index || len(req.Entries) == 0 {
 		return nil
 	}
 	if first, err := t.log.FirstIndex(); err != nil || first != 0 && first <= max(req.PrevLogEntry, 1) {
@@ -107,9 +105,6 @@ func (s *arrivingSnapshot) decide() error {
 
 // has reports whether this member has a committed entry and all before it, applied or in its log.
 func (t *Transport) has(index, term uint64) (bool, error) {
-	if mutant.On("late-snapshot") {
-		return false, nil
-	}
 	if index <= t.applied() {
 		return true, t.log.ConfirmApplied(index, term)
 	}
@@ -119,5 +114,5 @@ func (t *Transport) has(index, term uint64) (bool, error) {
 		}
 	}
 	here, err := t.log.TermOf(index)
-	return here == term && !mutant.On("snapshot-of-log"), err
+	return here == term, err
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/logentry"
 	"trivet/raftnode/internal/peer"
 )
@@ -79,9 +78,6 @@ func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCRe
 			return nil, answer.Error
 		}
 		resp := answer.Response.(*raft.AppendEntriesResponse)
-		if mutant.On("follower-unsynced") {
-			return resp, nil
-		}
 		if err := t.awaitSynced(req, resp); err != nil {
 			return nil, err
 		}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
@@ -106,9 +105,6 @@ func (t *Transport) HeardCommit() uint64 { return t.heardCommit.Load() }
 // message if its commit index moves on while a retry sleeps, between when it
 // fixed what to send and when it reads the index.
 func boundCommit(req *raft.AppendEntriesRequest) {
-	if mutant.On("commit-beyond") {
-		return
-	}
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
 }
 
@@ -127,7 +123,7 @@ func boundCommit(req *raft.AppendEntriesRequest) {
 // snapshot ends with was not committed by this member's vote.
 func (t *Transport) matchSnapshot(req *raft.AppendEntriesRequest) {
 	index, term := t.log.SnapshotEnd()
-	if req.PrevLogEntry == index && req.PrevLogTerm == term && !mutant.On("snapshot-at-end") {
+	if req.PrevLogEntry == index && req.PrevLogTerm == term {
 		req.PrevLogEntry, req.PrevLogTerm = 0, 0
 	}
 }
@@ -146,7 +142,7 @@ func (t *Transport) matchSnapshot(req *raft.AppendEntriesRequest) {
 // that it gets the id of somebody who votes.
 func (t *Transport) anyCandidate(rpc raft.RPC) {
 	configuration := t.Configuration.Load()
-	if configuration == nil || mutant.On("known-candidates") {
+	if configuration == nil {
 		return
 	}
 	switch req := rpc.Command.(type) {
@@ -209,10 +205,6 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 		t.NetworkTransport.SetHeartbeatHandler(nil)
 		return
 	}
-	if mutant.On("heartbeats-bypass") {
-		t.NetworkTransport.SetHeartbeatHandler(handle)
-		return
-	}
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		state := t.state.Load()
 		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && state != nil && (*state)() == raft.Follower {
@@ -260,7 +252,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 		return err
 	}
 	cutRequest(req)
-	if slices.ContainsFunc(req.Entries, unstamped) && !mutant.On("placeholder-sent") {
+	if slices.ContainsFunc(req.Entries, unstamped) {
 		*resp = askForSnapshot(req)
 		return nil
 	}
@@ -271,15 +263,12 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 	for {
 		err := t.appends.append(id, req, resp)
 		if err == nil {
-			if mutant.On("leader-unsynced") {
-				return nil
-			}
 			return t.awaitSynced(req, resp)
 		}
 		// By the time that this arrives it may be long out of date, and a member that has just started would take itself for ready.
 		req.LeaderCommitIndex = 0
 		leads := t.leads.Load()
-		if leads == nil || (*leads)() != req.Term || mutant.On("raft-backoff") {
+		if leads == nil || (*leads)() != req.Term {
 			return err
 		}
 		if configuration := t.Configuration.Load(); configuration != nil && !raftconf.HasServer((*configuration)(), string(id)) {
@@ -306,9 +295,6 @@ func askForSnapshot(req *raft.AppendEntriesRequest) raft.AppendEntriesResponse {
 // AppendEntriesPipeline refuses. The answers of a pipeline would reach raft before this member's own sync. It can also wedge on a
 // follower's log error (raft issues 611, 612), and leaves the end of a burst waiting for CommitTimeout.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
-	if mutant.On("pipeline") {
-		return t.NetworkTransport.AppendEntriesPipeline(id, raft.ServerAddress(id))
-	}
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/disk"
 )
 
@@ -57,7 +56,7 @@ func (b *begunSegment) missing(path string, why error) error {
 
 // note writes down that a segment has a synced batch, unless that is known.
 func (b *begunSegment) note(id uint64) error {
-	if b.is(id) || mutant.On("no-fsync") {
+	if b.is(id) {
 		return nil
 	}
 	if err := b.meta.SetStable(keyBegunSegment, binary.BigEndian.AppendUint64(nil, id)); err != nil {

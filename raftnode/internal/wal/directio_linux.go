@@ -15,8 +15,6 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"trivet/internal/mutant"
 )
 
 // asyncIO writes by io_uring (io_uring_setup(2)), one request at a time, and learns of
@@ -260,9 +258,6 @@ func (d *asyncIO) writeBlocks(f *os.File, at int64, blocks, zeros []byte) error 
 		request := uringRequest{
 			opcode: opWritev, rwFlags: unix.RWF_DSYNC, fd: int32(fd), offset: uint64(at),
 			parts: uint64(uintptr(unsafe.Pointer(&d.parts[0]))), count: uint32(n),
-		}
-		if mutant.On("direct-unsynced") {
-			request.rwFlags = 0
 		}
 		res = d.submit(request)
 	})

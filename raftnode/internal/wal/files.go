@@ -9,7 +9,6 @@ import (
 
 	"github.com/hashicorp/raft-wal/types"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/disk"
 )
 
@@ -193,7 +192,7 @@ func (f *preparedFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 func (f *preparedFile) Sync() error {
-	if f.wholeSynced || mutant.On("sync-data-only") {
+	if f.wholeSynced {
 		if f.lastDurable {
 			return nil
 		}

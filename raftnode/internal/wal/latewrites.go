@@ -1,7 +1,5 @@
 package wal
 
-import "trivet/internal/mutant"
-
 // awaitLateWrites waits until nothing that a process has begun to write to a file of that
 // size can still reach it.
 //
@@ -16,9 +14,6 @@ import "trivet/internal/mutant"
 // room, and as long as it was. If the disk hangs still, that waits, as the start would for
 // its own writes.
 func awaitLateWrites(f segmentFile, size int64) error {
-	if mutant.On("late-writes") {
-		return nil
-	}
 	if err := f.Truncate(size + blockBytes); err != nil {
 		return err
 	}

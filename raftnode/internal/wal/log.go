@@ -18,7 +18,6 @@ import (
 	walsegment "github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/disk"
 )
 
@@ -133,7 +132,7 @@ func (l *Log) GetLog(index uint64, entry *raft.Log) error {
 	if err != nil {
 		return err
 	}
-	if index < first && !mutant.On("deleted-entries") {
+	if index < first {
 		return raft.ErrLogNotFound
 	}
 	return l.WAL.GetLog(index, entry)
@@ -190,13 +189,11 @@ func open(dir string, log hclog.Logger, begun *begunSegment) (*Log, error) {
 		log.Info("the log is written through the page cache", "reason", err)
 	}
 	files.isDirect = func() { fellBack.Store(false) }
-	if !mutant.On("no-fsync") { // a write that is a sync cannot leave it out
-		direct, err := newDirectIO(dir)
-		if err == nil {
-			files.direct = direct
-		} else {
-			files.notDirect(err)
-		}
+	direct, err := newDirectIO(dir)
+	if err == nil {
+		files.direct = direct
+	} else {
+		files.notDirect(err)
 	}
 	l, err := openOver(dir, log, &metadb.BoltMetaDB{}, files, wal.DefaultSegmentSize, begun)
 	if files.direct == nil {
@@ -219,9 +216,6 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	if own, ok := files.(segmentFiles); ok { // tests also run on raft-wal's
 		own.spares = spares
 		files = own
-	}
-	if mutant.On("no-fsync") {
-		files = unsynced{files}
 	}
 	files = markedFiles{files, marks}
 	removed := &removed{stop: make(chan struct{})}

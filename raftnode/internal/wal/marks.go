@@ -8,8 +8,6 @@ import (
 	"math"
 
 	"github.com/hashicorp/raft-wal/types"
-
-	"trivet/internal/mutant"
 )
 
 // batchMarks tell a commit frame, with which each batch of the log ends, from stored bytes
@@ -63,7 +61,7 @@ func (m *batchMarks) load(meta types.MetaStore, next uint64) error {
 
 // requireFrom writes down that batches need their marks from a segment on, unless that is known.
 func (m *batchMarks) requireFrom(segment uint64) error {
-	if segment >= m.required || mutant.On("old-batches") {
+	if segment >= m.required {
 		return nil
 	}
 	if err := m.meta.SetStable(keyMarksRequired, binary.BigEndian.AppendUint64(nil, segment)); err != nil {
@@ -93,7 +91,7 @@ func (s segmentMarks) at(offset int64) [3]byte {
 
 // marks says whether a commit frame at an offset has its mark.
 func (s segmentMarks) marks(frame []byte, offset int64) bool {
-	return [3]byte(frame[1:4]) == s.at(offset) || frame[0] == frameCommit && mutant.On("unmarked-batches")
+	return [3]byte(frame[1:4]) == s.at(offset)
 }
 
 // markedFiles are segment files whose batches are marked as they are written.

@@ -16,7 +16,6 @@ import (
 	walsegment "github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
 
-	"trivet/internal/mutant"
 	"trivet/raftnode/internal/logentry"
 )
 
@@ -115,7 +114,7 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 
 // rewrite writes the last batch again, and zeros behind it up to an offset, and syncs.
 func rewrite(f types.WritableFile, b batches, zeros int64) error {
-	if last := make([]byte, b.end-b.last); len(last) > 0 && !mutant.On("unsettled-batch") {
+	if last := make([]byte, b.end-b.last); len(last) > 0 {
 		if n, err := f.ReadAt(last, b.last); n < len(last) {
 			return unexpected(err)
 		}

@@ -2,8 +2,7 @@ package wal
 
 import "github.com/hashicorp/raft-wal/types"
 
-// unsynced is files whose syncs do nothing: what a server that is broken on
-// purpose (no-fsync) has its log in. No other build holds it.
+// unsynced is a file system that skips syncs, for benchmarks of encoding.
 type unsynced struct{ types.VFS }
 
 func (v unsynced) Create(dir, name string, size uint64) (types.WritableFile, error) {

@@ -1,9 +1,11 @@
-package arch
+package main
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,4 +42,30 @@ func TestMutantsNameTests(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestEveryListedMutantApplies(t *testing.T) {
+	sources, err := patchedSources(os.DirFS("../.."))
+	require.NoError(t, err)
+	all := strings.Join(slices.Collect(maps.Values(sources)), "")
+	for _, name := range []string{"mutants", "mutants-jepsen"} {
+		script, err := os.ReadFile(filepath.Join("..", "..", "scripts", name))
+		require.NoError(t, err)
+		rows := regexp.MustCompile(`(?m)^  "([a-z-]+) `).FindAllStringSubmatch(string(script), -1)
+		require.NotEmpty(t, rows)
+		for _, row := range rows {
+			require.True(t, strings.Contains(all, `mutant.On("`+row[1]+`")`), "no patch has the mutant %s", row[1])
+		}
+	}
+}
+
+func TestAHunkMustMatchExactlyOnce(t *testing.T) {
+	const source = "a() // why\n\n\t// more\n\tb()\nb()\n"
+	patched, err := applyHunk(source, " a()\n-b()\n+c()\n")
+	require.NoError(t, err)
+	require.Equal(t, "a()\nc()\nb()\n", patched)
+	_, err = applyHunk(source, "-b()\n")
+	require.ErrorContains(t, err, "matches 2 places")
+	_, err = applyHunk(source, "-d()\n")
+	require.ErrorContains(t, err, "matches 0 places")
 }
