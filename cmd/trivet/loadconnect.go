@@ -12,18 +12,18 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/status"
 
+	"trivet/client"
 	"trivet/internal/tlsconn"
 )
 
-// How load connects to both clusters of a copy, and says why it cannot.
+// This file connects to both clusters of a migration and diagnoses connection failures.
 
-// etcd returns a client of the etcd.
+// etcd connects to the cluster given by --from-etcd or --to-etcd.
 func (f *loadFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
 	cfg := clientv3.Config{Endpoints: append(f.from, f.to...), DialTimeout: f.timeout, Username: f.user, Logger: zap.NewNop()}
 	if !f.etcdTLS.Empty() || f.etcdTLS.TrustedCAFile != "" {
@@ -37,9 +37,9 @@ func (f *loadFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
 	f.etcdConfig = cfg.TLS
 	switch {
 	case f.user != "" && f.passwordFile == "":
-		return nil, failf(exitUsage, "--etcd-password-file is missing: --etcd-user takes the name alone, and the password comes from that file")
+		return nil, failf(exitUsage, "--etcd-password-file is missing: --etcd-user takes only the user name")
 	case f.user == "" && f.passwordFile != "":
-		return nil, failf(exitUsage, "--etcd-user is missing, whose password --etcd-password-file has")
+		return nil, failf(exitUsage, "--etcd-password-file requires --etcd-user")
 	case f.user != "":
 		text, err := os.ReadFile(f.passwordFile)
 		if err == nil {
@@ -52,21 +52,16 @@ func (f *loadFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
 	}
 	c, err := clientv3.New(cfg)
 	if err != nil {
-		return nil, f.toEtcd().noAnswer(ctx, cfg.Endpoints, err)
+		return nil, f.toEtcd().explainFailure(ctx, cfg.Endpoints, err)
 	}
 	return c, nil
 }
 
-// trivet returns a client of etcd for the cluster's nodes.
-func (f *loadFlags) trivet(cmd *cobra.Command) (*clientv3.Client, context.Context, func(), error) {
-	own, ctx, end, err := f.open(cmd, true)
+// trivet connects to the etcd API of the cluster's healthy members.
+func (f *loadFlags) trivet(ctx context.Context, native *client.Client) (*clientv3.Client, error) {
+	cluster, err := native.Cluster(ctx)
 	if err != nil {
-		return nil, nil, nil, err
-	}
-	cluster, err := own.Cluster(ctx)
-	if err != nil {
-		end()
-		return nil, nil, nil, err
+		return nil, err
 	}
 	cfg := clientv3.Config{DialTimeout: f.timeout, Token: f.token, TLS: f.tls, Logger: zap.NewNop()}
 	for _, m := range cluster.Members {
@@ -75,18 +70,12 @@ func (f *loadFlags) trivet(cmd *cobra.Command) (*clientv3.Client, context.Contex
 		}
 	}
 	if len(cfg.Endpoints) == 0 {
-		end()
-		return nil, nil, nil, failf(exitUsage, "no node of the cluster serves etcd's API: start them with --etcd HOST:PORT")
+		return nil, failf(exitUsage, "no member serves the etcd API: start the members with --etcd HOST:PORT")
 	}
-	c, err := clientv3.New(cfg)
-	if err != nil {
-		end()
-		return nil, nil, nil, err
-	}
-	return c, ctx, func() { c.Close(); end() }, nil
+	return clientv3.New(cfg)
 }
 
-// route is how one of the two clusters is reached: its TLS, which may be nil, and the flags for that.
+// route holds a cluster's TLS configuration, which may be nil, and the names of the flags that set it.
 type route struct {
 	tls              *tls.Config
 	caFlag, certFlag string
@@ -97,49 +86,49 @@ func (f *loadFlags) toEtcd() route {
 }
 func (f *loadFlags) toTrivet() route { return route{f.tls, "--ca", "--client-cert and --client-key"} }
 
-// reach returns the id of a cluster, or an error that says what to do.
+// reach returns a cluster's ID, or an error with advice.
 func (f *loadFlags) reach(ctx context.Context, c *clientv3.Client, by route) (uint64, error) {
 	one, cancel := context.WithTimeout(ctx, f.timeout)
 	defer cancel()
-	r, err := c.Get(one, cmp.Or(f.prefix, "\x00"), clientv3.WithCountOnly()) // a user may read no more than the prefix
+	r, err := c.Get(one, cmp.Or(f.prefix, "\x00"), clientv3.WithCountOnly()) // the user's permissions may be limited to the prefix
 	if err != nil {
-		return 0, by.noAnswer(ctx, c.Endpoints(), err)
+		return 0, by.explainFailure(ctx, c.Endpoints(), err)
 	}
 	return r.Header.ClusterId, nil
 }
 
-// noAnswer explains the error of a first call.
-func (r route) noAnswer(ctx context.Context, endpoints []string, err error) error {
+// explainFailure explains why the first request failed.
+func (r route) explainFailure(ctx context.Context, endpoints []string, err error) error {
 	where := strings.Join(endpoints, ", ")
-	_, ofGRPC := status.FromError(err)
+	_, isGRPC := status.FromError(err)
 	switch {
 	case errors.Is(err, rpctypes.ErrUserEmpty):
-		return failf(exitUnserved, "%s asks who you are: use --etcd-user and --etcd-password-file", where)
+		return failf(exitUnserved, "%s requires authentication: use --etcd-user and --etcd-password-file", where)
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
-		return failf(exitUnserved, "%s: %w: use a user or token that may read all keys to be copied, or copy fewer with --prefix", where, err)
-	case errors.Is(err, context.DeadlineExceeded), ofGRPC:
+		return failf(exitUnserved, "%s: %w: use a user or token with read permission for all keys, or limit the copy with --prefix", where, err)
+	case errors.Is(err, context.DeadlineExceeded), isGRPC:
 		if why := r.diagnose(ctx, endpoints[0]); why != "" {
-			return failf(exitUnserved, "no answer from %s: %s", where, why)
+			return failf(exitUnserved, "no response from %s: %s", where, why)
 		}
 	}
 	return failf(exitUnserved, "%s: %w", where, err)
 }
 
-// diagnoseTime is how long diagnose waits.
-const diagnoseTime = 2 * time.Second
+// diagnoseTimeout is how long diagnose waits.
+const diagnoseTimeout = 2 * time.Second
 
-// diagnose returns why there is no etcd to talk to at an endpoint, "" if it finds nothing wrong. etcd's client tries again until its time
-// is over, and then does not tell the cause. So this asks for etcd's version, over plain HTTP or HTTPS.
+// diagnose explains why an endpoint is unusable, or returns "" if it finds no problem. etcd's client retries until
+// its deadline and then hides the cause, so diagnose requests /version over HTTP or HTTPS.
 func (r route) diagnose(ctx context.Context, endpoint string) string {
 	if !strings.Contains(endpoint, "://") && r.tls != nil {
 		endpoint = "https://" + endpoint
 	} else if !strings.Contains(endpoint, "://") {
 		endpoint = "http://" + endpoint
 	}
-	ctx, cancel := context.WithTimeout(ctx, diagnoseTime)
+	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(endpoint, "/")+"/version", nil)
-	if err != nil || req.URL.Scheme != "http" && req.URL.Scheme != "https" { // etcd's client knows others, such as unix
+	if err != nil || req.URL.Scheme != "http" && req.URL.Scheme != "https" { // etcd's client supports other schemes, such as unix
 		return ""
 	}
 	resp, err := (&http.Transport{TLSClientConfig: r.tls.Clone(), DisableKeepAlives: true}).RoundTrip(req)
@@ -151,29 +140,29 @@ func (r route) diagnose(ctx context.Context, endpoint string) string {
 		case resp.StatusCode == http.StatusOK:
 			return ""
 		case req.URL.Scheme == "http":
-			return "it answers with " + resp.Status + ": is an etcd there? With TLS, its URL begins with https://"
+			return "the server returned " + resp.Status + ": check the address, and use https:// if etcd uses TLS"
 		}
-		return "it answers with " + resp.Status + ": is an etcd there?"
+		return "the server returned " + resp.Status + ": check that this is an etcd client URL"
 	}
 	return r.explainDial(req.URL, err)
 }
 
-// explainDial says what to do about the error of a request to an etcd.
+// explainDial turns a connection error into advice.
 func (r route) explainDial(u *url.URL, err error) string {
 	var untrusted *tls.CertificateVerificationError
 	var noTLS tls.RecordHeaderError
 	var op *net.OpError
 	switch {
 	case errors.As(err, &untrusted):
-		return untrusted.Err.Error() + ": give " + r.caFlag + " the CA of its certificate, and use a host name that is in it"
+		return untrusted.Err.Error() + ": pass the server's CA with " + r.caFlag + ", and use a host name that its certificate lists"
 	case tlsconn.AsksForCertificate(err):
-		return "it asks for a certificate of its CA for clients: use " + r.certFlag
+		return "the server requires a client certificate from a CA that it trusts: use " + r.certFlag
 	case errors.As(err, &noTLS):
-		return "it speaks no TLS: its URL begins with http://"
+		return "the server does not use TLS: use http://"
 	case errors.As(err, &op) && op.Op == "dial", errors.Is(err, context.DeadlineExceeded):
-		return "is an etcd there? " + err.Error()
+		return "is etcd running at this address? " + err.Error()
 	case u.Scheme == "http":
-		return "it closes the connection: with TLS, its URL begins with https://"
+		return "the server closed the connection: if it uses TLS, use https://"
 	}
-	return "it closes the connection (" + err.Error() + "): without TLS, its URL begins with http://; with TLS it may want " + r.certFlag
+	return "the server closed the connection (" + err.Error() + "): if it does not use TLS, use http://; otherwise it may require " + r.certFlag
 }

@@ -35,8 +35,8 @@ func TestWhyAnEtcdCannotBeReached(t *testing.T) {
 	require.Empty(t, diagnose("unix:///etcd.socket", nil))
 	require.Empty(t, diagnose(plain.URL, nil))
 	require.Empty(t, diagnose(strings.TrimPrefix(secured.URL, "https://"), trusting))
-	require.Contains(t, diagnose(strings.Replace(plain.URL, "http", "https", 1), trusting), "begins with http://")
-	require.Contains(t, diagnose(strings.Replace(secured.URL, "https", "http", 1), nil), "begins with https://")
+	require.Contains(t, diagnose(strings.Replace(plain.URL, "http", "https", 1), trusting), "use http://")
+	require.Contains(t, diagnose(strings.Replace(secured.URL, "https", "http", 1), nil), "use https://")
 	require.Contains(t, diagnose(secured.URL, &tls.Config{RootCAs: x509.NewCertPool()}), "--etcd-ca")
 	require.Contains(t, diagnose(asking.URL, trusting), "--etcd-cert")
 }

@@ -29,25 +29,25 @@ type fileLoad struct {
 	leased   bool
 	progress *progress
 
-	// held is the room for values that wait to be written.
+	// held limits the size of the values waiting to be written.
 	held *semaphore.Weighted
 
-	// What became of the keys. unknown counts writes that failed and may have been applied.
+	// Keys by outcome. unknown counts writes that failed and may have been applied.
 	loaded, kept, outside, withLease, ofPool, unknown atomic.Int64
-	// padded counts the pairs that are Padded, of which the first is in line firstPadded.
+	// padded counts the pairs with surrounding spaces. The first is on line firstPadded.
 	padded, firstPadded int
 }
 
-// checkedFile is what is known of a file before it is loaded. It is zero if the file can be read only once.
+// checkedFile is the result of validating a file. It is zero if the file can be read only once.
 type checkedFile struct {
-	keys    int64       // that are to be loaded
-	longest kvfile.Pair // the one of them with the longest value
+	keys    int64       // number of keys to load
+	longest kvfile.Pair // the pair with the longest value
 }
 
-// loadWriters is how many writes are under way: enough to fill the cluster's batches.
+// loadWriters is the number of writes in flight: enough to fill the cluster's batches.
 const loadWriters = 256
 
-// maxWaitingBytes is about how much memory the values take that wait to be written.
+// maxWaitingBytes is the approximate memory limit for values waiting to be written.
 const maxWaitingBytes = 64 << 20
 
 // loadFile serves `trivet load FILE`.
@@ -63,7 +63,7 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 	}
 	l := &fileLoad{held: semaphore.NewWeighted(maxWaitingBytes), name: name, prefix: f.prefix, ifAbsent: f.ifAbsent, leased: f.leased, progress: newProgress(cmd.ErrOrStderr(), "")}
 	defer l.progress.end()
-	// A file that cannot be read to its end should change nothing.
+	// An invalid file must not change anything.
 	file, err := l.check(in)
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 	return afterWrite(l.report(cmd.OutOrStdout()))
 }
 
-// check reads an ordinary file once.
+// check validates a regular file and rewinds it.
 func (l *fileLoad) check(in io.Reader) (checked checkedFile, err error) {
 	file, ok := in.(*os.File)
 	if !ok {
@@ -104,7 +104,7 @@ func (l *fileLoad) check(in io.Reader) (checked checkedFile, err error) {
 			return nil
 		}
 		if len(p.Key) > store.MaxKeyBytes {
-			return fmt.Errorf("line %d: the key has %d bytes, and may have %d", p.Line, len(p.Key), store.MaxKeyBytes)
+			return fmt.Errorf("line %d: the key is %d bytes long, but the limit is %d", p.Line, len(p.Key), store.MaxKeyBytes)
 		}
 		if checked.keys++; len(p.Value) >= len(checked.longest.Value) {
 			checked.longest = p
@@ -122,10 +122,10 @@ func (l *fileLoad) hasPrefix(p kvfile.Pair) bool { return strings.HasPrefix(stri
 
 func (l *fileLoad) endsWithLease(p kvfile.Pair) bool { return p.Lease != 0 && !l.leased }
 
-// neverRevision is the highest that the API takes.
+// neverRevision is the highest revision that the API accepts.
 const neverRevision = 1<<53 - 1
 
-// checkLength finds out whether the cluster takes a value of this length, which is a setting of its nodes. It puts it under a condition that
+// checkLength checks a value against the members' size limit, by writing it with a precondition that
 // no key meets.
 func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 	_, err := l.c.Put(ctx, string(p.Key), p.Value, client.IfRevision(neverRevision))
@@ -134,19 +134,19 @@ func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 		return nil
 	case errors.Is(err, client.ErrTooLarge):
 		err = l.inLine(p, err)
-	case errors.Is(err, client.ErrUnknown): // it changes nothing, whatever has become of it
+	case errors.Is(err, client.ErrUnknown): // the write changes nothing in either case
 		err = &exitError{exitUnserved, err}
 	}
 	return partlyDone{err, "nothing was loaded"}
 }
 
-// inLine returns the error of a write with its place in the file.
+// inLine adds the file name and line number to a write error.
 func (l *fileLoad) inLine(p kvfile.Pair, err error) error {
 	return fmt.Errorf("%s: line %d: %w", l.name, p.Line, innerError{err})
 }
 
-// run writes the keys, many at a time. Those of the same name are written in their order. If a write fails, those under way
-// still end, so that they are counted.
+// run writes the keys concurrently, keeping writes to the same key in order. If a write fails, those in flight
+// still complete, so that they are counted.
 func (l *fileLoad) run(writing context.Context, in io.Reader, keys int64) error {
 	ctx, cancel := context.WithCancelCause(writing)
 	defer cancel(nil)
@@ -214,7 +214,7 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, keys int64) error 
 	return nil
 }
 
-// untilDone returns a reader that fails once ctx has ended, also while in is silent. A read of in may then go on until the process ends.
+// untilDone returns a reader that fails once ctx is canceled, even if in is blocked. That read may last until the process exits.
 func untilDone(ctx context.Context, in io.Reader) io.Reader {
 	r, w := io.Pipe()
 	context.AfterFunc(ctx, func() { r.Close() })
@@ -225,7 +225,7 @@ func untilDone(ctx context.Context, in io.Reader) io.Reader {
 	return r
 }
 
-// stopped adds to an error how far the load has come, and what to do.
+// stopped adds the progress so far and advice to an error.
 func (l *fileLoad) stopped(err error) error {
 	var failed *exitError
 	errors.As(withStatus(exitUnserved, err), &failed)
@@ -234,7 +234,7 @@ func (l *fileLoad) stopped(err error) error {
 	case status == exitUsage:
 		next = "once that is corrected, " + next
 	case errors.Is(err, client.ErrPermissionDenied):
-		next = "with a token that allows it, " + next
+		next = "with a token that has permission, " + next
 	}
 	if unknown := l.unknown.Load(); unknown > 0 {
 		status, done = exitUnknown, fmt.Sprintf("%s, and %d more may have been", done, unknown)
@@ -272,10 +272,10 @@ func (l *fileLoad) report(out io.Writer) error {
 		keys int64
 		why  string
 	}{
-		{l.kept.Load(), "are there already"},
+		{l.kept.Load(), "already exist"},
 		{l.outside.Load(), "do not begin with --prefix"},
-		{l.withLease.Load(), "had a lease, which ends with whoever kept it (--leased loads them for good)"},
-		{l.ofPool.Load(), "belong to pools, which write them"},
+		{l.withLease.Load(), "had a lease (--leased loads them as permanent keys)"},
+		{l.ofPool.Load(), "are managed by pools"},
 	} {
 		if left.keys > 0 {
 			text += fmt.Sprintf("left out %d that %s\n", left.keys, left.why)

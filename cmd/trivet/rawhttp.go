@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,8 @@ type rawClient struct {
 	token string
 	// tlsOnly: the token is not sent over plain HTTP (see shows in client/credentials.go).
 	tlsOnly bool
+	// contentType is the media type of request bodies. Empty means JSON.
+	contentType string
 }
 
 func newRawClient(by credentials) *rawClient {
@@ -54,7 +57,7 @@ func (c *rawClient) do(ctx context.Context, method, target string, body []byte) 
 		return 0, nil, err
 	}
 	if len(body) > 0 {
-		req.Header.Set("Content-Type", "application/json")
+		req.Header.Set("Content-Type", cmp.Or(c.contentType, "application/json"))
 	}
 	if c.token != "" && (req.URL.Scheme == "https" || !c.tlsOnly) {
 		req.Header.Set("Authorization", "Bearer "+c.token)

@@ -4,174 +4,206 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 )
 
-// leasesTogether is how many leases are handed over at a time.
-const leasesTogether = 128
+const (
+	// leaseConcurrency is the maximum number of lease requests in flight.
+	leaseConcurrency = 128
+	// maxRaisedTTLSeconds bounds the minimum TTL to which a cluster raises shorter ones. etcd's minimum is one and
+	// a half election timeouts, or two seconds by default.
+	maxRaisedTTLSeconds = 10
+)
 
-// hasEnded reports whether a lease of the old cluster has ended, and otherwise the ttl that it was granted, in seconds.
-func (c *Copier) hasEnded(ctx context.Context, id clientv3.LeaseID) (ended bool, ttl int64, err error) {
-	old, err := c.From.TimeToLive(ctx, id)
+// selectLeases calls f concurrently for each lease, and returns those for which it returned true.
+func selectLeases(ctx context.Context, ids iter.Seq[clientv3.LeaseID], f func(context.Context, clientv3.LeaseID) (bool, error)) (selected []clientv3.LeaseID, err error) {
+	var mu sync.Mutex
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(leaseConcurrency)
+	for id := range ids {
+		group.Go(func() error {
+			ok, err := f(ctx, id)
+			if ok {
+				mu.Lock()
+				defer mu.Unlock()
+				selected = append(selected, id)
+			}
+			return err
+		})
+	}
+	err = group.Wait()
+	return selected, err
+}
+
+func readLease(ctx context.Context, cluster *clientv3.Client, id clientv3.LeaseID, opts ...clientv3.LeaseOption) (*clientv3.LeaseTimeToLiveResponse, error) {
+	lease, err := retry(ctx, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+		return cluster.TimeToLive(ctx, id, opts...)
+	})
 	if err != nil {
-		return false, 0, fmt.Errorf("reading lease %x: %w", id, err)
+		return nil, fmt.Errorf("reading lease %x: %w", id, err)
 	}
-	return old.TTL < 0, old.GrantedTTL, nil // it is rounded down, so a lease lives for up to a second with 0
+	return lease, nil
 }
 
-func (c *Copier) keeps(id clientv3.LeaseID) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.leases[id] != nil
+// expired reports whether a lease of the source has expired or was revoked. If not, it returns the granted TTL.
+func (c *Copier) expired(ctx context.Context, id clientv3.LeaseID) (expired bool, ttlSeconds int64, err error) {
+	lease, err := readLease(ctx, c.From, id)
+	if err != nil {
+		return false, 0, err
+	}
+	return lease.TTL < 0, lease.GrantedTTL, nil // the remaining TTL is rounded down, so zero is still alive
 }
 
-// keepLease makes a lease with the same id in the new cluster, and keeps it alive until End. It does nothing if the old one has ended.
-func (c *Copier) keepLease(ctx context.Context, id clientv3.LeaseID) (ended bool, err error) {
-	if c.keeps(id) {
-		return false, nil
+// copyLeases grants the leases of kvs in the destination, and returns those that expired before they could be
+// copied. Elements of kvs may be nil.
+func (c *Copier) copyLeases(ctx context.Context, kvs []*mvccpb.KeyValue) (map[int64]bool, error) {
+	keyOf := map[clientv3.LeaseID][]byte{}
+	for _, kv := range kvs {
+		if id := clientv3.LeaseID(kv.GetLease()); id != clientv3.NoLease && c.leases[id] == nil {
+			keyOf[id] = kv.Key
+		}
 	}
-	ended, ttl, err := c.hasEnded(ctx, id)
-	if ended || err != nil {
-		return ended, err
+	ids, err := selectLeases(ctx, maps.Keys(keyOf), func(ctx context.Context, id clientv3.LeaseID) (bool, error) {
+		expired, ttl, err := c.expired(ctx, id)
+		if expired || err != nil {
+			return expired, err
+		}
+		if err = c.grant(ctx, id, ttl); errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+			err = fmt.Errorf("the lease of key %.64q exceeds the destination's maximum TTL (ten years in Trivet): give the key a shorter lease or none, or exclude it with --prefix", keyOf[id])
+		}
+		return false, err
+	})
+	expired := map[int64]bool{}
+	for _, id := range ids {
+		expired[int64(id)] = true
 	}
-	return false, c.grantAndKeep(ctx, id, ttl)
+	return expired, err
 }
 
-// grantAndKeep is keepLease for a lease that is known to live, and was granted ttl seconds.
-func (c *Copier) grantAndKeep(ctx context.Context, id clientv3.LeaseID, ttl int64) error {
-	err := retry(ctx, func() error {
-		_, err := pb.NewLeaseClient(c.To.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: ttl})
-		return rpctypes.Error(err)
+// grant creates a lease in the destination and keeps it alive until Close.
+func (c *Copier) grant(ctx context.Context, id clientv3.LeaseID, ttlSeconds int64) error {
+	_, err := retry(ctx, func(ctx context.Context) (*pb.LeaseGrantResponse, error) {
+		r, err := pb.NewLeaseClient(c.To.ActiveConnection()).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: ttlSeconds})
+		return r, rpctypes.Error(err)
 	})
 	if errors.Is(err, rpctypes.ErrLeaseExist) {
-		err = c.checkSameLease(ctx, id, ttl)
+		err = c.checkExisting(ctx, id, ttlSeconds)
 	}
 	if err != nil {
-		return fmt.Errorf("making lease %x: %w", id, err)
+		return fmt.Errorf("granting lease %x: %w", id, err)
 	}
-	alive, end := context.WithCancel(context.WithoutCancel(ctx))
-	answers, err := c.To.KeepAlive(alive, id)
-	if err != nil {
-		end()
+	alive, stop := context.WithCancel(context.WithoutCancel(ctx))
+	// The responses need no reader: the client drops them when the channel is full.
+	if _, err := c.To.KeepAlive(alive, id); err != nil {
+		stop()
 		return err
 	}
-	go func() {
-		for range answers { // until end is called
-		}
-	}()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leases[id] = end
+	c.leases[id] = stop
 	return nil
 }
 
-// raisedTTL is more than the least ttl that a cluster grants, in seconds: it raises shorter ones. etcd's least is one and a half
-// election timeouts, two seconds by default.
-const raisedTTL = 10
-
-// checkSameLease refuses a lease of the new cluster that has the id of one to copy, and another ttl. An earlier copy would have the
-// same, so it is somebody else's, and the keys would end with it.
-func (c *Copier) checkSameLease(ctx context.Context, id clientv3.LeaseID, ttl int64) error {
-	there, err := c.To.TimeToLive(ctx, id)
+// checkExisting accepts a lease of the destination if an earlier copy could have granted it. Otherwise it belongs
+// to another client, and the copied keys would expire with it.
+func (c *Copier) checkExisting(ctx context.Context, id clientv3.LeaseID, ttlSeconds int64) error {
+	existing, err := readLease(ctx, c.To, id)
 	switch {
 	case err != nil:
 		return err
-	case there.TTL < 0:
-		return errors.New("one with this id has just ended in the new cluster: run this again with --merge")
-	case there.GrantedTTL < ttl, there.GrantedTTL > max(ttl, raisedTTL):
-		return fmt.Errorf("the new cluster has another one with this id, with a ttl of %d s instead of %d s: revoke one of them, or copy other keys with --prefix", there.GrantedTTL, ttl)
+	case existing.TTL < 0:
+		return errors.New("a lease with this ID has just expired in the destination: run the command again with --merge")
+	}
+	return checkTTL(existing.GrantedTTL, ttlSeconds)
+}
+
+func checkTTL(destination, source int64) error {
+	if destination < source || destination > max(source, maxRaisedTTLSeconds) {
+		return fmt.Errorf("the destination's lease with this ID has a TTL of %d s instead of %d s: revoke one of the two, or exclude the keys with --prefix", destination, source)
 	}
 	return nil
 }
 
-// LeftOut has the live leases that HandOver has not copied.
-type LeftOut struct {
-	// TooLong have no keys, and a ttl that the new cluster refuses.
-	TooLong []clientv3.LeaseID
-	// Late got their keys after the last change that was copied. The owner of a copy would renew it, and believe that it has them.
-	Late []clientv3.LeaseID
-}
-
-// HandOver readies the leases for their owners, once Follow has returned. Each is renewed, or ends if it has ended in the old cluster.
-// Leases without keys are copied now, unless there is a Prefix: they may then be those of programs that stay.
+// HandOver renews each copied lease and verifies its TTL, or revokes it if it has expired in the source. It also
+// copies leases without keys, unless Prefix is set: they might then belong to applications that are not migrating.
+// It returns the leases without keys that it skipped because their TTL exceeds the destination's limit.
 //
-// It fails if a live lease has ended in the new cluster. Its keys are lost there, and only another Copy brings them back.
-func (c *Copier) HandOver(ctx context.Context) (leftOut LeftOut, err error) {
-	var keyless []clientv3.LeaseStatus
+// HandOver fails if a live lease has expired in the destination. Only another copy restores its keys.
+func (c *Copier) HandOver(ctx context.Context) (skipped []clientv3.LeaseID, err error) {
 	if c.Prefix == "" {
 		all, err := c.From.Leases(ctx)
 		if err != nil {
-			return LeftOut{}, fmt.Errorf("listing leases: %w", err)
+			return nil, fmt.Errorf("listing leases: %w", err)
 		}
-		keyless = slices.DeleteFunc(all.Leases, func(l clientv3.LeaseStatus) bool { return c.keeps(l.ID) })
-	}
-	var grants errgroup.Group
-	grants.SetLimit(leasesTogether)
-	for _, l := range keyless {
-		grants.Go(func() error { return c.keepIfKeyless(ctx, l.ID, &leftOut) })
-	}
-	if err := grants.Wait(); err != nil {
-		return LeftOut{}, err
+		var missing []clientv3.LeaseID
+		for _, l := range all.Leases {
+			if c.leases[l.ID] == nil {
+				missing = append(missing, l.ID)
+			}
+		}
+		if skipped, err = selectLeases(ctx, slices.Values(missing), c.copyKeyless); err != nil {
+			return nil, err
+		}
 	}
 	var renewals errgroup.Group
-	renewals.SetLimit(leasesTogether)
+	renewals.SetLimit(leaseConcurrency)
 	for id := range c.leases {
-		renewals.Go(func() error { return c.renewOrEnd(ctx, id) })
+		renewals.Go(func() error { return c.renewOrRevoke(ctx, id) })
 	}
-	return leftOut, renewals.Wait()
+	return skipped, renewals.Wait()
 }
 
-// keepIfKeyless is keepLease for a lease of which no key was copied; or it adds the lease to leftOut.
-func (c *Copier) keepIfKeyless(ctx context.Context, id clientv3.LeaseID, leftOut *LeftOut) error {
-	old, err := c.From.TimeToLive(ctx, id, clientv3.WithAttachedKeys())
-	if err != nil {
-		return fmt.Errorf("reading lease %x: %w", id, err)
+// copyKeyless copies a lease that no copied key refers to.
+func (c *Copier) copyKeyless(ctx context.Context, id clientv3.LeaseID) (tooLong bool, err error) {
+	lease, err := readLease(ctx, c.From, id, clientv3.WithAttachedKeys())
+	if err != nil || lease.TTL < 0 {
+		return false, err
 	}
-	if old.TTL < 0 { // it has ended since it was listed
-		return nil
+	if len(lease.Keys) > 0 {
+		return false, fmt.Errorf("%w: key %.64q was attached to lease %x after verification", ErrSourceBusy, lease.Keys[0], id)
 	}
-	list := &leftOut.Late
-	if len(old.Keys) == 0 {
-		if err := c.grantAndKeep(ctx, id, old.GrantedTTL); !errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
-			return err
-		}
-		list = &leftOut.TooLong
+	if err = c.grant(ctx, id, lease.GrantedTTL); errors.Is(err, rpctypes.ErrLeaseTTLTooLarge) {
+		return true, nil
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	*list = append(*list, id)
-	return nil
+	return false, err
 }
 
-// renewOrEnd never grants the lease again: its owner would renew it, and believe that it still has its keys.
-func (c *Copier) renewOrEnd(ctx context.Context, id clientv3.LeaseID) error {
-	ended, _, err := c.hasEnded(ctx, id)
+// renewOrRevoke never grants a lost lease again: its owner would renew it and assume that its keys still exist.
+func (c *Copier) renewOrRevoke(ctx context.Context, id clientv3.LeaseID) error {
+	expired, ttl, err := c.expired(ctx, id)
 	if err != nil {
 		return err
 	}
-	if ended {
-		_, _ = c.To.Revoke(ctx, id) // it ends by itself otherwise
+	if expired {
+		_, _ = c.To.Revoke(ctx, id) // if this fails, the lease expires
 		return nil
 	}
-	_, err = c.To.KeepAliveOnce(ctx, id)
-	switch {
-	case errors.Is(err, rpctypes.ErrLeaseNotFound):
-		return fmt.Errorf("lease %x has ended in the new cluster, and its keys with it", id)
-	case err != nil:
+	renewed, err := c.To.KeepAliveOnce(ctx, id)
+	if errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		return fmt.Errorf("lease %x has expired in the destination, which deleted its keys", id)
+	}
+	if err == nil {
+		err = checkTTL(renewed.TTL, ttl)
+	}
+	if err != nil {
 		return fmt.Errorf("renewing lease %x: %w", id, err)
 	}
 	return nil
 }
 
-// End no longer keeps leases alive: from now on their owners do. It is called after Copy, also if that has failed.
-func (c *Copier) End() {
-	for _, end := range c.leases {
-		end()
+// Close stops keeping the leases alive. From then on, their owners must renew them.
+func (c *Copier) Close() {
+	for _, stop := range c.leases {
+		stop()
 	}
 	c.leases = nil
 }

@@ -25,9 +25,9 @@ func grant(t *testing.T, c *clientv3.Client, keys ...string) clientv3.LeaseID {
 
 func handOver(t *testing.T, c *Copier) {
 	t.Helper()
-	leftOut, err := c.HandOver(t.Context())
+	skipped, err := c.HandOver(t.Context())
 	require.NoError(t, err)
-	require.Empty(t, leftOut)
+	require.Empty(t, skipped)
 }
 
 // renewals notes the leases that are renewed once.
@@ -51,11 +51,11 @@ func TestLiveLeasesAreRenewedForTheirOwners(t *testing.T) {
 		to.Lease = renewed
 		live, ended, keyless := grant(t, from, "k/live"), grant(t, from, "k/ended"), grant(t, from)
 		c := &Copier{From: from, To: to, Prefix: prefix}
-		require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+		copyAll(t, c)
 		_, err := from.Revoke(t.Context(), ended)
 		require.NoError(t, err)
 		handOver(t, c)
-		c.End()
+		c.Close()
 
 		want := []clientv3.LeaseID{live}
 		if prefix == "" {
@@ -92,8 +92,8 @@ func TestALeaseInItsLastSecondKeepsItsKeys(t *testing.T) {
 	grant(t, from, "leader")
 	from.Lease = told{from.Lease, func(r *clientv3.LeaseTimeToLiveResponse) { r.TTL = 0 }}
 	c := &Copier{From: from, To: to}
-	defer c.End()
-	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+	defer c.Close()
+	copyAll(t, c)
 	handOver(t, c)
 	require.Equal(t, contents(t, t.Context(), from), contents(t, t.Context(), to))
 }
@@ -102,32 +102,38 @@ func TestALeaseThatWasLostIsNotMadeAgainWithoutItsKeys(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	lost := grant(t, from, "leader")
 	c := &Copier{From: from, To: to}
-	defer c.End()
-	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+	defer c.Close()
+	copyAll(t, c)
 	_, err := to.Revoke(t.Context(), lost)
 	require.NoError(t, err)
 	_, err = c.HandOver(t.Context())
-	require.ErrorContains(t, err, "has ended in the new cluster")
+	require.ErrorContains(t, err, "has expired in the destination")
 	all, err := to.Leases(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, all.Leases)
 }
 
-func TestALeaseWhoseKeysCameTooLateIsLeftOut(t *testing.T) {
+func TestALeaseWhoseKeysCameTooLateFailsTheHandOver(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	c := &Copier{From: from, To: to}
-	defer c.End()
-	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
-	late, keyless := grant(t, from, "leader"), grant(t, from)
-	leftOut, err := c.HandOver(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, LeftOut{Late: []clientv3.LeaseID{late}}, leftOut)
-	all, err := to.Leases(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, []clientv3.LeaseStatus{{ID: keyless}}, all.Leases)
+	defer c.Close()
+	copyAll(t, c)
+	grant(t, from, "leader")
+	_, err := c.HandOver(t.Context())
+	require.ErrorIs(t, err, ErrSourceBusy)
+	require.Empty(t, must(to.Leases(t.Context())).Leases)
 }
 
-// Keys must not end with a lease of somebody else's that has the same id. That of an earlier copy is taken.
+func TestHandOverVerifiesTTLs(t *testing.T) {
+	c := newCopier(t)
+	grant(t, c.From, "leader")
+	copyAll(t, c)
+	c.From.Lease = told{c.From.Lease, func(r *clientv3.LeaseTimeToLiveResponse) { r.GrantedTTL = 900 }}
+	_, err := c.HandOver(t.Context())
+	require.ErrorContains(t, err, "a TTL of 600 s instead of 900 s")
+}
+
+// Keys must not be attached to another client's lease with the same ID. The lease of an earlier copy is reused.
 func TestALeaseWhoseIDIsTaken(t *testing.T) {
 	from, to := cluster(t), cluster(t)
 	id := grant(t, from, "leased")
@@ -136,11 +142,12 @@ func TestALeaseWhoseIDIsTaken(t *testing.T) {
 		_, err := pb.NewLeaseClient(to.ActiveConnection()).LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: int64(id), TTL: ttl})
 		require.NoError(t, err)
 		c := &Copier{From: from, To: to}
-		defer c.End()
-		return c.Copy(t.Context(), func(_, _ int64) {})
+		defer c.Close()
+		_, err = c.Copy(t.Context(), nil)
+		return err
 	}
-	require.ErrorContains(t, copyBeside(60), "a ttl of 60 s instead of 600 s")
-	require.ErrorContains(t, copyBeside(6000), "a ttl of 6000 s instead of 600 s")
+	require.ErrorContains(t, copyBeside(60), "a TTL of 60 s instead of 600 s")
+	require.ErrorContains(t, copyBeside(6000), "a TTL of 6000 s instead of 600 s")
 	require.NoError(t, copyBeside(600))
 }
 
@@ -154,11 +161,11 @@ func TestAKeylessLeaseThatIsTooLongIsLeftOut(t *testing.T) {
 		}
 	}}
 	c := &Copier{From: from, To: to}
-	defer c.End()
-	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
-	leftOut, err := c.HandOver(t.Context())
+	defer c.Close()
+	copyAll(t, c)
+	skipped, err := c.HandOver(t.Context())
 	require.NoError(t, err)
-	require.Equal(t, LeftOut{TooLong: []clientv3.LeaseID{long}}, leftOut)
+	require.Equal(t, []clientv3.LeaseID{long}, skipped)
 	all, err := to.Leases(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []clientv3.LeaseStatus{{ID: short}}, all.Leases)
@@ -169,8 +176,8 @@ func TestAKeylessLeaseThatEndsAtTheHandOverIsNotMade(t *testing.T) {
 	grant(t, from)
 	from.Lease = told{from.Lease, func(r *clientv3.LeaseTimeToLiveResponse) { r.TTL = -1 }}
 	c := &Copier{From: from, To: to}
-	defer c.End()
-	require.NoError(t, c.Copy(t.Context(), func(_, _ int64) {}))
+	defer c.Close()
+	copyAll(t, c)
 	grants := &grantsSeen{Lease: to.Lease}
 	to.Lease = grants
 	handOver(t, c)
