@@ -72,6 +72,10 @@ rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=
 	ROUNDS=$(or $(ROUNDS),5) BINARY_OLD=$(abspath $(BINARY_OLD)) BINARY_NEW=$(abspath $(BINARY_NEW)) \
 		$(GO) test -count=1 -timeout 30m -v -run 'TestRollingRestart' ./cmd/trivet
 
+.PHONY: operator
+operator: ## random operator actions (wipe, roll back, recover, restore, damage a backup) under a live client (SEED=1 ROUNDS=1)
+	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -pgo=off -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
+
 .PHONY: compat
 compat: ## hold this source to the released version: names, flags, variables, calls, figures, folders, backups, upgrades under load
 	scripts/compat/run

@@ -47,7 +47,12 @@ var pages = []page{
 		"trivet token join > t ":                      {after: "trivet status | grep 'n4 *follower *ok'"},
 		"trivet cluster remove":                       {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
 		"trivet token join > t\ntrivet serve --id r1": {after: "trivet status | grep 'r1 *replica *ok'"},
-		"systemctl stop trivet ":                      {after: "trivet status | grep 'n3 *leader *ok'", before: "lose n1 n2 n4 r1; machine=n3"},
+	}},
+	{file: "docs/recovery.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=http://10.0.0.3:7071`, scenes: map[string]scene{
+		"systemctl stop trivet ": {
+			before: "open_cluster n1=10.0.0.1:7171,n3=10.0.0.3:7171 10.0.0.1:7071 10.0.0.3:7071; trivet ready --wait 30s; lose n1",
+			after:  "trivet status | grep 'n3 *leader *ok'",
+		},
 	}},
 	{file: "docs/backups.md", begins: `make cluster; . "$TESTDATA/backups.sh"`, scenes: map[string]scene{
 		// A moment after the first snapshot.
