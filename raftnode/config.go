@@ -57,8 +57,7 @@ type Config struct {
 	// FindClusters, if set, is called before an initial member bootstraps. It returns the IDs of
 	// the clusters that are running where this member would otherwise join, each with the address
 	// that responded. If it finds one, the member stops with ErrFoundCluster. A sole initial
-	// member then also waits two Timing.Heartbeat for calls from such a cluster, instead of
-	// bootstrapping within Open.
+	// member then also waits two Timing.Heartbeat in Open for calls from such a cluster.
 	FindClusters func(context.Context) map[string]string
 	// Join has a running cluster let this member in, in place of InitialCluster.
 	// Open calls it once if DataDir knows no cluster yet, and again at the next

@@ -294,6 +294,11 @@ func (s clusterStatus) splitBrain() string {
 // gone says which voters do not work, and what that means; "" if all do.
 func (s clusterStatus) gone() string {
 	var says []string
+	for _, n := range s.Nodes {
+		if n.Status != nil && n.cluster() == "" {
+			says = append(says, n.name()+" has not bootstrapped: all initial members must be running")
+		}
+	}
 	voters, well, gone := map[string]int{}, map[string]int{}, map[string][]string{}
 	for _, n := range s.Nodes {
 		if m := n.member; m != nil && m.Role == "voter" && !s.isFormer(m.cluster) { // those must not be started again
