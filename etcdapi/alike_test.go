@@ -33,16 +33,16 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 		alone = append(alone, stepped(t, s, r))
 	}
 	together := stepped(t, s, slices.Repeat(kinds, 4)...)
-	// catchUp answers all watches without pauses.
+	// catchUp serves all watches in random order.
 	catchUp := func(ws *steppedStream) {
 		for {
-			ws.turns.mu.Lock()
-			due := append(ws.turns.unpaced, ws.turns.news...)
-			ws.turns.unpaced, ws.turns.news = due, nil
-			ws.turns.mu.Unlock()
+			due := ws.ready.drain()
 			random.Shuffle(len(due), func(i, j int) { due[i], due[j] = due[j], due[i] })
 			if len(due) == 0 {
 				return
+			}
+			for _, w := range due {
+				ws.ready.push(w)
 			}
 			require.NoError(t, ws.answerDue())
 		}
@@ -86,29 +86,6 @@ func TestWatchesThatShareAnAnswerKeepTheirOwnOptions(t *testing.T) {
 	}, ws.next(t))
 	require.Positive(t, ws.joined)
 	require.Equal(t, []string{"-1: all to 4"}, ws.step(t, ws.progress), "nothing is sent twice")
-}
-
-// A stream that is not read keeps its answer, and a live watch waits behind those that catch up.
-func TestOnlyWatchesThatShareAnAnswerAfterAPauseGetALongOne(t *testing.T) {
-	t.Parallel()
-	s := serve(t, Config{})
-	open := func(watches int) *steppedStream {
-		ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, watches)...)
-		require.Empty(t, ws.step(t, ws.answerDue))
-		return ws
-	}
-	one, three, many, c := open(1), open(3), open(2*mostShares), s.client(nil)
-	joined := open(2)
-	require.NoError(t, joined.create(&pb.WatchCreateRequest{Key: []byte("k")})) // its first turn comes before those of the others
-	for range mostShares + 2 {
-		_, err := c.Put(soon(t), "k", strings.Repeat("v", togetherBytes-100))
-		require.NoError(t, err)
-	}
-	require.Equal(t, "0: 1 events to 2", one.next(t)[0])
-	require.Contains(t, three.next(t), "0: 3 events to 4")
-	require.Contains(t, joined.next(t), "0: 3 events to 4")
-	require.Contains(t, many.next(t), "0: 8 events to 9")
-	require.Contains(t, many.next(t), "0: 1 events to 10", "they catch up")
 }
 
 func TestWatchesThatShareAnAnswerEndWithTheirRights(t *testing.T) {

@@ -18,7 +18,7 @@
 //   - server.go: the port, and the services on it; sniff.go tells the protocols apart.
 //   - callers.go, errors.go, convert.go: what all calls need.
 //   - kv.go, ranges.go, txn.go, compare.go: keys.
-//   - watch.go for a stream, watcher.go for one watch in it, turns.go and pace.go for when it is answered.
+//   - watch.go for a stream, watcher.go for one watch in it, ready.go for when it is answered.
 //   - lease.go, keepalive.go, cluster.go, maintenance.go, auth.go, health.go.
 //   - gateway.go: JSON; probes.go: health over HTTP. coordination.go: locks and elections.
 package etcdapi

@@ -43,7 +43,7 @@ type Node interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 	// FollowClosely keeps stale reads fresher from now on.
 	FollowClosely()
-	// WatchPauses says that a busy watch holds back its events for so long from now.
+	// WatchPauses is not called. It remains for compatibility.
 	WatchPauses(left time.Duration)
 }
 
@@ -127,7 +127,6 @@ type Server struct {
 	// cluster and member are the numbers by which etcd calls them.
 	member          uint64
 	watching, conns slots
-	pace            pace
 	metrics         *metrics
 	audited         *gate.Audit
 

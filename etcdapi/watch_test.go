@@ -6,12 +6,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/protobuf/proto"
 
 	"trivet/trivetpb"
@@ -78,8 +76,7 @@ func (ws *steppedStream) step(t *testing.T, do func() error) []string {
 func (ws *steppedStream) next(t *testing.T) []string {
 	for ctx := soon(t); ; {
 		select {
-		case <-ws.turns.woken:
-		case <-ws.turns.timer.C:
+		case <-ws.ready.signal:
 		case <-ctx.Done():
 			require.Fail(t, "no watch gets a turn")
 		}
@@ -89,7 +86,7 @@ func (ws *steppedStream) next(t *testing.T) []string {
 	}
 }
 
-// A watch that pauses (pace.go) sends what it has before a proof of progress, so that callers get one while others write.
+// A watch that is behind sends what it has before a proof of progress, so that callers get one while others write.
 func TestProgressOfABusyWatch(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
@@ -100,75 +97,6 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	require.Equal(t, []string{"1: all to 2"}, ws.step(t, ws.report), "a watch that is behind is not told how far it is")
 	require.Equal(t, []string{"0: 1 events to 2", "-1: all to 2"}, ws.step(t, ws.progress))
 	require.Equal(t, []string{"0: all to 2"}, ws.next(t), "it is told in its turn, and nothing is sent twice")
-}
-
-// pausedNode notes what it is told of pauses. raftnode's tests show what comes of that.
-type pausedNode struct {
-	Node
-	left []time.Duration
-}
-
-func (n *pausedNode) WatchPauses(left time.Duration) { n.left = append(n.left, left) }
-
-func TestTheNodeIsToldOfPauses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		node := &pausedNode{}
-		ws, w := (&Server{node: node}).newWatchStream(t.Context(), nil, nil), &watcher{ended: true} // it has turns, and no answers
-		for _, want := range [][]time.Duration{nil, {answerPause}} {
-			ws.turns.wake(w)
-			require.NoError(t, ws.answerDue())
-			require.Equal(t, want, node.left)
-		}
-	})
-}
-
-// Each event counts for each watch that is sent it.
-func TestThePauseGrowsWithTheEventsThatWereSent(t *testing.T) {
-	t.Parallel()
-	const watches, puts = 5, 120
-	s, all := serve(t, Config{}), &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l")}
-	filtered := func(f pb.WatchCreateRequest_FilterType) *pb.WatchCreateRequest {
-		return &pb.WatchCreateRequest{Key: all.Key, RangeEnd: all.RangeEnd, Filters: []pb.WatchCreateRequest_FilterType{f}}
-	}
-	ws := stepped(t, s, append(slices.Repeat([]*pb.WatchCreateRequest{all}, watches-1),
-		filtered(pb.WatchCreateRequest_NODELETE), filtered(pb.WatchCreateRequest_NOPUT))...)
-	require.Empty(t, ws.step(t, ws.answerDue))
-	var ops []clientv3.Op
-	for i := range puts {
-		ops = append(ops, clientv3.OpPut(fmt.Sprint("k", i), "v"))
-	}
-	_, err := s.client(nil).Txn(soon(t)).Then(ops...).Commit() // the store has woken the watches when it is answered
-	require.NoError(t, err)
-	require.Len(t, ws.next(t), watches)
-	turn := ws.watches[0].turn
-	require.Equal(t, watches*puts*eventPause, turn.next.Sub(turn.last))
-}
-
-func TestOnlyManyWatchesThatPauseAreSentInBulk(t *testing.T) {
-	t.Parallel()
-	s := serve(t, Config{})
-	c := s.client(nil)
-	put := func() {
-		_, err := c.Put(soon(t), "k", "v")
-		require.NoError(t, err)
-	}
-	put()
-	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k"), StartRevision: 2}}, bulkWatches)...)
-	require.Len(t, ws.next(t), bulkWatches)
-	require.False(t, ws.bulk, "they have caught up")
-	put()
-	require.Len(t, ws.next(t), bulkWatches)
-	require.Empty(t, ws.step(t, ws.answerDue))
-	require.True(t, ws.bulk)
-	require.Len(t, ws.step(t, ws.progress), 1)
-	require.False(t, ws.bulk)
-	put()
-	require.Len(t, ws.next(t), bulkWatches)
-	require.True(t, ws.bulk)
-	require.NoError(t, ws.cancel(0))
-	put()
-	require.Len(t, ws.next(t), bulkWatches-1)
-	require.False(t, ws.bulk)
 }
 
 func TestALargeRoundGoesOutInParts(t *testing.T) {

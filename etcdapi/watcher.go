@@ -16,10 +16,6 @@ import (
 // 32 KiB (its package mem has no buffers of a size in between).
 const togetherBytes = 32<<10 - watchHeadBytes
 
-// mostShares limits the answer that several watches share after a pause. It may have togetherBytes for each of up to so many watches, so that
-// a round needs no second answer. A stream that is not read then keeps no more for each watch than otherwise.
-const mostShares = 8
-
 // turnRevisions is the most revisions that a watch looks at in one turn: its filters may leave out a whole history.
 const turnRevisions = 4096
 
@@ -47,12 +43,11 @@ type watcher struct {
 
 	// wake tells the stream that the store has news for this watch. Any goroutine may call it.
 	wake func()
-	turn turn
 }
 
 func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
 	w := &watcher{stream: ws, id: id, keys: keyRange(r.Key, r.RangeEnd), asked: r, from: uint64(r.StartRevision)}
-	w.wake = func() { ws.turns.wake(w) }
+	w.wake = func() { ws.ready.push(w) }
 	for _, f := range r.Filters {
 		w.noPut = w.noPut || f == pb.WatchCreateRequest_NOPUT
 		w.noDel = w.noDel || f == pb.WatchCreateRequest_NODELETE
@@ -120,7 +115,7 @@ func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 		return true, w.fail(p)
 	}
 	for more := true; more && err == nil && !w.ended; {
-		more, err = w.answer(revision, togetherBytes, nil)
+		more, err = w.answer(revision, nil)
 	}
 	return w.ended || w.store.Through() >= revision && !w.beginsAfter(revision), err
 }
@@ -138,7 +133,7 @@ func (w *watcher) follows() bool {
 
 // answer sends the next answer with events up to a revision, if there is one, and reports whether more is due. It does the same for
 // the watches that are like this one. Several revisions have at most so many bytes. An error is the stream's.
-func (w *watcher) answer(revision uint64, most int, alike []*watcher) (more bool, err error) {
+func (w *watcher) answer(revision uint64, alike []*watcher) (more bool, err error) {
 	if w.problem != nil {
 		return false, w.fail(w.problem)
 	}
@@ -148,7 +143,7 @@ func (w *watcher) answer(revision uint64, most int, alike []*watcher) (more bool
 	if w.compacted != 0 {
 		t = w.takeStanding(room)
 	} else {
-		t = w.take(revision, most, room)
+		t = w.take(revision, room)
 	}
 	events := *room
 	if len(alike) > 0 && len(events) > 1 { // they are faster to copy in one piece
@@ -167,10 +162,9 @@ func (w *watcher) answer(revision uint64, most int, alike []*watcher) (more bool
 
 // taken describes the events of one answer.
 type taken struct {
-	count int    // of the events
-	last  uint64 // their last revision
-	more  bool   // further ones may be there already
-	err   error  // comes after them, and ends the watch
+	last uint64 // their last revision
+	more bool   // further ones may be there already
+	err  error  // comes after them, and ends the watch
 }
 
 // deliver sends what was taken, if the caller may still see it. It may end the watch.
@@ -179,7 +173,6 @@ func (w *watcher) deliver(events parts, t taken) (err error) {
 		if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
 			return w.fail(p)
 		}
-		w.stream.turns.sent(w, t.count)
 		err = w.send(events, t.last)
 	}
 	if err == nil && t.err != nil {
@@ -202,7 +195,7 @@ func (w *watcher) fail(p *trivetpb.Problem) error {
 }
 
 // take adds to events those for one answer, encoded, up to a revision.
-func (w *watcher) take(through uint64, most int, events *parts) (t taken) {
+func (w *watcher) take(through uint64, events *parts) (t taken) {
 	size := 0
 	for range turnRevisions {
 		frame := w.held
@@ -220,16 +213,16 @@ func (w *watcher) take(through uint64, most int, events *parts) (t taken) {
 		if frame.Revision < w.from {
 			continue
 		}
-		part, count := w.eventsOf(frame)
-		if size > 0 && size+len(part) > most {
+		part := w.eventsOf(frame)
+		if size > 0 && size+len(part) > togetherBytes {
 			w.held = frame
 			break
 		}
-		if count > 0 {
-			*events, t.count, t.last = append(*events, part), t.count+count, frame.Revision
+		if len(part) > 0 {
+			*events, t.last = append(*events, part), frame.Revision
 			size += len(part)
 		}
-		if size >= most {
+		if size >= togetherBytes {
 			break
 		}
 	}
@@ -253,27 +246,25 @@ func (w *watcher) takeStanding(events *parts) taken {
 	for item := range v.Range(w.keys, store.RangeOptions{}) {
 		if item.ModRevision == t.last {
 			standing = appendPut(standing, &item)
-			t.count++
 		}
 	}
-	if t.count > 0 {
+	if len(standing) > 0 {
 		*events = append(*events, standing)
 	}
 	return t
 }
 
 // eventsOf returns the events of the frame that the watch does not leave out, encoded, and how many they are. The bytes must not be changed.
-func (w *watcher) eventsOf(f *store.Frame) (b []byte, count int) {
+func (w *watcher) eventsOf(f *store.Frame) (b []byte) {
 	if !w.noPut && !w.noDel {
-		return encoded(f, w.asked.PrevKv), len(f.Events)
+		return encoded(f, w.asked.PrevKv)
 	}
 	for i := range f.Events {
 		if e := &f.Events[i]; e.Deleted() && !w.noDel || !e.Deleted() && !w.noPut {
 			b = appendEvent(b, e, w.asked.PrevKv)
-			count++
 		}
 	}
-	return b, count
+	return b
 }
 
 // send sends events, in several answers if they are large and the caller can put them together. Nothing may come between those: etcd's client
