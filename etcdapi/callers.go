@@ -15,8 +15,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// requestTime is how long the cluster has for a request whose caller has set no deadline: as long as etcd takes.
-const requestTime = 7 * time.Second
+// requestTimeout is how long the cluster has for a request whose caller has set no deadline: as long as etcd takes.
+const requestTimeout = 7 * time.Second
 
 // shownToken returns the API token that the request shows, "" if there is none: what Authenticate has returned, or a
 // bearer token.
@@ -81,7 +81,7 @@ func (s *Server) awaitRead(ctx context.Context, serializable bool) error {
 	}
 	if _, limited := ctx.Deadline(); !limited && !serializable {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, requestTime)
+		ctx, cancel = context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 	}
 	if _, err := s.node.AwaitRead(ctx, o); err != nil {
@@ -107,7 +107,7 @@ func (s *Server) proposeAll(ctx context.Context, caller *access.Token, commands 
 	own := ctx
 	if _, limited := ctx.Deadline(); !limited {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, requestTime)
+		ctx, cancel = context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 	}
 	for _, c := range commands {

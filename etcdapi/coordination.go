@@ -41,10 +41,3 @@ func asCaller(ctx context.Context, method string) context.Context {
 	}
 	return ctx
 }
-
-type withContext struct {
-	grpc.ServerStream
-	ctx context.Context
-}
-
-func (s withContext) Context() context.Context { return s.ctx }

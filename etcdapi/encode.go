@@ -20,13 +20,17 @@ func newCodec() codec { return codec{encoding.GetCodecV2("proto")} }
 
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if encoded, ok := v.(encodedWatch); ok {
-		return mem.BufferSlice{mem.SliceBuffer(encoded)}, nil
+		buffers := make(mem.BufferSlice, len(encoded))
+		for i, part := range encoded {
+			buffers[i] = mem.SliceBuffer(part)
+		}
+		return buffers, nil
 	}
 	return c.CodecV2.Marshal(v)
 }
 
 // encodedWatch is a WatchResponse that is encoded already.
-type encodedWatch []byte
+type encodedWatch [][]byte
 
 // The fields of etcd's messages that are encoded here, by their numbers in its rpc.proto and kv.proto.
 const (

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"trivet/etcdapi/internal/rpc"
 	"trivet/trivetpb"
 )
 
@@ -40,7 +39,7 @@ var otherCodes = map[trivetpb.Code]codes.Code{
 // errorOf returns the error for a problem. If the caller's own time is over, and not that which the cluster has, that is the error, as gRPC
 // has it.
 func errorOf(ctx context.Context, p *trivetpb.Problem) error {
-	if p.Code == trivetpb.Code_TIMEOUT && ctx.Err() != nil && (errors.Is(ctx.Err(), context.Canceled) || rpc.Limited(ctx)) {
+	if p.Code == trivetpb.Code_TIMEOUT && ctx.Err() != nil && context.Cause(ctx) != errDefaultTimeout {
 		return status.FromContextError(ctx.Err()).Err()
 	}
 	if err, ok := etcdErrors[p.Code]; ok {

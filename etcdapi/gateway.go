@@ -84,3 +84,16 @@ func answer(w http.ResponseWriter, code int, fields map[string]string) {
 	w.WriteHeader(code)
 	_ = json.NewEncoder(w).Encode(fields)
 }
+
+// rejectBrowsers refuses what a browser sends for a web page: any page could write here otherwise, on the machine of whoever looks at it.
+func rejectBrowsers(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Origin") != "" {
+			answer(w, http.StatusForbidden, map[string]string{"error": "web pages may not use etcd's API: use Trivet's own"})
+			return
+		}
+		if r.Method != http.MethodOptions { // which is answered, and allows nothing
+			next.ServeHTTP(w, r)
+		}
+	})
+}

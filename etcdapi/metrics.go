@@ -68,7 +68,7 @@ func newMetrics(s *Server) *metrics {
 // unary passes a call on, and counts it.
 func (m *metrics) unary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	began := time.Now()
-	answer, err := handle(asCaller(ctx, info.FullMethod), r)
+	answer, err := handle(ctx, r)
 	series := m.seriesOf(info.FullMethod, err)
 	series.calls.Inc()
 	series.seconds.Observe(time.Since(began).Seconds())
@@ -77,9 +77,6 @@ func (m *metrics) unary(ctx context.Context, r any, info *grpc.UnaryServerInfo, 
 
 // stream is unary for a stream.
 func (m *metrics) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	if ctx := asCaller(stream.Context(), info.FullMethod); ctx != stream.Context() {
-		stream = withContext{stream, ctx}
-	}
 	err := handle(srv, stream)
 	m.calls.WithLabelValues(shortName(info.FullMethod), status.Code(err).String()).Inc()
 	return err

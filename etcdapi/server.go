@@ -9,21 +9,15 @@ import (
 	"net"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
-	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/test/bufconn"
 
-	"trivet/etcdapi/internal/rpc"
 	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
@@ -79,11 +73,10 @@ const (
 	defaultConns        = 16_384
 	// framingBytes is what a message may have beside its largest write.
 	framingBytes = 512 << 10
-	// heldBytes is how many bytes of requests may be held that have not arrived completely.
-	heldBytes = 256 << 20
-	// headerTime is how long a caller may take to begin a request.
-	headerTime = 30 * time.Second
 )
+
+// maxMessageBytes is the maximum size of a received gRPC message.
+func (c Config) maxMessageBytes() int { return c.MaxRequestBytes + framingBytes }
 
 func (c Config) withDefaults() Config {
 	if c.MaxRequestBytes <= 0 {
@@ -126,20 +119,27 @@ type Server struct {
 	limits store.Limits
 	// cluster and member are the numbers by which etcd calls them.
 	member          uint64
-	watching, conns slots
+	watching, conns quota
 	metrics         *metrics
 	audited         *gate.Audit
 
-	// calls serves the network, grpc the connections from inside.
-	calls *rpc.Server
-	grpc  *grpc.Server
-	http  *http.Server
+	// buffered counts the bytes of requests in memory.
+	buffered quota
+
+	// external serves clients, and internal the in-process connection. They are separate so that calls
+	// in flight can still use internal during a shutdown.
+	external, internal *grpc.Server
+	methods            map[string]grpc.MethodInfo
+	http               *http.Server
 	// inside accepts the connections that the gateway, and locks and elections, have to the server itself.
 	inside   *bufconn.Listener
 	own      *grpc.ClientConn
 	client   *clientv3.Client
 	stopping chan struct{}
 	stopOnce sync.Once
+	// closeConns cancels open, which closes all client connections.
+	open       context.Context
+	closeConns context.CancelFunc
 }
 
 // New returns the server of a node, and has that node [raftnode.Node.FollowClosely].
@@ -150,34 +150,16 @@ func New(node Node, cfg Config) (*Server, error) {
 		// etcd's limit for operations is checked before; this lets through what a request becomes.
 		limits:   store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
 		member:   idOf(node.ID()),
-		watching: slots{most: int64(cfg.MaxWatches)},
-		conns:    slots{most: int64(cfg.MaxConns)},
+		watching: quota{limit: int64(cfg.MaxWatches)},
+		conns:    quota{limit: int64(cfg.MaxConns)},
+		buffered: quota{limit: maxBufferedBytes},
 		inside:   bufconn.Listen(1 << 20),
 		stopping: make(chan struct{}),
 		audited:  gate.NewAudit(cfg.Audit, node.ID()),
 	}
 	s.metrics = newMetrics(s)
-	s.grpc = grpc.NewServer(
-		grpc.ForceServerCodecV2(newCodec()),
-		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes+framingBytes), grpc.MaxSendMsgSize(math.MaxInt32), grpc.MaxConcurrentStreams(math.MaxUint32),
-		grpc.UnaryInterceptor(s.metrics.unary), grpc.StreamInterceptor(s.metrics.stream),
-	)
-	s.calls = rpc.New(rpc.Options{
-		Codec:      newCodec(),
-		Metadata:   []string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger, rpctypes.MetadataRequireLeaderKey},
-		MaxMessage: cfg.MaxRequestBytes + framingBytes, MaxHeld: heldBytes, Time: requestTime,
-		Waits: map[string]bool{v3lockpb.Lock_Lock_FullMethodName: true, v3electionpb.Election_Campaign_FullMethodName: true},
-		Unary: s.metrics.unary, Stream: s.metrics.stream, Logger: cfg.Logger,
-	})
-	for _, to := range []reflection.GRPCServer{s.calls, s.grpc} {
-		pb.RegisterKVServer(to, s)
-		pb.RegisterWatchServer(to, s)
-		pb.RegisterLeaseServer(to, s)
-		pb.RegisterClusterServer(to, s)
-		pb.RegisterMaintenanceServer(to, s)
-		pb.RegisterAuthServer(to, auth{srv: s})
-		healthpb.RegisterHealthServer(to, health{srv: s})
-	}
+	s.open, s.closeConns = context.WithCancel(context.Background())
+	s.external, s.internal = s.newGRPCServer(s.nativeOptions()...), s.newGRPCServer()
 
 	var err error
 	s.own, err = grpc.NewClient("passthrough:inside", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -186,17 +168,25 @@ func New(node Node, cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.client = addCoordination(s.own, s.calls, s.grpc)
-	reflection.Register(s.calls)
+	s.client = addCoordination(s.own, s.external, s.internal)
+	reflection.Register(s.external)
+	s.methods = methodsOf(s.external)
 	gateway, err := s.newGateway(context.Background(), s.own)
 	if err != nil {
 		return nil, errors.Join(err, s.own.Close())
 	}
-	bodies := &bodies{most: int64(cfg.MaxRequestBytes+framingBytes) * 4 / 3} // as base64
 	s.http = &http.Server{
-		Handler: notFromPages(bodies.limit(gateway)), ReadHeaderTimeout: headerTime, IdleTimeout: idleTime,
-		ErrorLog: slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
+		Handler:           s.routeGRPC(rejectBrowsers(s.limitBodies(gateway))),
+		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
+		Protocols: new(http.Protocols),
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams: maxStreams, WriteByteTimeout: writeTimeout, MaxReadFrameSize: 16 << 10,
+			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: connWindowBytes,
+		},
 	}
+	s.http.Protocols.SetHTTP1(true)
+	s.http.Protocols.SetUnencryptedHTTP2(true) // the port has already removed TLS
 	// etcd's leader tells of each commit at once, so programs expect a serializable read to see what they wrote elsewhere a moment ago.
 	node.FollowClosely()
 	return s, nil
@@ -205,11 +195,11 @@ func New(node Node, cfg Config) (*Server, error) {
 // Serve serves the listener until Shutdown is called, and closes it. It returns nil after that, otherwise the error that
 // stopped it.
 func (s *Server) Serve(l net.Listener) error {
-	calls, plain := split(l, s.cfg.TLS, &s.conns, s.cfg.Logger)
+	forGRPC, forHTTP := split(s.open, l, s.cfg, &s.conns)
 	ended := make(chan error, 3)
-	go func() { ended <- s.grpc.Serve(s.inside) }()
-	go func() { ended <- s.calls.Serve(calls) }()
-	go func() { ended <- s.http.Serve(plain) }()
+	go func() { ended <- s.internal.Serve(s.inside) }()
+	go func() { ended <- s.external.Serve(forGRPC) }()
+	go func() { ended <- s.http.Serve(forHTTP) }()
 	err := <-ended
 	select {
 	case <-s.stopping:
@@ -223,35 +213,18 @@ func (s *Server) Serve(l net.Listener) error {
 // Shutdown ends streams, finishes the requests under way, and cuts off what is left when ctx ends.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopOnce.Do(func() { close(s.stopping) })
-	err := errors.Join(s.http.Shutdown(ctx), s.calls.Shutdown(ctx))
-	finished := make(chan struct{})
-	go func() {
-		s.grpc.GracefulStop()
-		close(finished)
-	}()
-	select {
-	case <-finished:
-	case <-ctx.Done():
-		s.grpc.Stop()
-		<-finished
-		err = errors.Join(err, ctx.Err())
+	defer s.closeConns()
+	inTime := context.AfterFunc(ctx, func() {
+		s.closeConns()
+		s.internal.Stop()
+	})
+	// In this order: GracefulStop aborts the calls that came through net/http.
+	err := s.http.Shutdown(ctx)
+	s.external.GracefulStop()
+	s.internal.GracefulStop()
+	if !inTime() {
+		err = ctx.Err()
 	}
 	_ = s.client.Close() // its error says that it is closed
 	return errors.Join(err, s.own.Close())
 }
-
-// slots counts what there may be only so many of.
-type slots struct {
-	most int64
-	used atomic.Int64
-}
-
-func (s *slots) take() bool {
-	if s.used.Add(1) <= s.most {
-		return true
-	}
-	s.used.Add(-1)
-	return false
-}
-
-func (s *slots) release() { s.used.Add(-1) }

@@ -121,7 +121,7 @@ func (f *failing) Accept() (net.Conn, error) {
 func TestAPortOutlivesTooManyFiles(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	_, plain := split(&failing{Listener: l, left: 3}, nil, &slots{most: 10}, slog.Default())
+	_, plain := split(t.Context(), &failing{Listener: l, left: 3}, Config{}.withDefaults(), &quota{limit: 10})
 	defer plain.Close()
 	var d net.Dialer
 	c, err := d.DialContext(context.Background(), "tcp", l.Addr().String())

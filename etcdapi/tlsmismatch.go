@@ -45,7 +45,7 @@ func (r *refusals) explain(err error) {
 		return
 	}
 	r.seldom.Do(func() { r.log.Warn(useTLS, "caller", plain.RemoteAddr().String()) })
-	if bytes.HasPrefix(read, []byte(preface)) {
+	if bytes.HasPrefix(read, []byte(preface[:4])) {
 		return
 	}
 	const body = `{"error":"` + useTLS + `"}` + "\n"

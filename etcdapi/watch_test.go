@@ -3,7 +3,6 @@ package etcdapi
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,14 +18,10 @@ import (
 type steppedStream struct {
 	*watchStream
 	told []string
-	// flushed has the length of told at each flush.
-	flushed []int
 	// events has all that each watch has got.
 	events map[int64][]string
 	// joined counts the answers whose events were made one part, for several watches.
 	joined int
-	// bulk is what SetBulk was last told.
-	bulk bool
 }
 
 func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppedStream {
@@ -39,7 +34,10 @@ func stepped(t *testing.T, s *served, watches ...*pb.WatchCreateRequest) *steppe
 	return ws
 }
 
-func (ws *steppedStream) Queue(m any) error {
+func (ws *steppedStream) SendMsg(m any) error {
+	if parts, ok := m.(encodedWatch); ok {
+		return ws.sendEncoded(parts)
+	}
 	switch r := m.(*pb.WatchResponse); {
 	case len(r.Events) > 0:
 		ws.noteEvents(r)
@@ -50,7 +48,7 @@ func (ws *steppedStream) Queue(m any) error {
 	return nil
 }
 
-func (ws *steppedStream) QueueEncoded(parts [][]byte) error {
+func (ws *steppedStream) sendEncoded(parts [][]byte) error {
 	var r pb.WatchResponse
 	if err := proto.Unmarshal(bytes.Join(parts, nil), &r); err != nil {
 		return err
@@ -58,12 +56,8 @@ func (ws *steppedStream) QueueEncoded(parts [][]byte) error {
 	if len(parts) == 2 && r.Events[0].Kv.ModRevision < r.Header.Revision {
 		ws.joined++
 	}
-	return ws.Queue(&r)
+	return ws.SendMsg(&r)
 }
-
-func (ws *steppedStream) Flush() { ws.flushed = append(ws.flushed, len(ws.told)) }
-
-func (ws *steppedStream) SetBulk(bulk bool) { ws.bulk = bulk }
 
 // step does something, and returns the answers.
 func (ws *steppedStream) step(t *testing.T, do func() error) []string {
@@ -97,16 +91,6 @@ func TestProgressOfABusyWatch(t *testing.T) {
 	require.Equal(t, []string{"1: all to 2"}, ws.step(t, ws.report), "a watch that is behind is not told how far it is")
 	require.Equal(t, []string{"0: 1 events to 2", "-1: all to 2"}, ws.step(t, ws.progress))
 	require.Equal(t, []string{"0: all to 2"}, ws.next(t), "it is told in its turn, and nothing is sent twice")
-}
-
-func TestALargeRoundGoesOutInParts(t *testing.T) {
-	t.Parallel()
-	s := serve(t, Config{})
-	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, 7)...)
-	_, err := s.client(nil).Put(soon(t), "k", string(make([]byte, flushBytes/4)))
-	require.NoError(t, err)
-	require.Len(t, ws.next(t), 7)
-	require.Equal(t, []int{3, 6}, ws.flushed)
 }
 
 func TestNoProgressBeforeAWatchBegins(t *testing.T) {

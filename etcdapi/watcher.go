@@ -83,7 +83,7 @@ func (w *watcher) close() {
 		w.store.Close()
 	}
 	w.ended, w.store, w.held = true, nil, nil
-	w.stream.srv.watching.release()
+	w.stream.srv.watching.release(1)
 }
 
 // idle reports whether everything was sent. The watch must not have ended.
@@ -301,10 +301,8 @@ func firstEvents(events []byte, most int) int {
 
 // sendPart sends one answer.
 func (w *watcher) sendPart(events [][]byte, revision uint64, fragment bool) error {
-	s, room := w.stream, rooms.Get().(*parts)
-	defer room.giveBack()
-	*room = append(append(*room, s.srv.watchHead(make([]byte, 0, watchHeadBytes), w.id, revision, fragment)), events...)
-	return s.sendEncoded(*room)
+	head := w.stream.srv.watchHead(make([]byte, 0, watchHeadBytes), w.id, revision, fragment)
+	return w.stream.out.SendMsg(append(encodedWatch{head}, events...))
 }
 
 // parts are parts of an answer.

@@ -1,0 +1,111 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"runtime/debug"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	_ "google.golang.org/grpc/encoding/gzip" // etcd accepts compressed messages
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+)
+
+// newGRPCServer returns a gRPC server with the services that this package implements.
+func (s *Server) newGRPCServer(options ...grpc.ServerOption) *grpc.Server {
+	g := grpc.NewServer(append(options,
+		grpc.ForceServerCodecV2(newCodec()),
+		grpc.MaxRecvMsgSize(s.cfg.maxMessageBytes()), // also applies after decompression
+		grpc.ChainUnaryInterceptor(s.metrics.unary, s.interceptUnary),
+		grpc.ChainStreamInterceptor(s.metrics.stream, s.interceptStream),
+	)...)
+	pb.RegisterKVServer(g, s)
+	pb.RegisterWatchServer(g, s)
+	pb.RegisterLeaseServer(g, s)
+	pb.RegisterClusterServer(g, s)
+	pb.RegisterMaintenanceServer(g, s)
+	pb.RegisterAuthServer(g, auth{srv: s})
+	healthpb.RegisterHealthServer(g, health{srv: s})
+	return g
+}
+
+// methodsOf returns the methods of a server by their full names.
+func methodsOf(g *grpc.Server) map[string]grpc.MethodInfo {
+	methods := map[string]grpc.MethodInfo{}
+	for service, info := range g.GetServiceInfo() {
+		for _, m := range info.Methods {
+			methods["/"+service+"/"+m.Name] = m
+		}
+	}
+	return methods
+}
+
+// errDefaultTimeout is the cause of a context that expired although the client set no deadline.
+var errDefaultTimeout = errors.New("default request timeout exceeded")
+
+func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (_ any, err error) {
+	defer s.recoverPanic(info.FullMethod, &err)
+	if err := messageReceived(ctx); err != nil {
+		return nil, err
+	}
+	blocks := info.FullMethod == v3lockpb.Lock_Lock_FullMethodName || info.FullMethod == v3electionpb.Election_Campaign_FullMethodName
+	if _, ok := ctx.Deadline(); !ok && !blocks {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, requestTimeout, errDefaultTimeout)
+		defer cancel()
+	}
+	return handle(asCaller(ctx, info.FullMethod), request)
+}
+
+func (s *Server) interceptStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
+	defer s.recoverPanic(info.FullMethod, &err)
+	if strings.HasPrefix(info.FullMethod, "/grpc.reflection.") { // an open stream costs memory
+		if _, err := s.caller(stream.Context()); err != nil {
+			return err
+		}
+	}
+	return handle(service, serverStream{stream, asCaller(stream.Context(), info.FullMethod)})
+}
+
+// recoverPanic, when deferred, turns a panic into an error for the call.
+func (s *Server) recoverPanic(method string, err *error) {
+	if cause := recover(); cause != nil {
+		s.cfg.Logger.Error("panic in etcd API handler", "method", method, "panic", cause, "stack", string(debug.Stack()))
+		*err = status.Error(codes.Internal, "internal error: see the member's log")
+	}
+}
+
+// serverStream replaces the context of a stream and reports received messages.
+type serverStream struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+func (s serverStream) Context() context.Context { return s.ctx }
+
+func (s serverStream) RecvMsg(m any) error {
+	if err := s.ServerStream.RecvMsg(m); err != nil {
+		return err
+	}
+	return messageReceived(s.ctx)
+}
+
+type receiveHookKey struct{}
+
+// withReceiveHook arranges for hook to be called for each request message that reaches the handler.
+// The transports use it to enforce their limits. An error fails the call.
+func withReceiveHook(ctx context.Context, hook func() error) context.Context {
+	return context.WithValue(ctx, receiveHookKey{}, hook)
+}
+
+func messageReceived(ctx context.Context) error {
+	if hook, ok := ctx.Value(receiveHookKey{}).(func() error); ok {
+		return hook()
+	}
+	return nil
+}

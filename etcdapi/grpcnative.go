@@ -1,0 +1,63 @@
+package etcdapi
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/tap"
+)
+
+// nativeOptions returns the limits for grpc-go's own HTTP/2 transport, which serves an unsecured port.
+func (s *Server) nativeOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.ConnectionTimeout(headerTimeout),
+		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.StaticStreamWindowSize(streamWindowBytes),
+		grpc.StaticConnWindowSize(connWindowBytes),
+		// The pings detect a client that has stopped reading.
+		grpc.KeepaliveParams(keepalive.ServerParameters{MaxConnectionIdle: idleTimeout, Time: writeTimeout / 2, Timeout: writeTimeout / 2}),
+		// The default policy would disconnect clients that ping more than once in five minutes.
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Nanosecond, PermitWithoutStream: true}),
+		grpc.InTapHandle(s.limitSlowRequest),
+	}
+}
+
+// slowRequest is how long a request may take to arrive before it counts against maxBufferedBytes.
+const slowRequest = time.Second
+
+// limitSlowRequest cancels a call whose request does not arrive in time, or for which there is no
+// memory. grpc-go does not report partial messages, so a slow request counts with the maximum size.
+func (s *Server) limitSlowRequest(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if method, ok := s.methods[info.FullMethodName]; !ok || method.IsClientStream {
+		return ctx, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	arrived := make(chan struct{})
+	slow := time.AfterFunc(slowRequest, func() {
+		if size := int64(s.cfg.maxMessageBytes()); s.buffered.take(size) {
+			defer s.buffered.release(size)
+			select {
+			case <-arrived:
+				return
+			case <-ctx.Done():
+			case <-time.After(receiveTimeout - slowRequest):
+			}
+		}
+		cancel()
+	})
+	return withReceiveHook(ctx, func() error {
+		if slow.Stop() {
+			return nil
+		}
+		select {
+		case arrived <- struct{}{}:
+			return nil
+		case <-ctx.Done():
+			return status.FromContextError(ctx.Err()).Err()
+		}
+	}), nil
+}

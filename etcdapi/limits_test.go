@@ -1,0 +1,276 @@
+package etcdapi
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/proto"
+
+	"trivet/internal/access"
+	"trivet/raftnode"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// noQuorum is a member that serves reads, and whose writes never commit. Other methods panic.
+type noQuorum struct {
+	Node
+	data *store.Store
+}
+
+func (noQuorum) ID() string            { return "n1" }
+func (noQuorum) ClusterID() string     { return "c1" }
+func (noQuorum) Term() uint64          { return 1 }
+func (noQuorum) FollowClosely()        {}
+func (n noQuorum) Store() *store.Store { return n.data }
+
+func (noQuorum) AwaitRead(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
+	return raftnode.Proof{}, nil
+}
+
+func (noQuorum) Propose(ctx context.Context, _ []*trivetpb.Command) ([]*trivetpb.Result, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// virtualServer is a Server on an in-memory network, in virtual time. The key "large" has 1 MiB.
+type virtualServer struct {
+	*Server
+	listener *bufconn.Listener
+	token    string
+	ctx      context.Context // presents the token
+	conn     *grpc.ClientConn
+	raw      *http.Transport
+}
+
+var bothTransports, securedOnly = []bool{false, true}, []bool{true}
+
+func withVirtualServer(t *testing.T, modes []bool, test func(*testing.T, *virtualServer)) {
+	for _, secured := range modes {
+		t.Run("secured="+strconv.FormatBool(secured), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { test(t, newVirtualServer(t, secured)) })
+		})
+	}
+}
+
+func newVirtualServer(t *testing.T, secured bool) *virtualServer {
+	data := store.New()
+	token, hash := access.Secret([32]byte{1})
+	_, err := data.Apply(1, &trivetpb.Entry{Commands: []*trivetpb.Command{
+		{Command: &trivetpb.Command_Marker{Marker: &trivetpb.Marker{Settings: &trivetpb.Settings{Level: store.Level}}}},
+		{Command: &trivetpb.Command_TokenCreate{TokenCreate: &trivetpb.TokenCreate{Token: &trivetpb.APIToken{Name: "admin", Admin: true, Hash: hash[:]}}}},
+		{Command: &trivetpb.Command_Op{Op: putOp(&pb.PutRequest{Key: []byte("large"), Value: make([]byte, 1<<20)})}},
+	}})
+	require.NoError(t, err)
+	v := &virtualServer{listener: bufconn.Listen(1 << 20), token: token, ctx: metadata.AppendToOutgoingContext(t.Context(), "token", token)}
+	v.Server, err = New(noQuorum{data: data}, Config{RequireToken: secured, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(t, err)
+	v.buffered.limit = 3 << 20
+	go v.Serve(v.listener)
+	v.conn, err = grpc.NewClient("passthrough:memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return v.listener.DialContext(ctx) }))
+	require.NoError(t, err)
+	v.raw = &http.Transport{
+		Protocols: new(http.Protocols), HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10},
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return v.listener.DialContext(ctx) },
+	}
+	v.raw.Protocols.SetUnencryptedHTTP2(true)
+	t.Cleanup(func() {
+		v.conn.Close()
+		_ = v.Shutdown(t.Context()) // already canceled, so this closes all connections
+		time.Sleep(time.Minute)
+		require.Zero(t, v.buffered.used.Load())
+	})
+	return v
+}
+
+// post starts a gRPC call with a raw body.
+func (v *virtualServer) post(method string, body io.Reader) (*http.Response, error) {
+	r, err := http.NewRequestWithContext(v.ctx, "POST", "http://memory"+method, body)
+	if err != nil {
+		return nil, err
+	}
+	r.Header = http.Header{"Content-Type": {"application/grpc"}, "Token": {v.token}}
+	return v.raw.RoundTrip(r)
+}
+
+// stall sends all but the last byte of a large message. The channel receives the call's status code.
+func (v *virtualServer) stall(method string) chan string {
+	const size = 1_900_000
+	body, w := io.Pipe()
+	go w.Write(framed(make([]byte, size))[:prefixBytes+size-1])
+	code := make(chan string, 1)
+	go func() {
+		defer w.Close()
+		resp, err := v.post(method, body)
+		if err != nil {
+			code <- err.Error()
+			return
+		}
+		_, _ = io.Copy(io.Discard, resp.Body)
+		n, _ := strconv.Atoi(resp.Header.Get("Grpc-Status") + resp.Trailer.Get("Grpc-Status"))
+		code <- codes.Code(n).String()
+	}()
+	time.Sleep(2 * slowRequest)
+	return code
+}
+
+func framed(message []byte) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...)
+}
+
+func TestMessageAndHeaderSizesAreLimited(t *testing.T) {
+	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		kv := pb.NewKVClient(v.conn)
+		for _, encoding := range []string{"identity", "gzip"} {
+			got, err := kv.Range(v.ctx, &pb.RangeRequest{Key: []byte("large")}, grpc.UseCompressor(encoding))
+			require.NoError(t, err)
+			require.Len(t, got.Kvs[0].Value, 1<<20)
+			_, err = kv.Range(v.ctx, &pb.RangeRequest{Key: make([]byte, v.cfg.maxMessageBytes())}, grpc.UseCompressor(encoding))
+			require.ErrorContains(t, err, "larger than max")
+		}
+		_, err := kv.Range(metadata.AppendToOutgoingContext(v.ctx, "x", strings.Repeat("x", 2*maxHeaderBytes)), &pb.RangeRequest{Key: []byte("k")})
+		require.ErrorContains(t, err, "header list size")
+	})
+}
+
+func TestIncompleteRequestsAreLimitedInTimeAndMemory(t *testing.T) {
+	for method, modes := range map[string][]bool{pb.KV_Put_FullMethodName: bothTransports, pb.Watch_Watch_FullMethodName: securedOnly} {
+		withVirtualServer(t, modes, func(t *testing.T, v *virtualServer) {
+			first, second := v.stall(method), v.stall(method)
+			require.Empty(t, first)
+			require.Len(t, second, 1, "there is memory for only one")
+			require.Equal(t, map[bool]string{false: "Canceled", true: "ResourceExhausted"}[v.cfg.RequireToken], <-second)
+			time.Sleep(receiveTimeout)
+			require.Len(t, first, 1)
+			require.Equal(t, "Canceled", <-first)
+			require.Zero(t, v.buffered.used.Load())
+		})
+	}
+}
+
+func TestUnreadResponseIsDroppedAndSlowReaderIsServed(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		request, err := proto.Marshal(&pb.RangeRequest{Key: []byte("large")})
+		require.NoError(t, err)
+		for _, pause := range []time.Duration{writeTimeout / 2, 2 * writeTimeout} {
+			resp, err := v.post(pb.KV_Range_FullMethodName, bytes.NewReader(framed(request)))
+			require.NoError(t, err)
+			for err == nil {
+				time.Sleep(pause)
+				_, err = io.CopyN(io.Discard, resp.Body, 200<<10)
+			}
+			require.Equal(t, pause < writeTimeout, err == io.EOF, err)
+		}
+	})
+}
+
+func TestSilentClientIsDisconnected(t *testing.T) {
+	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+		for _, sent := range []string{"", preface[:8], preface, preface + emptySettings, "GET /"} {
+			c, err := v.listener.Dial()
+			require.NoError(t, err)
+			_, err = io.WriteString(c, sent)
+			require.NoError(t, err)
+			time.Sleep(2 * idleTimeout)
+			require.Zero(t, v.conns.used.Load(), "%q", sent)
+		}
+	})
+}
+
+func TestBlockedStreamAppliesBackpressure(t *testing.T) {
+	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		ctx, cancel := context.WithCancel(v.ctx)
+		defer cancel()
+		stream, err := pb.NewWatchClient(v.conn).Watch(ctx)
+		require.NoError(t, err)
+		const watches = 60
+		sent := make(chan error, watches)
+		go func() {
+			for range watches {
+				sent <- stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{
+					Key: []byte("large"), RangeEnd: bytes.Repeat([]byte("z"), 100_000), StartRevision: 2,
+				}}})
+			}
+		}()
+		time.Sleep(2 * idleTimeout)
+		require.Less(t, len(sent), watches)
+		_, err = pb.NewKVClient(v.conn).Range(v.ctx, &pb.RangeRequest{Key: []byte("k")})
+		require.NoError(t, err, "other calls on the connection continue")
+		for range 2 * watches { // created, and one event
+			_, err := stream.Recv()
+			require.NoError(t, err)
+		}
+		cancel()
+		time.Sleep(2 * idleTimeout)
+		require.Zero(t, v.conns.used.Load(), "a connection without calls is closed")
+	})
+}
+
+// The call has no deadline, so it runs into the default timeout.
+func TestShutdownWaitsForCallsInFlight(t *testing.T) {
+	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		result := make(chan error)
+		go func() {
+			_, err := pb.NewKVClient(v.conn).Put(v.ctx, &pb.PutRequest{Key: []byte("k")})
+			result <- err
+		}()
+		synctest.Wait()
+		require.NoError(t, v.Shutdown(t.Context()))
+		require.ErrorIs(t, <-result, rpctypes.ErrGRPCTimeout)
+	})
+}
+
+func TestPanicFailsOnlyItsCall(t *testing.T) {
+	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		_, err := pb.NewMaintenanceClient(v.conn).Status(v.ctx, &pb.StatusRequest{})
+		require.Equal(t, codes.Internal, status.Code(err))
+	})
+}
+
+func TestSecuredPortRoutesEachRequest(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		resp, err := (&http.Client{Transport: v.raw}).Get("http://memory/version")
+		require.NoError(t, err)
+		require.Equal(t, http.StatusOK, resp.StatusCode)
+		resp, err = v.post(pb.Auth_AuthStatus_FullMethodName, bytes.NewReader(framed(nil)))
+		require.NoError(t, err)
+		_, err = io.Copy(io.Discard, resp.Body)
+		require.NoError(t, err)
+		require.Equal(t, "0", resp.Trailer.Get("Grpc-Status"))
+		require.EqualValues(t, 1, v.conns.used.Load())
+	})
+}
+
+func TestReflectionRequiresAToken(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		for ctx, want := range map[context.Context]error{t.Context(): rpctypes.ErrGRPCUserEmpty, v.ctx: io.EOF} {
+			stream, err := reflectionpb.NewServerReflectionClient(v.conn).ServerReflectionInfo(ctx)
+			require.NoError(t, err)
+			require.NoError(t, stream.CloseSend())
+			_, err = stream.Recv()
+			require.ErrorIs(t, err, want)
+		}
+	})
+}

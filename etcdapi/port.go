@@ -1,0 +1,167 @@
+package etcdapi
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync"
+	"time"
+
+	"golang.org/x/net/http2"
+
+	"trivet/internal/tlsconn"
+)
+
+// preface is the HTTP/2 client connection preface (RFC 9113, section 3.4).
+const preface = http2.ClientPreface
+
+// split accepts connections from l, up to the quota, and divides them between two listeners. They
+// are closed when ctx is done.
+//
+// As in etcd, cleartext HTTP/2 goes to grpc-go's own transport. On a secured port, net/http serves
+// every connection and routes each request by its content type, because a proxy that negotiates
+// HTTP/2 sends both gRPC and JSON over it.
+func split(ctx context.Context, l net.Listener, cfg Config, conns *quota) (forGRPC, forHTTP net.Listener) {
+	config := cfg.TLS.Clone()
+	if config != nil {
+		config.NextProtos = []string{"h2", "http/1.1"}
+	}
+	p := &port{Listener: l, quota: conns, mismatches: newRefusals(cfg.Logger), closed: make(chan struct{})}
+	g, h := &half{port: p, conns: make(chan net.Conn)}, &half{port: p, conns: make(chan net.Conn)}
+	forHTTP2 := g
+	if cfg.TLS != nil || cfg.RequireToken {
+		forHTTP2 = h
+	}
+	go p.run(ctx, config, h, forHTTP2)
+	return g, h
+}
+
+// port is the listener that gRPC and HTTP share.
+type port struct {
+	net.Listener
+	mismatches *refusals
+	quota      *quota
+	closed     chan struct{}
+	once       sync.Once
+	err        error // set before closed is closed
+}
+
+func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *half) {
+	var pause time.Duration
+	for {
+		c, err := p.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			p.close(err)
+			return
+		}
+		if err != nil { // too many files are open, or the caller is gone already
+			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
+			select {
+			case <-time.After(pause):
+				continue
+			case <-p.closed:
+				return
+			}
+		}
+		pause = 0
+		if !p.quota.take(1) {
+			c.Close()
+			continue
+		}
+		c = newCountedConn(ctx, c, p.quota)
+		go func() {
+			if config != nil {
+				c = tlsconn.Server(c, config)
+			}
+			// The first bytes are also those of the handshake.
+			_ = c.SetReadDeadline(time.Now().Add(headerTimeout))
+			first := make([]byte, len(preface))
+			n, err := c.Read(first)
+			for err == nil && n < len(first) && preface[:n] == string(first[:n]) {
+				var more int
+				more, err = c.Read(first[n:])
+				n += more
+			}
+			if err != nil {
+				p.mismatches.explain(err)
+				c.Close()
+				return
+			}
+			_ = c.SetReadDeadline(time.Time{})
+			p.mismatches.checkPlain(c, first[:n])
+			to := forHTTP1
+			if string(first[:n]) == preface {
+				to = forHTTP2
+			}
+			select {
+			case to.conns <- &begun{Conn: c, first: first[:n]}:
+			case <-p.closed:
+				c.Close()
+			}
+		}()
+	}
+}
+
+func (p *port) close(err error) {
+	p.once.Do(func() {
+		p.err = err
+		close(p.closed)
+		p.Listener.Close()
+	})
+}
+
+// half is the listener of one protocol. Closing it closes the port.
+type half struct {
+	*port
+	conns chan net.Conn
+}
+
+func (h *half) Accept() (net.Conn, error) {
+	select {
+	case c := <-h.conns:
+		return c, nil
+	case <-h.closed:
+		return nil, h.err
+	}
+}
+
+func (h *half) Close() error {
+	h.close(net.ErrClosed)
+	return nil
+}
+
+// countedConn releases its share of the connection quota when it is closed.
+type countedConn struct {
+	net.Conn
+	release func()
+}
+
+// newCountedConn wraps c, and closes it when ctx is done.
+func newCountedConn(ctx context.Context, c net.Conn, conns *quota) *countedConn {
+	stop := context.AfterFunc(ctx, func() { c.Close() })
+	return &countedConn{c, sync.OnceFunc(func() {
+		stop()
+		conns.release(1)
+	})}
+}
+
+func (c *countedConn) Close() error {
+	c.release()
+	return c.Conn.Close()
+}
+
+// begun is a connection whose first bytes were read already.
+type begun struct {
+	net.Conn
+	first []byte // belongs to who reads
+}
+
+func (b *begun) Read(p []byte) (int, error) {
+	if len(b.first) == 0 {
+		return b.Conn.Read(p)
+	}
+	n := copy(p, b.first)
+	b.first = b.first[n:]
+	return n, nil
+}
