@@ -20,8 +20,25 @@ func (c *call) checkBody() *trivetpb.Problem {
 		c.abandonBody()
 		return badRequest("HTTP/1.0 has no Transfer-Encoding: send the body with a Content-Length, or over HTTP/1.1")
 	}
+	if c.isHTTP2() {
+		// net/http takes a malformed length, or a body that ends with the headers, for an empty body.
+		for _, text := range c.r.Header["Content-Length"] {
+			if n, ok := parseDigits(text); text != "" && (!ok || n != uint64(c.r.ContentLength)) || text == "" && c.readsByte() {
+				return badRequest("Content-Length does not match the body")
+			}
+		}
+	}
 	return nil
 }
+
+// readsByte consumes one byte of the body. It returns false only if the body ended cleanly instead.
+func (c *call) readsByte() bool {
+	_, err := io.ReadFull(c.r.Body, make([]byte, 1))
+	return err != io.EOF
+}
+
+// isHTTP2 reports whether the request arrived on an HTTP/2 connection of this server.
+func (c *call) isHTTP2() bool { return c.conn != nil && c.r.ProtoMajor == 2 }
 
 // isHTTP10 reports whether the request came over HTTP/1.0. There a body needs a Content-Length:
 // net/http ignores a Transfer-Encoding, and proxies drop it.
@@ -105,7 +122,7 @@ func (c *call) readKnown(room func(bytes int) []byte, length int) ([]byte, *triv
 	body := room(length)
 	n, err := io.ReadFull(c.r.Body, body)
 	c.bytesIn += int64(n)
-	if err != nil {
+	if err != nil || c.isHTTP2() && c.readsByte() { // an HTTP/2 body may exceed its declared length
 		return nil, c.bodyProblem(err)
 	}
 	return body, nil

@@ -111,6 +111,8 @@ type conn struct {
 	srv *Server
 	// overLimit is set if the connection is accepted only to be told that there are too many.
 	overLimit bool
+	// missingTLS is set for cleartext HTTP/2 on a TLS port. Every request on it is rejected.
+	missingTLS bool
 	// leftover holds bytes that were read before net/http got the connection, and that it has yet
 	// to read. It belongs to the goroutine that reads.
 	leftover []byte

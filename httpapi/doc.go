@@ -24,8 +24,8 @@
 //
 // The listener accepts the connection (conn.go). simpleconn.go serves it while its requests are
 // simple: common calls on keys, with plain heads, over TCP. From the first other request on,
-// net/http serves it. One that begins as HTTP/2 goes to http2conn.go.
-// All three lead to call.serve (server.go), which finds the resource (routes.go),
+// net/http serves it, as it does all HTTP/2 connections.
+// Both lead to call.serve (server.go), which finds the resource (routes.go),
 // checks the query (query.go), refuses the request if the node is draining or overloaded, and calls
 // the handler with a call (call.go). The handler writes its answer (respond.go) or returns a problem.
 //
@@ -64,7 +64,7 @@
 //   - The node and the cluster: status.go, members.go, snapshot.go, restore.go, compact.go, openapi.go.
 //   - Encoding: strictjson/decode.go (strict decoding), jsonout.go and protoout.go.
 //   - Connections: conn.go and linger.go; framing.go (what net/http hides about a request);
-//     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); http2head.go,
-//     http2conn.go and http2answer.go (the same for HTTP/2).
+//     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); streamlimits.go
+//     (deadlines and unread bodies over HTTP/2).
 //   - Metrics: metrics.go, metricshttp.go, metricsnode.go, metricspools.go.
 package httpapi

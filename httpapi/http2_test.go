@@ -11,11 +11,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/trivetpb"
 )
@@ -149,7 +151,7 @@ func TestTooManyConnectionsOverHTTP2(t *testing.T) {
 // middle of a value. What it begins with is none of net/http's own answers, whatever it
 // looks like.
 func TestValuesThatLookLikeAnswersOverHTTP2(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{}, withoutSimple)
+	d := openDoor(t, newSoloNode(), Config{})
 	client := http2Client(t, 0)
 	value := strings.Repeat("HTTP/1.1 400 ", 250)
 	const watches, writes = 50, 100
@@ -247,11 +249,11 @@ func TestAConnectionOutlivesTheTimeForHeadersOverHTTP2(t *testing.T) {
 	}
 }
 
-// Our HTTP/2 and net/http's give the same answers.
-func TestHTTP2AsNetHTTP(t *testing.T) {
-	own, netHTTP := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{}, withoutSimple)
-	own.client, netHTTP.client = http2Client(t, 0), http2Client(t, 0)
-	own.client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
+// HTTP/2 and HTTP/1.1 give the same responses.
+func TestHTTP2MatchesHTTP1(t *testing.T) {
+	h2, http1 := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{}, withoutSimple)
+	h2.client = http2Client(t, 0)
+	h2.client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
 	long := strings.Repeat("v", 300_000)
 	for _, r := range [][]string{
 		{"PUT", "/v1/kv/a", "1"}, {"PUT", "/v1/kv/a", ""}, {"PUT", "/v1/kv/b%2F%20%C3%A4", long}, {"PUT", "/v1/kv/c", "3", "Expect: 100-continue"},
@@ -263,19 +265,19 @@ func TestHTTP2AsNetHTTP(t *testing.T) {
 		{"POST", "/v1/txn", `{"then":[{"op":"get","key":"c"}]}`}, {"POST", "/v1/batch", "{"}, {"DELETE", "/v1/kv/a", ""},
 		{"OPTIONS", "/", ""}, {"PATCH", "/v1/kv/a", "x"}, {"GET", "/livez", ""}, {"GET", "/none", ""},
 	} {
-		got, want := own.do(r[0], r[1], r[2], r[3:]...), netHTTP.do(r[0], r[1], r[2], r[3:]...)
+		got, want := h2.do(r[0], r[1], r[2], r[3:]...), http1.do(r[0], r[1], r[2], r[3:]...)
 		_, err := http.ParseTime(got.header.Get("Date"))
 		require.NoError(t, err)
 		got.header.Del("Date")
 		want.header.Del("Date")
 		require.Equal(t, want, got, r[:2])
 	}
-	require.EqualValues(t, 1, own.srv.conns.Load())
+	require.EqualValues(t, 1, h2.srv.conns.Load())
 }
 
 // What clients' libraries do not send is refused, writes nothing, and leaves the connection to the other requests.
 func TestBadRequestsOverHTTP2(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{BodyTimeout: 10 * time.Millisecond, MaxHeaderBytes: 32 << 10})
+	d := openDoor(t, newSoloNode(), Config{BodyTimeout: 200 * time.Millisecond, MaxHeaderBytes: 32 << 10})
 	c := d.dial()
 	c.send(http2.ClientPreface)
 	frames := http2.NewFramer(c.Conn, c.in)
@@ -283,13 +285,13 @@ func TestBadRequestsOverHTTP2(t *testing.T) {
 	require.NoError(t, frames.WriteSettings())
 	const put, malformed, reset = ":method=PUT :scheme=http :authority=x :path=/v1/kv/a", "400", "PROTOCOL_ERROR"
 	for i, row := range []struct{ fields, body, want string }{
-		{put + " content-length=3", "ab", reset}, {put + " content-length=1", "ab", reset}, {put + " content-length=1", "", malformed},
-		{put + " content-length=+2", "ab", malformed}, {put + " content-length=1 content-length=2", "ab", malformed},
-		{put + " Accept=x", "ab", malformed}, {put + " accept=x\ny", "ab", malformed}, {put + " transfer-encoding=chunked", "ab", malformed},
-		{put + " :path=/v1/kv/b", "ab", malformed}, {put + " :status=200", "ab", malformed}, {"accept=x " + put, "ab", malformed},
-		{":method=GET :scheme=http", "", malformed}, {":method=CONNECT :authority=x", "", malformed},
+		{put + " content-length=3", "ab", malformed}, {put + " content-length=1", "ab", reset}, {put + " content-length=1", "", malformed},
+		{put + " content-length=+2", "ab", reset}, {put + " content-length=2 content-length=1", "ab", malformed},
+		{put + " Accept=x", "", reset}, {put + " accept=x\ny", "", reset}, {put + " transfer-encoding=chunked", "ab", malformed},
+		{put + " :path=/v1/kv/b", "", reset}, {put + " :status=200", "", reset}, {"accept=x " + put, "", reset},
+		{":method=GET :scheme=http", "", reset}, {":method=CONNECT :authority=x", "", "404"},
 		{":method=DELETE :scheme=http :authority=x :path=/v1/kv/a content-length=5", "", malformed},
-		{put + "%zz", "ab", "400"}, {put + strings.Repeat(" x=a", 1000), "ab", "431"},
+		{put + "%zz", "", reset}, {put + strings.Repeat(" x=a", 1000), "ab", "431"},
 		{put + " content-length=3", "ab…", "400"}, {put, "ab…", "400"}, // the rest does not come
 		{":method=GET :scheme=http :path=/v1/kv/a host=x", "", "404"}, {put + " content-length=2", "ab", "201"},
 	} {
@@ -327,25 +329,75 @@ func TestLeaveOverHTTP2(t *testing.T) {
 	require.Eventually(t, func() bool { return d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
 }
 
-// A request that is on its way when the server stops is answered.
-func TestAFirstRequestDuringShutdownOverHTTP2(t *testing.T) {
+// A draining server responds to the first request of a connection, and sends GOAWAY.
+func TestFirstRequestWhileDrainingOverHTTP2(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	d.srv.Drain()
-	d.srv.http2.Retire() // how Shutdown begins
 	c := d.dial()
 	var sent bytes.Buffer
 	frames := http2.NewFramer(&sent, c.in)
 	require.NoError(t, frames.WriteSettings())
 	require.NoError(t, frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 1, BlockFragment: []byte{0x82, 0x86, 0x84}, EndHeaders: true, EndStream: true}))
 	c.send(http2.ClientPreface + sent.String())
-	for told := false; ; {
+	for told, responded := false, false; !told || !responded; {
 		f, err := frames.ReadFrame()
 		require.NoError(t, err)
 		if away, ok := f.(*http2.GoAwayFrame); ok {
 			told = away.LastStreamID >= 1
 		} else if f.Header().Type == http2.FrameHeaders {
-			require.True(t, told)
-			return
+			responded = true
 		}
 	}
+}
+
+// virtualHTTP2 serves HTTP/2 on an in-memory network, for tests in virtual time.
+func virtualHTTP2(t *testing.T) *door {
+	d := &door{t: t, node: newSoloNode(), addr: "localhost", client: http2Client(t, 64<<10)}
+	var err error
+	d.srv, err = New(d.node, Config{})
+	require.NoError(t, err)
+	l := bufconn.Listen(1 << 20)
+	go d.srv.Serve(l)
+	t.Cleanup(func() { d.srv.Close() })
+	d.client.Transport.(*http.Transport).DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return l.DialContext(ctx) }
+	return d
+}
+
+func TestLockWaitOutlastsWriteTimeoutOverHTTP2(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := virtualHTTP2(t)
+		require.Equal(t, http.StatusOK, d.do("POST", "/v1/locks/l", "").status)
+		require.Equal(t, "locked", d.do("POST", "/v1/locks/l", `{"wait":"5m"}`).problem(t).Code)
+	})
+}
+
+func TestUnreadResponseIsDroppedOverHTTP2(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := virtualHTTP2(t)
+		d.node.put(t, "k", strings.Repeat("v", 1<<20))
+		for _, path := range []string{"/v1/kv/k", "/v1/openapi.json"} {
+			resp, err := d.client.Get("http://localhost" + path)
+			require.NoError(t, err)
+			time.Sleep(d.srv.http.WriteTimeout + time.Second)
+			_, err = io.Copy(io.Discard, resp.Body)
+			require.Error(t, err, path)
+		}
+	})
+}
+
+// Some clients read the response only after they have sent the whole body.
+func TestRejectedBodyIsDiscardedOverHTTP2(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := virtualHTTP2(t)
+		for size, discarded := range map[int]bool{4 << 20: true, lingerBodyBytes + 1: false} {
+			body := bytes.NewReader(make([]byte, size))
+			req, err := http.NewRequest("PUT", "http://localhost/v1/kv/k", body)
+			require.NoError(t, err)
+			resp, err := d.client.Do(req)
+			require.NoError(t, err)
+			require.Equal(t, http.StatusRequestEntityTooLarge, d.read("PUT", resp).status)
+			synctest.Wait()
+			require.Equal(t, discarded, body.Len() == 0)
+		}
+	})
 }

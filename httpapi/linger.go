@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"io"
 	"time"
 
 	"trivet/store"
@@ -20,21 +21,25 @@ const (
 	lingerBodyBytes, lingerBytes = 64 << 20, store.HardMaxValueBytes + 64<<10
 )
 
-// linger closes the sending half of nc, and discards what arrives: until the caller closes the connection or pauses,
-// most bytes have come, or the time is over. A server that stops begins no read after the first lingerPause.
-func (s *Server) linger(nc halfCloser, scratch []byte, most int) {
-	if nc.CloseWrite() != nil {
-		return
+// linger closes the sending half of nc and discards what still arrives.
+func (s *Server) linger(nc halfCloser, scratch []byte, limit int) {
+	if nc.CloseWrite() == nil {
+		s.discard(nc, nc.SetReadDeadline, scratch, limit)
 	}
-	for began := time.Now(); most > 0; {
+}
+
+// discard reads from r until it ends or pauses, limit bytes have arrived, or lingerTime has passed.
+// During a shutdown, no read starts after the first lingerPause.
+func (s *Server) discard(r io.Reader, setDeadline func(time.Time) error, scratch []byte, limit int) {
+	for began := time.Now(); limit > 0; {
 		if spent := time.Since(began); spent >= lingerTime || spent >= lingerPause && s.life.Err() != nil {
 			return
 		}
-		_ = nc.SetReadDeadline(time.Now().Add(lingerPause))
-		n, err := nc.Read(scratch)
+		_ = setDeadline(time.Now().Add(lingerPause))
+		n, err := r.Read(scratch)
 		if err != nil {
 			return
 		}
-		most -= n
+		limit -= n
 	}
 }

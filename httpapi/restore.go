@@ -257,6 +257,9 @@ func (u *upload) read() (chunk []byte, last bool, _ *trivetpb.Problem) {
 	c := u.c
 	timeout := min(c.srv.cfg.BodyTimeout, restorePieceTimeout)
 	chunk = make([]byte, 0, restoreChunk)
+	if c.isHTTP2() {
+		defer c.setReadDeadline(time.Time{}) // it would expire even between reads
+	}
 	for len(chunk) < cap(chunk) {
 		end := min(len(chunk)+restorePiece, cap(chunk))
 		c.setReadDeadline(time.Now().Add(timeout))

@@ -17,7 +17,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"trivet/internal/gate"
-	"trivet/internal/h2"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -61,9 +60,8 @@ type Server struct {
 	crossOrigin *http.CrossOriginProtection
 	hosts       map[string]bool // for knowsHost
 	http        *http.Server
-	// simple and http2 have the connections that are served without net/http. Tests set noSimple to have none.
+	// simple has the connections that are served without net/http. Tests set noSimple to have none.
 	simple   simpleConns
-	http2    *h2.Server
 	noSimple bool
 	// held is the quota for the memory of bodies, underWay that for requests. Watches, and requests
 	// that wait for locks and drains, do not count as under way and have their own quotas.
@@ -119,7 +117,6 @@ func New(node Node, cfg Config) (*Server, error) {
 		limits:      cfg.storeLimits(),
 		crossOrigin: http.NewCrossOriginProtection(),
 		hosts:       hosts,
-		http2:       h2.NewServer(http2Limits(cfg)),
 		held:        quota{limit: cfg.MaxHeldBytes},
 		underWay:    quota{limit: int64(cfg.MaxRequests)},
 		watching:    quota{limit: int64(cfg.MaxWatchers)},
@@ -168,6 +165,9 @@ func New(node Node, cfg Config) (*Server, error) {
 		Protocols: new(http.Protocols),
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams,
+			MaxReadFrameSize:     16 << 10,
+			// An unread body leaves half of the connection's window to other requests.
+			MaxReceiveBufferPerStream: 1 << 20, MaxReceiveBufferPerConnection: 2 << 20,
 			// The deadline of an answer ends its stream with a frame. If the connection accepts no
 			// data, that frame would wait behind all others.
 			WriteByteTimeout: cfg.WriteTimeout,
@@ -234,18 +234,14 @@ func (s *Server) Drain() { s.draining.Store(true) }
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
 	s.stop()
-	s.http2.Retire()
 	s.simple.shutdown()
 	if err := s.http.Shutdown(ctx); err != nil {
 		return errors.Join(err, s.cutOff())
 	}
-	// In this order, because a new connection may yet turn out to be one of HTTP/2.
-	for _, stop := range []func() <-chan struct{}{s.simple.shutdown, s.http2.Stop} {
-		select {
-		case <-stop():
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), s.cutOff())
-		}
+	select {
+	case <-s.simple.shutdown():
+	case <-ctx.Done():
+		return errors.Join(ctx.Err(), s.cutOff())
 	}
 	select {
 	case <-s.local.close():
@@ -276,7 +272,6 @@ func (s *Server) Close() error {
 // cutOff closes all connections.
 func (s *Server) cutOff() error {
 	s.simple.cutOff()
-	s.http2.Close()
 	return s.http.Close()
 }
 
@@ -285,6 +280,9 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{srv: s, w: w, r: r, conn: connOf(r), hostProblem: s.checkHost(r)}
 	c.conn.startAnswer(r)
 	c.serve()
+	if c.isHTTP2() {
+		c.finishStream()
+	}
 }
 
 // serve serves the request.
@@ -319,6 +317,10 @@ func (c *call) serveWhole() (whole bool) {
 
 // handle finds the handler, admits the request and calls the handler.
 func (s *Server) handle(c *call) (p *trivetpb.Problem) {
+	if c.conn != nil && c.conn.missingTLS {
+		c.set("Connection", "close")
+		return &trivetpb.Problem{Code: trivetpb.Code_HTTPS_REQUIRED, Detail: useHTTPS}
+	}
 	if c.r.Method == http.MethodOptions {
 		return s.options(c)
 	}
@@ -328,6 +330,10 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 		}
 	}
 	rs := c.resource
+	// Requests for keys finish within the server's write timeout, and watches manage their own deadline.
+	if c.isHTTP2() && !s.simple.has(rs) && !rs.watch {
+		c.w = newStreamWriter(c.w, c.start.Add(s.http.WriteTimeout))
+	}
 	m, allow, p := rs.lookUp(c.r.Method)
 	if p != nil {
 		c.set("Allow", allow)

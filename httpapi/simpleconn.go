@@ -1,15 +1,12 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/net/http2"
 
 	"trivet/internal/tlsconn"
 	"trivet/trivetpb"
@@ -18,7 +15,7 @@ import (
 // A fast path for simple requests over TCP: reads and writes of keys, batches and txns, whose heads
 // look as most clients write them (simplehead.go). With the first request that is not simple, the
 // connection moves to net/http for good, together with the bytes that were read and not used. So
-// net/http handles everything that needs interpretation, and watches and snapshots. HTTP/2 goes to http2conn.go.
+// net/http handles everything that needs interpretation, and watches, snapshots and HTTP/2.
 //
 // The reason is speed. A small read takes a few microseconds, and net/http adds several times that:
 // a goroutine that checks whether the caller disconnects, a deadline for each phase, a sorted map
@@ -99,11 +96,6 @@ func (s *simpleConn) serve() {
 			}
 			continue
 		}
-		if s.call.srv == nil && bytes.HasPrefix(s.in, []byte(http2.ClientPreface)) { // before any request
-			s.serveHTTP2(s.in)
-			s.srv.simple.end(s)
-			return
-		}
 		n := s.head.parse(s.in[s.at:])
 		rs := (*resource)(nil)
 		if n > 0 {
@@ -121,6 +113,10 @@ func (s *simpleConn) serve() {
 		if !s.answer(rs) {
 			break
 		}
+	}
+	if s.missingTLS {
+		s.handOver()
+		return
 	}
 	// The connection must be closed before it is removed from the list, because Shutdown returns
 	// when the list is empty.
@@ -156,6 +152,9 @@ func (s *simpleConn) handOver() {
 		_ = s.nc.SetWriteDeadline(time.Time{})
 	}
 	s.srv.simple.end(s)
+	if s.missingTLS {
+		s.Conn = s.nc // only now: until end, cutOff may use it
+	}
 	s.l.pass(accepted{conn: s.conn})
 }
 

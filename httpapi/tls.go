@@ -1,15 +1,11 @@
 package httpapi
 
 import (
+	"bytes"
 	"crypto/tls"
 	"net/http"
-	"strconv"
-	"strings"
 	"time"
 
-	"golang.org/x/net/http2/hpack"
-
-	"trivet/internal/h2"
 	"trivet/internal/tlsconn"
 )
 
@@ -45,26 +41,23 @@ func (s *simpleConn) refuseCertificate(err error) {
 // refusalTime is how long a caller without TLS has to send its request and to take the refusal.
 const refusalTime = 2 * time.Second
 
-// refusePlain answers a caller that has sent plain HTTP to a port with TLS.
+const useHTTPS = "the request was plain HTTP: use https:// instead of http://"
+
+// refusePlain responds to a client that sent cleartext HTTP to a TLS port; err is the error of the
+// first read. For HTTP/2 it sets missingTLS, and leaves the response to net/http.
 func (s *simpleConn) refusePlain(err error) {
-	const text = "the request was plain HTTP: use https:// instead of http://"
 	plain, read := tlsconn.PlainHTTP(err)
-	if plain == nil {
+	tcp, ok := plain.(halfCloser)
+	if !ok {
 		return
 	}
-	_ = plain.SetDeadline(time.Now().Add(refusalTime))
-	if h2.Begins(read) {
-		status, headers, body := s.srv.unparsedAnswer(http.StatusUpgradeRequired, text)
-		fields := []hpack.HeaderField{{Name: ":status", Value: strconv.Itoa(status)}}
-		for _, h := range headers {
-			fields = append(fields, hpack.HeaderField{Name: strings.ToLower(h[0]), Value: h[1]})
-		}
-		_ = h2.Refuse(plain, read, fields, body)
-	} else {
-		_, _ = plain.Write(s.srv.unparsedResponse(http.StatusUpgradeRequired, text))
+	s.nc = tcp
+	if bytes.HasPrefix(read, []byte("PRI ")) {
+		s.in, s.missingTLS = read, true
+		time.AfterFunc(refusalTime, func() { tcp.Close() })
+		return
 	}
-	if tcp, ok := plain.(halfCloser); ok { // so that the caller can read the answer
-		s.nc = tcp
-		s.linger()
-	}
+	_ = tcp.SetDeadline(time.Now().Add(refusalTime))
+	_, _ = tcp.Write(s.srv.unparsedResponse(http.StatusUpgradeRequired, useHTTPS))
+	s.linger()
 }

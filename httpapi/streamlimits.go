@@ -1,0 +1,56 @@
+package httpapi
+
+import (
+	"net/http"
+	"time"
+)
+
+// streamWriter gives an HTTP/2 response the write deadline semantics of HTTP/1. net/http resets a
+// stream as soon as its deadline passes, even if no write is in progress, which would abort a request
+// that waits for a lock or for log entries. So the deadline is armed only during writes.
+type streamWriter struct {
+	http.ResponseWriter
+	*http.ResponseController
+	deadline time.Time
+}
+
+func newStreamWriter(w http.ResponseWriter, deadline time.Time) *streamWriter {
+	sw := &streamWriter{w, http.NewResponseController(w), deadline}
+	sw.disarm()
+	return sw
+}
+
+func (w *streamWriter) arm()    { _ = w.ResponseController.SetWriteDeadline(w.deadline) }
+func (w *streamWriter) disarm() { _ = w.ResponseController.SetWriteDeadline(time.Time{}) }
+
+func (w *streamWriter) SetWriteDeadline(t time.Time) error {
+	w.deadline = t
+	return nil
+}
+
+func (w *streamWriter) Write(p []byte) (int, error) {
+	w.arm()
+	defer w.disarm()
+	return w.ResponseWriter.Write(p)
+}
+
+func (w *streamWriter) FlushError() error {
+	w.arm()
+	defer w.disarm()
+	return w.Flush()
+}
+
+// finishStream runs after the handler of an HTTP/2 request.
+func (c *call) finishStream() {
+	// net/http resets a stream whose body is incomplete. Some clients, such as Java's, then never
+	// read the response, so a bounded remainder is discarded first.
+	if length := c.r.ContentLength; length != c.bytesIn && length <= lingerBodyBytes {
+		scratch := bodyBuffers.Get(16 << 10)
+		c.srv.discard(c.r.Body, http.NewResponseController(c.w).SetReadDeadline, scratch.B, lingerBodyBytes)
+		bodyBuffers.Put(scratch)
+	}
+	if w, ok := c.w.(*streamWriter); ok {
+		w.deadline = time.Now().Add(c.srv.cfg.WriteTimeout)
+		w.arm() // for what net/http still has buffered
+	}
+}
