@@ -31,6 +31,19 @@ func (c *call) checkBody() *trivetpb.Problem {
 	return nil
 }
 
+// hasBody reports whether the request has a non-empty body. If no length is declared, it consumes a byte.
+func (c *call) hasBody() bool {
+	if c.r.ContentLength >= 0 {
+		return c.r.ContentLength > 0
+	}
+	if c.readsByte() {
+		c.abandonBody()
+		return true
+	}
+	c.setReadDeadline(time.Time{})
+	return false
+}
+
 // readsByte consumes one byte of the body. It returns false only if the body ended cleanly instead.
 func (c *call) readsByte() bool {
 	_, err := io.ReadFull(c.r.Body, make([]byte, 1))

@@ -95,7 +95,7 @@ func decodeSmall(data []byte, known, needed strictjson.FieldSet) (v smallDocumen
 
 // noBody refuses a body and conditional headers, for calls that take neither.
 func (c *call) noBody() *trivetpb.Problem {
-	if c.r.ContentLength != 0 {
+	if c.hasBody() {
 		return badRequest("this call takes no body")
 	}
 	return noPrecondition(c.r.Header)

@@ -401,3 +401,20 @@ func TestRejectedBodyIsDiscardedOverHTTP2(t *testing.T) {
 		}
 	})
 }
+
+func TestEmptyBodyWithoutLengthIsNoBody(t *testing.T) {
+	d := openDoor(t, newSoloNode(), Config{})
+	var granted struct{ Lease uint64 }
+	d.do("POST", "/v1/leases", `{"ttl":"1m"}`).loosely(t, &granted)
+	for _, client := range []*http.Client{d.client, http2Client(t, 0)} {
+		for method, path := range map[string]string{"POST": "/v1/kv/n?add=1", "PUT": fmt.Sprint("/v1/leases/", granted.Lease)} {
+			for body, want := range map[string]int{"": http.StatusOK, "x": http.StatusBadRequest} {
+				req, err := http.NewRequest(method, "http://"+d.addr+path, io.MultiReader(strings.NewReader(body)))
+				require.NoError(t, err)
+				resp, err := client.Do(req)
+				require.NoError(t, err)
+				require.Equal(t, want, d.read(method, resp).status, "%s %s %q", resp.Proto, path, body)
+			}
+		}
+	}
+}

@@ -217,7 +217,7 @@ func (s *Server) addKey(c *call) *trivetpb.Problem {
 	if err != nil {
 		return badRequest("parameter add must be a whole number from %d to %d", math.MinInt64, math.MaxInt64)
 	}
-	if c.r.ContentLength != 0 {
+	if c.hasBody() {
 		return badRequest("this call takes no body (a value is written with PUT)")
 	}
 	return c.writeOp(&trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: []byte(key), Delta: delta}}})
