@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"trivet/internal/access"
-	"trivet/internal/lazydeadline"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -57,7 +56,8 @@ type call struct {
 	// hostProblem is set if the request must be refused because of its Host; see checkHost.
 	hostProblem *trivetpb.Problem
 	// deadline ends when the caller's ?timeout= is over; see begin.
-	deadline *lazydeadline.Context
+	deadline context.Context
+	cancel   context.CancelFunc
 	// conn is the connection of the request, nil if the request came from the same process.
 	conn *conn
 	// fields are the header fields of the answer, each name once. room and values are memory for
@@ -65,7 +65,7 @@ type call struct {
 	// would be most of its allocations.
 	fields []field
 	room   [14]field
-	values [14]string
+	values [13]string
 }
 
 // field is a header field. Its name is in canonical form.
@@ -80,7 +80,7 @@ func (c *call) begin() context.Context {
 		if c.r.ContentLength != 0 {
 			from = time.Now()
 		}
-		c.deadline = lazydeadline.New(c.r.Context(), from.Add(c.query.timeout))
+		c.deadline, c.cancel = context.WithDeadline(c.r.Context(), from.Add(c.query.timeout))
 	}
 	return c.deadline
 }
@@ -93,7 +93,7 @@ func (c *call) end() {
 	c.srv.activity.count(c)
 	c.report(trace)
 	if c.deadline != nil {
-		c.deadline.End()
+		c.cancel()
 	}
 	if c.held != 0 {
 		c.srv.held.release(c.held)

@@ -8,7 +8,6 @@ import (
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
-	"trivet/internal/lazydeadline"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -138,9 +137,9 @@ func (a *acquisition) acquire(command *trivetpb.LockAcquire) (*trivetpb.LockHold
 func (a *acquisition) propose(command *trivetpb.LockAcquire) (*trivetpb.LockResult, *trivetpb.Problem) {
 	c := a.c
 	if c.deadline != nil {
-		c.deadline.End()
+		c.cancel()
 	}
-	c.deadline = lazydeadline.New(a.unlessAbandoned(), time.Now().Add(c.query.timeout))
+	c.deadline, c.cancel = context.WithTimeout(a.unlessAbandoned(), c.query.timeout)
 	return c.proposeLock(&trivetpb.Command{Command: &trivetpb.Command_LockAcquire{LockAcquire: command}})
 }
 

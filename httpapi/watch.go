@@ -121,7 +121,7 @@ func (s *Server) watch(c *call) *trivetpb.Problem {
 	c.set("X-Accel-Buffering", "no") // otherwise nginx would collect frames before it sends them
 	c.writeHead(http.StatusOK)
 	if c.deadline != nil {
-		c.deadline.End() // the timeout covers only the start of the answer
+		c.cancel() // the timeout covers only the start of the answer
 	}
 	if c.r.Method != http.MethodHead {
 		ws := newWatchStream(c, w, wq.keys, wq.form)

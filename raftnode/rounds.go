@@ -42,10 +42,8 @@ type round struct {
 
 // lateAfter is how long a round takes that is late.
 //
-// Most are over in a fraction of that, so whoever waits does so on one channel at
-// first, which costs half of what a select does; and does not ask its context for
-// Done, which may have a timer made (httpapi's has). So it does not see for that long
-// that its context was cancelled.
+// Most rounds finish much sooner, so a reader first waits on a single channel, which is cheaper than
+// a select. It does not notice a canceled context during that time.
 const lateAfter = 20 * time.Millisecond
 
 func newRound() *round {

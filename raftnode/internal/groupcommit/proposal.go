@@ -98,8 +98,10 @@ func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Probl
 // Wait returns a proposal's results. If the context ends first, a command that still waits is withdrawn, and was
 // certainly not applied; the outcome of one that is under way is unknown.
 func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
-	if q.waiter.Wait(ctx, p.done) {
+	select {
+	case <-p.done:
 		return p.results
+	case <-ctx.Done():
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

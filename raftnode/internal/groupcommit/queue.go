@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/internal/bufpool"
-	"trivet/internal/lazydeadline"
 	"trivet/raftnode/internal/cpu"
 	"trivet/raftnode/internal/logentry"
 	"trivet/trivetpb"
@@ -105,8 +104,7 @@ type Queue struct {
 	yield cpu.Yielder // the dispatcher's
 
 	// Not guarded by mu:
-	encodings bufpool.Buffers     // where Propose encodes commands
-	waiter    lazydeadline.Waiter // for Wait
+	encodings bufpool.Buffers // where Propose encodes commands
 }
 
 // New returns an empty Queue. ctx is the node's: nothing goes out once it has ended.
