@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"encoding/base64"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -244,7 +245,7 @@ func appendList[T ~string | ~[]byte](d *document, name string, entries []T) {
 		d.buf.b = append(d.buf.b, ',')
 		list(name+"64", false, func(b []byte, entry T) []byte {
 			b = append(b, '"')
-			b = strictjson.AppendBase64(b, strictjson.TextOf(entry))
+			b = base64.StdEncoding.AppendEncode(b, []byte(entry))
 			return append(b, '"')
 		})
 	}

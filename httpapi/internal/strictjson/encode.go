@@ -2,8 +2,6 @@ package strictjson
 
 import (
 	"encoding/base64"
-	"encoding/binary"
-	"slices"
 	"unicode/utf8"
 	"unsafe"
 )
@@ -75,32 +73,6 @@ func appendQuoted(b []byte, s string) []byte {
 	return append(b, '"')
 }
 
-// base64Pairs is the two characters that twelve bits are in base64, the first in the
-// lower byte.
-var base64Pairs = func() (pairs [1 << 12]uint16) {
-	for i := range pairs {
-		c := base64.StdEncoding.EncodeToString([]byte{byte(i >> 4), byte(i << 4)})
-		pairs[i] = uint16(c[0]) | uint16(c[1])<<8
-	}
-	return pairs
-}()
-
-// AppendBase64 is base64.StdEncoding.AppendEncode in less than half the time: it looks
-// up two characters at a time, and writes eight.
-func AppendBase64(b []byte, s string) []byte {
-	at, n := len(b), base64.StdEncoding.EncodedLen(len(s))
-	b = slices.Grow(b, n)[:at+n]
-	to := b[at:]
-	for len(s) >= 8 { // six are taken
-		x := uint64(s[5])<<16 | uint64(s[4])<<24 | uint64(s[3])<<32 | uint64(s[2])<<40 | uint64(s[1])<<48 | uint64(s[0])<<56
-		binary.LittleEndian.PutUint64(to, uint64(base64Pairs[x>>52])|uint64(base64Pairs[x>>40&0xfff])<<16|
-			uint64(base64Pairs[x>>28&0xfff])<<32|uint64(base64Pairs[x>>16&0xfff])<<48)
-		s, to = s[6:], to[8:]
-	}
-	base64.StdEncoding.Encode(to, []byte(s))
-	return b
-}
-
 // AppendBytes appends `"name":"text"` if s is UTF-8, `"name64":"base64"`
 // if it is not.
 func AppendBytes[T ~string | ~[]byte](b []byte, name string, s T) []byte {
@@ -112,6 +84,6 @@ func AppendBytes[T ~string | ~[]byte](b []byte, name string, s T) []byte {
 		return appendQuoted(b, text)
 	}
 	b = append(b, `64":"`...)
-	b = AppendBase64(b, text)
+	b = base64.StdEncoding.AppendEncode(b, []byte(s))
 	return append(b, '"')
 }

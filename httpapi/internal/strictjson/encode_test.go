@@ -1,7 +1,6 @@
 package strictjson
 
 import (
-	"encoding/base64"
 	"encoding/json"
 	"testing"
 
@@ -16,7 +15,6 @@ func TestTextOfEveryByteAndLength(t *testing.T) {
 			for ch := range 256 {
 				s := []byte("........................"[:length])
 				s[at] = byte(ch)
-				require.Equal(t, base64.StdEncoding.EncodeToString(s), string(AppendBase64(nil, string(s))))
 				if ch >= 0x80 {
 					s = []byte(string(s[:at]) + string(rune(ch)) + string(s[at+1:]))
 				}
