@@ -257,7 +257,7 @@ func (d *directWriter) progress(form watchForm, revision uint64, leaderless, chu
 func (d *directWriter) write(to syscall.RawConn, b []byte) int {
 	if d.try == nil {
 		d.try = func(fd uintptr) bool {
-			d.n, _ = syscall.Write(int(fd), d.left)
+			d.n = writeNonblocking(fd, d.left)
 			return true // never wait for the connection
 		}
 	}
@@ -265,5 +265,5 @@ func (d *directWriter) write(to syscall.RawConn, b []byte) int {
 	if err := to.Write(d.try); err != nil {
 		return 0
 	}
-	return max(d.n, 0)
+	return d.n
 }
