@@ -39,28 +39,13 @@ type smallDocument struct {
 // readSmall reads the body of a call that takes the known fields and requires the needed ones. An
 // empty body counts as an empty document.
 func (c *call) readSmall(known, needed strictjson.FieldSet) (v smallDocument, p *trivetpb.Problem) {
-	if _, p = documentType(c.r.Header, jsonType); p != nil {
-		return v, p
-	}
-	if p = noPrecondition(c.r.Header); p != nil {
-		return v, p
-	}
-	body, p := c.readBody(smallDocumentBytes, "the document")
-	if p != nil {
-		return v, p
-	}
-	if len(body) == 0 {
-		body = []byte("{}")
-	}
-	return decodeSmall(body, known, needed)
+	_, p = c.readForm(smallDocumentBytes, v.form().only(known, needed))
+	return v, p
 }
 
-func decodeSmall(data []byte, known, needed strictjson.FieldSet) (v smallDocument, _ *trivetpb.Problem) {
-	d := newDecoder(data)
-	seen, err := d.Object(smallFields, func(place int) (err *strictjson.Error) {
-		if !known.Has(place) {
-			return d.Fail("this call has no such field")
-		}
+// form returns the form that decodes into v.
+func (v *smallDocument) form() form {
+	return form{fields: smallFields, read: func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case smallTTL:
 			v.ttlMS, err = d.duration(minTTL, maxTTL)
@@ -80,17 +65,7 @@ func decodeSmall(data []byte, known, needed strictjson.FieldSet) (v smallDocumen
 			}
 		}
 		return err
-	})
-	if err == nil {
-		err = d.End()
-	}
-	switch missing := needed &^ seen; {
-	case err != nil:
-		return smallDocument{}, err.Problem()
-	case missing != 0:
-		return smallDocument{}, badRequest("field %s is missing", missing.First(smallFields))
-	}
-	return v, nil
+	}}
 }
 
 // noBody refuses a body and conditional headers, for calls that take neither.

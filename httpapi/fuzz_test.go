@@ -342,7 +342,8 @@ func FuzzSmallDocuments(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, known := range []strictjson.FieldSet{strictjson.Fields(smallTTL), strictjson.Fields(smallToken), strictjson.Fields(smallTTL, smallWait, smallOwner)} {
-			v, p := decodeSmall(data, known, 0)
+			var v smallDocument
+			_, p := v.form().only(known, 0).decode(data)
 			if p != nil {
 				require.Equal(t, trivetpb.Code_BAD_REQUEST, p.Code)
 				require.True(t, utf8.ValidString(p.Detail))
@@ -365,7 +366,8 @@ func FuzzMemberDocuments(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for _, known := range []strictjson.FieldSet{strictjson.Fields(memberTo), strictjson.Fields(memberID, memberPeer, memberRole, memberIncarnation)} {
-			v, p := decodeMember(data, known, 0)
+			var v memberDocument
+			_, p := v.form().only(known, 0).decode(data)
 			if p != nil {
 				require.Equal(t, trivetpb.Code_BAD_REQUEST, p.Code)
 				require.True(t, utf8.ValidString(p.Detail))

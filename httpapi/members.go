@@ -49,28 +49,13 @@ func (c *call) readMember(known, needed strictjson.FieldSet) (v memberDocument, 
 	if p = c.refuseIdentityAndGuards(); p != nil {
 		return v, p
 	}
-	if _, p = documentType(c.r.Header, jsonType); p != nil {
-		return v, p
-	}
-	if p = noPrecondition(c.r.Header); p != nil {
-		return v, p
-	}
-	body, p := c.readBody(smallDocumentBytes, "the document")
-	if p != nil {
-		return v, p
-	}
-	if len(body) == 0 {
-		body = []byte("{}")
-	}
-	return decodeMember(body, known, needed)
+	_, p = c.readForm(smallDocumentBytes, v.form().only(known, needed))
+	return v, p
 }
 
-func decodeMember(data []byte, known, needed strictjson.FieldSet) (v memberDocument, _ *trivetpb.Problem) {
-	d := newDecoder(data)
-	seen, err := d.Object(memberFields, func(place int) (err *strictjson.Error) {
-		if !known.Has(place) {
-			return d.Fail("this call has no such field")
-		}
+// form returns the form that decodes into v.
+func (v *memberDocument) form() form {
+	return form{fields: memberFields, read: func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case memberID:
 			v.ID, err = d.Text()
@@ -94,17 +79,7 @@ func decodeMember(data []byte, known, needed strictjson.FieldSet) (v memberDocum
 			}
 		}
 		return err
-	})
-	if err == nil {
-		err = d.End()
-	}
-	switch missing := needed &^ seen; {
-	case err != nil:
-		return memberDocument{}, err.Problem()
-	case missing != 0:
-		return memberDocument{}, badRequest("field %s is missing", missing.First(memberFields))
-	}
-	return v, nil
+	}}
 }
 
 // addMember serves POST /v1/cluster/members.
