@@ -63,7 +63,7 @@ func (l *listener) run() {
 		if l.srv.cfg.TLS != nil {
 			c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read makes the handshake
 		}
-		if _, ok := nc.(*net.TCPConn); ok && !l.srv.noSimple {
+		if _, ok := nc.(*net.TCPConn); ok {
 			l.srv.simple.start(newSimpleConn(l, c, c.Conn.(halfCloser)))
 			continue
 		}

@@ -123,6 +123,9 @@ type Config struct {
 	// ProgressInterval is the time between two progress frames of a watch. Default 9 s, because the
 	// API promises one every 10 s and a frame needs time to arrive.
 	ProgressInterval time.Duration
+	// DisableFastPath makes net/http parse and serve every request. By default, common HTTP/1.1
+	// requests for keys bypass net/http, which saves CPU time. The responses are the same.
+	DisableFastPath bool
 	// SlowRequest makes requests that take at least that long be logged, without their keys. Those that wait for something are
 	// left out: watches, locks, drains. Default 0: none is logged.
 	SlowRequest time.Duration

@@ -60,9 +60,8 @@ type Server struct {
 	crossOrigin *http.CrossOriginProtection
 	hosts       map[string]bool // for knowsHost
 	http        *http.Server
-	// simple has the connections that are served without net/http. Tests set noSimple to have none.
-	simple   simpleConns
-	noSimple bool
+	// simple has the connections that are served without net/http.
+	simple simpleConns
 	// held is the quota for the memory of bodies, underWay that for requests. Watches, and requests
 	// that wait for locks and drains, do not count as under way and have their own quotas.
 	held      quota

@@ -26,7 +26,7 @@ func (d *door) simple() int {
 }
 
 // withoutSimple has net/http serve all connections.
-func withoutSimple(s *Server) { s.noSimple = true }
+func withoutSimple(s *Server) { s.cfg.DisableFastPath = true }
 
 // head is a request without a body.
 func head(method, target string, lines ...string) string {
@@ -484,7 +484,7 @@ func BenchmarkSimpleGet(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			node := newSoloNode()
 			node.put(b, "a", strings.Repeat("v", 256))
-			d := openDoor(b, node, Config{}, func(s *Server) { s.noSimple, s.node = noSimple, quickNode{soloNode: node} })
+			d := openDoor(b, node, Config{}, func(s *Server) { s.cfg.DisableFastPath, s.node = noSimple, quickNode{soloNode: node} })
 			nc, err := net.Dial("tcp", d.addr)
 			require.NoError(b, err)
 			defer nc.Close()
@@ -528,5 +528,20 @@ func BenchmarkClients(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+func TestDisableFastPath(t *testing.T) {
+	server, _ := withTLS(t)
+	for _, disabled := range []bool{false, true} {
+		node, viaNetHTTP := newSoloNode(), make(chan bool, 1)
+		node.onPropose = func(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+			viaNetHTTP <- ctx.Value(http.ServerContextKey) != nil
+			return node.apply(commands, nil)
+		}
+		require.Equal(t, http.StatusCreated, openDoor(t, node, Config{DisableFastPath: disabled}).do("PUT", "/v1/kv/k", "v").status)
+		require.Equal(t, disabled, <-viaNetHTTP)
+		secured := openDoor(t, node, Config{DisableFastPath: disabled, TLS: server})
+		require.Equal(t, http.StatusUpgradeRequired, secured.do("GET", "/v1/kv/k", "").status)
 	}
 }

@@ -96,7 +96,10 @@ func (s *simpleConn) serve() {
 			}
 			continue
 		}
-		n := s.head.parse(s.in[s.at:])
+		n := 0
+		if !s.srv.cfg.DisableFastPath { // the first read still happens here, to diagnose TLS mismatches
+			n = s.head.parse(s.in[s.at:])
+		}
 		rs := (*resource)(nil)
 		if n > 0 {
 			rs = s.srv.simpleResource(s.head.target)

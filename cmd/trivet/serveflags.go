@@ -27,6 +27,7 @@ type serveFlags struct {
 	quota, maxValue           size
 	snapshotBytes, maxRestore size
 	maxLockWaits              int
+	httpFastPath              bool
 	history                   time.Duration
 	logLevel, logFormat       *choice
 	logSlow                   time.Duration
@@ -119,6 +120,7 @@ status is that of --no-restart-status. The log goes to standard error; the line
 	flags.Var(&f.snapshotBytes, "snapshot-bytes", "log written between two snapshots; unless this is below the default, a larger state may wait for more, up to its own size")
 	flags.Var(&f.maxRestore, "max-restore", "largest backup that is restored; it is in every node's memory meanwhile")
 	flags.IntVar(&f.maxLockWaits, "max-lock-waits", 4096, "most requests that wait for a lock here at one time")
+	flags.BoolVar(&f.httpFastPath, "http-fast-path", true, "serve common HTTP/1.1 requests without net/http, which saves CPU; if false, use net/http for all")
 	flags.StringSliceVar(&f.allowHost, "allow-host", nil, "names under which web browsers may reach the API; its addresses, localhost and --advertise-api always are")
 	f.logLevel = choiceFlag(cmd, "log-level", "least level to log", "info", "debug", "warn", "error")
 	f.logFormat = choiceFlag(cmd, "log-format", "form of the log", "text", "json")
