@@ -15,7 +15,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Watches of one stream that differ in one thing or in none, in any order, each get what they get on a stream of their own.
+// Watches that share a stream receive the same events as on separate streams, in whatever order they are served.
 func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 	t.Parallel()
 	s, random := serve(t, Config{}), rand.New(rand.NewPCG(1, 2))
@@ -44,13 +44,13 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 			for _, w := range due {
 				ws.ready.push(w)
 			}
-			require.NoError(t, ws.answerDue())
+			require.NoError(t, ws.serveReady())
 		}
 	}
 	for range 30 {
 		for range 1 + random.IntN(6) {
 			key := []string{"k", "k", "l"}[random.IntN(3)]
-			op := clientv3.OpPut(key, strings.Repeat("v", random.IntN(togetherBytes)))
+			op := clientv3.OpPut(key, strings.Repeat("v", random.IntN(maxBatchBytes)))
 			if random.IntN(4) == 0 {
 				op = clientv3.OpDelete(key)
 			}
@@ -68,7 +68,7 @@ func TestWatchesThatShareAnswersGetWhatTheyGetAlone(t *testing.T) {
 	}
 }
 
-// Watches that share an answer still differ in whether they take fragments and want to be told of progress.
+// Watches that share events keep their own fragment and progress options.
 func TestWatchesThatShareAnAnswerKeepTheirOwnOptions(t *testing.T) {
 	t.Parallel()
 	const most = 4096
@@ -88,21 +88,21 @@ func TestWatchesThatShareAnAnswerKeepTheirOwnOptions(t *testing.T) {
 	require.Equal(t, []string{"-1: all to 4"}, ws.step(t, ws.progress), "nothing is sent twice")
 }
 
-func TestWatchesThatShareAnAnswerEndWithTheirRights(t *testing.T) {
+func TestRevocationCancelsGroupedWatches(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	ws := stepped(t, s, slices.Repeat([]*pb.WatchCreateRequest{{Key: []byte("k")}}, 3)...)
 	_, err := s.client(nil).Put(soon(t), "k", "v")
 	require.NoError(t, err)
 	require.True(t, ws.watches[0].isLike(ws.watches[2]))
-	ws.caller = access.New(&trivetpb.APIToken{Id: 1}) // the state has none, as if it was revoked
-	require.Empty(t, ws.step(t, ws.answerDue))
+	ws.caller = access.New(&trivetpb.APIToken{Id: 1}) // unknown to the store, as if revoked
+	require.Empty(t, ws.step(t, ws.serveReady))
 	for _, w := range ws.watches {
 		require.True(t, w.ended)
 	}
 }
 
-// noteEvents notes those of an answer.
+// noteEvents records the events of a response.
 func (ws *steppedStream) noteEvents(r *pb.WatchResponse) {
 	for _, e := range r.Events {
 		ws.events[r.WatchId] = append(ws.events[r.WatchId], fmt.Sprint(e.Type, e.Kv.ModRevision, len(e.Kv.Value), e.PrevKv.GetModRevision()))

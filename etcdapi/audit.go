@@ -12,7 +12,7 @@ import (
 	"trivet/internal/access"
 )
 
-// audit writes a line about a call that only an admin may make; err is what it ended with.
+// audit logs a call that requires admin permission, with its result.
 func (s *Server) audit(ctx context.Context, method string, caller *access.Token, err error) {
 	result := []slog.Attr{slog.String("status", status.Code(err).String())}
 	if err != nil {
@@ -21,7 +21,7 @@ func (s *Server) audit(ctx context.Context, method string, caller *access.Token,
 	s.audited.Write(ctx, remote(ctx), "gRPC", method, caller, err != nil, result...)
 }
 
-// remote returns the address of the caller. The gateway calls from inside, and adds whom it calls for.
+// remote returns the client's address. For a call from the JSON gateway, that is the forwarded address.
 func remote(ctx context.Context) string {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -29,7 +29,7 @@ func remote(ctx context.Context) string {
 	}
 	if p.Addr.Network() == "bufconn" {
 		if by := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(by) > 0 {
-			chain := by[len(by)-1] // the gateway adds to what the caller says
+			chain := by[len(by)-1] // the gateway appends to any value that the client sent
 			return strings.TrimSpace(chain[strings.LastIndexByte(chain, ',')+1:])
 		}
 	}

@@ -9,16 +9,17 @@ import (
 	"trivet/internal/access"
 )
 
-// Users and roles are Trivet's API tokens: see docs/security.md. A client of etcd that logs in with a name and a password gives a
-// token's name or id, and the token itself.
+// API tokens take the place of etcd's users and roles; see docs/security.md. An etcd client logs in with a
+// token's name or ID as the user name, and the token itself as the password.
 
-// auth serves the calls about users.
+// auth implements etcd's Auth service.
 type auth struct {
 	pb.UnimplementedAuthServer
 	srv *Server
 }
 
-// Authenticate returns the password, if it is a token of that name: it is what the client then shows with each call.
+// Authenticate checks that the password is a token with the given name, and returns it as the credential for
+// later calls.
 func (a auth) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
 	if !access.IsSecret(r.Password) {
 		if !a.srv.cfg.RequireToken {
@@ -44,15 +45,15 @@ func (a auth) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatus
 	return &pb.AuthStatusResponse{Header: a.srv.headerNow(), Enabled: a.srv.cfg.RequireToken, AuthRevision: 1}, nil
 }
 
-// tokens is what to use instead of the other calls.
-func tokens(what string) error { return instead(what, "trivet token create, list and revoke") }
+// tokens returns the error for user and role management, which is not supported.
+func tokens(what string) error { return unsupported(what, "trivet token create, list and revoke") }
 
 func (auth) AuthEnable(context.Context, *pb.AuthEnableRequest) (*pb.AuthEnableResponse, error) {
-	return nil, instead("closing the cluster", "trivet cert init and trivet serve --certs")
+	return nil, unsupported("enabling authentication", "trivet cert init and trivet serve --certs")
 }
 
 func (auth) AuthDisable(context.Context, *pb.AuthDisableRequest) (*pb.AuthDisableResponse, error) {
-	return nil, instead("opening the cluster", "trivet serve without --certs")
+	return nil, unsupported("disabling authentication", "trivet serve without --certs")
 }
 
 func (auth) UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
@@ -60,7 +61,7 @@ func (auth) UserAdd(context.Context, *pb.AuthUserAddRequest) (*pb.AuthUserAddRes
 }
 
 func (auth) UserGet(context.Context, *pb.AuthUserGetRequest) (*pb.AuthUserGetResponse, error) {
-	return nil, tokens("looking at a user")
+	return nil, tokens("getting a user")
 }
 
 func (auth) UserList(context.Context, *pb.AuthUserListRequest) (*pb.AuthUserListResponse, error) {

@@ -15,12 +15,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// requestTimeout is how long the cluster has for a request whose caller has set no deadline: as long as etcd takes.
+// requestTimeout applies to requests without a deadline. It equals etcd's default.
 const requestTimeout = 7 * time.Second
 
-// shownToken returns the API token that the request shows, "" if there is none: what Authenticate has returned, or a
-// bearer token.
-func shownToken(ctx context.Context) string {
+// requestToken returns the API token in the request's metadata, or "" if there is none. A "Bearer" prefix is
+// optional.
+func requestToken(ctx context.Context) string {
 	for _, name := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
 		if values := metadata.ValueFromIncomingContext(ctx, name); len(values) > 0 {
 			text := values[0]
@@ -33,9 +33,9 @@ func shownToken(ctx context.Context) string {
 	return ""
 }
 
-// caller finds out who sends a request; nil is for everybody.
+// caller authenticates a request. A nil token means unrestricted access to an unsecured member.
 func (s *Server) caller(ctx context.Context) (*access.Token, error) {
-	text := shownToken(ctx)
+	text := requestToken(ctx)
 	if text == "" || !access.IsSecret(text) {
 		if !s.cfg.RequireToken {
 			return nil, nil
@@ -73,7 +73,7 @@ func (s *Server) read(ctx context.Context, caller *access.Token, check func(*acc
 	return cmp.Or(s.may(ctx, caller, check), err)
 }
 
-// awaitRead waits until the local store is fresh enough. A serializable read takes it as it is.
+// awaitRead waits until the local store can serve a linearizable read. A serializable read may be stale.
 func (s *Server) awaitRead(ctx context.Context, serializable bool) error {
 	o := raftnode.ReadOptions{Consistency: raftnode.Linearizable}
 	if serializable {
@@ -90,7 +90,7 @@ func (s *Server) awaitRead(ctx context.Context, serializable bool) error {
 	return nil
 }
 
-// propose has a command applied for the caller.
+// propose commits a command on behalf of the caller and returns its result.
 func (s *Server) propose(ctx context.Context, caller *access.Token, c *trivetpb.Command) (*trivetpb.Result, error) {
 	results, err := s.proposeAll(ctx, caller, []*trivetpb.Command{c})
 	if err != nil {
@@ -102,7 +102,8 @@ func (s *Server) propose(ctx context.Context, caller *access.Token, c *trivetpb.
 	return results[0], nil
 }
 
-// proposeAll has commands applied for the caller, and returns a result for each, which may be a problem.
+// proposeAll commits commands on behalf of the caller. It returns one result per command, which may hold an
+// error.
 func (s *Server) proposeAll(ctx context.Context, caller *access.Token, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	own := ctx
 	if _, limited := ctx.Deadline(); !limited {
@@ -122,24 +123,24 @@ func (s *Server) proposeAll(ctx context.Context, caller *access.Token, commands 
 	if p != nil {
 		return nil, errorOf(own, p)
 	}
-	s.awaitOwn(ctx, commands, results)
+	s.awaitApplied(ctx, commands, results)
 	return results, nil
 }
 
-// awaitOwn waits until this member has applied what it answers. A member of etcd has applied a write before it acknowledges it, and callers rely
-// on that: a serializable read, or a watch from now on, at the same member comes after the write.
-func (s *Server) awaitOwn(ctx context.Context, commands []*trivetpb.Command, results []*trivetpb.Result) {
+// awaitApplied waits until this member has applied the commands. etcd does so before it acknowledges a write, and
+// clients expect a later serializable read or watch on the same member to be ordered after the write.
+func (s *Server) awaitApplied(ctx context.Context, commands []*trivetpb.Command, results []*trivetpb.Result) {
 	var last uint64
 	for i, r := range results {
 		last = max(last, r.Revision)
 		switch commands[i].Command.(type) {
-		case *trivetpb.Command_Compact, *trivetpb.Command_LeaseGrant, *trivetpb.Command_LeaseRevoke: // they may make no revision
+		case *trivetpb.Command_Compact, *trivetpb.Command_LeaseGrant, *trivetpb.Command_LeaseRevoke: // these may not create a revision
 			_, _ = s.node.AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Linearizable})
 			return
 		}
 	}
 	if s.node.Store().Revision() < last {
-		// The write has taken place: if the member falls behind, that is no reason to say otherwise.
+		// The write is committed, so it succeeds even if this wait fails.
 		_, _ = s.node.AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Session, MinRevision: last})
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// appendCompare adds the comparison to those of a txn. In etcd a range without keys counts as one missing key, all of whose
-// numbers are 0, and no comparison of its value holds.
+// appendCompare translates an etcd comparison and appends it to all. etcd treats an empty range as one missing
+// key: its numeric fields are 0, and every comparison of its value is false.
 func appendCompare(all []*trivetpb.Compare, c *pb.Compare) []*trivetpb.Compare {
 	one := &trivetpb.Compare{OrMissing: len(c.RangeEnd) > 0}
 	if len(c.RangeEnd) == 0 {
@@ -21,7 +21,7 @@ func appendCompare(all []*trivetpb.Compare, c *pb.Compare) []*trivetpb.Compare {
 	case pb.Compare_VALUE:
 		one.Target, one.Relation, one.Value = trivetpb.Compare_VALUE, relation, c.GetValue()
 		if known && c.Result != pb.Compare_NOT_EQUAL {
-			return append(all, one) // does not hold for a missing key
+			return append(all, one) // false for a missing key
 		}
 		exists := &trivetpb.Compare{Key: one.Key, Range: one.Range, OrMissing: one.OrMissing, Target: trivetpb.Compare_VERSION, Relation: trivetpb.Compare_GREATER}
 		if !known {
@@ -36,13 +36,13 @@ func appendCompare(all []*trivetpb.Compare, c *pb.Compare) []*trivetpb.Compare {
 		one.Target, number = trivetpb.Compare_MOD_REVISION, c.GetModRevision()
 	case pb.Compare_LEASE:
 		one.Target, number = trivetpb.Compare_LEASE, c.GetLease()
-	default: // etcd takes an unknown target for one that is equal
+	default: // etcd compares an unknown target as equal
 		return append(all, constant(one, c.Result == pb.Compare_EQUAL || !known))
 	}
 	switch {
 	case !known:
 		return append(all, constant(one, true))
-	case number < 0: // less than every number here
+	case number < 0: // less than any stored value
 		return append(all, constant(one, c.Result == pb.Compare_GREATER || c.Result == pb.Compare_NOT_EQUAL))
 	}
 	one.Relation, one.Number = relation, uint64(number)
@@ -54,7 +54,7 @@ var relations = map[pb.Compare_CompareResult]trivetpb.Compare_Relation{
 	pb.Compare_LESS: trivetpb.Compare_LESS, pb.Compare_GREATER: trivetpb.Compare_GREATER,
 }
 
-// constant makes a comparison one that always holds, or never does.
+// constant turns c into a comparison with a fixed result.
 func constant(c *trivetpb.Compare, holds bool) *trivetpb.Compare {
 	c.Target, c.Relation, c.Number = trivetpb.Compare_VERSION, trivetpb.Compare_LESS, 0
 	if holds {

@@ -10,20 +10,20 @@ import (
 	"trivet/trivetpb"
 )
 
-// idOf returns the number by which etcd's API calls a cluster or a member. It has 63 bits, because some clients read it as a
-// signed number.
+// idOf returns the numeric etcd ID of a cluster or member. It uses 63 bits because some clients parse it as a
+// signed integer.
 func idOf(name string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(name))
 	return h.Sum64() >> 1
 }
 
-// header returns the header of an answer as of a revision.
+// header returns a response header for the given revision.
 func (s *Server) header(revision uint64) *pb.ResponseHeader {
 	return &pb.ResponseHeader{ClusterId: idOf(s.node.ClusterID()), MemberId: s.member, RaftTerm: s.node.Term(), Revision: int64(revision)}
 }
 
-// headerNow returns the header of an answer that is about no key.
+// headerNow returns a response header for the current revision.
 func (s *Server) headerNow() *pb.ResponseHeader { return s.header(s.node.Store().Revision()) }
 
 func kvOf(i store.Item) *mvccpb.KeyValue {
@@ -52,8 +52,8 @@ func kvsOfItems(items []*trivetpb.Item) []*mvccpb.KeyValue {
 	return kvs
 }
 
-// keyRange returns the keys from key up to end. As in etcd, the end "\0" means all keys from key on, and no end the key
-// alone.
+// keyRange returns the range [key, end). As in etcd, an end of "\0" means no upper bound, and an empty end
+// selects only key.
 func keyRange(key, end []byte) *trivetpb.KeyRange {
 	switch {
 	case len(end) == 0:

@@ -15,10 +15,10 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// Locks and elections of etcd are keys with leases, by the rules of its client. So its own services do them, with a client that
-// speaks to this server in the process.
+// etcd implements locks and elections on the client side, with leased keys. Its own services are reused here,
+// with a client connected to this server in process.
 
-// addCoordination adds these services to servers. conn leads to the server itself.
+// addCoordination registers the Lock and Election services. conn is the in-process connection.
 func addCoordination(conn *grpc.ClientConn, servers ...grpc.ServiceRegistrar) *clientv3.Client {
 	c := clientv3.NewCtxClient(context.Background())
 	c.KV = clientv3.NewKVFromKVClient(pb.NewKVClient(conn), c)
@@ -31,12 +31,12 @@ func addCoordination(conn *grpc.ClientConn, servers ...grpc.ServiceRegistrar) *c
 	return c
 }
 
-// asCaller passes the caller's token on to what these services do.
+// asCaller forwards the caller's token to the calls that the Lock and Election services make.
 func asCaller(ctx context.Context, method string) context.Context {
 	if !strings.HasPrefix(method, "/v3lockpb.") && !strings.HasPrefix(method, "/v3electionpb.") {
 		return ctx
 	}
-	if token := shownToken(ctx); token != "" {
+	if token := requestToken(ctx); token != "" {
 		return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, token)
 	}
 	return ctx

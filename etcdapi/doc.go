@@ -1,24 +1,25 @@
-// Package etcdapi serves etcd's v3 API on a node of Trivet, so that programs made for etcd work unchanged: gRPC, and the
-// JSON of its gateway, on one port.
+// Package etcdapi serves the etcd v3 API on a Trivet member, so that etcd clients work unchanged. gRPC and the
+// JSON gateway share one port.
 //
-// It has no state of its own. A write becomes a command of the log, a read waits until the local store is fresh
-// enough, and a watch follows the store. What the state machine needs for that came with store.LevelEtcd. What differs
-// from etcd is in docs/etcd.md, and etcdsuites holds both side by side.
+// The package is stateless. A write becomes a command in the Raft log, a read waits until the local store is
+// fresh enough, and a watch follows the store's history. It requires feature level store.LevelEtcd.
+// docs/etcd.md lists the differences from etcd, and the etcdsuites module compares the two.
 //
 // # Rules
 //
-//   - Errors that etcd has too are the variables of its package rpctypes: clients compare the text.
-//   - Every call finds out who sends it (callers.go) before anything else. What the caller may do, the state machine
-//     decides for writes, and gate.May for reads, after the data was read.
-//   - No call holds more memory than its answer. A stream of watches that is not read holds one answer (32 KiB for each watch that gets it, or one
-//     revision; twice that with filters), and each watch what its store.Watcher does.
+//   - Errors that etcd defines are the values from its rpctypes package, because clients compare the text.
+//   - Every call is authenticated and authorized before it reads keys. Authorization is repeated when a
+//     write is applied, and before a read responds.
+//   - A call holds no more memory than its response needs. A watch stream stops producing responses while its
+//     client is not reading, and each watch keeps only its position in the history.
 //
 // # Reading order
 //
-//   - server.go: the port, and the services on it; sniff.go tells the protocols apart.
-//   - callers.go, errors.go, convert.go: what all calls need.
-//   - kv.go, ranges.go, txn.go, compare.go: keys.
-//   - watch.go for a stream, watcher.go for one watch in it, ready.go for when it is answered.
-//   - lease.go, keepalive.go, cluster.go, maintenance.go, auth.go, health.go.
-//   - gateway.go: JSON; probes.go: health over HTTP. coordination.go: locks and elections.
+//   - server.go, port.go, grpc.go: the server, its listener and the gRPC services.
+//   - limits.go, grpcnative.go, grpchttp.go, bodies.go: size, time and memory limits.
+//   - callers.go, errors.go, convert.go: authorization and conversions shared by all calls.
+//   - kv.go, ranges.go, txn.go, compare.go: the KV service.
+//   - watch.go, watcher.go, ready.go, encode.go: the Watch service.
+//   - lease.go, keepalive.go, cluster.go, maintenance.go, auth.go, health.go, coordination.go: other services.
+//   - gateway.go, probes.go, metrics.go: HTTP endpoints.
 package etcdapi

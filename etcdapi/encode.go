@@ -2,7 +2,7 @@ package etcdapi
 
 import (
 	"google.golang.org/grpc/encoding"
-	_ "google.golang.org/grpc/encoding/proto" // registers the codec that ours is made of
+	_ "google.golang.org/grpc/encoding/proto" // registers the codec that ours wraps
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -10,10 +10,10 @@ import (
 	"trivet/store"
 )
 
-// Watches of one range get the same events, each in an answer with a watch id of its own. So the events are encoded once,
-// and an answer is a few bytes with those behind them.
+// All watches of a range receive the same events under different watch IDs. The events are therefore encoded
+// once, and each response prepends its own header.
 
-// codec is gRPC's codec for protobuf, which also takes answers that are encoded already.
+// codec extends gRPC's protobuf codec to pass through pre-encoded responses.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2("proto")} }
@@ -29,10 +29,10 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	return c.CodecV2.Marshal(v)
 }
 
-// encodedWatch is a WatchResponse that is encoded already.
+// encodedWatch is an encoded WatchResponse, in parts. gRPC retains the bytes, so they must not be modified.
 type encodedWatch [][]byte
 
-// The fields of etcd's messages that are encoded here, by their numbers in its rpc.proto and kv.proto.
+// Field numbers from etcd's rpc.proto and kv.proto.
 const (
 	headerCluster  protowire.Number = 1
 	headerMember   protowire.Number = 2
@@ -57,13 +57,13 @@ const (
 	itemLease   protowire.Number = 6
 )
 
-// watchHeadBytes is more than watchHead appends.
+// watchHeadBytes is an upper bound on what watchHead appends.
 const watchHeadBytes = 64
 
-// watchHead appends what comes before the events of an answer.
+// watchHead appends the fields of a WatchResponse that precede its events.
 func (s *Server) watchHead(b []byte, id int64, revision uint64, fragment bool) []byte {
-	var room [48]byte
-	h := protoout.Uint(room[:0], headerCluster, idOf(s.node.ClusterID()))
+	var scratch [48]byte
+	h := protoout.Uint(scratch[:0], headerCluster, idOf(s.node.ClusterID()))
 	h = protoout.Uint(h, headerMember, s.member)
 	h = protoout.Uint(h, headerRevision, revision)
 	h = protoout.Uint(h, headerTerm, s.node.Term())
@@ -72,7 +72,7 @@ func (s *Server) watchHead(b []byte, id int64, revision uint64, fragment bool) [
 	return protoout.Bool(b, watchFragment, fragment)
 }
 
-// encodings are the two ways in which frames are encoded: without and with the items before the changes.
+// encodings holds the frame encoders without and with previous values.
 var encodings = [2]func(*store.Frame) []byte{
 	func(f *store.Frame) []byte { return encodeFrame(f, false) },
 	func(f *store.Frame) []byte { return encodeFrame(f, true) },
@@ -99,7 +99,7 @@ func encodeFrame(f *store.Frame, prev bool) []byte {
 	return b
 }
 
-// itemOverhead is more than the numbers and the framing of an item take.
+// itemOverhead is an upper bound on the encoded size of an item, excluding its key and value.
 const itemOverhead = 64
 
 func eventSize(e *store.Event, prev bool) int {
@@ -137,7 +137,7 @@ func appendEvent(b []byte, e *store.Event, prev bool) []byte {
 	return b
 }
 
-// appendPut appends the event that gave an item its value.
+// appendPut appends a put event for the item.
 func appendPut(b []byte, i *store.Item) []byte {
 	size := sizeItem(i)
 	b = protoout.Len(b, watchEvents, protoout.SizeLen(size))

@@ -15,7 +15,7 @@ import (
 	"trivet/store"
 )
 
-// The sizes lie around that at which the length of the value, the item or the event takes a byte more.
+// The sizes cross the boundaries at which a length prefix grows by a byte.
 func TestPutsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	for size := range 140 {
 		for _, item := range []store.Item{
@@ -30,7 +30,8 @@ func TestPutsAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	}
 }
 
-// Each answer is what the generated code makes of it again: with puts and deletes, whole and in fragments, for a watch with id 0 and one with the items before.
+// Re-encoding a response with the generated code yields the same bytes, for puts, deletes, fragments and
+// previous values.
 func TestAnswersOfWatchesAreEncodedAsByTheGeneratedCode(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{MaxRequestBytes: 1000}), soon(t)
@@ -55,7 +56,7 @@ func TestAnswersOfWatchesAreEncodedAsByTheGeneratedCode(t *testing.T) {
 		var events []*mvccpb.Event
 		fragments := false
 		for len(events) < 2*len(sizes)+2 {
-			var raw emptypb.Empty // keeps all fields as they came
+			var raw emptypb.Empty // preserves the raw fields
 			require.NoError(t, stream.RecvMsg(&raw))
 			sent, answer := []byte(raw.ProtoReflect().GetUnknown()), &pb.WatchResponse{}
 			require.NoError(t, proto.Unmarshal(sent, answer))

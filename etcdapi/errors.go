@@ -11,7 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// etcdErrors has etcd's error for each problem that etcd knows too.
+// etcdErrors maps error codes to their etcd equivalents.
 var etcdErrors = map[trivetpb.Code]error{
 	trivetpb.Code_COMPACTED:         rpctypes.ErrGRPCCompacted,
 	trivetpb.Code_FUTURE_REVISION:   rpctypes.ErrGRPCFutureRev,
@@ -29,15 +29,15 @@ var etcdErrors = map[trivetpb.Code]error{
 	trivetpb.Code_NOT_FRESH:         rpctypes.ErrGRPCTimeout,
 }
 
-// otherCodes has the gRPC codes of the problems that only Trivet has, and of those whose text says more than etcd's.
+// otherCodes maps the error codes that keep Trivet's message to gRPC codes.
 var otherCodes = map[trivetpb.Code]codes.Code{
 	trivetpb.Code_TOO_LARGE: codes.InvalidArgument,
 	trivetpb.Code_UPGRADING: codes.Unavailable,
 	trivetpb.Code_INTERNAL:  codes.Internal,
 }
 
-// errorOf returns the error for a problem. If the caller's own time is over, and not that which the cluster has, that is the error, as gRPC
-// has it.
+// errorOf converts a problem to a gRPC error. A timeout caused by the client's own deadline or cancellation is
+// reported with the standard gRPC status.
 func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	if p.Code == trivetpb.Code_TIMEOUT && ctx.Err() != nil && context.Cause(ctx) != errDefaultTimeout {
 		return status.FromContextError(ctx.Err()).Err()
@@ -52,7 +52,7 @@ func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	return status.Error(code, "etcdserver: "+p.Detail)
 }
 
-// problemIn returns the problem that the error is, or nil.
+// problemIn returns the problem that err wraps, or nil.
 func problemIn(err error) *trivetpb.Problem {
 	var p *trivetpb.Problem
 	errors.As(err, &p)

@@ -25,10 +25,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// What a request answers, etcdsuites compares with etcd. Here is what concerns Trivet alone, and enough of the rest to see
-// quickly that something is broken.
+// etcdsuites compares responses with a real etcd. This file has smoke tests and Trivet-specific behavior.
 
-func TestATxnOfEtcd(t *testing.T) {
+func TestTxn(t *testing.T) {
 	t.Parallel()
 	c, ctx := serve(t, Config{}).client(nil), soon(t)
 	for _, key := range []string{"a", "c", "b"} {
@@ -71,7 +70,7 @@ func TestANegativeRevisionInATxnIsTheNewest(t *testing.T) {
 	require.ErrorIs(t, err, rpctypes.ErrFutureRev)
 }
 
-// closeFollower notes that its node was told to follow closely. raftnode's tests show what comes of that.
+// closeFollower records whether FollowClosely was called.
 type closeFollower struct {
 	Node
 	told bool
@@ -88,7 +87,7 @@ func TestSerializableReadsAreKeptFresh(t *testing.T) {
 	require.True(t, node.told)
 }
 
-func TestAWatchOfEtcd(t *testing.T) {
+func TestWatch(t *testing.T) {
 	t.Parallel()
 	c, ctx := serve(t, Config{MaxRequestBytes: 4096}).client(nil), soon(t)
 	for _, value := range []string{"1", "2", "3"} {
@@ -108,13 +107,13 @@ func TestAWatchOfEtcd(t *testing.T) {
 	}
 	require.Equal(t, []string{"PUT 2 was 1", "PUT 3 was 2", "DELETE  was 3"}, got)
 
-	// A proof of progress covers every watch of the stream, and what they got.
+	// A progress response covers every watch of the stream.
 	require.NoError(t, c.RequestProgress(ctx))
 	r := <-changes
 	require.True(t, r.IsProgressNotify())
 	require.EqualValues(t, 5, r.Header.Revision)
 
-	// Many changes at once come in parts if the client asks for that.
+	// Large responses are fragmented on request.
 	large := c.Watch(ctx, "large", clientv3.WithPrefix(), clientv3.WithFragment())
 	ops := make([]clientv3.Op, 0, 10)
 	for _, name := range strings.Split("abcdefghij", "") {
@@ -131,7 +130,7 @@ func TestAWatchOfEtcd(t *testing.T) {
 		n += len(r.Events)
 	}
 
-	// It begins at the compacted revision at the earliest.
+	// A watch may start at the compacted revision, but no earlier.
 	_, err = c.Put(ctx, "stands", "1")
 	require.NoError(t, err)
 	now, err := c.Get(ctx, "stands")
@@ -145,7 +144,7 @@ func TestAWatchOfEtcd(t *testing.T) {
 	require.Equal(t, at, r.CompactRevision)
 }
 
-func TestLeasesAndLocksOfEtcd(t *testing.T) {
+func TestLeasesAndLocks(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c, ctx := s.client(nil), soon(t)
@@ -177,8 +176,8 @@ func TestLeasesAndLocksOfEtcd(t *testing.T) {
 	require.Equal(t, []string{"http://" + s.addr}, members.Members[0].ClientURLs)
 }
 
-// etcd's own Lock waits by a watch, and the JSON gateway makes one too: neither comes through the connections of clients.
-func TestWatchesFromWithin(t *testing.T) {
+// The Lock service and the JSON gateway create watches over the in-process connection.
+func TestInProcessWatches(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c, ctx := s.client(nil), soon(t)
@@ -222,7 +221,7 @@ func TestWatchesFromWithin(t *testing.T) {
 	require.Equal(t, "1", string(next().Result.Events[0].Kv.Value))
 }
 
-// A closed node takes API tokens, over TLS, for gRPC and for JSON.
+// A secured member accepts API tokens over TLS, for both gRPC and JSON.
 func TestEtcdWithTokens(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir() + "/certs"
@@ -269,8 +268,8 @@ func TestEtcdWithTokens(t *testing.T) {
 	require.Contains(t, post("tv1.wrong"), "invalid auth token")
 }
 
-// Web pages may not use the port: the browser of whoever runs a cluster would let any page write there.
-func TestPagesAreRefused(t *testing.T) {
+// Requests from web pages are rejected, to prevent cross-site writes.
+func TestBrowsersAreRejected(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	for origin, want := range map[string]int{"": 200, "http://example.org": 403, "http://" + s.addr: 403} {
@@ -294,7 +293,7 @@ func TestAWatchInJSONThatCannotBeRead(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"create_request":{"key":"Zm9v"}}`: `200 .*"created":true`,
 		`{"create_request":{"key":"foo:"}}`: `400 .*invalid value for bytes field key.*base64`,
-		`{"key":"Zm9v"}`:                    `400 .*asks for nothing`,
+		`{"key":"Zm9v"}`:                    `400 .*request is empty`,
 		`{nonsense`:                         `400 .*invalid character`,
 		``:                                  `400 .*send JSON`,
 	} {
@@ -310,7 +309,7 @@ func TestAWatchInJSONThatCannotBeRead(t *testing.T) {
 	}
 }
 
-// A stream of many watches that nobody reads holds up neither writes nor other watches.
+// An unread stream with many watches blocks neither writes nor other watches.
 func TestWatchesThatAreNotRead(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{MaxWatches: 1000}), soon(t)

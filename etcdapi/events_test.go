@@ -21,7 +21,7 @@ type event struct {
 	key, value string // the value is "" for a delete
 }
 
-// changes is what was written, in order.
+// changes records the writes in order.
 type changes struct {
 	mu     sync.Mutex
 	grown  sync.Cond
@@ -76,8 +76,8 @@ func (c *changes) between(key string, from, to int64) (events []event) {
 	return events
 }
 
-// Each watch gets every event from its revision on, once and in order: with many on one stream, with answers in parts, and if it begins at a
-// revision that comes at the same moment.
+// Each watch receives every event exactly once and in order, including on a shared stream, with fragments, and
+// when its start revision is committed concurrently.
 func TestWatchesGetEveryEvent(t *testing.T) {
 	t.Parallel()
 	const txns, watches, turns = 1500, 20, 8
@@ -88,7 +88,7 @@ func TestWatchesGetEveryEvent(t *testing.T) {
 	writer, reader := s.client(nil), s.client(nil)
 	all.Go(func() {
 		if err := written.write(ctx, writer, rand.New(rand.NewPCG(1, 2)), txns); err != nil {
-			panic(err) // the watches wait for what is not written
+			panic(err) // the watches would block forever
 		}
 	})
 	for n := range watches {
@@ -96,7 +96,7 @@ func TestWatchesGetEveryEvent(t *testing.T) {
 			r := rand.New(rand.NewPCG(3, uint64(n)))
 			for range turns {
 				now := written.now()
-				if now > txns/2 { // so that there are enough to come
+				if now > txns/2 { // too few writes remain
 					return
 				}
 				from, key := max(2, now-100+r.Int64N(104)), fmt.Sprint("k", r.IntN(10))
@@ -121,7 +121,8 @@ func TestWatchesGetEveryEvent(t *testing.T) {
 	require.EqualValues(t, txns+1, written.now())
 }
 
-// Streams that end while they make watches leave none, and a proof of progress comes after the events of the compacted revision.
+// Canceling a stream while it creates watches leaks none, and a progress response follows the events of the
+// compacted revision.
 func TestStreamsThatEndEarly(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{}), soon(t)

@@ -11,8 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// FuzzTxn sends whatever decodes as a txn of etcd through everything between the port and the store and back. Nothing may
-// panic, and the state machine must know every command that is let through.
+// FuzzTxn translates and applies arbitrary transactions. Nothing may panic, and the state machine must recognize
+// every command that passes validation.
 func FuzzTxn(f *testing.F) {
 	get := func(r *pb.RangeRequest) *pb.RequestOp {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}

@@ -20,8 +20,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-// newGateway returns what serves plain HTTP on the port: etcd's calls as JSON under /v3/, and the few addresses beside them that
-// monitoring and clients ask. conn leads to the server itself.
+// newGateway returns the handler for non-gRPC requests: the JSON gateway under /v3/, and the version, metrics
+// and health endpoints. conn is the in-process connection.
 func (s *Server) newGateway(ctx context.Context, conn *grpc.ClientConn) (http.Handler, error) {
 	calls := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{Marshaler: &runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
@@ -39,22 +39,22 @@ func (s *Server) newGateway(ctx context.Context, conn *grpc.ClientConn) (http.Ha
 	all.Handle("/v3/", calls)
 	all.Handle("POST /v3/watch", firstWatchRequest(calls))
 	all.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
-		answer(w, http.StatusOK, map[string]string{"etcdserver": Version, "etcdcluster": Version, "storage": Version})
+		writeJSON(w, http.StatusOK, map[string]string{"etcdserver": Version, "etcdcluster": Version, "storage": Version})
 	})
 	all.Handle("GET /metrics", s.serveMetrics())
-	all.Handle("/v3beta/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // its name in etcd 3.3
+	all.Handle("/v3beta/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // the prefix used by etcd 3.3
 		r.URL.Path = "/v3/" + strings.TrimPrefix(r.URL.Path, "/v3beta/")
 		all.ServeHTTP(w, r)
 	}))
 	s.addProbes(all)
 	all.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, "this port is etcd's API: use the address of --api", http.StatusNotFound)
+		http.Error(w, "this port serves the etcd API: use the address of --api", http.StatusNotFound)
 	})
 	return all, nil
 }
 
-// firstWatchRequest refuses a stream of watches that does not begin with a request. etcd's generated code only logs that, and its
-// caller waits for ever.
+// firstWatchRequest rejects a watch stream whose first request is invalid. etcd's generated code only logs the
+// error and leaves the client waiting.
 func firstWatchRequest(calls *runtime.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		in, out := runtime.MarshalerForRequest(calls, r)
@@ -62,7 +62,7 @@ func firstWatchRequest(calls *runtime.ServeMux) http.Handler {
 		var first pb.WatchRequest
 		err := in.NewDecoder(io.TeeReader(r.Body, &read)).Decode(&first)
 		if err == nil && first.RequestUnion == nil {
-			err = errors.New("the request asks for nothing")
+			err = errors.New("the watch request is empty")
 		}
 		if err != nil {
 			err = status.Errorf(codes.InvalidArgument, `%v; send JSON such as {"create_request":{"key":"Zm9v"}}, with keys in base64`, err)
@@ -77,7 +77,7 @@ func firstWatchRequest(calls *runtime.ServeMux) http.Handler {
 	})
 }
 
-func answer(w http.ResponseWriter, code int, fields map[string]string) {
+func writeJSON(w http.ResponseWriter, code int, fields map[string]string) {
 	if w.Header().Get("Content-Type") == "" {
 		w.Header().Set("Content-Type", "application/json")
 	}
@@ -85,14 +85,15 @@ func answer(w http.ResponseWriter, code int, fields map[string]string) {
 	_ = json.NewEncoder(w).Encode(fields)
 }
 
-// rejectBrowsers refuses what a browser sends for a web page: any page could write here otherwise, on the machine of whoever looks at it.
+// rejectBrowsers rejects requests made by web pages. Otherwise any site could write to a member that its visitor
+// can reach.
 func rejectBrowsers(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" {
-			answer(w, http.StatusForbidden, map[string]string{"error": "web pages may not use etcd's API: use Trivet's own"})
+			writeJSON(w, http.StatusForbidden, map[string]string{"error": "the etcd API does not accept requests from web pages: use the HTTP API"})
 			return
 		}
-		if r.Method != http.MethodOptions { // which is answered, and allows nothing
+		if r.Method != http.MethodOptions { // OPTIONS succeeds, without CORS headers
 			next.ServeHTTP(w, r)
 		}
 	})

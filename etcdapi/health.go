@@ -8,7 +8,7 @@ import (
 	"trivet/store"
 )
 
-// health is gRPC's health service. It says of every service what holds for the node.
+// health implements the gRPC health service. It reports the member's readiness for every service name.
 type health struct {
 	healthpb.UnimplementedHealthServer
 	srv *Server
@@ -22,8 +22,8 @@ func (h health) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.
 	return &healthpb.HealthCheckResponse{Status: status}, nil
 }
 
-// notReady returns why the node cannot serve now; nothing if it can. A closed node does not tell that to strangers: it names members and
-// addresses.
+// notReady returns the reasons why the member cannot serve requests, if any. A secured member hides the details,
+// because they include member names and addresses.
 func (s *Server) notReady() []string {
 	reasons := s.reasons()
 	if s.cfg.RequireToken && len(reasons) > 0 {
@@ -35,11 +35,11 @@ func (s *Server) notReady() []string {
 func (s *Server) reasons() []string {
 	select {
 	case <-s.stopping:
-		return []string{"the node is stopping"}
+		return []string{"the member is stopping"}
 	default:
 		reasons := s.node.Ready(0)
 		if s.cfg.RequireToken && s.node.Store().Level() < store.LevelTokens {
-			reasons = append(reasons[:len(reasons):len(reasons)], "no caller has a token yet")
+			reasons = append(reasons[:len(reasons):len(reasons)], "API tokens are not available yet")
 		}
 		return reasons
 	}

@@ -12,36 +12,36 @@ import (
 	"trivet/trivetpb"
 )
 
-// keepAlivesTogether is how many leases of one stream are renewed together at most.
-const keepAlivesTogether = 256
+// maxKeepAliveBatch is the maximum number of renewals from one stream that are proposed together.
+const maxKeepAliveBatch = 256
 
-// LeaseKeepAlive renews leases for as long as the caller asks. A client has one stream for all its leases, so what has arrived meanwhile
-// goes into the log together.
+// LeaseKeepAlive renews leases until the client closes the stream. Renewals that are pending at the same time
+// are proposed as one batch.
 func (s *Server) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
 	ctx := stream.Context()
 	caller, err := s.caller(ctx)
 	if err != nil {
 		return err
 	}
-	asked := make(chan int64, keepAlivesTogether)
+	pending := make(chan int64, maxKeepAliveBatch)
 	ended := make(chan error, 1)
-	go func() { // Recv returns when the stream has ended, which is after this function has
+	go func() { // exits when the stream ends, after the handler has returned
 		for {
 			r, err := stream.Recv()
 			if err != nil {
 				ended <- err
-				close(asked)
+				close(pending)
 				return
 			}
 			select {
-			case asked <- r.ID:
+			case pending <- r.ID:
 			case <-ctx.Done():
 			}
 		}
 	}()
 	for {
 		select {
-		case id, more := <-asked:
+		case id, more := <-pending:
 			if !more {
 				if err := <-ended; err != io.EOF {
 					return err
@@ -49,9 +49,9 @@ func (s *Server) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliv
 				return nil
 			}
 			ids := []int64{id}
-			for more && len(ids) < keepAlivesTogether {
+			for more && len(ids) < maxKeepAliveBatch {
 				select {
-				case id, more = <-asked:
+				case id, more = <-pending:
 					if more {
 						ids = append(ids, id)
 					}
@@ -63,7 +63,7 @@ func (s *Server) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliv
 			if err := s.keepAlive(ctx, caller, ids, stream); err != nil {
 				return err
 			}
-			if !more { // asked is closed
+			if !more { // pending is closed
 				return nil
 			}
 		case <-s.stopping:
@@ -72,9 +72,9 @@ func (s *Server) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliv
 	}
 }
 
-// keepAlive renews leases, and answers for each. A lease that does not exist has a ttl of 0.
+// keepAlive renews leases and sends one response for each. A missing lease is reported with a TTL of 0.
 func (s *Server) keepAlive(ctx context.Context, caller *access.Token, ids []int64, stream grpc.BidiStreamingServer[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]) error {
-	header := s.headerNow() // from before, so that a caller never takes a lease to live at a revision at which it had ended
+	header := s.headerNow() // read first, so that a lease never appears alive at a revision after its expiry
 	commands := make([]*trivetpb.Command, len(ids))
 	for i, id := range ids {
 		commands[i] = &trivetpb.Command{Command: &trivetpb.Command_LeaseKeepAlive{LeaseKeepAlive: &trivetpb.LeaseKeepAlive{Lease: uint64(id)}}}

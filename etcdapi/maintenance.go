@@ -10,10 +10,11 @@ import (
 	"trivet/internal/access"
 )
 
-// Version is the version of etcd whose API this is. Clients switch features on by it: from 3.6 on Kubernetes takes the answer to a
-// progress request for a proof, which it is here.
+// Version is the etcd version that the server reports. Clients use it to enable features: Kubernetes, for
+// example, relies on watch progress responses to serve consistent reads from its cache.
 const Version = "3.6.0"
 
+// Status returns the member's status.
 func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	if _, err := s.caller(ctx); err != nil {
 		return nil, err
@@ -36,13 +37,14 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	return resp, nil
 }
 
-// full reports whether the store has reached its quota, and takes only what makes it smaller.
+// full reports whether the store has reached its quota.
 func (s *Server) full() bool {
 	data := s.node.Store().Stats()
 	return data.Settings.QuotaBytes != 0 && data.Bytes >= data.Settings.QuotaBytes
 }
 
-// Alarm lists the one alarm that there is: a full store. It ends by itself when there is room, so to disarm it changes nothing.
+// Alarm reports NOSPACE while the store is at its quota. The alarm clears automatically, so disarming it has no
+// effect.
 func (s *Server) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if _, err := s.caller(ctx); err != nil {
 		return nil, err
@@ -54,7 +56,7 @@ func (s *Server) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmRespon
 	return resp, nil
 }
 
-// Defragment has nothing to do: there is no file with holes.
+// Defragment is a no-op: there is no database file to defragment.
 func (s *Server) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	if _, err := s.caller(ctx); err != nil {
 		return nil, err
@@ -62,7 +64,7 @@ func (s *Server) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.D
 	return &pb.DefragmentResponse{}, nil
 }
 
-// MoveLeader hands the leadership over.
+// MoveLeader transfers leadership to another member. It must be sent to the leader.
 func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb.MoveLeaderResponse, err error) {
 	caller, err := s.caller(ctx)
 	defer func() { s.audit(ctx, pb.Maintenance_MoveLeader_FullMethodName, caller, err) }()
@@ -91,18 +93,22 @@ func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb
 	return nil, rpctypes.ErrGRPCBadLeaderTransferee
 }
 
+// Snapshot is not supported. It returns an Unimplemented error that names the alternative.
 func (s *Server) Snapshot(*pb.SnapshotRequest, grpc.ServerStreamingServer[pb.SnapshotResponse]) error {
-	return instead("a snapshot", "trivet snapshot save")
+	return unsupported("saving a snapshot", "trivet snapshot save")
 }
 
+// Hash is not supported. It returns an Unimplemented error that names the alternative.
 func (s *Server) Hash(context.Context, *pb.HashRequest) (*pb.HashResponse, error) {
-	return nil, instead("comparing members by a hash", "trivet status --json, which has each member's state_hash")
+	return nil, unsupported("hashing the store", "trivet status --json, which reports each member's state_hash")
 }
 
+// HashKV is not supported. It returns an Unimplemented error that names the alternative.
 func (s *Server) HashKV(context.Context, *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	return nil, instead("comparing members by a hash", "trivet status --json, which has each member's state_hash")
+	return nil, unsupported("hashing the store", "trivet status --json, which reports each member's state_hash")
 }
 
+// Downgrade is not supported. It returns an Unimplemented error that names the alternative.
 func (s *Server) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	return nil, instead("a downgrade", "the steps under Restarting and upgrading in docs/operations.md")
+	return nil, unsupported("downgrading", "the steps under Restarting and upgrading in docs/operations.md")
 }

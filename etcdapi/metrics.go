@@ -16,18 +16,16 @@ import (
 	"trivet/internal/access"
 )
 
-// metrics counts the calls of this API. They are at /metrics of its own port, where those of an etcd are; the node's are at that of the
-// HTTP API. docs/etcd.md lists them.
+// metrics holds the metrics of this API, which are served at /metrics on its port. docs/etcd.md lists them.
 type metrics struct {
 	registry *prometheus.Registry
 	calls    *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
-	// usual has the *callSeries of each method that has succeeded, by its full name: to find a series by its labels takes as long as
-	// to find a key.
-	usual sync.Map
+	// succeeded caches the *callSeries for successful calls by full method name, to avoid a label lookup per call.
+	succeeded sync.Map
 }
 
-// callSeries is where a call is counted.
+// callSeries holds the time series for one method and status code.
 type callSeries struct {
 	calls   prometheus.Counter
 	seconds prometheus.Observer
@@ -36,14 +34,14 @@ type callSeries struct {
 // shortName returns the name of a method without its service.
 func shortName(method string) string { return method[strings.LastIndexByte(method, '/')+1:] }
 
-// seriesOf returns where a unary call is counted that has ended so.
+// seriesOf returns the time series for a unary call that returned err.
 func (m *metrics) seriesOf(method string, err error) *callSeries {
-	if known, ok := m.usual.Load(method); ok && err == nil {
+	if known, ok := m.succeeded.Load(method); ok && err == nil {
 		return known.(*callSeries)
 	}
 	series := &callSeries{m.calls.WithLabelValues(shortName(method), status.Code(err).String()), m.seconds.WithLabelValues(shortName(method))}
 	if err == nil {
-		m.usual.Store(method, series)
+		m.succeeded.Store(method, series)
 	}
 	return series
 }
@@ -52,37 +50,37 @@ func newMetrics(s *Server) *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "trivet_etcd_calls_total", Help: "Calls of etcd's API that have ended, by method and gRPC code.",
+			Name: "trivet_etcd_calls_total", Help: "Total number of completed etcd API calls, by method and gRPC status code.",
 		}, []string{"method", "code"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "trivet_etcd_call_duration_seconds", Help: "Time of a call, by method; streams are left out.",
+			Name: "trivet_etcd_call_duration_seconds", Help: "Latency of unary etcd API calls, by method.",
 			Buckets: []float64{.00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}, []string{"method"}),
 	}
 	m.registry.MustRegister(m.calls, m.seconds, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "trivet_etcd_watches", Help: "Watches of etcd's API that are open.",
+		Name: "trivet_etcd_watches", Help: "Number of open etcd API watches.",
 	}, func() float64 { return float64(s.watching.used.Load()) }))
 	return m
 }
 
-// unary passes a call on, and counts it.
+// unary is an interceptor that counts and times unary calls.
 func (m *metrics) unary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	began := time.Now()
-	answer, err := handle(ctx, r)
+	response, err := handle(ctx, r)
 	series := m.seriesOf(info.FullMethod, err)
 	series.calls.Inc()
 	series.seconds.Observe(time.Since(began).Seconds())
-	return answer, err
+	return response, err
 }
 
-// stream is unary for a stream.
+// stream is an interceptor that counts streaming calls.
 func (m *metrics) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 	err := handle(srv, stream)
 	m.calls.WithLabelValues(shortName(info.FullMethod), status.Code(err).String()).Inc()
 	return err
 }
 
-// serveMetrics answers a scrape. On a closed node it takes a token that may read metrics.
+// serveMetrics returns the /metrics handler. A secured member requires a token with the metrics permission.
 func (s *Server) serveMetrics() http.Handler {
 	page := promhttp.HandlerFor(s.metrics.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -92,7 +90,7 @@ func (s *Server) serveMetrics() http.Handler {
 			err = s.may(ctx, caller, (*access.Token).ForMetrics)
 		}
 		if err != nil {
-			answer(w, http.StatusUnauthorized, map[string]string{"error": status.Convert(err).Message()})
+			writeJSON(w, http.StatusUnauthorized, map[string]string{"error": status.Convert(err).Message()})
 			return
 		}
 		page.ServeHTTP(w, r)

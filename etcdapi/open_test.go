@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// served is a node with one member, and etcd's API on it.
+// served is a single-member cluster that serves the etcd API.
 type served struct {
 	api  *Server
 	t    testing.TB
@@ -59,7 +59,7 @@ func serve(t testing.TB, cfg Config) *served {
 	return &served{t: t, api: s, node: node, addr: api.Addr().String()}
 }
 
-// client returns a client of etcd.
+// client returns an etcd client.
 func (s *served) client(change func(*clientv3.Config)) *clientv3.Client {
 	s.t.Helper()
 	cfg := clientv3.Config{Endpoints: []string{s.addr}, DialTimeout: 10 * time.Second}
@@ -76,7 +76,7 @@ func withTLS(config *tls.Config) func(*clientv3.Config) {
 	return func(c *clientv3.Config) { c.TLS, c.Endpoints = config, []string{"https://" + c.Endpoints[0]} }
 }
 
-// soon is a context for what takes a moment.
+// soon returns a context with a timeout for short operations.
 func soon(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	t.Cleanup(cancel)

@@ -55,7 +55,7 @@ func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *
 			p.close(err)
 			return
 		}
-		if err != nil { // too many files are open, or the caller is gone already
+		if err != nil { // out of file descriptors, or the client has already disconnected
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 			select {
 			case <-time.After(pause):
@@ -74,7 +74,7 @@ func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *
 			if config != nil {
 				c = tlsconn.Server(c, config)
 			}
-			// The first bytes are also those of the handshake.
+			// The first read also performs the TLS handshake.
 			_ = c.SetReadDeadline(time.Now().Add(headerTimeout))
 			first := make([]byte, len(preface))
 			n, err := c.Read(first)
@@ -95,7 +95,7 @@ func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *
 				to = forHTTP2
 			}
 			select {
-			case to.conns <- &begun{Conn: c, first: first[:n]}:
+			case to.conns <- &sniffedConn{Conn: c, first: first[:n]}:
 			case <-p.closed:
 				c.Close()
 			}
@@ -151,13 +151,13 @@ func (c *countedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// begun is a connection whose first bytes were read already.
-type begun struct {
+// sniffedConn is a connection that replays the bytes read during protocol detection.
+type sniffedConn struct {
 	net.Conn
-	first []byte // belongs to who reads
+	first []byte // owned by the reading goroutine
 }
 
-func (b *begun) Read(p []byte) (int, error) {
+func (b *sniffedConn) Read(p []byte) (int, error) {
 	if len(b.first) == 0 {
 		return b.Conn.Read(p)
 	}

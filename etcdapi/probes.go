@@ -12,11 +12,10 @@ import (
 	"trivet/raftnode"
 )
 
-// The paths that load balancers and Kubernetes probe, with the parameters and the names of checks that etcd 3.7 has
-// (its package etcdhttp). A probe that leaves out the need for a majority must pass without one, or it would
-// restart the members that are left.
+// Health endpoints for load balancers and Kubernetes, with the parameters and check names of etcd 3.7 (package
+// etcdhttp). Liveness probes must pass without a quorum, or they would restart the surviving members.
 
-// check is one of etcd's checks. failures returns why it fails; nothing if it passes.
+// check is a named health check. It passes if failures returns nothing.
 type check struct {
 	name     string
 	failures func(context.Context) []string
@@ -25,10 +24,10 @@ type check struct {
 func (s *Server) addProbes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /health", s.serveHealth)
 	for path, checks := range map[string][]check{
-		"/livez": {{"serializable_read", s.hasFailed}}, // a restart would not help one that waits for its first entry
+		"/livez": {{"serializable_read", s.hasFailed}}, // a restart would not help a member that is waiting for its first entry
 		"/readyz": {
-			{"data_corruption", s.hasFailed}, // a member whose state differs takes itself out of service
-			{"serializable_read", s.cannotReadAlone},
+			{"data_corruption", s.hasFailed}, // a member that has diverged takes itself out of service
+			{"serializable_read", s.checkSerializableRead},
 			{"linearizable_read", func(context.Context) []string { return s.notReady() }},
 			{"non_learner", func(context.Context) []string { return nil }}, // a replica serves every call, unlike a learner
 		},
@@ -42,7 +41,7 @@ func (s *Server) addProbes(mux *http.ServeMux) {
 
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	var reasons []string
-	if r.URL.Query().Get("serializable") == "true" { // which is probed for liveness
+	if r.URL.Query().Get("serializable") == "true" { // used as a liveness probe
 		reasons = s.hasFailed(r.Context())
 	} else {
 		reasons = s.notReady()
@@ -52,7 +51,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 		code = http.StatusServiceUnavailable
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	answer(w, code, map[string]string{"health": strconv.FormatBool(len(reasons) == 0), "reason": strings.Join(reasons, "; ")})
+	writeJSON(w, code, map[string]string{"health": strconv.FormatBool(len(reasons) == 0), "reason": strings.Join(reasons, "; ")})
 }
 
 // probe runs the checks that ?exclude= does not name. It lists them if one fails, or with ?verbose.
@@ -82,28 +81,28 @@ func probe(checks ...check) http.HandlerFunc {
 	}
 }
 
-// hasFailed returns a reason if the node has taken itself out of service.
+// hasFailed returns a reason if the member has taken itself out of service.
 func (s *Server) hasFailed(context.Context) []string {
 	if s.node.Status().Failed != "" {
-		return []string{"the node has failed: see trivet status"}
+		return []string{"the member has failed: see trivet status"}
 	}
 	return nil
 }
 
-// probeTime is how long a probe waits for a read.
-const probeTime = time.Second
+// probeTimeout is how long a probe waits for a read.
+const probeTimeout = time.Second
 
-// cannotReadAlone returns a reason if the node serves no serializable read now.
-func (s *Server) cannotReadAlone(ctx context.Context) []string {
+// checkSerializableRead returns a reason if the member cannot serve a serializable read.
+func (s *Server) checkSerializableRead(ctx context.Context) []string {
 	select {
 	case <-s.stopping:
-		return []string{"the node is stopping"}
+		return []string{"the member is stopping"}
 	default:
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	if _, err := s.node.AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Stale}); err != nil {
-		return []string{"the node has no state to read: see trivet status"}
+		return []string{"the member cannot serve reads yet: see trivet status"}
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func TestProbes(t *testing.T) {
 	require.Equal(t, down, ask(troubledNode{noState: true}, "/readyz?exclude=linearizable_read").Code)
 	stopping := &Server{node: troubledNode{}, stopping: make(chan struct{})}
 	close(stopping.stopping)
-	require.Equal(t, []string{"the node is stopping"}, stopping.cannotReadAlone(t.Context()))
+	require.Equal(t, []string{"the member is stopping"}, stopping.checkSerializableRead(t.Context()))
 	require.Equal(t, "[+]serializable_read ok\nok\n", ask(troubledNode{}, "/livez?verbose").Body.String())
 	require.Contains(t, ask(troubledNode{}, "/readyz").Body.String(), "[-]linearizable_read failed: no leader is known\n")
 }

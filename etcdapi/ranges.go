@@ -18,6 +18,7 @@ import (
 	"trivet/trivetpb"
 )
 
+// Range reads a key or a range of keys.
 func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	if err := checkRange(r); err != nil {
 		return nil, err
@@ -42,7 +43,7 @@ func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 	return resp, nil
 }
 
-// mayRange returns what the token lacks to read the keys.
+// mayRange checks that the token may read the key or range.
 func mayRange(t *access.Token, key, end []byte) *trivetpb.Problem {
 	if len(end) == 0 {
 		return t.One(access.Keys, key, access.Read)
@@ -60,18 +61,18 @@ func checkRange(r *pb.RangeRequest) error {
 	return nil
 }
 
-// filtered reports whether the request leaves keys out by their revisions.
+// filtered reports whether the request filters keys by revision.
 func filtered(r *pb.RangeRequest) bool {
 	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
 }
 
-// inOrder reports whether etcd takes the first keys up to the limit. That is also so for another target without an order:
-// it sorts only those.
+// inOrder reports whether etcd applies the limit in key order. It also does so when a sort target is given
+// without a sort order, and then sorts only the selected keys.
 func inOrder(r *pb.RangeRequest) bool {
 	return r.SortOrder == pb.RangeRequest_NONE || r.SortTarget == pb.RangeRequest_KEY && r.SortOrder == pb.RangeRequest_ASCEND
 }
 
-// getOne answers a request for one key.
+// getOne reads a single key at the current revision.
 func (s *Server) getOne(r *pb.RangeRequest) *pb.RangeResponse {
 	item, found, revision := s.node.Store().Get(r.Key)
 	resp := &pb.RangeResponse{Header: s.header(revision)}
@@ -86,22 +87,22 @@ func (s *Server) getOne(r *pb.RangeRequest) *pb.RangeResponse {
 	return resp
 }
 
-// strip takes from the items what a request for keys alone does not get.
+// strip clears the fields that a keys-only response omits.
 func strip(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	if !r.KeysOnly {
 		return
 	}
 	for _, kv := range kvs {
 		kv.Value = nil
-		if r.SortTarget != pb.RangeRequest_VALUE { // etcd then answers from its index, which has no leases
+		if r.SortTarget != pb.RangeRequest_VALUE { // etcd serves this from its index, which does not store leases
 			kv.Lease = 0
 		}
 	}
 }
 
-// rangeNow answers a range from the local store.
+// rangeNow reads a range from the local store.
 func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	now := s.node.Store().Revision() // before the View, so that an answer never claims to be newer than it is
+	now := s.node.Store().Revision() // read before the view, so that the header is never newer than the data
 	v, err := s.node.Store().View(uint64(max(r.Revision, 0)))
 	if err != nil {
 		return nil, errorOf(ctx, s.gate.Problem(err, false))
@@ -120,12 +121,12 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if limit < 0 {
 		limit = 0
 	}
-	cut := limit > 0 && inOrder(r) && !filtered(r) // the first keys are enough
-	room := int64(16)
+	cut := limit > 0 && inOrder(r) && !filtered(r) // the scan can stop at the limit
+	capacity := int64(16)
 	if cut {
-		room = min(limit, 1000)
+		capacity = min(limit, 1000)
 	}
-	resp.Kvs = make([]*mvccpb.KeyValue, 0, room)
+	resp.Kvs = make([]*mvccpb.KeyValue, 0, capacity)
 	size := 0
 	for item := range v.Range(keys, store.RangeOptions{}) {
 		if cut && int64(len(resp.Kvs)) > limit {
@@ -136,7 +137,7 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 			continue
 		}
 		if size += len(item.Key) + len(item.Value) + 32; size > s.cfg.MaxAnswerBytes {
-			return nil, status.Errorf(codes.ResourceExhausted, "etcdserver: the range has more than %d bytes: read it in parts, with a limit and from the last key on", s.cfg.MaxAnswerBytes)
+			return nil, status.Errorf(codes.ResourceExhausted, "etcdserver: range response exceeds %d bytes: set a limit and paginate", s.cfg.MaxAnswerBytes)
 		}
 		if len(resp.Kvs)%4096 == 4095 && ctx.Err() != nil {
 			return nil, status.FromContextError(ctx.Err()).Err()
@@ -150,13 +151,13 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	return resp, nil
 }
 
-// within reports whether the filters of a request let an item through.
+// within reports whether an item passes the request's revision filters.
 func within(r *pb.RangeRequest, mod, create int64) bool {
 	return (r.MaxModRevision == 0 || mod <= r.MaxModRevision) && mod >= r.MinModRevision &&
 		(r.MaxCreateRevision == 0 || create <= r.MaxCreateRevision) && create >= r.MinCreateRevision
 }
 
-// finish sorts the answer, cuts it at the limit, and takes out what was not asked for.
+// finish applies the request's sort order, limit and keys-only option to the response.
 func finish(r *pb.RangeRequest, resp *pb.RangeResponse) {
 	order(r, resp.Kvs)
 	if r.Limit > 0 && int64(len(resp.Kvs)) > r.Limit {
@@ -165,7 +166,7 @@ func finish(r *pb.RangeRequest, resp *pb.RangeResponse) {
 	strip(r, resp.Kvs)
 }
 
-// order sorts items as the request asks; they come in the order of their keys.
+// order sorts items as requested. They must be in key order.
 func order(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	if r.SortTarget == pb.RangeRequest_KEY && r.SortOrder != pb.RangeRequest_DESCEND {
 		return
@@ -188,10 +189,10 @@ func order(r *pb.RangeRequest, kvs []*mvccpb.KeyValue) {
 	})
 }
 
-// streamBytes is about how many bytes of items an answer of RangeStream has.
+// streamBytes is the approximate size of each RangeStream response.
 const streamBytes = 1 << 20
 
-// RangeStream answers a range in parts, all as of one revision.
+// RangeStream returns a range in several responses, all at the same revision.
 func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServer[pb.RangeStreamResponse]) error {
 	switch {
 	case checkRange(r) != nil:
@@ -215,7 +216,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 	}
 	now, revision, keys, sent := s.node.Store().Revision(), uint64(max(r.Revision, 0)), keyRange(r.Key, r.RangeEnd), int64(0)
 	for {
-		// Each part has a View of its own: one that is kept while the caller does not read would keep the history too.
+		// Use a new view for each part, so that a slow client does not pin the history.
 		v, err := s.node.Store().View(revision)
 		if err != nil {
 			return errorOf(ctx, s.gate.Problem(err, false))
@@ -241,12 +242,12 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 	}
 }
 
-// readPart adds to part about streamBytes of what is left of a range, and takes it off keys. It returns whether that was
-// all that the caller wants.
+// readPart reads about streamBytes of the range into part and advances keys. It reports whether the request is
+// complete.
 func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *int64, part *pb.RangeResponse) (done bool) {
 	size := 0
 	defer func() {
-		order(r, part.Kvs) // each part by itself, as etcd does
+		order(r, part.Kvs) // etcd also sorts each part separately
 		strip(r, part.Kvs)
 	}()
 	for item := range v.Range(keys, store.RangeOptions{}) {

@@ -23,19 +23,19 @@ import (
 	"trivet/store"
 )
 
-// Node is what a Server needs of a member. *raftnode.Node implements it.
+// Node is the cluster member that a Server uses. *raftnode.Node implements it.
 type Node interface {
 	gate.Node
 	ID() string
 	ClusterID() string
-	// Term is the present term of Raft.
+	// Term returns the current Raft term.
 	Term() uint64
 	Status() raftnode.Status
 	Cluster(ctx context.Context) (raftnode.ClusterStatus, error)
-	// Ready returns the reasons why the node cannot serve, none if it can.
+	// Ready returns the reasons why the member cannot serve requests, if any.
 	Ready(maxLag uint64) []string
 	Transfer(ctx context.Context, to string) (leader string, err error)
-	// FollowClosely keeps stale reads fresher from now on.
+	// FollowClosely makes a follower learn of commits promptly, which keeps stale reads fresher.
 	FollowClosely()
 	// WatchPauses is not called. It remains for compatibility.
 	WatchPauses(left time.Duration)
@@ -43,26 +43,27 @@ type Node interface {
 
 var _ Node = (*raftnode.Node)(nil)
 
-// Config is how the API is served. The zero value has the defaults.
+// Config configures a Server. The zero value selects the defaults.
 type Config struct {
-	// TLS is for the port; nil for plain connections.
+	// TLS enables TLS on the port. If it is nil, connections are not encrypted.
 	TLS *tls.Config
-	// RequireToken refuses callers without an API token.
+	// RequireToken rejects clients that do not present an API token.
 	RequireToken bool
-	// MaxValueBytes is the longest value, at most store.HardMaxValueBytes. By default only MaxRequestBytes limits it.
+	// MaxValueBytes is the maximum size of a value, capped at store.HardMaxValueBytes. By default only
+	// MaxRequestBytes applies.
 	MaxValueBytes int
-	// MaxRequestBytes is the largest write. The default is etcd's, 1.5 MiB, or what a value of MaxValueBytes needs. At most 512 KiB more than
-	// store.HardMaxValueBytes.
+	// MaxRequestBytes is the maximum size of a write request, capped at store.HardMaxValueBytes plus 512 KiB. The
+	// default is 1.5 MiB, as in etcd, or more if MaxValueBytes requires it.
 	MaxRequestBytes int
-	// MaxAnswerBytes is how many bytes of items one answer may have; the default is 1 GiB.
+	// MaxAnswerBytes is the maximum size of the items in a Range response. The default is 1 GiB.
 	MaxAnswerBytes int
-	// MaxWatches is the most watches of all callers; the default is 100,000.
+	// MaxWatches is the maximum number of watches across all clients. The default is 100,000.
 	MaxWatches int
-	// MaxConns is the most connections; the default is 16,384. Further ones are closed at once.
+	// MaxConns is the maximum number of connections; additional ones are closed immediately. The default is 16,384.
 	MaxConns int
-	// Audit gets a line for each call that only an admin may make, as the HTTP API writes it; nil for none.
+	// Audit, if not nil, logs each call that requires admin permission, in the same format as the HTTP API.
 	Audit *slog.Logger
-	// Logger is for what goes wrong; the default is slog.Default.
+	// Logger receives warnings and errors. The default is slog.Default().
 	Logger *slog.Logger
 }
 
@@ -71,7 +72,7 @@ const (
 	defaultAnswerBytes  = 1 << 30
 	defaultWatches      = 100_000
 	defaultConns        = 16_384
-	// framingBytes is what a message may have beside its largest write.
+	// framingBytes is the allowance for encoding overhead in a message.
 	framingBytes = 512 << 10
 )
 
@@ -105,7 +106,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Server serves etcd's API of one node. All methods can be called concurrently.
+// Server serves the etcd API for one member. It is safe for concurrent use.
 type Server struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
@@ -117,7 +118,7 @@ type Server struct {
 	cfg    Config
 	gate   *gate.Gate
 	limits store.Limits
-	// cluster and member are the numbers by which etcd calls them.
+	// member is the numeric member ID in response headers.
 	member          uint64
 	watching, conns quota
 	metrics         *metrics
@@ -131,7 +132,7 @@ type Server struct {
 	external, internal *grpc.Server
 	methods            map[string]grpc.MethodInfo
 	http               *http.Server
-	// inside accepts the connections that the gateway, and locks and elections, have to the server itself.
+	// inside accepts the in-process connection used by the JSON gateway and the Lock and Election services.
 	inside   *bufconn.Listener
 	own      *grpc.ClientConn
 	client   *clientv3.Client
@@ -142,12 +143,12 @@ type Server struct {
 	closeConns context.CancelFunc
 }
 
-// New returns the server of a node, and has that node [raftnode.Node.FollowClosely].
+// New returns a server for the member, and calls [raftnode.Node.FollowClosely] on it.
 func New(node Node, cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
 	s := &Server{
 		node: node, cfg: cfg, gate: gate.New(node, cfg.RequireToken, cfg.Logger),
-		// etcd's limit for operations is checked before; this lets through what a request becomes.
+		// checkTxn enforces etcd's limit on operations. The translated request may have more.
 		limits:   store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
 		member:   idOf(node.ID()),
 		watching: quota{limit: int64(cfg.MaxWatches)},
@@ -187,13 +188,13 @@ func New(node Node, cfg Config) (*Server, error) {
 	}
 	s.http.Protocols.SetHTTP1(true)
 	s.http.Protocols.SetUnencryptedHTTP2(true) // the port has already removed TLS
-	// etcd's leader tells of each commit at once, so programs expect a serializable read to see what they wrote elsewhere a moment ago.
+	// etcd's leader announces each commit immediately, so clients expect serializable reads to lag very little.
 	node.FollowClosely()
 	return s, nil
 }
 
-// Serve serves the listener until Shutdown is called, and closes it. It returns nil after that, otherwise the error that
-// stopped it.
+// Serve accepts connections on l until Shutdown is called, and then returns nil. Otherwise it returns the error
+// that stopped it. It always closes l.
 func (s *Server) Serve(l net.Listener) error {
 	forGRPC, forHTTP := split(s.open, l, s.cfg, &s.conns)
 	ended := make(chan error, 3)
@@ -210,7 +211,8 @@ func (s *Server) Serve(l net.Listener) error {
 	}
 }
 
-// Shutdown ends streams, finishes the requests under way, and cuts off what is left when ctx ends.
+// Shutdown ends watch and keep-alive streams and waits for requests in flight. If ctx expires first, it closes
+// the remaining connections and returns the context's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopOnce.Do(func() { close(s.stopping) })
 	defer s.closeConns()
@@ -225,6 +227,6 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	if !inTime() {
 		err = ctx.Err()
 	}
-	_ = s.client.Close() // its error says that it is closed
+	_ = s.client.Close() // always reports its own cancellation
 	return errors.Join(err, s.own.Close())
 }

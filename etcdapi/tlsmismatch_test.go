@@ -44,7 +44,7 @@ func TestCallersWithoutTLS(t *testing.T) {
 	require.Contains(t, string(body), "use https://")
 }
 
-func TestTLSAtAPortWithout(t *testing.T) {
+func TestTLSOnCleartextPort(t *testing.T) {
 	t.Parallel()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	require.NoError(t, err)

@@ -12,9 +12,11 @@ import (
 	"trivet/trivetpb"
 )
 
-// maxTxnOps is etcd's limit for the comparisons, and for the operations in either branch, of a txn with all that it is in.
+// maxTxnOps is etcd's limit on the comparisons of a transaction and on the operations in each branch. Nested
+// transactions share it with their parents.
 const maxTxnOps = 128
 
+// Txn executes a transaction. A read-only transaction does not go through the Raft log.
 func (s *Server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	if err := checkTxn(r, maxTxnOps); err != nil {
 		return nil, err
@@ -41,7 +43,7 @@ func (s *Server) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, er
 	return resp, nil
 }
 
-// readTxn answers a txn that only reads from the local store.
+// readTxn executes a read-only transaction on the local store.
 func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb.Op, serializable bool) (*trivetpb.Result, error) {
 	if p := store.Check(op, s.limits); p != nil {
 		return nil, errorOf(ctx, p)
@@ -61,7 +63,7 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 	return result, err
 }
 
-// serializable reports whether all that the txn reads may be old.
+// serializable reports whether every operation of the transaction allows a stale read.
 func serializable(r *pb.TxnRequest) bool {
 	for _, ops := range [...][]*pb.RequestOp{r.Success, r.Failure} {
 		for _, op := range ops {
@@ -73,10 +75,10 @@ func serializable(r *pb.TxnRequest) bool {
 	return true
 }
 
-// checkTxn refuses what etcd refuses, in its order. That a key is written twice, store.Check finds.
-func checkTxn(r *pb.TxnRequest, most int) error {
+// checkTxn performs etcd's validation, in the same order. Duplicate keys are detected by store.Check.
+func checkTxn(r *pb.TxnRequest, limit int) error {
 	n := max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure()))
-	if n > most {
+	if n > limit {
 		return rpctypes.ErrGRPCTooManyOps
 	}
 	for _, c := range r.GetCompare() {
@@ -86,7 +88,7 @@ func checkTxn(r *pb.TxnRequest, most int) error {
 	}
 	for _, ops := range [...][]*pb.RequestOp{r.GetSuccess(), r.GetFailure()} {
 		for _, op := range ops {
-			if err := checkOp(op, most-n); err != nil {
+			if err := checkOp(op, limit-n); err != nil {
 				return err
 			}
 		}
@@ -94,7 +96,7 @@ func checkTxn(r *pb.TxnRequest, most int) error {
 	return nil
 }
 
-func checkOp(op *pb.RequestOp, most int) error {
+func checkOp(op *pb.RequestOp, limit int) error {
 	switch op := op.GetRequest().(type) {
 	case *pb.RequestOp_RequestRange:
 		return checkRange(op.RequestRange)
@@ -106,7 +108,7 @@ func checkOp(op *pb.RequestOp, most int) error {
 		}
 		return nil
 	case *pb.RequestOp_RequestTxn:
-		return checkTxn(op.RequestTxn, most)
+		return checkTxn(op.RequestTxn, limit)
 	}
 	return rpctypes.ErrGRPCKeyNotFound
 }
@@ -141,8 +143,8 @@ var sorts = map[pb.RangeRequest_SortTarget]trivetpb.RangeOp_Sort{
 	pb.RangeRequest_MOD: trivetpb.RangeOp_MOD_REVISION, pb.RangeRequest_VALUE: trivetpb.RangeOp_VALUE,
 }
 
-// rangeOp returns the operation for a range in a txn. The state machine sorts and cuts it, so that no more is
-// sent than the caller gets; finish then does what only etcd does.
+// rangeOp translates a range inside a transaction. The state machine sorts and limits it to keep the result
+// small, and finish applies the etcd-specific rules.
 func rangeOp(r *pb.RangeRequest) *trivetpb.Op {
 	op := &trivetpb.RangeOp{
 		Range: keyRange(r.Key, r.RangeEnd), CountOnly: r.CountOnly, KeysOnly: r.KeysOnly, Revision: uint64(max(r.Revision, 0)),
@@ -155,9 +157,9 @@ func rangeOp(r *pb.RangeRequest) *trivetpb.Op {
 	limit := max(r.Limit, 0)
 	if inOrder(r) && !filtered(r) {
 		if limit > 0 {
-			limit++ // finish says whether there are more
+			limit++ // the extra item lets finish set More
 		}
-		op.KeysOnly = op.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE // finish sorts by it
+		op.KeysOnly = op.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE // finish needs the values to sort
 	} else {
 		op.Sort, op.Descending = sorts[r.SortTarget], r.SortOrder == pb.RangeRequest_DESCEND
 	}
@@ -169,16 +171,16 @@ func rangeOp(r *pb.RangeRequest) *trivetpb.Op {
 	return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: op}}
 }
 
-// txnResponse returns the answer without its header.
+// txnResponse builds the response, with an empty header.
 func txnResponse(r *pb.TxnRequest, result *trivetpb.Result) *pb.TxnResponse {
-	answer := result.GetTxn()
+	response := result.GetTxn()
 	ops := r.Failure
-	if answer.GetSucceeded() {
+	if response.GetSucceeded() {
 		ops = r.Success
 	}
-	resp := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: answer.GetSucceeded(), Responses: make([]*pb.ResponseOp, len(ops))}
+	resp := &pb.TxnResponse{Header: &pb.ResponseHeader{}, Succeeded: response.GetSucceeded(), Responses: make([]*pb.ResponseOp, len(ops))}
 	for i, op := range ops {
-		resp.Responses[i] = responseOp(op, answer.Results[i])
+		resp.Responses[i] = responseOp(op, response.Results[i])
 	}
 	return resp
 }
@@ -201,5 +203,5 @@ func responseOp(op *pb.RequestOp, result *trivetpb.Result) *pb.ResponseOp {
 	case *pb.RequestOp_RequestTxn:
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: txnResponse(op.RequestTxn, result)}}
 	}
-	return &pb.ResponseOp{} // not reached: checkOp refuses other operations
+	return &pb.ResponseOp{} // unreachable: checkOp rejects other operations
 }

@@ -14,13 +14,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// steppedStream is a stream whose goroutine is the test's. It notes the answers about events and progress.
+// steppedStream is a stream driven by the test. It records event and progress responses.
 type steppedStream struct {
 	*watchStream
 	told []string
-	// events has all that each watch has got.
+	// events holds the events received by each watch.
 	events map[int64][]string
-	// joined counts the answers whose events were made one part, for several watches.
+	// joined counts the responses whose events were merged into one shared buffer.
 	joined int
 }
 
@@ -59,14 +59,14 @@ func (ws *steppedStream) sendEncoded(parts [][]byte) error {
 	return ws.SendMsg(&r)
 }
 
-// step does something, and returns the answers.
+// step calls do and returns the responses that it sent.
 func (ws *steppedStream) step(t *testing.T, do func() error) []string {
 	ws.told = nil
 	require.NoError(t, do())
 	return ws.told
 }
 
-// next waits for the next turn that has answers, and returns them.
+// next serves ready watches until one responds, and returns the responses.
 func (ws *steppedStream) next(t *testing.T) []string {
 	for ctx := soon(t); ; {
 		select {
@@ -74,18 +74,19 @@ func (ws *steppedStream) next(t *testing.T) []string {
 		case <-ctx.Done():
 			require.Fail(t, "no watch gets a turn")
 		}
-		if told := ws.step(t, ws.answerDue); len(told) > 0 {
+		if told := ws.step(t, ws.serveReady); len(told) > 0 {
 			return told
 		}
 	}
 }
 
-// A watch that is behind sends what it has before a proof of progress, so that callers get one while others write.
+// A watch that is behind sends its events before a progress response, so that progress requests succeed under
+// load.
 func TestProgressOfABusyWatch(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("busy"), ProgressNotify: true}, &pb.WatchCreateRequest{Key: []byte("quiet"), ProgressNotify: true})
-	require.Empty(t, ws.step(t, ws.answerDue))
+	require.Empty(t, ws.step(t, ws.serveReady))
 	_, err := s.client(nil).Put(soon(t), "busy", "1")
 	require.NoError(t, err)
 	require.Equal(t, []string{"1: all to 2"}, ws.step(t, ws.report), "a watch that is behind is not told how far it is")
@@ -105,12 +106,12 @@ func TestNoProgressBeforeAWatchBegins(t *testing.T) {
 	require.Equal(t, []string{"-1: all to 2"}, ws.step(t, ws.progress))
 }
 
-// What comes while a proof of progress is made is left for the watch's turn.
+// Events committed during a progress request are sent afterwards.
 func TestWhatIsAfterAProofIsNotLost(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	ws, c := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("k")}), s.client(nil)
-	require.Empty(t, ws.step(t, ws.answerDue))
+	require.Empty(t, ws.step(t, ws.serveReady))
 	for range 2 {
 		_, err := c.Put(soon(t), "k", "v")
 		require.NoError(t, err)
@@ -139,13 +140,13 @@ func TestAWatchThatCatchesUpLetsOthersHaveTheirTurn(t *testing.T) {
 	s := serve(t, Config{})
 	c := s.client(nil)
 	for _, key := range []string{"long", "long", "long", "short"} {
-		_, err := c.Put(soon(t), key, strings.Repeat("x", togetherBytes/2)) // two are more than an answer takes
+		_, err := c.Put(soon(t), key, strings.Repeat("x", maxBatchBytes/2)) // two do not fit in one response
 		require.NoError(t, err)
 	}
 	ws := stepped(t, s, &pb.WatchCreateRequest{Key: []byte("long"), StartRevision: 2}, &pb.WatchCreateRequest{Key: []byte("short"), StartRevision: 2})
-	require.Equal(t, []string{"0: 1 events to 2", "1: 1 events to 5"}, ws.step(t, ws.answerDue))
-	require.Equal(t, []string{"0: 1 events to 3"}, ws.step(t, ws.answerDue))
+	require.Equal(t, []string{"0: 1 events to 2", "1: 1 events to 5"}, ws.step(t, ws.serveReady))
+	require.Equal(t, []string{"0: 1 events to 3"}, ws.step(t, ws.serveReady))
 	require.NoError(t, ws.cancel(0))
-	require.Empty(t, ws.step(t, ws.answerDue), "nothing comes after the end")
+	require.Empty(t, ws.step(t, ws.serveReady), "nothing comes after the end")
 	require.Equal(t, 1, s.node.Store().Watchers())
 }

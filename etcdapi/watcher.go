@@ -12,41 +12,41 @@ import (
 	"trivet/trivetpb"
 )
 
-// togetherBytes is the most bytes of events in an answer with more than one revision. grpc-go clears a MiB for each message of more than
-// 32 KiB (its package mem has no buffers of a size in between).
-const togetherBytes = 32<<10 - watchHeadBytes
+// maxBatchBytes is the maximum size of the events in a response that spans several revisions. A grpc-go client
+// clears a 1 MiB buffer for each message larger than 32 KiB.
+const maxBatchBytes = 32<<10 - watchHeadBytes
 
-// turnRevisions is the most revisions that a watch looks at in one turn: its filters may leave out a whole history.
-const turnRevisions = 4096
+// maxScanRevisions limits the revisions scanned for one response, since filters may exclude the entire history.
+const maxScanRevisions = 4096
 
 // watcher is one watch. It belongs to the goroutine of its stream.
 type watcher struct {
-	stream *watchStream
-	id     int64
-	keys   *trivetpb.KeyRange
-	asked  *pb.WatchCreateRequest
-	noPut  bool
-	noDel  bool
-	// opened is the revision that the store had when the watch began. from is the first revision that it gets.
+	stream  *watchStream
+	id      int64
+	keys    *trivetpb.KeyRange
+	request *pb.WatchCreateRequest
+	noPut   bool
+	noDel   bool
+	// opened is the store's revision when the watch was created, and from is the requested start revision.
 	opened, from uint64
 	// compacted is the compact revision if the watch begins there; 0 otherwise.
 	compacted uint64
-	// problem is set if there is nothing to follow.
+	// problem is set if the watch could not be opened.
 	problem *trivetpb.Problem
 
 	store *store.Watcher
-	// held was taken from the store and is not sent yet; nil for none.
+	// held is a frame that was read from the store but not yet sent, or nil.
 	held  *store.Frame
-	ended bool // it gets no more, and holds nothing
-	// reportDue says that it is to be told how far it is.
+	ended bool // set by close
+	// reportDue is set while a progress notification is pending.
 	reportDue bool
 
-	// wake tells the stream that the store has news for this watch. Any goroutine may call it.
+	// wake adds the watch to its stream's ready queue. Any goroutine may call it.
 	wake func()
 }
 
 func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
-	w := &watcher{stream: ws, id: id, keys: keyRange(r.Key, r.RangeEnd), asked: r, from: uint64(r.StartRevision)}
+	w := &watcher{stream: ws, id: id, keys: keyRange(r.Key, r.RangeEnd), request: r, from: uint64(r.StartRevision)}
 	w.wake = func() { ws.ready.push(w) }
 	for _, f := range r.Filters {
 		w.noPut = w.noPut || f == pb.WatchCreateRequest_NOPUT
@@ -55,14 +55,14 @@ func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
 	data := ws.srv.node.Store()
 	start := w.from
 	follow, err := data.Watch(w.keys, start)
-	if p := problemIn(err); p != nil && p.Code == trivetpb.Code_FUTURE_REVISION { // it waits for that revision; take leaves out what is before it
-		if follow, err = data.Watch(w.keys, 0); err == nil && follow.Opened() >= start { // which has come just now
+	if p := problemIn(err); p != nil && p.Code == trivetpb.Code_FUTURE_REVISION { // watch from now; take skips earlier revisions
+		if follow, err = data.Watch(w.keys, 0); err == nil && follow.Opened() >= start { // the store reached it in the meantime
 			follow.Close()
 			follow, err = data.Watch(w.keys, start)
 		}
 	}
 	if p := problemIn(err); p != nil && p.Code == trivetpb.Code_COMPACTED && start == p.CompactRevision {
-		// etcd lets a watch begin at the compacted revision itself, of which it has what still stands.
+		// etcd allows a watch to start at the compacted revision, and sends the puts that survive from it.
 		w.compacted = start
 		follow, err = data.Watch(w.keys, start+1)
 	}
@@ -91,7 +91,7 @@ func (w *watcher) idle() bool {
 	return w.problem == nil && w.compacted == 0 && w.held == nil && w.store.Idle()
 }
 
-// report says how far the watch is, if that is due. All that was taken from the store must have been sent.
+// report sends a pending progress notification. All events read from the store must have been sent.
 func (w *watcher) report() error {
 	if !w.reportDue || w.ended {
 		return nil
@@ -102,51 +102,51 @@ func (w *watcher) report() error {
 	return w.stream.send(&pb.WatchResponse{Header: w.stream.srv.header(w.store.Through()), WatchId: w.id})
 }
 
-// beginsAfter reports whether revisions lie between this one and the watch's first. It must not be told that it is this far: its client
-// would go on from here after a failure, and get events that it did not ask for.
+// beginsAfter reports whether there is a gap between revision and the start of the watch. Such a revision must
+// not be reported as progress: the client would resume from it and receive events that it did not request.
 func (w *watcher) beginsAfter(revision uint64) bool { return w.from > revision+1 }
 
-// sendThrough sends what the watch has up to a revision and reports whether that is everything.
+// sendThrough sends the events up to a revision, and reports whether the watch has reached it.
 func (w *watcher) sendThrough(revision uint64) (all bool, err error) {
 	if w.ended {
 		return true, nil
 	}
-	if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
+	if p := w.stream.mayWatch(w.request.Key, w.request.RangeEnd); p != nil {
 		return true, w.fail(p)
 	}
 	for more := true; more && err == nil && !w.ended; {
-		more, err = w.answer(revision, nil)
+		more, err = w.sendNext(revision, nil)
 	}
 	return w.ended || w.store.Through() >= revision && !w.beginsAfter(revision), err
 }
 
-// isLike reports that the other's next answer has the same events. Neither must have ended.
+// isLike reports whether the next responses of two open watches contain the same events.
 func (w *watcher) isLike(other *watcher) bool {
 	return w.follows() && other.follows() && w.store.Abreast(other.store) && w.held == other.held &&
-		w.asked.PrevKv == other.asked.PrevKv && w.noPut == other.noPut && w.noDel == other.noDel
+		w.request.PrevKv == other.request.PrevKv && w.noPut == other.noPut && w.noDel == other.noDel
 }
 
-// follows reports that the watch is past its beginning: it gets the frames as the store has them.
+// follows reports whether the watch has reached its start revision and reads frames directly from the store.
 func (w *watcher) follows() bool {
 	return w.problem == nil && w.compacted == 0 && w.from <= w.store.Through()
 }
 
-// answer sends the next answer with events up to a revision, if there is one, and reports whether more is due. It does the same for
-// the watches that are like this one. Several revisions have at most so many bytes. An error is the stream's.
-func (w *watcher) answer(revision uint64, alike []*watcher) (more bool, err error) {
+// sendNext sends the next batch of events up to a revision to w and to the watches in alike, and reports whether
+// more may be pending. An error ends the stream.
+func (w *watcher) sendNext(revision uint64, alike []*watcher) (more bool, err error) {
 	if w.problem != nil {
 		return false, w.fail(w.problem)
 	}
-	room := rooms.Get().(*parts)
-	defer room.giveBack()
+	scratch := partsPool.Get().(*parts)
+	defer scratch.release()
 	var t taken
 	if w.compacted != 0 {
-		t = w.takeStanding(room)
+		t = w.takeCompacted(scratch)
 	} else {
-		t = w.take(revision, room)
+		t = w.take(revision, scratch)
 	}
-	events := *room
-	if len(alike) > 0 && len(events) > 1 { // they are faster to copy in one piece
+	events := *scratch
+	if len(alike) > 0 && len(events) > 1 { // one buffer is cheaper to send repeatedly
 		events = parts{bytes.Join(events, nil)}
 	}
 	for _, other := range alike {
@@ -160,17 +160,17 @@ func (w *watcher) answer(revision uint64, alike []*watcher) (more bool, err erro
 	return t.more, err
 }
 
-// taken describes the events of one answer.
+// taken describes the events of one response.
 type taken struct {
-	last uint64 // their last revision
-	more bool   // further ones may be there already
-	err  error  // comes after them, and ends the watch
+	last uint64 // revision of the last event
+	more bool   // more events may be pending
+	err  error  // cancels the watch after the events are sent
 }
 
-// deliver sends what was taken, if the caller may still see it. It may end the watch.
+// deliver sends the events if the caller is still authorized. It may cancel the watch.
 func (w *watcher) deliver(events parts, t taken) (err error) {
 	if len(events) > 0 {
-		if p := w.stream.mayWatch(w.asked.Key, w.asked.RangeEnd); p != nil {
+		if p := w.stream.mayWatch(w.request.Key, w.request.RangeEnd); p != nil {
 			return w.fail(p)
 		}
 		err = w.send(events, t.last)
@@ -181,7 +181,7 @@ func (w *watcher) deliver(events parts, t taken) (err error) {
 	return err
 }
 
-// fail ends the watch, and says why.
+// fail cancels the watch and sends the reason.
 func (w *watcher) fail(p *trivetpb.Problem) error {
 	w.close()
 	end := &pb.WatchResponse{Header: w.stream.srv.headerNow(), WatchId: w.id, Canceled: true}
@@ -194,10 +194,10 @@ func (w *watcher) fail(p *trivetpb.Problem) error {
 	return w.stream.send(end)
 }
 
-// take adds to events those for one answer, encoded, up to a revision.
+// take appends the encoded events for one response, up to a revision.
 func (w *watcher) take(through uint64, events *parts) (t taken) {
 	size := 0
-	for range turnRevisions {
+	for range maxScanRevisions {
 		frame := w.held
 		w.held = nil
 		if frame == nil {
@@ -214,7 +214,7 @@ func (w *watcher) take(through uint64, events *parts) (t taken) {
 			continue
 		}
 		part := w.eventsOf(frame)
-		if size > 0 && size+len(part) > togetherBytes {
+		if size > 0 && size+len(part) > maxBatchBytes {
 			w.held = frame
 			break
 		}
@@ -222,7 +222,7 @@ func (w *watcher) take(through uint64, events *parts) (t taken) {
 			*events, t.last = append(*events, part), frame.Revision
 			size += len(part)
 		}
-		if size >= togetherBytes {
+		if size >= maxBatchBytes {
 			break
 		}
 	}
@@ -230,8 +230,9 @@ func (w *watcher) take(through uint64, events *parts) (t taken) {
 	return t
 }
 
-// takeStanding is take for a watch that begins at the compacted revision: the items of that revision that still stood.
-func (w *watcher) takeStanding(events *parts) taken {
+// takeCompacted replaces take for a watch that starts at the compacted revision. It appends the puts made at that
+// revision.
+func (w *watcher) takeCompacted(events *parts) taken {
 	t := taken{last: w.compacted, more: true}
 	w.compacted = 0
 	if w.noPut {
@@ -254,30 +255,31 @@ func (w *watcher) takeStanding(events *parts) taken {
 	return t
 }
 
-// eventsOf returns the events of the frame that the watch does not leave out, encoded, and how many they are. The bytes must not be changed.
+// eventsOf returns the encoded events of the frame that pass the watch's filters. The bytes must not be
+// modified.
 func (w *watcher) eventsOf(f *store.Frame) (b []byte) {
 	if !w.noPut && !w.noDel {
-		return encoded(f, w.asked.PrevKv)
+		return encoded(f, w.request.PrevKv)
 	}
 	for i := range f.Events {
 		if e := &f.Events[i]; e.Deleted() && !w.noDel || !e.Deleted() && !w.noPut {
-			b = appendEvent(b, e, w.asked.PrevKv)
+			b = appendEvent(b, e, w.request.PrevKv)
 		}
 	}
 	return b
 }
 
-// send sends events, in several answers if they are large and the caller can put them together. Nothing may come between those: etcd's client
-// would drop it, or the rest of them.
+// send sends events, in fragments if they are large and the client allows it. Fragments must be consecutive on
+// the stream, or etcd's client loses events.
 func (w *watcher) send(events parts, revision uint64) error {
 	w.stream.sent = max(w.stream.sent, revision)
-	most := w.stream.srv.cfg.MaxRequestBytes
-	if !w.asked.Fragment || events.size() < most {
+	limit := w.stream.srv.cfg.MaxRequestBytes
+	if !w.request.Fragment || events.size() < limit {
 		return w.sendPart(events, revision, false)
 	}
 	whole := bytes.Join(events, nil)
 	for {
-		n := firstEvents(whole, most)
+		n := firstEvents(whole, limit)
 		err := w.sendPart([][]byte{whole[:n]}, revision, n < len(whole))
 		if whole = whole[n:]; len(whole) == 0 || err != nil {
 			return err
@@ -285,12 +287,12 @@ func (w *watcher) send(events parts, revision uint64) error {
 	}
 }
 
-// firstEvents returns how many bytes the first events have that together have at most so many bytes; at least one event is
-// taken.
-func firstEvents(events []byte, most int) int {
+// firstEvents returns the length of the longest prefix of whole events that fits the limit. It includes at least
+// one event.
+func firstEvents(events []byte, limit int) int {
 	for n := 0; ; {
 		_, _, size := protowire.ConsumeField(events[n:])
-		if n > 0 && n+size > most {
+		if n > 0 && n+size > limit {
 			return n
 		}
 		if n += size; n >= len(events) {
@@ -299,13 +301,13 @@ func firstEvents(events []byte, most int) int {
 	}
 }
 
-// sendPart sends one answer.
+// sendPart sends one response.
 func (w *watcher) sendPart(events [][]byte, revision uint64, fragment bool) error {
 	head := w.stream.srv.watchHead(make([]byte, 0, watchHeadBytes), w.id, revision, fragment)
 	return w.stream.out.SendMsg(append(encodedWatch{head}, events...))
 }
 
-// parts are parts of an answer.
+// parts holds the pieces of an encoded response.
 type parts [][]byte
 
 func (p parts) size() (bytes int) {
@@ -315,12 +317,12 @@ func (p parts) size() (bytes int) {
 	return bytes
 }
 
-// rooms has room for parts, for all watches: a busy one has hundreds in each answer, and one that rests keeps nothing.
-var rooms = sync.Pool{New: func() any { return new(parts) }}
+// partsPool shares slices among watches, so that an idle watch retains no memory.
+var partsPool = sync.Pool{New: func() any { return new(parts) }}
 
-// giveBack lets go of the bytes, and of the room.
-func (p *parts) giveBack() {
+// release clears p and returns it to the pool.
+func (p *parts) release() {
 	clear(*p)
 	*p = (*p)[:0]
-	rooms.Put(p)
+	partsPool.Put(p)
 }

@@ -14,27 +14,27 @@ import (
 	"trivet/raftnode"
 )
 
-// etcdFlags is the part of serve that is about etcd's API.
+// etcdFlags holds the serve command's flags and state for the etcd API.
 type etcdFlags struct {
 	etcd, advertiseEtcd string
 	// longest is --max-value, 0 if it was not set.
 	longest size
 
-	listener net.Listener // nil if the node does not serve the API
+	listener net.Listener // nil if the API is disabled
 	server   *etcdapi.Server
 }
 
 func (f *etcdFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.etcd, "etcd", "", "address at which programs made for etcd are served, such as 127.0.0.1:2379; without it they are not")
-	flags.StringVar(&f.advertiseEtcd, "advertise-etcd", "", "URL under which they reach --etcd (default: that of --etcd)")
+	flags.StringVar(&f.etcd, "etcd", "", "listen address for the etcd v3 API, such as 127.0.0.1:2379 (default: disabled)")
+	flags.StringVar(&f.advertiseEtcd, "advertise-etcd", "", "etcd API URL to advertise to clients (default: derived from --etcd)")
 }
 
-// listenEtcd opens the port, and sets the address that others are told.
+// listenEtcd opens the port and sets the advertised URL.
 func (f *etcdFlags) listenEtcd(ctx context.Context, cfg *raftnode.Config, scheme string, insecure bool) error {
 	advertised := strings.TrimSpace(f.advertiseEtcd)
 	switch {
 	case f.etcd == "" && advertised != "":
-		return fmt.Errorf("--advertise-etcd: the node serves etcd's API only with --etcd")
+		return fmt.Errorf("--advertise-etcd requires --etcd")
 	case f.etcd == "":
 		return nil
 	}
@@ -44,7 +44,7 @@ func (f *etcdFlags) listenEtcd(ctx context.Context, cfg *raftnode.Config, scheme
 	}
 	if advertised == "" {
 		address := reachable(f.etcd, ln)
-		if address == "" { // the node listens on all addresses, and so also on that of its own API
+		if address == "" { // a wildcard address also covers the HTTP API's host
 			if u, err := url.Parse(cfg.AdvertiseAPI); err == nil {
 				address = net.JoinHostPort(u.Hostname(), portOf(ln))
 			}
@@ -53,13 +53,13 @@ func (f *etcdFlags) listenEtcd(ctx context.Context, cfg *raftnode.Config, scheme
 	}
 	if u, err := url.Parse(advertised); err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		ln.Close()
-		return fmt.Errorf("--advertise-etcd: %q is no URL such as http://10.0.0.1:2379", advertised)
+		return fmt.Errorf("--advertise-etcd: %q is not a URL such as http://10.0.0.1:2379", advertised)
 	}
 	f.listener, cfg.AdvertiseEtcd = ln, advertised
 	return nil
 }
 
-// serveEtcd serves the API until stopEtcd. What ends it before goes to served.
+// serveEtcd starts the server. The result of Serve is sent to served.
 func (f *etcdFlags) serveEtcd(node *raftnode.Node, cfg etcdapi.Config, served chan<- error) (err error) {
 	if f.listener == nil {
 		return nil
@@ -72,13 +72,13 @@ func (f *etcdFlags) serveEtcd(node *raftnode.Node, cfg etcdapi.Config, served ch
 	return nil
 }
 
-// stopEtcd finishes what is under way, until ctx ends.
+// stopEtcd waits for requests in flight until ctx expires.
 func (f *etcdFlags) stopEtcd(ctx context.Context, log *slog.Logger) {
 	if f.server == nil {
 		return
 	}
 	if err := f.server.Shutdown(ctx); err != nil {
-		log.Warn("requests of etcd's API were cut off", "error", err)
+		log.Warn("aborted in-flight etcd API requests during shutdown", "error", err)
 	}
 }
 

@@ -37,7 +37,7 @@ func (l *lines) String() string {
 	return l.b.String()
 }
 
-// What only an admin may do is in the audit log, with the caller's address, by whichever way it came.
+// Admin calls are audited with the client's address, over both gRPC and JSON.
 func TestAdminsAreAudited(t *testing.T) {
 	t.Parallel()
 	audit := &lines{}
@@ -55,8 +55,8 @@ func TestAdminsAreAudited(t *testing.T) {
 	require.Regexp(t, `remote=127.0.0.1 method=gRPC path=/etcdserverpb.KV/Compact status=OutOfRange`, audit.String())
 }
 
-// The longest value is that of the node's other API, if it was set.
-func TestTheLongestValue(t *testing.T) {
+// MaxValueBytes limits values if it is set.
+func TestMaxValueBytes(t *testing.T) {
 	t.Parallel()
 	for most, refused := range map[int]int{0: 3 << 19, 1000: 1001, 1_700_000: 1_700_001} {
 		c, ctx := serve(t, Config{MaxValueBytes: most}).client(nil), soon(t)
@@ -71,7 +71,7 @@ func TestTheLongestValue(t *testing.T) {
 	}
 }
 
-// A request in JSON is cut off where no message can be longer, before anybody is asked who sends it.
+// The size of a JSON body is limited before authentication.
 func TestABodyHasABound(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{RequireToken: true})
@@ -89,8 +89,8 @@ func TestABodyHasABound(t *testing.T) {
 	require.Less(t, sent, 100<<20)
 }
 
-// Strangers do not hear which members a closed node waits for.
-func TestStrangersHearNoReasons(t *testing.T) {
+// A secured member hides readiness details from unauthenticated clients.
+func TestSecuredMemberHidesReadinessDetails(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{RequireToken: true})
 	resp, err := http.Get("http://" + s.addr + "/readyz")
@@ -103,7 +103,7 @@ func TestStrangersHearNoReasons(t *testing.T) {
 	}
 }
 
-// failing is a listener that has no files left for a while.
+// failing is a listener that is temporarily out of file descriptors.
 type failing struct {
 	net.Listener
 	left int
@@ -117,7 +117,7 @@ func (f *failing) Accept() (net.Conn, error) {
 	return f.Listener.Accept()
 }
 
-// A port goes on when there are files again.
+// The port recovers when file descriptors become available.
 func TestAPortOutlivesTooManyFiles(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
