@@ -23,14 +23,17 @@ const requestTimeout = 7 * time.Second
 func requestToken(ctx context.Context) string {
 	for _, name := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
 		if values := metadata.ValueFromIncomingContext(ctx, name); len(values) > 0 {
-			text := values[0]
-			if len(text) > 7 && strings.EqualFold(text[:7], "bearer ") {
-				text = strings.TrimSpace(text[7:])
-			}
-			return text
+			return trimBearer(values[0])
 		}
 	}
 	return ""
+}
+
+func trimBearer(text string) string {
+	if len(text) > 7 && strings.EqualFold(text[:7], "bearer ") {
+		return strings.TrimSpace(text[7:])
+	}
+	return text
 }
 
 // caller authenticates a request. A nil token means unrestricted access to an unsecured member.

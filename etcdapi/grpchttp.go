@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
@@ -16,9 +17,6 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// callOverheadBytes approximates the buffers and goroutine stacks of a call that waits for its request.
-const callOverheadBytes = 32 << 10
-
 // routeGRPC serves gRPC requests that arrive through net/http, and passes all others to next.
 func (s *Server) routeGRPC(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -32,6 +30,13 @@ func (s *Server) routeGRPC(next http.Handler) http.Handler {
 
 // serveGRPC adds the limits that grpc.Server.ServeHTTP lacks.
 func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
+	if s.cfg.RequireToken && !s.hasKnownToken(r.Header) {
+		if !s.anonymous.take(1) {
+			rejectCall(w)
+			return
+		}
+		defer s.anonymous.release(1)
+	}
 	method := s.methods[r.URL.Path]
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
@@ -52,19 +57,26 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	})
 	body.timeout.Reset(receiveTimeout) // only now, because the callback reads the field
 	defer body.timeout.Stop()
-	size := headerBytes(r.Header)
-	if !body.streaming {
-		size += callOverheadBytes
-	}
-	if !body.memory.grow(size) {
-		w.Header().Set("Content-Type", "application/grpc")
-		w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.ResourceExhausted)))
-		w.Header().Set("Grpc-Message", errBuffersFull.Error())
+	if !body.memory.grow(headerBytes(r.Header)) {
+		rejectCall(w)
 		return
 	}
 	r = r.WithContext(withReceiveHook(ctx, body.consumed))
 	r.Body = body
 	s.external.ServeHTTP(out, r)
+}
+
+// hasKnownToken reports whether a request has a valid token, without consulting the cluster.
+func (s *Server) hasKnownToken(h http.Header) bool {
+	token, _ := s.gate.Identify(trimBearer(cmp.Or(h.Get("Token"), h.Get("Authorization"))), nil)
+	return token != nil
+}
+
+// rejectCall responds with ResourceExhausted.
+func rejectCall(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", "application/grpc")
+	w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.ResourceExhausted)))
+	w.Header().Set("Grpc-Message", errBuffersFull.Error())
 }
 
 func headerBytes(h http.Header) (n int64) {
@@ -139,8 +151,6 @@ func (b *grpcBody) startMessage(p []byte) error {
 func (b *grpcBody) consumed() error {
 	if b.streaming {
 		b.memory.shrink(<-b.pending)
-	} else {
-		b.memory.shrink(callOverheadBytes)
 	}
 	return nil
 }

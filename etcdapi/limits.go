@@ -20,6 +20,8 @@ const (
 	maxHeaderBytes = 64 << 10
 	// maxStreams is the maximum number of concurrent calls on one connection.
 	maxStreams = 1 << 16
+	// maxAnonymousCalls is the maximum number of concurrent gRPC calls without a valid token on a secured port.
+	maxAnonymousCalls = 4096
 	// streamWindowBytes and connWindowBytes are the HTTP/2 receive windows.
 	streamWindowBytes, connWindowBytes = 256 << 10, 2 << 20
 	// maxBufferedBytes limits the memory for the requests of all clients together.

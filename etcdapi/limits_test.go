@@ -274,3 +274,19 @@ func TestReflectionRequiresAToken(t *testing.T) {
 		}
 	})
 }
+
+func TestAnonymousCallsHaveTheirOwnLimit(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		call := func(ctx context.Context) codes.Code {
+			_, err := pb.NewAuthClient(v.conn).AuthStatus(ctx, &pb.AuthStatusRequest{})
+			return status.Code(err)
+		}
+		v.anonymous.take(maxAnonymousCalls - 1)
+		v.token = ""
+		stalled := v.stall(pb.KV_Put_FullMethodName)
+		require.Equal(t, codes.ResourceExhausted, call(t.Context()))
+		require.Equal(t, codes.OK, call(v.ctx))
+		<-stalled
+		require.Equal(t, codes.OK, call(t.Context()))
+	})
+}

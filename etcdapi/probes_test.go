@@ -12,7 +12,7 @@ import (
 	"trivet/raftnode"
 )
 
-// troubledNode is a node without a leader, which may have failed as well.
+// troubledNode is a member without a leader, which may have failed as well.
 type troubledNode struct {
 	Node
 	failed  string

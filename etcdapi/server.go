@@ -124,8 +124,8 @@ type Server struct {
 	metrics         *metrics
 	audited         *gate.Audit
 
-	// buffered counts the bytes of requests in memory.
-	buffered quota
+	// buffered counts the bytes of requests in memory, and anonymous the calls without a valid token.
+	buffered, anonymous quota
 
 	// external serves clients, and internal the in-process connection. They are separate so that calls
 	// in flight can still use internal during a shutdown.
@@ -149,14 +149,15 @@ func New(node Node, cfg Config) (*Server, error) {
 	s := &Server{
 		node: node, cfg: cfg, gate: gate.New(node, cfg.RequireToken, cfg.Logger),
 		// checkTxn enforces etcd's limit on operations. The translated request may have more.
-		limits:   store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
-		member:   idOf(node.ID()),
-		watching: quota{limit: int64(cfg.MaxWatches)},
-		conns:    quota{limit: int64(cfg.MaxConns)},
-		buffered: quota{limit: maxBufferedBytes},
-		inside:   bufconn.Listen(1 << 20),
-		stopping: make(chan struct{}),
-		audited:  gate.NewAudit(cfg.Audit, node.ID()),
+		limits:    store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
+		member:    idOf(node.ID()),
+		watching:  quota{limit: int64(cfg.MaxWatches)},
+		conns:     quota{limit: int64(cfg.MaxConns)},
+		buffered:  quota{limit: maxBufferedBytes},
+		anonymous: quota{limit: maxAnonymousCalls},
+		inside:    bufconn.Listen(1 << 20),
+		stopping:  make(chan struct{}),
+		audited:   gate.NewAudit(cfg.Audit, node.ID()),
 	}
 	s.metrics = newMetrics(s)
 	s.open, s.closeConns = context.WithCancel(context.Background())
