@@ -15,14 +15,20 @@ PREFIX     ?= /usr/local
 help: ## list the targets
 	@grep -hE '^[a-z0-9-]+:.*## ' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  %-15s %s\n", $$1, $$2}'
 
+.PHONY: trivet
+trivet: ## build bin/trivet
+	$(GO) build -pgo=$(PGO) -o $(BIN)/trivet ./cmd/trivet
+
 .PHONY: build
-build: ## build bin/trivet and bin/serviceb
-	@mkdir -p $(BIN)
-	$(GO) build -o $(BIN)/trivet ./cmd/trivet
+build: trivet ## build bin/trivet and the example service, bin/serviceb
 	$(GO) build -o $(BIN)/serviceb ./examples/serviceb
 
+# Profile-guided optimization recompiles every dependency, so only releases and benchmarks use it.
+PGO ?= off
+bench bench-peers bench-turns pgo: PGO = cmd/trivet/release.pgo
+
 .PHONY: cluster
-cluster: build ## run a cluster of three nodes on this machine (ARGS="--fresh" and other flags of `trivet dev`)
+cluster: trivet ## run a cluster of three nodes on this machine (ARGS="--fresh" and other flags of `trivet dev`)
 	$(BIN)/trivet dev $(ARGS)
 
 .PHONY: demo
@@ -33,9 +39,6 @@ demo: build ## run a cluster and two instances of the example service over it
 demo-pool: build ## a pool behind a real HAProxy: instances come, leave, die and hang under load (ARGS="-instances 10")
 	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
 	scripts/demo-pool $(ARGS)
-
-# The profile of cmd/trivet (make pgo) is for programs that run: to test and check, everything would be compiled twice.
-test check race: export GOFLAGS := $(shell $(GO) env GOFLAGS) -pgo=off
 
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
 .PHONY: test
@@ -74,7 +77,7 @@ rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=
 
 .PHONY: operator
 operator: ## random operator actions (wipe, roll back, recover, restore, damage a backup) under a live client (SEED=1 ROUNDS=1)
-	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -pgo=off -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
+	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
 .PHONY: compat
 compat: ## hold this source to the released version: names, flags, variables, calls, figures, folders, backups, upgrades under load
@@ -101,39 +104,39 @@ fuzz: ## run every fuzz target for FUZZTIME
 	scripts/fuzz $(FUZZTIME)
 
 .PHONY: bench
-bench: build ## measure the store, the write path, and a cluster of real processes; takes minutes
+bench: trivet ## measure the store, the write path, and a cluster of real processes; takes minutes
 	scripts/bench
 
 .PHONY: bench-peers
-bench-peers: build ## the same work against Trivet, etcd, PostgreSQL and Redis: bench/README.md (ARGS="-quick")
+bench-peers: trivet ## the same work against Trivet, etcd, PostgreSQL and Redis: bench/README.md (ARGS="-quick")
 	cd bench && $(GO) build -o ../bin/bench-peers . && ../bin/bench-peers $(ARGS)
 
 .PHONY: bench-turns
-bench-turns: build ## compare builds or systems in short turns: bench/README.md (ARGS="redis:go trivet:go")
+bench-turns: trivet ## compare builds or systems in short turns: bench/README.md (ARGS="redis:go trivet:go")
 	cd bench && $(GO) build -o ../bin/bench-turns ./turns && exec ../bin/bench-turns $(ARGS)
 
 .PHONY: pgo
-pgo: build ## profile the servers under the loads of bench-peers, for the compiler (cmd/trivet/default.pgo); five minutes
+pgo: trivet ## profile the servers under the loads of bench-peers, for the compiler (cmd/trivet/release.pgo); five minutes
 	cd bench && $(GO) build -o ../bin/bench-peers . && ../bin/bench-peers -systems trivet -rounds 1 -warmup 1s -measure 3s \
-	  -rows '(put|get)-(1|64|256)|stale-256|mix-64|scan-16|txn-64|watch.*' -pgo ../cmd/trivet/default.pgo -out ../bench-report/pgo
+	  -rows '(put|get)-(1|64|256)|stale-256|mix-64|scan-16|txn-64|watch.*' -pgo ../cmd/trivet/release.pgo -out ../bench-report/pgo
 
 .PHONY: ui-check
-ui-check: build ## drive the page at /ui/ in a real Chromium, as a person does
+ui-check: trivet ## drive the page at /ui/ in a real Chromium, as a person does
 	@command -v chromium >/dev/null || command -v google-chrome >/dev/null || { echo "ui-check needs Chromium: apt-get install chromium"; exit 1; }
 	cd uitest && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
 	cd uitest && $(GO) test -count=1 -timeout 15m ./...
 
 .PHONY: ui-figures
-ui-figures: build ## measure the page: a folder of a million keys, scrolling, and what an open page costs its node
+ui-figures: trivet ## measure the page: a folder of a million keys, scrolling, and what an open page costs its node
 	cd uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
 
 .PHONY: screenshots
-screenshots: build ## make the pictures of the README anew
+screenshots: trivet ## make the pictures of the README anew
 	mkdir -p docs/ui
 	cd uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -run TestScreenshots .
 
 .PHONY: alerts
-alerts: build ## make each alert fire on a real Prometheus, by its fault; takes five minutes
+alerts: trivet ## make each alert fire on a real Prometheus, by its fault; takes five minutes
 	scripts/alerts
 
 .PHONY: from-git
@@ -154,7 +157,7 @@ s3-check: ## test backups against a real S3 service, which it builds (versitygw)
 	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./internal/backup/target
 
 .PHONY: etcd-check
-etcd-check: build ## the same requests to a real etcd and to Trivet, in under a minute: etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
+etcd-check: trivet ## the same requests to a real etcd and to Trivet, in under a minute: etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
 	cd etcdsuites && $(GO) vet ./...
 	cd etcdsuites && $(GO) run $(STATICCHECK) ./...
 	cd etcdsuites && $(GO) mod tidy -diff
@@ -162,7 +165,7 @@ etcd-check: build ## the same requests to a real etcd and to Trivet, in under a 
 	cd etcdsuites && $(GO) test -count=1 -timeout 60m ./differential $(ARGS)
 
 .PHONY: etcd-suites
-etcd-suites: build ## the test suites of programs that speak to etcd, on etcd and on Trivet; takes forty minutes (ARGS="-suites patroni")
+etcd-suites: trivet ## the test suites of programs that speak to etcd, on etcd and on Trivet; takes forty minutes (ARGS="-suites patroni")
 	cd etcdsuites/given && $(GO) vet ./... && $(GO) mod tidy -diff
 	cd etcdsuites/etcdtests && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
 	cd etcdsuites && $(GO) build -o ../bin/etcdsuites . && ../bin/etcdsuites $(ARGS)

@@ -29,7 +29,7 @@ func TestServersMergesAllProfiles(t *testing.T) {
 
 	s, err := NewServers(t.Context(), 3500*time.Millisecond)
 	require.NoError(t, err)
-	merged := filepath.Join(t.TempDir(), "default.pgo")
+	merged := filepath.Join(t.TempDir(), "release.pgo")
 	require.ErrorContains(t, s.Merge(merged), "not complete")
 	s.Of([]string{address, address})
 	for range 2 {
