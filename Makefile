@@ -46,11 +46,12 @@ test: ## run all tests (`make check` vets them)
 	$(GO) test -vet=off $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3) ./raftnode ./cmd/trivet ./client ./httpapi ./store ./...
 
 .PHONY: check
-check: ## gofmt, vet, staticcheck, go.mod, the import rule
+check: ## gofmt, vet, staticcheck, other platforms, go.mod, the import rule
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofmt-ed:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json ./client ./httpapi
 	$(GO) run $(STATICCHECK) ./...
+	$(GO) run -C tools/crosscheck . $(CURDIR)
 	$(GO) mod tidy -diff
 	$(GO) test -count=1 ./internal/arch
 

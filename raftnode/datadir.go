@@ -10,9 +10,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"trivet/internal/atomicfile"
+	"trivet/raftnode/internal/disk"
 )
 
 // The data folder of a member:
@@ -122,9 +122,9 @@ func openDataDir(path string) (*dataDir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
-	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+	if locked, err := disk.TryLock(lock); !locked {
 		lock.Close()
-		if errors.Is(err, syscall.EWOULDBLOCK) {
+		if err == nil {
 			return nil, fmt.Errorf("data folder %s is in use by another process", path)
 		}
 		return nil, fmt.Errorf("data folder %s: locking: %w", path, err)

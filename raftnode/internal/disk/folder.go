@@ -1,9 +1,15 @@
 package disk
 
-import "os"
+import (
+	"os"
+	"runtime"
+)
 
 // SyncFolder makes renames and new files in a folder durable.
 func SyncFolder(dir string) error {
+	if runtime.GOOS == "windows" { // cannot sync a directory
+		return nil
+	}
 	f, err := os.Open(dir)
 	if err != nil {
 		return err

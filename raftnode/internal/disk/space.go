@@ -2,7 +2,6 @@ package disk
 
 import (
 	"sync"
-	"syscall"
 	"time"
 )
 
@@ -48,13 +47,4 @@ func (s *Space) Bytes() (free, size uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.free, s.size
-}
-
-func statfs(dir string) (free, size uint64) {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(dir, &s); err != nil {
-		return 0, 0
-	}
-	block := uint64(s.Bsize)
-	return uint64(s.Bavail) * block, uint64(s.Blocks) * block
 }
