@@ -5,8 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-
-	"github.com/stretchr/testify/require"
 )
 
 // onThreads runs f on n different threads, which are idle afterwards.
@@ -28,14 +26,21 @@ func onThreads(n int, f func()) {
 func TestIdleThreadsGetTheDefaultSlackBack(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const threads = 32
-	onThreads(threads, func() { SetSlack(MonitorSlack) })
-	resetIdleThreads(threadCount())
+	// A thread that the kernel has preempted on its way to parking is not idle yet, so a loaded
+	// machine may need several attempts. The thread in the network poller is never idle.
 	var missed atomic.Int32
-	onThreads(threads, func() {
-		if Slack() == MonitorSlack {
-			missed.Add(1)
+	for range 20 {
+		onThreads(threads, func() { SetSlack(MonitorSlack) })
+		resetIdleThreads(threadCount())
+		missed.Store(0)
+		onThreads(threads, func() {
+			if Slack() == MonitorSlack {
+				missed.Add(1)
+			}
+		})
+		if missed.Load() <= 1 {
+			return
 		}
-	})
-	// The thread in the network poller is not idle, and another may still have been parking.
-	require.LessOrEqual(t, missed.Load(), int32(2))
+	}
+	t.Errorf("%d of %d threads kept the monitor's slack", missed.Load(), threads)
 }
