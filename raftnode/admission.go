@@ -168,6 +168,9 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 	switch {
 	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && r.ConfigIndex > n.confs.Claim():
 		fail(fmt.Errorf("member %s %w at log entry %d or before", n.cfg.ID, ErrRemoved, r.ConfigIndex))
+	case r.Code == trivetpb.HelloReply_NOT_A_MEMBER && n.forming() && !r.Forming:
+		// A recovered cluster's configuration has index 1, like the initial one.
+		fail(fmt.Errorf("%w: member %s belongs to cluster %s, which does not include %s; start with --join", errOtherCluster, id, r.ClusterId, n.cfg.ID))
 	case r.Code == trivetpb.HelloReply_OTHER_CLUSTER && n.forming():
 		// One that has begun goes on, whatever an address of its cluster leads to by
 		// now: the others may have moved, and look for it where it is.

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"os"
 	"testing"
 	"time"
 
@@ -87,4 +88,22 @@ func TestABootstrapWithAnEarlierReleaseKeepsTheOriginAsID(t *testing.T) {
 	origin := originOf([]Peer{{"n2", "127.0.0.1:7172"}, {"n1", "127.0.0.1:7171"}}, "")
 	require.Equal(t, "8e86d9936b0ac069", origin)
 	require.Equal(t, origin, bootstrapID(origin, map[string]string{"n1": newIncarnation(), "n2": "0123456789abcdef"}))
+}
+
+// A recovered cluster has the same origin, and its configuration has the index of the initial one.
+func TestSimAWipedInitialMemberFindsARecoveredCluster(t *testing.T) {
+	runSim(t, 3, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
+		s.converge()
+		wiped, survivor := s.node("n1").cfg.DataDir, s.node("n3").cfg.DataDir
+		for _, id := range s.ids {
+			s.crash(id)
+		}
+		_, err := Recover(survivor, s.peers()[2:], testLog(s.t), func(Recovery) error { return nil })
+		require.NoError(s.t, err)
+		s.start("n3")
+		require.NoError(s.t, os.RemoveAll(wiped))
+		n := s.start("n1")
+		time.Sleep(10 * time.Second) // virtual
+		require.ErrorIs(s.t, n.Err(), ErrFoundCluster)
+	})
 }
