@@ -103,7 +103,8 @@ func (n *Node) openProgress() error {
 		return n.rolledBack(r.RolledBack)
 	}
 	snapshot, _ := n.logs.SnapshotEnd()
-	if last := max(n.commits.held, snapshot); last < r.Committed {
+	last := max(n.commits.held, snapshot)
+	if last < r.Committed {
 		return n.rolledBack(fmt.Sprintf("the log in %s ends at entry %d, but once held committed entry %d", n.logs.Where, last, r.Committed))
 	}
 	n.logs.Committed = r.Committed
@@ -111,7 +112,9 @@ func (n *Node) openProgress() error {
 	// The clock only serves to tell two starts of the same copy apart, and may be wrong.
 	start := uint64(time.Now().UnixNano())
 	if len(r.Starts) > 0 {
-		start = max(start, slices.Max(r.Starts)+1+start%1e6)
+		end := &trivetpb.Progress{Start: slices.Max(r.Starts), Term: n.stable.CurrentTerm(), Index: last}
+		r.Ends = append(r.Ends[max(0, len(r.Ends)+1-maxStarts):], end)
+		start = max(start, end.Start+1+start%1e6)
 	}
 	r.Cluster, r.Starts = n.ClusterID(), append(r.Starts[max(0, len(r.Starts)+1-maxStarts):], start)
 	if r.Peers == nil {
@@ -165,11 +168,17 @@ func (n *Node) missing(seen *trivetpb.Progress) string {
 	}
 	starts := n.witness.record.Starts
 	snapshot, _ := n.logs.SnapshotEnd() // raft counts a received snapshot only after applying it
-	switch last, term := max(n.raft.LastIndex(), snapshot), n.raft.CurrentTerm(); {
+	last, term := max(n.raft.LastIndex(), snapshot), n.raft.CurrentTerm()
+	for _, end := range n.witness.record.Ends { // constant after Open
+		if end.Start == seen.Start { // progress after a restart must not hide what was lost before it
+			last, term = end.Index, end.Term
+		}
+	}
+	switch {
 	case seen.Index > last:
-		return fmt.Sprintf("it with committed entry %d, but its log ends at entry %d", seen.Index, last)
+		return fmt.Sprintf("it with committed entry %d, but its log ended at entry %d", seen.Index, last)
 	case seen.Term > term:
-		return fmt.Sprintf("it in term %d, but it is in term %d", seen.Term, term)
+		return fmt.Sprintf("it in term %d, but it had only reached term %d", seen.Term, term)
 	case !slices.Contains(starts, seen.Start) && (len(starts) < maxStarts || seen.Start > starts[0]):
 		return fmt.Sprintf("a start at %s of which it has no record", time.Unix(0, int64(seen.Start)).UTC().Format(time.RFC3339))
 	}

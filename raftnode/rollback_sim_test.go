@@ -81,3 +81,30 @@ func TestSimCommittedEntriesAreNotTruncatedAfterARestart(t *testing.T) {
 		require.Equal(s.t, before.Entries, s.members["n2"].disk.Clone().Entries)
 	})
 }
+
+// While its only witness is down, the copy can pass the index and the term that the witness saw.
+func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.makeLead(s.node("n1"))
+		s.converge()
+		s.crash("n3")
+		time.Sleep(2 * saveInterval) // virtual
+		rollBack := s.copyDisk("n2")
+		require.Nil(s.t, simPut(s.node("n1"), "acknowledged", "by n1 and n2", time.Second))
+		time.Sleep(2 * saveInterval) // virtual
+		s.crash("n1")
+		rollBack()
+
+		// A snapshot hides from n1 that the new history contradicts its log.
+		s.change = func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
+		old := s.start("n2")
+		s.start("n3")
+		for range 100 {
+			require.Nil(s.t, simPut(s.leader(), "another history", string(make([]byte, 1<<10)), time.Second))
+			time.Sleep(100 * time.Millisecond) // virtual
+		}
+		s.start("n1")
+		time.Sleep(30 * time.Second) // virtual
+		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
+	})
+}

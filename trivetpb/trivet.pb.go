@@ -7144,7 +7144,9 @@ type ProgressRecord struct {
 	// peers is the latest progress seen of each other member, by ID.
 	Peers map[string]*Progress `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// rolled_back is the evidence that this directory is an older copy; empty if there is none.
-	RolledBack    string `protobuf:"bytes,5,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	RolledBack string `protobuf:"bytes,5,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
+	// ends has, for each start but the last, the term and the last entry that the next start found.
+	Ends          []*Progress `protobuf:"bytes,6,rep,name=ends,proto3" json:"ends,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7212,6 +7214,13 @@ func (x *ProgressRecord) GetRolledBack() string {
 		return x.RolledBack
 	}
 	return ""
+}
+
+func (x *ProgressRecord) GetEnds() []*Progress {
+	if x != nil {
+		return x.Ends
+	}
+	return nil
 }
 
 // AppendRequest is Raft's AppendEntries, from the member that opened the stream.
@@ -9820,14 +9829,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\tR\vincarnation\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\x8c\x02\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xb5\x02\n" +
 	"\x0eProgressRecord\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06starts\x18\x02 \x03(\x04R\x06starts\x12\x1c\n" +
 	"\tcommitted\x18\x03 \x01(\x04R\tcommitted\x12:\n" +
 	"\x05peers\x18\x04 \x03(\v2$.trivet.v1.ProgressRecord.PeersEntryR\x05peers\x12\x1f\n" +
 	"\vrolled_back\x18\x05 \x01(\tR\n" +
-	"rolledBack\x1aM\n" +
+	"rolledBack\x12'\n" +
+	"\x04ends\x18\x06 \x03(\v2\x13.trivet.v1.ProgressR\x04ends\x1aM\n" +
 	"\n" +
 	"PeersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
@@ -10290,39 +10300,40 @@ var file_trivet_proto_depIdxs = []int32{
 	88,  // 105: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
 	88,  // 106: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
 	116, // 107: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	91,  // 108: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	95,  // 109: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	97,  // 110: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	99,  // 111: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	101, // 112: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	105, // 113: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	103, // 114: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	110, // 115: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	112, // 116: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	108, // 117: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	96,  // 118: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	98,  // 119: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	100, // 120: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	102, // 121: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	107, // 122: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	104, // 123: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	111, // 124: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	113, // 125: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	109, // 126: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	23,  // 127: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	21,  // 128: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	21,  // 129: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	106, // 130: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	88,  // 131: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	9,   // 132: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	21,  // 133: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	114, // 134: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	88,  // 135: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	136, // [136:136] is the sub-list for method output_type
-	136, // [136:136] is the sub-list for method input_type
-	136, // [136:136] is the sub-list for extension type_name
-	136, // [136:136] is the sub-list for extension extendee
-	0,   // [0:136] is the sub-list for field type_name
+	88,  // 108: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	91,  // 109: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	95,  // 110: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	97,  // 111: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	99,  // 112: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	101, // 113: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	105, // 114: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	103, // 115: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	110, // 116: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	112, // 117: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	108, // 118: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	96,  // 119: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	98,  // 120: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	100, // 121: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	102, // 122: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	107, // 123: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	104, // 124: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	111, // 125: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	113, // 126: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	109, // 127: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	23,  // 128: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	21,  // 129: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	21,  // 130: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	106, // 131: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	88,  // 132: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	9,   // 133: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	21,  // 134: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	114, // 135: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	88,  // 136: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	137, // [137:137] is the sub-list for method output_type
+	137, // [137:137] is the sub-list for method input_type
+	137, // [137:137] is the sub-list for extension type_name
+	137, // [137:137] is the sub-list for extension extendee
+	0,   // [0:137] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
