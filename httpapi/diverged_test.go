@@ -85,7 +85,7 @@ func TestMemberWithAnotherStateReportsIt(t *testing.T) {
 	case <-time.After(30 * time.Second):
 		t.Fatal("it goes on")
 	}
-	const why = "the state of this member is not that of the others: at log entry "
+	const why = "this member's state has diverged: at log entry "
 	status, body := do(bad, "GET", "/readyz", "")
 	require.Equal(t, 503, status)
 	require.Contains(t, body, why)
@@ -97,7 +97,7 @@ func TestMemberWithAnotherStateReportsIt(t *testing.T) {
 		require.Equal(t, 503, status, "%s: %s", path, body)
 		require.NotContains(t, body, "wrong")
 	}
-	require.Regexp(t, `level=ERROR msg="the node takes itself out of service" node=`+bad.node.ID()+` error="`+why, log.String())
+	require.Regexp(t, `level=ERROR msg="the member is taking itself out of service" node=`+bad.node.ID()+` error="`+why, log.String())
 
 	for _, d := range doors {
 		if d.addr == bad.addr {

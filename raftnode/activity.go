@@ -10,14 +10,14 @@ import (
 // What a member does is counted by whoever serves its callers (httpapi). The node only passes it on between the members, so that one
 // of them can show all.
 
-// ActivitySource returns the samples after a time (ActivitySample.time), oldest first. It must return at once.
+// ActivitySource returns the samples taken after the given time, oldest first. It must not block.
 type ActivitySource func(after uint64) []*trivetpb.ActivitySample
 
-// SetActivity sets what the other members are told of this one's activity.
+// SetActivity sets the source of the activity that this member reports to its peers.
 func (n *Node) SetActivity(source ActivitySource) { n.activity.Store(&source) }
 
-// Activity asks all other members for their activity after a time, and returns it by their ids. Members that do not answer in time,
-// or that are of a version without it, are left out.
+// Activity returns the other members' activity after the given time, by member ID. Members that
+// time out or do not support the request are omitted.
 func (n *Node) Activity(ctx context.Context, after uint64) map[string][]*trivetpb.ActivitySample {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()

@@ -44,13 +44,13 @@ import (
 // A removed member disturbs nobody: it is let in by nobody who has heard of its
 // removal, and raft's pre-vote keeps it from raising terms before it has heard.
 
-// ErrRemoved is wrapped by why a node took itself out of service that is no
-// member of its cluster any more.
+// ErrRemoved is wrapped by the error of a member that stopped because it was removed from its
+// cluster.
 var ErrRemoved = errors.New("was removed from the cluster")
 
-// ErrFoundCluster is wrapped by why a first member of a new cluster (Config.InitialCluster) took itself out
-// of service that found a running cluster instead, which does not know its data folder. The folder holds
-// nothing yet: once the node is closed, it can be opened again to join that cluster (Config.Join).
+// ErrFoundCluster is wrapped by the error of an initial member that found a running cluster instead
+// of bootstrapping. Its data directory holds no data yet; after Close, it can be reopened with
+// Config.Join.
 var ErrFoundCluster = errors.New("found a running cluster")
 
 // foundCluster gives err that reason, and keeps its text.
@@ -60,34 +60,33 @@ func (e foundCluster) Unwrap() []error { return []error{e.error, ErrFoundCluster
 
 // errRefusedFolder is wrapped by why a node took itself out of service whose id is
 // that of a member with another data folder.
-var errRefusedFolder = errors.New("the others refuse this data folder")
+var errRefusedFolder = errors.New("the cluster rejected this data directory")
 
 // errOtherFolder is wrapped by why a member's folder is not the one it was.
-var errOtherFolder = errors.New("came back with another data folder")
+var errOtherFolder = errors.New("returned with a different data directory")
 
 // errOtherCluster is wrapped by why a first member took itself out of service
 // whose list of first members leads to another cluster.
-var errOtherCluster = errors.New("another cluster is there")
+var errOtherCluster = errors.New("the initial members belong to another cluster")
 
 // errNotItsFolder is the end of a call to a folder that is not the one by which
 // this node knows the member.
-var errNotItsFolder = errors.New("has another data folder than the one that is the member, as far as this one has heard")
+var errNotItsFolder = errors.New("its data directory differs from the one in this member's configuration")
 
 // errLaterFolder is the same, if that configuration has no folders (raftconf/folder.go):
 // this one was let in after it.
-var errLaterFolder = errors.New("its data folder was let in later than this member has heard of")
+var errLaterFolder = errors.New("its data directory is newer than this member's configuration")
 
 // foreignFolderError is the error of a member that was started over another one's data folder.
 type foreignFolderError struct{ folder, owner, cluster, id string }
 
 func (e *foreignFolderError) Error() string {
-	return fmt.Sprintf("data folder %s belongs to member %s of cluster %s, not to %s", e.folder, e.owner, e.cluster, e.id)
+	return fmt.Sprintf("data directory %s belongs to member %s of cluster %s, not to %s", e.folder, e.owner, e.cluster, e.id)
 }
 
-// NeverAgain reports whether an error of Open or Node.Err means that this member can never run over this data
-// folder: it was removed from the cluster, the others know it by another folder, or the folder is an older copy or
-// another member's. Starting it again in the same way cannot help then. All other errors may pass: a disk gets space,
-// an address becomes free, another member is corrected.
+// NeverAgain reports whether an error from Open or Node.Err is permanent, so that a restart cannot
+// help: the member was removed, or its data directory is unknown to the cluster, an older copy, or
+// another member's. Other errors, such as a full disk, may be temporary.
 func NeverAgain(err error) bool {
 	foreign := (*foreignFolderError)(nil)
 	return errors.Is(err, ErrRemoved) || errors.Is(err, ErrRolledBack) || errors.Is(err, errRefusedFolder) || errors.As(err, &foreign)
@@ -144,9 +143,9 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	switch {
 	case r.Forming && !there, !r.Forming && !k.Lets(h.From, h.Incarnation, h.ConfigIndex) && !h.Forming:
 		r.Code = trivetpb.HelloReply_NOT_A_MEMBER
-		r.Refused = fmt.Sprintf("member %s is no member of the cluster as of log entry %d", h.From, k.Index)
+		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
 		if raftconf.HasServer(k.Certain, h.From) {
-			r.Refused = fmt.Sprintf("member %s has another data folder as of log entry %d", h.From, k.Index)
+			r.Refused = fmt.Sprintf("member %s has a different data directory as of log entry %d", h.From, k.Index)
 		}
 	case h.Forming:
 		n.answerForming(k, h, r)
@@ -190,7 +189,7 @@ func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
 		case !k.Counts(id, r.Incarnation):
 			return errNotItsFolder
 		case there && raftconf.FolderOf(s) == "" && r.JoinedAt > max(k.Index, 1):
-			return fmt.Errorf("%w: at entry %d, and this member knows who the members were at entry %d", errLaterFolder, r.JoinedAt, k.Index)
+			return fmt.Errorf("%w: it joined at entry %d, and the configuration is from entry %d", errLaterFolder, r.JoinedAt, k.Index)
 		}
 		n.witness.observe(id, r.Progress)
 	}

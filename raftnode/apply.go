@@ -114,7 +114,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	err := f.n.store.Restore(r)
 	meta := f.n.snaps.openedAt(f.n.store.Index())
 	if err == nil && meta == nil {
-		err = fmt.Errorf("the newest one's state is of entry %d, its meta.json speaks of another", f.n.store.Index())
+		err = fmt.Errorf("the latest snapshot has index %d, which does not match its meta.json", f.n.store.Index())
 	}
 	if err != nil {
 		f.n.snapshots.failed(err)
@@ -122,7 +122,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 			// The leader's log does not go back far enough for this member, and
 			// its snapshot cannot be read: there is no way on. The snapshot
 			// stays on disk, where the next start names it.
-			f.n.fail(fmt.Errorf("snapshots in %s, the newest, from the leader: %w", f.n.snaps.where, err))
+			f.n.fail(fmt.Errorf("restoring the leader's snapshot in %s: %w", f.n.snaps.where, err))
 			runtime.Goexit()
 		}
 		return err

@@ -208,10 +208,10 @@ func (n *Node) answerForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.He
 		r.Refused = fmt.Sprintf("member %s %v: remove it and add it again", h.From, errOtherFolder)
 	case established:
 		r.Code = trivetpb.HelloReply_NOT_A_MEMBER
-		r.Refused = fmt.Sprintf("member %s is no member of the cluster as of log entry %d", h.From, k.Index)
+		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
 	case h.Level < raftconf.LevelFolders:
 		// It would begin without the others, with a configuration that has no folders.
-		r.Refused = fmt.Sprintf("member %s is of a version that knows no data folders in a configuration: all first members of a new cluster are to be of one version", h.From)
+		r.Refused = fmt.Sprintf("member %s is too old to bootstrap with this version: run the same version on all initial members", h.From)
 	case r.Forming:
 		r.Folders = n.bootstrapper.currentProposal()
 	default:
@@ -227,7 +227,7 @@ func (n *Node) absent() []string {
 	absent, disagreeing := n.bootstrapper.pending()
 	if len(absent) == 0 {
 		for _, id := range disagreeing {
-			absent = append(absent, id+" (which has met others)")
+			absent = append(absent, id+" (disagrees about the data directories)")
 		}
 	}
 	return absent
@@ -279,7 +279,7 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 		err = raft.BootstrapCluster(rc, n.logs, n.stable, n.snaps, n.transport, conf)
 	}
 	if err != nil {
-		return fmt.Errorf("making the data folder: %w", err)
+		return fmt.Errorf("initializing the data directory: %w", err)
 	}
 	return nil
 }
@@ -339,7 +339,7 @@ func (n *Node) form() {
 		}
 		if waited > 2*time.Second && !warned {
 			warned = true
-			n.log.Warn("the new cluster begins when all its first members have met", "not yet here", n.absent())
+			n.log.Warn("waiting for all initial members before bootstrapping", "not yet here", n.absent())
 		}
 		if now := n.bootstrapper.currentRound(); now != round {
 			pause, round = formPause, now
@@ -382,7 +382,7 @@ func (n *Node) begin() {
 	// This must come before the configuration, which lets the member vote: after a crash, a
 	// folder that is not in the state "formed" is made again, and its votes would be lost.
 	if err := n.setFormed(folders); err != nil {
-		n.fail(fmt.Errorf("that the first members have met cannot be written down: %w", err))
+		n.fail(fmt.Errorf("recording the bootstrap: %w", err))
 		return
 	}
 	done := make(chan error, 1)
@@ -397,7 +397,7 @@ func (n *Node) begin() {
 		return
 	}
 	n.formed.Store(true)
-	n.log.Info("the first members have met", "cluster", n.ClusterID())
+	n.log.Info("bootstrapped the cluster", "cluster", n.ClusterID())
 	n.changed()
 }
 
@@ -405,11 +405,11 @@ func (n *Node) begin() {
 func (n *Node) follow() {
 	cluster := n.bootstrapper.clusterID()
 	if err := n.storage.follows(cluster); err != nil {
-		n.fail(fmt.Errorf("that the others have begun cannot be written down: %w", err))
+		n.fail(fmt.Errorf("recording the bootstrap by the other members: %w", err))
 		return
 	}
 	n.cluster.Store(&cluster)
 	n.formed.Store(true)
-	n.log.Info("the other first members have begun, with this one among them", "cluster", n.ClusterID())
+	n.log.Info("the other initial members have bootstrapped the cluster, including this member", "cluster", n.ClusterID())
 	n.changed()
 }

@@ -21,7 +21,7 @@ func TestSimClusterBeginsWithAll(t *testing.T) {
 		time.Sleep(10 * time.Second) // virtual
 		for _, n := range s.up() {
 			require.Zero(t, n.raft.CurrentTerm(), "nobody stands for election")
-			require.Contains(t, strings.Join(n.Ready(0), "; "), "not yet here: n3")
+			require.Contains(t, strings.Join(n.Ready(0), "; "), "missing: n3")
 			require.Equal(t, "follower", n.Status().Role)
 			require.NotNil(t, simPut(n, "k", "v", time.Second))
 		}

@@ -14,9 +14,9 @@ import (
 // ErrNotCertified is wrapped by the error of Certify if no member signed.
 var ErrNotCertified = errors.New("no member signed the certificate request")
 
-// Certify returns a certificate for this member's API, for a PKCS #10 request in DER. It asks the members one
-// after the other, voters first, until one signs (Config.Sign): replicas do not have the CA's key. The error
-// has what each of them said.
+// Certify obtains a certificate for this member's API from a DER-encoded PKCS #10 request. It tries
+// each member until one signs (see Config.Sign), voters first, because replicas lack the CA key.
+// The error includes each member's response.
 func (n *Node) Certify(ctx context.Context, request []byte) ([]byte, error) {
 	reasons := []error{ErrNotCertified}
 	var voters, replicas []string
@@ -54,7 +54,7 @@ func (n *Node) certifyAt(ctx context.Context, id string, request []byte) ([]byte
 	case err != nil:
 		return nil, err
 	case r == nil:
-		return nil, fmt.Errorf("member %s is of a version that signs no certificates", id)
+		return nil, fmt.Errorf("member %s runs a version that cannot sign certificates", id)
 	case len(r.Certificate) == 0:
 		return nil, fmt.Errorf("member %s: %s", id, r.Refused)
 	}
@@ -68,7 +68,7 @@ func (n *Node) serveCertify(from peer.Caller, r *trivetpb.CertifyRequest) *trive
 	case n.cfg.Sign == nil:
 		return &trivetpb.CertifyReply{Refused: "this member does not have the CA's key"}
 	case from.Key == "":
-		return &trivetpb.CertifyReply{Refused: fmt.Sprintf("certificates are for members that use TLS: start %s with --certs", from.ID)}
+		return &trivetpb.CertifyReply{Refused: fmt.Sprintf("only members that use TLS can request certificates: start %s with --certs", from.ID)}
 	}
 	certificate, err := n.cfg.Sign(from.ID, r.Request)
 	if err != nil {

@@ -46,13 +46,15 @@ func newCommitNews() *commitNews {
 	return &commitNews{wanted: make(chan struct{}, 1), quiet: quiet}
 }
 
-// FollowClosely keeps Stale reads fresher, until the node stops. Without it, a follower on which nobody waits or watches applies the last
-// write before a pause up to 100 ms late. With it, the follower asks the leader after 5 ms, and every 5 ms until the write is committed.
+// FollowClosely reduces the lag of Stale reads until the member stops. By default, a follower
+// without waiters or watches may apply the last write of a burst up to 100 ms late. After this
+// call, it polls the leader every 5 ms until that write is committed.
 func (n *Node) FollowClosely() { n.news.closely.Store(true) }
 
-// WatchPauses says that a busy watch holds back its events for so long from now. If that is 5 ms or more, a follower meanwhile
-// asks the leader for commits only after 5 ms without an entry, and not 1 ms after each. So its state may be further behind
-// by the difference and a sync. Whoever waits for a revision still asks after 1 ms.
+// WatchPauses notifies the member that a busy watch will buffer its events for the given duration.
+// If that is at least 5 ms, a follower meanwhile polls the leader's commit index after 5 ms without
+// an entry, instead of 1 ms after each, and so may lag further. Callers that wait for a revision
+// are not affected.
 func (n *Node) WatchPauses(left time.Duration) {
 	if left >= quietPause {
 		n.news.paused.Store(int64(time.Since(n.started) + left))

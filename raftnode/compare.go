@@ -158,7 +158,7 @@ func (n *Node) compared(with string, mine hashAt, theirs uint64) {
 	if !n.compare.judging.CompareAndSwap(false, true) {
 		return
 	}
-	n.log.Error("the state of another member is not this one's; all voters are asked which is wrong",
+	n.log.Error("state hash mismatch with another member; comparing with all voters",
 		"member", with, "index", mine.index, "hash", hexHash(mine.hash), "theirs", hexHash(theirs))
 	if !n.spawn(func() {
 		defer n.compare.judging.Store(false)
@@ -178,7 +178,7 @@ func (n *Node) judge(mine hashAt) {
 		count := n.countHashes(said)
 		switch verdict, why := count.verdict(mine.hash, attempt >= judgeAttempts); verdict {
 		case isRight:
-			n.log.Warn("this member's state is that of the others; it goes on", "index", mine.index, "why", why)
+			n.log.Warn("this member's state matches the cluster's; continuing", "index", mine.index, "why", why)
 			return
 		case isWrong:
 			n.diverge(mine, why)
@@ -217,7 +217,7 @@ func (c *hashCount) verdict(mine uint64, late bool) (verdict, string) {
 			continue
 		}
 		if hash == mine {
-			return isRight, fmt.Sprintf("%d of %d voters have the same", members, c.voters)
+			return isRight, fmt.Sprintf("%d of %d voters have the same hash", members, c.voters)
 		}
 		return isWrong, fmt.Sprintf("%d of %d voters have %s", members, c.voters, hexHash(hash))
 	}
@@ -225,15 +225,15 @@ func (c *hashCount) verdict(mine uint64, late bool) (verdict, string) {
 	case c.answers < c.voters && !late:
 		return isOpen, ""
 	case c.leads:
-		return isRight, "no majority of the voters has one hash, and this member leads"
+		return isRight, "no quorum agrees on a hash, and this member is the leader"
 	case !c.known && !late:
 		return isOpen, ""
 	case c.known && c.leader == mine:
-		return isRight, "no majority of the voters has one hash, and the leader has the same"
+		return isRight, "no quorum agrees on a hash, and the leader has the same hash"
 	case c.known:
-		return isWrong, fmt.Sprintf("no majority of the voters has one hash, and the leader has %s", hexHash(c.leader))
+		return isWrong, fmt.Sprintf("no quorum agrees on a hash, and the leader has %s", hexHash(c.leader))
 	}
-	return isRight, "nobody could be asked; it is looked at again" // the next comparison
+	return isRight, "no voter responded; will retry" // the next comparison
 }
 
 // askForHashes asks all voters, and the leader, that have not said yet.
@@ -284,7 +284,7 @@ func (n *Node) countHashes(said map[string]uint64) *hashCount {
 // diverge takes this node out of service: its state is not that of the others.
 func (n *Node) diverge(mine hashAt, why string) {
 	n.counters.diverged.Store(true) // before fail: no read gets between
-	n.fail(fmt.Errorf("the state of this member is not that of the others: at log entry %d its hash is %s, and %s",
+	n.fail(fmt.Errorf("this member's state has diverged: at log entry %d its hash is %s, and %s",
 		mine.index, hexHash(mine.hash), why))
 }
 

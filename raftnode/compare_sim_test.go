@@ -60,7 +60,7 @@ func (s *sim) out(n *Node) {
 	case <-time.After(10 * time.Second): // virtual
 		s.t.Fatalf("%s goes on", n.ID())
 	}
-	require.ErrorContains(s.t, n.Err(), "the state of this member is not that of the others: at log entry")
+	require.ErrorContains(s.t, n.Err(), "this member's state has diverged: at log entry")
 	require.Contains(s.t, n.Status().Failed, "its hash is")
 	require.NotEmpty(s.t, n.Ready(0))
 	st := n.Stats()

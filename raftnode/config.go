@@ -15,98 +15,92 @@ import (
 	"trivet/trivetpb"
 )
 
-// Config is how a member is started. Zero values mean the stated defaults;
-// Open checks the whole in one place (withDefaults).
+// Config configures a member. Zero values select the documented defaults.
 type Config struct {
-	// ID names the member within its cluster: 1 to 64 of a-z, A-Z, 0-9, dot,
-	// dash and underscore. It is stable; addresses may change.
+	// ID is the member's permanent name: 1 to 64 letters, digits, dots, dashes or underscores. Its
+	// addresses may change.
 	ID string
-	// DataDir is the folder of everything that the member keeps. It is made
-	// (mode 0700) if it is missing, and locked against a second process.
+	// DataDir is the member's data directory. Open creates it with mode 0700 if necessary, and locks it
+	// against other processes.
 	DataDir string
 
 	// PeerAddr is the address that the peer port listens on.
 	// Default 127.0.0.1:7171.
 	PeerAddr string
-	// AdvertisePeer is the address under which the other members reach the
-	// peer port. Default: what it listens on.
+	// AdvertisePeer is the peer address that other members connect to. It defaults to the listen
+	// address.
 	AdvertisePeer string
 	// PeerListener, if set, is used instead of listening on PeerAddr. The
 	// Node owns it and closes it.
 	PeerListener net.Listener
 	// Dial connects to another member's peer port. Default: TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// PeerTLS puts the connections between members under TLS. Nil: there is none. It may be set for one
-	// member after another while the cluster runs, and stays set from then on: once all members have it,
-	// they talk to nobody without it.
+	// PeerTLS, if set, enables TLS between members. It can be enabled one member at a time in a running
+	// cluster. Once all members use TLS, it is required permanently.
 	PeerTLS *PeerTLS
-	// Sign, if it is set, signs requests for certificates of other members' APIs (Node.Certify) with the
-	// CA's key. member is who asks, proven by its key; Sign decides which names it may have. Both are DER.
-	// It may be called by several goroutines at once.
+	// Sign, if set, signs API certificate requests from other members (see Node.Certify). member is the
+	// authenticated requester, and Sign decides which names it may have. Requests and certificates are
+	// DER-encoded. Sign must be safe for concurrent use.
 	Sign func(member string, request []byte) (certificate []byte, err error)
-	// AdvertiseAPI is the URL of the member's HTTP API, told to the others.
+	// AdvertiseAPI is the URL of the member's HTTP API, as advertised to the cluster.
 	AdvertiseAPI string
-	// AdvertiseEtcd is the URL of the member's etcd API, told to the others; empty if it serves none.
+	// AdvertiseEtcd is the advertised URL of the member's etcd API; empty if it serves none.
 	AdvertiseEtcd string
 
-	// InitialCluster lists the first members of a new cluster, this one among
-	// them, the same list on each. Ignored once DataDir knows its cluster.
+	// InitialCluster lists the initial members of a new cluster, including this one. It must be the
+	// same on each, and is ignored once DataDir is initialized.
 	InitialCluster []Peer
-	// ClusterToken tells clusters apart whose InitialCluster is the same.
+	// ClusterToken distinguishes clusters with the same InitialCluster.
 	ClusterToken string
 	// FindClusters, if set, is called before an initial member bootstraps. It returns the IDs of
 	// the clusters that are running where this member would otherwise join, each with the address
 	// that responded. If it finds one, the member stops with ErrFoundCluster. A sole initial
 	// member then also waits two Timing.Heartbeat in Open for calls from such a cluster.
 	FindClusters func(context.Context) map[string]string
-	// Join has a running cluster let this member in, in place of InitialCluster.
-	// Open calls it once if DataDir knows no cluster yet, and again at the next
-	// start if a crash came in between: to let the same incarnation in twice is
-	// to let it in once (Node.AddMember). It returns when the member is in, or why
-	// it cannot be.
+	// Join adds this member to a running cluster, as an alternative to InitialCluster. It must block
+	// until the member is added or that fails. Open calls it if DataDir is not initialized, and may
+	// call it again after a crash; Node.AddMember is idempotent for the same incarnation.
 	Join func(JoinRequest) (Joined, error)
-	// Replica goes with Join: the member never votes, unless it is promoted.
-	// Else it becomes a voter by itself, once it has caught up.
+	// Replica makes a joining member a non-voter until it is promoted. Otherwise it becomes a voter
+	// automatically once it has caught up.
 	Replica bool
 
-	// Timing is how long members wait for each other. Default TimingLAN.
+	// Timing sets the Raft timeouts. Default TimingLAN.
 	Timing Timing
-	// LogStore is "wal" (raft-wal) or "boltdb". Default: what the data folder
-	// has, "wal" for a new one.
+	// LogStore is "wal" (raft-wal) or "boltdb". It defaults to the data directory's existing store, or
+	// "wal" for a new directory.
 	LogStore string
 	// DisableDirectIO writes the log through the page cache, with fdatasync, even where io_uring
 	// and O_DIRECT are available. The file format is the same.
 	DisableDirectIO bool
-	// SnapshotBytes is how many bytes of log entries are applied between one
-	// snapshot and the next, at most: members draw by chance up to a quarter less,
-	// so that not all take theirs at the same moment. Default 256 MiB.
-	// Unless it is below the default, a large state waits for more: for as much as
-	// its newest snapshot has, and under heavy writes for store.Stats.Bytes.
+	// SnapshotBytes is the amount of log applied between snapshots. Default 256 MiB. Each member
+	// subtracts up to a quarter at random, to stagger snapshots. Unless the value is below the default,
+	// the threshold rises to the size of the latest snapshot, and under heavy writes to
+	// store.Stats.Bytes.
 	SnapshotBytes int64
-	// QueueBytes bounds the commands that wait in the queue and those that are
-	// under way; past it Propose answers OVERLOADED. Default 64 MiB.
+	// QueueBytes limits the size of queued and in-flight commands; beyond it, Propose returns
+	// OVERLOADED. Default 64 MiB.
 	QueueBytes int64
-	// DiskTimeout is how long one write to the log, sync included, may take
-	// before the member gives up on its disk and stops. Default 5 s.
+	// DiskTimeout is the maximum duration of a log write, including fsync. The member stops if it is
+	// exceeded. Default 5 s.
 	DiskTimeout time.Duration
 
-	// History is how long old revisions are kept. Default 5 minutes. Like
-	// HistoryRevisions and Quota, the leader's value holds for the whole
-	// cluster.
+	// History is how long old revisions are retained. Default 5 minutes. As with HistoryRevisions and
+	// Quota, the leader's setting applies cluster-wide.
 	History time.Duration
 	// HistoryRevisions is how many old revisions are kept. Default 100,000.
 	HistoryRevisions uint64
-	// Quota bounds the live data in bytes. Default 0: no bound.
+	// Quota is the maximum size of live data in bytes; 0 means no limit.
 	Quota uint64
 
-	// Restoring, if it is set, is called by Open before it restores a snapshot, with
-	// the size of its file; what it returns when that is done or has failed. So the
-	// process may prepare for a state that comes at once. Default: nothing.
+	// Restoring, if set, is called with the file size before Open loads a snapshot, so that the process
+	// can prepare for the allocation. The returned function is called when loading ends, successfully
+	// or not.
 	Restoring func(fileBytes int64) (done func())
 
-	// Version is the program's version, told to other members.
+	// Version is the program version reported to other members.
 	Version string
-	// Logger takes the member's and raft's own log. Default: slog.Default().
+	// Logger receives the member's and raft's log messages. Default slog.Default().
 	Logger *slog.Logger
 
 	// For tests in virtual time. storage is used instead of DataDir; the hooks
@@ -127,55 +121,50 @@ type Config struct {
 	firstLevel uint64
 }
 
-// JoinRequest is what a member that joins says of itself.
+// JoinRequest identifies a member that asks to join.
 type JoinRequest struct {
 	ID, Peer    string
-	Incarnation string // of its data folder
-	// Key is the SHA-256 of its public key in hex, by which the others are to know it (NewMember.Key);
-	// empty if it has no certificate yet.
+	Incarnation string // identifies its data directory
+	// Key is the hex SHA-256 hash of the public key to pin (see NewMember.Key); empty if the member has
+	// no certificate yet.
 	Key string
 }
 
-// Joined is what it is told.
+// Joined is the response to a JoinRequest.
 type Joined struct {
 	Cluster string
-	// Index is the configuration that the member is in.
+	// Index is the log index of a configuration that includes the new member.
 	Index uint64
-	// Members are all of them, so that the new one finds them.
+	// Members lists all members and their addresses.
 	Members []Peer
-	// RecoveredFrom is Node.RecoveredFrom of the member that let this one in.
+	// RecoveredFrom is Node.RecoveredFrom of the responding member.
 	RecoveredFrom []string
-	// PeerTLS is used if Config.PeerTLS is nil: the certificate that the member has got by joining. The
-	// next start needs it in Config.PeerTLS.
+	// PeerTLS is the certificate obtained by joining, used if Config.PeerTLS is nil. Later starts must
+	// pass it in Config.PeerTLS.
 	PeerTLS *PeerTLS
 }
 
-// Peer is a member of the initial cluster: its id and the address of its peer
-// port.
+// Peer is the ID and peer address of a member.
 type Peer struct {
 	ID, Addr string
 }
 
-// Timing is how long members wait for each other.
+// Timing holds the Raft timeouts.
 type Timing struct {
-	// Heartbeat is how long a follower waits for its leader before it stands
-	// for election; leaders send ten times as often.
+	// Heartbeat is how long a follower waits for the leader before starting an election. Leaders send
+	// heartbeats ten times as often.
 	Heartbeat time.Duration
-	// Election is how long a candidate waits for votes before it starts anew.
+	// Election is how long a candidate waits for votes before it retries.
 	Election time.Duration
-	// Lease is how long a leader goes on without hearing from a majority; at
-	// most Heartbeat. No correctness rests on it: reads are confirmed by rounds
-	// (readindex.go), and a write needs a majority. So it is as long as it may
-	// be. A shorter one would only have a leader step down that its followers
-	// still follow: between two answers pass up to two ways and a tenth of
-	// Heartbeat and more, as between two heartbeats if they wait for one.
+	// Lease is how long a leader may go without contact with a quorum before it steps down. It must not
+	// exceed Heartbeat, and should equal it: correctness does not depend on the lease, and a shorter
+	// one causes needless elections on slow networks.
 	Lease time.Duration
-	// RPC is how long a request between members may take before its connection
-	// is given up.
+	// RPC is the timeout of requests between members, after which the connection is closed.
 	RPC time.Duration
 }
 
-// The timings to choose from: within a data centre, and between data centres.
+// Preset timings for members within one data center, and across data centers.
 var (
 	TimingLAN = Timing{
 		Heartbeat: 250 * time.Millisecond,
@@ -197,8 +186,8 @@ const (
 	LogStoreBoltDB = "boltdb"
 )
 
-// ParseInitialCluster reads "n1=127.0.0.1:7171,n2=127.0.0.1:7172". Spaces around its parts, and a
-// comma at its end, mean nothing.
+// ParseInitialCluster parses a list such as "n1=127.0.0.1:7171,n2=127.0.0.1:7172". It ignores
+// surrounding spaces and a trailing comma.
 func ParseInitialCluster(s string) ([]Peer, error) {
 	var peers []Peer
 	for _, part := range strings.Split(s, ",") {
@@ -228,7 +217,7 @@ func checkPeers(peers []Peer) error {
 	ids, addrs := map[string]bool{}, map[string]bool{}
 	for _, p := range peers {
 		if !peer.ValidID(p.ID) {
-			return fmt.Errorf("initial cluster: %q is no member id (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", p.ID)
+			return fmt.Errorf("initial cluster: %q is not a valid member ID (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", p.ID)
 		}
 		if !raftconf.IsAddress(p.Addr) {
 			return fmt.Errorf("initial cluster: %q of member %s is not HOST:PORT", p.Addr, p.ID)
@@ -247,10 +236,10 @@ func checkPeers(peers []Peer) error {
 // withDefaults fills in the defaults and checks the whole.
 func (c Config) withDefaults() (Config, error) {
 	if !peer.ValidID(c.ID) {
-		return c, fmt.Errorf("%q is no member id (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", c.ID)
+		return c, fmt.Errorf("%q is not a valid member ID (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", c.ID)
 	}
 	if c.DataDir == "" && c.storage == nil {
-		return c, errors.New("no data folder is given")
+		return c, errors.New("a data directory is required")
 	}
 	if c.PeerAddr == "" {
 		c.PeerAddr = "127.0.0.1:7171"
@@ -310,7 +299,7 @@ func (c Config) withDefaults() (Config, error) {
 		return c, err
 	}
 	if c.Join != nil && len(c.InitialCluster) > 0 {
-		return c, errors.New("a member either joins a cluster or is one of the first of a new one, not both")
+		return c, errors.New("a member can either join a cluster or bootstrap one, not both")
 	}
 	return c, nil
 }

@@ -37,7 +37,7 @@ import (
 // This member gives its own ack. The others' come in one of two ways: with the question of a follower (ackOfAsker), or
 // asked for in a round (confirm).
 
-var errNotLeading = errors.New("raftnode: this node does not lead, or its term's marker is not applied yet")
+var errNotLeading = errors.New("raftnode: this member is not the leader, or has not applied its term-start entry yet")
 
 // committed returns the commit index of the term that this member leads, and is this member's own ack.
 func (n *Node) committed() (readIndex, error) {

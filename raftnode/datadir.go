@@ -116,18 +116,18 @@ type dataDir struct {
 // openDataDir makes and locks the folder.
 func openDataDir(path string) (*dataDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	lock, err := os.OpenFile(filepath.Join(path, "LOCK"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	if locked, err := disk.TryLock(lock); !locked {
 		lock.Close()
 		if err == nil {
-			return nil, fmt.Errorf("data folder %s is in use by another process", path)
+			return nil, fmt.Errorf("data directory %s is in use by another process", path)
 		}
-		return nil, fmt.Errorf("data folder %s: locking: %w", path, err)
+		return nil, fmt.Errorf("locking data directory %s: %w", path, err)
 	}
 	return &dataDir{path: path, lock: lock}, nil
 }
@@ -153,7 +153,7 @@ func (d *dataDir) identity() (*identity, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if id.Format < identityFormat || id.Format > formatReusedFiles {
-		return nil, fmt.Errorf("%s: the data folder has format %d; this version knows up to %d", path, id.Format, formatReusedFiles)
+		return nil, fmt.Errorf("%s: the data directory has format %d; this version supports up to %d", path, id.Format, formatReusedFiles)
 	}
 	switch id.State {
 	case stateNew, stateFormed, stateJoined, stateReady, stateRecovering:
@@ -219,14 +219,14 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		return nil, false, &foreignFolderError{d.path, id.ID, id.Cluster, c.ID}
 	}
 	if id != nil && id.TLSOnly && c.PeerTLS == nil {
-		return nil, false, fmt.Errorf("member %s talks to the others under TLS only, by its data folder %s: start it with --certs", c.ID, d.path)
+		return nil, false, fmt.Errorf("member %s requires TLS, according to its data directory %s: start it with --certs", c.ID, d.path)
 	}
 	if id != nil && id.State == stateRecovering {
-		return nil, false, fmt.Errorf("data folder %s was being recovered: run the recovery again, to its end", d.path)
+		return nil, false, fmt.Errorf("data directory %s was being recovered: run the recovery again to complete it", d.path)
 	}
 	if id != nil && (id.State == stateReady || id.State == stateJoined || id.State == stateFormed) {
 		if c.LogStore != "" && id.LogStore != c.LogStore {
-			return nil, false, fmt.Errorf("data folder %s has a log of kind %q, not %q", d.path, id.LogStore, c.LogStore)
+			return nil, false, fmt.Errorf("data directory %s has a log of kind %q, not %q", d.path, id.LogStore, c.LogStore)
 		}
 		if id.Incarnation == "" { // of a version that had none
 			id.Incarnation, id.JoinedAt = newIncarnation(), 1
@@ -239,7 +239,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		return nil, false, err
 	}
 	if unclaimed && len(others) > 0 {
-		return nil, false, fmt.Errorf("data folder %s holds %s but no member.json: it is no data folder, or a damaged one", d.path, others[0])
+		return nil, false, fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, others[0])
 	}
 	made := identity{Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
 	if id != nil {
@@ -250,7 +250,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	case c.Join != nil:
 		made.State, made.BecomesVoter = stateJoining, !c.Replica
 	case len(c.InitialCluster) == 0:
-		return nil, false, fmt.Errorf("data folder %s knows no cluster yet: give the initial cluster, or one to join", d.path)
+		return nil, false, fmt.Errorf("data directory %s is not initialized: specify the initial cluster, or a cluster to join", d.path)
 	default:
 		if err := c.checkInitialCluster(); err != nil {
 			return nil, false, err
@@ -288,7 +288,7 @@ func (c *Config) checkInitialCluster() error {
 			continue
 		}
 		if own := c.AdvertisePeer; own != "" && own != p.Addr {
-			return fmt.Errorf("initial cluster: member %s is listed at %s, but goes by %s", p.ID, p.Addr, own)
+			return fmt.Errorf("initial cluster: member %s is listed at %s, but advertises %s", p.ID, p.Addr, own)
 		}
 		return nil
 	}

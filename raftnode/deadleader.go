@@ -217,7 +217,7 @@ func (n *Node) standForDead(leader string, term uint64, round int) {
 			})
 			r := reply.GetLeaderDead()
 			if err != nil || !r.GetDead() {
-				n.log.Debug("a voter does not see the leader dead", "voter", id, "leader", leader, "term", term, "error", err)
+				n.log.Debug("a voter still considers the leader alive", "voter", id, "leader", leader, "term", term, "error", err)
 				answers <- nil
 				return
 			}
@@ -237,7 +237,7 @@ func (n *Node) standForDead(leader string, term uint64, round int) {
 			rank++
 		}
 	}
-	n.log.Debug("the leader is dead or silent", "leader", leader, "term", term, "silent", silent, "agree", agree, "rank", rank, "round", round)
+	n.log.Debug("the leader is down or unresponsive", "leader", leader, "term", term, "silent", silent, "agree", agree, "rank", rank, "round", round)
 	if agree <= (len(others)+1)/2 || (rank > 0 && round <= rank*deadRounds) || time.Since(n.started) < time.Duration(n.concededUntil.Load()) {
 		return
 	}
@@ -246,7 +246,7 @@ func (n *Node) standForDead(leader string, term uint64, round int) {
 	if l, t := n.deadLeader(); l != leader || t != term {
 		return
 	}
-	n.log.Info("standing for election: the leader is dead or silent", "leader", leader, "term", term, "silent", silent, "agree", agree)
+	n.log.Info("starting an election: the leader is down or unresponsive", "leader", leader, "term", term, "silent", silent, "agree", agree)
 	if n.raft.State() == raft.Candidate {
 		// It asks for pre-votes, and would not begin anew before its timer says
 		// so. A heartbeat of the leader that it had makes it a follower again.

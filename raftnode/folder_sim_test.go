@@ -187,7 +187,7 @@ func TestSimWipedVoterOfAnEarlierVersion(t *testing.T) {
 		s.crash("n3")
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
-		require.ErrorContains(t, s.letIn(ctx, "n3", s.leader(), false), "came back with another data folder")
+		require.ErrorContains(t, s.letIn(ctx, "n3", s.leader(), false), "returned with a different data directory")
 		_, err := s.leader().RemoveMember(ctx, "n3")
 		require.NoError(t, err)
 		s.join("n3", s.leader(), false)
@@ -254,7 +254,7 @@ func TestSimMemberJoinsFromElsewhere(t *testing.T) {
 		m := s.members["n4"]
 		require.NoError(t, s.letIn(ctx, "n4", leader, false))
 		m.at = memnet.Addr("n1")
-		require.ErrorContains(t, s.letIn(ctx, "n4", leader, false), "is that of member n1")
+		require.ErrorContains(t, s.letIn(ctx, "n4", leader, false), "is used by member n1")
 		m.at = "n4b:1"
 		_, err := leader.AddMember(ctx, NewMember{ID: "n4", Peer: m.at, Replica: true, Incarnation: "other"})
 		require.ErrorContains(t, err, "member n4 is at "+memnet.Addr("n4"))

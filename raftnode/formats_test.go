@@ -56,7 +56,7 @@ func TestMemberFilesAreGolden(t *testing.T) {
 	// are passed over.
 	write("member.json", `{"format": 3, "id": "n1"}`)
 	_, err = d.identity()
-	require.EqualError(t, err, filepath.Join(d.path, "member.json")+": the data folder has format 3; this version knows up to 2")
+	require.EqualError(t, err, filepath.Join(d.path, "member.json")+": the data directory has format 3; this version supports up to 2")
 	write("member.json", `{"format": 1, "later": [1], `+goldenMember[len("{\n  \"format\": 1,\n"):])
 	got, err = d.identity()
 	require.NoError(t, err)

@@ -22,7 +22,7 @@ func (n *Node) forward(leader string, g *groupcommit.Batch) {
 	if !n.spawn(func() {
 		results, refused, err := n.callForward(g.Ctx, leader, commands)
 		if err != nil && !errors.Is(err, peer.ErrNotSent) {
-			n.log.Debug("a forward was lost", "leader", leader, "commands", len(commands), "error", err)
+			n.log.Debug("a forwarded request was lost", "leader", leader, "commands", len(commands), "error", err)
 		}
 		n.proposer.Forwarded(g, results, refused, err)
 	}) {
@@ -41,7 +41,7 @@ func (n *Node) callForward(ctx context.Context, leader string, commands [][]byte
 	}
 	f := reply.GetForward()
 	if f.GetProblem() == nil && len(f.GetResults()) != len(commands) {
-		return nil, nil, fmt.Errorf("member %s answered %d commands with %d results", leader, len(commands), len(f.GetResults()))
+		return nil, nil, fmt.Errorf("member %s received %d commands but returned %d results", leader, len(commands), len(f.GetResults()))
 	}
 	n.commits.overhear(leader, f.GetTerm(), f.GetIndex())
 	return f.GetResults(), f.GetProblem(), nil
@@ -91,7 +91,7 @@ func (n *Node) serveForward(ctx context.Context, from string, r *trivetpb.Forwar
 		results = results[1:]
 		if size += result.SizeVT(); size > maxForwardAnswer {
 			size -= result.SizeVT()
-			result = groupcommit.UnknownResult("the answer was too large to be passed on by the node that was asked")
+			result = groupcommit.UnknownResult("the result is too large to return through a follower")
 		}
 		reply.Results[i] = result
 	}

@@ -40,31 +40,28 @@ import (
 
 // Errors of TransferLeadership.
 var (
-	// ErrNotLeader says that the node that was asked does not lead.
-	ErrNotLeader = errors.New("this member does not lead")
-	// ErrNotVoter says that the target is no voter of the cluster, or that there
-	// is no other voter.
+	// ErrNotLeader means that this member is not the leader.
+	ErrNotLeader = errors.New("this member is not the leader")
+	// ErrNotVoter means that the target is not a voter, or that there is no other voter.
 	ErrNotVoter = errors.New("no voter to transfer leadership to")
-	// ErrNotCaughtUp says that no target had the whole log before the time was
-	// up, or that none could be reached or was willing. This node leads on.
-	ErrNotCaughtUp = errors.New("the target does not have the whole log")
-	// ErrNotElected says that the target stood for election and did not win in
-	// time. This node may lead on, or another one by now.
+	// ErrNotCaughtUp means that no target was reachable, willing and up to date before the timeout.
+	// This member remains the leader.
+	ErrNotCaughtUp = errors.New("the target has not caught up")
+	// ErrNotElected means that the target did not win its election in time. Any member may be the
+	// leader now.
 	ErrNotElected = errors.New("the target was not elected")
-	// ErrNoSuccessor says that each voter that could take over is stopping, has failed or
-	// refuses connections, as when a whole cluster is stopped. It wraps ErrNotCaughtUp.
-	ErrNoSuccessor = fmt.Errorf("%w: nobody is there to take over: dead, failed or stopping", ErrNotCaughtUp)
+	// ErrNoSuccessor means that every other voter is stopping, has failed or refuses connections, as
+	// when the whole cluster shuts down. It wraps ErrNotCaughtUp.
+	ErrNoSuccessor = fmt.Errorf("%w: all other voters are down, failed or stopping", ErrNotCaughtUp)
 )
 
-// TransferLeadership gives leadership to the voter named to; "" is the one with
-// the longest log of those that answer. It returns nil once this node does not
-// lead and, if to was named, that one does. Reads and writes go on
-// meanwhile: writes wait while the other stands for election, and go to it.
-// Naming this node is no transfer: nil while it leads.
+// TransferLeadership transfers leadership to the given voter or, if to is empty, to the reachable
+// voter with the longest log. It returns nil once this member has stepped down and the named
+// target, if any, is the leader. A transfer to the current leader does nothing. Requests are still
+// accepted; writes wait for the election.
 //
-// The error wraps ErrNotLeader, ErrNotVoter, ErrNotCaughtUp or ErrNotElected;
-// none of them has done harm. It wraps ctx's if ctx ended first. One transfer
-// goes on at a time, later ones wait for it.
+// The error wraps ErrNotLeader, ErrNotVoter, ErrNotCaughtUp, ErrNotElected or the context's error.
+// A failed transfer is harmless. Concurrent calls run one at a time.
 func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	select {
 	case n.transferring <- struct{}{}:
@@ -83,13 +80,13 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	}
 	voters := n.otherVoters()
 	if to != "" && !slices.Contains(voters, to) {
-		return fmt.Errorf("transferring leadership: %w: %q is none", ErrNotVoter, to)
+		return fmt.Errorf("transferring leadership: %w: %q is not a voter", ErrNotVoter, to)
 	}
 	if to != "" {
 		voters = []string{to}
 	}
 	if len(voters) == 0 {
-		return fmt.Errorf("transferring leadership: %w: there is no other one", ErrNotVoter)
+		return fmt.Errorf("transferring leadership: %w: this is the only voter", ErrNotVoter)
 	}
 	if err := n.transfer(ctx, term, voters); err != nil {
 		return fmt.Errorf("transferring leadership of term %d: %w", term, err)
@@ -107,7 +104,7 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 		case leader == to:
 			return nil
 		case leader != "":
-			return fmt.Errorf("transferring leadership of term %d: %w: member %s was", term, ErrNotElected, leader)
+			return fmt.Errorf("transferring leadership of term %d: %w: member %s won", term, ErrNotElected, leader)
 		case ctx.Err() != nil:
 			return fmt.Errorf("transferring leadership of term %d: %w: no leader is known", term, ErrNotElected)
 		}
@@ -159,11 +156,11 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 	select {
 	case <-emptied:
 	case <-ready.Done():
-		return fmt.Errorf("%w: entries are under way that no majority has yet", ErrNotCaughtUp)
+		return fmt.Errorf("%w: uncommitted entries are still in flight", ErrNotCaughtUp)
 	case <-n.ctx.Done():
 		return errStopped
 	}
-	lastErr := fmt.Errorf("%w: none was asked", ErrNotCaughtUp)
+	lastErr := fmt.Errorf("%w: no voter was contacted", ErrNotCaughtUp)
 	for _, id := range ranked {
 		if n.leads() != term {
 			return nil
@@ -172,7 +169,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 			lastErr = fmt.Errorf("%w: %w", ErrNotCaughtUp, err)
 			continue
 		}
-		n.log.Info("handing leadership over", "to", id, "term", term)
+		n.log.Info("transferring leadership", "to", id, "term", term)
 		elected, cancel := context.WithTimeout(ctx, n.cfg.Timing.Election)
 		for signal := n.changes(); n.leads() == term && elected.Err() == nil; signal = n.changes() {
 			n.awaitChange(elected, signal)
@@ -266,7 +263,7 @@ func (n *Node) promote(ctx context.Context, term uint64, id string) error {
 	case errors.Is(err, peer.ErrNotSent):
 		return err
 	case err != nil:
-		n.log.Debug("whether a voter stands for election is not known", "voter", id, "error", err)
+		n.log.Debug("cannot tell whether a voter started an election", "voter", id, "error", err)
 	case reply.GetPromote().GetRefused() != "":
 		return fmt.Errorf("member %s: %s", id, reply.GetPromote().GetRefused())
 	}
@@ -310,11 +307,9 @@ func (n *Node) standNow(from string) bool {
 	}, nil)
 }
 
-// Resign hands leadership over, if this node leads, and takes none from here on
-// as long as others can have it; Ready says that the node is stopping. The node
-// goes on taking reads and writes. It is what comes first if a node is to be
-// stopped; Close does it too. It returns once this node does not lead, or why it
-// still does. There is no way back.
+// Resign prepares the member to stop: it transfers leadership, declines it from then on while
+// another voter is available, and makes Ready fail. Reads and writes are still served. It returns
+// nil once this member is not the leader. Resign cannot be undone, and Close calls it.
 func (n *Node) Resign(ctx context.Context) error {
 	n.failMu.Lock()
 	n.resigned = true
@@ -343,7 +338,7 @@ func (n *Node) handOver(ctx context.Context) error {
 		if ctx.Err() != nil || n.ctx.Err() != nil || errors.Is(err, ErrNotVoter) || errors.Is(err, ErrNoSuccessor) {
 			return err
 		}
-		n.log.Debug("leadership was not handed over yet", "error", err)
+		n.log.Debug("leadership has not been transferred yet", "error", err)
 		n.awaitChange(ctx, n.changes())
 	}
 }

@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-// Histogram is a distribution as it was counted up to a moment.
+// Histogram is a snapshot of a distribution.
 type Histogram struct {
-	// Bounds are the upper bounds of the buckets, ascending; Counts has how many
-	// values were at most the bound of the same place (so they ascend as well).
+	// Bounds are the ascending upper bounds of the buckets. Counts[i] is the cumulative number of
+	// values up to Bounds[i].
 	Bounds []float64
 	Counts []uint64
-	// Count is how many values there were, Sum their sum.
+	// Count and Sum are the number and the sum of all values.
 	Count uint64
 	Sum   float64
 }

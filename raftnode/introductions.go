@@ -45,7 +45,7 @@ func (n *Node) introduced(k raftconf.Known, c peer.Conn) string {
 	case n.introduce.wanted <- struct{}{}:
 	default:
 	}
-	return fmt.Sprintf("member %s has not heard of member %s yet, and asks the others: it is tried again", n.cfg.ID, c.ID)
+	return fmt.Sprintf("member %s does not know member %s yet and is checking with its peers; will retry", n.cfg.ID, c.ID)
 }
 
 // pinnedVoters reports whether this member has a configuration, and the keys of all voters in it. Before that, those

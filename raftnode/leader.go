@@ -93,7 +93,7 @@ func (n *Node) markerApplied(term, index uint64) {
 	if n.cfg.onLeading != nil {
 		n.cfg.onLeading(term)
 	}
-	n.log.Debug("the term's marker is applied", "term", term, "index", index)
+	n.log.Debug("applied the term-start entry", "term", term, "index", index)
 	n.proposer.Serve(&groupcommit.Leadership{
 		Term:    term,
 		Start:   index,

@@ -37,13 +37,13 @@ func (n *Node) keepLevel() {
 			switch now := n.store.Level(); {
 			case level > now:
 				if err := n.raiseLevel(lead, level); err != nil {
-					n.log.Error("the level cannot be raised", "error", err)
+					n.log.Error("cannot raise the feature level", "error", err)
 				} else if n.store.Level() >= level {
-					n.log.Info("the cluster has a new level: all members know it", "cluster_level", level, "before", now)
+					n.log.Info("the cluster has a new level, which all members support", "cluster_level", level, "before", now)
 				}
 			case why != said:
 				said = why
-				n.log.Info("the cluster keeps its level until all members know a later one", "cluster_level", now, "why", why)
+				n.log.Info("the cluster keeps its level until all members support a newer one", "cluster_level", now, "why", why)
 			}
 		}
 		select {
@@ -71,9 +71,9 @@ func (n *Node) commonLevel() (level uint64, why string) {
 			defer mu.Unlock()
 			switch {
 			case r == nil:
-				level, why = 0, fmt.Sprintf("member %s does not answer", id)
+				level, why = 0, fmt.Sprintf("member %s is not responding", id)
 			case r.Level < level:
-				level, why = r.Level, fmt.Sprintf("member %s (version %.100s) knows level %d", id, r.Version, r.Level)
+				level, why = r.Level, fmt.Sprintf("member %s (version %.100s) supports level %d", id, r.Version, r.Level)
 			}
 		})
 	}

@@ -72,7 +72,7 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 			if req.Change == trivetpb.MembershipRequest_ADD {
 				return &trivetpb.MembershipReply{Index: index, Changed: changed, CatchingUp: true, Members: configured(conf)}
 			}
-			return refuse(conflict("member %s has not caught up in the time that there was; it stays a replica", req.Id))
+			return refuse(conflict("member %s has not caught up in time; it remains a replica", req.Id))
 		}
 		if step.do == nil {
 			continue // its folder is known now
@@ -89,9 +89,9 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 			// first, it is removed like any other, and writes go on.
 			if p := n.transferTo(ctx, ""); p != nil && !groupcommit.LookAgain(p) {
 				// Whoever leads now, nothing of the change itself was made.
-				return refuse(&trivetpb.Problem{Code: p.Code, Detail: "leadership was not handed over before the change: " + p.Detail})
+				return refuse(&trivetpb.Problem{Code: p.Code, Detail: "cannot transfer leadership before the change: " + p.Detail})
 			}
-			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "leadership was handed over before this node is removed or demoted"})
+			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "leadership was transferred so that this member can be removed or demoted"})
 		}
 		n.log.Info("changing the membership", "change", req.Change.String(), "member", req.Id, "address", req.Peer, "on", index)
 		var err error
@@ -106,17 +106,17 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 			changed = true
 		case errors.Is(err, errChangeUnknown):
 			maybe = true
-			return refuse(&trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: "the change was under way when its time was up"})
+			return refuse(&trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: "the change timed out while in flight"})
 		case errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrRaftShutdown):
 			maybe = true
-			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the leader was lost while the change was under way"})
+			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the leader was lost while the change was in flight"})
 		default:
 			// Not made: another change came first, leadership is gone, or nobody
 			// took it in time.
-			n.log.Debug("a change of the membership was not made", "error", err)
+			n.log.Debug("a membership change failed", "error", err)
 			select {
 			case <-ctx.Done():
-				return refuse(&trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the change was not made in time: " + err.Error()})
+				return refuse(&trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the change timed out: " + err.Error()})
 			case <-time.After(groupcommit.RetryPause):
 			}
 		}
@@ -172,7 +172,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 	if req.Change == trivetpb.MembershipRequest_ADD || req.Change == trivetpb.MembershipRequest_MOVE {
 		for _, other := range conf.Servers {
 			if other.ID != id && raftconf.PeerOf(other) == req.Peer {
-				return nil, conflict("the address %s is that of member %s", req.Peer, other.ID)
+				return nil, conflict("the address %s is used by member %s", req.Peer, other.ID)
 			}
 		}
 	}
@@ -195,7 +195,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 			// cannot say so as a member: it does not run before it is let in.
 			return moved(s, address(folder)), nil
 		case there && peer != req.Peer:
-			return nil, conflict("member %s is at %s; to be at %s it only has to be started there with its data folder", req.Id, peer, req.Peer)
+			return nil, conflict("member %s is at %s; to move it to %s, start it there with its data directory", req.Id, peer, req.Peer)
 		case there && req.Incarnation != "" && folder != req.Incarnation && (folder != "" || votes):
 			// A voter without a known folder has one that acknowledged and voted, and
 			// does not ask to be let in.
@@ -209,7 +209,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 		case there:
 			return nil, nil
 		case len(conf.Servers) >= maxMembers:
-			return nil, conflict("the cluster has %d members, the most that there may be", maxMembers)
+			return nil, conflict("the cluster already has the maximum of %d members", maxMembers)
 		}
 		return &changeStep{do: func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture {
 			return r.AddNonvoter(id, address(req.Incarnation), prev, timeout)
@@ -220,7 +220,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 		case !there:
 			return nil, nil
 		case req.Incarnation != "" && folder != "" && folder != req.Incarnation:
-			return nil, conflict("member %s was replaced since its removal was asked for: ask again to remove the one that is there", req.Id)
+			return nil, conflict("member %s was replaced since its removal was requested: retry to remove the replacement", req.Id)
 		}
 		step := &changeStep{do: func(r *raft.Raft, prev uint64, timeout time.Duration) raft.IndexFuture {
 			return r.RemoveServer(id, prev, timeout)
@@ -265,7 +265,7 @@ func (n *Node) decide(req *trivetpb.MembershipRequest, conf raft.Configuration) 
 		}
 		return moved(s, address(folder)), nil
 	}
-	return nil, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: "an unknown change of the membership"}
+	return nil, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: "unknown membership change"}
 }
 
 // moved gives a member another address, or its folder, and leaves its role.
@@ -300,7 +300,7 @@ func without(ids []string, id string) []string {
 }
 
 // errChangeUnknown says that a change was under way when its time was up.
-var errChangeUnknown = errors.New("raftnode: the change was under way")
+var errChangeUnknown = errors.New("raftnode: the change was in flight")
 
 // makeChange gives raft a change, on the configuration of an entry, and returns
 // nil once it is applied here. errChangeUnknown, raft.ErrLeadershipLost and
@@ -408,7 +408,7 @@ func (n *Node) checkQuorum(ctx context.Context, voters []string) *trivetpb.Probl
 	wg.Wait()
 	slices.Sort(silent)
 	if well <= len(voters)/2 {
-		return conflict("of the %d voters that there would be, %d are well: too few for a majority; start %s first, or add others", len(voters), well, strings.Join(silent, ", "))
+		return conflict("the change would leave %d voters, only %d healthy, which is not a quorum; start %s first, or add voters", len(voters), well, strings.Join(silent, ", "))
 	}
 	return nil
 }

@@ -145,7 +145,7 @@ func TestSimMembershipRefusals(t *testing.T) {
 			detail string
 		}{
 			{"an id with another address", add("n2", "n9:1"), conflict, "member n2 is at n2:1"},
-			{"another's address", add("n4", "n2:1"), conflict, "the address n2:1 is that of member n2"},
+			{"another's address", add("n4", "n2:1"), conflict, "the address n2:1 is used by member n2"},
 			{"an id of a wrong form", add("n 4", "n4:1"), bad, `"n 4" is no member id`},
 			{"no id", add("", "n4:1"), bad, `"" is no member id`},
 			{"an address without a port", add("n4", "n4"), bad, `"n4" is not HOST:PORT`},
@@ -160,7 +160,7 @@ func TestSimMembershipRefusals(t *testing.T) {
 			{"a voter with another data folder", func(ctx context.Context, n *Node) error {
 				_, err := n.AddMember(ctx, NewMember{ID: s.followers()[0].ID(), Peer: memnet.Addr(s.followers()[0].ID()), Incarnation: "other"})
 				return err
-			}, conflict, "came back with another data folder: remove it and add it again"},
+			}, conflict, "returned with a different data directory: remove it and add it again"},
 			{"promote nobody", func(ctx context.Context, n *Node) error { _, err := n.PromoteMember(ctx, "n4"); return err }, missing, "there is no member n4"},
 			{"demote nobody", func(ctx context.Context, n *Node) error { _, err := n.DemoteMember(ctx, "n4"); return err }, missing, "there is no member n4"},
 			{"transfer to nobody", func(ctx context.Context, n *Node) error { _, err := n.Transfer(ctx, "n4"); return err }, conflict, "no voter to transfer leadership to"},
@@ -195,7 +195,7 @@ func TestSimNoChangeLosesTheQuorum(t *testing.T) {
 				cancel()
 				p := problemOf(t, err)
 				require.Equal(t, trivetpb.Code_MEMBER_CONFLICT, p.Code, "%v", p)
-				require.Contains(t, p.Detail, "of the 2 voters that there would be, 1 are well")
+				require.Contains(t, p.Detail, "of the 2 voters, only 1 are well")
 				require.False(t, p.Unknown)
 			}
 		}

@@ -29,90 +29,83 @@ import (
 type NewMember struct {
 	ID   string
 	Peer string // HOST:PORT of its peer port
-	// Replica: it never votes, unless it is promoted.
+	// Replica makes the member a non-voter until it is promoted.
 	Replica bool
-	// Incarnation is that of its data folder if the member itself asks
-	// (JoinRequest), else empty.
+	// Incarnation is JoinRequest.Incarnation, or empty if the member is added before it runs.
 	Incarnation string
-	// Key is that of JoinRequest, empty if the member has none or somebody else asks.
+	// Key is JoinRequest.Key, or empty if it is unknown.
 	Key string
 }
 
-// MemberChange is what came of a change.
+// MemberChange is the result of a membership change.
 type MemberChange struct {
-	// Index is the log entry of the configuration that holds now.
+	// Index is the log index of the current configuration.
 	Index uint64
-	// Changed is unset if it was so before. If an answer of the leader was lost, "before" is what this node knew when it was asked.
+	// Changed is false if the membership was already as requested. If a response from the leader was
+	// lost, this is judged by the configuration known at the time of the call.
 	Changed bool
-	// CatchingUp says that a member that was added to be a voter does not vote
-	// yet. It asks to be made one by itself, once it has caught up and as long as
-	// it was started to be one.
+	// CatchingUp reports that a new voter is still a replica. If it was started as a voter, it requests
+	// its own promotion once it has caught up.
 	CatchingUp bool
-	// UnknownMember goes with RemoveMember: there is no such member, and the cluster
-	// remembers no removal of one, as it does for store.IdempotencyMS. It is unset if
-	// the leader cannot tell.
+	// UnknownMember is set by RemoveMember if there is no such member and none was removed within
+	// store.IdempotencyMS. It is false if the leader cannot tell.
 	UnknownMember bool
-	// Members are all members now.
+	// Members is the resulting membership.
 	Members []ConfiguredMember
 
 	leader string
 }
 
-// ConfiguredMember is a member as the configuration has it.
+// ConfiguredMember is a member's entry in the cluster configuration.
 type ConfiguredMember struct {
 	ID, Peer string
 	Voter    bool
 }
 
-// AddMember adds a member, on any node. One that is to vote is added as one that
-// does not, and promoted once it has caught up, for as long as ctx leaves time
-// (MemberChange.CatchingUp). One that is a member already, at the same address
-// and in the same role, is a success, and so is a replica that is to vote now.
+// AddMember adds a member. It can be called on any member. A voter is first added as a replica, and
+// promoted if it catches up before ctx is done (see MemberChange.CatchingUp). Adding an existing
+// member at the same address succeeds, in the same role or as a promotion.
 //
-// The error of this and of the other changes is a *trivetpb.Problem: BAD_REQUEST
-// for an id or address of a wrong form; MEMBER_CONFLICT if the membership does
-// not allow the change; NOT_FOUND for a member that is not there; NO_LEADER,
-// TIMEOUT or DRAINING if no leader made it in time. Unknown is set if it
-// may have been made, or may yet be.
+// All membership changes return errors of type *trivetpb.Problem: BAD_REQUEST for an invalid ID or
+// address, MEMBER_CONFLICT if the change is not allowed, NOT_FOUND for an unknown member, and
+// NO_LEADER, TIMEOUT or DRAINING if it did not complete. Unknown is set if it may have been or may
+// still be applied.
 func (n *Node) AddMember(ctx context.Context, m NewMember) (MemberChange, error) {
 	key, err := hex.DecodeString(m.Key)
 	if err != nil {
-		return MemberChange{}, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: fmt.Sprintf("the key %.100q of member %s is not in hex", m.Key, m.ID)}
+		return MemberChange{}, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: fmt.Sprintf("the key %.100q of member %s is not hexadecimal", m.Key, m.ID)}
 	}
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{
 		Change: trivetpb.MembershipRequest_ADD, Id: m.ID, Peer: m.Peer, Voter: !m.Replica, Incarnation: m.Incarnation, Key: key,
 	})
 }
 
-// RemoveMember removes a member, on any node, the leader and this one included:
-// a leader hands its leadership over first. The member is told when it next
-// talks to another one, and stops. One that is not there is a success (see
-// MemberChange.UnknownMember). Its id
-// may be added again, with an empty data folder: what is removed is the folder that has
-// the id as this is called. A request that is carried out late, because its first answer was
-// lost for one, removes none that came in its place.
+// RemoveMember removes any member, including this one; a leader first transfers leadership. The
+// removed member stops at its next contact with a peer. Removing an unknown member succeeds (see
+// MemberChange.UnknownMember). The ID can be reused with an empty data directory, and a delayed
+// request never removes such a replacement.
 //
-// MEMBER_CONFLICT if there is another folder by now, if too few of the voters that
-// would be left answer, or none would be left.
+// The error is MEMBER_CONFLICT if the member has been replaced, or if no quorum of healthy voters
+// would remain.
 func (n *Node) RemoveMember(ctx context.Context, id string) (MemberChange, error) {
 	conf, _, _ := n.confs.Now()
 	s, _ := raftconf.ServerOf(conf, id)
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: id, Incarnation: raftconf.FolderOf(s)})
 }
 
-// PromoteMember makes a replica a voter once it has caught up, MEMBER_CONFLICT
-// if it has not before ctx ends. A voter is a success.
+// PromoteMember makes a replica a voter once it has caught up. It returns MEMBER_CONFLICT if ctx is
+// done first. Promoting a voter does nothing.
 func (n *Node) PromoteMember(ctx context.Context, id string) (MemberChange, error) {
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_PROMOTE, Id: id})
 }
 
-// DemoteMember makes a voter a replica. A replica is a success.
+// DemoteMember makes a voter a replica. Demoting a replica does nothing.
 func (n *Node) DemoteMember(ctx context.Context, id string) (MemberChange, error) {
 	return n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_DEMOTE, Id: id})
 }
 
-// Transfer is TransferLeadership on any node, with the errors of AddMember. It
-// returns who leads then, "" if that was not heard in time.
+// Transfer is like TransferLeadership, but can be called on any member and returns the errors of
+// AddMember. It returns the new leader, or "" if that is not known in time.
 func (n *Node) Transfer(ctx context.Context, to string) (leader string, err error) {
 	c, err := n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_TRANSFER, Id: to})
 	return c.leader, err
@@ -134,7 +127,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 		defer func() { <-n.changing }()
 	default:
 		return MemberChange{}, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED,
-			Detail: fmt.Sprintf("%d changes of the membership wait here already", maxChanging)}
+			Detail: fmt.Sprintf("%d membership changes are already pending", maxChanging)}
 	}
 	before, _, _ := n.confs.Now()
 	maybe := false // an attempt may have got through
@@ -168,7 +161,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 				code = trivetpb.Code_TIMEOUT
 			}
 			return MemberChange{}, &trivetpb.Problem{Code: code, Unknown: maybe,
-				Detail: "no leader changed the membership until the time was up: " + p.Detail}
+				Detail: "the membership change timed out waiting for a leader: " + p.Detail}
 		}
 	}
 }
@@ -255,7 +248,7 @@ func (n *Node) callChange(ctx context.Context, id string, req *trivetpb.Membersh
 		return nil, err
 	}
 	if reply.GetMembership() == nil {
-		return nil, fmt.Errorf("member %s is of a version that knows no changes of membership: %w", id, peer.ErrNotSent)
+		return nil, fmt.Errorf("member %s runs a version that does not support membership changes: %w", id, peer.ErrNotSent)
 	}
 	return reply.GetMembership(), nil
 }
@@ -291,16 +284,16 @@ func checkMembership(req *trivetpb.MembershipRequest) *trivetpb.Problem {
 	withAddress := req.Change == trivetpb.MembershipRequest_ADD || req.Change == trivetpb.MembershipRequest_MOVE
 	switch {
 	case req.Change == trivetpb.MembershipRequest_UNSPECIFIED || trivetpb.MembershipRequest_Change_name[int32(req.Change)] == "":
-		return bad("this version knows no change %d of the membership", req.Change)
+		return bad("this version does not support membership change type %d", req.Change)
 	case req.Change == trivetpb.MembershipRequest_TRANSFER && req.Id == "":
 	case !peer.ValidID(req.Id):
-		return bad("%.100q is no member id (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", req.Id)
+		return bad("%.100q is not a valid member ID (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", req.Id)
 	case withAddress && !raftconf.IsAddress(req.Peer):
 		return bad("peer %.100q is not HOST:PORT", req.Peer)
 	case req.Incarnation != "" && !raftconf.IsFolderName(req.Incarnation):
-		return bad("%.100q is no incarnation (1 to 64 of a-z, A-Z, 0-9)", req.Incarnation)
+		return bad("%.100q is not a valid incarnation (1 to 64 of a-z, A-Z, 0-9)", req.Incarnation)
 	case len(req.Key) != 0 && len(req.Key) != sha256.Size:
-		return bad("the key of member %s has %d bytes; it is a SHA-256, which has %d", req.Id, len(req.Key), sha256.Size)
+		return bad("the key of member %s has %d bytes; a SHA-256 hash has %d", req.Id, len(req.Key), sha256.Size)
 	}
 	return nil
 }

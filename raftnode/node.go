@@ -20,17 +20,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Node is one member of a cluster. Its methods may be called by any number of
-// goroutines at once.
-//
-// Goroutines, all ended by Close: raft's own; the transport's pump; the peer
-// port's accept loop with one for each connection; the proposer's dispatcher;
-// one that follows leadership; one that tells raft of commits; one that takes
-// snapshots; one that keeps the replicated clock; one that raises the level; one that
-// compares its state with the leader's; one that meets the other first members, until
-// a new cluster begins; one that has the cluster know this member as it is; one that
-// keeps the liveness streams, and one for each of those; one that replaces a dead
-// leader; two that record progress (rollback.go); and short ones for forwards, confirmations and other questions (spawn).
+// Node is one member of a cluster. It is safe for concurrent use. Open lists its background
+// goroutines, and Close stops all of them.
 type Node struct {
 	cfg     Config
 	cluster atomic.Pointer[string] // nil before the bootstrap
@@ -109,7 +100,7 @@ type Node struct {
 }
 
 // errStopped is the end of what was waiting when the node stopped.
-var errStopped = errors.New("raftnode: the node has stopped")
+var errStopped = errors.New("raftnode: the member has stopped")
 
 // peerAddress finds where a member's peer port is. A member that was let in and
 // has no entry yet looks where the others were then.
@@ -121,7 +112,7 @@ func (n *Node) peerAddress(id string) (string, error) {
 	if at := n.storage.peers[id]; at != "" && len(conf.Servers) == 0 {
 		return at, nil // let in, or to be one of the first, and no entry yet
 	}
-	return "", fmt.Errorf("%q is no member of the cluster", id)
+	return "", fmt.Errorf("%q is not a member of the cluster", id)
 }
 
 // spawn runs f in a goroutine that Close waits for; false, and f is not run,
@@ -136,48 +127,43 @@ func (n *Node) spawn(f func()) bool {
 	return true
 }
 
-// Propose writes commands and returns a result for each, in their order; they
-// are applied in any order, each on its own. It takes them on any node: one
-// that does not lead sends them to the leader. They go out again, to whoever
-// leads by then, until they have an answer or the context ends, and are applied
-// once at most: a command without a session or an idempotency key is given an
-// identity of the node's (groupcommit/identity.go). Commands are not checked here
-// (store.CheckCommand).
+// Propose replicates commands and returns their results in the same order. The commands are applied
+// independently, in any order, and at most once: those without a session or idempotency key use the
+// member's own session. A follower forwards them to the leader, and retries across leader changes
+// until ctx is done. The caller must validate them with store.CheckCommand.
 //
-// A command that did not get through has a Result with a Problem: NO_LEADER,
-// DRAINING or TIMEOUT with Unknown unset if it was certainly not applied,
-// TIMEOUT with Unknown set if it may have been or may yet be: the context
-// ended, or the node stopped, with the command under way. The error is a
-// *trivetpb.Problem if none was taken: OVERLOADED, DRAINING, TOO_LARGE.
+// A command that did not complete has a Problem in its Result: NO_LEADER, DRAINING or TIMEOUT.
+// Unknown is set if the command was in flight and may have been or may still be applied. If no
+// command was accepted, the error is a *trivetpb.Problem with code OVERLOADED, DRAINING or
+// TOO_LARGE.
 //
-// Results must not be changed. Commands may be used again once Propose has
-// returned.
+// The caller must not modify the results, and may reuse the commands after Propose returns.
 func (n *Node) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	return n.proposer.Propose(ctx, commands)
 }
 
-// Store is the local state; AwaitRead says how fresh it is.
+// Store returns the local state. Call AwaitRead first to ensure that it is fresh.
 func (n *Node) Store() *store.Store { return n.store }
 
-// ID is the member's id.
+// ID returns the member's ID.
 func (n *Node) ID() string { return n.cfg.ID }
 
-// Term is the present term of Raft, as far as this node knows.
+// Term returns the member's current Raft term.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-// PeerAddr is the address that the peer port listens on.
+// PeerAddr returns the address that the peer port listens on.
 func (n *Node) PeerAddr() string { return n.port.Ln.Addr().String() }
 
-// Failed is closed when the node has taken itself out of service, for a reason
-// that Err tells. It stays a Node: reads marked stale work, unless the reason is
-// that its state differs from the others' (compare.go), and Close.
+// Failed returns a channel that is closed when the member takes itself out of service; Err returns
+// the reason. Stale reads still work unless the state has diverged. The caller must still call
+// Close.
 func (n *Node) Failed() <-chan struct{} { return n.failed }
 
-// Done is closed when the node takes no part in its cluster any more, because it
-// has failed or was closed: its Store stays as it is then.
+// Done returns a channel that is closed when the member has failed or is closed. Its Store no
+// longer changes after that.
 func (n *Node) Done() <-chan struct{} { return n.ctx.Done() }
 
-// Err is why the node took itself out of service, nil if it has not.
+// Err returns the reason why the member took itself out of service, or nil.
 func (n *Node) Err() error { return n.failure() }
 
 func (n *Node) failure() error {
@@ -194,10 +180,10 @@ func (n *Node) running() bool { return n.raftRuns.Load() }
 // returns an error that is nil, not a nil *Problem.
 func (n *Node) stopped() error {
 	if err := n.failure(); err != nil {
-		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node has failed: " + err.Error()}
+		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()}
 	}
 	if n.ctx.Err() != nil {
-		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node has stopped"}
+		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has stopped"}
 	}
 	return nil
 }
@@ -215,27 +201,26 @@ func (n *Node) fail(err error) {
 	if !first {
 		return
 	}
-	n.log.Error("the node takes itself out of service", "error", err)
+	n.log.Error("the member is taking itself out of service", "error", err)
 	go func() {
 		if n.port != nil {
 			n.port.Cut()
 		}
 		if n.proposer != nil {
-			n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node has failed: " + err.Error()})
+			n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()})
 		}
 		n.cancel() // whoever waits for anything
 		close(n.failed)
 	}()
 }
 
-// Close stops the member. Until the context ends it first stops gracefully: a
-// leader hands its leadership over (Resign), then new writes are refused
-// (DRAINING), and those that wait or are under way are finished; then it takes a
-// snapshot if that is worth it (snapshotter.go). Then everything is closed;
-// what was still under way ends with outcome unknown. Close waits until no
-// goroutine and no file of the node is left, unless its disk hangs. It returns
-// why the stop was not graceful, nil if it was: ErrNoSuccessor only if
-// nothing else went wrong. Only the first call counts; later ones wait for it.
+// Close stops the member. Until ctx is done, it shuts down gracefully: it calls Resign, rejects new
+// writes with DRAINING, completes pending writes, and takes a snapshot if that shortens the next
+// start. Writes still in flight after that fail with an unknown outcome.
+//
+// Close waits for all goroutines and files to be released, unless the disk hangs. It returns nil if
+// the shutdown was graceful, and ErrNoSuccessor only if nothing else failed. Later calls wait for
+// the first and return its result.
 func (n *Node) Close(ctx context.Context) error {
 	n.failMu.Lock()
 	again := n.stopping
@@ -252,7 +237,7 @@ func (n *Node) Close(ctx context.Context) error {
 		// First leadership, while all is still taken: what waits goes to the next
 		// leader, and so does what comes.
 		err = n.Resign(ctx)
-		n.proposer.Close(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node is stopping"})
+		n.proposer.Close(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member is stopping"})
 		err = graver(err, n.drain(ctx))
 		// Nobody else may have been able to lead meanwhile.
 		if n.leads() != 0 && len(n.otherVoters()) > 0 {
@@ -264,7 +249,7 @@ func (n *Node) Close(ctx context.Context) error {
 		n.snapshotLast(ctx)
 	}
 
-	n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node has stopped"})
+	n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has stopped"})
 	n.cancel()
 	n.raftQuiet.Store(true)
 	n.port.Cut() // ends every request under way, raft's too
@@ -288,7 +273,7 @@ func (n *Node) Close(ctx context.Context) error {
 	select {
 	case <-stopped:
 	case <-hung.C:
-		n.closeErr = graver(n.closeErr, errors.New("raftnode: the node did not stop; its disk seems to hang"))
+		n.closeErr = graver(n.closeErr, errors.New("raftnode: the member did not stop; its disk appears to be unresponsive"))
 	}
 	return n.closeErr
 }

@@ -155,7 +155,7 @@ func frameIn(t *testing.T, dir string) int64 {
 	_, err := openAlone(t, dir, nil)
 	require.Error(t, err)
 	flip(t, segment, value, 1)
-	named := regexp.MustCompile(`damaged at offset (\d+)`).FindStringSubmatch(err.Error())
+	named := regexp.MustCompile(`corrupt at offset (\d+)`).FindStringSubmatch(err.Error())
 	require.NotNil(t, named, err)
 	at, err := strconv.ParseInt(named[1], 10, 64)
 	require.NoError(t, err)
@@ -198,11 +198,11 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 		change func(*Config)
 		err    string
 	}{
-		{"no id", empty, func(c *Config) { c.ID = "" }, `"" is no member id`},
-		{"an id that is none", empty, func(c *Config) { c.ID = "n 1" }, `"n 1" is no member id`},
-		{"no cluster", empty, func(c *Config) { c.InitialCluster = nil }, "knows no cluster yet: give the initial cluster"},
+		{"no id", empty, func(c *Config) { c.ID = "" }, `"" is not a valid member ID`},
+		{"an id that is none", empty, func(c *Config) { c.ID = "n 1" }, `"n 1" is not a valid member ID`},
+		{"no cluster", empty, func(c *Config) { c.InitialCluster = nil }, "is not initialized: specify the initial cluster"},
 		{"a cluster without itself", empty, func(c *Config) { c.InitialCluster[0].ID = "n2" }, "this member, n1, is not in the list"},
-		{"a cluster with itself elsewhere", empty, func(c *Config) { c.InitialCluster[0].Addr = "127.0.0.1:9" }, "listed at 127.0.0.1:9, but goes by 127.0.0.1:7171"},
+		{"a cluster with itself elsewhere", empty, func(c *Config) { c.InitialCluster[0].Addr = "127.0.0.1:9" }, "listed at 127.0.0.1:9, but advertises 127.0.0.1:7171"},
 		{"a member twice", empty, func(c *Config) { c.InitialCluster = append(c.InitialCluster, Peer{"n1", "127.0.0.1:2"}) }, "member n1 is listed twice"},
 		{"an address twice", empty, func(c *Config) { c.InitialCluster = append(c.InitialCluster, Peer{"n2", "127.0.0.1:7171"}) }, "127.0.0.1:7171 is listed twice"},
 		{"an address that is none", empty, func(c *Config) { c.InitialCluster = append(c.InitialCluster, Peer{"n2", "host"}) }, `"host" of member n2 is not HOST:PORT`},
@@ -225,7 +225,7 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 			dir := ready(t)
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "member.json"), []byte(`{"format":3}`), 0o600))
 			return dir
-		}, nil, "has format 3; this version knows up to 2"},
+		}, nil, "has format 3; this version supports up to 2"},
 		{"a member.json cut short", func(t *testing.T) string {
 			dir := ready(t)
 			require.NoError(t, os.Truncate(filepath.Join(dir, "member.json"), 20))
@@ -311,28 +311,28 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 	}{
 		{"a bit of an entry in the wal", wal, 50, func(t *testing.T, dir string) {
 			flip(t, tailSegment(t, dir), valueIn(t, tailSegment(t, dir)), 1)
-		}, ".wal is damaged at offset "},
+		}, ".wal is corrupt at offset "},
 		{"a frame header in the wal", wal, 50, func(t *testing.T, dir string) {
 			flip(t, tailSegment(t, dir), frameIn(t, dir), 0xff)
-		}, ".wal is damaged at offset "},
+		}, ".wal is corrupt at offset "},
 		{"the wal's first frame", wal, 50, func(t *testing.T, dir string) {
 			flip(t, tailSegment(t, dir), 32, 0xff)
-		}, ".wal is damaged at offset 0, after entry 0"},
+		}, ".wal is corrupt at offset 0, after entry 0"},
 		{"the wal cut short", wal, 50, func(t *testing.T, dir string) {
 			require.NoError(t, os.Truncate(tailSegment(t, dir), 32))
-		}, ".wal is emptied or damaged"},
+		}, ".wal is empty or corrupt"},
 		{"the wal gone", wal, 50, func(t *testing.T, dir string) {
 			require.NoError(t, os.RemoveAll(filepath.Join(dir, "raft", "wal")))
 		}, "wal-meta.db"},
 		{"the wal's index cut short", wal, 5, func(t *testing.T, dir string) {
 			require.NoError(t, os.Truncate(filepath.Join(dir, "raft", "wal", "wal-meta.db"), 5000))
-		}, "wal-meta.db is damaged"},
+		}, "wal-meta.db is corrupt"},
 		{"a bit of the free list of the wal's index", wal, 5, func(t *testing.T, dir string) {
 			flipFree(t, filepath.Join(dir, "raft", "wal", "wal-meta.db"))
-		}, "wal-meta.db is damaged: page"},
+		}, "wal-meta.db is corrupt: page"},
 		{"a bit of the free list of term and vote", wal, 5, func(t *testing.T, dir string) {
 			flipFree(t, filepath.Join(dir, "raft", "stable.db"))
-		}, "stable.db is damaged: page"},
+		}, "stable.db is corrupt: page"},
 		{"a bit of an entry in bolt", bolt, 50, func(t *testing.T, dir string) {
 			path := filepath.Join(dir, "raft", "log.db")
 			b, err := os.ReadFile(path)
@@ -346,13 +346,13 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 		}, "raft/log.db: does not match its checksum"},
 		{"bolt cut short", bolt, 50, func(t *testing.T, dir string) {
 			require.NoError(t, os.Truncate(filepath.Join(dir, "raft", "log.db"), 9000))
-		}, "log.db is damaged"},
+		}, "log.db is corrupt"},
 		{"bolt gone", bolt, 5, func(t *testing.T, dir string) {
 			require.NoError(t, os.Remove(filepath.Join(dir, "raft", "log.db")))
-		}, "log.db: no such file or directory: a file of this data folder is missing"},
+		}, "log.db: no such file or directory: a file is missing from the data directory"},
 		{"term and vote cut short", wal, 5, func(t *testing.T, dir string) {
 			require.NoError(t, os.Truncate(filepath.Join(dir, "raft", "stable.db"), 9000))
-		}, "stable.db is damaged"},
+		}, "stable.db is corrupt"},
 		{"term and vote gone", wal, 5, func(t *testing.T, dir string) {
 			require.NoError(t, os.Remove(filepath.Join(dir, "raft", "stable.db")))
 		}, "stable.db: no such file or directory"},
@@ -364,14 +364,14 @@ func TestOpenNamesADamagedFile(t *testing.T) {
 		}, "its meta.json cannot be read"},
 		{"a snapshot's index", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Index":(\d+)`, `"Index":999`)
-		}, "and entry 999, unlike its name"},
-		{"another snapshot's state", wal, 0, mislabelSnapshot, "its meta.json speaks of another"},
+		}, "and index 999, which do not match its name"},
+		{"another snapshot's state", wal, 0, mislabelSnapshot, "does not match its meta.json"},
 		{"a snapshot's term", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Term":\d+`, `"Term":77`)
-		}, "its meta.json speaks of term 77"},
+		}, "its meta.json has term 77"},
 		{"a snapshot's members", wal, 0, func(t *testing.T, dir string) {
 			replaceInMeta(t, snapshotDir(t, dir), `"Configuration":`, `"Konfiguration":`)
-		}, "its meta.json makes no sense"},
+		}, "its meta.json is invalid"},
 		{"the snapshots gone", wal, 0, func(t *testing.T, dir string) {
 			require.NoError(t, os.RemoveAll(filepath.Join(dir, "snapshots")))
 		}, "entries are missing"},

@@ -48,29 +48,26 @@ func (c Consistency) String() string {
 	return fmt.Sprintf("Consistency(%d)", int(c))
 }
 
-// ReadOptions say what a read needs of the local state.
+// ReadOptions specifies how fresh the local state must be.
 type ReadOptions struct {
 	Consistency Consistency
-	// MaxStaleness goes with Bounded.
+	// MaxStaleness applies to Bounded reads.
 	MaxStaleness time.Duration
-	// MinRevision is waited for at any Consistency; 0 for none.
+	// MinRevision, if not 0, is a revision to wait for, at any Consistency.
 	MinRevision uint64
 }
 
-// Proof is what AwaitRead proved of the local state.
+// Proof describes the freshness that AwaitRead established.
 type Proof struct {
-	// Consistency is as served: a Bounded read that took a confirmation round
-	// is Linearizable.
+	// Consistency is the level actually served: a Bounded read that needed a confirmation is
+	// Linearizable.
 	Consistency Consistency
-	// AsOf is the moment on this node's monotonic clock that the state is proven
-	// as of: it holds every write acknowledged before. It is when the last
-	// confirmation that succeeded was asked for, so the state grows older from
-	// there: whoever tells its age tells the time since AsOf. Meaningless unless
-	// Proven.
+	// AsOf is when the last successful confirmation was requested, on the local monotonic clock. The
+	// state includes every write acknowledged before then. It is valid only if Proven is set.
 	AsOf time.Time
 	// Staleness is the time since AsOf when AwaitRead returned; 0 for Linearizable.
 	Staleness time.Duration
-	// Proven is unset if no confirmation has succeeded since the node started.
+	// Proven is false if no confirmation has succeeded since the member started.
 	Proven bool
 }
 
@@ -81,12 +78,10 @@ type readIndex struct {
 	asked       time.Time
 }
 
-// AwaitRead returns once the local state (Store) is as fresh as asked. The
-// error is a *trivetpb.Problem: NO_LEADER or TIMEOUT if no leader could
-// confirm before the context ended, NOT_FRESH if MinRevision did not arrive or this
-// member has applied nothing since it started,
-// DRAINING if the node has stopped, or its state differs from the others'
-// (compare.go): then no read is let through, stale ones neither.
+// AwaitRead blocks until the local state is as fresh as requested. The error is a
+// *trivetpb.Problem: NO_LEADER or TIMEOUT if no leader confirmed before ctx was done; NOT_FRESH if
+// MinRevision was not reached or nothing has been applied yet; DRAINING if the member has stopped
+// or its state has diverged. A diverged member rejects even stale reads.
 func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 	proof, err := n.awaitRead(ctx, o)
 	n.counters.read(proof, err)
@@ -99,7 +94,7 @@ func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 			return Proof{}, err
 		}
 		// It is about to fail for that (diverge).
-		return Proof{}, &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the state of this member is not that of the others"}
+		return Proof{}, &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "this member's state has diverged"}
 	}
 	if o.Consistency == Linearizable {
 		asked, err := n.confirmRead(ctx)
@@ -149,7 +144,7 @@ func (n *Node) awaitState(ctx context.Context, c Consistency) error {
 	if failed := n.stopped(); failed != nil {
 		return failed
 	}
-	return &trivetpb.Problem{Code: trivetpb.Code_NOT_FRESH, Detail: "this member has started and has no state before it finds a leader"}
+	return &trivetpb.Problem{Code: trivetpb.Code_NOT_FRESH, Detail: "this member has just started and has no state until it finds a leader"}
 }
 
 // awaitRevision waits until the local state has a revision.
@@ -167,7 +162,7 @@ func (n *Node) awaitRevision(ctx context.Context, revision uint64) error {
 		}
 		return &trivetpb.Problem{
 			Code:     trivetpb.Code_NOT_FRESH,
-			Detail:   fmt.Sprintf("revision %d has not arrived; the state is at %d", revision, n.store.Revision()),
+			Detail:   fmt.Sprintf("revision %d has not been applied yet; this member is at %d", revision, n.store.Revision()),
 			Revision: n.store.Revision(),
 		}
 	}
@@ -198,9 +193,9 @@ func (n *Node) confirmRead(ctx context.Context) (asked time.Time, err error) {
 		}
 		if ctx.Err() != nil {
 			if n.leaderID() == "" {
-				return asked, &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "no leader was known until the read's time was up"}
+				return asked, &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the read timed out waiting for a leader"}
 			}
-			return asked, &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: fmt.Sprintf("no leader confirmed the read until its time was up (%v)", err)}
+			return asked, &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: fmt.Sprintf("the read timed out waiting for the leader's confirmation (%v)", err)}
 		}
 		// A read changes nothing: it may be tried again in any case.
 		n.awaitChange(ctx, signal)

@@ -9,28 +9,26 @@ import (
 	"trivet/raftnode/internal/raftstore"
 )
 
-// ErrLogGone is what ReadLog returns if the entry is not in this member's log any more, because a snapshot has
-// taken its place. Another member may still have it.
+// ErrLogGone is returned by ReadLog if the entry has been compacted. Another member may still have
+// it.
 var ErrLogGone = raftstore.ErrGone
 
 // LogEntry is an entry of the log that this member has applied.
 type LogEntry struct {
 	Index uint64
-	// At is when the leader appended the entry, by its wall clock. The clocks of two leaders may differ, so it
-	// may be earlier than that of the entry before. Zero if it is not known.
+	// At is the leader's wall-clock time when it appended the entry, or zero if unknown. It can
+	// decrease across leader changes.
 	At time.Time
-	// Command says that the entry is for the state machine, and Data an encoded trivetpb.Entry. Any other
-	// entry is Raft's own.
+	// Command reports whether Data is an encoded trivetpb.Entry. Other entries are internal to Raft.
 	Command bool
 	// Data belongs to the log, and must not be changed.
 	Data []byte
 }
 
-// ReadLog calls visit with the entries that this member has applied, in order, from index on. It ends with the last
-// of them, or when visit returns false, and returns the index after the last one visited. No lock is held while
-// visit runs, so it may take its time.
+// ReadLog calls visit for each applied entry in order, starting at index, until visit returns
+// false. It returns the index after the last entry visited. No lock is held during visit.
 //
-// The error is ErrLogGone, or why the log cannot be read. visit may have been called before.
+// The error is ErrLogGone or a read error, possibly after some entries were visited.
 func (n *Node) ReadLog(index uint64, visit func(LogEntry) bool) (next uint64, err error) {
 	for index <= n.store.Index() {
 		var l raft.Log

@@ -66,13 +66,13 @@ func (n *Node) reconcile() {
 					n.becameVoter()
 				}
 				if c.Changed {
-					n.log.Info("the cluster knows this member anew", "change", req.Change.String(), "address", cmp.Or(req.Peer, n.advertise), "index", c.Index)
+					n.log.Info("updated this member's entry in the cluster configuration", "change", req.Change.String(), "address", cmp.Or(req.Peer, n.advertise), "index", c.Index)
 				}
 			case err != nil && n.ctx.Err() == nil:
 				pause = 8 * reconcilePause
 				if why := err.Error(); why != told {
 					told = why
-					n.log.Warn("the cluster does not know this member as it is yet", "change", req.Change.String(), "address", req.Peer, "error", err)
+					n.log.Warn("cannot update this member's entry in the cluster configuration; will retry", "change", req.Change.String(), "address", req.Peer, "error", err)
 				}
 			}
 		}
@@ -94,7 +94,7 @@ func (n *Node) becameVoter() {
 		return
 	}
 	if err := n.storage.settled(); err != nil {
-		n.log.Warn("that this member votes cannot be written down", "error", err)
+		n.log.Warn("cannot record the promotion to voter", "error", err)
 	}
 	n.storage.becomesVoter.Store(false)
 }

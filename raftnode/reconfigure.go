@@ -21,7 +21,7 @@ func (n *Node) committedConfiguration(index uint64, conf raft.Configuration, thr
 	there = there && index >= n.storage.joinedAt && raftconf.IsFolder(self, n.storage.incarnation)
 	if n.storage.waits.Load() && there {
 		if err := n.storage.arrived(); err != nil {
-			n.fail(fmt.Errorf("the first entry has arrived, and that cannot be written down: %w", err))
+			n.fail(fmt.Errorf("marking the data directory as initialized: %w", err))
 			return
 		}
 		n.storage.waits.Store(false)

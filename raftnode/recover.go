@@ -19,37 +19,34 @@ import (
 	"trivet/trivetpb"
 )
 
-// Recovery is what Recover makes of a data folder.
+// Recovery describes the effect of Recover on a data directory.
 type Recovery struct {
 	ID string
-	// Cluster is the one that the folder belonged to, NewCluster the one that it
-	// belongs to from then on: members of the old one that come back are strangers
-	// to it, and cannot overwrite what the new one writes.
+	// Cluster and NewCluster are the cluster IDs before and after. The new cluster rejects members of
+	// the old one.
 	Cluster, NewCluster string
-	// LastIndex and LastTerm are where the folder's log ends: all of it counts as
-	// committed. Of several survivors the one that is greatest by LastTerm, then by
-	// LastIndex, has the most.
+	// LastIndex and LastTerm identify the last log entry; the whole log is treated as committed. The
+	// best survivor has the greatest LastTerm, then LastIndex.
 	LastIndex, LastTerm uint64
 	Revision, Keys      uint64
 	Before              []ConfiguredMember
 	After               []Peer
-	// Lost names a file of the log whose entries are gone, and which keeps the member from starting; "" if there is none.
-	// Whatever followed LastIndex in that file is lost; there may have been nothing.
+	// Lost names a missing or corrupt log file that prevents the member from starting, or is empty. Any
+	// entries after LastIndex in that file are lost.
 	Lost string
 }
 
-// Recover makes the member of a data folder one of the voters that are listed, in
-// a cluster of its own, for when a majority of the old one is lost for good. The
-// process that uses the folder must have ended. Entries that no majority had, and
-// nobody was told of, may be taken for committed; acknowledged ones that only the
-// lost members had are gone. When the new cluster elects its first leader, its revision and
-// fencing tokens jump beyond any that the old one issued.
+// Recover turns a stopped member's data directory into that of a voter in a new cluster, after
+// permanent loss of quorum. Uncommitted entries may become committed, and entries that only the
+// lost members had are gone. When the new cluster elects its first leader, its revision and fencing
+// tokens jump beyond any that the old one issued.
 //
-// confirm is asked before anything is written that a start would not write too; its error is returned. A crash leaves a folder that only
-// Recover takes, which goes on from there. Where several survivors are listed,
-// Recover is run for each with the same list; they have the same NewCluster only
-// if their logs end alike, and otherwise stay strangers to each other, so that
-// states that differ never meet: the one that has less is to be wiped and joined.
+// confirm is called before anything is changed, and its error aborts the recovery. After a crash,
+// Recover must be run again before the member can start.
+//
+// To recover several survivors, run Recover on each with the same peers. They get the same
+// NewCluster only if their logs are identical; otherwise, wipe the one that is behind and join it
+// to the other.
 func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) error) (Recovery, error) {
 	if err := checkPeers(peers); err != nil {
 		return Recovery{}, err
@@ -64,11 +61,11 @@ func Recover(dir string, peers []Peer, log *slog.Logger, confirm func(Recovery) 
 	case err != nil:
 		return Recovery{}, err
 	case id == nil:
-		return Recovery{}, fmt.Errorf("data folder %s knows no cluster", dir)
+		return Recovery{}, fmt.Errorf("data directory %s is not initialized", dir)
 	case id.State != stateReady && id.State != stateRecovering:
-		return Recovery{}, fmt.Errorf("data folder %s is of member %s, which has not had a part in cluster %s yet", dir, id.ID, id.Cluster)
+		return Recovery{}, fmt.Errorf("data directory %s belongs to member %s, which has never participated in cluster %s", dir, id.ID, id.Cluster)
 	case !slices.ContainsFunc(peers, func(p Peer) bool { return p.ID == id.ID }):
-		return Recovery{}, fmt.Errorf("data folder %s is of member %s, which is not in the list", dir, id.ID)
+		return Recovery{}, fmt.Errorf("data directory %s belongs to member %s, which is not in the list", dir, id.ID)
 	}
 	// Two recoveries of the same copy must not yield the same cluster ID. Several survivors cannot
 	// share a random value, because each computes the ID by itself.
@@ -319,10 +316,10 @@ func (f *recoveryFSM) Restore(source io.ReadCloser) error {
 	defer source.Close()
 	err := f.store.Restore(source)
 	if err == nil && f.snaps.openedAt(f.store.Index()) == nil {
-		err = errors.New("its state is of another entry than its meta.json says")
+		err = errors.New("its index does not match its meta.json")
 	}
 	if err != nil {
-		f.failed = cmp.Or(f.failed, fmt.Errorf("snapshots in %s, the newest: %w", f.snaps.where, err))
+		f.failed = cmp.Or(f.failed, fmt.Errorf("latest snapshot in %s: %w", f.snaps.where, err))
 	}
 	return err
 }

@@ -133,7 +133,7 @@ func TestRecoveredConfigurationIsTheSameForAll(t *testing.T) {
 func TestRecoverInSteps(t *testing.T) {
 	dir := written(t, 20, nil)
 	_, err := Recover(dir, []Peer{{"n2", "127.0.0.1:7172"}}, testLog(t), func(Recovery) error { return nil })
-	require.ErrorContains(t, err, "is of member n1, which is not in the list")
+	require.ErrorContains(t, err, "belongs to member n1, which is not in the list")
 	no := errors.New("no")
 	_, err = Recover(dir, []Peer{{"n1", "127.0.0.1:7171"}}, testLog(t), func(Recovery) error { return no })
 	require.ErrorIs(t, err, no)
@@ -143,7 +143,7 @@ func TestRecoverInSteps(t *testing.T) {
 	require.ErrorContains(t, err, "is in use by another process")
 	closeNode(t, n)
 	_, err = recoverAlone(t, t.TempDir())
-	require.ErrorContains(t, err, "knows no cluster")
+	require.ErrorContains(t, err, "is not initialized")
 
 	// Ended before its last step: what it wrote first is still there.
 	d, err := openDataDir(dir)
@@ -173,7 +173,7 @@ func TestRecoverInSteps(t *testing.T) {
 
 // A member without the newest file of its log does not start. If it is the last one, a recovery says what is lost, and goes on.
 func TestRecoverWithoutTheNewestLogFile(t *testing.T) {
-	for says, remains := range map[string][]byte{"is missing": nil, "is emptied or damaged": []byte("not a segment")} {
+	for says, remains := range map[string][]byte{"is missing": nil, "is empty or corrupt": []byte("not a segment")} {
 		t.Run(says, func(t *testing.T) {
 			dir := snapshotted(t)
 			gone := tailSegment(t, dir)
@@ -237,7 +237,7 @@ func TestADeclinedRecoveryKeepsAllLogFiles(t *testing.T) {
 	require.ErrorIs(t, err, no)
 	require.FileExists(t, older)
 	_, err = openAlone(t, dir, nil)
-	require.ErrorContains(t, err, damaged+" is emptied or damaged")
+	require.ErrorContains(t, err, damaged+" is empty or corrupt")
 
 	done, err := recoverAlone(t, dir)
 	require.NoError(t, err)

@@ -203,13 +203,13 @@ func TestSimWipedMember(t *testing.T) {
 		old := s.members[id].disk
 		s.wipe(id)
 		n := s.start(id) // as a first member of the cluster, like the first time
-		require.ErrorContains(t, s.awaitFailure(n), "came back with another data folder: remove it and add it again")
+		require.ErrorContains(t, s.awaitFailure(n), "returned with a different data directory: remove it and add it again")
 		s.crash(id)
 		ctx, cancel := within(10 * time.Second)
 		defer cancel()
 		err := s.letIn(ctx, id, leader, false)
 		require.Equal(t, trivetpb.Code_MEMBER_CONFLICT, problemOf(t, err).Code)
-		require.ErrorContains(t, err, "came back with another data folder")
+		require.ErrorContains(t, err, "returned with a different data directory")
 
 		_, err = leader.RemoveMember(ctx, id)
 		require.NoError(t, err)
@@ -316,7 +316,7 @@ func TestSimWipedVoterThatTheLeaderHasNotMet(t *testing.T) {
 			})
 			require.Error(t, err)
 			require.Equal(t, trivetpb.Code_MEMBER_CONFLICT, problemOf(t, err).Code)
-			require.ErrorContains(t, err, "came back with another data folder")
+			require.ErrorContains(t, err, "returned with a different data directory")
 		}
 	})
 }

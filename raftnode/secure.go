@@ -35,12 +35,11 @@ import (
 // pinned here (introductions). A member that was away while all others that it knew were replaced therefore
 // cannot come back: it is to be removed and added again.
 
-// PeerTLS is how a member proves to the others who it is.
+// PeerTLS holds the credentials with which members authenticate each other.
 type PeerTLS struct {
-	// Certificate is the member's, with its private key: certs.Authority.SignMember. Its dates are not
-	// looked at.
+	// Certificate is the member's certificate and private key. Its validity period is ignored.
 	Certificate tls.Certificate
-	// CA signed it, and those of the other members.
+	// CA is the authority that signed all member certificates.
 	CA *x509.Certificate
 }
 
@@ -64,12 +63,12 @@ func (t *PeerTLS) check(id string) error {
 		return nil
 	}
 	if len(t.Certificate.Certificate) == 0 || t.Certificate.PrivateKey == nil || t.CA == nil {
-		return errors.New("the certificate for connections between members is incomplete: it takes a certificate, its private key and the CA's certificate")
+		return errors.New("the peer TLS configuration is incomplete: it requires a certificate, its private key and the CA certificate")
 	}
 	if t.Certificate.Leaf == nil {
 		leaf, err := x509.ParseCertificate(t.Certificate.Certificate[0])
 		if err != nil {
-			return fmt.Errorf("the certificate for connections between members: %w", err)
+			return fmt.Errorf("peer certificate: %w", err)
 		}
 		t.Certificate.Leaf = leaf
 	}
@@ -81,10 +80,10 @@ func (t *PeerTLS) check(id string) error {
 }
 
 // errOtherKey is wrapped by why a member is not believed that has another key than it had.
-var errOtherKey = errors.New("shows another key than the one by which the cluster knows it")
+var errOtherKey = errors.New("presented a key that differs from its pinned key")
 
 func otherKeyHint(id string) string {
-	return fmt.Sprintf("start %s with the --certs folder that it had, or remove it and add it again", id)
+	return fmt.Sprintf("start %s with its original --certs directory, or remove it and add it again", id)
 }
 
 // Distrusts judges a connection by its key. It gives the reason in one sentence, with what to do.
@@ -120,9 +119,9 @@ func (n peerAdmission) Distrusts(c peer.Conn) string {
 func (n peerAdmission) distrusts(c peer.Conn, pin string) string {
 	switch {
 	case c.Key == "" && n.storage.tlsOnly.Load():
-		return fmt.Sprintf("member %s talks to others under TLS only, and member %s does not use it: start %s with --certs", n.cfg.ID, c.ID, c.ID)
+		return fmt.Sprintf("member %s requires TLS, and member %s does not use it: start %s with --certs", n.cfg.ID, c.ID, c.ID)
 	case c.Key == "" && pin != "":
-		return fmt.Sprintf("the cluster knows member %s by its key, and it does not use TLS: start it with --certs, as before", c.ID)
+		return fmt.Sprintf("member %s has a pinned key but does not use TLS: start it with --certs, as before", c.ID)
 	case c.Key == "", c.Key == pin:
 		return ""
 	case pin != "":
@@ -135,11 +134,11 @@ func (n peerAdmission) distrusts(c peer.Conn, pin string) string {
 func notVouched(id string, p peer.Proof) string {
 	switch {
 	case !p.Signed:
-		return fmt.Sprintf("the certificate of member %s is of another CA: start it with a --certs folder that was made with those of the other members", id)
+		return fmt.Sprintf("the certificate of member %s was signed by another CA: start it with a --certs directory issued by this cluster's CA", id)
 	case p.CertID == "":
-		return fmt.Sprintf("member %s shows a certificate that is no member's: start it with its --certs folder", id)
+		return fmt.Sprintf("member %s did not present a member certificate: start it with its --certs directory", id)
 	case p.CertID != id:
-		return fmt.Sprintf("member %s shows the certificate of member %s: start it with the --certs folder of %s", id, p.CertID, id)
+		return fmt.Sprintf("member %s presented the certificate of member %s: start it with the --certs directory of %s", id, p.CertID, id)
 	}
 	return ""
 }
@@ -151,7 +150,7 @@ func (n *Node) closes(conf raft.Configuration) {
 		return
 	}
 	if err := n.storage.closed(); err != nil {
-		n.log.Warn("that all members use TLS cannot be written down; it is found again at the next start", "error", err)
+		n.log.Warn("cannot record that all members use TLS; will retry at the next start", "error", err)
 	}
 	n.storage.tlsOnly.Store(true)
 	n.log.Info("all members use TLS: connections without it are refused from now on")

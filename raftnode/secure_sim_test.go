@@ -279,14 +279,14 @@ func TestSimWhoIsNoMemberIsRefused(t *testing.T) {
 			says     liar
 			want     string
 		}{
-			{"no TLS", "n2", nil, liar{folder, late}, "member n1 talks to others under TLS only, and member n2 does not use it: start n2 with --certs"},
+			{"no TLS", "n2", nil, liar{folder, late}, "member n1 requires TLS, and member n2 does not use it: start n2 with --certs"},
 			{"no TLS, unknown", "n4", nil, liar{"f", late}, "start n4 with --certs"},
-			{"another CA", "n4", elsewhere.of("n4"), liar{"f", late}, "the certificate of member n4 is of another CA: start it with a --certs folder that was made with those of the other members"},
-			{"another member's certificate", "n4", s.certs.of("n3"), liar{"f", late}, "member n4 shows the certificate of member n3: start it with the --certs folder of n4"},
-			{"another key", "n2", s.certs.another("n2"), liar{folder, 1}, "member n2 shows another key than the one by which the cluster knows it: start n2 with the --certs folder that it had, or remove it and add it again"},
-			{"another key, and a lie", "n2", s.certs.another("n2"), liar{folder, late}, "member n1 has not heard of member n2 yet"},
-			{"no member", "n4", s.certs.of("n4"), liar{"f", 0}, "member n4 is no member of the cluster as of log entry"},
-			{"no member, and a lie", "n4", s.certs.of("n4"), liar{"f", late}, "member n1 has not heard of member n4 yet, and asks the others: it is tried again"},
+			{"another CA", "n4", elsewhere.of("n4"), liar{"f", late}, "the certificate of member n4 was signed by another CA: start it with a --certs directory issued by this cluster's CA"},
+			{"another member's certificate", "n4", s.certs.of("n3"), liar{"f", late}, "member n4 presented the certificate of member n3: start it with the --certs directory of n4"},
+			{"another key", "n2", s.certs.another("n2"), liar{folder, 1}, "member n2 presented a key that differs from its pinned key: start n2 with its original --certs directory, or remove it and add it again"},
+			{"another key, and a lie", "n2", s.certs.another("n2"), liar{folder, late}, "member n1 does not know member n2 yet"},
+			{"no member", "n4", s.certs.of("n4"), liar{"f", 0}, "n4 is not a member of the cluster as of log entry"},
+			{"no member, and a lie", "n4", s.certs.of("n4"), liar{"f", late}, "member n1 does not know member n4 yet and is checking with its peers; will retry"},
 		} {
 			for range 3 { // also when the others were asked
 				require.ErrorContains(t, s.call("n1", row.as, row.with, row.says), row.want, row.name)
@@ -318,7 +318,7 @@ func TestSimPinsFollowTheConfiguration(t *testing.T) {
 		s.crash("n4")
 		s.awaitRole("n4", "")
 		for _, id := range s.first {
-			require.ErrorContains(t, s.call(id, "n4", s.certs.of("n4"), liar{folder, late}), "has not heard of member n4")
+			require.ErrorContains(t, s.call(id, "n4", s.certs.of("n4"), liar{folder, late}), "does not know member n4")
 		}
 
 		// It comes again as another one, with a key of its own, which is pinned as it is added.
@@ -398,8 +398,8 @@ func TestSimMembersWithAndWithoutCertificates(t *testing.T) {
 			s.start(id)
 		}
 		time.Sleep(5 * time.Second) // virtual
-		require.Contains(t, s.node("n1").Ready(0), "member n1 talks to others under TLS only, and member n3 does not use it: start n3 with --certs")
-		require.Contains(t, s.node("n3").Ready(0), "member n1 refuses this one: member n1 talks to others under TLS only, and member n3 does not use it: start n3 with --certs")
+		require.Contains(t, s.node("n1").Ready(0), "member n1 requires TLS, and member n3 does not use it: start n3 with --certs")
+		require.Contains(t, s.node("n3").Ready(0), "member n1 rejected the connection: member n1 requires TLS, and member n3 does not use it: start n3 with --certs")
 		s.crash("n3")
 		s.wipe("n3")
 		s.secure("n3")
@@ -442,7 +442,7 @@ func TestSimCertify(t *testing.T) {
 		ctx, cancel := within(10 * time.Second)
 		defer cancel()
 		_, err := s.node("n1").Certify(ctx, []byte("request"))
-		require.ErrorContains(t, err, "certificates are for members that use TLS: start n1 with --certs")
+		require.ErrorContains(t, err, "only members that use TLS can request certificates: start n1 with --certs")
 	})
 }
 
@@ -537,7 +537,7 @@ func TestSimClusterIsClosedMemberByMember(t *testing.T) {
 		s.awaitPins(2)
 		require.NoError(t, s.call("n1", "n3", nil, liar{s.members["n3"].disk.incarnation, 1}))
 		require.ErrorContains(t, s.call("n1", "n2", nil, liar{s.members["n2"].disk.incarnation, 1}),
-			"the cluster knows member n2 by its key, and it does not use TLS: start it with --certs, as before")
+			"member n2 has a pinned key but does not use TLS: start it with --certs, as before")
 		s.use("n3", s.certs.of("n3"))
 		restart("n3")
 		s.awaitPins(3)

@@ -27,7 +27,7 @@ func TestASecuredFolderIsNotOpenedWithoutItsCertificate(t *testing.T) {
 	without := cfg
 	without.PeerTLS = nil
 	_, err = Open(without)
-	require.EqualError(t, err, "member n1 talks to the others under TLS only, by its data folder "+cfg.DataDir+": start it with --certs")
+	require.EqualError(t, err, "member n1 requires TLS, according to its data directory "+cfg.DataDir+": start it with --certs")
 	n, err = Open(cfg)
 	require.NoError(t, err)
 	require.NoError(t, n.Close(t.Context()))
@@ -42,9 +42,9 @@ func TestOpenNamesAWrongCertificate(t *testing.T) {
 		name, want string
 		tls        *PeerTLS
 	}{
-		{"another member's", "member n1 shows the certificate of member n2: start it with the --certs folder of n1", made.of("n2")},
-		{"another CA's", "the certificate of member n1 is of another CA: start it with a --certs folder that was made with those of the other members", &mixed},
-		{"none", "the certificate for connections between members is incomplete: it takes a certificate, its private key and the CA's certificate", &PeerTLS{}},
+		{"another member's", "member n1 presented the certificate of member n2: start it with the --certs directory of n1", made.of("n2")},
+		{"another CA's", "the certificate of member n1 was signed by another CA: start it with a --certs directory issued by this cluster's CA", &mixed},
+		{"none", "the peer TLS configuration is incomplete: it requires a certificate, its private key and the CA certificate", &PeerTLS{}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			_, err := Open(Config{ID: "n1", DataDir: filepath.Join(t.TempDir(), "data"), PeerTLS: row.tls})
@@ -98,7 +98,7 @@ func TestARecoveredClusterTakesNewCertificates(t *testing.T) {
 	n, err := Open(cfg)
 	require.NoError(t, err)
 	<-n.Failed()
-	require.EqualError(t, n.Err(), "member n1 shows another key than the one by which the cluster knows it: start n1 with the --certs folder that it had, or remove it and add it again")
+	require.EqualError(t, n.Err(), "member n1 presented a key that differs from its pinned key: start n1 with its original --certs directory, or remove it and add it again")
 	n.Close(t.Context())
 
 	_, err = Recover(cfg.DataDir, peers, testLog(t), func(Recovery) error { return nil })

@@ -76,7 +76,7 @@ func TestARestoreOfAStartIsTold(t *testing.T) {
 
 	mislabelSnapshot(t, dir)
 	_, err = openAlone(t, dir, tell)
-	require.ErrorContains(t, err, "its meta.json speaks of another")
+	require.ErrorContains(t, err, "does not match its meta.json")
 	require.Len(t, told, 2)
 	require.Equal(t, 2, over)
 }

@@ -189,7 +189,7 @@ func TestSimNotReadyWhileASnapshotArrives(t *testing.T) {
 		sink, err := behind.snaps.Create(raft.SnapshotVersionMax, behind.store.Index()+1, leader.Term(), raft.Configuration{}, 0, behind.transport)
 		require.NoError(t, err)
 		require.NoError(t, sink.Cancel())
-		require.Equal(t, []string{"it is so far behind that it takes the leader's snapshot"}, behind.Ready(0))
+		require.Equal(t, []string{"receiving a snapshot from the leader"}, behind.Ready(0))
 		require.Nil(t, simPut(leader, "k", "v", time.Second))
 		s.converge()
 		require.Empty(t, behind.Ready(0))

@@ -42,7 +42,8 @@ func newSnapshotter(limit int64) *snapshotter {
 	return s
 }
 
-// DefaultSnapshotBytes is the default of Config.SnapshotBytes. Below it, no snapshot is put off.
+// DefaultSnapshotBytes is the default of Config.SnapshotBytes. With a smaller value, snapshots are
+// never deferred.
 const DefaultSnapshotBytes = 256 << 20
 
 // largeSnapshot is the size above which a snapshot puts off the next. Below it is as
@@ -169,7 +170,7 @@ func (n *Node) takeSnapshots() {
 			n.counters.snapshots.took(start)
 		case n.ctx.Err() == nil:
 			n.counters.snapshotFailures.Add(1)
-			n.log.Warn("no snapshot was taken; it is tried again as the log grows", "error", err)
+			n.log.Warn("cannot take a snapshot; will retry as the log grows", "error", err)
 		}
 		n.snapshots.ended(before, n.snaps.bytes.Load(), err)
 	}
@@ -190,7 +191,7 @@ func (n *Node) reuseLogFiles() {
 		return
 	}
 	if err := n.storage.reuseLogFiles(); err != nil {
-		n.log.Warn("the log makes new files instead of using old ones again; it is tried again with the next snapshot", "error", err)
+		n.log.Warn("cannot enable reuse of log files; will retry at the next snapshot", "error", err)
 		return
 	}
 	n.storage.reuseLogFiles = nil
@@ -220,12 +221,12 @@ func (n *Node) snapshotLast(ctx context.Context) {
 	select {
 	case err := <-taken:
 		if err != nil {
-			n.log.Info("no snapshot was taken before the stop", "error", err)
+			n.log.Info("cannot take a snapshot before stopping", "error", err)
 			return
 		}
 		n.counters.snapshots.took(start)
 	case <-ctx.Done():
-		n.log.Info("the snapshot before the stop was given up", "after", time.Since(start))
+		n.log.Info("abandoned the snapshot before stopping", "after", time.Since(start))
 	}
 }
 

@@ -11,91 +11,83 @@ import (
 	"trivet/trivetpb"
 )
 
-// Stats is what a node counts, for whoever shows it (httpapi's /metrics). Counts
-// begin with the start of the node and only grow; the rest is as of now.
+// Stats holds a member's metrics. Counters start at zero when the member starts; other fields are
+// current values.
 type Stats struct {
 	Term                                 uint64
 	Leading, HasLeader                   bool
 	CommitIndex, AppliedIndex, LastIndex uint64
-	// LeaderChanges counts each leader that this node came to know, itself
-	// included, but for the first; Elections the times that it stood for election,
-	// Replacements those of them in which a majority had agreed that the leader is
-	// dead or silent (deadleader.go), Wins those that it won.
+	// LeaderChanges counts the leader changes observed. Elections counts the elections this member
+	// started, Replacements those started because a quorum found the leader down or unresponsive, and
+	// Wins those it won.
 	LeaderChanges, Elections, Replacements, Wins uint64
-	// Failed says that the node took itself out of service, Diverged that it did
-	// so because its state differs from the others'.
+	// Failed reports that the member took itself out of service, and Diverged that a state hash
+	// mismatch was the cause.
 	Failed, Diverged bool
 	// SplitBrain reports whether Status.Twins lists any cluster.
 	SplitBrain bool
 
-	// Voters is how many members vote, by the configuration that this node knows.
+	// Voters is the number of voters in the member's latest configuration.
 	Voters int
-	// LeaderRoundTrip is how long the last question to the leader took, which a member asks every second; 0 on the leader and
-	// if none was answered yet.
+	// LeaderRoundTrip is the latest round-trip time to the leader, measured every second; 0 on the
+	// leader or if unknown.
 	LeaderRoundTrip time.Duration
-	// DiskFree is what this process may still write to the file system of the data folder, DiskSize how large that is, both in
-	// bytes; 0 if that is unknown.
+	// DiskFree and DiskSize are the available and total bytes of the data directory's file system; 0 if
+	// unknown.
 	DiskFree, DiskSize uint64
 
-	// Peers is what this node, as the leader, last heard of the others, by id;
-	// empty on others.
+	// Peers holds the other members' latest reports, sorted by ID. It is set only on the leader.
 	Peers []PeerStats
 
-	// Of the commands that this node's own callers wanted written:
-	// ProposalsCommitted were applied (whatever the state machine answered);
-	// ProposalsFailed got no answer of it, by why.
+	// ProposalsCommitted counts the local callers' commands that were applied, whatever their result.
+	// ProposalsFailed counts those that got no result, by reason.
 	ProposalsCommitted uint64
 	ProposalsFailed    map[ProposalFailure]uint64
-	// Pending and PendingBytes are the commands that wait or are under way here,
-	// those of other members included, and what they count for in the queue.
+	// Pending and PendingBytes are the number and size of queued and in-flight commands, including
+	// forwarded ones.
 	Pending, PendingBytes int64
-	// Forwards counts requests to the leader, Forwarded the commands in them,
-	// Received the commands that other members forwarded to this one, and Retried
-	// those that went back to the queue to go out again.
+	// Forwards counts requests to the leader, and Forwarded the commands in them. Received counts
+	// commands forwarded by other members, and Retried those that were requeued.
 	Forwards, Forwarded, Received, Retried uint64
 	// Held is always 0. It is kept for compatibility.
 	Held uint64
 	// Crowded is always false. It is kept for compatibility.
 	Crowded bool
-	// EntryCommands and EntryBytes are over the log entries that this node
-	// proposed as the leader.
+	// EntryCommands and EntryBytes describe the log entries that this member proposed as leader.
 	EntryCommands, EntryBytes Histogram
 
-	// AppendSeconds is over the writes to the log, each with its sync;
-	// AppendedEntries and AppendedBytes are what they wrote.
+	// AppendSeconds is the latency of log writes, including fsync. AppendedEntries and AppendedBytes
+	// are the totals written.
 	AppendSeconds                  Histogram
 	AppendedEntries, AppendedBytes uint64
-	// LogDirect says that the log is written by io_uring. Otherwise each sync is a system call that
-	// keeps a thread, and for a while its processor.
+	// LogDirect reports whether the log is written with io_uring instead of blocking system calls.
 	LogDirect bool
-	// ApplySeconds is over the entries with commands that were applied.
+	// ApplySeconds is the time taken to apply each command entry.
 	ApplySeconds    Histogram
 	AppliedCommands uint64
 
-	// SnapshotSeconds is over the snapshots that this node took;
-	// SnapshotFailures those that failed; SnapshotsRestored counts states replaced
-	// by one, at the start or by the leader's. SnapshotBytes is the size of the
-	// newest one on disk, 0 for none.
+	// SnapshotSeconds is the time taken by each snapshot, and SnapshotFailures counts failed ones.
+	// SnapshotsRestored counts snapshots loaded at startup or from the leader. SnapshotBytes is the
+	// size of the latest snapshot, or 0.
 	SnapshotSeconds                     Histogram
 	SnapshotFailures, SnapshotsRestored uint64
 	SnapshotBytes                       int64
-	// SnapshotCopiedBytes counts what snapshots have copied from the one before, because it had not changed.
+	// SnapshotCopiedBytes counts unchanged bytes that snapshots copied from their predecessors.
 	SnapshotCopiedBytes uint64
-	// BytesSinceSnapshot is the size of the entries that were applied after the newest snapshot, which a start would apply again.
+	// BytesSinceSnapshot is the size of the log that a restart would replay.
 	BytesSinceSnapshot int64
 
-	// Confirmations counts the read index rounds of the leader that succeeded,
-	// ConfirmationsFailed the others; Asks and AsksFailed the requests of a
-	// follower for a read index. ConfirmedByAsker counts those that the leader
-	// answered without a round.
+	// Confirmations and ConfirmationsFailed count the leader's read-index rounds. Asks and AsksFailed
+	// count a follower's read-index requests. ConfirmedByAsker counts the requests that the leader
+	// served without a round.
 	Confirmations, ConfirmationsFailed, Asks, AsksFailed, ConfirmedByAsker uint64
-	// Reads counts AwaitRead by the consistency as served, ReadsFailed by problem.
+	// Reads counts AwaitRead calls by the consistency served, and ReadsFailed by error code.
 	Reads       map[Consistency]uint64
 	ReadsFailed map[trivetpb.Code]uint64
 	// BoundedStaleness is how old the state was, in seconds, when bounded reads
 	// were served from it without a confirmation.
 	BoundedStaleness Histogram
-	// Staleness is how old the state is at most; meaningless unless Proven.
+	// Staleness is an upper bound on the age of the state, valid only if Proven is set.
 	Staleness time.Duration
 	Proven    bool
 
@@ -104,26 +96,25 @@ type Stats struct {
 	HashComparisons, HashMismatches uint64
 }
 
-// PeerStats is another member as it last told the leader.
+// PeerStats is a member's latest report to the leader.
 type PeerStats struct {
 	ID           string
 	AppliedIndex uint64
-	// Lag is how many committed entries it had not applied when it said so.
+	// Lag is the number of committed entries that it had not applied at that time.
 	Lag         uint64
-	LastContact time.Duration // ago
+	LastContact time.Duration // time since the report
 }
 
-// ProposalFailure says why a command of this node's own callers has no answer of
-// the state machine.
+// ProposalFailure is the reason why a local caller's command got no result.
 type ProposalFailure uint8
 
-// The reasons: FailedUnknown may have been applied, the others were not.
+// Reasons for a failed proposal. Only with FailedUnknown may the command have been applied.
 const (
-	// The queue was full, here or at the leader, or a table of the state.
+	// A queue on this member or the leader, or a table in the state machine, was full.
 	FailedOverloaded ProposalFailure = iota
 	FailedNoLeader
 	FailedTimeout
-	FailedDraining // the node stops or has failed
+	FailedDraining // the member is stopping or has failed
 	FailedUnknown
 )
 
@@ -214,17 +205,16 @@ func (c *counters) read(p Proof, err error) {
 	}
 }
 
-// LogDirect is that of Stats.
+// LogDirect returns Stats.LogDirect.
 func (n *Node) LogDirect() bool {
 	log, ok := n.logs.Inner.(*wal.Log)
 	return ok && log.Direct()
 }
 
-// WritesSnapshot reports whether a snapshot is being written to the node's disk: one of its own, or the leader's. It takes no lock.
+// WritesSnapshot reports whether a snapshot is being written or received. It does not block.
 func (n *Node) WritesSnapshot() bool { return n.snaps.writing.Load() > 0 }
 
-// Stats returns what the node has counted. It takes a few microseconds and no
-// lock for long.
+// Stats returns the member's metrics. It is cheap to call.
 func (n *Node) Stats() Stats {
 	c, q := n.counters, n.proposer
 	s := Stats{

@@ -14,23 +14,23 @@ import (
 	"trivet/trivetpb"
 )
 
-// Status is this node alone.
+// Status describes one member.
 type Status struct {
 	Node, Cluster string
 	Role          string // leader, follower, candidate or replica
-	Leader        string // its id; empty if none is known
+	Leader        string // the leader's ID; empty if unknown
 	Term          uint64
 	CommitIndex   uint64
 	AppliedIndex  uint64
 	StateHash     uint64 // of the state at AppliedIndex
 	Version       string
 	Uptime        time.Duration
-	Failed        string // why the node took itself out of service; empty if it has not
+	Failed        string // why the member took itself out of service, if it did
 	// Twins describes other running clusters with the same initial members; empty if none is known.
 	Twins string
 }
 
-// Status returns this node's own view, without asking anybody.
+// Status returns this member's status without contacting its peers.
 func (n *Node) Status() Status {
 	s := n.store.Stats()
 	st := Status{
@@ -66,34 +66,34 @@ func (n *Node) role() string {
 	return "replica"
 }
 
-// Member is one member as the node that was asked sees it.
+// Member describes a member as seen by the one that was queried.
 type Member struct {
 	ID, API, Peer string
 	Role          string // voter or replica
 	Leader        bool
-	Healthy       bool // it answered, and has not taken itself out of service
+	Healthy       bool // it responded and has not failed
 	AppliedIndex  uint64
-	Lag           uint64 // entries committed at the node that was asked, and not applied there
-	// LastContact is how long ago the member last answered; negative: never to
-	// this node. API and Version are as of then.
+	Lag           uint64 // entries committed at the queried member but not yet applied by this one
+	// LastContact is the time since the member last responded, or negative if it never has. API and
+	// Version come from that response.
 	LastContact time.Duration
 	Version     string
 	// Etcd is the URL of the member's etcd API; empty if it serves none.
 	Etcd string
 }
 
-// ClusterStatus is the whole cluster.
+// ClusterStatus describes all members of the cluster.
 type ClusterStatus struct {
 	Cluster, Leader string
 	Term            uint64
-	Members         []Member // by id
+	Members         []Member // sorted by ID
 }
 
 // memberTimeout bounds the question to one member.
 const memberTimeout = 500 * time.Millisecond
 
-// Cluster asks every member about itself, all at once. A member that does not
-// answer in time is listed as not healthy. The error is a *trivetpb.Problem.
+// Cluster queries all members concurrently. Those that time out are listed as unhealthy. The error
+// is a *trivetpb.Problem.
 func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 	if err := n.stopped(); err != nil {
 		return ClusterStatus{}, err
@@ -216,23 +216,22 @@ func (n *Node) lastHeard(id string) (ago time.Duration, told contact) {
 // defaultMaxLag is how many committed entries a ready node may be behind.
 const defaultMaxLag = 1000
 
-// Ready returns the reasons why this node cannot serve now; none: it can. It
-// can while it knows a leader, has applied all but maxLag (0: 1,000) of the
-// entries that it knows to be committed, takes no snapshot from the leader, and is not stopping. If it knows no
-// leader, why others refuse it is among the reasons.
+// Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
+// knows a leader, lags by at most maxLag committed entries (1,000 if maxLag is 0), is not receiving
+// a snapshot, and is not stopping. Without a leader, the reasons include rejections by peers.
 func (n *Node) Ready(maxLag uint64) []string {
 	if maxLag == 0 {
 		maxLag = defaultMaxLag
 	}
 	var reasons []string
 	if err := n.failure(); err != nil {
-		reasons = append(reasons, "the node has failed: "+err.Error())
+		reasons = append(reasons, "the member has failed: "+err.Error())
 	}
 	if n.leaving() {
-		reasons = append(reasons, "the node is stopping")
+		reasons = append(reasons, "the member is stopping")
 	}
 	if absent := n.absent(); len(absent) > 0 {
-		reasons = append(reasons, "the new cluster waits until all its first members have met; not yet here: "+strings.Join(absent, ", "))
+		reasons = append(reasons, "waiting for all initial members before bootstrapping; missing: "+strings.Join(absent, ", "))
 	}
 	if n.leaderID() == "" {
 		reasons = append(reasons, "no leader is known")
@@ -243,11 +242,11 @@ func (n *Node) Ready(maxLag uint64) []string {
 	case applied == 0:
 		reasons = append(reasons, "nothing has been applied yet")
 	case snapshot > applied: // raft tells it of no commit meanwhile
-		reasons = append(reasons, "it is so far behind that it takes the leader's snapshot")
+		reasons = append(reasons, "receiving a snapshot from the leader")
 	case commit == 0: // heartbeats name the leader, and do not say how far the log is
-		reasons = append(reasons, "it has not heard since its start what is committed")
+		reasons = append(reasons, "the commit index is not known yet")
 	case lag > maxLag:
-		reasons = append(reasons, fmt.Sprintf("%d committed entries are not applied yet, and no more than %d may be", lag, maxLag))
+		reasons = append(reasons, fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag))
 	}
 	return reasons
 }

@@ -205,14 +205,14 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 // join has the cluster let the member in.
 func (id *identity) join(c *Config) error {
 	if !raftconf.IsAddress(c.AdvertisePeer) {
-		return fmt.Errorf("joining a cluster takes an address under which the other members reach this one, not %q", c.AdvertisePeer)
+		return fmt.Errorf("joining a cluster requires a peer address that other members can reach, not %q", c.AdvertisePeer)
 	}
 	joined, err := c.Join(JoinRequest{ID: c.ID, Peer: c.AdvertisePeer, Incarnation: id.Incarnation, Key: c.PeerTLS.key()})
 	if err != nil {
 		return err
 	}
 	if joined.Cluster == "" || joined.Index == 0 || len(joined.Members) == 0 {
-		return errors.New("the cluster to join does not say who it is")
+		return errors.New("the join response does not identify the cluster")
 	}
 	id.Cluster, id.JoinedAt, id.Peers = joined.Cluster, joined.Index, addresses(joined.Members)
 	id.RecoveredFrom = joined.RecoveredFrom

@@ -82,7 +82,7 @@ func TestSimTransferIsRefused(t *testing.T) {
 		// One that is on its way out does not take over; the other does.
 		require.NoError(t, g.Resign(context.Background()))
 		require.NotEmpty(t, g.Ready(0))
-		require.ErrorContains(t, transfer(leader, g.ID()), "nobody is there to take over")
+		require.ErrorContains(t, transfer(leader, g.ID()), "all other voters are down")
 		require.ErrorIs(t, transfer(leader, g.ID()), ErrNotCaughtUp)
 		require.Equal(t, term, leader.leads())
 		require.NoError(t, transfer(leader, ""))
@@ -158,7 +158,7 @@ func TestSimResignedMemberServes(t *testing.T) {
 		term := old.leads()
 		require.NoError(t, old.Resign(ctx))
 		require.NotEqual(t, old.ID(), s.leaderAfter(term).ID())
-		require.Contains(t, old.Ready(0), "the node is stopping")
+		require.Contains(t, old.Ready(0), "the member is stopping")
 		for range 5 {
 			leader := s.leader()
 			term = leader.leads()

@@ -64,7 +64,7 @@ func TestSystemdIsTold(t *testing.T) {
 	n1 := serve(1)
 	require.Equal(t, "STATUS=reads and checks n1", s.await("STATUS="))
 	ready := s.await("READY=1")
-	require.Contains(t, ready, "\nSTATUS=not ready: the new cluster waits until all its first members have met; not yet here: n2")
+	require.Contains(t, ready, "\nSTATUS=not ready: waiting for all initial members before bootstrapping; missing: n2")
 	require.NoError(t, n1.await("listening"), "it said so before")
 	serve(2)
 	for range 2 { // n1 and n2 may be ready at once

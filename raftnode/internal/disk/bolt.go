@@ -11,7 +11,7 @@ import (
 // RecoverDamage makes a panic of bolt, its answer to damaged pages, an error.
 func RecoverDamage(path string, err *error) {
 	if r := recover(); r != nil {
-		*err = fmt.Errorf("%s is damaged: %v", path, r)
+		*err = fmt.Errorf("%s is corrupt: %v", path, r)
 	}
 }
 

@@ -23,11 +23,11 @@ func CheckBolt(path string) error { return checkBolt(path, lockedAtMost) }
 // checkBolt is CheckBolt with how long bolt's lock is waited for.
 func checkBolt(path string, locked time.Duration) (err error) {
 	if _, err := os.Stat(path); err != nil {
-		return fmt.Errorf("%w: a file of this data folder is missing", err)
+		return fmt.Errorf("%w: a file is missing from the data directory", err)
 	}
 	pageBytes, used, err := checkBoltSize(path)
 	if err != nil {
-		return fmt.Errorf("%s is damaged: %w", path, err)
+		return fmt.Errorf("%s is corrupt: %w", path, err)
 	}
 	if err := rewriteBolt(path, pageBytes, used); err != nil {
 		return fmt.Errorf("%s cannot be written: %w", path, err)
@@ -37,7 +37,7 @@ func checkBolt(path string, locked time.Duration) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = fmt.Errorf("%s is damaged: %v", path, r)
+			err = fmt.Errorf("%s is corrupt: %v", path, r)
 		}
 	}()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, PreLoadFreelist: true, Timeout: locked})
@@ -45,11 +45,11 @@ func checkBolt(path string, locked time.Duration) (err error) {
 		return fmt.Errorf("%s is in use by another process (waited %v for its lock); stop that process and start this member again", path, locked)
 	}
 	if err != nil {
-		return fmt.Errorf("%s is damaged: %w", path, err)
+		return fmt.Errorf("%s is corrupt: %w", path, err)
 	}
 	defer db.Close()
 	if err := db.View(func(tx *bbolt.Tx) error { return cmp.Or(touch(tx), checkPages(tx)) }); err != nil {
-		return fmt.Errorf("%s is damaged: %w", path, err)
+		return fmt.Errorf("%s is corrupt: %w", path, err)
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ func TestAFileThatAnotherProcessHasIsNotCalledDamaged(t *testing.T) {
 	require.NoError(t, err)
 	err = checkBolt(path, time.Nanosecond)
 	require.ErrorContains(t, err, path+" is in use by another process")
-	require.NotContains(t, err.Error(), "damaged")
+	require.NotContains(t, err.Error(), "corrupt")
 	require.NoError(t, db.Close())
 	require.NoError(t, CheckBolt(path))
 }

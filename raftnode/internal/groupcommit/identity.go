@@ -201,12 +201,12 @@ func (c *Command) told(r *trivetpb.Result) *trivetpb.Result {
 	switch p := r.Problem; {
 	case c.sessionEnded(r):
 		// Not the caller's session.
-		return UnknownResult("the write was under way when the node's session in the state ended")
+		return UnknownResult("the member's session expired while the write was in flight")
 	case c.Kind == own && r.Replayed:
 		// The repeat was the node's, not the caller's.
 		return &trivetpb.Result{Revision: r.Revision, Problem: r.Problem, Result: r.Result}
 	case c.maybe && p != nil && !p.Unknown && fleeting(p.Code):
-		return UnknownResult("the leader was lost while the write was under way, and then: " + p.Error())
+		return UnknownResult("the leader was lost while the write was in flight, and then: " + p.Error())
 	}
 	return r
 }

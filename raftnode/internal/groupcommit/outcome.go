@@ -180,11 +180,11 @@ func (q *Queue) putBack(g *Batch) {
 			case c.state == concluded:
 			case s.p.gaveUp:
 				// Its caller was told that the outcome is unknown.
-				q.conclude(s.p, i, UnknownResult("nobody waits for it"))
+				q.conclude(s.p, i, UnknownResult("the caller is no longer waiting"))
 			case c.maybe && s.p.hop:
 				q.conclude(s.p, i, gone)
 			case c.maybe && c.Kind == bare:
-				q.conclude(s.p, i, UnknownResult("the leader was lost while the write was under way"))
+				q.conclude(s.p, i, UnknownResult("the leader was lost while the write was in flight"))
 			case q.ended:
 				q.conclude(s.p, i, &trivetpb.Result{Problem: q.closed})
 			case s.p.hop && q.lead == nil:
@@ -213,14 +213,14 @@ func (q *Queue) putBackMaybe(g *Batch) {
 // notLeading answers what another member forwarded to a node that does not
 // lead: certainly not applied, look for the leader again.
 var notLeading = &trivetpb.Result{Problem: &trivetpb.Problem{
-	Code: trivetpb.Code_NO_LEADER, Detail: "the node that the write was forwarded to does not lead",
+	Code: trivetpb.Code_NO_LEADER, Detail: "the write was forwarded to a member that is not the leader",
 }}
 
 // gone answers it if the node led and may have done it, or may yet: that
 // member looks again, with the same identity.
 var gone = &trivetpb.Result{Problem: &trivetpb.Problem{
 	Code: trivetpb.Code_NO_LEADER, Unknown: true,
-	Detail: "the node that the write was forwarded to ceased to lead while the write was under way",
+	Detail: "the leader stepped down while the forwarded write was in flight",
 }}
 
 // Serve says that this node leads from here on: its marker was applied. The
@@ -370,6 +370,6 @@ func (q *Queue) Abandon(why *trivetpb.Problem) {
 	}
 	q.queue = nil
 	for _, g := range q.entries {
-		q.lose(g, "the node stopped with the write under way")
+		q.lose(g, "the member stopped while the write was in flight")
 	}
 }

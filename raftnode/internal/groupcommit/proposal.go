@@ -82,7 +82,7 @@ func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Probl
 		}
 		return nil, &trivetpb.Problem{
 			Code:   trivetpb.Code_OVERLOADED,
-			Detail: fmt.Sprintf("%d bytes of writes are waiting, and no more than %d may", q.bytes, q.MaxBytes),
+			Detail: fmt.Sprintf("%d bytes of writes are queued; the limit is %d", q.bytes, q.MaxBytes),
 		}
 	}
 	q.bytes += size
@@ -117,16 +117,16 @@ func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
 			// Withdrawn. If an attempt was made before, conclude says that
 			// the outcome is unknown.
 			withdrawn = true
-			problem := &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the write waited for its turn until its time was up"}
+			problem := &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "the write timed out in the queue"}
 			if q.lead == nil && q.Leader() == "" {
-				problem = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "no leader was known until the write's time was up"}
+				problem = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the write timed out waiting for a leader"}
 			}
 			q.conclude(p, i, &trivetpb.Result{Problem: problem})
 			r = p.results[i]
 			q.count(p, r)
 		}
 		if r == nil {
-			r = UnknownResult("the write was under way when its time was up")
+			r = UnknownResult("the write timed out while in flight")
 			q.count(p, r)
 		}
 		results[i] = r
@@ -166,7 +166,7 @@ func (q *Queue) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*t
 		bytes := c.SizeVT()
 		if bytes > maxCommand {
 			return nil, &trivetpb.Problem{Code: trivetpb.Code_TOO_LARGE, Limit: maxCommand,
-				Detail: fmt.Sprintf("a command of %d bytes", bytes)}
+				Detail: fmt.Sprintf("a command of %d bytes is too large", bytes)}
 		}
 		size += bytes
 	}

@@ -38,7 +38,7 @@ var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var (
 	ErrNoMeta   = errors.New("carries no checksum")
-	ErrVersion  = errors.New("is of a format that this version does not know: a newer one wrote it")
+	ErrVersion  = errors.New("has an unsupported format, written by a newer version")
 	ErrChecksum = errors.New("does not match its checksum")
 )
 
@@ -61,7 +61,7 @@ func Decode(l *raft.Log) (Meta, error) {
 	case len(b) == 0:
 		return Meta{}, ErrNoMeta
 	case b[0] != metaVersion:
-		return Meta{}, fmt.Errorf("%w (format %d; this version knows %d)", ErrVersion, b[0], metaVersion)
+		return Meta{}, fmt.Errorf("%w (format %d; this version supports %d)", ErrVersion, b[0], metaVersion)
 	case len(b) != MetaBytes:
 		return Meta{}, ErrChecksum
 	}

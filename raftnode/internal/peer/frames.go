@@ -52,7 +52,7 @@ type frameMessage interface {
 func encodeFrame(buf []byte, m frameMessage) ([]byte, error) {
 	n := m.SizeVT()
 	if n > MaxFrame {
-		return buf, fmt.Errorf("a frame of %d bytes", n)
+		return buf, fmt.Errorf("a frame of %d bytes is too large", n)
 	}
 	buf = slices.Grow(buf[:0], 4+n)[:4+n]
 	binary.BigEndian.PutUint32(buf, uint32(n))
@@ -68,7 +68,7 @@ func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
 	}
 	n := int(binary.BigEndian.Uint32(head[:]))
 	if n > MaxFrame {
-		return buf, fmt.Errorf("a frame of %d bytes", n)
+		return buf, fmt.Errorf("a frame of %d bytes is too large", n)
 	}
 	// Grown as bytes arrive, not as they are announced: a stranger's length
 	// costs nothing.

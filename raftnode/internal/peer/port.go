@@ -227,7 +227,7 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		}
 	}
 	if head[0] != StreamRaft && head[0] != StreamRequests {
-		return c, 0, Caller{}, fmt.Errorf("a stream of unknown kind %q", head[0])
+		return c, 0, Caller{}, fmt.Errorf("unknown stream type %q", head[0])
 	}
 	var hello trivetpb.Hello
 	if err := readHello(c, &hello); err != nil {
@@ -245,25 +245,25 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 	case hello.To != p.ID:
 		refused = fmt.Sprintf("this is member %s, not %s", p.ID, hello.To)
 	case hello.From == p.ID || !ValidID(hello.From):
-		refused = fmt.Sprintf("%q is no other member's id", hello.From)
+		refused = fmt.Sprintf("%q is not a valid peer ID", hello.From)
 	case p.Members == nil && !p.member(hello.From):
-		refused = fmt.Sprintf("%s is no member of the cluster", hello.From)
+		refused = fmt.Sprintf("%s is not a member of the cluster", hello.From)
 	default:
 		if p.Members != nil {
 			p.Members.Admit(&hello, &reply)
 			if refused = reply.Refused; refused == "" && head[0] == StreamRaft && reply.Forming {
-				refused = fmt.Sprintf("member %s waits until all first members of the new cluster have met", p.ID)
+				refused = fmt.Sprintf("member %s is waiting for all initial members before bootstrapping", p.ID)
 			}
 		}
 		switch {
 		case refused != "":
 		case !p.name(socket, with):
-			refused = fmt.Sprintf("member %s has too many connections here", hello.From)
+			refused = fmt.Sprintf("member %s has too many open connections", hello.From)
 		case p.Members != nil && !hello.Forming && !p.Members.Keeps(with):
 			// A configuration came after admit looked and before name, so that neither
 			// saw to it; the next try is told what it says. One that is forming only
 			// asks.
-			refused = fmt.Sprintf("the members have just changed here, and %s may be none any more", hello.From)
+			refused = fmt.Sprintf("the membership just changed, and %s may no longer be a member", hello.From)
 		}
 	}
 	reply.Refused, reply.AppendFrames = refused, refused == "" && p.ServeAppends != nil
@@ -405,17 +405,17 @@ func (p *Port) greet(ctx context.Context, kind byte, id, address string, secure 
 func (p *Port) noteRefusal(id, address, reason string) {
 	sentence := ""
 	if reason != "" {
-		sentence = fmt.Sprintf("member %s refuses this one: %s", id, reason)
+		sentence = fmt.Sprintf("member %s rejected the connection: %s", id, reason)
 	}
 	if p.newRefusal(id, sentence) {
-		p.log.Warn("a peer refuses this member", "peer", id, "address", address, "reason", reason)
+		p.log.Warn("a peer rejected this member", "peer", id, "address", address, "reason", reason)
 	}
 }
 
 // noteDistrust logs why this member does not talk to another one, once for each reason.
 func (p *Port) noteDistrust(id, address, why string) {
 	if p.newRefusal(id, why) {
-		p.log.Warn("this member does not talk to a peer", "peer", id, "address", address, "reason", why)
+		p.log.Warn("refusing to connect to a peer", "peer", id, "address", address, "reason", why)
 	}
 }
 

@@ -43,8 +43,8 @@ func TestHandshakeRefusesStrangers(t *testing.T) {
 	for _, c := range []struct{ name, cluster, id, to, reason string }{
 		{"another cluster", "c2", "n2", "n1", "belongs to cluster c1, not c2"},
 		{"a member that meant another", "c1", "n2", "n3", "this is member n1, not n3"},
-		{"itself", "c1", "n1", "n1", `"n1" is no other member's id`},
-		{"no id", "c1", "", "n1", `"" is no other member's id`},
+		{"itself", "c1", "n1", "n1", `"n1" is not a valid peer ID`},
+		{"no id", "c1", "", "n1", `"" is not a valid peer ID`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -129,7 +129,7 @@ func TestPortBoundsTheConnectionsOfOneMember(t *testing.T) {
 			require.NoError(t, err)
 		}
 		_, err := n2.Dial(t.Context(), StreamRequests, "n1")
-		require.ErrorContains(t, err, "too many connections")
+		require.ErrorContains(t, err, "too many open connections")
 	})
 }
 
@@ -176,7 +176,7 @@ func TestPortLetsNobodyInBehindAConfiguration(t *testing.T) {
 		defer n3.Close()
 		n3.Members = anyMembers{1}
 		_, err := n3.Dial(t.Context(), StreamRequests, "n1")
-		require.ErrorContains(t, err, "the members have just changed here")
+		require.ErrorContains(t, err, "the membership just changed")
 		synctest.Wait()
 		require.Empty(t, n1.Connections())
 	})
@@ -210,7 +210,7 @@ func TestPortBoundsThoseThatAreNotKnownYet(t *testing.T) {
 			if _, err := dial(fmt.Sprint("x", i), 10); err == nil {
 				let++
 			} else {
-				require.ErrorContains(t, err, "too many connections")
+				require.ErrorContains(t, err, "too many open connections")
 			}
 		}
 		require.Equal(t, maxStrangers, let)

@@ -62,5 +62,5 @@ func (g *Log) ConfirmApplied(index, term uint64) error {
 }
 
 func (g *Log) lostWrites(index uint64) error {
-	return fmt.Errorf("log in %s: the leader has another entry %d than the one that was applied here: the cluster has lost acknowledged writes", g.Where, index)
+	return fmt.Errorf("log in %s: the leader's entry %d conflicts with the one applied here: the cluster has lost acknowledged writes", g.Where, index)
 }

@@ -80,7 +80,7 @@ type Log struct {
 }
 
 // ErrFenced is what an entry of another term than its proposer led gets.
-var ErrFenced = errors.New("raftnode: the entry's proposer did not lead the term that it was stamped with")
+var ErrFenced = errors.New("raftnode: the entry was proposed in a different term")
 
 func NewLog(inner raft.LogStore, where string, limit time.Duration, fail func(error), stored func([]*raft.Log)) *Log {
 	g := &Log{Inner: inner, Where: where, limit: limit, fail: fail, stored: stored}

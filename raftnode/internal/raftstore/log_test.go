@@ -155,7 +155,7 @@ func TestEntryOfALaterFormatStops(t *testing.T) {
 	l.Extensions[0] = 2
 	err := g.StoreLog(l)
 	require.ErrorIs(t, err, logentry.ErrVersion)
-	require.ErrorContains(t, err, "entry 1 of term 1, not stored: is of a format that this version does not know: a newer one wrote it (format 2; this version knows 1)")
+	require.ErrorContains(t, err, "entry 1 of term 1, not stored: has an unsupported format, written by a newer version (format 2; this version supports 1)")
 	require.ErrorIs(t, *failed, logentry.ErrVersion)
 }
 

@@ -33,7 +33,7 @@ func (g *Log) GetLog(index uint64, l *raft.Log) error {
 }
 
 // ErrGone is what Read returns for an entry that a snapshot has taken the place of.
-var ErrGone = errors.New("the log entry is gone: a snapshot has taken its place")
+var ErrGone = errors.New("the log entry has been compacted")
 
 // Read is GetLog for readers beside raft. It returns ErrGone for one that is
 // not in the log any more, and raft.ErrLogNotFound for one that is not there yet.

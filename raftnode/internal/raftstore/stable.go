@@ -99,7 +99,7 @@ func (s *Stable) Claim(id string, fresh bool) error {
 	case err == errStableNotFound && fresh:
 		return s.Set(keyMember, []byte(id))
 	case err == errStableNotFound:
-		return fmt.Errorf("%s does not say whose it is: it is damaged, or of no member", s.where)
+		return fmt.Errorf("%s records no member ID: it is corrupt, or not a Trivet file", s.where)
 	case err != nil:
 		return err
 	case string(owner) != id:
@@ -181,7 +181,7 @@ func (s *Stable) GetUint64(key []byte) (uint64, error) {
 func (s *Stable) Set(key, value []byte) error {
 	if string(key) == string(keyVoteCand) {
 		if s.voteTerm == 0 || len(value) == 0 {
-			return fmt.Errorf("%s: a vote for %q in term %d", s.where, value, s.voteTerm)
+			return fmt.Errorf("%s: invalid vote for %q in term %d", s.where, value, s.voteTerm)
 		}
 		key, value = keyVoteTerm, append(binary.BigEndian.AppendUint64(nil, s.voteTerm), value...)
 		s.voteTerm = 0

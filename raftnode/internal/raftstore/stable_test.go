@@ -75,7 +75,7 @@ func TestStableBelongsToOneMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := NewStable(memdisk.New(), "stable.db", func(error) {})
 		require.NoError(t, err)
-		require.ErrorContains(t, s.Claim("n1", false), "does not say whose it is")
+		require.ErrorContains(t, s.Claim("n1", false), "records no member ID")
 		require.NoError(t, s.Claim("n1", true))
 		require.NoError(t, s.Claim("n1", true), "a folder that is made again")
 		require.NoError(t, s.Claim("n1", false))

@@ -84,7 +84,7 @@ func (d *Dir) tidy(newest name) error {
 		// No single damage makes both its id and its end newer. If it ends where the newest does, it may still have other members.
 		n, ok := parseName(m.ID)
 		if ok && n.term == m.Term && n.index == m.Index && n.compare(newest) > 0 {
-			return fmt.Errorf("snapshot %s is the newest, but not in a folder of its name: make it the folder %s, or move it elsewhere if it is another member's",
+			return fmt.Errorf("snapshot %s is the newest, but its directory has another name: rename it to %s, or move it elsewhere if it is another member's",
 				folder, d.folder(m.ID))
 		}
 	}

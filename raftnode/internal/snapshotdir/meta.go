@@ -82,20 +82,20 @@ func checkedMeta(folder string) (*meta, error) {
 	n, _ := parseName(filepath.Base(folder))
 	switch {
 	case m.Checksum != "" && m.ID != filepath.Base(folder):
-		return nil, fmt.Errorf("it was written as %s: give it that name again, or move it elsewhere if it is a copy", m.ID)
+		return nil, fmt.Errorf("it was written as %s: restore that name, or move it elsewhere if it is a copy", m.ID)
 	case (m.Term != n.term || m.Index != n.index):
-		return nil, damaged("its meta.json speaks of term %d and entry %d, unlike its name", m.Term, m.Index)
+		return nil, damaged("its meta.json has term %d and index %d, which do not match its name", m.Term, m.Index)
 	case m.ID != filepath.Base(folder):
-		return nil, damaged("its meta.json gives it another name, %q", m.ID)
+		return nil, damaged("its meta.json has a different name, %q", m.ID)
 	case m.Size != state.Size():
-		return nil, damaged("its state.bin has %d bytes, and its meta.json speaks of %d", state.Size(), m.Size)
+		return nil, damaged("its state.bin has %d bytes, but its meta.json records %d", state.Size(), m.Size)
 	case m.Term == 0 || m.Version != raft.SnapshotVersionMax || len(m.Configuration.Servers) == 0 || m.ConfigurationIndex > m.Index:
-		return nil, damaged("its meta.json makes no sense")
+		return nil, damaged("its meta.json is invalid")
 	}
 	return m, nil
 }
 
 // damaged returns the error for files that are not as they were written.
 func damaged(format string, args ...any) error {
-	return fmt.Errorf(format+"; replace this member (trivet cluster remove, then trivet serve --join over an empty folder); if the others are no majority, recover one of them or restore a backup", args...)
+	return fmt.Errorf(format+"; replace this member (trivet cluster remove, then trivet serve --join with an empty directory); if the others have no quorum, recover one of them or restore a backup", args...)
 }

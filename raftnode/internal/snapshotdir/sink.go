@@ -32,7 +32,7 @@ var errCancelled = errors.New("the snapshot was cancelled")
 // the clock says: a recovery writes the same state with other members.
 func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
-		return nil, fmt.Errorf("a snapshot of raft's version %d cannot be written", version)
+		return nil, fmt.Errorf("cannot write raft snapshot version %d", version)
 	}
 	d.mu.Lock()
 	d.millis = max(d.millis+1, uint64(max(0, time.Now().UnixMilli())))
@@ -82,7 +82,7 @@ func (s *Sink) Close() error {
 	}
 	s.ended = true
 	if err := s.dir.removeOld(); err != nil {
-		s.dir.log.Warn("an old snapshot was not removed; it is tried again after the next one", "error", err)
+		s.dir.log.Warn("cannot remove an old snapshot; will retry after the next one", "error", err)
 	}
 	return nil
 }

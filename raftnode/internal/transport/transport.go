@@ -341,5 +341,5 @@ func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req 
 func (t *Transport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse) error {
 	// A transfer of leadership by raft itself can stay stuck (its issue 696);
 	// handover.go does it.
-	return fmt.Errorf("raftnode: leadership is handed over by the peer port")
+	return fmt.Errorf("raftnode: leadership transfers must use the peer port")
 }

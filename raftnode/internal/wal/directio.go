@@ -46,7 +46,7 @@ type direct interface {
 
 // errNoDirectIO says that the system, or the file system, has no such writes, or none
 // that are known to do as they should.
-var errNoDirectIO = errors.New("no durable direct writes here")
+var errNoDirectIO = errors.New("durable direct I/O is not available")
 
 // blocks is a segment file that is written in whole blocks.
 type blocks struct {

@@ -47,9 +47,9 @@ type batchEncoder struct {
 const keptBatchBytes = 1 << 20
 
 var (
-	errOtherBatch = errors.New("raftnode: raft-wal appends other entries than it was given")
-	errTwoBatches = errors.New("raftnode: two batches are stored at once")
-	errNotEncoded = errors.New("raftnode: raft-wal took entries and appended none")
+	errOtherBatch = errors.New("raftnode: raft-wal appended unexpected entries")
+	errTwoBatches = errors.New("raftnode: concurrent writes to the log")
+	errNotEncoded = errors.New("raftnode: raft-wal accepted entries without appending them")
 )
 
 // store has raft-wal store a batch.
@@ -102,7 +102,7 @@ func (e *batchEncoder) encode(bare []types.LogEntry) ([]types.LogEntry, error) {
 			return nil, err
 		}
 		if bare[i].Index != l.Index || !bytes.Equal(bare[i].Data, e.buf.Bytes()[from:]) {
-			return nil, fmt.Errorf("%w: entry %d in the place of %d", errOtherBatch, bare[i].Index, l.Index)
+			return nil, fmt.Errorf("%w: found entry %d, expected %d", errOtherBatch, bare[i].Index, l.Index)
 		}
 		e.buf.Truncate(from)
 		if err := e.codec.Encode(l, &e.buf); err != nil {

@@ -114,7 +114,7 @@ func (r *rotation) instead(err error) error {
 	if r.err == nil {
 		return err
 	}
-	return fmt.Errorf("the next segment cannot be begun: %w", r.err)
+	return fmt.Errorf("creating the next segment: %w", r.err)
 }
 
 func (l *Log) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
@@ -325,7 +325,7 @@ func (m metaStore) Load(dir string) (types.PersistentState, error) {
 	s, err := m.MetaStore.Load(dir)
 	if err == nil {
 		if err = checkSegments(s.Segments); err != nil {
-			err = fmt.Errorf("%s is damaged: %w", filepath.Join(dir, "wal-meta.db"), err)
+			err = fmt.Errorf("%s is corrupt: %w", filepath.Join(dir, "wal-meta.db"), err)
 		}
 	}
 	if err == nil {

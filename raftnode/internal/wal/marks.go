@@ -126,7 +126,7 @@ func (v markedFiles) open(name string, f types.WritableFile, err error) (types.W
 // all segments ever made.
 func segmentNumbers(name string) (first, number uint64, err error) {
 	if _, err := fmt.Sscanf(name, "%020d-%016x.wal", &first, &number); err != nil {
-		return 0, 0, fmt.Errorf("%s is no log segment", name)
+		return 0, 0, fmt.Errorf("%s is not a log segment", name)
 	}
 	return first, number, nil
 }

@@ -166,7 +166,7 @@ func TestDamageInAFileThatIsUsedAgain(t *testing.T) {
 
 		l, err = openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, reusedSegment, &begunSegment{})
 		if c.refused {
-			require.ErrorContains(t, err, "whole entries follow", name)
+			require.ErrorContains(t, err, "intact entries follow", name)
 			continue
 		}
 		require.NoError(t, err, name)

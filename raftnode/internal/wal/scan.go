@@ -37,7 +37,7 @@ func (l *Log) Scan(first, last uint64, visit func(*raft.Log) error) error {
 		}
 	}
 	if next <= last {
-		return fmt.Errorf("log entry %d in %s: is in no segment", next, l.dir)
+		return fmt.Errorf("log entry %d in %s: not found in any segment", next, l.dir)
 	}
 	return nil
 }
@@ -77,7 +77,7 @@ func (l *Log) scanSegment(in *bufio.Reader, s types.SegmentInfo, first, last uin
 	if !s.SealTime.IsZero() {
 		// What is before the first entry was deleted, and need not make sense.
 		if w.index, err = readSegmentIndex(f, s, first, last); err != nil {
-			return fmt.Errorf("log segment %s, its index: %w", filepath.Join(l.dir, name), err)
+			return fmt.Errorf("index of log segment %s: %w", filepath.Join(l.dir, name), err)
 		}
 		w.next, w.at = first, int64(binary.LittleEndian.Uint32(w.index))
 	}
@@ -138,7 +138,7 @@ func (w *segmentWalk) entry() ([]byte, error) {
 			continue
 		case frameEntry:
 		default:
-			return nil, fmt.Errorf("a frame of type %d is in its place", head[0])
+			return nil, fmt.Errorf("unexpected frame type %d", head[0])
 		}
 		switch {
 		case size > walsegment.MaxEntrySize:
@@ -188,7 +188,7 @@ func unexpected(err error) error {
 	return err
 }
 
-var errEntryShort = errors.New("is shorter than it says")
+var errEntryShort = errors.New("is truncated")
 
 // decodeInPlace is raft-wal's BinaryCodec.Decode, but that the entry's Data and
 // Extensions are part of b.

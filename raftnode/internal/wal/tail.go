@@ -69,7 +69,7 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 	return err
 }
 
-var errEmptied = errors.New("is emptied or damaged")
+var errEmptied = errors.New("is empty or corrupt")
 
 // settle is settleTail for an open file. Its error goes on a sentence about the file.
 func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, begun *begunSegment) error {
@@ -92,7 +92,7 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 		return fmt.Errorf("cannot be read: %w", err)
 	}
 	if rest.whole {
-		return fmt.Errorf("is damaged at offset %d, after entry %d: whole entries follow", whole.end, last)
+		return fmt.Errorf("is corrupt at offset %d, after entry %d: intact entries follow", whole.end, last)
 	}
 	if whole.entries == 0 && begun.is(info.ID) {
 		return errEmptied
@@ -106,7 +106,7 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 	}
 	if whole.entries > 0 { // which raft may acknowledge without another append
 		if err := begun.note(info.ID); err != nil {
-			return fmt.Errorf("cannot be noted in %w", err)
+			return fmt.Errorf("cannot be recorded in %w", err)
 		}
 	}
 	return nil

@@ -87,7 +87,7 @@ func TestWALDamageIsNamed(t *testing.T) {
 		damaged[at] ^= 0x20
 		require.NoError(t, os.WriteFile(path, damaged, 0o600))
 		_, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, 1<<20, &begunSegment{})
-		require.ErrorContains(t, err, fmt.Sprintf("%s is damaged at offset %d, after entry 2", path, begin), "the byte at %d", at)
+		require.ErrorContains(t, err, fmt.Sprintf("%s is corrupt at offset %d, after entry 2", path, begin), "the byte at %d", at)
 		after, err := os.ReadFile(path)
 		require.NoError(t, err)
 		require.True(t, bytes.Equal(damaged, after), "it is left as it is")
@@ -156,7 +156,7 @@ func TestWALOfAnEarlierVersion(t *testing.T) {
 			flipBytes(t, path, begin+600, 1)
 			l, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, files, 1<<20, &begunSegment{})
 			if !torn {
-				require.ErrorContains(t, err, fmt.Sprintf("is damaged at offset %d, after entry 2", begin))
+				require.ErrorContains(t, err, fmt.Sprintf("is corrupt at offset %d, after entry 2", begin))
 				continue
 			}
 			require.NoError(t, err)
