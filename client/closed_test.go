@@ -245,7 +245,7 @@ func TestAClosedMemberThatIsNotTrustedIsLeftOut(t *testing.T) {
 	}
 	r.close(1, 2)
 	_, err := c.Get(within(t), "sum")
-	require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrUnavailable), "give it the ca.crt of this cluster")
+	require.ErrorContains(t, requireError(t, err, client.NotApplied, client.ErrUnavailable), "provide the cluster's ca.crt")
 }
 
 // A watch goes on where it was when its member is closed.

@@ -51,14 +51,14 @@ func TestErrorsOfTLSSayWhatToDo(t *testing.T) {
 		says      string
 	}{
 		{"another CA", start(here, time.Now(), nil), nil,
-			"the node's certificate is of a CA that this client does not trust: give it the ca.crt of this cluster, or the CA of the node's --tls-cert (trivet --ca, or Config.TLS in Go)"},
-		{"ended", start(here, time.Now().Add(-200*24*time.Hour), nil), trusted, "the node's certificate has ended on "},
-		{"not valid yet", start(here, time.Now().Add(100*24*time.Hour), nil), trusted, "set the clock of this machine or of the node's"},
+			"the member's certificate is signed by a CA that this client does not trust: provide the cluster's ca.crt, or the CA of the member's --tls-cert (trivet --ca, or Config.TLS in Go)"},
+		{"ended", start(here, time.Now().Add(-200*24*time.Hour), nil), trusted, "the member's certificate expired on "},
+		{"not valid yet", start(here, time.Now().Add(100*24*time.Hour), nil), trusted, "correct this machine's clock or the member's"},
 		{"another host", start([]string{"n1.example", "10.0.0.1"}, time.Now(), nil), trusted,
-			"the node's certificate is for n1.example, 10.0.0.1, and not for 127.0.0.1: use one of those names in the endpoint, or start the node with --allow-host 127.0.0.1"},
-		{"plain HTTP", "https" + plain.URL[len("http"):], trusted, "the node speaks plain HTTP, and was asked over https://: use http:// in the endpoint"},
+			"the member's certificate is for n1.example, 10.0.0.1, and not for 127.0.0.1: use one of those names in the endpoint, or start the member with --allow-host 127.0.0.1"},
+		{"plain HTTP", "https" + plain.URL[len("http"):], trusted, "the member serves plain HTTP: use http:// in the endpoint"},
 		{"callers need certificates", start(here, time.Now(), func(c *tls.Config) { c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, ca.Pool() }), trusted,
-			"the node asks its callers for a certificate"},
+			"the member requires a client certificate"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			c := open(t, client.Config{Endpoints: []string{tt.url}, TLS: tt.tls, DisableDiscovery: true})

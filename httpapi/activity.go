@@ -153,7 +153,7 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 		return p
 	}
 	if !s.activities.take(1) {
-		return c.overloaded(refusedRequests, "the node answers as many requests for the activity as it does at one time")
+		return c.overloaded(refusedRequests, "too many concurrent activity requests")
 	}
 	defer s.activities.release(1)
 	// What came shortly before says what is an event now.

@@ -87,7 +87,7 @@ func (c *call) findCaller(needs need) *trivetpb.Problem {
 	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelTokens, "API tokens"); p != nil {
 		return p // callers need no token yet, and go to the other nodes
 	}
-	return gate.Unauthenticated("a token is missing: send Authorization: Bearer tv1.…, or give the trivet command --token-file; an admin makes one with trivet token create")
+	return gate.Unauthenticated("a token is missing: send Authorization: Bearer tv1.…, or pass --token-file to the trivet command; an admin can create one with trivet token create")
 }
 
 // mayAdminister refuses whoever is no admin. Such a call may change what is not in the state machine, so the
@@ -117,11 +117,11 @@ func (c *call) shownToken() (string, *trivetpb.Problem) {
 			return text, nil
 		}
 		if c.srv.cfg.RequireToken && len(values) == 1 {
-			return "", gate.Unauthenticated("what was given as the token lacks the tv1. that all begin with: give the whole line that trivet token create printed, not a join token, a token's name or the name of its file")
+			return "", gate.Unauthenticated("the token lacks the tv1. prefix: use the whole line printed by trivet token create, not a join token, a token name or a file name")
 		}
 	}
 	if c.srv.cfg.RequireToken {
-		return "", gate.Unauthenticated("the Authorization header has no token of this cluster: send it once, as Bearer tv1.…")
+		return "", gate.Unauthenticated("the Authorization header is malformed: send exactly one, as Bearer tv1.…")
 	}
 	return "", nil
 }

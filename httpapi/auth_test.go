@@ -133,7 +133,7 @@ func TestEveryCallNeedsItsRight(t *testing.T) {
 		}
 		require.Equal(t, 401, r.status, name)
 		require.Equal(t, `Bearer realm="trivet"`, r.header.Get("Www-Authenticate"))
-		require.Contains(t, r.body, "an admin makes one with trivet token create", name)
+		require.Contains(t, r.body, "an admin can create one with trivet token create", name)
 
 		r = d.do(call.method, call.target, call.body, weak)
 		if call.also == "token" || call.path == "/v1/leases" && call.method == "POST" {
@@ -252,8 +252,8 @@ func TestTokensThatAreNone(t *testing.T) {
 		}
 		for header, says := range map[string]string{
 			"Authorization: Bearer " + other:                  "this cluster has no token " + other[4:20],
-			"Authorization: Bearer " + text[:len(text)-1]:     "not a whole token",
-			"Authorization: Bearer " + text[:21] + other[21:]: "not a whole token",
+			"Authorization: Bearer " + text[:len(text)-1]:     "the token is incomplete",
+			"Authorization: Bearer " + text[:21] + other[21:]: "the token is incomplete",
 		} {
 			r := d.do("GET", "/v1/kv/k", "", header)
 			require.Equal(t, 401, r.status)
@@ -261,7 +261,7 @@ func TestTokensThatAreNone(t *testing.T) {
 			require.NotContains(t, r.body, text[30:], "the answer has the secret")
 		}
 		// What is no token is for somebody else, unless one is needed.
-		for header, advice := range map[string]string{"Authorization: Basic dXNlcjpwYXNz": "as Bearer tv1.", "Authorization: Bearer eyJhbGciOi": "lacks the tv1. that"} {
+		for header, advice := range map[string]string{"Authorization: Basic dXNlcjpwYXNz": "as Bearer tv1.", "Authorization: Bearer eyJhbGciOi": "lacks the tv1. prefix"} {
 			r := d.do("GET", "/v1/kv/k", "", header)
 			require.Equal(t, map[bool]int{true: 401, false: 200}[required], r.status, header)
 			require.Equal(t, required, strings.Contains(r.body, advice), r.body)
@@ -470,7 +470,7 @@ func TestTokensOverHTTP(t *testing.T) {
 		`{"name":"a","rules":[{}]}`: `rules[0]: must have a right`,
 		`{"name":"a","rules":[{"keys":"a","locks":"b","right":"read"}]}`:  "must have a right, and a prefix",
 		`{"name":"a","rules":[{"keys":"a","right":"all"}]}`:               "rules[0].right: must be none, read or write",
-		`{"name":"a","admin":true,"rules":[{"keys":"a","right":"read"}]}`: "no rule can restrict it",
+		`{"name":"a","admin":true,"rules":[{"keys":"a","right":"read"}]}`: "rules cannot restrict an admin token",
 		`{"name":"a","hash":"xyz"}`:                                       "hash: must be the SHA-256",
 		`{"name":"a","hash":"00"}`:                                        "no SHA-256",
 		`{"name":"a","join":true}`:                                        "a join token needs a ttl",
@@ -550,7 +550,7 @@ func TestTokensWaitForTheUpgrade(t *testing.T) {
 	d := openDoor(t, node, Config{})
 	r := d.do("POST", "/v1/tokens", `{"name":"a"}`)
 	require.Equal(t, 503, r.status, r.body)
-	require.Contains(t, r.body, "the cluster knows API tokens once all its members run a version that does")
+	require.Contains(t, r.body, "the cluster supports API tokens only after all members are upgraded")
 }
 
 // A proxy sends the requests of many callers over one connection of HTTP/2. Each has the rights of its own token.

@@ -27,7 +27,7 @@ func (s *Server) batch(c *call) *trivetpb.Problem {
 		return p
 	}
 	if c.id.session != 0 {
-		return badRequest("a batch has its session in its document: session and ack beside ops, a seq in each write")
+		return badRequest("a batch must specify its session in the body: session and ack next to ops, and a seq in each write")
 	}
 	freshness, p := parseRead(&c.query)
 	if p != nil {
@@ -68,7 +68,7 @@ var decoders = sync.Pool{New: func() any { return new(trivetpb.Decoder) }}
 // runBatch executes a batch and writes the answer.
 func (c *call) runBatch(req *trivetpb.BatchRequest, freshness raftnode.ReadOptions, answer string) *trivetpb.Problem {
 	if req.Session != 0 && c.id.key != "" {
-		return badRequest("a session and Idempotency-Key exclude each other")
+		return badRequest("a session and Idempotency-Key are mutually exclusive")
 	}
 	b, p := newBatchRun(c, req)
 	if p != nil {

@@ -216,7 +216,7 @@ func TestProtobufThatIsRefused(t *testing.T) {
 		"an unknown operation":       {wrap(1, wrap(1, wrap(15, nil))), trivetpb.Code_BAD_REQUEST, "Op has an unknown field 15"},
 		"a wrong wire type":          {protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1), trivetpb.Code_BAD_REQUEST, "wrong wire type"},
 		"a number that is cut off":   {wrap(1, wrap(1, wrap(1, []byte{0x18, 0x80}))), trivetpb.Code_BAD_REQUEST, "malformed"},
-		"a tower of txns":            {wrap(1, wrap(1, nest)), trivetpb.Code_BAD_REQUEST, "txns may be 16 deep in each other"},
+		"a tower of txns":            {wrap(1, wrap(1, nest)), trivetpb.Code_BAD_REQUEST, "nested at most 16 deep"},
 		"more operations than taken": {[]byte(strings.Repeat("\x0a\x00", maxBatchOps+1)), trivetpb.Code_TOO_LARGE, "4096"},
 		"a txn of nothings":          {wrap(1, wrap(1, wrap(6, []byte(strings.Repeat("\x12\x00", maxElements+1))))), trivetpb.Code_TOO_LARGE, "65536"},
 	} {

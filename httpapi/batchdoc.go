@@ -23,7 +23,7 @@ func decodeBatch(data []byte) (*trivetpb.BatchRequest, *trivetpb.Problem) {
 		switch place {
 		case batchSession:
 			if req.Session, err = d.Uint(maxNumber); err == nil && req.Session == 0 {
-				err = d.Fail("must be the id of a session, from 1 on")
+				err = d.Fail("must be a positive session ID")
 			}
 		case batchAck:
 			req.Ack, err = d.Uint(maxNumber)
@@ -49,7 +49,7 @@ func decodeBatch(data []byte) (*trivetpb.BatchRequest, *trivetpb.Problem) {
 	case !seen.Has(batchOps):
 		return nil, badRequest("field ops is missing")
 	case seen.Has(batchAck) && req.Session == 0:
-		return nil, badRequest("field ack goes with session")
+		return nil, badRequest("field ack requires session")
 	}
 	return req, checkSeqs(req)
 }
@@ -62,10 +62,10 @@ func decodeProtoBatch(d *trivetpb.Decoder, data []byte) (*trivetpb.BatchRequest,
 	}
 	req, err := d.Batch(data)
 	if err != nil {
-		return nil, badRequest("the body is no BatchRequest")
+		return nil, badRequest("the body is not a valid BatchRequest")
 	}
 	if req.Ack != 0 && req.Session == 0 {
-		return nil, badRequest("field ack goes with session")
+		return nil, badRequest("field ack requires session")
 	}
 	for i, op := range req.Ops {
 		if op.Op == nil {
@@ -77,7 +77,7 @@ func decodeProtoBatch(d *trivetpb.Decoder, data []byte) (*trivetpb.BatchRequest,
 		switch op.Op.Op.(type) {
 		case *trivetpb.Op_Get, *trivetpb.Op_Range:
 			if len(op.Guards) > 0 || op.Seq != 0 {
-				return nil, badRequest("ops[%d]: guards and seq go with a write", i)
+				return nil, badRequest("ops[%d]: guards and seq apply only to writes", i)
 			}
 		}
 	}
@@ -88,22 +88,22 @@ func decodeProtoBatch(d *trivetpb.Decoder, data []byte) (*trivetpb.BatchRequest,
 // own seq above ack; without one, no operation may have a seq.
 func checkSeqs(req *trivetpb.BatchRequest) *trivetpb.Problem {
 	if max(req.Session, req.Ack) > maxNumber {
-		return badRequest("session and ack are numbers below 2^53")
+		return badRequest("session and ack must be less than 2^53")
 	}
 	var last uint64
 	ascending := true
 	for i, op := range req.Ops {
 		switch {
 		case op.Seq == 0 && req.Session != 0 && op.Op.Op != nil && !store.ReadOnly(op.Op):
-			return badRequest("ops[%d]: a write of a batch with a session needs a seq", i)
+			return badRequest("ops[%d]: each write in a batch with a session needs a seq", i)
 		case op.Seq == 0:
 			continue
 		case req.Session == 0:
-			return badRequest("ops[%d]: seq goes with a batch that names a session", i)
+			return badRequest("ops[%d]: seq requires a batch with a session", i)
 		case op.Seq > maxNumber:
-			return badRequest("ops[%d]: seq is a number below 2^53", i)
+			return badRequest("ops[%d]: seq must be less than 2^53", i)
 		case op.Seq <= req.Ack:
-			return badRequest("ops[%d]: seq %d is not above ack, which says that it has been answered", i, op.Seq)
+			return badRequest("ops[%d]: seq %d is not above ack, so it was already acknowledged", i, op.Seq)
 		}
 		ascending = ascending && op.Seq > last
 		last = op.Seq

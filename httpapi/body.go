@@ -14,7 +14,7 @@ import (
 // checkBody refuses requests whose body would be only a part of what the caller means.
 func (c *call) checkBody() *trivetpb.Problem {
 	if len(c.r.Header["Content-Range"]) > 0 {
-		return badRequest("Content-Range: a part of a body cannot be written, send the whole (curl: without -C)")
+		return badRequest("Content-Range is not supported: send the whole body (curl: omit -C)")
 	}
 	if c.isHTTP10() && c.conn != nil && c.conn.framing.chunked.Load() {
 		c.abandonBody()
@@ -102,7 +102,7 @@ func (c *call) readBodyTo(room func(bytes int) []byte, limit int, what string) (
 	length := c.r.ContentLength
 	switch {
 	case length > int64(limit):
-		return nil, tooLarge(limit, "%s has %d bytes, the most is %d", what, length, limit)
+		return nil, tooLarge(limit, "%s has %d bytes; the maximum is %d", what, length, limit)
 	case length == 0:
 		return nil, nil
 	}
@@ -122,7 +122,7 @@ func (c *call) readBodyTo(room func(bytes int) []byte, limit int, what string) (
 // reserveBytes reserves n bytes of the memory that all request bodies share.
 func (c *call) reserveBytes(n int) *trivetpb.Problem {
 	if !c.srv.held.take(int64(n)) {
-		return c.overloaded(refusedBodies, "the bodies of the requests under way take all the room there is for them")
+		return c.overloaded(refusedBodies, "the memory limit for in-flight request bodies has been reached")
 	}
 	c.held += int64(n)
 	return nil
@@ -175,7 +175,7 @@ func (c *call) bodyProblem(err error) *trivetpb.Problem {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return badRequest("the body did not arrive within %v", c.srv.cfg.BodyTimeout)
 	}
-	return badRequest("the body did not arrive whole")
+	return badRequest("the body is incomplete")
 }
 
 // abandonBody closes the connection after the answer. Otherwise net/http would read the rest of the

@@ -21,7 +21,7 @@ func compactForm(compact *trivetpb.Compact) form {
 func (d *decoder) revision() (uint64, *strictjson.Error) {
 	n, err := d.Uint(maxNumber)
 	if err == nil && n == 0 {
-		err = d.Fail("must be a revision, from 1 on")
+		err = d.Fail("must be a positive revision")
 	}
 	return n, err
 }

@@ -36,7 +36,7 @@ func TestCompactionOnDemand(t *testing.T) {
 	require.Equal(t, "true", r.header.Get("Trivet-Replayed"))
 
 	for body, says := range map[string]string{
-		``: "field revision is missing", `{}`: "field revision is missing", `{"revision":0}`: "revision: must be a revision, from 1 on",
+		``: "field revision is missing", `{}`: "field revision is missing", `{"revision":0}`: "revision: must be a positive revision",
 		`{"revision":"3"}`: "revision: expected an integer", `{"revison":3}`: `unknown field "revison"`, `{"revision":4,"revision":4}`: "more than once",
 	} {
 		require.Contains(t, d.do("POST", "/v1/compact", body).requireProblem(t, trivetpb.Code_BAD_REQUEST).Detail, says, body)
@@ -68,6 +68,6 @@ func TestCompactionWaitsForTheUpgrade(t *testing.T) {
 	node.advance(t, time.Hour)
 	d := openDoor(t, node, Config{})
 	p := d.do("POST", "/v1/compact", `{"revision":2}`).requireProblem(t, trivetpb.Code_UPGRADING)
-	require.Contains(t, p.Detail, "the cluster knows compaction on demand once all its members run a version that does")
+	require.Contains(t, p.Detail, "the cluster supports compaction on demand only after all members are upgraded")
 	require.Equal(t, "not_applied", p.Outcome)
 }

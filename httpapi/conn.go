@@ -308,7 +308,7 @@ func (s *Server) unparsedAnswer(status int, text string) (int, [][2]string, []by
 	}
 	switch status {
 	case http.StatusExpectationFailed:
-		p.Detail = "Expect takes 100-continue alone"
+		p.Detail = "Expect supports only 100-continue"
 	case http.StatusUpgradeRequired:
 		p.Code = trivetpb.Code_HTTPS_REQUIRED
 	case http.StatusNotImplemented: // a Transfer-Encoding other than chunked
@@ -317,7 +317,7 @@ func (s *Server) unparsedAnswer(status int, text string) (int, [][2]string, []by
 		status = p.Code.Info().Status
 	}
 	if p.Detail == "" {
-		p.Detail = "this is no HTTP/1.1 request; if its path has a % or a space, write %25 or %20 for it"
+		p.Detail = "malformed HTTP/1.1 request; if its path has a % or a space, write %25 or %20 for it"
 	}
 	body := append(appendProblemAs(nil, p, status), '\n')
 	s.metrics.http.unparsed(status)

@@ -50,7 +50,7 @@ func (cur cursor) String() string {
 
 // parseCursor parses a cursor that String has made, and refuses any other text.
 func parseCursor(text string) (cursor, *trivetpb.Problem) {
-	malformed := badRequest("parameter cursor is not one that a page gave as next")
+	malformed := badRequest("parameter cursor is invalid: use the next value of the previous page")
 	if len(text) > maxCursorText {
 		return cursor{}, malformed
 	}

@@ -1,62 +1,44 @@
-// Package httpapi serves the HTTP API of a node. It decodes requests, passes writes to the node,
-// reads from the node's store, and writes the answers and errors.
+// Package httpapi serves a member's HTTP API.
 //
 // # Rules
 //
-//  1. The state machine decides. This package turns bytes into operations, and results into bytes.
-//     What an operation means is defined in store/; how it is replicated, and how a read is proven
-//     fresh, in raftnode/.
-//  2. Nothing is guessed or ignored. An unknown or repeated parameter or field, a number out of
-//     range, invalid UTF-8: each is a 400 that names it. This holds for protobuf as well.
-//  3. A key is bytes. The path is percent-decoded once and never cleaned: `//`, `.`, `..` and `%2F`
-//     can be part of a key.
-//  4. Every error takes the same way: it becomes a *trivetpb.Problem, and problem.go writes it, with
-//     the status from the table in trivetpb/codes.go. If it is not proven whether a write was
-//     applied, the problem says that the outcome is unknown.
-//  5. Every response has the headers Trivet-Revision, Trivet-Node and Trivet-Cluster, even if the
+//  1. This package only decodes requests and encodes results. Package store defines what an
+//     operation means, and package raftnode replicates it.
+//  2. Input is parsed strictly, in JSON and protobuf. An unknown or duplicate parameter or field, a
+//     number out of range or invalid UTF-8 is a 400 that names it.
+//  3. Keys are bytes. The path is percent-decoded once and never cleaned, so `//`, `.`, `..` and
+//     `%2F` can be part of a key.
+//  4. Every error is a *trivetpb.Problem, written by problem.go with the status from
+//     trivetpb/codes.go. A write's outcome is reported as unknown unless it is proven.
+//  5. Every response has the Trivet-Revision, Trivet-Node and Trivet-Cluster headers, even if the
 //     request never reached a handler.
-//  6. What a caller relies on is honoured or refused. If a call does not support an identity, a
-//     guard or a condition, the request is a 400.
-//  7. Everything has a limit (limits.go): headers, bodies, all bodies together, operations,
-//     connections, requests under way, and the time for each step.
+//  6. An identity, guard or condition that a route does not support is a 400, never ignored.
+//  7. Sizes, counts and durations are all bounded (limits.go).
 //
-// # How a request is served
+// # Life of a request
 //
-// The listener accepts the connection (conn.go). simpleconn.go serves it while its requests are
-// simple: common calls on keys, with plain heads, over TCP. From the first other request on,
-// net/http serves it, as it does all HTTP/2 connections.
-// Both lead to call.serve (server.go), which finds the resource (routes.go),
-// checks the query (query.go), refuses the request if the node is draining or overloaded, and calls
-// the handler with a call (call.go). The handler writes its answer (respond.go) or returns a problem.
+// A connection (conn.go) starts on the HTTP/1 fast path (simpleconn.go), which handles common key
+// requests. At the first other request it moves to net/http, which also serves all HTTP/2. Both
+// lead to call.serve (server.go), which routes the request (routes.go), validates the query
+// (query.go), rejects it if the member is draining or overloaded, and runs the handler.
 //
-// A write (kv.go, txn.go, batch.go, leases.go, locks.go, sessions.go) becomes a trivetpb.Command,
-// with the identity and the guards of the request (identity.go, guard.go), and waits in
-// Node.Propose.
+// A write becomes a trivetpb.Command with the request's identity and guards, and blocks in
+// Node.Propose. A read blocks in Node.AwaitRead (read.go) and is then served from one view of the
+// store, so the whole response reflects one revision.
 //
-// A read (kv.go, range.go) waits in Node.AwaitRead until the local store is as fresh as requested
-// (read.go). Then one view of the store answers it, so the whole answer belongs to one revision. A
-// txn or a batch is a write, a read, or both.
-//
-// Some requests wait for long, and have quotas of their own. A request for a lock waits until the
-// local store shows that its token holds the lock (lockwait.go). A request to drain an instance
-// watches that instance and the followers of its pool (pooldrain.go).
-//
-// A watch (watch.go) opens a store.Watcher and writes frames in the goroutine of its request, for as
-// long as the caller reads (watchstream.go). Only single writes have a time limit.
-//
-// A snapshot is sent from a view (snapshot.go). To restore one, it is sent through the log in chunks
-// (restore.go).
+// Lock waits (lockwait.go), drains (pooldrain.go) and watches (watchstream.go) are long-running and
+// have their own limits. A watch has no overall deadline; only each write does.
 //
 // # Reading order
 //
-//   - The frame: limits.go (Config and every limit), server.go, routes.go, call.go, body.go,
+//   - The server: limits.go (Config and every limit), server.go, routes.go, call.go, body.go,
 //     header.go, respond.go, problem.go.
-//   - The way to the cluster: propose.go, for every write and every proof of a read; then
+//   - Access to the cluster: propose.go, for every write and every proof of a read; then
 //     internal/gate, which etcd's API shares.
-//   - What a request says beside its body: query.go, precondition.go, media.go, read.go; identity.go
+//   - Parameters and headers: query.go, precondition.go, media.go, read.go; identity.go
 //     and guard.go for writes.
 //   - Keys: kv.go, range.go, cursor.go, stream.go.
-//   - Many operations at once: ops.go (operations as JSON), txn.go, batchdoc.go, batch.go, batchgets.go, wire.go.
+//   - Transactions and batches: ops.go (operations as JSON), txn.go, batchdoc.go, batch.go, batchgets.go, wire.go.
 //   - Leases, locks and sessions: documents.go, durations.go, leases.go, leaseid.go, locks.go,
 //     lockwait.go, sessions.go.
 //   - Pools: pools.go, poolinstances.go, pooldrain.go, poolfollowers.go, pooldocs.go, poolnames.go.

@@ -53,11 +53,11 @@ func (v *smallDocument) form() form {
 			v.waitMS, err = d.duration(0, maxLockWait)
 		case smallOwner:
 			if v.owner, err = d.Text(); err == nil && len(v.owner) > maxOwnerBytes {
-				err = d.Fail("has %d bytes, the most is %d", len(v.owner), maxOwnerBytes)
+				err = d.Fail("has %d bytes; the maximum is %d", len(v.owner), maxOwnerBytes)
 			}
 		case smallToken:
 			if v.token, err = d.Uint(maxNumber); err == nil && v.token == 0 {
-				err = d.Fail("must be a token, from 1 on")
+				err = d.Fail("must be a positive token")
 			}
 		case smallContinues:
 			if v.continues, err = d.Text(); err == nil && checkIdempotencyKey(v.continues) != nil {

@@ -194,7 +194,7 @@ func TestRequestsThatCannotBeParsed(t *testing.T) {
 		request, says string
 		status        int // 400 unless said
 	}{
-		"no HTTP at all":                    {"hello, who is there?\r\n\r\n", "no HTTP", 0},
+		"no HTTP at all":                    {"hello, who is there?\r\n\r\n", "malformed HTTP", 0},
 		"no Host":                           {"GET /livez HTTP/1.1\r\n\r\n", "Host", 0},
 		"a malformed header":                {"GET /livez HTTP/1.1\r\nHost: x\r\nA b: c\r\n\r\n", "header", 0},
 		"a malformed path":                  {"GET /v1/kv/%zz HTTP/1.1\r\nHost: x\r\n\r\n", "write %25", 0},

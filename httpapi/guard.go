@@ -45,20 +45,20 @@ func parseGuards(values []string) ([]*trivetpb.Guard, *trivetpb.Problem) {
 func parseGuard(text string) (*trivetpb.Guard, *trivetpb.Problem) {
 	at := strings.LastIndexByte(text, '=')
 	if at < 0 {
-		return nil, badRequest("Trivet-Guard takes <name>=<token>, several with commas between them")
+		return nil, badRequest("Trivet-Guard must be a comma-separated list of <name>=<token>")
 	}
 	for i := range at {
 		if text[i] <= ' ' || text[i] > '~' {
-			return nil, badRequest("Trivet-Guard: the name of the lock is to be percent-encoded")
+			return nil, badRequest("Trivet-Guard: the lock name must be percent-encoded")
 		}
 	}
 	name, err := url.PathUnescape(text[:at])
 	if err != nil {
-		return nil, badRequest("Trivet-Guard: the name of the lock has a malformed percent-escape")
+		return nil, badRequest("Trivet-Guard: the lock name has a malformed percent-escape")
 	}
 	token, ok := parseDigits(text[at+1:])
 	if !ok {
-		return nil, badRequest("Trivet-Guard: the token of lock %s is no whole number", strictjson.Shown(name))
+		return nil, badRequest("Trivet-Guard: the token of lock %s is not an integer", strictjson.Shown(name))
 	}
 	return &trivetpb.Guard{Lock: []byte(name), Token: token}, nil
 }
@@ -86,7 +86,7 @@ func parseOwnership(text string) (*trivetpb.Guard, *trivetpb.Problem) {
 	pool, rest, _ := strings.Cut(text, "/")
 	number, token, ok := strings.Cut(rest, "=")
 	if !ok {
-		return nil, badRequest("Trivet-Owner takes <pool>/<partition>=<token>, several with commas between them")
+		return nil, badRequest("Trivet-Owner must be a comma-separated list of <pool>/<partition>=<token>")
 	}
 	if p := checkPoolName(pool); p != nil {
 		return nil, badRequest("Trivet-Owner: %s", p.Detail)
@@ -97,7 +97,7 @@ func parseOwnership(text string) (*trivetpb.Guard, *trivetpb.Problem) {
 	}
 	g := &trivetpb.Guard{Pool: []byte(pool), Partition: uint32(partition)}
 	if g.Token, ok = parseDigits(token); !ok {
-		return nil, badRequest("Trivet-Owner: the token of partition %d of pool %s is no whole number", partition, strictjson.Shown(pool))
+		return nil, badRequest("Trivet-Owner: the token of partition %d of pool %s is not an integer", partition, strictjson.Shown(pool))
 	}
 	return g, nil
 }
@@ -130,7 +130,7 @@ func checkGuards(guards []*trivetpb.Guard) *trivetpb.Problem {
 func checkGuard(g *trivetpb.Guard) *trivetpb.Problem {
 	switch {
 	case len(g.GetPool()) == 0 && g.GetPartition() != 0:
-		return badRequest("a guard by partition names the pool, too")
+		return badRequest("a partition guard must also name the pool")
 	case len(g.GetPool()) == 0:
 		if p := checkLockName(g.GetLock()); p != nil {
 			return p
@@ -138,7 +138,7 @@ func checkGuard(g *trivetpb.Guard) *trivetpb.Problem {
 	case len(g.Lock) > 0:
 		return badRequest("a guard names a lock or a pool, not both")
 	case g.Partition >= maxPartitions:
-		return badRequest("a guard has partition %d, the last is %d at most", g.Partition, maxPartitions-1)
+		return badRequest("a guard has partition %d; the maximum is %d", g.Partition, maxPartitions-1)
 	default:
 		if p := checkPoolName(string(g.Pool)); p != nil {
 			return p
@@ -184,7 +184,7 @@ func checkLockName(name []byte) *trivetpb.Problem {
 	case len(name) == 0:
 		return badRequest("the name of the lock is empty")
 	case len(name) > maxLockName:
-		return badRequest("the name of the lock has %d bytes, the most is %d", len(name), maxLockName)
+		return badRequest("the name of the lock has %d bytes; the maximum is %d", len(name), maxLockName)
 	}
 	return nil
 }
@@ -260,7 +260,7 @@ func (d *decoder) decodeGuard() (*trivetpb.Guard, *strictjson.Error) {
 	case lock == 0 && !seen.Has(guardPool):
 		wrong = "field lock is missing, or pool and partition"
 	case lock&(lock-1) != 0:
-		wrong = "fields lock and lock64 exclude each other"
+		wrong = "fields lock and lock64 are mutually exclusive"
 	case !seen.Has(guardToken):
 		wrong = "field token is missing"
 	default:

@@ -24,8 +24,8 @@ func (s *Server) checkHost(r *http.Request) *trivetpb.Problem {
 	}
 	return &trivetpb.Problem{
 		Code: trivetpb.Code_PERMISSION_DENIED,
-		Detail: "web browsers are not answered under the name " + strictjson.Shown(hostName(r.Host)) +
-			", which may belong to any web site: if it is this node's, start the node with --allow-host and the name, or use its address",
+		Detail: "browser requests are not allowed for the host name " + strictjson.Shown(hostName(r.Host)) +
+			", which any website could control: use the member's IP address, or start it with --allow-host and this name",
 	}
 }
 
@@ -79,7 +79,7 @@ func hostNames(names string) (map[string]bool, error) {
 			continue // always allowed
 		}
 		if strings.ContainsAny(name, "/*: \t") {
-			return nil, fmt.Errorf("httpapi: AllowedHosts: %q is no host name such as trivet.example, without a port", name)
+			return nil, fmt.Errorf("httpapi: AllowedHosts: %q is not a host name without a port, such as trivet.example", name)
 		}
 		known[hostName(name)] = true
 	}

@@ -34,7 +34,7 @@ func parseIdentity(h http.Header) (id identity, p *trivetpb.Problem) {
 	case len(sessions) == 0 && len(keys) == 0:
 		return id, nil
 	case len(sessions) > 0 && len(keys) > 0:
-		return id, badRequest("Trivet-Session and Idempotency-Key exclude each other")
+		return id, badRequest("Trivet-Session and Idempotency-Key are mutually exclusive")
 	case len(sessions) > 1:
 		return id, badRequest("Trivet-Session is given more than once")
 	case len(keys) > 1:
@@ -48,11 +48,11 @@ func parseIdentity(h http.Header) (id identity, p *trivetpb.Problem) {
 
 func checkIdempotencyKey(key string) *trivetpb.Problem {
 	if len(key) < 1 || len(key) > maxIdempotencyKey {
-		return badRequest("Idempotency-Key has %d characters, it takes 1 to %d", len(key), maxIdempotencyKey)
+		return badRequest("Idempotency-Key has %d characters; it must have 1 to %d", len(key), maxIdempotencyKey)
 	}
 	for i := range len(key) {
 		if key[i] <= ' ' || key[i] > '~' {
-			return badRequest("Idempotency-Key takes visible ASCII characters only, without spaces")
+			return badRequest("Idempotency-Key must consist of visible ASCII characters, without spaces")
 		}
 	}
 	return nil
@@ -60,7 +60,7 @@ func checkIdempotencyKey(key string) *trivetpb.Problem {
 
 // parseSession parses `<id>;seq=<n>;ack=<m>`, in this order and without spaces; ack is optional.
 func parseSession(text string) (identity, *trivetpb.Problem) {
-	malformed := badRequest("Trivet-Session takes <id>;seq=<n>;ack=<m>, of which ack may be left out")
+	malformed := badRequest("Trivet-Session must be <id>;seq=<n>;ack=<m>, where ack is optional")
 	number := func(part, name string) (uint64, bool) {
 		digits, ok := strings.CutPrefix(part, name)
 		n, isNumber := parseDigits(digits)
@@ -91,11 +91,11 @@ func parseSession(text string) (identity, *trivetpb.Problem) {
 func (id identity) wrong() string {
 	switch {
 	case id.session == 0:
-		return "the session's id is 0, it is what POST /v1/sessions returned"
+		return "the session ID is 0; use the one returned by POST /v1/sessions"
 	case id.seq == 0:
-		return "seq is 0, it counts from 1"
+		return "seq is 0; it must be at least 1"
 	case id.seq <= id.ack:
-		return "seq " + strconv.FormatUint(id.seq, 10) + " is not above ack, which says that it has been answered"
+		return "seq " + strconv.FormatUint(id.seq, 10) + " is not above ack, so it was already acknowledged"
 	}
 	return ""
 }
@@ -121,7 +121,7 @@ func (c *call) parseIdentityAndGuards() (p *trivetpb.Problem) {
 // refuseGuards refuses guards on a call that has nothing to guard.
 func (c *call) refuseGuards() *trivetpb.Problem {
 	if len(c.guards) > 0 {
-		return badRequest("Trivet-Guard and Trivet-Owner do not go with this call")
+		return badRequest("Trivet-Guard and Trivet-Owner cannot be used with this call")
 	}
 	return nil
 }
@@ -130,9 +130,9 @@ func (c *call) refuseGuards() *trivetpb.Problem {
 func (c *call) refuseIdentityAndGuards() *trivetpb.Problem {
 	switch {
 	case c.id.session != 0:
-		return badRequest("Trivet-Session does not go with this call")
+		return badRequest("Trivet-Session cannot be used with this call")
 	case c.id.key != "":
-		return badRequest("Idempotency-Key does not go with this call")
+		return badRequest("Idempotency-Key cannot be used with this call")
 	}
 	return c.refuseGuards()
 }

@@ -58,21 +58,21 @@ func TestIdentityHeaders(t *testing.T) {
 		{[]string{"Trivet-Session: 5;seq=1"}, ""},
 		{[]string{"Trivet-Session: 5;seq=1;ack=0"}, ""},
 		{[]string{"Trivet-Session: 9007199254740991;seq=9007199254740991;ack=9007199254740990"}, ""},
-		{[]string{"Trivet-Session: "}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;seq="}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;seq=1;ack="}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;seq=1;"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;seq=2;ack=1;ack=1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5; seq=1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;ack=0;seq=1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;Seq=1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 05;seq=1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;seq=+1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: -5;seq=1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 9007199254740992;seq=1"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 5;seq=1, 5;seq=2"}, "Trivet-Session takes"},
-		{[]string{"Trivet-Session: 0;seq=1"}, "the session's id is 0"},
+		{[]string{"Trivet-Session: "}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;seq="}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;seq=1;ack="}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;seq=1;"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;seq=2;ack=1;ack=1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5; seq=1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;ack=0;seq=1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;Seq=1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 05;seq=1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;seq=+1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: -5;seq=1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 9007199254740992;seq=1"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 5;seq=1, 5;seq=2"}, "Trivet-Session must be"},
+		{[]string{"Trivet-Session: 0;seq=1"}, "the session ID is 0"},
 		{[]string{"Trivet-Session: 5;seq=0"}, "seq is 0"},
 		{[]string{"Trivet-Session: 5;seq=4;ack=4"}, "seq 4 is not above ack"},
 		{[]string{"Trivet-Session: 5;seq=4;ack=5"}, "seq 4 is not above ack"},
@@ -84,18 +84,18 @@ func TestIdentityHeaders(t *testing.T) {
 		{[]string{"Idempotency-Key: a b"}, "visible ASCII"},
 		{[]string{"Idempotency-Key: é"}, "visible ASCII"},
 		{[]string{"Idempotency-Key: a", "Idempotency-Key: a"}, "more than once"},
-		{[]string{"Idempotency-Key: a", "Trivet-Session: 5;seq=1"}, "exclude each other"},
+		{[]string{"Idempotency-Key: a", "Trivet-Session: 5;seq=1"}, "are mutually exclusive"},
 		{[]string{"Trivet-Guard: a=1"}, ""},
 		{[]string{"Trivet-Guard: " + strings.Repeat("x", 1024) + "=9007199254740991"}, ""},
 		{[]string{"Trivet-Guard: a%2Cb=1,c=2 ,\td=3"}, ""},
-		{[]string{"Trivet-Guard: "}, "Trivet-Guard takes"},
-		{[]string{"Trivet-Guard: a"}, "Trivet-Guard takes"},
-		{[]string{"Trivet-Guard: a=1,"}, "Trivet-Guard takes"},
+		{[]string{"Trivet-Guard: "}, "Trivet-Guard must be"},
+		{[]string{"Trivet-Guard: a"}, "Trivet-Guard must be"},
+		{[]string{"Trivet-Guard: a=1,"}, "Trivet-Guard must be"},
 		{[]string{"Trivet-Guard: =1"}, "the name of the lock is empty"},
 		{[]string{"Trivet-Guard: a=0"}, "token 0"},
-		{[]string{"Trivet-Guard: a="}, "no whole number"},
-		{[]string{"Trivet-Guard: a=1.5"}, "no whole number"},
-		{[]string{"Trivet-Guard: a= 1"}, "no whole number"},
+		{[]string{"Trivet-Guard: a="}, "not an integer"},
+		{[]string{"Trivet-Guard: a=1.5"}, "not an integer"},
+		{[]string{"Trivet-Guard: a= 1"}, "not an integer"},
 		{[]string{"Trivet-Guard: a=9007199254740992"}, "must be from 1"},
 		{[]string{"Trivet-Guard: a b=1"}, "percent-encoded"},
 		{[]string{"Trivet-Guard: é=1"}, "percent-encoded"},
@@ -277,9 +277,9 @@ func TestBatchesWithASession(t *testing.T) {
 	require.Equal(t, "m", string(commands[1].Guards[1].Lock))
 
 	p := d.do("POST", "/v1/batch", `{"ops":[]}`, "Trivet-Session: 5;seq=1").requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	require.Contains(t, p.Detail, "in its document")
+	require.Contains(t, p.Detail, "in the body")
 	p = d.do("POST", "/v1/batch", `{"session":5,"ops":[]}`, "Idempotency-Key: k").requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	require.Contains(t, p.Detail, "exclude each other")
+	require.Contains(t, p.Detail, "are mutually exclusive")
 	p = d.do("POST", "/v1/batch", `{"ops":[{"op":"delete","key":"a","guard":[{"lock":"m","token":3}]}]}`, "Trivet-Guard: m=2").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Contains(t, p.Detail, `ops[0]: two guards name lock "m"`)
 	require.Empty(t, node.taken())
@@ -299,14 +299,14 @@ func TestProtobufBatchesWithASession(t *testing.T) {
 	}{
 		{&trivetpb.BatchRequest{Session: 7, Ack: 1, Ops: []*trivetpb.BatchOp{{Op: get}, {Op: put, Seq: 2, Guards: guard("l", 3)}, {Op: put, Seq: 5}, {Op: put, Seq: 3}}}, ""},
 		{&trivetpb.BatchRequest{Session: 7, Ops: []*trivetpb.BatchOp{{}, {Op: &trivetpb.Op{}}}}, ""},
-		{&trivetpb.BatchRequest{Ack: 1}, "ack goes with session"},
-		{&trivetpb.BatchRequest{Session: 1 << 53}, "below 2^53"},
-		{&trivetpb.BatchRequest{Session: 7, Ops: []*trivetpb.BatchOp{{Op: put}}}, "ops[0]: a write of a batch with a session needs a seq"},
-		{&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: put, Seq: 1}}}, "ops[0]: seq goes with a batch that names a session"},
+		{&trivetpb.BatchRequest{Ack: 1}, "ack requires session"},
+		{&trivetpb.BatchRequest{Session: 1 << 53}, "less than 2^53"},
+		{&trivetpb.BatchRequest{Session: 7, Ops: []*trivetpb.BatchOp{{Op: put}}}, "ops[0]: each write in a batch with a session needs a seq"},
+		{&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: put, Seq: 1}}}, "ops[0]: seq requires a batch with a session"},
 		{&trivetpb.BatchRequest{Session: 7, Ack: 5, Ops: []*trivetpb.BatchOp{{Op: put, Seq: 5}}}, "ops[0]: seq 5 is not above ack"},
 		{&trivetpb.BatchRequest{Session: 7, Ops: []*trivetpb.BatchOp{{Op: put, Seq: 5}, {Op: put, Seq: 5}}}, "ops[1]: seq 5 is given more than once"},
-		{&trivetpb.BatchRequest{Session: 7, Ops: []*trivetpb.BatchOp{{Op: get, Seq: 5}}}, "ops[0]: guards and seq go with a write"},
-		{&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: get, Guards: guard("l", 1)}}}, "ops[0]: guards and seq go with a write"},
+		{&trivetpb.BatchRequest{Session: 7, Ops: []*trivetpb.BatchOp{{Op: get, Seq: 5}}}, "ops[0]: guards and seq apply only to writes"},
+		{&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: get, Guards: guard("l", 1)}}}, "ops[0]: guards and seq apply only to writes"},
 		{&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: put, Guards: guard("", 1)}}}, "ops[0]: the name of the lock is empty"},
 		{&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: put, Guards: guard("l", 0)}}}, "token 0"},
 	} {
@@ -362,8 +362,8 @@ func TestLeasesAndTTLsOfAPut(t *testing.T) {
 		"?ttl=d": "no duration", "?ttl=-1d": "no duration", "?ttl=1d-1h": "no duration", "?ttl=1d24h": "no duration", "?ttl=1h2d": "no duration",
 		"?ttl=1.5d": "no duration", "?ttl=99999999999d": "no duration", "?ttl=65535d": "from 1s",
 		"?ttl=1e9s": "no duration", "?ttl=30": "no duration", "?ttl=": "no duration", "?ttl=99999999999h": "no duration",
-		"?ttl=1000.5ms": "whole milliseconds", "?ttl=30s&lease=7": "exclude each other", "?lease=x": "whole number",
-		"?lease=9007199254740992": "whole number",
+		"?ttl=1000.5ms": "whole milliseconds", "?ttl=30s&lease=7": "are mutually exclusive", "?lease=x": "not an integer",
+		"?lease=9007199254740992": "not an integer",
 	} {
 		r := d.do("PUT", "/v1/kv/a"+target, "1")
 		if says != "" {

@@ -9,12 +9,12 @@ import (
 	"sync"
 )
 
-// Transport returns a transport that sends requests to this server in the same process, whatever
-// host they name. A service that embeds a member can use it as client.Config.Transport. There is no
-// connection, so its limits do not apply. As always, the caller must read the body of the answer,
-// close it or end its context; until then the request counts as under way.
+// Transport returns an in-process transport that sends every request to this server, regardless of
+// its host. A service that embeds a member can use it as client.Config.Transport. Connection limits
+// do not apply. A request is in flight until its response body is read or closed, or its context is
+// done.
 //
-// Shutdown waits for such requests too.
+// Shutdown waits for these requests too.
 func (s *Server) Transport() http.RoundTripper { return inProcess{s} }
 
 type inProcess struct{ s *Server }
@@ -132,7 +132,7 @@ func (b *localBody) Close() error {
 }
 
 // errLocalBusy is returned by Shutdown if requests in the same process did not end in time.
-var errLocalBusy = errors.New("httpapi: requests in the process are still under way")
+var errLocalBusy = errors.New("httpapi: in-process requests are still in flight")
 
 // localCalls counts the requests in the same process.
 type localCalls struct {

@@ -10,7 +10,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Authority signs the certificates of new members. Its key is the cluster's: only voters have it.
+// Authority signs the certificates of new members with the cluster's CA key, which only voters
+// hold.
 type Authority interface {
 	// Certificate returns the CA's certificate in DER.
 	Certificate() []byte
@@ -19,19 +20,19 @@ type Authority interface {
 	Admit(AdmitRequest) (Admission, error)
 }
 
-// AdmitRequest is what a new member asks to be signed: PKCS #10 requests in DER.
+// AdmitRequest holds a new member's DER-encoded PKCS #10 requests.
 type AdmitRequest struct {
 	ID string
-	// Voter says that the member shall vote, and so get the CA's key.
+	// Voter is set if the member will vote, and therefore receives the CA key.
 	Voter bool
-	// Member is for the connections between members, API for callers.
+	// Member is the request for the peer certificate, and API for the API certificate.
 	Member, API []byte
 }
 
-// Admission is the answer: certificates in DER, and the CA's key (PKCS #8) for a voter.
+// Admission holds the DER-encoded certificates and, for a voter, the CA key in PKCS #8 form.
 type Admission struct{ Member, API, CAKey []byte }
 
-// ErrNoAuthority is that of a member without the CA's key.
+// ErrNoAuthority means that this member does not have the CA key.
 var ErrNoAuthority = errors.New("httpapi: this member does not have the key of the cluster's CA")
 
 // getCA serves GET /v1/ca: the CA's certificate, for callers who want to check whom they talk to. Whoever
@@ -41,7 +42,7 @@ func (s *Server) getCA(c *call) *trivetpb.Problem {
 		return p
 	}
 	if s.cfg.Authority == nil {
-		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this node runs without certificates"}
+		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member runs without certificates"}
 	}
 	c.answer(http.StatusOK, "application/x-pem-file", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: s.cfg.Authority.Certificate()}))
 	return nil
@@ -83,7 +84,7 @@ func joinForm(r *AdmitRequest) form {
 // asks to be let in (POST /v1/cluster/members), with the same token.
 func (s *Server) join(c *call) *trivetpb.Problem {
 	if s.cfg.Authority == nil {
-		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this node runs without certificates, so nobody needs any to join: leave out --join-token-file"}
+		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "this member runs without certificates, so joining needs none: omit --join-token-file"}
 	}
 	r := AdmitRequest{Voter: true}
 	if _, p := c.readForm(joinBytes, joinForm(&r)); p != nil {
@@ -105,7 +106,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	admission, err := s.cfg.Authority.Admit(r)
 	switch {
 	case errors.Is(err, ErrNoAuthority):
-		return &trivetpb.Problem{Code: trivetpb.Code_WRONG_MEMBER, Detail: "this member does not have the key of the cluster's CA: join through a voter whose folder has ca.key"}
+		return &trivetpb.Problem{Code: trivetpb.Code_WRONG_MEMBER, Detail: "this member does not have the key of the cluster's CA: join through a voter whose --certs directory has ca.key"}
 	case err != nil:
 		return badRequest("%v", err)
 	}

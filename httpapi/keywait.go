@@ -30,7 +30,7 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 	}
 	// The request may wait for a minute, so it must not take a slot from short requests.
 	if !s.watching.take(1) {
-		return false, c.overloaded(refusedWatches, "the node has all the "+string(refusedWatches)+" that it takes at one time")
+		return false, c.overloaded(refusedWatches, "too many concurrent "+string(refusedWatches)+" on this member")
 	}
 	defer s.watching.release(1)
 	c.releaseSlot()

@@ -39,7 +39,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	}
 	if waits {
 		if revision != 0 {
-			return badRequest("revision and wait_revision exclude each other: an old revision does not change")
+			return badRequest("revision and wait_revision are mutually exclusive: an old revision does not change")
 		}
 		if changed, p := c.awaitKey(key, since, freshness); p != nil || !changed {
 			if p == nil {
@@ -147,7 +147,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	if put.TtlMs != 0 && c.query.has("lease") {
-		return badRequest("lease and ttl exclude each other")
+		return badRequest("lease and ttl are mutually exclusive")
 	}
 	if put.Prev, p = c.query.bool("prev"); p != nil {
 		return p
@@ -192,7 +192,7 @@ func (s *Server) deleteKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	if del.Precondition.GetKind() == trivetpb.Precondition_ABSENT {
-		return badRequest("If-None-Match does not go with DELETE")
+		return badRequest("If-None-Match cannot be used with DELETE")
 	}
 	if del.Prev, p = c.query.bool("prev"); p != nil {
 		return p

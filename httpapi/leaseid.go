@@ -38,7 +38,7 @@ func parseHexID(text string) (uint64, bool) {
 func (c *call) pathLease() (uint64, *trivetpb.Problem) {
 	id, ok := parseLeaseID(c.r.URL.Path[len(leasePrefix):])
 	if !ok || id == 0 {
-		return 0, badRequest("the path must end in the id of a lease, which is not 0: %s", leaseIDForms)
+		return 0, badRequest("the path must end in a nonzero lease ID: %s", leaseIDForms)
 	}
 	return id, nil
 }

@@ -149,7 +149,7 @@ func (s *Server) listLeases(c *call) *trivetpb.Problem {
 	}
 	after, _, p := c.query.uint("cursor", 1, math.MaxUint64)
 	if p != nil {
-		return badRequest("parameter cursor is not one that a page gave as next")
+		return badRequest("parameter cursor is invalid: use the next value of the previous page")
 	}
 	if p := c.awaitFreshness(); p != nil {
 		return p

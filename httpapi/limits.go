@@ -11,8 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Limits that the API itself fixes. They are not settings, so that a request means the same on
-// every node.
+// Fixed limits of the API. They are not configurable, so that all members treat a request alike.
 const (
 	// maxKeyBytes is the longest key. A bound of a range may have one byte more.
 	maxKeyBytes = store.MaxKeyBytes
@@ -75,44 +74,40 @@ type Config struct {
 	// MaxHeaderBytes is the largest size of the request line and the headers together. It must
 	// leave room for two keys of maximal length in the query. Default 64 KiB, at least 32 KiB.
 	MaxHeaderBytes int
-	// MaxRequests is the largest number of requests under way, without health checks. Requests
-	// beyond it are refused as overloaded. Default 8,192.
+	// MaxRequests limits the requests in flight, excluding health checks. Further requests are rejected
+	// as overloaded. Default 8,192.
 	MaxRequests int
-	// MaxWatchers is the largest number of open watches. They do not count as requests under way.
-	// Watches beyond it are refused as overloaded. Default 16,384.
+	// MaxWatchers limits open watches, which do not count toward MaxRequests. Further watches are
+	// rejected as overloaded. Default 16,384.
 	MaxWatchers int
-	// MaxConns is the largest number of connections that are served. Over HTTP/1.1 each watch needs
-	// its own. An eighth more are accepted only to be told that the node is overloaded; further
-	// ones wait in the kernel's queue. Default 32,768.
+	// MaxConns limits the connections served; over HTTP/1.1, each watch needs its own. Another eighth
+	// are accepted only to be rejected as overloaded, and the rest wait in the kernel's backlog.
+	// Default 32,768.
 	MaxConns int
-	// MaxLockWaits is the largest number of requests that wait for a lock, or for an instance to
-	// drain. They do not count as requests under way. Requests beyond it that would have to wait
-	// are refused as overloaded. Default 4,096.
+	// MaxLockWaits limits the requests waiting for a lock or a drain, which do not count toward
+	// MaxRequests. Further ones are rejected as overloaded if they would have to wait. Default 4,096.
 	MaxLockWaits int
-	// AllowedHosts are the names under which web browsers may reach the node, besides its addresses
-	// and localhost; without ports, separated by commas. Browsers that use any other name are
-	// refused, because a foreign web site can make its own name resolve to this node. Default none.
+	// AllowedHosts is a comma-separated list of host names, without ports, that browsers may use in
+	// addition to IP addresses and localhost. Other names are rejected to prevent DNS rebinding.
 	AllowedHosts string
-	// TLS makes the server speak HTTPS. It needs certificates; what speaks for speed is set here.
-	// Default: plain HTTP.
+	// TLS, if set, enables HTTPS. It must provide certificates; the server adds its own performance
+	// settings.
 	TLS *tls.Config
-	// Certificate is what TLS shows, for the metric of its end. Default: there is no such metric.
+	// Certificate, if set, provides the served certificate for the expiry metric.
 	Certificate CertificateSource
-	// Authority signs the certificates of members that join. Default: none join that way.
+	// Authority, if set, signs the certificates of joining members.
 	Authority Authority
-	// RequireToken refuses callers that show no valid API token, except for health checks. Without
-	// it, such callers may do everything. In both cases, a caller that shows a token may do only what
-	// the token allows.
+	// RequireToken rejects requests without a valid API token, except health checks. Otherwise they are
+	// unrestricted. A request with a token is always limited to that token's permissions.
 	RequireToken bool
-	// Audit gets a line for each call that only an admin may make, also if it was refused: who, from
-	// where, what and with which status. Default: none is written.
+	// Audit, if set, receives a record of each administrative request, including rejected ones, with
+	// the caller, address, operation and status.
 	Audit *slog.Logger
 	// HeaderTimeout is the longest time for a request's headers to arrive. Default 10 s.
 	HeaderTimeout time.Duration
 	// BodyTimeout is the longest time for a request's body to arrive. Default 30 s.
 	BodyTimeout time.Duration
-	// WriteTimeout is the longest time for the caller to accept an answer, or each further chunk of
-	// a long one. Default 30 s.
+	// WriteTimeout limits the time to write a response, or each chunk of a long one. Default 30 s.
 	WriteTimeout time.Duration
 	// IdleTimeout is how long a connection may wait for its next request. Default 2 minutes.
 	IdleTimeout time.Duration
@@ -126,13 +121,12 @@ type Config struct {
 	// DisableFastPath makes net/http parse and serve every request. By default, common HTTP/1.1
 	// requests for keys bypass net/http, which saves CPU time. The responses are the same.
 	DisableFastPath bool
-	// SlowRequest makes requests that take at least that long be logged, without their keys. Those that wait for something are
-	// left out: watches, locks, drains. Default 0: none is logged.
+	// SlowRequest, if not 0, logs requests that take at least this long, without their keys. Watches,
+	// lock waits and drains are excluded.
 	SlowRequest time.Duration
-	// Spans gets each request whose caller records a trace (the header traceparent), after its answer. Default: nobody gets them.
+	// Spans, if set, receives a span for each completed request with a sampled traceparent header.
 	Spans SpanSink
-	// Logger gets what callers are not told: panics and failures of the node. Default
-	// slog.Default().
+	// Logger receives panics and internal errors. Default slog.Default().
 	Logger *slog.Logger
 }
 
@@ -156,7 +150,7 @@ func (c Config) withDefaults() (Config, error) {
 			*f.value = f.def
 		}
 		if *f.value < f.least {
-			return c, fmt.Errorf("httpapi: %s is %d, the least is %d", f.name, *f.value, f.least)
+			return c, fmt.Errorf("httpapi: %s is %d; the minimum is %d", f.name, *f.value, f.least)
 		}
 	}
 	for _, f := range []struct {
@@ -179,19 +173,19 @@ func (c Config) withDefaults() (Config, error) {
 		}
 	}
 	if c.MaxValueBytes > store.HardMaxValueBytes {
-		return c, fmt.Errorf("httpapi: MaxValueBytes is %d, the most is %d", c.MaxValueBytes, store.HardMaxValueBytes)
+		return c, fmt.Errorf("httpapi: MaxValueBytes is %d; the maximum is %d", c.MaxValueBytes, store.HardMaxValueBytes)
 	}
 	if c.MaxHeldBytes == 0 {
 		c.MaxHeldBytes = max(256<<20, int64(c.MaxDocumentBytes), int64(c.MaxValueBytes))
 	}
 	if c.MaxHeldBytes < max(int64(c.MaxDocumentBytes), int64(c.MaxValueBytes)) {
-		return c, fmt.Errorf("httpapi: MaxHeldBytes is %d, less than one body may have", c.MaxHeldBytes)
+		return c, fmt.Errorf("httpapi: MaxHeldBytes is %d, less than the maximum body size", c.MaxHeldBytes)
 	}
 	if c.MaxRestoreBytes == 0 {
 		c.MaxRestoreBytes = HardMaxRestoreBytes
 	}
 	if c.MaxRestoreBytes < 1 || c.MaxRestoreBytes > HardMaxRestoreBytes {
-		return c, fmt.Errorf("httpapi: MaxRestoreBytes is %d, it may be 1 to %d", c.MaxRestoreBytes, int64(HardMaxRestoreBytes))
+		return c, fmt.Errorf("httpapi: MaxRestoreBytes is %d; it must be 1 to %d", c.MaxRestoreBytes, int64(HardMaxRestoreBytes))
 	}
 	if c.TLS != nil {
 		c.TLS = c.TLS.Clone()

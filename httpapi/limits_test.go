@@ -34,11 +34,11 @@ func TestConfigs(t *testing.T) {
 	require.Equal(t, 1<<20, cfg.MaxValueBytes)
 	require.Equal(t, 10*time.Minute, cfg.StreamTimeout)
 	for name, cfg := range map[string]Config{
-		"negative":                   {MaxConns: -1},
-		"a negative time":            {BodyTimeout: -1},
-		"headers without a key":      {MaxHeaderBytes: 100},
-		"values past the hard limit": {MaxValueBytes: 5 << 20},
-		"less than one body":         {MaxHeldBytes: 100},
+		"negative":                        {MaxConns: -1},
+		"a negative time":                 {BodyTimeout: -1},
+		"headers without a key":           {MaxHeaderBytes: 100},
+		"values past the hard limit":      {MaxValueBytes: 5 << 20},
+		"less than the maximum body size": {MaxHeldBytes: 100},
 	} {
 		_, err := New(newSoloNode(), cfg)
 		require.ErrorContains(t, err, "httpapi: ", name)
@@ -132,7 +132,7 @@ func TestBodiesThatDoNotArrive(t *testing.T) {
 	c := d.dial()
 	c.send("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nnonsense\r\n")
 	p := c.receive("PUT").requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	require.Contains(t, p.Detail, "whole")
+	require.Contains(t, p.Detail, "incomplete")
 }
 
 // The deadline of the body does not cut the wait for the cluster behind it.

@@ -63,7 +63,7 @@ func (s *Server) releaseLock(c *call) *trivetpb.Problem {
 		return p
 	}
 	if !ok {
-		return badRequest("parameter token is missing: it is what POST returned to the holder")
+		return badRequest("parameter token is missing: use the token returned when the lock was acquired")
 	}
 	if _, p := c.proposeLock(&trivetpb.Command{Command: &trivetpb.Command_LockRelease{LockRelease: &trivetpb.LockRelease{Name: name, Token: token}}}); p != nil {
 		return p
@@ -168,7 +168,7 @@ func (c *call) afterName() (string, *trivetpb.Problem) {
 	text, given := c.query.get("cursor")
 	name, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if given && (err != nil || len(name) == 0 || len(name) > store.MaxLockNameBytes) {
-		return "", badRequest("parameter cursor is not one that a page gave as next")
+		return "", badRequest("parameter cursor is invalid: use the next value of the previous page")
 	}
 	return string(name), nil
 }

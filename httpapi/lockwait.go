@@ -55,7 +55,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	command := &trivetpb.LockAcquire{Name: name, TtlMs: v.ttlMS, WaitMs: v.waitMS, Owner: v.owner}
 	if v.continues != "" {
 		if v.waitMS == 0 {
-			return badRequest("field continues goes with a wait")
+			return badRequest("field continues requires wait")
 		}
 		if p := c.knowsContinues(); p != nil {
 			return p
@@ -66,7 +66,7 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	if a.wait > 0 {
 		// The request may wait for an hour, so it must not take a slot from short requests.
 		if !s.lockWaits.take(1) {
-			return c.overloaded(refusedLockWaits, "the node has all the requests waiting for locks that it takes")
+			return c.overloaded(refusedLockWaits, "too many requests are waiting for locks on this member")
 		}
 		defer s.lockWaits.release(1)
 		c.releaseSlot()
@@ -208,13 +208,13 @@ func (a *acquisition) waitIsOver() (*trivetpb.LockHolder, *trivetpb.Problem) {
 		}
 		return nil, a.locked(holder)
 	}
-	return nil, stillWaiting("the wait is over, and whether the request has left the lock's queue is not known: " + p.Error())
+	return nil, stillWaiting("the wait timed out, and the request may still be in the lock's queue: " + p.Error())
 }
 
 func (a *acquisition) locked(holder *trivetpb.LockHolder) *trivetpb.Problem {
 	return &trivetpb.Problem{
 		Code:   trivetpb.Code_LOCKED,
-		Detail: "the wait for lock " + strictjson.Shown(string(a.name)) + " is over",
+		Detail: "the wait for lock " + strictjson.Shown(string(a.name)) + " timed out",
 		Holder: holder,
 	}
 }
@@ -223,10 +223,10 @@ func (a *acquisition) locked(holder *trivetpb.LockHolder) *trivetpb.Problem {
 // its place in the queue.
 func (a *acquisition) stopped() *trivetpb.Problem {
 	if a.c.id.given() {
-		return stillWaiting("the node stops, and the request stands in the lock's queue: send it again, to another node, with the same identity")
+		return stillWaiting("the member is stopping, and the request remains in the lock's queue: retry on another member with the same identity")
 	}
 	if p := a.leave(); p != nil {
-		return stillWaiting("the node stops, and whether the request has left the lock's queue is not known: " + p.Error())
+		return stillWaiting("the member is stopping, and the request may still be in the lock's queue: " + p.Error())
 	}
 	return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
 }

@@ -58,11 +58,11 @@ func TestLog(t *testing.T) {
 	require.EqualValues(t, 4, header.First)
 	require.EqualValues(t, 4, next)
 	require.Equal(t, 200, d.do("GET", "/v1/log?from_index=4", "").status)
-	require.Contains(t, d.do("GET", "/v1/log?from_index=5", "").requireProblem(t, trivetpb.Code_FUTURE_REVISION).Detail, "ends with entry 3")
+	require.Contains(t, d.do("GET", "/v1/log?from_index=5", "").requireProblem(t, trivetpb.Code_FUTURE_REVISION).Detail, "ends at entry 3")
 	node.mu.Lock()
 	node.logFirst = 3
 	node.mu.Unlock()
-	require.Contains(t, d.do("GET", "/v1/log?from_index=2", "").requireProblem(t, trivetpb.Code_COMPACTED).Detail, "entry 2 is gone")
+	require.Contains(t, d.do("GET", "/v1/log?from_index=2", "").requireProblem(t, trivetpb.Code_COMPACTED).Detail, "entry 2 has been compacted")
 	require.Equal(t, 410, d.do("HEAD", "/v1/log?from_index=2", "").status)
 	require.Equal(t, 200, d.do("HEAD", "/v1/log?from_index=3", "").status)
 	for _, query := range []string{"from_index=0", "from_index=x", "wait=61s", "wait=-1s", "follow=true"} {

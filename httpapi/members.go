@@ -11,8 +11,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Membership changes the members of the cluster. A change can be repeated: if nothing is left to
-// change, it succeeds.
+// Membership changes the members of the cluster. All changes are idempotent.
 type Membership interface {
 	AddMember(ctx context.Context, m raftnode.NewMember) (raftnode.MemberChange, error)
 	RemoveMember(ctx context.Context, id string) (raftnode.MemberChange, error)

@@ -34,7 +34,7 @@ func newMetrics(s *Server) *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(), http: newHTTPMetrics(s)}
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
 		Name:        "trivet_build_info",
-		Help:        "Always 1; the labels say what runs.",
+		Help:        "Always 1; the labels identify the build.",
 		ConstLabels: prometheus.Labels{"version": s.node.Status().Version, "goversion": runtime.Version()},
 	})
 	build.Set(1)
@@ -55,7 +55,7 @@ func (s *Server) metricsPage(c *call) *trivetpb.Problem {
 		return p
 	}
 	if !s.scrapes.take(1) {
-		return c.overloaded(refusedScrapes, "the node answers as many scrapes as it does at one time")
+		return c.overloaded(refusedScrapes, "too many concurrent scrapes")
 	}
 	defer s.scrapes.release(1)
 	families, err := s.metrics.registry.Gather()

@@ -52,7 +52,7 @@ func described(t testing.TB, s *Server) []figure {
 		}
 		kinds[row.desc.String()] = kind
 	}
-	kinds[`Desc{fqName: "trivet_build_info", help: "Always 1; the labels say what runs.", `] = "gauge"
+	kinds[`Desc{fqName: "trivet_build_info", help: "Always 1; the labels identify the build.", `] = "gauge"
 	var all []figure
 	parts := regexp.MustCompile(`fqName: "([^"]+)", help: "([^"]+)"`)
 	for desc, kind := range kinds {

@@ -61,42 +61,42 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 	m := &httpMetrics{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "trivet_http_requests_total",
-			Help: "Requests answered, by route, method and status.",
+			Help: "Completed requests, by route, method and status.",
 		}, []string{"route", "method", "status"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "trivet_http_request_duration_seconds",
-			Help:    "Time from the request's headers to the end of its answer; watches and the log are left out.",
+			Help:    "Time from receiving the request headers to finishing the response, excluding watches and log streams.",
 			Buckets: []float64{.00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60},
 		}, []string{"route", "method"}),
 		in: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "trivet_http_request_bytes_total",
-			Help: "Bytes of the bodies of requests, as far as they were read.",
+			Help: "Request body bytes read.",
 		}, []string{"route"}),
 		out: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "trivet_http_response_bytes_total",
-			Help: "Bytes of the bodies of answers, watches included.",
+			Help: "Response body bytes written, including watches.",
 		}, []string{"route"}),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "trivet_http_refused_total",
-			Help: "Requests refused by the HTTP API as overloaded, by what there was too much of.",
+			Help: "Requests rejected as overloaded, by exhausted resource.",
 		}, []string{"reason"}),
 		frames: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "trivet_watch_frames_total",
-			Help: "Changes sent to watches, a frame a revision and watch.",
+			Help: "Change frames sent to watches, one per revision and watch.",
 		}),
 		writes: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "trivet_watch_writes_total",
-			Help: "Writes to the connections of watches; what progress an idle one is sent is left out.",
+			Help: "Writes to watch connections, excluding progress notifications to idle watches.",
 		}),
 		routes: map[*resource]*routeMetrics{},
 	}
 	m.all = []prometheus.Collector{
 		m.requests, m.seconds, m.in, m.out, m.refused, m.frames, m.writes,
-		gauge("trivet_http_requests_in_flight", "Requests under way; watches and waits for locks are counted apart.", s.underWay.used.Load),
-		gauge("trivet_http_watches", "Watches that are open over HTTP.", s.watching.used.Load),
-		gauge("trivet_http_lock_waits", "Requests that wait for a lock, or for the end of a drain.", s.lockWaits.used.Load),
-		gauge("trivet_http_connections", "Connections that are open.", s.conns.Load),
-		gauge("trivet_http_held_bytes", "Bytes of request bodies that are held.", s.held.used.Load),
+		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches and lock waits.", s.underWay.used.Load),
+		gauge("trivet_http_watches", "Open HTTP watches.", s.watching.used.Load),
+		gauge("trivet_http_lock_waits", "Requests waiting for a lock or for a drain to finish.", s.lockWaits.used.Load),
+		gauge("trivet_http_connections", "Open connections.", s.conns.Load),
+		gauge("trivet_http_held_bytes", "Bytes of request bodies held in memory.", s.held.used.Load),
 	}
 	for _, r := range refusals {
 		m.refused.WithLabelValues(string(r)) // creates the counter, so that it is visible at zero

@@ -99,16 +99,16 @@ func poolRows(row func(kind prometheus.ValueType, name, help string, collect fun
 			}
 		}, labels...)
 	}
-	perPool(prometheus.GaugeValue, "trivet_pool_instances", "Instances in the pool, by state; drained ones are draining, too.",
+	perPool(prometheus.GaugeValue, "trivet_pool_instances", "Instances in the pool, by state; drained instances also count as draining.",
 		func(p *poolFigures) []int { return []int{p.Instances - p.Draining, p.Draining} }, "ready", "draining")
-	perPool(prometheus.GaugeValue, "trivet_pool_partitions", "Partitions of the pool, by state: free ones have no owner, and releasing ones were asked back.",
+	perPool(prometheus.GaugeValue, "trivet_pool_partitions", "Partitions of the pool, by state; free ones have no owner, and releasing ones are being handed over.",
 		func(p *poolFigures) []int { return []int{p.Owned - p.Releasing, p.Releasing, p.Partitions - p.Owned} }, "owned", "releasing", "free")
-	perPool(prometheus.GaugeValue, "trivet_pool_late_releases", "Partitions that were asked back, and whose owner has used more than half of its time for that.",
+	perPool(prometheus.GaugeValue, "trivet_pool_late_releases", "Partitions whose handover has used more than half of its timeout.",
 		func(p *poolFigures) []int { return []int{p.Late} })
-	perPool(prometheus.CounterValue, "trivet_pool_ownerships_total", "Times that a partition of the pool was given to an instance, since the node started or took over the state.",
+	perPool(prometheus.CounterValue, "trivet_pool_ownerships_total", "Partition assignments since the member started or loaded a snapshot.",
 		func(p *poolFigures) []int { return []int{int(p.Granted)} })
-	perPool(prometheus.GaugeValue, "trivet_pool_followers", "Load balancers and others that follow the pool.",
+	perPool(prometheus.GaugeValue, "trivet_pool_followers", "Load balancers and other followers of the pool.",
 		func(p *poolFigures) []int { return []int{p.followers} })
-	perPool(prometheus.GaugeValue, "trivet_pool_followers_behind", "Those of them that have not applied the last change of an instance.",
+	perPool(prometheus.GaugeValue, "trivet_pool_followers_behind", "Followers that have not applied the latest instance change.",
 		func(p *poolFigures) []int { return []int{p.behind} })
 }

@@ -37,7 +37,7 @@ func TestTheDepthOfTxns(t *testing.T) {
 		require.Less(t, len(p.Detail), 300)
 	}
 	_, _, p = decodeTxn([]byte(`{"then":[` + nested(store.MaxTxnDepth-1, "") + `]}`))
-	require.Contains(t, p.GetDetail(), "then[0].then: txns may be 16 deep in each other, and these are deeper")
+	require.Contains(t, p.GetDetail(), "then[0].then: transactions may be nested at most 16 deep")
 	// One that holds nothing is a txn too.
 	txn, _, p := decodeTxn([]byte(`{"then":[` + nested(store.MaxTxnDepth-2, `{"op":"txn"}`) + `]}`))
 	require.Nil(t, p)
@@ -89,7 +89,7 @@ func TestNewOperationsWaitForTheUpgrade(t *testing.T) {
 		`{"op":"range","prefix":"a","revision":2}`:     "a range that is sorted, filtered, without a limit, or of an earlier revision",
 	} {
 		p := d.do("POST", "/v1/txn", `{"then":[`+put+`,`+op+`]}`).requireProblem(t, trivetpb.Code_UPGRADING)
-		require.Contains(t, p.Detail, "the cluster knows "+what)
+		require.Contains(t, p.Detail, "the cluster supports "+what)
 		require.Equal(t, "not_applied", p.Outcome)
 		r := d.do("POST", "/v1/batch", `{"ops":[{"op":"txn","then":[`+put+`,`+op+`]},{"op":"add","key":"n","delta":1}]}`)
 		require.Contains(t, r.body, `"code":"upgrading"`)

@@ -118,7 +118,7 @@ func (d *decoder) decodeOp(into *trivetpb.BatchOp) (*trivetpb.Op, *strictjson.Er
 			v.ttlMS, err = d.duration(minTTL, maxTTL)
 		case fieldSeq:
 			if v.seq, err = d.Uint(maxNumber); err == nil && v.seq == 0 {
-				err = d.Fail("must be from 1 on")
+				err = d.Fail("must be at least 1")
 			}
 		case fieldGuard:
 			v.guards, err = d.decodeGuards()
@@ -196,7 +196,7 @@ func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op
 		form &^= batchOnly
 	}
 	if stray := seen &^ form; stray != 0 {
-		return nil, "field " + stray.First(opFields) + " does not go with op " + v.op
+		return nil, "field " + stray.First(opFields) + " cannot be used with op " + v.op
 	}
 	key, wrong := v.bytesField(seen, fieldKey)
 	if wrong != "" {
@@ -236,7 +236,7 @@ func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op,
 		return nil, "field value is missing"
 	}
 	if seen.Has(fieldLease) && seen.Has(fieldTTL) {
-		return nil, "fields lease and ttl exclude each other"
+		return nil, "fields lease and ttl are mutually exclusive"
 	}
 	pre, wrong := v.precondition(seen)
 	m := &struct { // one allocation
@@ -257,18 +257,18 @@ func (v *opValues) buildDelete(seen strictjson.FieldSet, key []byte) (*trivetpb.
 	op := &trivetpb.DeleteOp{Key: key, Prev: v.prev, Precondition: pre}
 	switch {
 	case key != nil && seen&rangeFields != 0:
-		return nil, "a key and a range exclude each other"
+		return nil, "a key and a range are mutually exclusive"
 	case key == nil && seen&rangeFields == 0:
 		return nil, "field key, prefix, start or end is missing"
 	case key == nil && pre != nil:
-		return nil, "if_match and if_none_match go with a key, not with a range"
+		return nil, "if_match and if_none_match require a key, not a range"
 	case key == nil:
 		if op.Range, wrong = v.keyRange(seen); wrong != "" {
 			return nil, wrong
 		}
 		// Most likely a variable was empty, as in DELETE /v1/kv?prefix=.
 		if len(op.Range.Start) == 0 && len(op.Range.End) == 0 && (seen.Has(fieldPrefix) || seen.Has(fieldPrefix64)) {
-			return nil, "an empty prefix would delete every key; if that is meant, say start and end"
+			return nil, "an empty prefix would delete every key; use start and end if that is intended"
 		}
 	}
 	return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: op}}, ""
@@ -277,7 +277,7 @@ func (v *opValues) buildDelete(seen strictjson.FieldSet, key []byte) (*trivetpb.
 func (v *opValues) precondition(seen strictjson.FieldSet) (*trivetpb.Precondition, string) {
 	switch {
 	case seen.Has(fieldIfMatch) && v.ifNoneMatch:
-		return nil, "if_match and if_none_match exclude each other"
+		return nil, "if_match and if_none_match are mutually exclusive"
 	case seen.Has(fieldIfMatch):
 		return &trivetpb.Precondition{Kind: trivetpb.Precondition_MOD_REVISION, ModRevision: v.ifMatch}, ""
 	case v.ifNoneMatch:
@@ -291,7 +291,7 @@ func (v *opValues) precondition(seen strictjson.FieldSet) (*trivetpb.Preconditio
 func (v *opValues) bytesField(seen strictjson.FieldSet, place int) ([]byte, string) {
 	switch text, coded := seen.Has(place), seen.Has(place+1); {
 	case text && coded:
-		return nil, "fields " + opFields[place] + " and " + opFields[place+1] + " exclude each other"
+		return nil, "fields " + opFields[place] + " and " + opFields[place+1] + " are mutually exclusive"
 	case text:
 		return notNil(v.bytes[place]), ""
 	case coded:
@@ -323,7 +323,7 @@ func (v *opValues) keyRange(seen strictjson.FieldSet) (*trivetpb.KeyRange, strin
 	}
 	switch {
 	case prefix != nil && (start != nil || end != nil):
-		return nil, "prefix and start or end exclude each other"
+		return nil, "prefix and start or end are mutually exclusive"
 	case prefix != nil:
 		return store.PrefixRange(prefix), ""
 	case start == nil && end == nil:

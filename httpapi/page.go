@@ -21,7 +21,7 @@ func (s *Server) page(c *call) *trivetpb.Problem {
 	}
 	file, ok := ui.Find(strings.TrimPrefix(c.r.URL.Path, uiPrefix))
 	if !ok {
-		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the page has no such file"}
+		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the web UI has no such file"}
 	}
 	_, ifNoneMatch, p := parseMatches(c.r.Header)
 	if p != nil {

@@ -103,7 +103,7 @@ func releaseForm(release *trivetpb.PoolRelease) form {
 	return form{releaseFields, strictjson.Fields(0), func(d *decoder, _ int) *strictjson.Error {
 		return d.Array(func() *strictjson.Error {
 			if len(release.Partitions) == maxPartitions {
-				return d.Fail("there are more than %d, as no pool has", maxPartitions)
+				return d.Fail("has more than %d entries, the maximum for a pool", maxPartitions)
 			}
 			var partition uint32
 			var token uint64
@@ -163,7 +163,7 @@ func (d *decoder) fromOne() (uint32, *strictjson.Error) {
 func (d *decoder) token() (uint64, *strictjson.Error) {
 	n, err := d.Uint(maxNumber)
 	if err == nil && n == 0 {
-		err = d.Fail("must be a token, from 1 on")
+		err = d.Fail("must be a positive token")
 	}
 	return n, err
 }

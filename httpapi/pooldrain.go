@@ -54,7 +54,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	if wait > 0 {
 		// Like requests that wait for locks, this one may take long.
 		if !s.lockWaits.take(1) {
-			return c.overloaded(refusedLockWaits, "the node has all the requests waiting for locks and drains that it takes")
+			return c.overloaded(refusedLockWaits, "too many requests are waiting for locks and drains on this member")
 		}
 		defer s.lockWaits.release(1)
 		c.releaseSlot()
@@ -143,9 +143,9 @@ func (d *drain) follow(changes *drainChanges, over <-chan time.Time) (done bool,
 		case <-d.c.r.Context().Done():
 			return true, s.problemOf(context.Canceled, true)
 		case <-s.stopping:
-			return true, stillWaiting("the node stops; the drain goes on: send the request again, to another node, to wait for its end")
+			return true, stillWaiting("the member is stopping, but the drain continues: retry on another member to wait for it")
 		case <-s.node.Done():
-			return true, stillWaiting("the node has failed; the drain goes on: send the request again, to another node, to wait for its end")
+			return true, stillWaiting("the member has failed, but the drain continues: retry on another member to wait for it")
 		}
 	}
 }

@@ -23,7 +23,7 @@ func (s *Server) putInstance(c *call) *trivetpb.Problem {
 		p = badRequest("field address is missing")
 	}
 	if p == nil && isUnspecified(string(join.Address)) {
-		p = badRequest("address: %s is where the instance listens, and not where others reach it: give the host's own address", strictjson.Shown(string(join.Address)))
+		p = badRequest("address: %s is a listen address; use an address that other hosts can reach", strictjson.Shown(string(join.Address)))
 	}
 	if p != nil {
 		return p
@@ -75,7 +75,7 @@ func (c *call) fillInstance(join *trivetpb.PoolJoin, given strictjson.FieldSet) 
 	}
 	if !ok || have.Token != join.Token {
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
-			Detail: "no instance " + strictjson.Shown(string(join.Id)) + " with that token is in pool " + strictjson.Shown(string(join.Pool)) + ": it has left, was replaced, or its ttl was over"}
+			Detail: "no instance " + strictjson.Shown(string(join.Id)) + " with that token is in pool " + strictjson.Shown(string(join.Pool)) + ": it has left, was replaced, or expired"}
 	}
 	if !given.Has(instanceAddress) {
 		join.Address = []byte(have.Address)
@@ -121,7 +121,7 @@ func (c *call) answerInstance(status int, pool, id string, token uint64) *trivet
 	}
 	switch {
 	case token != 0 && (!ok || !known || in.Token != token):
-		return goneAfterWrite("instance " + strictjson.Shown(id) + " joined, and is out of the pool again")
+		return goneAfterWrite("instance " + strictjson.Shown(id) + " joined, but has already left the pool")
 	case !known:
 		return noPool(pool)
 	case !ok:

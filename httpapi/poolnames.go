@@ -50,7 +50,7 @@ func checkPoolName(name string) *trivetpb.Problem {
 // given signs, and does not begin with a dot.
 func checkWord(what, word string, most int, signs string) *trivetpb.Problem {
 	if len(word) < 1 || len(word) > most {
-		return badRequest("%s has %d characters, it takes 1 to %d", what, len(word), most)
+		return badRequest("%s has %d characters; it must have 1 to %d", what, len(word), most)
 	}
 	for i := range len(word) {
 		if ch := word[i]; !isLetterOrDigit(ch) && strings.IndexByte(signs, ch) < 0 {

@@ -35,7 +35,7 @@ func (s *Server) putPool(c *call) *trivetpb.Problem {
 		return p
 	}
 	if !ok {
-		return goneAfterWrite("pool " + strictjson.Shown(name) + " was deleted right after")
+		return goneAfterWrite("pool " + strictjson.Shown(name) + " was deleted immediately afterwards")
 	}
 	b := appendPool([]byte{'{'}, &info)
 	c.answer(createdStatus(result), jsonType, append(b, '}', '\n'))
@@ -85,7 +85,7 @@ func (c *call) awaitOwnWrite() *trivetpb.Problem {
 	if c.srv.node.Store().Revision() < c.revision {
 		if p := c.awaitRead(raftnode.ReadOptions{Consistency: raftnode.Session, MinRevision: c.revision}); p != nil {
 			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true,
-				Detail: "it was done, and this node has not heard of it yet: read what came of it, from another node if need be"}
+				Detail: "the request was applied, but this member has not caught up yet: read the result, from another member if necessary"}
 		}
 		c.fresh = false // the answer is not that of a read
 	}
@@ -108,7 +108,7 @@ func goneAfterWrite(detail string) *trivetpb.Problem {
 
 func noPool(name string) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
-		Detail: "there is no pool " + strictjson.Shown(name) + "; make it with trivet pool create or PUT " + poolsPrefix + "{name}"}
+		Detail: "there is no pool " + strictjson.Shown(name) + "; create it with trivet pool create or PUT " + poolsPrefix + "{name}"}
 }
 
 // listPools serves GET /v1/pools.
@@ -219,7 +219,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 		return p
 	}
 	if byKey == byNumber {
-		return badRequest("either parameter key or partition says whose owner is asked for")
+		return badRequest("specify either parameter key or partition")
 	}
 	if p := c.mayReadPool(name); p != nil {
 		return p
@@ -237,7 +237,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 	case byKey:
 		partition = uint64(partitionOf(key, settings.Partitions))
 	case partition >= uint64(settings.Partitions):
-		return badRequest("parameter partition is %d, pool %s has those from 0 to %d", partition, strictjson.Shown(name), settings.Partitions-1)
+		return badRequest("parameter partition is %d, but pool %s has partitions 0 to %d", partition, strictjson.Shown(name), settings.Partitions-1)
 	}
 	owned, instance, ok := s.node.Store().PoolOwner(name, int(partition))
 	if p := c.mayReadPool(name); p != nil { // again, because more was read
@@ -248,7 +248,7 @@ func (s *Server) getOwner(c *call) *trivetpb.Problem {
 	}
 	if owned.Owner == "" {
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND,
-			Detail: "partition " + strconv.FormatUint(partition, 10) + " has no owner: ask again in a moment, or have an instance join the pool"}
+			Detail: "partition " + strconv.FormatUint(partition, 10) + " has no owner: retry shortly, or add an instance to the pool"}
 	}
 	b := appendNumber(nil, `{"partition":`, partition)
 	b = appendText(append(b, ','), "instance", owned.Owner)

@@ -89,7 +89,7 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 	d := openDoor(t, node.soloNode, Config{})
 	const in = "/v1/pools/b/instances/b-1"
 	for _, row := range []struct{ method, path, body, says string }{
-		{"PUT", "/v1/pools/" + strings.Repeat("x", 65), "", "the name of the pool has 65 characters, it takes 1 to 64"},
+		{"PUT", "/v1/pools/" + strings.Repeat("x", 65), "", "the name of the pool has 65 characters; it must have 1 to 64"},
 		{"PUT", "/v1/pools/.b", "", `the name of the pool ".b" begins with a dot`},
 		{"PUT", "/v1/pools/a%2Fb", "", `the name of the pool "a/b" may have letters, digits and ._- only`},
 		{"GET", "/v1/pools/a:b", "", "the name of the pool"},
@@ -116,12 +116,12 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 		{"PUT", in, `{"address":"h/x:80"}`, "the instance's address is HOST:PORT"},
 		{"PUT", in, `{"address":"h;y:80"}`, "the instance's address is HOST:PORT"},
 		{"PUT", in, `{"address":"` + strings.Repeat("x", 253) + `:80"}`, "the instance's address is HOST:PORT"},
-		{"PUT", in, `{"address":"0.0.0.0:80"}`, `address: "0.0.0.0:80" is where the instance listens`},
-		{"PUT", in, `{"address":"[::]:80"}`, `address: "[::]:80" is where the instance listens`},
+		{"PUT", in, `{"address":"0.0.0.0:80"}`, `address: "0.0.0.0:80" is a listen address`},
+		{"PUT", in, `{"address":"[::]:80"}`, `address: "[::]:80" is a listen address`},
 		{"PUT", in, `{"address":"h:1","weight":0}`, "the weight is 0, and may be 1 to 256"},
 		{"PUT", in, `{"address":"h:1","weight":1000000000}`, "the weight is 1000000000, and may be 1 to 256"},
 		{"PUT", in, `{"address":"h:1","zone":"a b"}`, "the zone is up to 64 letters"},
-		{"PUT", in, `{"address":"h:1","token":0}`, "token: must be a token"},
+		{"PUT", in, `{"address":"h:1","token":0}`, "token: must be a positive token"},
 		{"PUT", in, `{"address":"h:1","replace":1}`, "replace: expected true or false"},
 		{"PUT", in, `{"address":"h:1","id":"x"}`, `unknown field "id"`},
 		{"DELETE", in + "?token=0", "", "parameter token must be"},
@@ -131,7 +131,7 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 		{"POST", "/v1/pools/b/release", ``, "field partitions is missing"},
 		{"POST", "/v1/pools/b/release", `{"partitions":[{"partition":1}]}`, "partitions[0]: field token is missing"},
 		{"POST", "/v1/pools/b/release", `{"partitions":[{"partition":4096,"token":1}]}`, "partitions[0].partition: must be an integer from 0 to 4095"},
-		{"POST", "/v1/pools/b/release", `{"partitions":[` + strings.Repeat(`{"partition":1,"token":1},`, 4096) + `{}]}`, "there are more than 4096"},
+		{"POST", "/v1/pools/b/release", `{"partitions":[` + strings.Repeat(`{"partition":1,"token":1},`, 4096) + `{}]}`, "has more than 4096"},
 		{"PUT", "/v1/pools/b/followers/f", `{"ttl":"5s"}`, "field revision is missing"},
 		{"PUT", "/v1/pools/b/followers/f", `{"revision":-1}`, "revision: must be an integer"},
 		{"PUT", "/v1/pools/b/followers/f", `{"revision":1,"ttl":"0s"}`, "ttl: must be from 1s"},
@@ -182,7 +182,7 @@ func TestNothingIsProposedBeforeAllMembersKnowIt(t *testing.T) {
 		require.Equal(t, 503, r.status, "%v: %s", row, r.body)
 		p := r.problem(t)
 		require.Equal(t, "not_applied", p.Outcome)
-		require.Contains(t, p.Detail, "once all its members run a version that does")
+		require.Contains(t, p.Detail, "only after all members are upgraded")
 		require.Empty(t, node.taken())
 	}
 	// Who shares a batch with such a write has his own done.
@@ -273,9 +273,9 @@ func TestGuardsByPartition(t *testing.T) {
 	}
 
 	for _, row := range []struct{ header, says string }{
-		{"", "takes <pool>/<partition>=<token>"},
-		{"b/17", "takes <pool>/<partition>=<token>"},
-		{"b=17", "takes <pool>/<partition>=<token>"},
+		{"", "list of <pool>/<partition>=<token>"},
+		{"b/17", "list of <pool>/<partition>=<token>"},
+		{"b=17", "list of <pool>/<partition>=<token>"},
 		{"b/17=", "the token of partition 17"},
 		{"b/17=x", "the token of partition 17"},
 		{"b/17=0", `a guard on partition 17 of pool "b" has token 0`},
@@ -283,7 +283,7 @@ func TestGuardsByPartition(t *testing.T) {
 		{"b/-1=1", "must be a whole number from 0 to 4095"},
 		{"/1=1", "the name of the pool has 0 characters"},
 		{"a b/1=1", "the name of the pool"},
-		{"b/1=1,", "takes <pool>/<partition>=<token>"},
+		{"b/1=1,", "list of <pool>/<partition>=<token>"},
 		{"b/1=1,b/1=2", `two guards name partition 1 of pool "b"`},
 		{strings.TrimSuffix(strings.Repeat("b/1=1,", 17), ","), "more than 16 guards"},
 	} {
@@ -303,10 +303,10 @@ func TestGuardsByPartition(t *testing.T) {
 		require.Contains(t, p.Detail, says, guard)
 	}
 	for says, guard := range map[string]*trivetpb.Guard{
-		"a guard names a lock or a pool, not both": {Lock: []byte("l"), Pool: []byte("b"), Token: 1},
-		"a guard by partition names the pool":      {Lock: []byte("l"), Partition: 1, Token: 1},
-		"a guard has partition 4096":               {Pool: []byte("b"), Partition: 4096, Token: 1},
-		"the name of the pool":                     {Pool: []byte("b/"), Partition: 1, Token: 1},
+		"a guard names a lock or a pool, not both":  {Lock: []byte("l"), Pool: []byte("b"), Token: 1},
+		"a partition guard must also name the pool": {Lock: []byte("l"), Partition: 1, Token: 1},
+		"a guard has partition 4096":                {Pool: []byte("b"), Partition: 4096, Token: 1},
+		"the name of the pool":                      {Pool: []byte("b/"), Partition: 1, Token: 1},
 	} {
 		body, err := (&trivetpb.BatchRequest{Ops: []*trivetpb.BatchOp{{Op: putOp("k", "v"), Guards: []*trivetpb.Guard{guard}}}}).MarshalVT()
 		require.NoError(t, err)

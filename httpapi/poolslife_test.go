@@ -124,7 +124,7 @@ func TestAPoolsSettings(t *testing.T) {
 func TestAnInstancesLife(t *testing.T) {
 	d := openPool(t, `{"partitions":2,"ttl":"10s","handover":"4s"}`)
 	p := d.do("GET", "/v1/pools/b/owner?partition=1", "").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
-	require.Contains(t, p.Detail, "partition 1 has no owner: ask again in a moment")
+	require.Contains(t, p.Detail, "partition 1 has no owner: retry shortly")
 
 	r := d.do("PUT", "/v1/pools/b/instances/10.0.0.1:80", `{"address":"10.0.0.1:80","zone":"a"}`)
 	require.Equal(t, 201, r.status, r.body)
@@ -148,7 +148,7 @@ func TestAnInstancesLife(t *testing.T) {
 	}
 	require.EqualValues(t, 0xcbf43926%4096, partitionOf([]byte("123456789"), 4096), "the check value of CRC-32")
 	p = d.do("GET", "/v1/pools/b/owner?partition=2", "").requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	require.Contains(t, p.Detail, `pool "b" has those from 0 to 1`)
+	require.Contains(t, p.Detail, `pool "b" has partitions 0 to 1`)
 
 	// It renews with its token, and keeps what it does not name.
 	d.node.advance(t, 9*time.Second)
@@ -196,7 +196,7 @@ func TestRepeatedJoinOfAnInstanceThatLeft(t *testing.T) {
 	d.join("i", body, 201)
 	p := d.do("PUT", path, body, "Idempotency-Key: k").requireProblem(t, trivetpb.Code_POOL_NOT_FOUND)
 	require.Equal(t, "unknown", p.Outcome)
-	require.Contains(t, p.Detail, "joined, and is out of the pool again")
+	require.Contains(t, p.Detail, "joined, but has already left the pool")
 }
 
 func TestAWholePool(t *testing.T) {
@@ -340,7 +340,7 @@ func TestWaitingForADrainEnds(t *testing.T) {
 	d.node.stop()
 	p := c.receive(http.MethodPost).requireProblem(t, trivetpb.Code_TIMEOUT)
 	require.Equal(t, "unknown", p.Outcome)
-	require.Contains(t, p.Detail, "the drain goes on")
+	require.Contains(t, p.Detail, "the drain continues")
 }
 
 // A member that does not lead answers from its own state, once that has what was written.
@@ -373,5 +373,5 @@ func TestAnswersAboutPoolsComeAfterTheirWrites(t *testing.T) {
 	late = true
 	p := d.do("PUT", "/v1/pools/b/instances/b", `{"address":"h:2"}`).requireProblem(t, trivetpb.Code_TIMEOUT)
 	require.Equal(t, "unknown", p.Outcome)
-	require.Contains(t, p.Detail, "it was done")
+	require.Contains(t, p.Detail, "the request was applied")
 }

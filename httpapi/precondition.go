@@ -46,7 +46,7 @@ func parseMatch(h http.Header, name string) (match, *trivetpb.Problem) {
 		m.tags, rest = append(m.tags, tag), behind
 	}
 	if len(m.tags) == 0 {
-		return match{}, badRequest(`%s takes "<revision>" in quotes, as ETag gives it, or *`, name)
+		return match{}, badRequest(`%s must be a quoted "<revision>" as in ETag, or *`, name)
 	}
 	return m, nil
 }
@@ -77,12 +77,12 @@ func parseMatches(h http.Header) (ifMatch, ifNoneMatch match, p *trivetpb.Proble
 	}
 	for _, tag := range ifMatch.tags {
 		if _, ok := taggedRevision(tag); !ok {
-			p = badRequest(`If-Match takes "<revision>" as ETag gives it, or *; %s is none`, strictjson.Shown(tag))
+			p = badRequest(`If-Match must be a quoted "<revision>" as in ETag, or *, not %s`, strictjson.Shown(tag))
 			return
 		}
 	}
 	if ifMatch.given && ifNoneMatch.given {
-		p = badRequest("If-Match and If-None-Match exclude each other")
+		p = badRequest("If-Match and If-None-Match are mutually exclusive")
 	}
 	return
 }
@@ -100,14 +100,14 @@ func writePrecondition(h http.Header) (*trivetpb.Precondition, *trivetpb.Problem
 		revision, _ := taggedRevision(ifMatch.tags[0])
 		for _, tag := range ifMatch.tags[1:] {
 			if n, _ := taggedRevision(tag); n != revision {
-				return nil, badRequest("If-Match takes one revision on a write, not several")
+				return nil, badRequest("If-Match on a write must have exactly one revision")
 			}
 		}
 		return &trivetpb.Precondition{Kind: trivetpb.Precondition_MOD_REVISION, ModRevision: revision}, nil
 	case ifNoneMatch.any:
 		return &trivetpb.Precondition{Kind: trivetpb.Precondition_ABSENT}, nil
 	case ifNoneMatch.given:
-		return nil, badRequest("If-None-Match takes * on a write")
+		return nil, badRequest("If-None-Match on a write must be *")
 	}
 	return nil, nil
 }

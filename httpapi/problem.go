@@ -110,7 +110,7 @@ func checkKey(key string) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_BAD_KEY, Detail: "the key is empty"}
 	case len(key) > maxKeyBytes:
 		return &trivetpb.Problem{Code: trivetpb.Code_BAD_KEY,
-			Detail: fmt.Sprintf("the key has %d bytes, the most is %d", len(key), maxKeyBytes)}
+			Detail: fmt.Sprintf("the key has %d bytes; the maximum is %d", len(key), maxKeyBytes)}
 	}
 	return nil
 }

@@ -19,14 +19,14 @@ func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trive
 func (s *Server) nodeStopped() *trivetpb.Problem {
 	select {
 	case <-s.node.Done():
-		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the node has failed or was closed, and takes no part in its cluster any more"}
+		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed or was closed, and no longer participates in the cluster"}
 	default:
 		return nil
 	}
 }
 
 // errWrongResult means that the node returned a result of another kind than the command has.
-var errWrongResult = errors.New("the node returned a result of another kind than the command has")
+var errWrongResult = errors.New("the member returned a result of an unexpected type")
 
 // proposeOne proposes a single command, with the guards and the identity of the request. It returns
 // the problem of the command as its own.

@@ -62,7 +62,7 @@ func (q *query) parseTimeout() *trivetpb.Problem {
 		return p
 	}
 	if d > maxTimeout {
-		return badRequest("parameter timeout is %v, the most is %v", d, maxTimeout)
+		return badRequest("parameter timeout is %v; the maximum is %v", d, maxTimeout)
 	}
 	q.timeout = d
 	return nil
@@ -131,7 +131,7 @@ func (q *query) bytes(name string) (value []byte, ok bool, _ *trivetpb.Problem) 
 	coded, isCoded := q.get(name + "64")
 	switch {
 	case isText && isCoded:
-		return nil, false, badRequest("parameters %s and %s64 exclude each other", name, name)
+		return nil, false, badRequest("parameters %s and %s64 are mutually exclusive", name, name)
 	case isText:
 		return []byte(text), true, nil
 	case isCoded:

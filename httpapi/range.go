@@ -69,15 +69,15 @@ func parseRange(q *query, stream bool) (rq rangeQuery, p *trivetpb.Problem) {
 	if rq.countOnly {
 		for _, name := range []string{"delimiter", "cursor", "limit"} {
 			if q.has(name) {
-				return rq, badRequest("%s does not go with count_only", name)
+				return rq, badRequest("%s cannot be used with count_only", name)
 			}
 		}
 	}
 	if stream && q.has("cursor") {
-		return rq, badRequest("cursor does not go with a stream, which has no pages")
+		return rq, badRequest("cursor cannot be used with a stream, which has no pages")
 	}
 	if stream && rq.countOnly {
-		return rq, badRequest("count_only does not go with a stream")
+		return rq, badRequest("count_only cannot be used with a stream")
 	}
 	return rq, rq.parseCursor(q)
 }
@@ -96,7 +96,7 @@ func (rq *rangeQuery) parseCursor(q *query) *trivetpb.Problem {
 	inside := bytes.Compare(cur.position, rq.keys.Start) >= 0 &&
 		(len(rq.keys.End) == 0 || bytes.Compare(cur.position, rq.keys.End) <= 0)
 	if cur.identity != rq.identity() || !inside {
-		return badRequest("the cursor belongs to another range, ask with the parameters of the first page")
+		return badRequest("the cursor belongs to another range; use the same parameters as for the first page")
 	}
 	if rq.revision != 0 && rq.revision != cur.revision {
 		return badRequest("the cursor continues at revision %d, not at %d", cur.revision, rq.revision)
@@ -152,7 +152,7 @@ func parseKeyRange(q *query) (keys *trivetpb.KeyRange, prefix []byte, p *trivetp
 	}
 	switch {
 	case hasPrefix && (hasStart || hasEnd):
-		return nil, nil, badRequest("prefix and start or end exclude each other")
+		return nil, nil, badRequest("prefix and start or end are mutually exclusive")
 	case hasPrefix:
 		return store.PrefixRange(prefix), prefix, nil
 	}
@@ -323,7 +323,7 @@ func (s *Server) deleteRange(c *call) *trivetpb.Problem {
 		return p
 	}
 	if len(keys.Start) == 0 && len(keys.End) == 0 && !all {
-		return badRequest("this would delete every key: say all=true if that is meant")
+		return badRequest("this would delete every key: set all=true to confirm")
 	}
 	return c.writeOp(&trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: keys}}})
 }

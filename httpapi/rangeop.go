@@ -65,9 +65,9 @@ func (v *opValues) buildRange(seen strictjson.FieldSet) (*trivetpb.Op, string) {
 	}
 	switch stray := seen & ofItems; {
 	case op.CountOnly && stray != 0:
-		return nil, "field " + stray.First(opFields) + " does not go with count_only, which counts all keys of the range"
+		return nil, "field " + stray.First(opFields) + " cannot be used with count_only, which counts all keys of the range"
 	case op.All && op.Limit != 0:
-		return nil, "fields limit and all exclude each other"
+		return nil, "fields limit and all are mutually exclusive"
 	case op.MaxModRevision != 0 && op.MinModRevision > op.MaxModRevision:
 		return nil, "min_mod_revision is above max_mod_revision"
 	case op.MaxCreateRevision != 0 && op.MinCreateRevision > op.MaxCreateRevision:

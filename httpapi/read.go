@@ -52,9 +52,9 @@ func parseRead(q *query) (raftnode.ReadOptions, *trivetpb.Problem) {
 	case o.Consistency == raftnode.Session && !hasRevision:
 		return o, badRequest("consistency=session needs min_revision")
 	case hasStaleness && (o.Consistency == raftnode.Linearizable || o.Consistency == raftnode.Stale):
-		return o, badRequest("max_staleness goes with consistency=bounded or session")
+		return o, badRequest("max_staleness requires consistency=bounded or session")
 	case hasRevision && o.Consistency == raftnode.Stale:
-		return o, badRequest("min_revision does not go with consistency=stale, ask for session")
+		return o, badRequest("min_revision cannot be used with consistency=stale; use session")
 	case hasStaleness:
 		// A session read with max_staleness is a bounded read that also waits for the revision.
 		// Every read with min_revision does that.

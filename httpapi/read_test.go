@@ -69,7 +69,7 @@ func TestFreshnessThatIsRefused(t *testing.T) {
 	}
 	require.Empty(t, d.node.asked)
 	p := d.do("POST", "/v1/txn?consistency=stale", `{"then":[{"op":"put","key":"a","value":"1"}]}`).requireProblem(t, trivetpb.Code_BAD_REQUEST)
-	require.Contains(t, p.Detail, "only reads")
+	require.Contains(t, p.Detail, "read-only")
 	require.EqualValues(t, 1, d.node.data.Revision())
 }
 

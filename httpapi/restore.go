@@ -79,7 +79,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 		return s.snapshotTooLarge()
 	}
 	if !s.restores.take(1) {
-		return c.overloaded(refusedRestores, "a snapshot is being restored through this node already")
+		return c.overloaded(refusedRestores, "a restore is already in progress on this member")
 	}
 	defer s.restores.release(1)
 	u := &upload{c: c, id: randomID(), sent: time.Now()}

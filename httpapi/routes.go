@@ -218,7 +218,7 @@ func (rs *resource) lookUp(name string) (m method, allow string, p *trivetpb.Pro
 	}
 	return m, rs.allow(), &trivetpb.Problem{
 		Code:   trivetpb.Code_METHOD_NOT_ALLOWED,
-		Detail: "the methods here are " + rs.allow(),
+		Detail: "the allowed methods are " + rs.allow(),
 	}
 }
 
@@ -238,7 +238,7 @@ func (rs *resource) allow() string {
 // ServeHTTP only exists so that mux can find a resource. It is never called: Server.ServeHTTP
 // serves the request.
 func (rs *resource) ServeHTTP(http.ResponseWriter, *http.Request) {
-	panic("httpapi: a resource is called through its server")
+	panic("httpapi: a resource must be called through its server")
 }
 
 // newRouter registers the resources. It matches paths as they were sent, still encoded and not

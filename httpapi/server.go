@@ -24,13 +24,12 @@ import (
 
 // Node is what a Server needs of a member. *raftnode.Node implements it.
 type Node interface {
-	// Propose has the commands committed and applied, and returns a result for each. After it has
-	// returned, even because ctx has ended, neither the node nor a result points into the commands,
-	// so their memory can be reused.
+	// Propose replicates and applies the commands, and returns a result for each. It retains no
+	// reference to them after it returns, even if ctx is done.
 	Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error)
 	// AwaitRead returns once Store is as fresh as requested.
 	AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error)
-	// Pace returns a writer for a snapshot that slows down while the node has other work.
+	// Pace returns a snapshot writer that is throttled while the member is busy.
 	Pace(w io.Writer) io.Writer
 	// Store returns the local state.
 	Store() *store.Store
@@ -42,7 +41,7 @@ type Node interface {
 	Cluster(ctx context.Context) (raftnode.ClusterStatus, error)
 	// Ready returns the reasons why the node cannot serve, none if it can.
 	Ready(maxLag uint64) []string
-	// Stats returns the figures that the node counts.
+	// Stats returns the member's metrics.
 	Stats() raftnode.Stats
 	Membership
 }
@@ -198,11 +197,9 @@ func (s *Server) Serve(l net.Listener) error {
 	return fmt.Errorf("httpapi: serve %v: %w", l.Addr(), err)
 }
 
-// Leave moves callers to other nodes while this one still serves everything. /readyz reports
-// draining, so that load balancers stop using the node. Every answer has `Connection: close`, so
-// that callers change the node between two requests and none of their requests fails. Leave returns
-// when grace is over, when no connection is left, or when ctx ends. It is the first step of
-// stopping a node, before Shutdown, and cannot be undone.
+// Leave steers clients to other members while still serving all requests: /readyz reports draining,
+// and every response has `Connection: close`. It returns when grace has elapsed, no connection is
+// left, or ctx is done. Call it before Shutdown. It cannot be undone.
 func (s *Server) Leave(ctx context.Context, grace time.Duration) {
 	s.leaving.Store(true)
 	over := time.NewTimer(grace)
@@ -223,12 +220,12 @@ func (s *Server) Leave(ctx context.Context, grace time.Duration) {
 // leaveTick is how often Leave checks whether all connections are closed.
 const leaveTick = 5 * time.Millisecond
 
-// Drain refuses new requests with 503 draining, except for those about the node itself, and makes
-// /readyz report it. Requests under way continue. It cannot be undone.
+// Drain rejects new requests with 503 draining, except those about the member itself, and makes
+// /readyz fail. Requests in flight continue. It cannot be undone.
 func (s *Server) Drain() { s.draining.Store(true) }
 
-// Shutdown calls Drain, ends streams with a last line that gives the reason, and waits for the
-// requests under way. If ctx ends first, it closes the remaining connections and returns ctx's
+// Shutdown calls Drain, terminates streams with a final error frame, and waits for requests in
+// flight. If ctx is done first, it closes the remaining connections and returns the context's
 // error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.Drain()
@@ -258,8 +255,8 @@ func (s *Server) stop() {
 	})
 }
 
-// Close closes every connection at once. Requests in the same process are no longer accepted; those
-// under way end with their contexts.
+// Close closes all connections immediately. New in-process requests are rejected; those in flight
+// end with their contexts.
 func (s *Server) Close() error {
 	s.Drain()
 	s.stop()
@@ -351,9 +348,9 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 			return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
 		case c.conn != nil && c.conn.overLimit:
 			c.set("Connection", "close")
-			return c.overloaded(refusedConnections, "the node has all the connections that it takes")
+			return c.overloaded(refusedConnections, "too many connections to this member")
 		case !slots.take(1):
-			return c.overloaded(what, "the node has all the "+string(what)+" that it takes at one time")
+			return c.overloaded(what, "too many concurrent "+string(what)+" on this member")
 		}
 		c.admitted = slots
 		defer c.releaseSlot()
@@ -419,7 +416,7 @@ func (c *call) recoverPanic() {
 	}
 	c.writeProblem(&trivetpb.Problem{
 		Code:    trivetpb.Code_INTERNAL,
-		Detail:  "the log of the node says why",
+		Detail:  "see the member's log for details",
 		Unknown: !c.safe(),
 	})
 }

@@ -43,7 +43,7 @@ func (s *Server) listSessions(c *call) *trivetpb.Problem {
 	}
 	after, _, p := c.query.uint("cursor", 1, maxNumber)
 	if p != nil {
-		return badRequest("parameter cursor is not one that a page gave as next")
+		return badRequest("parameter cursor is invalid: use the next value of the previous page")
 	}
 	if p := c.awaitFreshness(); p != nil {
 		return p
@@ -97,7 +97,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 	if c.id.session == id {
 		// The answer would be forgotten together with the session, so a repeat of this request
 		// would fail with "session expired".
-		return badRequest("a session is not closed by a write of its own")
+		return badRequest("a session cannot be closed by one of its own writes")
 	}
 	if _, p := c.proposeSession(&trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}}); p != nil {
 		return p
@@ -111,7 +111,7 @@ func (s *Server) closeSession(c *call) *trivetpb.Problem {
 func (c *call) namedSession() (uint64, *trivetpb.Problem) {
 	id, ok := parseDigits(c.r.URL.Path[len(sessionPrefix):])
 	if !ok || id == 0 || id > maxNumber {
-		return 0, badRequest("the path must end in the id of a session, a whole number from 1 to %d", uint64(maxNumber))
+		return 0, badRequest("the path must end in a session ID, an integer from 1 to %d", uint64(maxNumber))
 	}
 	if p := c.refuseGuards(); p != nil {
 		return 0, p

@@ -29,7 +29,7 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 		return p
 	}
 	if !s.snapshots.take(1) {
-		return c.overloaded(refusedSnapshots, fmt.Sprintf("the node sends %d snapshots already", maxSnapshots))
+		return c.overloaded(refusedSnapshots, fmt.Sprintf("the member is already sending %d snapshots", maxSnapshots))
 	}
 	defer s.snapshots.release(1)
 	v, p := c.view(raftnode.ReadOptions{Consistency: raftnode.Linearizable}, 0)

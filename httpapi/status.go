@@ -163,8 +163,8 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 }
 
 // closedTooEarly is why a closed node serves nobody while the cluster knows no tokens.
-const closedTooEarly = "the cluster knows no API tokens yet, which in a new cluster passes within seconds. If some member is of a version without them, " +
-	"this node was closed too early: start it without --certs until all are upgraded"
+const closedTooEarly = "the cluster does not support API tokens yet; a new cluster will within seconds. If a member runs an older version, " +
+	"this one was secured too early: start it without --certs until all are upgraded"
 
 // appendText appends `"name":"text"`.
 func appendText(b []byte, name, text string) []byte {

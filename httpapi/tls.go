@@ -9,9 +9,10 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// CertificateSource has a server's certificate, which may be replaced at any time.
+// CertificateSource provides a server certificate that may be replaced at any time.
 type CertificateSource interface {
-	// Certificate returns the present one, with its Leaf. It is called by several goroutines at once, which do not change it.
+	// Certificate returns the current certificate, with Leaf set. It must be safe for concurrent use.
+	// Callers do not modify the result.
 	Certificate() *tls.Certificate
 }
 
@@ -30,7 +31,7 @@ func (s *simpleConn) refuseCertificate(err error) {
 		return
 	}
 	s.srv.refusedTLS.Do(func() {
-		s.srv.cfg.Logger.Warn("a caller has no certificate of the CA for callers", "caller", s.nc.RemoteAddr().String(), "error", err)
+		s.srv.cfg.Logger.Warn("a client presented no certificate signed by the client CA", "caller", s.nc.RemoteAddr().String(), "error", err)
 	})
 	if tcp, ok := s.nc.(*tlsconn.Conn).Below().(halfCloser); ok {
 		s.nc = tcp

@@ -131,12 +131,12 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		return p
 	}
 	if create.Token.Admin && len(create.Token.Rules) > 0 {
-		return badRequest("an admin may do everything, and no rule can restrict it: leave out either admin or the rules")
+		return badRequest("rules cannot restrict an admin token: omit either admin or the rules")
 	}
 	secret := ""
 	if !given.Has(tokenHash) {
 		if c.id.key != "" || c.id.session != 0 {
-			return badRequest("a repeat could not get the secret again: make the secret yourself and send its hash, or leave out Idempotency-Key and Trivet-Session")
+			return badRequest("a retry could not return the secret again: generate the secret yourself and send its hash, or omit Idempotency-Key and Trivet-Session")
 		}
 		var random [32]byte
 		_, _ = rand.Read(random[:]) // never fails
@@ -202,7 +202,7 @@ func (s *Server) ownToken(c *call) *trivetpb.Problem {
 		return p
 	}
 	if c.caller == nil {
-		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the request has no token; this node asks for none, and allows everything without one"}
+		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the request has no token; this member does not require one"}
 	}
 	c.answer(http.StatusOK, jsonType, append(s.appendToken([]byte{'{'}, c.caller.APIToken), '}', '\n'))
 	return nil

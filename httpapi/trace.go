@@ -13,18 +13,18 @@ import (
 // A caller that traces its requests says so in the header traceparent (W3C Trace Context). The trace's ID is in the log of slow
 // requests and beside the histogram of durations, and Config.Spans gets the requests whose callers record the trace.
 
-// Span is a request of a caller that records its trace.
+// Span describes one traced request.
 type Span struct {
 	// TraceID and ParentID are the caller's, in hex: 32 and 16 digits.
 	TraceID, ParentID string
-	// Method is that of the request, Route the template of its path, as /v1/kv/{key}, or "none".
+	// Method is the HTTP method. Route is the path template, such as /v1/kv/{key}, or "none".
 	Method, Route string
-	// Status is that of the answer, 0 if there was none.
+	// Status is the response status, or 0 if no response was sent.
 	Status     int
 	Start, End time.Time
 }
 
-// SpanSink takes spans. Add must return at once, and may be called by any number of goroutines.
+// SpanSink receives spans. Add must not block, and must be safe for concurrent use.
 type SpanSink interface{ Add(Span) }
 
 // traceParent is the value of a header traceparent.

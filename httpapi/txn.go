@@ -45,7 +45,7 @@ func decodeTxn(data []byte) (*trivetpb.TxnOp, []*trivetpb.Guard, *trivetpb.Probl
 // overflow would end the process.
 func (d *decoder) decodeTxnField(place int, txn *trivetpb.TxnOp) *strictjson.Error {
 	if d.depth == store.MaxTxnDepth {
-		return d.Fail("txns may be %d deep in each other, and these are deeper", store.MaxTxnDepth)
+		return d.Fail("transactions may be nested at most %d deep", store.MaxTxnDepth)
 	}
 	d.depth++
 	defer func() { d.depth-- }()
@@ -175,19 +175,19 @@ func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 	case which == 0:
 		return "field key or prefix is missing"
 	case which&(which-1) != 0:
-		return "key, key64, prefix and prefix64 exclude each other"
+		return "key, key64, prefix and prefix64 are mutually exclusive"
 	case !seen.Has(cmpTarget):
 		return "field target is missing"
 	case !seen.Has(cmpOp):
 		return "field op is missing"
 	case ofValue && number != 0:
-		return "field number does not go with target value"
+		return "field number cannot be used with target value"
 	case !ofValue && value != 0:
-		return "field value does not go with a target that is a number"
+		return "field value cannot be used with a target that is a number"
 	case ofValue && value == 0:
 		return "field value is missing"
 	case ofValue && value&(value-1) != 0:
-		return "fields value and value64 exclude each other"
+		return "fields value and value64 are mutually exclusive"
 	case !ofValue && number == 0:
 		return "field number is missing"
 	}
@@ -227,7 +227,7 @@ func (s *Server) txn(c *call) *trivetpb.Problem {
 	if store.ReadOnly(op) && len(c.guards) == 0 {
 		result, p = c.readTxn(op, freshness)
 	} else if c.query.has(readParams...) {
-		return badRequest("consistency, max_staleness and min_revision go with a txn that only reads and has no guard")
+		return badRequest("consistency, max_staleness and min_revision require a read-only transaction without guards")
 	} else {
 		result, p = c.proposeOp(op)
 	}

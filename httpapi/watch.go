@@ -42,10 +42,10 @@ func parseWatch(c *call) (wq watchQuery, p *trivetpb.Problem) {
 		return
 	}
 	if wq.oldest && (wq.initial || wq.from != 0) {
-		return wq, badRequest("oldest goes neither with from_revision nor with initial")
+		return wq, badRequest("oldest cannot be used with from_revision or initial")
 	}
 	if wq.initial && wq.from != 0 {
-		return wq, badRequest("from_revision does not go with initial, whose changes follow the items")
+		return wq, badRequest("from_revision cannot be used with initial, whose changes follow the items")
 	}
 	if q.has("follow") {
 		follow, p := q.bool("follow")
@@ -64,7 +64,7 @@ func parseWatch(c *call) (wq watchQuery, p *trivetpb.Problem) {
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {
 		n, ok := parseDigits(last)
 		if !ok || n >= maxNumber {
-			return wq, badRequest("Last-Event-ID %s is no revision", strictjson.Shown(last))
+			return wq, badRequest("Last-Event-ID %s is not a revision", strictjson.Shown(last))
 		}
 		wq.from, wq.oldest, wq.initial = n+1, false, false
 	}
@@ -82,7 +82,7 @@ func parseWatched(q *query) (*trivetpb.KeyRange, *trivetpb.Problem) {
 		return keys, p
 	}
 	if q.has("prefix", "prefix64", "start", "start64", "end", "end64") {
-		return nil, badRequest("key and prefix, start or end exclude each other")
+		return nil, badRequest("key and prefix, start or end are mutually exclusive")
 	}
 	if p := checkKey(string(key)); p != nil {
 		return nil, p

@@ -88,7 +88,7 @@ func (f watchForm) appendRevision(b []byte, kind string, revision uint64) []byte
 }
 
 // noLeader is the problem in the progress frames of a member that knows no leader.
-var noLeader = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this member knows no leader, and may not hear of changes"}
+var noLeader = &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "this member knows no leader, and may miss changes"}
 
 // appendProgress appends a progress frame, which says that everything up to the revision was sent.
 // If the member knows no leader, the frame has a problem that says so. The published JSON schema

@@ -98,7 +98,7 @@ func (w *wireCheck) message(form *wireForm, data []byte, txns int) *trivetpb.Pro
 	for len(data) > 0 {
 		number, kind, n := protowire.ConsumeTag(data)
 		if n < 0 {
-			return badRequest("the body is no %s: a tag is malformed", form.name)
+			return badRequest("the body is not a valid %s: a tag is malformed", form.name)
 		}
 		data = data[n:]
 		if int(number) >= len(form.fields) || form.fields[number].name == "" {
@@ -117,7 +117,7 @@ func (w *wireCheck) message(form *wireForm, data []byte, txns int) *trivetpb.Pro
 		}
 		value, n := protowire.ConsumeBytes(data)
 		if n < 0 {
-			return badRequest("field %s of %s is cut off", field.name, form.name)
+			return badRequest("field %s of %s is truncated", field.name, form.name)
 		}
 		data = data[n:]
 		if field.form == nil {
@@ -143,7 +143,7 @@ func (w *wireCheck) submessage(form *wireForm, data []byte, txns int) *trivetpb.
 		}
 	case asDepth:
 		if txns++; txns > store.MaxTxnDepth {
-			return badRequest("txns may be %d deep in each other, and these are deeper", store.MaxTxnDepth)
+			return badRequest("transactions may be nested at most %d deep", store.MaxTxnDepth)
 		}
 	}
 	return w.message(form, data, txns)

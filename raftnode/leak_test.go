@@ -113,7 +113,7 @@ func TestAnOpenThatFailsLeavesNothingBehind(t *testing.T) {
 		name   string
 		damage func()
 	}{
-		{"no member id", func() { cfg.ID = "" }},
+		{"not a valid member ID", func() { cfg.ID = "" }},
 		{"no such address", func() { cfg.PeerAddr = "256.0.0.1:0" }},
 		{"another member's folder", func() { cfg.ID = "n2" }},
 		{"a log that was damaged", func() {

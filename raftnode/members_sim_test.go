@@ -146,8 +146,8 @@ func TestSimMembershipRefusals(t *testing.T) {
 		}{
 			{"an id with another address", add("n2", "n9:1"), conflict, "member n2 is at n2:1"},
 			{"another's address", add("n4", "n2:1"), conflict, "the address n2:1 is used by member n2"},
-			{"an id of a wrong form", add("n 4", "n4:1"), bad, `"n 4" is no member id`},
-			{"no id", add("", "n4:1"), bad, `"" is no member id`},
+			{"an id of a wrong form", add("n 4", "n4:1"), bad, `"n 4" is not a valid member ID`},
+			{"no id", add("", "n4:1"), bad, `"" is not a valid member ID`},
 			{"an address without a port", add("n4", "n4"), bad, `"n4" is not HOST:PORT`},
 			{"port 0", add("n4", "n4:0"), bad, `"n4:0" is not HOST:PORT`},
 			{"a port beyond all ports", add("n4", "n4:65536"), bad, `"n4:65536" is not HOST:PORT`},

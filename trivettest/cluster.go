@@ -19,9 +19,8 @@ import (
 	"trivet/raftnode"
 )
 
-// Cluster is the members of one cluster, numbered from 0. Its methods may be called
-// by several goroutines. What goes wrong with the cluster itself fails the test; of
-// one that was opened by Open it is the error of Close.
+// Cluster is a test cluster whose members are numbered from 0. It is safe for concurrent use.
+// Internal errors fail the test or, for a cluster created by Open, are returned by Close.
 type Cluster struct {
 	t       testing.TB // nil after Open
 	dir     string
@@ -37,7 +36,7 @@ type Cluster struct {
 	closed bool
 }
 
-// Option is Nodes, InMemory, History, WithTiming or WithLogger.
+// Option configures a Cluster.
 type Option func(*options)
 
 type options struct {
@@ -50,32 +49,27 @@ type options struct {
 	inMemory bool
 }
 
-// Nodes is how many members the cluster has: 1 to 9. Default 3.
+// Nodes sets the number of members, from 1 to 9. Default 3.
 func Nodes(n int) Option { return func(o *options) { o.nodes = n } }
 
-// InMemory has members and clients talk over connections in memory in place of sockets.
-// Such a cluster may be started inside a bubble of testing/synctest, and then lives in
-// virtual time: an hour's ttl passes as fast as its renewals can be made. What the
-// members write is on disk all the same.
+// InMemory uses in-memory connections instead of sockets, so that the cluster can run in virtual
+// time inside a testing/synctest bubble. Members still write to disk.
 //
-// Nobody outside of the process reaches it, and within it only who dials by Client,
-// Config, Transport or DialContext: the hosts of Endpoints do not exist.
+// The hosts in Endpoints do not exist, so clients must connect through Client, Config, Transport or
+// DialContext.
 func InMemory() Option { return func(o *options) { o.inMemory = true } }
 
-// History is how many old revisions the cluster keeps, for tests of what comes when they
-// are gone (client.ErrCompacted). Default 100,000.
+// History sets the number of retained revisions, for tests of client.ErrCompacted. Default 100,000.
 func History(revisions uint64) Option { return func(o *options) { o.history = revisions } }
 
-// WithTiming is how long the members wait for each other. The default is short (see
-// Timing): a test waits for elections, and not for long.
+// WithTiming sets the Raft timeouts. The default is Timing.
 func WithTiming(t raftnode.Timing) Option { return func(o *options) { o.timing = t } }
 
-// WithLogger takes the log of all members. Default: nobody.
+// WithLogger sets the logger of all members. By default, logs are discarded.
 func WithLogger(l *slog.Logger) Option { return func(o *options) { o.logger = l } }
 
-// Timing is the default of WithTiming. It is short enough that a leader which is
-// paused is replaced within half a second or so, and long enough for a machine that
-// is busy with other tests: an election too many is no error, but costs time.
+// Timing is the default for WithTiming. It replaces a paused leader in about half a second, while
+// avoiding most spurious elections on a busy machine.
 var Timing = raftnode.Timing{
 	Heartbeat: 150 * time.Millisecond,
 	Election:  150 * time.Millisecond,
@@ -87,8 +81,8 @@ var Timing = raftnode.Timing{
 // that is overloaded.
 const timeout = 30 * time.Second
 
-// Start starts a cluster, of three members unless told otherwise, which ends with
-// the test. It returns once all members serve, after a quarter of a second or so.
+// Start starts a cluster, with three members by default, and closes it when the test ends. It
+// returns once all members are ready.
 func Start(t testing.TB, opts ...Option) *Cluster {
 	t.Helper()
 	c, err := Open(opts...)
@@ -104,15 +98,15 @@ func Start(t testing.TB, opts ...Option) *Cluster {
 	return c
 }
 
-// Open is Start where there is no test to end with: for a cluster that several tests
-// share (TestMain) or an example. It is to be closed.
+// Open is like Start for use outside a test, such as in TestMain or an example. The caller must
+// close the cluster.
 func Open(opts ...Option) (_ *Cluster, err error) {
 	o := options{nodes: 3, timing: Timing, logger: slog.New(slog.DiscardHandler)}
 	for _, opt := range opts {
 		opt(&o)
 	}
 	if o.nodes < 1 || o.nodes > 9 {
-		return nil, fmt.Errorf("trivettest: %d nodes, it may be 1 to 9", o.nodes)
+		return nil, fmt.Errorf("trivettest: %d nodes; the number must be 1 to 9", o.nodes)
 	}
 	c := &Cluster{net: newNetwork(o.nodes, o.inMemory), faults: faults{conns: map[*faultyConn]bool{}}}
 	c.transport = &http.Transport{DialContext: c.DialContext, DisableCompression: true}
@@ -165,8 +159,7 @@ func (c *Cluster) begun() error {
 	return nil
 }
 
-// Endpoints returns the URLs of all members' HTTP APIs, in their order. They stay
-// the same, whatever becomes of the members.
+// Endpoints returns the URLs of the members' HTTP APIs, in order. They never change.
 func (c *Cluster) Endpoints() []string {
 	var urls []string
 	for _, m := range c.members {
@@ -175,8 +168,7 @@ func (c *Cluster) Endpoints() []string {
 	return urls
 }
 
-// Client returns a client of the cluster, the same each time, which is closed with
-// it. A test that needs another one, or settings of its own, opens it with Config.
+// Client returns a shared client that is closed with the cluster. Use Config to open others.
 func (c *Cluster) Client() *client.Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -193,8 +185,7 @@ func (c *Cluster) Client() *client.Client {
 	return c.client
 }
 
-// Handler returns the HTTP API of a member that runs, for callers in the process.
-// Pause does not stall it.
+// Handler returns a running member's HTTP handler. Pause does not affect it.
 func (c *Cluster) Handler(i int) http.Handler {
 	m := c.members[i]
 	m.mu.Lock()
@@ -202,10 +193,9 @@ func (c *Cluster) Handler(i int) http.Handler {
 	return m.server
 }
 
-// Leader returns the member that leads, by its own word; of several who say so, as
-// after a partition, that of the newest term. Where there is none it waits for one.
-// It is -1, and the test has failed, where none comes within half a minute: there is
-// no majority.
+// Leader waits for a leader and returns its number. If several members claim leadership, it returns
+// the one with the highest term. After 30 seconds without a leader, it fails the test and returns
+// -1.
 func (c *Cluster) Leader() int {
 	for deadline := time.Now().Add(timeout); ; {
 		leader, term := -1, uint64(0)
@@ -225,22 +215,20 @@ func (c *Cluster) Leader() int {
 	}
 }
 
-// Kill stops the member as a crash would: its connections are cut in the middle of
-// what goes over them, and it hands nothing over. What it had synced stays. One that
-// is down already stays down.
+// Kill simulates a crash: the member's connections are cut, and it does not transfer leadership.
+// Synced data is kept. Killing a stopped member does nothing.
 func (c *Cluster) Kill(i int) { c.failed(c.members[i].kill()) }
 
-// Restart starts the member with the data that it has, at the address that it had; it
-// is killed before, where it runs. It returns before it has caught up.
+// Restart kills the member if it is running, and starts it with the same data and address. It does
+// not wait for it to catch up.
 func (c *Cluster) Restart(i int) {
 	m := c.members[i]
 	c.failed(m.kill())
 	c.failed(m.start())
 }
 
-// Recover loses all members but one for good, as when their disks are gone, and makes that one
-// the beginning of a new cluster, as `trivet recover` does. What it had not heard of is gone.
-// The others stay down.
+// Recover permanently stops all other members and recovers a new cluster from this one, like
+// `trivet recover`. Writes that it had not received are lost.
 func (c *Cluster) Recover(i int) {
 	for _, m := range c.members {
 		if m.i == i {
@@ -255,15 +243,15 @@ func (c *Cluster) Recover(i int) {
 	c.failed(m.start())
 }
 
-// Pause stalls everything that the member sends and is sent, until Resume or Heal.
-// The member itself goes on: it is the network that stands still.
+// Pause stalls all network traffic to and from the member until Resume or Heal. The member itself
+// keeps running.
 func (c *Cluster) Pause(i int) { c.net.change(func(s *reach) { s.paused[i] = true }) }
 
-// Resume ends Pause.
+// Resume undoes Pause.
 func (c *Cluster) Resume(i int) { c.net.change(func(s *reach) { s.paused[i] = false }) }
 
-// Partition stalls what the members of a and those of b send each other, until Heal.
-// A second Partition adds to the first.
+// Partition stalls traffic between the members in a and those in b until Heal. Partitions are
+// cumulative.
 func (c *Cluster) Partition(a, b []int) {
 	c.net.change(func(s *reach) {
 		for _, i := range a {
@@ -276,14 +264,14 @@ func (c *Cluster) Partition(a, b []int) {
 	})
 }
 
-// Heal ends every Partition and Pause, and takes back every Fail that has not happened.
+// Heal undoes all partitions and pauses, and cancels pending faults.
 func (c *Cluster) Heal() {
 	c.faults.clear()
 	c.net.change(func(s *reach) { *s = newReach(len(c.members)) })
 }
 
-// Close stops all members and removes what they wrote. After Start the test does it.
-// The error is also that of what failed before.
+// Close stops all members and removes their data. It also returns any earlier internal errors.
+// Start calls it automatically.
 func (c *Cluster) Close() error {
 	c.mu.Lock()
 	if c.closed {

@@ -8,16 +8,13 @@ import (
 	"trivet/client"
 )
 
-// Config is how a client of the cluster is opened, for tests that want one of their own:
-// all endpoints, connections by DialContext, and the defaults for the rest.
+// Config returns a client configuration with the cluster's endpoints and DialContext.
 func (c *Cluster) Config() client.Config {
 	return client.Config{Endpoints: c.Endpoints(), DialContext: c.DialContext}
 }
 
-// DialContext connects to a member's HTTP API, whose address is the host and port of one
-// of Endpoints, over a socket or in memory. Requests over such a connection are those
-// that Fail is about. Other addresses are dialled as ever, but for a cluster in memory,
-// which has no way out.
+// DialContext connects to the host and port of one of Endpoints. Fail applies to requests over
+// these connections. Other addresses are dialed normally, unless the cluster is in memory.
 func (c *Cluster) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
 	for _, m := range c.members {
 		if m.url[len("http://"):] == address {
@@ -30,6 +27,5 @@ func (c *Cluster) DialContext(ctx context.Context, network, address string) (net
 	return (&net.Dialer{}).DialContext(ctx, network, address)
 }
 
-// Transport returns what carries requests to the members' HTTP API by DialContext, the
-// same each time: for an http.Client of the test's own. It ends with the cluster.
+// Transport returns a shared HTTP transport that uses DialContext. It is closed with the cluster.
 func (c *Cluster) Transport() http.RoundTripper { return c.transport }

@@ -10,46 +10,31 @@
 //		…
 //	}
 //
-// The members run the very code of the server, so what a test sees is what
-// production does. What a test can do to them:
+// The members run the production server code. A test can inject these faults:
 //
-//   - Kill stops a member as kill -9 would, Restart brings it back with its data.
-//   - Recover loses all members but one for good, and has that go on as `trivet recover` does.
-//   - Pause stalls everything that a member sends and is sent, to members and to
-//     clients, as where its machine hangs: connections stay open and say nothing.
-//     Resume lets it flow again, what was held back included.
-//   - Partition stalls what two groups of members send each other; clients still
-//     reach all of them. Heal ends it, and every Pause.
-//   - Fail has the next requests to a member fail in a way of choice: not sent, lost on
-//     the way, applied with the answer lost, half an answer, a status, a delay.
+//   - Kill crashes a member, and Restart starts it again with its data.
+//   - Recover loses all members but one and recovers from it, like `trivet recover`.
+//   - Pause stalls a member's traffic without closing connections, as if its machine hung.
+//     Resume delivers what was held back.
+//   - Partition stalls traffic between two groups of members; clients still reach both.
+//     Heal ends all partitions and pauses.
+//   - Fail refuses, drops, truncates or delays individual requests and responses.
 //
 // # Virtual time
 //
-// With InMemory there are no sockets, and so the cluster and all that uses it run in a
-// bubble of testing/synctest, where time passes only while everybody waits:
+// With InMemory, the cluster and its clients can run in a testing/synctest bubble:
 //
 //	func TestExpiry(t *testing.T) {
 //		synctest.Test(t, func(t *testing.T) {
 //			cluster := trivettest.Start(t, trivettest.InMemory())
 //			…
-//			time.Sleep(time.Minute) // takes no minute
+//			time.Sleep(time.Minute) // returns almost immediately
 //		})
 //	}
 //
-// Timeouts, ttls and backoff are as long as in production, and the test is not slow for
-// it nor does it fail on a machine that is. What costs time is what happens meanwhile,
-// heartbeats above all: a quarter of a second for each idle minute on a Xeon of 2 GHz, and a third of
-// that with WithTiming(raftnode.TimingWAN). The rules are those of synctest: the cluster
-// is started and used inside one bubble, and what does not wait for channels, conditions
-// or timers, a socket above all, holds the time.
+// Tests can then use production timeouts and TTLs without being slow or flaky. Idle virtual time
+// still costs CPU for heartbeats; WithTiming(raftnode.TimingWAN) reduces that. The cluster must be
+// started and used within one bubble, and a goroutine blocked on a real socket stops the clock.
 //
-// Nothing is left behind: the members, their connections and their files go with
-// the test (goleak finds nothing).
-//
-// # Reading order
-//
-// cluster.go (what a test holds in its hand), member.go (one member's life), dial.go (how
-// clients get there), faults.go and faultyconn.go (requests that fail), network.go (who
-// reaches whom), pipe.go (connections in memory), conn.go and deadline.go (a connection
-// that can be stalled).
+// All goroutines, connections and files are released when the test ends.
 package trivettest

@@ -30,40 +30,37 @@ const (
 	delay
 )
 
-// Refuse has attempts to connect refused, as where nobody listens: nothing is sent, and
-// a client knows that. Connections that are there are cut at once, so that there is
-// something to connect. Times counts attempts to connect; To is not for it.
+// Refuse closes existing connections and refuses new ones, so the client knows that nothing was
+// sent. Times counts connection attempts, and To does not apply.
 func Refuse() Fault { return Fault{kind: refuse} }
 
-// LoseRequest has the connection break with the request on its way: the member never
-// sees it, and the client cannot know that.
+// LoseRequest breaks the connection before the member receives the request. The client cannot tell
+// whether it was applied.
 func LoseRequest() Fault { return Fault{kind: loseRequest} }
 
-// LoseAnswer has the connection break when the member has answered, and the answer with
-// it: a write was applied, and the client cannot know that.
+// LoseAnswer breaks the connection after the member has handled the request. A write is applied,
+// but the client cannot tell.
 func LoseAnswer() Fault { return Fault{kind: loseAnswer} }
 
-// CutAnswer is LoseAnswer with half of the answer's first part coming through.
+// CutAnswer is like LoseAnswer, but delivers the beginning of the response.
 func CutAnswer() Fault { return Fault{kind: cutAnswer} }
 
-// Respond has the request answered with a status, in place of the member, which never
-// sees it: 429 as by a member that has too much to do, 503 as by one that has no
-// leader, and any other as by a proxy that is in front, with a page of HTML.
+// Respond intercepts the request and returns the given status: 429 and 503 imitate an overloaded or
+// leaderless member, and any other status imitates a proxy's HTML error page.
 func Respond(status int) Fault { return Fault{kind: respond, status: status} }
 
-// Delay has the request arrive that much later.
+// Delay delays the request by the given duration.
 func Delay(d time.Duration) Fault { return Fault{kind: delay, delay: d} }
 
 // FailOption is Times or To.
 type FailOption func(*rule)
 
-// Times is how many requests fail. Default 1.
+// Times sets the number of requests that fail. Default 1.
 func Times(n int) FailOption { return func(r *rule) { r.left = n } }
 
-// To has requests fail whose path begins so, such as "/v1/locks/", of any method or, as
-// in "PUT /v1/locks/", of one. Most calls of a client go by "POST /v1/batch". By default
-// it is every request but those by which a client sees to itself: /v1/cluster and /readyz,
-// where it learns of the members in the background, and /v1/sessions.
+// To limits a fault to requests with a path prefix and an optional method, such as "/v1/locks/" or
+// "PUT /v1/locks/". Most client calls use "POST /v1/batch". By default, a fault matches everything
+// except the client's background requests to /v1/cluster, /readyz and /v1/sessions.
 func To(requests string) FailOption {
 	return func(r *rule) {
 		r.path = requests
@@ -73,14 +70,12 @@ func To(requests string) FailOption {
 	}
 }
 
-// AnyMember is all members, for Fail: whichever gets the request.
+// AnyMember makes Fail apply to whichever member receives the request.
 const AnyMember = -1
 
-// Fail has the next request to the member fail in a way of choice, or to AnyMember. It
-// is about requests over connections by DialContext, as those of Client, Config and
-// Transport are. Of several faults that await a request, the one that was chosen first
-// is its. What is returned is closed when the last of them has happened. Heal ends what
-// is still to come.
+// Fail injects a fault into the next request to the member over a connection from DialContext. If
+// several pending faults match, the oldest applies. The returned channel is closed after the
+// fault's last occurrence. Heal cancels pending faults.
 func (c *Cluster) Fail(member int, how Fault, opts ...FailOption) (happened <-chan struct{}) {
 	if member != AnyMember {
 		_ = c.members[member] // out of range is the caller's mistake
@@ -186,9 +181,9 @@ func (f *faults) dial(ctx context.Context, member int, connect func() (net.Conn,
 // problems are what members say with a status.
 var problems = map[int]string{
 	http.StatusTooManyRequests: `{"type":"urn:trivet:problem:overloaded","title":"A queue is full","status":429,` +
-		`"detail":"a test has it so","code":"overloaded","outcome":"not_applied","retryable":true}`,
+		`"detail":"injected by a test","code":"overloaded","outcome":"not_applied","retryable":true}`,
 	http.StatusServiceUnavailable: `{"type":"urn:trivet:problem:no_leader","title":"The cluster has no leader","status":503,` +
-		`"detail":"a test has it so","code":"no_leader","outcome":"not_applied","retryable":true}`,
+		`"detail":"injected by a test","code":"no_leader","outcome":"not_applied","retryable":true}`,
 }
 
 // answer is the whole response of Respond.

@@ -134,7 +134,7 @@ func (n *network) dial(ctx context.Context, from int, name string) (net.Conn, er
 		}
 	}
 	if to < 0 {
-		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s is no member's address", name)}
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: fmt.Errorf("%s is not a member's address", name)}
 	}
 	for {
 		over := n.stalled(from, to)

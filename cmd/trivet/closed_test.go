@@ -115,7 +115,7 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 	s.age("certs/n2", "certs/n1")
 
 	replica = s.serve(2, "--role replica")
-	s.refuses("get k --endpoints "+s.api(2), "the node's certificate has ended")
+	s.refuses("get k --endpoints "+s.api(2), "the member's certificate expired")
 	s.serve(1, "")
 	require.NoError(t, replica.await("a new certificate is in use"))
 	require.Contains(t, replica.output(), "callers cannot connect until")
@@ -130,7 +130,7 @@ func TestACertificateOfOnesOwn(t *testing.T) {
 	s.refuses("cert init --dir= n1=127.0.0.1", "it is empty")
 	s.refuses("cert renew own/x --authority=", "it is empty")
 	const own = "--tls-cert own/x/api.crt --tls-key own/x/api.key"
-	s.refuses(s.serveLine(1, "--tls-cert own/x/api.crt --tls-key own/x/member.key"), "do not go together")
+	s.refuses(s.serveLine(1, "--tls-cert own/x/api.crt --tls-key own/x/member.key"), "do not match")
 	s.age("own/x", "own/x")
 	s.refuses(s.serveLine(1, own), "set the clock, or renew the certificate")
 	s.must("cert renew own/x")
@@ -178,8 +178,8 @@ func TestCallersShowCertificates(t *testing.T) {
 	first := s.serve(1, "--client-ca own/x/ca.crt")
 	s.must("put k v" + shown)
 	s.refuses("get k", "--client-cert")
-	require.NoError(t, first.await("a caller has no certificate of the CA for callers"))
-	s.refuses("get k --client-cert certs/n1/member.crt --client-key certs/n1/member.key", "has none that it accepts")
+	require.NoError(t, first.await("a client presented no certificate signed by the client CA"))
+	s.refuses("get k --client-cert certs/n1/member.crt --client-key certs/n1/member.key", "requires a client certificate")
 	s.refuses("get k --client-cert own/x/member.crt", "go together")
 	s.write("t", s.must("token join"+shown))
 	joined := s.serve(2, shown)

@@ -71,7 +71,7 @@ func (c *benchCluster) closeTooEarly(t *testing.T, load *rollingLoad, i int) {
 		}
 		defer resp.Body.Close()
 		body, err := io.ReadAll(resp.Body)
-		return err == nil && strings.Contains(string(body), "closed too early")
+		return err == nil && strings.Contains(string(body), "secured too early")
 	}))
 	load.enough(t, 500)
 	c.certs = ""

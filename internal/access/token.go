@@ -44,7 +44,7 @@ const (
 )
 
 // ErrMalformed is that of a text that cannot be a token. It does not have the text in it.
-var ErrMalformed = errors.New("this is not a whole token: one is tv1., 16 digits, a dot and 43 characters")
+var ErrMalformed = errors.New("the token is incomplete: expected tv1., 16 digits, a dot and 43 characters")
 
 // Secret returns the text of a token with these random bytes, and their hash.
 func Secret(random [secretBytes]byte) (text string, hash [sha256.Size]byte) {
@@ -88,7 +88,7 @@ func FormatID(id uint64) string {
 func ParseID(text string) (uint64, error) {
 	id, err := strconv.ParseUint(text, 16, 64)
 	if err != nil || len(text) != idDigits || id == 0 {
-		return 0, errors.New("a token's id has 16 digits from 0 to 9 and a to f")
+		return 0, errors.New("a token ID has 16 lowercase hexadecimal digits")
 	}
 	return id, nil
 }

@@ -48,7 +48,7 @@ func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) error {
 // node takes it up within a few seconds.
 func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error) {
 	if f.CA.Key == nil {
-		return nil, fmt.Errorf("%s is missing: start the member, and it gets its certificates from a voter by itself; or, if it is a voter, copy that file from another one", f.path(caKeyFile))
+		return nil, fmt.Errorf("%s is missing: start the member to obtain its certificates from a voter or, if it is a voter, copy the file from another one", f.path(caKeyFile))
 	}
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		names = append(Names(cert), names...)
@@ -67,7 +67,7 @@ func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error)
 // It needs no more than the member's key and certificate, so it can be run again if it was interrupted.
 func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*x509.Certificate, error) {
 	if from.CA.Key == nil {
-		return nil, fmt.Errorf("%s is missing: the new CA signs here", from.path(caKeyFile))
+		return nil, fmt.Errorf("%s is missing: the new CA needs it for signing", from.path(caKeyFile))
 	}
 	if KindOf(dir) != OfMember {
 		return nil, forMember(dir, "")
@@ -127,7 +127,7 @@ func (f *Folder) SignRequest(id string, request []byte, now time.Time) ([]byte, 
 		err = r.CheckSignature()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("the certificate request is damaged: %w", err)
+		return nil, fmt.Errorf("the certificate request is corrupt: %w", err)
 	}
 	names := slices.Clone(r.DNSNames)
 	for _, ip := range r.IPAddresses {
@@ -152,7 +152,7 @@ func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *
 				// If the clock of the member that signs is days away from this one's, the new certificate is due at once.
 				wait, retry = max(f.untilRenewal(names, time.Now()), again), soon
 			} else if ctx.Err() == nil {
-				log.Warn("the certificate for callers cannot be renewed yet; trying again", "error", err)
+				log.Warn("cannot renew the API certificate; will retry", "error", err)
 				wait, retry = retry, min(2*retry, again) // the voters may be starting just now
 			} else {
 				return
@@ -170,7 +170,7 @@ func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *
 func (f *Folder) compareClocks(log *slog.Logger) {
 	if cert, err := ReadCert(f.path(apiCertFile)); err == nil {
 		if err := CheckDates(cert, time.Now()); err != nil {
-			log.Warn("a voter has signed by another clock: set the clock of this machine, or of the voters", "error", err)
+			log.Warn("the signing voter's clock differs: correct the clock of this machine, or of the voters", "error", err)
 		}
 	}
 }
@@ -214,7 +214,7 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 		return f.renewAPI(names, time.Now())
 	}
 	if elsewhere == nil {
-		return errors.New("only voters have the CA's key, and none was asked")
+		return errors.New("only voters have the CA's key, and none was contacted")
 	}
 	request, key, err := Request(f.ID, names)
 	if err != nil {
@@ -222,7 +222,7 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 	}
 	der, err := elsewhere(ctx, request)
 	if err != nil {
-		return fmt.Errorf("%s is not here, so a voter has to sign: %w", f.path(caKeyFile), err)
+		return fmt.Errorf("%s is missing, so a voter must sign: %w", f.path(caKeyFile), err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {

@@ -77,7 +77,7 @@ func (a *Authority) Pool() *x509.CertPool {
 }
 
 // ErrNoKey is that of a CA whose key is not on this machine.
-var ErrNoKey = errors.New("the CA's key is not here")
+var ErrNoKey = errors.New("the CA key is not available")
 
 func (a *Authority) sign(template *x509.Certificate, public crypto.PublicKey) (*x509.Certificate, error) {
 	if a.Key == nil {
@@ -109,7 +109,7 @@ func (a *Authority) SignMember(id string, public crypto.PublicKey, now time.Time
 	}, public)
 	// Some characters end the id in a URI: a certificate for n1#x would be one for n1.
 	if err == nil && MemberID(cert) != id {
-		return nil, fmt.Errorf("%q is no member id: an id has letters, digits, '.', '-' and '_'", id)
+		return nil, fmt.Errorf("%q is not a valid member ID: use letters, digits, '.', '-' and '_'", id)
 	}
 	return cert, err
 }

@@ -65,39 +65,39 @@ func TestFoldersOfANewCluster(t *testing.T) {
 // Each message names the file, and what to do.
 func TestFoldersThatAreNotRight(t *testing.T) {
 	for says, harm := range map[string]func(t *testing.T, dir string){
-		"is not complete, it has no ca.crt: copy it again": func(t *testing.T, dir string) {
+		"is incomplete, it has no ca.crt: copy it again": func(t *testing.T, dir string) {
 			require.NoError(t, os.Remove(dir+"/n1/ca.crt"))
 		},
-		"there is no folder": func(t *testing.T, dir string) {
+		"there is no directory": func(t *testing.T, dir string) {
 			require.NoError(t, os.RemoveAll(dir+"/n1"))
 		},
-		"is a caller's folder: a member has its own": func(t *testing.T, dir string) {
+		"is a client's directory: a member needs its own": func(t *testing.T, dir string) {
 			require.NoError(t, os.RemoveAll(dir+"/n1"))
 			require.NoError(t, os.Rename(dir+"/admin", dir+"/n1"))
 		},
-		"has the folders of all members in it: give": func(t *testing.T, dir string) {
+		"contains the directories of all members: specify": func(t *testing.T, dir string) {
 			require.NoError(t, os.Rename(dir+"/n1", dir+"/other"))
 			require.NoError(t, os.Mkdir(dir+"/n1", 0o700))
 			require.NoError(t, os.Rename(dir+"/other", dir+"/n1/n1"))
 		},
-		"/n1; if somebody may have read it, remove the member, and join it anew": func(t *testing.T, dir string) {
+		"/n1; if it may have been exposed, remove the member and add it again": func(t *testing.T, dir string) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o640))
 		},
-		"/n1; if somebody may have read it, the cluster needs a new CA": func(t *testing.T, dir string) {
+		"/n1; if it may have been exposed, the cluster needs a new CA": func(t *testing.T, dir string) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o644))
 			require.NoError(t, os.Chmod(dir+"/n1/ca.key", 0o644))
 		},
-		"member.key can be read by others": func(t *testing.T, dir string) {
+		"member.key is readable by other users": func(t *testing.T, dir string) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o640))
 		},
-		"do not go together": func(t *testing.T, dir string) {
+		"do not match": func(t *testing.T, dir string) {
 			require.NoError(t, os.Rename(dir+"/n2/member.key", dir+"/n1/member.key"))
 		},
-		"the folder of member n2, and this is n1": func(t *testing.T, dir string) {
+		"the directory of member n2, and this is n1": func(t *testing.T, dir string) {
 			require.NoError(t, os.RemoveAll(dir+"/n1"))
 			require.NoError(t, os.Rename(dir+"/n2", dir+"/n1"))
 		},
-		"the folder has files of two clusters": func(t *testing.T, dir string) {
+		"the directory mixes files of two clusters": func(t *testing.T, dir string) {
 			require.NoError(t, os.Rename(newCluster(t)+"/n1/ca.crt", dir+"/n1/ca.crt"))
 		},
 		"ca.crt has no certificate": func(t *testing.T, dir string) {
@@ -128,7 +128,7 @@ func TestCertificatesForCallersStayValid(t *testing.T) {
 	require.NoError(t, os.Remove(replica.path(caKeyFile)))
 	replica = open(t, dir, "n2")
 	_, err := replica.Renew(nil, now)
-	require.ErrorContains(t, err, "copy that file from another one")
+	require.ErrorContains(t, err, "copy the file from another one")
 	asked := 0
 	require.NoError(t, replica.makeAPI(t.Context(), []string{"10.0.0.9"}, func(_ context.Context, request []byte) ([]byte, error) {
 		asked++
@@ -167,7 +167,7 @@ func TestChangedFilesAreReadAgain(t *testing.T) {
 		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o640))
 		pass(5 * lookEvery)
 		require.False(t, serves("readable.example"))
-		require.Equal(t, 1, strings.Count(log.String(), "cannot be used"))
+		require.Equal(t, 1, strings.Count(log.String(), "cannot load the new certificate"))
 		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o600))
 		pass(lookEvery)
 		require.True(t, serves("readable.example"))
@@ -258,7 +258,7 @@ func TestJoinTokensKnowTheirCluster(t *testing.T) {
 	for host, c := range map[string]struct {
 		of   string
 		says string
-	}{"10.0.0.1": {dir, ""}, "10.0.0.7": {dir, "10.0.0.7"}, "10.0.0.1 ": {other, "belongs to another cluster than the join token"}} {
+	}{"10.0.0.1": {dir, ""}, "10.0.0.7": {dir, "10.0.0.7"}, "10.0.0.1 ": {other, "does not use the CA named in the join token"}} {
 		api, err := open(t, c.of, "n1").API([]string{"10.0.0.1"})
 		require.NoError(t, err)
 		a, b := net.Pipe()
@@ -289,7 +289,7 @@ func TestNoCertificateIsForAnotherID(t *testing.T) {
 		member, _, err := Request(id, nil)
 		require.NoError(t, err)
 		_, _, err = n1.Admit(id, member, member, now)
-		require.ErrorContains(t, err, "is no member id", "%q", id)
+		require.ErrorContains(t, err, "is not a valid member ID", "%q", id)
 	}
 }
 

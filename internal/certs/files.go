@@ -87,7 +87,7 @@ func ReadCerts(path string) (list []*x509.Certificate, err error) {
 		}
 		cert, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
-			return nil, fmt.Errorf("%s is damaged: %w", path, err)
+			return nil, fmt.Errorf("%s is corrupt: %w", path, err)
 		}
 		list = append(list, cert)
 	}
@@ -139,11 +139,11 @@ func ReadPair(certPath, keyPath string) (tls.Certificate, error) {
 	}
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
-		return pair, fmt.Errorf("%s and %s do not go together (%w): copy both again from where they were made", certPath, keyPath, err)
+		return pair, fmt.Errorf("%s and %s do not match (%w): copy both again from their source", certPath, keyPath, err)
 	}
 	if pair.Leaf == nil { // with GODEBUG=x509keypairleaf=0
 		if pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0]); err != nil {
-			return pair, fmt.Errorf("%s is damaged: %w", certPath, err)
+			return pair, fmt.Errorf("%s is corrupt: %w", certPath, err)
 		}
 	}
 	return pair, nil
@@ -173,7 +173,7 @@ func readSecret(path string) ([]byte, error) {
 		if dir := filepath.Dir(path); KindOf(dir) == OfMember { // which has more secrets
 			mend = "chmod -R go= " + dir
 		}
-		return nil, fmt.Errorf("%s can be read by others than its owner (%v): run %s%s", path, mode, mend, afterLeak(path))
+		return nil, fmt.Errorf("%s is readable by other users (%v): run %s%s", path, mode, mend, afterLeak(path))
 	}
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -187,11 +187,11 @@ func readSecret(path string) ([]byte, error) {
 func afterLeak(path string) string {
 	switch filepath.Base(path) {
 	case memberKeyFile:
-		return "; if somebody may have read it, remove the member, and join it anew with trivet token join"
+		return "; if it may have been exposed, remove the member and add it again with trivet token join"
 	case caKeyFile:
-		return "; if somebody may have read it, the cluster needs a new CA (docs/security.md)"
+		return "; if it may have been exposed, the cluster needs a new CA (docs/security.md)"
 	case apiKeyFile:
-		return "; if somebody may have read it, run trivet cert renew " + filepath.Dir(path)
+		return "; if it may have been exposed, run trivet cert renew " + filepath.Dir(path)
 	}
 	return ""
 }
@@ -202,7 +202,7 @@ func explainRead(path string, err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s is missing: %w", path, fs.ErrNotExist)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%s belongs to another user: run this as that user, or give it to this one with chown: %w", path, fs.ErrPermission)
+		return fmt.Errorf("%s belongs to another user: run this as that user, or change the owner with chown: %w", path, fs.ErrPermission)
 	}
 	return err
 }

@@ -29,7 +29,7 @@ type Host struct {
 // anything in it, so that no CA is lost.
 func Init(dir string, hosts []Host, now time.Time) error {
 	if found, err := os.ReadDir(dir); err == nil && len(found) > 0 {
-		return fmt.Errorf("%s is not empty: choose another folder with --dir, or remove it if its cluster is gone; to add a host to a cluster, use trivet token join", dir)
+		return fmt.Errorf("%s is not empty: choose another directory with --dir, or remove it if its cluster no longer exists; to add a host to a cluster, use trivet token join", dir)
 	} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -141,17 +141,17 @@ func Open(dir, id string) (*Folder, error) {
 	}
 	if f.Member.Leaf == nil {
 		if f.Member.Leaf, err = x509.ParseCertificate(f.Member.Certificate[0]); err != nil {
-			return nil, fmt.Errorf("%s is damaged: %w", f.path(memberCertFile), err)
+			return nil, fmt.Errorf("%s is corrupt: %w", f.path(memberCertFile), err)
 		}
 	}
 	if err := f.Member.Leaf.CheckSignatureFrom(cert); err != nil {
-		return nil, fmt.Errorf("%s is not signed by the CA in %s: the folder has files of two clusters", f.path(memberCertFile), f.path(CAFile))
+		return nil, fmt.Errorf("%s is not signed by the CA in %s: the directory mixes files of two clusters", f.path(memberCertFile), f.path(CAFile))
 	}
 	got := MemberID(f.Member.Leaf)
 	if id == "" {
 		f.ID = got
 	} else if got != id {
-		return nil, fmt.Errorf("%s is the folder of member %s, and this is %s: give --certs the folder of %s", dir, got, id, id)
+		return nil, fmt.Errorf("%s is the directory of member %s, and this is %s: set --certs to the directory of %s", dir, got, id, id)
 	}
 	pair, err := ReadPair(f.path(CAFile), f.path(caKeyFile))
 	switch {
@@ -185,7 +185,7 @@ func (f *Folder) FirstToken() ([]byte, error) {
 	}
 	hash, err := hex.DecodeString(strings.TrimSpace(string(data)))
 	if err != nil || len(hash) != sha256.Size {
-		return nil, fmt.Errorf("%s is damaged: remove it, and make an admin token with trivet token reset", f.path(firstTokenFile))
+		return nil, fmt.Errorf("%s is corrupt: remove it, and create an admin token with trivet token reset", f.path(firstTokenFile))
 	}
 	return hash, nil
 }

@@ -51,19 +51,19 @@ func JoinToken(ca *x509.Certificate, token string) string {
 func ParseJoinToken(text string) (fingerprint []byte, token string, err error) {
 	rest, ok := strings.CutPrefix(text, joinPrefix)
 	if !ok && access.IsSecret(text) {
-		return nil, "", errors.New("this is an API token; a join token begins with tvj1. and is made with trivet token join")
+		return nil, "", errors.New("this is an API token; a join token begins with tvj1. and is created with trivet token join")
 	}
 	first, rest, _ := strings.Cut(rest, ".")
 	fingerprint, bad := base64.RawURLEncoding.Strict().DecodeString(first)
 	token = access.SecretPrefix + rest
 	if _, _, err := access.ParseSecret(token); !ok || err != nil || bad != nil || len(fingerprint) != sha256.Size {
-		return nil, "", errors.New("this is not a whole join token: one begins with tvj1. and has two dots more; make another with trivet token join")
+		return nil, "", errors.New("the join token is incomplete: expected tvj1. and three dot-separated parts; create another with trivet token join")
 	}
 	return fingerprint, token, nil
 }
 
 // ErrOtherCluster is that of a host whose CA is not the one that a join token names.
-var ErrOtherCluster = errors.New("belongs to another cluster than the join token, or has another CA than the member that made it")
+var ErrOtherCluster = errors.New("does not use the CA named in the join token, and may belong to another cluster")
 
 // Trust returns a configuration for connections to a host of the cluster whose CA has the fingerprint.
 func Trust(fingerprint []byte, host string) *tls.Config {
@@ -89,7 +89,7 @@ func Trust(fingerprint []byte, host string) *tls.Config {
 				_, err := state.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: between, DNSName: host})
 				return err
 			}
-			return fmt.Errorf("%s %w: make a token there with trivet token join", host, ErrOtherCluster)
+			return fmt.Errorf("%s %w: create a token there with trivet token join", host, ErrOtherCluster)
 		},
 	}
 }
@@ -108,7 +108,7 @@ func (f *Folder) Admit(id string, member, api []byte, now time.Time) (memberCert
 		err = r.CheckSignature()
 	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("the certificate request is damaged: %w", err)
+		return nil, nil, fmt.Errorf("the certificate request is corrupt: %w", err)
 	}
 	cert, err := f.CA.SignMember(id, r.PublicKey, now)
 	if err != nil {

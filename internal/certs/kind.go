@@ -55,11 +55,11 @@ func ForCaller(dir string) error {
 	inside := filepath.Join(dir, adminFolder)
 	switch KindOf(dir) {
 	case OfMember:
-		return fmt.Errorf("%s is a member's folder: callers use %s", dir, named(beside, OfCaller, "the folder admin that trivet cert init has made"))
+		return fmt.Errorf("%s is a member's directory: clients use %s", dir, named(beside, OfCaller, "the admin directory created by trivet cert init"))
 	case OfAll:
-		return fmt.Errorf("%s has the folders of all in it: callers use %s", dir, named(inside, OfCaller, "the folder admin that trivet cert init has made"))
+		return fmt.Errorf("%s contains the directories of all members: clients use %s", dir, named(inside, OfCaller, "the admin directory created by trivet cert init"))
 	case OfNobody:
-		return fmt.Errorf("%s has neither %s nor %s nor %s: copy the folder admin there that trivet cert init has made", dir, CAFile, TokenFile, EndpointsFile)
+		return fmt.Errorf("%s has neither %s nor %s nor %s: copy the admin directory created by trivet cert init there", dir, CAFile, TokenFile, EndpointsFile)
 	}
 	return nil
 }
@@ -68,21 +68,21 @@ func ForCaller(dir string) error {
 // CA where a cluster has one.
 func forMember(dir, id string) error {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no folder %s: the first members have theirs from trivet cert init, and others get it with --join-token-file", dir)
+		return fmt.Errorf("there is no directory %s: initial members get theirs from trivet cert init, and others with --join-token-file", dir)
 	}
 	parent := filepath.Dir(filepath.Clean(dir))
 	switch KindOf(dir) {
 	case OfCaller:
-		return fmt.Errorf("%s is a caller's folder: a member has its own, %s", dir, named(filepath.Join(parent, id), OfMember, "which trivet cert init or --join-token-file makes"))
+		return fmt.Errorf("%s is a client's directory: a member needs its own, %s", dir, named(filepath.Join(parent, id), OfMember, "created by trivet cert init or --join-token-file"))
 	case OfAll:
 		if own := filepath.Join(dir, id); id != "" && KindOf(own) == OfMember {
-			return fmt.Errorf("%s has the folders of all members in it: give %s", dir, own)
+			return fmt.Errorf("%s contains the directories of all members: specify %s", dir, own)
 		}
-		return fmt.Errorf("%s has the folders of all members in it: give one of those", dir)
+		return fmt.Errorf("%s contains the directories of all members: specify one of them", dir)
 	case OfMember:
-		return fmt.Errorf("%s is not complete, it has no %s: copy it again from where it was made", dir, CAFile)
+		return fmt.Errorf("%s is incomplete, it has no %s: copy it again from its source", dir, CAFile)
 	}
-	return fmt.Errorf("%s has no certificates: the first members have theirs from trivet cert init, and others get them with --join-token-file", dir)
+	return fmt.Errorf("%s has no certificates: initial members get theirs from trivet cert init, and others with --join-token-file", dir)
 }
 
 // named returns the path if it is a folder of that kind, and otherwise a description.

@@ -82,7 +82,7 @@ func (s *Server) Follow(ctx context.Context, log *slog.Logger) {
 		if err := s.reload(time.Now()); err == nil {
 			log.Info("a new certificate is in use", "file", s.certPath, "until", s.Certificate().Leaf.NotAfter.UTC().Format(time.RFC3339))
 		} else if changed != reported {
-			log.Warn("a new certificate cannot be used; the old one stays", "error", err)
+			log.Warn("cannot load the new certificate; keeping the old one", "error", err)
 		}
 		reported = changed
 	}

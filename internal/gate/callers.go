@@ -39,7 +39,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 	if found == nil && ask != nil {
 		// It may be new, and this node behind.
 		if !g.Open(tokens) && !g.unknownTokens.Allow() {
-			return nil, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: "too many callers show tokens that this cluster does not have: check yours, and try again in a second"}
+			return nil, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: "too many requests with unknown tokens: check yours, and retry in a second"}
 		}
 		ctx := ask()
 		if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
@@ -54,7 +54,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 		found = tokens.Find(id)
 	}
 	if found == nil || !found.Is(hash) {
-		return nil, Unauthenticated("this cluster has no token %s: it was revoked, has ended, or is of another cluster; an admin makes a new one with trivet token create (or token join)", access.FormatID(id))
+		return nil, Unauthenticated("this cluster has no token %s: it was revoked, has expired, or belongs to another cluster; an admin can create one with trivet token create (or token join)", access.FormatID(id))
 	}
 	return found, nil
 }
@@ -92,7 +92,7 @@ func (g *Gate) May(caller *access.Token, check func(*access.Token) *trivetpb.Pro
 	}
 	now := g.Tokens().Find(caller.Id)
 	if now == nil {
-		return Unauthenticated("the token %s was revoked, or has ended: an admin makes a new one with trivet token create", access.FormatID(caller.Id))
+		return Unauthenticated("the token %s was revoked or has expired: an admin can create one with trivet token create", access.FormatID(caller.Id))
 	}
 	return check(now)
 }

@@ -64,7 +64,7 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 	}
 	if len(results) != len(commands) {
 		// It is not known which result belongs to which command.
-		return nil, g.Problem(errors.New("the node returned another number of results than commands"), true)
+		return nil, g.Problem(errors.New("the number of results does not match the number of commands"), true)
 	}
 	if p := g.checkReplays(ctx, commands, results); p != nil {
 		return nil, p
@@ -86,8 +86,8 @@ func (g *Gate) Problem(err error, write bool) *trivetpb.Problem {
 		// Nobody reads this answer, because the caller has disconnected.
 		return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: write, Detail: "the caller closed the connection"}
 	default:
-		g.log.Error("the node failed a request", "write", write, "error", err)
-		return &trivetpb.Problem{Code: trivetpb.Code_INTERNAL, Unknown: write, Detail: "the log of the node says why"}
+		g.log.Error("internal error while serving a request", "write", write, "error", err)
+		return &trivetpb.Problem{Code: trivetpb.Code_INTERNAL, Unknown: write, Detail: "see the member's log for details"}
 	}
 }
 
@@ -140,7 +140,7 @@ func await(ctx context.Context, done func() bool) {
 func upgrading(what string) *trivetpb.Problem {
 	return &trivetpb.Problem{
 		Code:   trivetpb.Code_UPGRADING,
-		Detail: "the cluster knows " + what + " once all its members run a version that does: upgrade the others, and try again",
+		Detail: "the cluster supports " + what + " only after all members are upgraded: complete the upgrade and retry",
 	}
 }
 

@@ -57,23 +57,23 @@ func Explain(host string, err error, now time.Time) string {
 	var verification *tls.CertificateVerificationError
 	switch {
 	case speaksPlainHTTP(err):
-		return "the node speaks plain HTTP, and was asked over https://: use http:// in the endpoint, or start the node with --certs"
+		return "the member serves plain HTTP: use http:// in the endpoint, or start the member with --certs"
 	case errors.As(err, &untrusted):
-		return "the node's certificate is of a CA that this client does not trust: give it the ca.crt of this cluster, or the CA of the node's --tls-cert (trivet --ca, or Config.TLS in Go)"
+		return "the member's certificate is signed by a CA that this client does not trust: provide the cluster's ca.crt, or the CA of the member's --tls-cert (trivet --ca, or Config.TLS in Go)"
 	case errors.As(err, &otherName):
-		return fmt.Sprintf("the node's certificate is for %s, and not for %s: use one of those names in the endpoint, or start the node with --allow-host %s (or with a --tls-cert that has the name)",
+		return fmt.Sprintf("the member's certificate is for %s, and not for %s: use one of those names in the endpoint, or start the member with --allow-host %s (or with a --tls-cert that has the name)",
 			namesOf(otherName.Certificate), host, host)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired && invalid.Cert != nil:
 		if now.Before(invalid.Cert.NotBefore) {
-			return fmt.Sprintf("the node's certificate is valid from %s on, and the clock of this machine says %s: set the clock of this machine or of the node's",
+			return fmt.Sprintf("the member's certificate is not valid before %s, and the local time is %s: correct this machine's clock or the member's",
 				shownTime(invalid.Cert.NotBefore), shownTime(now))
 		}
-		return fmt.Sprintf("the node's certificate has ended on %s, and the clock of this machine says %s: renew the certificate, or set the clock of this machine",
+		return fmt.Sprintf("the member's certificate expired on %s, and the local time is %s: renew the certificate, or correct this machine's clock",
 			shownTime(invalid.Cert.NotAfter), shownTime(now))
 	case errors.As(err, &verification):
-		return "the node's certificate is not accepted: " + verification.Err.Error()
+		return "the member's certificate was rejected: " + verification.Err.Error()
 	case AsksForCertificate(err):
-		return "the node asks its callers for a certificate, and this client has none that it accepts: give it a valid one of the CA that the node has as --client-ca (trivet --client-cert, or Config.TLS in Go)"
+		return "the member requires a client certificate: provide a valid one signed by its --client-ca (trivet --client-cert, or Config.TLS in Go)"
 	}
 	return ""
 }

@@ -12,25 +12,22 @@ import (
 	"trivet/trivetpb"
 )
 
-// Decoder reads one JSON document that has a known form. It is stricter than
-// encoding/json: a field that the form does not know or that comes twice, a
-// null, a number that is no plain integer, text that is no UTF-8 or has half a
-// surrogate pair, and anything behind the document are errors. Since nothing
-// unknown is ever skipped, what is nested no deeper than the forms are.
+// Decoder reads one JSON document of a known shape. Unlike encoding/json, it rejects unknown and
+// duplicate fields, null, non-integer numbers, invalid UTF-8, unpaired surrogates and trailing
+// data. Nothing is skipped, so the shape bounds the nesting depth.
 //
-// Decoded strings are copies; the input may be used again.
+// Decoded strings are copies, and the input may be reused.
 type Decoder struct {
 	Data []byte
 	Pos  int
 }
 
-// Error is what is wrong and where: the path of fields, filled in on the way
-// out, and the byte.
+// Error describes a decoding error, with its field path and byte offset.
 type Error struct {
 	path []string
 	Pos  int
 	Text string
-	// Refused is set if nothing is malformed: there is too much of it.
+	// Refused is set if the document is well formed but exceeds a limit.
 	Refused *trivetpb.Problem
 }
 
@@ -44,7 +41,7 @@ func (e *Error) in(step string) *Error {
 	return e
 }
 
-// Problem says it to the caller: "ops[3].delta: … (byte 112)".
+// Problem formats the error for the client, as in "ops[3].delta: … (byte 112)".
 func (e *Error) Problem() *trivetpb.Problem {
 	if e.Refused != nil {
 		return e.Refused
@@ -66,8 +63,7 @@ func (d *Decoder) Fail(format string, args ...any) *Error {
 	return &Error{Pos: d.Pos, Text: fmt.Sprintf(format, args...)}
 }
 
-// SkipSpace moves to the next byte that is no white space and returns it, 0 at
-// the end.
+// SkipSpace skips white space and returns the next byte, or 0 at the end.
 func (d *Decoder) SkipSpace() byte {
 	for ; d.Pos < len(d.Data); d.Pos++ {
 		switch ch := d.Data[d.Pos]; ch {
@@ -95,7 +91,7 @@ func (d *Decoder) unexpected(what string) *Error {
 	case d.Pos == 0 && marked(d.Data):
 		return d.Fail("expected %s, found a byte order mark: save the document as UTF-8 without one", what)
 	case (d.Data[d.Pos] == '}' || d.Data[d.Pos] == ']') && bytes.HasSuffix(bytes.TrimRight(d.Data[:d.Pos], " \t\r\n"), []byte(",")):
-		return d.Fail("expected %s behind the comma", what)
+		return d.Fail("expected %s after the comma", what)
 	}
 	return d.Fail("expected %s", what)
 }
@@ -108,12 +104,12 @@ func marked(b []byte) bool {
 // End reads the end of the document.
 func (d *Decoder) End() *Error {
 	if d.SkipSpace(); d.Pos < len(d.Data) {
-		return d.Fail("there is something behind the document")
+		return d.Fail("unexpected data after the document")
 	}
 	return nil
 }
 
-// FieldSet is which fields of a form are present, by their place in it.
+// FieldSet is a set of fields, by their index in a form.
 type FieldSet uint64
 
 func Fields(places ...int) FieldSet {
@@ -126,13 +122,13 @@ func Fields(places ...int) FieldSet {
 
 func (s FieldSet) Has(place int) bool { return s&(1<<place) != 0 }
 
-// First returns the first field of the set by name.
+// First returns the name of the first field in the set.
 func (s FieldSet) First(form []string) string {
 	return form[bits.TrailingZeros64(uint64(s))]
 }
 
-// Object reads an object whose fields are those of form, each once at most, and
-// calls read with the place of each. It returns those that were there.
+// Object reads an object with the fields listed in form, calls read with the index of each, and
+// returns the set that was present.
 func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, *Error) {
 	var seen FieldSet
 	if err := d.expect('{', "an object"); err != nil {
@@ -238,7 +234,7 @@ func (d *Decoder) Uint(most uint64) (uint64, *Error) {
 	return n, nil
 }
 
-// Int64 reads an integer of 64 bits with sign.
+// Int64 reads a signed 64-bit integer.
 func (d *Decoder) Int64() (int64, *Error) {
 	text, err := d.number()
 	if err != nil {
@@ -248,7 +244,7 @@ func (d *Decoder) Int64() (int64, *Error) {
 	n, parseErr := strconv.ParseInt(text, 10, 64)
 	if parseErr != nil || (digits[0] == '0' && len(digits) > 1) {
 		d.Pos -= len(text)
-		return 0, d.Fail("must be an integer of 64 bits with sign")
+		return 0, d.Fail("must be a signed 64-bit integer")
 	}
 	return n, nil
 }
@@ -278,8 +274,8 @@ func (d *Decoder) Text() (string, *Error) {
 	return string(raw), err
 }
 
-// Raw reads a string, which aliases the document where it has no escapes. It is not
-// nil but for an error, and its capacity is clipped.
+// Raw reads a string. The result aliases the document if it has no escapes, has no spare capacity,
+// and is nil only on error.
 func (d *Decoder) Raw() ([]byte, *Error) {
 	if err := d.expect('"', "a string"); err != nil {
 		return nil, err
@@ -362,7 +358,7 @@ func (d *Decoder) escape() (rune, *Error) {
 	}
 	low, ok := d.unit(d.Pos + 6)
 	if high > 0xdbff || !ok || low < 0xdc00 || low > 0xdfff {
-		return 0, d.Fail("half a surrogate pair is no text, give the bytes as base64")
+		return 0, d.Fail("unpaired surrogate; send binary data as base64")
 	}
 	d.Pos += 12
 	return (high-0xd800)<<10 | (low - 0xdc00) + 0x10000, nil
@@ -389,7 +385,7 @@ func (d *Decoder) unit(at int) (rune, bool) {
 	return r, true
 }
 
-// Shown is a text of the caller's in an error, cut where it is long.
+// Shown quotes client input for an error message, truncating it if it is long.
 func Shown(text string) string {
 	const most = 64
 	if len(text) > most {

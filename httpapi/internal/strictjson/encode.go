@@ -11,7 +11,7 @@ import (
 
 const hexDigits = "0123456789abcdef"
 
-// TextOf is s as a string without a copy, of use while s does not change.
+// TextOf converts s to a string without copying. s must not change while the result is in use.
 func TextOf[T ~string | ~[]byte](s T) string {
 	return *(*string)(unsafe.Pointer(&s)) // a slice begins as a string does
 }

@@ -33,12 +33,17 @@ const (
 	goldenAppendFrames = "e00101"
 	goldenAppend       = "0805100918042003" + "2a0e080a100518052201642a01653007"
 	goldenAppendReply  = "08051009180120012a036e6179"
+	// The cluster ID and progress fields of level 7.
+	goldenProgress  = "090a0166100118022003"
+	goldenHelloSeen = "d201" + goldenProgress
+	goldenReplySeen = "ea01026331" + "f201" + goldenProgress + "fa01" + goldenProgress
 	// Of a version whose members remembered whom they had met, and told (field 25).
 	earlierHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101"
 	earlierReply = "0a036e6179a00102a80109b2010430633164b80103c00101c80101"
 )
 
 func TestHandshakeIsGolden(t *testing.T) {
+	progress := &trivetpb.Progress{Incarnation: "f", Start: 1, Term: 2, Index: 3}
 	for _, c := range []struct {
 		name, golden string
 		m            interface {
@@ -50,13 +55,13 @@ func TestHandshakeIsGolden(t *testing.T) {
 			vtMessage
 		}
 	}{
-		{"hello", goldenHello, &trivetpb.Hello{
+		{"hello", goldenHello + goldenHelloSeen, &trivetpb.Hello{
 			Protocol: 1, ClusterId: "c1", From: "n2", To: "n1", Incarnation: "0a1b", JoinedAt: 5, ConfigIndex: 7,
-			Address: "host:7171", Forming: true, Level: 6,
+			Address: "host:7171", Forming: true, Level: 6, Seen: progress,
 		}, &trivetpb.Hello{}},
-		{"reply", goldenReply + goldenAppendFrames, &trivetpb.HelloReply{
+		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen, &trivetpb.HelloReply{
 			Refused: "nay", Code: trivetpb.HelloReply_OTHER_FOLDER, ConfigIndex: 9, Incarnation: "0c1d", JoinedAt: 3, Forming: true,
-			Folders: map[string]string{"n1": "0c1d"}, Named: true, AppendFrames: true,
+			Folders: map[string]string{"n1": "0c1d"}, Named: true, AppendFrames: true, ClusterId: "c1", Seen: progress, Progress: progress,
 		}, &trivetpb.HelloReply{}},
 		{"append", goldenAppend, &trivetpb.AppendRequest{
 			Term: 5, PrevIndex: 9, PrevTerm: 4, CommitIndex: 3,

@@ -41,7 +41,7 @@ func TestWALWithoutItsNewestSegment(t *testing.T) {
 	} {
 		for says, damage := range map[string]func(path string) error{
 			"is missing": os.Remove,
-			"is emptied": func(path string) error { return os.Truncate(path, 0) },
+			"is empty":   func(path string) error { return os.Truncate(path, 0) },
 		} {
 			t.Run(how+", "+says, func(t *testing.T) {
 				dir := t.TempDir()
