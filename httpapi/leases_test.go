@@ -119,7 +119,7 @@ func TestLeasesLocksAndSessionsThatAreRefused(t *testing.T) {
 		{"POST", "/v1/leases", `{"ttl":"10s","wait":"1s"}`, trivetpb.Code_BAD_REQUEST, "wait: this call has no such field"},
 		{"POST", "/v1/leases", `{"ttl":"10s","key":"a"}`, trivetpb.Code_BAD_REQUEST, `unknown field "key"`},
 		{"POST", "/v1/leases", `{"ttl":"10s"}x`, trivetpb.Code_BAD_REQUEST, "after the document"},
-		{"POST", "/v1/leases", `{"ttl":"` + long(smallDocumentBytes) + `"}`, trivetpb.Code_TOO_LARGE, "the most is 16384"},
+		{"POST", "/v1/leases", `{"ttl":"` + long(smallDocumentBytes) + `"}`, trivetpb.Code_TOO_LARGE, "the maximum is 16384"},
 		{"POST", "/v1/leases?ttl=10s", ``, trivetpb.Code_BAD_REQUEST, `unknown parameter "ttl"`},
 		{"PUT", "/v1/leases/x", ``, trivetpb.Code_BAD_REQUEST, "lease ID"},
 		{"PUT", "/v1/leases/0", ``, trivetpb.Code_BAD_REQUEST, "lease ID"},
