@@ -33,12 +33,12 @@ cluster: trivet ## run a cluster of three nodes on this machine (ARGS="--fresh" 
 
 .PHONY: demo
 demo: build ## run a cluster and two instances of the example service over it
-	scripts/demo
+	tools/scripts/demo
 
 .PHONY: demo-pool
 demo-pool: build ## a pool behind a real HAProxy: instances come, leave, die and hang under load (ARGS="-instances 10")
 	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
-	scripts/demo-pool $(ARGS)
+	tools/scripts/demo-pool $(ARGS)
 
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
 .PHONY: test
@@ -82,11 +82,11 @@ operator: ## random operator actions (wipe, roll back, recover, restore, damage 
 
 .PHONY: compat
 compat: ## hold this source to the released version: names, flags, variables, calls, figures, folders, backups, upgrades under load
-	scripts/compat/run
+	tools/scripts/compat/run
 
 .PHONY: mutants
 mutants: ## break the program on purpose, each time in one way, and expect the tests to notice
-	scripts/mutants
+	tools/scripts/mutants
 
 .PHONY: jepsen
 jepsen: ## attack a cluster of real processes for a minute and check what clients saw (SEED=1)
@@ -98,59 +98,59 @@ jepsen-long: ## the same for DURATION, in rounds; what a violation leaves is in 
 
 .PHONY: mutants-jepsen
 mutants-jepsen: ## break the server on purpose, and expect jepsen-lite to show it; takes a quarter of an hour
-	scripts/mutants-jepsen
+	tools/scripts/mutants-jepsen
 
 .PHONY: fuzz
 fuzz: ## run every fuzz target for FUZZTIME
-	scripts/fuzz $(FUZZTIME)
+	tools/scripts/fuzz $(FUZZTIME)
 
 .PHONY: bench
 bench: trivet ## measure the store, the write path, and a cluster of real processes; takes minutes
-	scripts/bench
+	tools/scripts/bench
 
 .PHONY: bench-peers
-bench-peers: trivet ## the same work against Trivet, etcd, PostgreSQL and Redis: bench/README.md (ARGS="-quick")
-	cd bench && $(GO) build -o ../bin/bench-peers . && ../bin/bench-peers $(ARGS)
+bench-peers: trivet ## the same work against Trivet, etcd, PostgreSQL and Redis: tools/bench/README.md (ARGS="-quick")
+	cd tools/bench && $(GO) build -o ../../bin/bench-peers . && ../../bin/bench-peers $(ARGS)
 
 .PHONY: bench-turns
-bench-turns: trivet ## compare builds or systems in short turns: bench/README.md (ARGS="redis:go trivet:go")
-	cd bench && $(GO) build -o ../bin/bench-turns ./turns && exec ../bin/bench-turns $(ARGS)
+bench-turns: trivet ## compare builds or systems in short turns: tools/bench/README.md (ARGS="redis:go trivet:go")
+	cd tools/bench && $(GO) build -o ../../bin/bench-turns ./turns && exec ../../bin/bench-turns $(ARGS)
 
 .PHONY: pgo
 pgo: trivet ## profile the servers under the loads of bench-peers, for the compiler (cmd/trivet/release.pgo); five minutes
-	cd bench && $(GO) build -o ../bin/bench-peers . && ../bin/bench-peers -systems trivet -rounds 1 -warmup 1s -measure 3s \
-	  -rows '(put|get)-(1|64|256)|stale-256|mix-64|scan-16|txn-64|watch.*' -pgo ../cmd/trivet/release.pgo -out ../bench-report/pgo
+	cd tools/bench && $(GO) build -o ../../bin/bench-peers . && ../../bin/bench-peers -systems trivet -rounds 1 -warmup 1s -measure 3s \
+	  -rows '(put|get)-(1|64|256)|stale-256|mix-64|scan-16|txn-64|watch.*' -pgo ../../cmd/trivet/release.pgo -out ../../bench-report/pgo
 
 .PHONY: ui-check
 ui-check: trivet ## drive the page at /ui/ in a real Chromium, as a person does
 	@command -v chromium >/dev/null || command -v google-chrome >/dev/null || { echo "ui-check needs Chromium: apt-get install chromium"; exit 1; }
-	cd uitest && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
-	cd uitest && $(GO) test -count=1 -timeout 15m ./...
+	cd tools/uitest && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
+	cd tools/uitest && $(GO) test -count=1 -timeout 15m ./...
 
 .PHONY: ui-figures
 ui-figures: trivet ## measure the page: a folder of a million keys, scrolling, and what an open page costs its node
-	cd uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
+	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
 
 .PHONY: screenshots
 screenshots: trivet ## make the pictures of the README anew
 	mkdir -p docs/ui
-	cd uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -run TestScreenshots .
+	cd tools/uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -run TestScreenshots .
 
 .PHONY: alerts
 alerts: trivet ## make each alert fire on a real Prometheus, by its fault; takes five minutes
-	scripts/alerts
+	tools/scripts/alerts
 
 .PHONY: from-git
 from-git: ## use this commit from another module, by the URL of a git server
-	scripts/from-git
+	tools/scripts/from-git
 
 .PHONY: bench-check
 bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side benchmarks
-	cd bench && $(GO) vet ./...
-	cd bench && $(GO) run $(STATICCHECK) ./...
-	cd bench && $(GO) mod tidy -diff
-	cd bench && $(GO) test ./scaling ./turns ./internal/bareraft ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
-	cd bench && $(GO) test -run 'Floor|FewerMembers' ./internal/systems
+	cd tools/bench && $(GO) vet ./...
+	cd tools/bench && $(GO) run $(STATICCHECK) ./...
+	cd tools/bench && $(GO) mod tidy -diff
+	cd tools/bench && $(GO) test ./scaling ./turns ./internal/bareraft ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
+	cd tools/bench && $(GO) test -run 'Floor|FewerMembers' ./internal/systems
 
 .PHONY: s3-check
 s3-check: ## test backups against a real S3 service, which it builds (versitygw)
@@ -158,18 +158,18 @@ s3-check: ## test backups against a real S3 service, which it builds (versitygw)
 	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./internal/backup/target
 
 .PHONY: etcd-check
-etcd-check: trivet ## the same requests to a real etcd and to Trivet, in under a minute: etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
-	cd etcdsuites && $(GO) vet ./...
-	cd etcdsuites && $(GO) run $(STATICCHECK) ./...
-	cd etcdsuites && $(GO) mod tidy -diff
-	cd etcdsuites && $(GO) test .
-	cd etcdsuites && $(GO) test -count=1 -timeout 60m ./differential $(ARGS)
+etcd-check: trivet ## the same requests to a real etcd and to Trivet, in under a minute: tools/etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
+	cd tools/etcdsuites && $(GO) vet ./...
+	cd tools/etcdsuites && $(GO) run $(STATICCHECK) ./...
+	cd tools/etcdsuites && $(GO) mod tidy -diff
+	cd tools/etcdsuites && $(GO) test .
+	cd tools/etcdsuites && $(GO) test -count=1 -timeout 60m ./differential $(ARGS)
 
 .PHONY: etcd-suites
 etcd-suites: trivet ## the test suites of programs that speak to etcd, on etcd and on Trivet; takes forty minutes (ARGS="-suites patroni")
-	cd etcdsuites/given && $(GO) vet ./... && $(GO) mod tidy -diff
-	cd etcdsuites/etcdtests && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
-	cd etcdsuites && $(GO) build -o ../bin/etcdsuites . && ../bin/etcdsuites $(ARGS)
+	cd tools/etcdsuites/given && $(GO) vet ./... && $(GO) mod tidy -diff
+	cd tools/etcdsuites/etcdtests && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
+	cd tools/etcdsuites && $(GO) build -o ../../bin/etcdsuites . && ../../bin/etcdsuites $(ARGS)
 
 .PHONY: generate
 generate: ## make the protobuf code anew from trivetpb/trivet.proto
@@ -179,24 +179,24 @@ generate: ## make the protobuf code anew from trivetpb/trivet.proto
 .PHONY: release
 release: ## build bin/release/trivet: static, reproducible, with git's version (VERSION=… outside of git)
 	@mkdir -p $(BIN)/release
-	scripts/package-build $(BIN)/release/trivet
+	tools/scripts/package-build $(BIN)/release/trivet
 
 .PHONY: install
 install: ## install Trivet with man pages, completions and the systemd units below PREFIX (`make release` builds it before sudo)
 	@[ -x $(BIN)/release/trivet ] && [ -z "$$(find . -name '*.go' -newer $(BIN)/release/trivet -print -quit)" ] || $(MAKE) release
-	scripts/package-files $(BIN)/release/trivet $(BIN)/release/trivet "$(DESTDIR)" "$(PREFIX)"
+	tools/scripts/package-files $(BIN)/release/trivet $(BIN)/release/trivet "$(DESTDIR)" "$(PREFIX)"
 
 .PHONY: package
 package: ## make packages (.deb, .rpm, .tar.gz) for amd64 and arm64 in dist (ARCH=amd64 for one)
-	scripts/package
+	tools/scripts/package
 
 .PHONY: package-check
 package-check: ## the packages are reproducible, and systemd and Kubernetes can read what is in deploy
-	scripts/package-check
+	tools/scripts/package-check
 
 .PHONY: image
 image: ## build the container image trivet:latest (IMAGE=name:tag)
-	scripts/package-image
+	tools/scripts/package-image
 
 .PHONY: clean
 clean: ## remove what was built (not the data of a cluster)

@@ -12,12 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// scripts/compat/names says where the OpenAPI document of the released version is, and is told of
+// tools/scripts/compat/names says where the OpenAPI document of the released version is, and is told of
 // what it has and today's has not.
 func TestDocumentLosesNothing(t *testing.T) {
 	path := os.Getenv("RELEASED_OPENAPI")
 	if path == "" {
-		t.Skip("RELEASED_OPENAPI is not set: scripts/compat/names does")
+		t.Skip("RELEASED_OPENAPI is not set: tools/scripts/compat/names does")
 	}
 	text, err := os.ReadFile(path)
 	require.NoError(t, err)

@@ -101,7 +101,7 @@
 //     the race detector;
 //   - a copy of the trees that is still used after a change: TestStoreIsTheModel.
 //
-// Five more are in tools/mutants and are run by scripts/mutants: answers that a snapshot loses, tokens
+// Five more are in tools/mutants and are run by tools/scripts/mutants: answers that a snapshot loses, tokens
 // that a restore takes back, things that end before they are due, guards that are not checked, and
 // a watcher that skips what was compacted.
 //

@@ -9,12 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// scripts/compat/names lists the flags of the released version, as in "trivet put: --ttl", and
+// tools/scripts/compat/names lists the flags of the released version, as in "trivet put: --ttl", and
 // is told of those whose environment variable says nothing now.
 func TestVariablesLoseNothing(t *testing.T) {
 	path := os.Getenv("RELEASED_TOLD")
 	if path == "" {
-		t.Skip("RELEASED_TOLD is not set: scripts/compat/names does")
+		t.Skip("RELEASED_TOLD is not set: tools/scripts/compat/names does")
 	}
 	released, err := os.ReadFile(path)
 	require.NoError(t, err)

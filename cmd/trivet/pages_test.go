@@ -79,9 +79,9 @@ var pages = []page{
 	{file: "examples/serviceb/README.md", scenes: map[string]scene{
 		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' cluster.log)`},
 	}},
-	{file: "bench/README.md", begins: dry},
+	{file: "tools/bench/README.md", begins: dry},
 	{file: "docs/performance.md", begins: dry},
-	{file: "etcdsuites/README.md", begins: dry},
+	{file: "tools/etcdsuites/README.md", begins: dry},
 	{file: "jepsen-lite/README.md", begins: dry},
 }
 

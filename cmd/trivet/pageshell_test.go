@@ -78,8 +78,8 @@ func (s *pageShell) checkOut(serviceb string) {
 	require.NoError(s.t, os.Mkdir(filepath.Join(s.dir, "bin"), 0o700))
 	require.NoError(s.t, os.Symlink(trivet, filepath.Join(s.dir, "bin/trivet")))
 	require.NoError(s.t, os.Symlink(serviceb, filepath.Join(s.dir, "bin/serviceb")))
-	require.NoError(s.t, os.Mkdir(filepath.Join(s.dir, "scripts"), 0o700))
-	for _, name := range []string{"Makefile", "scripts/demo"} {
+	require.NoError(s.t, os.MkdirAll(filepath.Join(s.dir, "tools/scripts"), 0o700))
+	for _, name := range []string{"Makefile", "tools/scripts/demo"} {
 		text, err := os.ReadFile("../../" + name)
 		require.NoError(s.t, err)
 		require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(moved(string(text), s.ports)), 0o700))

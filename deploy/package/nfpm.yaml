@@ -1,4 +1,4 @@
-# The packages for Debian and Red Hat: scripts/package sets the variables.
+# The packages for Debian and Red Hat: tools/scripts/package sets the variables.
 name: trivet
 arch: ${PACKAGE_ARCH}
 platform: linux

@@ -17,7 +17,7 @@ var mutantLine = regexp.MustCompile(`(?m)^  "(\S+)\s+(?:(\S+):)?(\S+)"`)
 // Each way to break the program names tests that are there: a name that matches none would pass whatever
 // is broken.
 func TestMutantsNameTests(t *testing.T) {
-	script, err := os.ReadFile(filepath.Join("..", "..", "scripts", "mutants"))
+	script, err := os.ReadFile(filepath.Join("..", "scripts", "mutants"))
 	require.NoError(t, err)
 	tests := map[string]string{} // the source of all tests, by folder
 	lines := mutantLine.FindAllStringSubmatch(string(script), -1)
@@ -49,7 +49,7 @@ func TestEveryListedMutantApplies(t *testing.T) {
 	require.NoError(t, err)
 	all := strings.Join(slices.Collect(maps.Values(sources)), "")
 	for _, name := range []string{"mutants", "mutants-jepsen"} {
-		script, err := os.ReadFile(filepath.Join("..", "..", "scripts", name))
+		script, err := os.ReadFile(filepath.Join("..", "scripts", name))
 		require.NoError(t, err)
 		rows := regexp.MustCompile(`(?m)^  "([a-z-]+) `).FindAllStringSubmatch(string(script), -1)
 		require.NotEmpty(t, rows)

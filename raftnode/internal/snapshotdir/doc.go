@@ -15,5 +15,5 @@
 //
 // Reading order: name.go, meta.go, dir.go (finding and reading), sink.go (writing), statefile.go (how the bytes reach the disk), remove.go.
 //
-// Tests: dir_test.go flips each bit of a meta.json, and exchanges snapshots with raft's store. scripts/compat does so with the first release.
+// Tests: dir_test.go flips each bit of a meta.json, and exchanges snapshots with raft's store. tools/scripts/compat does so with the first release.
 package snapshotdir
