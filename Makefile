@@ -59,6 +59,13 @@ check: ## gofmt, vet, staticcheck, other platforms, go.mod, the import rule
 race: ## run the tests under the race detector, with fewer simulated clusters
 	TRIVET_SIM_SEEDS=0+2 $(GO) test -race -timeout 20m ./...
 
+# Moving a member triggers a harmless race in hashicorp/raft (docs/design/raft.md), so only some simulations run here.
+.PHONY: race-check
+race-check: ## run the most concurrent packages under the race detector
+	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1
+	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter' ./raftnode ./store
+	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
+
 .PHONY: sim
 sim: ## simulate clusters under random faults in virtual time (SEEDS=FIRST+COUNT)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis|TestSimQuietNemesis' ./raftnode
