@@ -7,11 +7,11 @@ import (
 )
 
 // AdvanceRevision raises the cluster's revision and fencing tokens to the wall clock in Unix
-// microseconds, or to atLeast if that is greater, and returns the new revision. Use it before
+// microseconds, and returns the new revision. Use it before
 // importing data from a system whose revisions callers may still hold. It requires admin permission.
 //
 // Keys are unchanged, but all history is compacted, so open watches end with ErrCompacted or
-// resynchronize. The error is ErrBadRequest if atLeast is more than a minute ahead of the clock.
+// resynchronize. The error is ErrBadRequest if atLeast is ahead of the clock.
 func (c *Client) AdvanceRevision(ctx context.Context, atLeast uint64) (revision uint64, err error) {
 	const op = "advance the revision"
 	r := &request{op: op, method: http.MethodPost, path: advancePath, write: true, wantsSession: true, kind: otherCall, key: op}

@@ -10,10 +10,6 @@ import (
 
 var advanceFields = []string{"at_least"}
 
-// maxAdvanceSkew is how far at_least may be ahead of the wall clock. A later restore relies on
-// revisions staying behind it.
-const maxAdvanceSkew = time.Minute
-
 // advance serves POST /v1/advance, which jumps the revision ahead and compacts all history.
 func (s *Server) advance(c *call) *trivetpb.Problem {
 	var atLeast uint64
@@ -24,10 +20,10 @@ func (s *Server) advance(c *call) *trivetpb.Problem {
 		return p
 	}
 	now := uint64(time.Now().UnixMicro())
-	if atLeast > now+uint64(maxAdvanceSkew.Microseconds()) {
+	if atLeast > now { // a later restore jumps to the clock, and would issue these revisions again
 		return badRequest("at_least is %d, but revisions must not overtake the wall clock, which is %d in Unix microseconds", atLeast, now)
 	}
-	result, p := c.proposeOne(&trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{AtLeast: max(atLeast, now)}}})
+	result, p := c.proposeOne(&trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{AtLeast: now}}})
 	if p != nil {
 		return p
 	}
