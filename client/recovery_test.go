@@ -167,3 +167,39 @@ func TestAnswersOfAnotherClusterAreRefused(t *testing.T) {
 		requireError(t, err, client.NotApplied, client.ErrUnavailable)
 	})
 }
+
+// A recovery may undo a handover. The former owner must then serve the partition again, with a
+// fencing token above that of the lost owner.
+func TestARecoveryThatUndoesAHandover(t *testing.T) {
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		survivor := (cluster.Leader() + 1) % 3
+		p := pool(t, open(t, cluster.Config()), client.PoolSettings{Partitions: 4, TTL: time.Minute})
+		keys := partitionKeys(4)
+		one := joined(t, p, 1)
+		time.Sleep(time.Second)
+		cluster.Partition([]int{survivor}, []int{(survivor + 1) % 3, (survivor + 2) % 3})
+		otherClient := open(t, cluster.Config())
+		two := joined(t, otherClient.Pool("b"), 2)
+		time.Sleep(30 * time.Second)
+		require.Equal(t, []int{2, 2}, owners(t, keys, one, two))
+		lost := map[string]uint64{}
+		for _, key := range keys {
+			if own, ok := two.Owner(t.Context(), key); ok {
+				lost[key] = own.Token()
+				own.Done()
+			}
+		}
+		otherClient.Close()
+
+		cluster.Recover(survivor)
+		time.Sleep(2 * time.Minute)
+		require.Equal(t, []int{4}, owners(t, keys, one))
+		for key, token := range lost {
+			own, _ := one.Owner(t.Context(), key)
+			require.Greater(t, own.Token(), token)
+			_, err := open(t, cluster.Config()).Put(t.Context(), key, nil, own.Guard())
+			require.NoError(t, err)
+			own.Done()
+		}
+	})
+}

@@ -139,3 +139,12 @@ func TestAdvanceInTheMiddleOfAnEntry(t *testing.T) {
 	require.EqualValues(t, someUnixMicros+1, f.Revision)
 	restored(t, s)
 }
+
+func TestARecoveryRenewsTheTokensOfPartitions(t *testing.T) {
+	s := pooled(t, 4)
+	fine(t, s, 0, join("b", "one", "10.0.0.1:80"))
+	s.Detach(Lineage{Cluster: "old"})
+	fine(t, s, 0, clusterMarker("new", someUnixMicros))
+	require.Contains(t, contents(view(t, s, 0))["pools/b/partitions/3"], fmt.Sprintf(`"owner":"one","token":%d`, uint64(someUnixMicros+4)))
+	restored(t, s)
+}
