@@ -117,7 +117,7 @@ func TestRestoreJumps(t *testing.T) {
 		require.Equal(t, want, fine(t, s, 0, restoreAt(file, clock)...).Revision)
 		require.Equal(t, Lineage{"target", []string{"older", "old", "new"}}, s.Lineage())
 	}
-	require.EqualValues(t, someUnixMicros+1, fine(t, source, 0, restoreAt(file, someUnixMicros+99)...).Revision, "a cluster's own past needs no jump")
+	require.EqualValues(t, someUnixMicros+2, fine(t, source, 0, restoreAt(file, someUnixMicros+99)...).Revision, "a cluster's own past needs no jump")
 }
 
 func TestAdvanceInTheMiddleOfAnEntry(t *testing.T) {

@@ -94,6 +94,11 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	}
 	st.index, st.clockMS, st.settings, st.seed, st.lineage = a.index, a.clockMS, a.settings, a.seed, lineage
 	st.revision = max(a.revision, st.revision)
+	if c.UnixMicros != 0 {
+		// An etcd watch may start at the compact revision, so that must not be the one at which a
+		// client that was up to date resumes.
+		st.revision++
+	}
 	st.jumpTo(target)
 	st.nextID = max(a.nextID, st.nextID)
 	st.nextToken = max(a.nextToken, st.nextToken)
