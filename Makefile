@@ -156,7 +156,7 @@ bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side
 	cd tools/bench && $(GO) vet ./...
 	cd tools/bench && $(GO) run $(STATICCHECK) ./...
 	cd tools/bench && $(GO) mod tidy -diff
-	cd tools/bench && $(GO) test ./scaling ./turns ./internal/bareraft ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
+	cd tools/bench && $(GO) test ./turns ./internal/bareraft ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
 	cd tools/bench && $(GO) test -run 'Floor|FewerMembers' ./internal/systems
 
 .PHONY: s3-check

@@ -20,7 +20,7 @@ import (
 // must agree on it without Raft: it names the data folder of each member, and members with
 // different folders in it would count different votes.
 //
-// docs/design/first-members.md has the rules and the proof that no two members begin with
+// docs/design/bootstrap.md has the rules and the proof that no two members begin with
 // different configurations.
 type bootstrapper struct {
 	self, folder string   // this member's id and data folder

@@ -11,7 +11,7 @@ import (
 )
 
 // asyncWriter writes by io_submit(2), and waits for an eventfd as for a socket. So its thread runs other goroutines meanwhile.
-// Trivet's log does that by io_uring, which takes more code and is no faster (docs/design/performance-decisions.md).
+// Trivet's log does that by io_uring, which takes more code and is no faster (docs/design/optimizations.md).
 type asyncWriter struct {
 	file    *os.File
 	context uintptr

@@ -46,7 +46,7 @@ func (n floorNode) start(ctx context.Context, program string) (*process, error) 
 }
 
 // calmSlack is the timer slack of the floor's processes, in nanoseconds. It keeps the monitor thread of Go's runtime from waking every
-// 20 µs, as Trivet's members do (docs/design/performance-decisions.md, "A slower monitor thread").
+// 20 µs, as Trivet's members do (docs/design/optimizations.md).
 const calmSlack = 4_000_000
 
 // startCalm is startProcess with calmSlack, which a process gets from the thread that starts it.
