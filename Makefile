@@ -162,7 +162,7 @@ bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side
 .PHONY: s3-check
 s3-check: ## test backups against a real S3 service, which it builds (versitygw)
 	GOBIN=$(abspath $(BIN)) $(GO) install $(VERSITYGW)
-	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./internal/backup/target
+	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./cmd/trivet/internal/backup/target
 
 .PHONY: etcd-check
 etcd-check: trivet ## the same requests to a real etcd and to Trivet, in under a minute: tools/etcdsuites/README.md (ARGS="-seed 7 -requests 100000")

@@ -22,6 +22,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
+	"trivet/cmd/trivet/internal/admincmd"
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/certs"
 )
 
@@ -165,7 +167,7 @@ func TestWhatAJoinTokenTrusts(t *testing.T) {
 		{[]*x509.Certificate{leaf, own}, []*x509.Certificate{leaf, root}, leaf, "this very certificate"},
 	} {
 		var note strings.Builder
-		token, err := joinTokenFor(&tls.ConnectionState{PeerCertificates: c.sent, VerifiedChains: [][]*x509.Certificate{c.verified}}, "secret", &note)
+		token, err := admincmd.JoinTokenFor(&tls.ConnectionState{PeerCertificates: c.sent, VerifiedChains: [][]*x509.Certificate{c.verified}}, "secret", &note)
 		require.NoError(t, err)
 		require.Equal(t, certs.JoinToken(c.names, "secret"), token)
 		require.Regexp(t, c.note, note.String())
@@ -196,10 +198,10 @@ func TestCallersShowCertificates(t *testing.T) {
 // A command that runs for long shows the certificate that its files have now.
 func TestACallersCertificateIsReadAgain(t *testing.T) {
 	s := newClosedSite(t)
-	files := clientCertificate{s.path("own/x/api.crt"), s.path("own/x/api.key")}
-	first, err := files.read()
+	files := connect.ClientCertificate{Cert: s.path("own/x/api.crt"), Key: s.path("own/x/api.key")}
+	first, err := files.Read()
 	require.NoError(t, err)
-	get := files.follow(first)
+	get := files.Follow(first)
 	shown := func() []byte {
 		cert, err := get(&tls.CertificateRequestInfo{Version: tls.VersionTLS13, SignatureSchemes: []tls.SignatureScheme{tls.ECDSAWithP256AndSHA256, tls.Ed25519}})
 		require.NoError(t, err)
@@ -212,8 +214,8 @@ func TestACallersCertificateIsReadAgain(t *testing.T) {
 	require.Equal(t, renewed, shown(), "not one that has ended")
 	s.write("own/x/api.crt", "half written")
 	require.Equal(t, renewed, shown())
-	require.NoError(t, os.Remove(files.cert))
-	require.NoError(t, syscall.Mkfifo(files.cert, 0o600))
+	require.NoError(t, os.Remove(files.Cert))
+	require.NoError(t, syscall.Mkfifo(files.Cert, 0o600))
 	require.Equal(t, renewed, shown(), "without waiting for a pipe")
 }
 
@@ -223,9 +225,9 @@ func TestSecretsStayWithTheirOwners(t *testing.T) {
 	const verbose = "--log-level debug --audit-log -"
 	members := []*process{s.serve(1, verbose)}
 	s.must("put k v")
-	admin, err := readWord(s.path("certs/admin/token"))
+	admin, err := connect.ReadWord(s.path("certs/admin/token"))
 	require.NoError(t, err)
-	stranger, err := readWord(s.path("own/admin/token"))
+	stranger, err := connect.ReadWord(s.path("own/admin/token"))
 	require.NoError(t, err)
 	join, app := s.must("token join"), s.must("token create shop-front --write app/")
 	s.write("t", join)

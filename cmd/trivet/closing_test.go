@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/certs"
 	"trivet/store"
 )
@@ -103,7 +104,7 @@ func (c *benchCluster) makeCerts(t *testing.T) (admin string, roots *tls.Config)
 func (c *benchCluster) close(t *testing.T, order string, roots *tls.Config, adminToken, own string) {
 	t.Helper()
 	c.certs = filepath.Join(c.dir, "certs")
-	admin, err := readTokenFile(adminToken)
+	admin, err := connect.ReadTokenFile(adminToken)
 	require.NoError(t, err)
 	c.caller = &http.Client{Transport: &withToken{&http.Transport{TLSClientConfig: roots}, admin}}
 	cfg := client.Config{Endpoints: c.urls(), TLS: roots, TokenFile: own}

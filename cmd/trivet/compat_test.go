@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/cmd/trivet/internal/cli"
 )
 
 // tools/scripts/compat/names lists the flags of the released version, as in "trivet put: --ttl", and
@@ -45,7 +47,7 @@ func TestVariablesLoseNothing(t *testing.T) {
 		}
 		t.Run(command+" "+name, func(t *testing.T) {
 			t.Setenv(name, value)
-			if err := applyEnv(cmd); err != nil || !f.Changed {
+			if err := cli.ApplyEnv(cmd); err != nil || !f.Changed {
 				fmt.Fprintf(lost, "%s: %s\n", command, name)
 			}
 		})

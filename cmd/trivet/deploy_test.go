@@ -10,12 +10,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/serve"
 )
 
 // What starts members outside of this source gives them variables and flags that there are. A misspelt
 // variable would be ignored.
 func TestDeploymentsSetWhatThereIs(t *testing.T) {
-	known := flagVariables(newServe())
+	known := cli.FlagVariables(serve.New())
 	known["TRIVET_IMAGE"] = true // of compose.yaml itself
 	for file, wants := range map[string][]string{
 		"systemd/trivet.service":        {"TRIVET_DATA", "TRIVET_NO_RESTART_STATUS"},

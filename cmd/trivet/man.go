@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"trivet/cmd/trivet/internal/cli"
 )
 
 // newMan returns the hidden command that writes the man pages, for packages. The pages are the texts of --help.
@@ -21,8 +23,8 @@ func newMan() *cobra.Command {
 		Long:    "Write a man page for each command into a folder. The same program writes the same\npages.",
 		Example: "  trivet man /usr/share/man/man1",
 		Hidden:  true,
-		Args:    takes(1, 1),
-		RunE: action(exitNo, func(cmd *cobra.Command, args []string) error {
+		Args:    cli.Takes(1, 1),
+		RunE: cli.Action(cli.ExitNo, func(cmd *cobra.Command, args []string) error {
 			return writeManPages(args[0], cmd.Root())
 		}),
 	}
@@ -69,7 +71,7 @@ func writeManPage(out io.Writer, cmd *cobra.Command) {
 			}
 		})
 		fmt.Fprintf(out, ".SH ENVIRONMENT\nEvery option can be set by a variable too, %s by\n.BR %s .\nAn option on the command line wins.\n",
-			roff("--some-flag"), roff(envName("some-flag")))
+			roff("--some-flag"), roff(cli.EnvName("some-flag")))
 	}
 	if cmd.HasExample() {
 		fmt.Fprintf(out, ".SH EXAMPLES\n%s", asWritten(cmd.Example))

@@ -14,10 +14,11 @@ import (
 	"time"
 	"unsafe"
 
-	"trivet/cmd/trivet/internal/hosttune"
-
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"trivet/cmd/trivet/internal/hosttune"
+	"trivet/cmd/trivet/internal/proc"
 )
 
 // slackHelper makes the test's binary start as a node does, and print the signal that it
@@ -70,11 +71,11 @@ func slackOf(t *testing.T, how string) (pid int, lines []string) {
 	require.NoError(t, err)
 	out := new(strings.Builder)
 	cmd := &exec.Cmd{
-		Path: path, Args: []string{path, "an", "argument"}, Stdout: out, SysProcAttr: childAttr(),
+		Path: path, Args: []string{path, "an", "argument"}, Stdout: out, SysProcAttr: proc.ChildAttr(),
 		Env: append(os.Environ(), slackHelper+"="+how),
 	}
 	startMu.Lock()
-	err = starter().start(cmd)
+	err = starter().Start(cmd)
 	startMu.Unlock()
 	require.NoError(t, err)
 	require.NoError(t, cmd.Wait())
@@ -110,18 +111,18 @@ func TestCalmMonitorIsForTheMainThread(t *testing.T) {
 // Children end with their starter whichever thread it had: of so many at once, one mostly
 // begins on the process's main thread, which does not end.
 func TestChildrenEndWithTheirStarter(t *testing.T) {
-	starters := make([]*childStarter, 32)
+	starters := make([]*proc.ChildStarter, 32)
 	children := make([]*exec.Cmd, len(starters))
 	for i := range starters {
-		starters[i] = newChildStarter()
+		starters[i] = proc.NewChildStarter()
 		children[i] = exec.Command("sleep", "1000")
-		children[i].SysProcAttr = childAttr()
+		children[i].SysProcAttr = proc.ChildAttr()
 	}
 	for i, s := range starters {
-		require.NoError(t, s.start(children[i]))
+		require.NoError(t, s.Start(children[i]))
 	}
 	for _, s := range starters {
-		s.close()
+		s.Close()
 	}
 	for _, c := range children {
 		late := time.AfterFunc(deadline, func() { _ = c.Process.Signal(syscall.SIGTERM) })
@@ -140,11 +141,11 @@ func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
 	port := freePorts(t)
 	api, peer := fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+1)
 	cmd := &exec.Cmd{
-		Path: program, SysProcAttr: childAttr(), Env: os.Environ(),
+		Path: program, SysProcAttr: proc.ChildAttr(), Env: os.Environ(),
 		Args: []string{"trivet", "serve", "--id", "n1", "--data", t.TempDir(), "--api", api, "--peer", peer, "--initial-cluster", "n1=" + peer},
 	}
-	s := newChildStarter()
-	require.NoError(t, s.start(cmd))
+	s := proc.NewChildStarter()
+	require.NoError(t, s.Start(cmd))
 	defer cmd.Process.Kill()
 	require.NoError(t, poll(func() bool {
 		c, err := net.Dial("tcp", api)
@@ -164,7 +165,7 @@ func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
 	if len(slacks) > 0 {
 		require.Contains(t, slacks, strconv.Itoa(hosttune.MonitorSlack))
 	}
-	s.close()
+	s.Close()
 	require.EqualError(t, cmd.Wait(), "signal: killed")
 }
 

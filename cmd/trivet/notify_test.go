@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/cmd/trivet/internal/cli"
 )
 
 // supervisor is what systemd is for a service with Type=notify: it reads what the service says.
@@ -31,7 +33,7 @@ func newSupervisor(t *testing.T) *supervisor {
 }
 
 func (s *supervisor) start(args ...string) *process {
-	p := startProcess(s.t, s.dir, append(os.Environ(), notifySocket+"="+filepath.Join(s.dir, "s")), args...)
+	p := startProcess(s.t, s.dir, append(os.Environ(), cli.NotifySocket+"="+filepath.Join(s.dir, "s")), args...)
 	s.t.Cleanup(p.stop)
 	return p
 }
@@ -79,5 +81,5 @@ func TestSystemdIsTold(t *testing.T) {
 
 // What is said of the others has line breaks in it at times, and a line is an assignment.
 func TestStatusIsOneLine(t *testing.T) {
-	require.Equal(t, "STATUS=no answer: READY=1", statusLine("no answer:\r\nREADY=1\n"))
+	require.Equal(t, "STATUS=no answer: READY=1", cli.StatusLine("no answer:\r\nREADY=1\n"))
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/cmd/trivet/internal/connect"
 	"trivet/store"
 )
 
@@ -129,7 +130,7 @@ func (o *operator) logOnFailure() {
 func (o *operator) clusterOf(i int) string {
 	ctx, cancel := context.WithTimeout(o.t.Context(), deadline)
 	defer cancel()
-	id, err := clusterAt(ctx, o.url(i))
+	id, err := connect.ClusterAt(ctx, o.url(i))
 	require.NoError(o.t, err)
 	return id
 }
@@ -150,7 +151,7 @@ func (o *operator) join(i int) {
 	o.await(i)
 	require.Equal(o.t, o.cluster(), o.clusterOf(i), "n%d bootstrapped a second cluster", i+1)
 	require.NoError(o.t, poll(func() bool {
-		a, err := newRawClient(credentials{}).ask(o.t.Context(), o.url(i))
+		a, err := connect.NewRawClient(connect.Credentials{}).Ask(o.t.Context(), o.url(i))
 		return err == nil && a.Role != "replica"
 	}))
 }

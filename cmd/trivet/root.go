@@ -9,6 +9,16 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/admincmd"
+	"trivet/cmd/trivet/internal/backupcmd"
+	"trivet/cmd/trivet/internal/benchcmd"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/dev"
+	"trivet/cmd/trivet/internal/kvcmd"
+	"trivet/cmd/trivet/internal/poolcmd"
+	"trivet/cmd/trivet/internal/serve"
 )
 
 // run runs one command line and returns its exit status. If ctx ends, that has the same effect as
@@ -19,7 +29,7 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	defer func() { endWait() }()
 	setUp := root.PersistentPreRunE
 	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
-		endWait = sayThatItWaits(cmd)
+		endWait = cli.ReportWaiting(cmd)
 		return setUp(cmd, args)
 	}
 	root.SetArgs(negativeDelta(root, args))
@@ -28,9 +38,9 @@ func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
-		return exitDone
+		return cli.ExitDone
 	}
-	status, line := explain(cmd, err)
+	status, line := connect.Explain(cmd, err)
 	if line != "" {
 		fmt.Fprintln(stderr, "trivet: "+line)
 	}
@@ -62,11 +72,11 @@ This one binary runs nodes and talks to them. The quickest way to see it:
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			warnOfTypos(cmd, cmd.ErrOrStderr())
-			if err := applyEnv(cmd); err != nil {
+			cli.WarnOfTypos(cmd, cmd.ErrOrStderr())
+			if err := cli.ApplyEnv(cmd); err != nil {
 				return err
 			}
-			warnOfPaths(cmd, cmd.ErrOrStderr())
+			connect.WarnOfPaths(cmd, cmd.ErrOrStderr())
 			return nil
 		},
 	}
@@ -83,83 +93,20 @@ This one binary runs nodes and talks to them. The quickest way to see it:
 		&cobra.Group{ID: groupRun, Title: "Run nodes:"},
 		&cobra.Group{ID: groupTalk, Title: "Talk to a cluster:"},
 	)
-	for _, cmd := range []*cobra.Command{newDev(), newServe(), newRecover(), newCert()} {
+	for _, cmd := range []*cobra.Command{dev.New(), serve.New(), admincmd.NewRecover(), admincmd.NewCert()} {
 		cmd.GroupID = groupRun
 		root.AddCommand(cmd)
 	}
 	for _, cmd := range []*cobra.Command{
-		newGet(), newPut(), newDelete(), newList(), newAdd(), newTxn(), newWatch(), newLease(), newLock(), newLocks(), newPool(), newSnapshot(), newBackup(), newRestore(), newCompact(),
-		newStatus(), newReady(), newDoctor(), newCluster(), newToken(), newLoad(), newBench(),
+		kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(), kvcmd.NewTxn(), kvcmd.NewWatch(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New(), backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), kvcmd.NewCompact(),
+		admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), admincmd.NewCluster(), admincmd.NewToken(), backupcmd.NewLoad(), benchcmd.New(),
 	} {
 		cmd.GroupID = groupTalk
 		root.AddCommand(cmd)
 	}
 	root.AddCommand(newVersion(), newMan())
-	asTyped(root)
+	cli.NormalizeFlags(root)
 	return root
-}
-
-// action returns the RunE function for f. If f returns an error without an exit status, the command
-// exits with the given one. Errors that occur before f come from the parsing of the command line,
-// and are usage errors.
-func action(status int, f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		return withStatus(status, f(cmd, args))
-	}
-}
-
-// takes lets a command have from least to most arguments.
-func takes(least, most int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		switch {
-		case len(args) < least:
-			return fmt.Errorf("an argument is missing: %s", cmd.UseLine())
-		case len(args) > most && cmd.HasAvailableSubCommands():
-			return unknownCommand(cmd, args[most])
-		case len(args) > most:
-			return fmt.Errorf("unexpected argument %q: %s", args[most], cmd.UseLine())
-		}
-		return nil
-	}
-}
-
-// takesNames is takes for arguments that name something. It refuses an empty one, which is what a script gives if its
-// variable is not set.
-func takesNames(least, most int) cobra.PositionalArgs {
-	return cobra.MatchAll(takes(least, most), func(cmd *cobra.Command, args []string) error {
-		if slices.Contains(args, "") {
-			return fmt.Errorf("an argument is empty: %s", cmd.UseLine())
-		}
-		return nil
-	})
-}
-
-// unknownCommand is the error for a word that should be one of cmd's commands.
-func unknownCommand(cmd *cobra.Command, word string) error {
-	var names []string
-	for _, c := range cmd.Commands() {
-		if c.IsAvailableCommand() {
-			names = append(names, c.Name())
-		}
-	}
-	meant := ""
-	if near := cmd.SuggestionsFor(word); len(near) > 0 {
-		meant = fmt.Sprintf("; did you mean %q?", near[0])
-	}
-	return fmt.Errorf("unknown command %q: %s has %s%s", word, cmd.CommandPath(), strings.Join(names, ", "), meant)
-}
-
-// takesCommand lets a command have one argument, and a command line after "--".
-func takesCommand(cmd *cobra.Command, args []string) error {
-	switch dash := cmd.ArgsLenAtDash(); {
-	case len(args) == 0, dash == 0:
-		return fmt.Errorf("an argument is missing: %s", cmd.UseLine())
-	case dash < 0 || dash == len(args):
-		return fmt.Errorf(`a command is missing behind a "--": %s`, cmd.UseLine())
-	case dash > 1:
-		return fmt.Errorf("unexpected argument %q: %s", args[1], cmd.UseLine())
-	}
-	return nil
 }
 
 var negativeNumber = regexp.MustCompile(`^-[0-9]+$`)

@@ -22,13 +22,16 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+
+	"trivet/cmd/trivet/internal/proc"
 )
 
 // TestMain makes the test binary a trivet where it is called by that name, and
 // so do the nodes that a trivet dev starts.
 func TestMain(m *testing.M) {
-	if os.Getenv(envName("etcd-port")) == "" {
-		os.Setenv(envName("etcd-port"), "0") // the tests' clusters would all want the same
+	if os.Getenv(cli.EnvName("etcd-port")) == "" {
+		os.Setenv(cli.EnvName("etcd-port"), "0") // the tests' clusters would all want the same
 	}
 	testscript.Main(m, map[string]func(){"trivet": main})
 }
@@ -385,7 +388,7 @@ type process struct {
 }
 
 // starter starts the tests' processes, which end with it.
-var starter = sync.OnceValue(newChildStarter)
+var starter = sync.OnceValue(proc.NewChildStarter)
 
 // startMu is held while a process is started: the starter is for one at a time.
 var startMu sync.Mutex
@@ -403,10 +406,10 @@ func startProgram(t failer, program, dir string, env []string, args ...string) *
 	p := &process{written: make(chan struct{}), exited: make(chan struct{})}
 	p.cmd = &exec.Cmd{
 		Path: program, Args: append([]string{filepath.Base(program)}, args...), Dir: dir, Env: env,
-		Stdout: p, Stderr: p, SysProcAttr: childAttr(),
+		Stdout: p, Stderr: p, SysProcAttr: proc.ChildAttr(),
 	}
 	startMu.Lock()
-	err := starter().start(p.cmd)
+	err := starter().Start(p.cmd)
 	startMu.Unlock()
 	if err != nil {
 		t.Fatalf("%v", err)

@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 
 	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/cli"
 )
 
 // release is the version of a release build, set by -ldflags "-X main.release=v1.2.3".
@@ -48,8 +50,8 @@ func newVersion() *cobra.Command {
 		Short:   "Print the version of this binary",
 		Long:    "Print the version of this binary, and the Go release and platform of its build.",
 		Example: "  trivet version",
-		Args:    takes(0, 0),
-		RunE: action(exitUnserved, func(cmd *cobra.Command, _ []string) error {
+		Args:    cli.Takes(0, 0),
+		RunE: cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "trivet %s %s %s/%s\n", version(), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 			return err
 		}),

@@ -1,0 +1,281 @@
+package admincmd
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/serve"
+	"trivet/trivetpb"
+)
+
+// The codes of changes that the cluster refuses.
+var (
+	memberConflict = trivetpb.Code_MEMBER_CONFLICT.Info().Name
+	noSuchMember   = trivetpb.Code_NOT_FOUND.Info().Name
+)
+
+func NewCluster() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cluster COMMAND",
+		Short: "Change who the members are, and who leads",
+		Long: `Change who the members of the cluster are, and who leads. Each of these says how
+things shall be: what is so already is a success, and a command whose outcome is
+unknown can be given again.
+
+Exit status 1 where the membership does not allow it (member_conflict).`,
+		Example: `  trivet cluster add r1 10.0.0.9:7171 --role replica
+  trivet cluster remove n2
+  trivet cluster transfer n3`,
+		Args: cli.Takes(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s add, remove, promote, demote or transfer", cmd.CommandPath())
+		},
+	}
+	cmd.AddCommand(newClusterAdd(), newClusterRemove(), newClusterPromote(), newClusterDemote(), newClusterTransfer())
+	return cmd
+}
+
+// changeCluster makes a change and prints the answer: as JSON with --json, otherwise as text writes
+// it.
+func changeCluster(cmd *cobra.Command, f *connect.Flags, r connect.RawRequest, answer any, text func(out io.Writer) error) error {
+	if err := f.Check(); err != nil {
+		return err
+	}
+	endpoints, err := f.URLs()
+	if err != nil {
+		return err
+	}
+	ctx, stop := connect.Interruptible(cmd.Context())
+	defer stop()
+	r.Idempotent = true
+	b, err := connect.NewRawClient(f.Credentials).Send(ctx, endpoints, r, f.Timeout)
+	if refused := (*client.Error)(nil); errors.As(err, &refused) && refused.Outcome == client.NotApplied {
+		switch refused.Code {
+		case memberConflict, noSuchMember:
+			return &cli.ExitError{Status: cli.ExitNo, Err: err}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b, answer); err != nil {
+		return cli.Failf(cli.ExitUnknown, "bad_response: an answer that no node gives")
+	}
+	if !f.JSON {
+		return cli.AfterWrite(text(cmd.OutOrStdout()))
+	}
+	if err := text(io.Discard); err != nil { // text may report an error, because nothing was changed
+		return cli.AfterWrite(err)
+	}
+	_, err = cmd.OutOrStdout().Write(b)
+	return cli.AfterWrite(err)
+}
+
+func newClusterAdd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "add ID PEER",
+		Short: "Let a member in",
+		Long: `Let a member in whose peer port is at PEER (HOST:PORT). It is usually not needed:
+a node that is started with --join asks for it by itself.
+
+A voter is added as a replica, and promoted once it has caught up, within
+--timeout; after that it asks by itself, if it was started with --join. Exit
+status 1 where the id or the address is in use otherwise.`,
+		Example: `  trivet cluster add n4 10.0.0.4:7171
+  trivet cluster add r1 10.0.0.9:7171 --role replica`,
+		Args: cli.Takes(2, 2),
+	}
+	role := cli.ChoiceFlag(cmd, "role", "what it is to be", "voter", "replica")
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		body, err := json.Marshal(map[string]string{"id": args[0], "peer": args[1], "role": role.Value})
+		if err != nil {
+			return err
+		}
+		var a serve.MemberAdded
+		return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body}, &a, func(out io.Writer) error {
+			switch {
+			case a.CatchingUp:
+				_, err = fmt.Fprintf(out, "%s is a member, and votes once it has caught up\n", a.ID)
+			case a.Changed:
+				_, err = fmt.Fprintf(out, "%s was added as a %s\n", a.ID, a.Role)
+			default:
+				_, err = fmt.Fprintf(out, "%s was a %s already\n", a.ID, a.Role)
+			}
+			return err
+		})
+	})
+	return cmd
+}
+
+// newMemberChange returns a command that changes one member.
+func newMemberChange(cmd *cobra.Command, method, behind, did string, was func(f *connect.Flags, cmd *cobra.Command, id string) (string, error)) *cobra.Command {
+	cmd.Args = cli.Takes(1, 1)
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		if args[0] == "" {
+			return cli.Failf(cli.ExitUsage, "the member's id is empty")
+		}
+		var a struct {
+			Changed       bool `json:"changed"`
+			UnknownMember bool `json:"unknown_member"`
+		}
+		r := connect.RawRequest{Method: method, Path: "/v1/cluster/members/" + url.PathEscape(args[0]) + behind}
+		err := changeCluster(cmd, f, r, &a, func(out io.Writer) error {
+			if a.UnknownMember {
+				return nil
+			}
+			text := args[0] + did
+			if !a.Changed {
+				var err error
+				if text, err = was(f, cmd, args[0]); err != nil {
+					return err
+				}
+			}
+			_, err := fmt.Fprintln(out, text)
+			return err
+		})
+		if err == nil && a.UnknownMember {
+			return unknownMember(f, cmd, args[0])
+		}
+		return err
+	})
+	return cmd
+}
+
+// already returns the text for a change that had been made before.
+func already(text string) func(*connect.Flags, *cobra.Command, string) (string, error) {
+	return func(_ *connect.Flags, _ *cobra.Command, id string) (string, error) { return id + text, nil }
+}
+
+// alreadyRemoved returns the text for a member that was removed before, which is what the user
+// wants. Leaders of earlier versions answer the same for an id that never existed. With such a
+// leader, a mistyped id is found by comparing it with the members' ids.
+func alreadyRemoved(f *connect.Flags, cmd *cobra.Command, id string) (string, error) {
+	members, alike, err := findSimilarMember(f, cmd, id)
+	switch {
+	case err != nil: // the node that was asked may be the removed one, and has stopped
+		return id + " is no member; no node tells who the members are: check with trivet status at another one", nil
+	case alike != "":
+		return "", unknownMember(f, cmd, id)
+	}
+	return id + " is no member; the members are " + members, nil
+}
+
+// unknownMember returns the error for an id that has never been a member.
+func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
+	members, alike, err := findSimilarMember(f, cmd, id)
+	switch {
+	case err != nil:
+		return cli.Failf(cli.ExitNo, "there is no member %q, and none was removed", id)
+	case alike != "":
+		return cli.Failf(cli.ExitNo, "there is no member %q, and none was removed: did you mean %s? The members are %s", id, alike, members)
+	}
+	return cli.Failf(cli.ExitNo, "there is no member %q, and none was removed: the members are %s", id, members)
+}
+
+// findSimilarMember returns the list of members, and the member whose id differs from id only in
+// spelling.
+func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members, alike string, err error) {
+	c, ctx, end, err := f.Open(cmd, false)
+	if err != nil {
+		return "", "", err
+	}
+	defer end()
+	cluster, err := c.Cluster(ctx)
+	if err != nil {
+		return "", "", &cli.ExitError{Status: cli.ExitUnserved, Err: err}
+	}
+	var ids []string
+	for _, m := range cluster.Members {
+		ids = append(ids, m.ID)
+		if m.ID != id && strings.EqualFold(m.ID, strings.TrimSpace(id)) {
+			alike = m.ID
+		}
+	}
+	slices.Sort(ids)
+	return strings.Join(ids, ", "), alike, nil
+}
+
+func newClusterRemove() *cobra.Command {
+	return newMemberChange(&cobra.Command{
+		Use:   "remove ID",
+		Short: "Remove a member, the leader too",
+		Long: `Remove a member, the leader too. Its node stops by itself, with exit status 1, as
+soon as it talks to another one. The id can be added again, with an empty data
+folder.
+
+To remove a member again is a success: the cluster remembers for ten minutes who
+was removed. Exit status 1 where there is no such member otherwise, or too few of
+the voters that would be left answer. Name another member in --endpoints: the
+removed one cannot repeat an answer that was lost.`,
+		Example: `  trivet cluster remove n2`,
+	}, http.MethodDelete, "", " was removed", alreadyRemoved)
+}
+
+func newClusterPromote() *cobra.Command {
+	return newMemberChange(&cobra.Command{
+		Use:   "promote ID",
+		Short: "Make a replica a voter",
+		Long: `Make a replica a voter, once it has caught up. Exit status 1 where it has not
+within --timeout, or there is no such member.`,
+		Example: `  trivet cluster promote r1 --timeout 1m`,
+	}, http.MethodPost, "/promote", " votes now", already(" is a voter already"))
+}
+
+func newClusterDemote() *cobra.Command {
+	return newMemberChange(&cobra.Command{
+		Use:   "demote ID",
+		Short: "Make a voter a replica",
+		Long: `Make a voter a replica, the leader too. Exit status 1 where too few of the voters
+that would be left answer, or there is no such member.`,
+		Example: `  trivet cluster demote n5`,
+	}, http.MethodPost, "/demote", " is a replica now", already(" is a replica already"))
+}
+
+func newClusterTransfer() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "transfer [ID]",
+		Short: "Transfer leadership to a voter",
+		Long: `Transfer leadership to the voter ID, or to the one with the longest log, and print
+who leads then. Writes wait meanwhile, and none is lost.
+
+Exit status 1 where there is no such voter, or it does not catch up in time.`,
+		Example: `  trivet cluster transfer n3`,
+		Args:    cli.Takes(0, 1),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		document := map[string]string{}
+		if len(args) == 1 {
+			document["to"] = args[0]
+		}
+		body, err := json.Marshal(document)
+		if err != nil {
+			return err
+		}
+		var a struct {
+			Leader string `json:"leader"`
+		}
+		return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodPost, Path: "/v1/cluster/transfer", Body: body}, &a, func(out io.Writer) error {
+			if a.Leader == "" {
+				_, err = fmt.Fprintln(out, "leadership was transferred")
+			} else {
+				_, err = fmt.Fprintf(out, "%s leads\n", a.Leader)
+			}
+			return err
+		})
+	})
+	return cmd
+}

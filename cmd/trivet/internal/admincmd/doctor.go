@@ -1,0 +1,270 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/doctor"
+	"trivet/raftnode"
+)
+
+func NewDoctor() *cobra.Command {
+	var data string
+	snapshotBytes := cli.Size(raftnode.DefaultSnapshotBytes)
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Find what will make a member slow, or fail",
+		Long: `Examine this machine and the cluster, in about a second: a line for each thing,
+with what was measured and its bound, and below it what to do if it is beyond it.
+
+  this machine   how long a sync to the disk takes, free space, what other
+                 programs take away, limits on processors, memory and files
+  the cluster    who is missing, versions, addresses and ports of all members,
+                 how far they are, whose clock is wrong
+
+The disk is that of --data, which TRIVET_DATA has where the member runs. It may be
+a folder that no member uses yet. Run this as the member's user.
+
+Exit status 1 if something is to be done.`,
+		Example: `  trivet doctor --data /var/lib/trivet
+  trivet doctor --json | jq '.[] | select(.level != "ok")'`,
+		Args: cli.Takes(0, 0),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.Flags().StringVar(&data, "data", "", "data folder of the member on this machine, or where it is to be")
+	cmd.Flags().Var(&snapshotBytes, "snapshot-bytes", "as trivet serve has it")
+	_ = cmd.MarkFlagDirname("data")
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		findings, err := examine(cmd, f, data, int64(snapshotBytes))
+		if err != nil {
+			return err
+		}
+		if f.JSON {
+			err = connect.NewJSON(cmd.OutOrStdout()).Encode(findings)
+		} else {
+			err = printFindings(cmd.OutOrStdout(), findings)
+		}
+		todo := 0
+		for _, f := range findings {
+			if f.Level == doctor.Warning || f.Level == doctor.Problem {
+				todo++
+			}
+		}
+		if err == nil && todo > 0 {
+			return cli.Failf(cli.ExitNo, "%d of %d findings need something to be done", todo, len(findings))
+		}
+		return err
+	})
+	return cmd
+}
+
+// examine looks at the machine and the cluster at the same time.
+func examine(cmd *cobra.Command, f *connect.Flags, data string, snapshotBytes int64) ([]doctor.Finding, error) {
+	ctx, stop := connect.Interruptible(cmd.Context())
+	defer stop()
+	var disk, cluster []doctor.Finding
+	var live uint64
+	var both sync.WaitGroup
+	if data != "" {
+		lowered := snapshotBytes < raftnode.DefaultSnapshotBytes
+		both.Go(func() {
+			disk = append([]doctor.Finding{doctor.Syncs(data)}, doctor.Space(data, snapshotBytes, lowered)...)
+		})
+	}
+	err := f.Check()
+	var endpoints []string
+	if err == nil {
+		endpoints, err = f.URLs()
+	}
+	if err != nil && !errors.Is(err, connect.ErrNoLocalCluster) {
+		return nil, err
+	}
+	both.Go(func() { cluster, live = examineCluster(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout) })
+	both.Wait()
+	if data == "" {
+		disk = []doctor.Finding{{What: "disk", Level: doctor.Skipped, Found: "not examined", Remedy: "name the data folder: --data DIR"}}
+	}
+	return slices.Concat(disk, doctor.Host(data, live), cluster), nil
+}
+
+func printFindings(out io.Writer, findings []doctor.Finding) error {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, f := range findings {
+		fmt.Fprintf(table, "%s\t%s\t%s\n", f.Level, f.What, f.Found)
+		if f.Remedy != "" {
+			fmt.Fprintf(table, "\t\t→ %s\n", f.Remedy)
+		}
+	}
+	return table.Flush()
+}
+
+// examineCluster returns what it finds, and how many bytes of live data the members have.
+func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []string, timeout time.Duration) (findings []doctor.Finding, live uint64) {
+	asking, cancel := context.WithTimeout(ctx, timeout)
+	s := askCluster(asking, c, endpoints, timeout)
+	cancel() // a member that hangs takes all of this time, and the others are to be reached after it
+	var versions, leaders []string
+	var members []*member
+	for _, n := range s.Nodes {
+		if st := n.Status; st != nil {
+			live = max(live, st.Bytes)
+			versions = append(versions, st.Version)
+			if st.Leader != "" {
+				leaders = append(leaders, st.Leader)
+			}
+		}
+		if n.member != nil {
+			members = append(members, n.member)
+		}
+	}
+	if len(versions) == 0 {
+		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no node answers", Remedy: "if there is one, name its nodes: --endpoints URL,…"}}, 0
+	}
+	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
+		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, then empty the data directories of one and join its members to the other"}}, live
+	}
+	if several := s.several(); several != "" { // every other finding would mix them up
+		remedy := cmp.Or(s.leftBehind(), "name the nodes of one of them in --endpoints")
+		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, live
+	}
+	add := func(what, found string, bad bool, remedy string) {
+		level := doctor.OK
+		if !bad {
+			remedy = ""
+		} else if level = doctor.Warning; strings.HasPrefix(remedy, "!") {
+			level, remedy = doctor.Problem, remedy[1:]
+		}
+		findings = append(findings, doctor.Finding{What: what, Level: level, Found: found, Remedy: remedy})
+	}
+	leaders = slices.Compact(slices.Sorted(slices.Values(leaders)))
+	add("leader", strings.Join(leaders, ", "), len(leaders) != 1, "!start a majority of the members, and see trivet status")
+	voters := 0
+	for _, m := range members {
+		if m.Role == "voter" {
+			voters++
+		}
+	}
+	gone := s.gone()
+	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
+	versions = slices.Compact(slices.Sorted(slices.Values(versions)))
+	add("versions", strings.Join(versions, ", "), len(versions) > 1, "upgrade the other members too: what is new is not used before")
+	return append(findings, examineAddresses(ctx, c, members)...), live
+}
+
+func oddVoters(voters int) string {
+	if voters%2 == 1 {
+		return "see trivet status"
+	}
+	return fmt.Sprintf("%d voters survive no more than %d do: add one, or make one a replica (trivet cluster demote)", voters, voters-1)
+}
+
+// farAway is the round trip from which the members' timeouts are too short.
+const farAway = 10 * time.Millisecond
+
+// examineAddresses reaches for each port of each member.
+func examineAddresses(ctx context.Context, c *connect.RawClient, members []*member) []doctor.Finding {
+	local := 0
+	for _, m := range members {
+		if onlyLocal(m.Peer) {
+			local++
+		}
+	}
+	found := make([]doctor.Finding, len(members))
+	var all sync.WaitGroup
+	for i, m := range members {
+		all.Go(func() {
+			f := &found[i]
+			f.What, f.Level = "member "+m.ID, doctor.OK
+			trip, err := reach(ctx, m.Peer)
+			api, _ := url.Parse(m.API)
+			if err == nil && api != nil && api.Host != "" {
+				_, err = reach(ctx, api.Host)
+			}
+			f.Found = fmt.Sprintf("%s and %s, %v away (at most %v)", m.Peer, m.API, trip.Round(time.Microsecond), farAway)
+			switch {
+			case onlyLocal(m.Peer) && local < len(members):
+				f.Level, f.Remedy = doctor.Problem, "start it with --advertise-peer and the address under which the others reach it: this one is their own"
+			case err != nil:
+				f.Level, f.Found, f.Remedy = doctor.Problem, err.Error(), "start it, or let this machine reach both of its ports"
+			case trip > farAway:
+				f.Level, f.Remedy = doctor.Warning, "start all members with --timing wan, or put them nearer to each other"
+			default:
+				off, err := clockOff(ctx, c, m.API)
+				if err != nil {
+					f.Level, f.Found, f.Remedy = doctor.Problem, m.API+": "+err.Error(), "see its log; if it hangs, end it and start it again"
+				} else if off.Abs() > maxClockOff {
+					f.Level, f.Found, f.Remedy = doctor.Warning, fmt.Sprintf("its clock is %v off this one's (at most %v)", off, maxClockOff), "keep the clocks by NTP: certificates and logs go by them"
+				}
+			}
+		})
+	}
+	all.Wait()
+	return found
+}
+
+// onlyLocal reports whether only processes on its own machine reach an address.
+func onlyLocal(address string) bool {
+	host, _, _ := net.SplitHostPort(address)
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}
+
+// reach connects to an address, and returns the shortest time that it took.
+func reach(ctx context.Context, address string) (shortest time.Duration, err error) {
+	var d net.Dialer
+	for range 3 {
+		ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
+		began := time.Now()
+		conn, err := d.DialContext(ctx, "tcp", address)
+		took := time.Since(began)
+		cancel()
+		if err != nil {
+			return 0, err
+		}
+		conn.Close()
+		if shortest == 0 || took < shortest {
+			shortest = took
+		}
+	}
+	return shortest, nil
+}
+
+// maxClockOff is more than the second that the header Date is rounded to.
+const maxClockOff = 3 * time.Second
+
+// clockOff returns how far the node's clock is before this one's; 0 if that is not known. The error is ErrNoResponse.
+func clockOff(ctx context.Context, c *connect.RawClient, endpoint string) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, endpoint+"/livez", nil)
+	if err != nil {
+		return 0, nil // the member's address is not known yet
+	}
+	resp, err := c.HTTP.Do(req)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return 0, connect.ErrNoResponse
+	} else if err != nil {
+		return 0, nil
+	}
+	resp.Body.Close()
+	there, err := http.ParseTime(resp.Header.Get("Date"))
+	if err != nil {
+		return 0, nil
+	}
+	return time.Until(there).Round(time.Second), nil
+}

@@ -1,0 +1,179 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/certs"
+)
+
+// readyFlags holds the flags of ready.
+type readyFlags struct {
+	*connect.Flags
+	api    string
+	wait   time.Duration
+	maxLag uint64
+}
+
+func NewReady() *cobra.Command {
+	f := &readyFlags{}
+	cmd := &cobra.Command{
+		Use:   "ready",
+		Short: "Say whether a node can serve, or wait until it can",
+		Long: `Ask the node on this machine whether it can serve: it knows a leader, has caught
+up and is not stopping. Exit status 0 if so. Otherwise the reasons go to standard
+error, and the exit status is 1, so this is a health check for containers, and
+the step between two members of an upgrade.
+
+The node is the one that trivet serve runs with the same --api or TRIVET_API.
+With --endpoints, or with endpoints in the folder --certs, all nodes named there
+have to be ready.`,
+		Example: `  systemctl restart trivet && trivet ready --wait 60s
+  trivet ready --endpoints http://10.0.0.1:7071,http://10.0.0.2:7071`,
+		Args: cli.Takes(0, 0),
+	}
+	f.Flags = connect.AddConnectionFlags(cmd)
+	cmd.Flags().StringVar(&f.api, "api", "127.0.0.1:"+connect.APIPort, "address of the node's API, as trivet serve has it")
+	cmd.Flags().DurationVar(&f.wait, "wait", 0, "how long to wait for it")
+	cmd.Flags().Uint64Var(&f.maxLag, "max-lag", 0, "most committed log entries that a node may be behind (default: the node's own bound, 1000)")
+	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
+		nodes, err := f.nodes()
+		if err != nil {
+			return err
+		}
+		if f.wait < 0 || f.Timeout <= 0 {
+			return cli.Failf(cli.ExitUsage, "--wait must not be negative, and --timeout must be more than zero")
+		}
+		ctx, stop := connect.Interruptible(cmd.Context())
+		defer stop()
+		path := "/readyz"
+		if f.maxLag > 0 {
+			path += "?max_lag=" + strconv.FormatUint(f.maxLag, 10)
+		}
+		why := awaitReady(ctx, connect.NewRawClient(f.Credentials), nodes, path, f.wait, f.Timeout, func(why string) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "waiting: "+why)
+		})
+		if why != "" {
+			return cli.Failf(cli.ExitNo, "%s", why)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), "ready")
+		return err
+	})
+	return cmd
+}
+
+// nodes returns the URLs of the nodes to ask.
+func (f *readyFlags) nodes() ([]string, error) {
+	// TRIVET_CERTS is often that of the member. Its CA is all that is needed, since readiness is no secret.
+	if f.Certs != "" && f.CA == "" && certs.KindOf(f.Certs) == certs.OfMember {
+		f.CA, f.Certs = filepath.Join(f.Certs, certs.CAFile), ""
+	}
+	local := cli.OnCommandLine(f.Cmd, "api") && !cli.OnCommandLine(f.Cmd, "endpoints") // a variable does not beat what was typed
+	if !local && (f.Cmd.Flags().Changed("endpoints") || len(f.Credentials.Endpoints()) > 0) {
+		if err := f.Check(); err != nil {
+			return nil, err
+		}
+		return f.URLs()
+	}
+	if err := f.LoadCredentials(); err != nil {
+		return nil, err
+	}
+	node, err := localNode(f.api, f.TLS != nil)
+	if err != nil {
+		return nil, cli.Failf(cli.ExitUsage, "--api: %w", err)
+	}
+	return []string{node}, nil
+}
+
+// localNode returns the URL under which this machine reaches the node with this --api.
+func localNode(api string, secure bool) (string, error) {
+	host, port, err := net.SplitHostPort(strings.TrimSpace(api))
+	if err != nil {
+		return "", fmt.Errorf("%q is not HOST:PORT", api)
+	}
+	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+		host = "127.0.0.1"
+	}
+	scheme := "http://"
+	if secure {
+		scheme = "https://"
+	}
+	return client.ParseEndpoint(scheme + net.JoinHostPort(host, port))
+}
+
+// The pauses between two questions.
+const (
+	firstReadyPause = 50 * time.Millisecond
+	mostReadyPause  = time.Second
+)
+
+// awaitReady asks all nodes until each of them is ready, for as long as wait says, and at least once. It returns why
+// they are not, or "". Each question may take as long as timeout. told gets the reasons whenever they change.
+func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, wait, timeout time.Duration, told func(why string)) string {
+	end := time.Now().Add(wait)
+	last := ""
+	for pause := firstReadyPause; ; pause = min(2*pause, mostReadyPause) {
+		why, final := notReady(ctx, c, nodes, path, timeout)
+		if why == "" || final || ctx.Err() != nil || !time.Now().Add(pause).Before(end) {
+			return why
+		}
+		if why != last {
+			last = why
+			told(why)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return why
+		}
+	}
+}
+
+// notReady asks each node once. It returns the reasons of those that are not ready, and whether waiting is useless.
+func notReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, timeout time.Duration) (why string, final bool) {
+	type answer struct {
+		why   string
+		final bool
+	}
+	answers := make([]chan answer, len(nodes))
+	for i, node := range nodes {
+		answers[i] = make(chan answer, 1)
+		go func() {
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			var health struct {
+				Ready   bool     `json:"ready"`
+				Reasons []string `json:"reasons"`
+			}
+			err := c.GetJSON(ctx, node+path, &health, http.StatusOK, http.StatusServiceUnavailable)
+			switch {
+			case err != nil:
+				never, refusal := (*connect.Unusable)(nil), (*connect.Problem)(nil)
+				answers[i] <- answer{node + ": " + err.Error(), errors.As(err, &never) || errors.As(err, &refusal)}
+			case !health.Ready:
+				answers[i] <- answer{node + ": not ready: " + strings.Join(health.Reasons, "; "), false}
+			default:
+				answers[i] <- answer{}
+			}
+		}()
+	}
+	var all []string
+	for _, each := range answers {
+		if a := <-each; a.why != "" {
+			all, final = append(all, a.why), final || a.final
+		}
+	}
+	return strings.Join(all, "; "), final
+}

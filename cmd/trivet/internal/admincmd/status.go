@@ -1,0 +1,397 @@
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/raftnode"
+)
+
+func NewStatus() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show how the nodes do",
+		Long: `Ask every node of --endpoints, and every member that these know of, about itself,
+and print a line for each; those that do not answer have a line too.
+
+  HEALTH    ok; not ready: it cannot serve now; failed: it took itself out of
+            service; refused: it does not accept the request, for example its
+            token; unreachable: no answer. Below the table is the reason.
+  APPLIED   how far the node has got in the log, LAG how many entries that are
+            committed it has not applied yet
+  REVISION  of the node's data, KEYS and BYTES what is in it
+
+The exit status is 1 if a voter is unreachable or has failed, if there is a split
+brain, or if a member of a cluster that was recovered or restored elsewhere is
+still running. It is 3 if no member responds.`,
+		Example: `  trivet status
+  trivet status --json | jq '.nodes[] | select(.health != "ok")'`,
+		Args: cli.Takes(0, 0),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		if err := f.Check(); err != nil {
+			return err
+		}
+		endpoints, err := f.URLs()
+		if err != nil {
+			return err
+		}
+		ctx, stop := connect.Interruptible(cmd.Context())
+		defer stop()
+		ctx, cancel := context.WithTimeout(ctx, f.Timeout)
+		defer cancel()
+		s := askCluster(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout)
+		if f.JSON {
+			err = json.NewEncoder(cmd.OutOrStdout()).Encode(s)
+		} else {
+			err = s.print(cmd.OutOrStdout())
+		}
+		if err == nil && !slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil }) {
+			// The table has already shown the reasons.
+			if slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Health == healthRefused }) {
+				return cli.Failf(cli.ExitUnserved, "no node tells its status")
+			}
+			return cli.Failf(cli.ExitUnserved, "unavailable: no node answers")
+		}
+		if wrong := strings.Trim(cmp.Or(s.leftBehind(), s.splitBrain())+"; "+s.gone(), "; "); err == nil && wrong != "" {
+			return cli.Failf(cli.ExitNo, "%s", wrong)
+		}
+		return err
+	})
+	return cmd
+}
+
+// clusterStatus is the output of status.
+type clusterStatus struct {
+	Nodes []nodeRow `json:"nodes"`
+}
+
+// nodeRow is one node. Status is nil if the node did not answer.
+type nodeRow struct {
+	Endpoint string `json:"endpoint"`
+	// Node is the node's id, "" if it is unknown.
+	Node    string              `json:"node"`
+	Health  string              `json:"health"`
+	Reasons []string            `json:"reasons,omitempty"`
+	Lag     uint64              `json:"lag"`
+	Status  *connect.NodeStatus `json:"status"`
+
+	member *member // nil if it is in no list of members
+}
+
+// The values of nodeRow.Health.
+const (
+	healthOK          = "ok"
+	healthNotReady    = "not ready"
+	healthFailed      = "failed"
+	healthRefused     = "refused"
+	healthUnreachable = "unreachable"
+)
+
+// askCluster asks the endpoints, and then the members that they list and that are not among the
+// endpoints.
+func askCluster(ctx context.Context, c *connect.RawClient, endpoints []string, patience time.Duration) clusterStatus {
+	var s clusterStatus
+	// An endpoint that never answers must leave time for the others.
+	first, cancel := context.WithTimeout(ctx, patience/2)
+	s.Nodes = askAll(first, c, endpoints)
+	cancel()
+	var more []string
+	var nowhere []nodeRow
+	members := askMembers(ctx, c, s.Nodes)
+	for i := range members {
+		m := &members[i]
+		known := slices.ContainsFunc(s.Nodes, func(n nodeRow) bool {
+			return n.Endpoint == m.API || n.Node == m.ID && n.cluster() == m.cluster
+		})
+		switch {
+		case known:
+		case m.API != "":
+			more = append(more, m.API)
+		default:
+			nowhere = append(nowhere, nodeRow{Node: m.ID, Health: healthUnreachable, member: m, Reasons: []string{noAddress(s.Nodes, members)}})
+		}
+	}
+	s.Nodes = append(append(s.Nodes, askAll(ctx, c, more)...), nowhere...)
+
+	// Two URLs of the same node get one row.
+	seen := map[[2]string]bool{}
+	s.Nodes = slices.DeleteFunc(s.Nodes, func(n nodeRow) bool {
+		name := [2]string{n.cluster(), n.Node}
+		again := n.Node != "" && seen[name]
+		seen[name] = true
+		return again
+	})
+	committed := map[string]uint64{} // by cluster
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		if n.Status != nil {
+			committed[n.cluster()] = max(committed[n.cluster()], n.Status.CommitIndex)
+		}
+		for j := range members {
+			m := &members[j]
+			if n.Status != nil && m.ID == n.Node && m.cluster == n.cluster() || n.Status == nil && m.API != "" && m.API == n.Endpoint {
+				n.Node, n.member = m.ID, m
+			}
+		}
+	}
+	for i := range s.Nodes {
+		if n := &s.Nodes[i]; n.Status != nil {
+			most := committed[n.cluster()]
+			n.Lag = most - min(most, n.Status.AppliedIndex)
+		}
+	}
+	slices.SortStableFunc(s.Nodes, func(a, b nodeRow) int { return strings.Compare(a.name(), b.name()) })
+	return s
+}
+
+// noAddress returns the reason in the row of a member whose address is unknown. An endpoint that did not answer has a row too, and
+// nobody can tell whether that is the same node.
+func noAddress(asked []nodeRow, members []member) string {
+	var silent []string
+	for _, n := range asked {
+		if n.Status == nil && !slices.ContainsFunc(members, func(m member) bool { return m.API == n.Endpoint }) {
+			silent = append(silent, n.Endpoint)
+		}
+	}
+	if len(silent) == 0 {
+		return "no member that answers knows the address of its API; start it, or name it in --endpoints if it runs"
+	}
+	return "no member that answers knows the address of its API, which may be " + strings.Join(silent, " or ") + "; start it, or name it in --endpoints if it runs elsewhere"
+}
+
+// askAll asks all endpoints at the same time.
+func askAll(ctx context.Context, c *connect.RawClient, endpoints []string) []nodeRow {
+	rows := make([]nodeRow, len(endpoints))
+	var wg sync.WaitGroup
+	for i, endpoint := range endpoints {
+		wg.Go(func() {
+			rows[i] = nodeRow{Endpoint: endpoint}
+			a, err := c.Ask(ctx, endpoint)
+			if err != nil {
+				rows[i].Health, rows[i].Reasons = healthUnreachable, []string{err.Error()}
+				if refusal := (*connect.Problem)(nil); errors.As(err, &refusal) {
+					rows[i].Health = healthRefused
+				}
+				return
+			}
+			rows[i].Node, rows[i].Status = a.Node, &a.NodeStatus
+			switch {
+			case a.Failed != "":
+				rows[i].Health, rows[i].Reasons = healthFailed, []string{a.Failed}
+			case !a.Ready:
+				rows[i].Health, rows[i].Reasons = healthNotReady, a.Reasons
+			default:
+				rows[i].Health = healthOK
+			}
+		})
+	}
+	wg.Wait()
+	return rows
+}
+
+// member is a member in the answer to GET /v1/cluster.
+type member struct {
+	ID      string `json:"id"`
+	API     string `json:"api"`
+	Peer    string `json:"peer"`
+	Role    string `json:"role"` // voter or replica
+	Version string `json:"version"`
+
+	cluster string
+}
+
+// askMembers asks the nodes for the list of members, until the addresses of all are known. Usually
+// there is one cluster, unless an address leads to another one.
+func askMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []member {
+	var all []member
+	complete := map[string]bool{} // by cluster
+	for _, n := range nodes {
+		var cluster struct {
+			Members []member `json:"members"`
+		}
+		if n.Status == nil || complete[n.cluster()] || c.GetJSON(ctx, n.Endpoint+"/v1/cluster", &cluster, 200) != nil {
+			continue
+		}
+		complete[n.cluster()] = true
+		for _, m := range cluster.Members {
+			m.cluster = n.cluster()
+			i := slices.IndexFunc(all, func(o member) bool { return o.ID == m.ID && o.cluster == m.cluster })
+			if i < 0 {
+				i, all = len(all), append(all, m)
+			} else if all[i].API == "" {
+				all[i] = m
+			}
+			complete[n.cluster()] = complete[n.cluster()] && all[i].API != ""
+		}
+	}
+	return all
+}
+
+// cluster returns the id of the node's cluster, "" if the node did not answer.
+func (n nodeRow) cluster() string {
+	if n.Status == nil {
+		return ""
+	}
+	return n.Status.Cluster
+}
+
+// isFormer reports whether another cluster was recovered from this one.
+func (s clusterStatus) isFormer(cluster string) bool {
+	return slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil && slices.Contains(n.Status.RecoveredFrom, cluster) })
+}
+
+// leftBehind names the nodes of such a cluster, and what to do; "" if there are none.
+func (s clusterStatus) leftBehind() string {
+	var names []string
+	for _, n := range s.Nodes {
+		if s.isFormer(n.cluster()) {
+			names = append(names, n.name()+" at "+n.Endpoint)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover or restore, and start no other member of the old cluster: a majority of them would take writes that the recovered one never sees"
+}
+
+// splitBrain describes two clusters that run in the place of one; "" if there is no sign of that.
+func (s clusterStatus) splitBrain() string {
+	const remedy = "; both may accept writes, so stop the one that should not exist"
+	for _, a := range s.Nodes {
+		if a.cluster() == "" {
+			continue
+		}
+		if a.Status.Twins != "" {
+			return fmt.Sprintf("split brain: %s of cluster %s is in contact with %s%s", a.name(), a.cluster(), a.Status.Twins, remedy)
+		}
+		for _, b := range s.Nodes {
+			switch {
+			case a.Endpoint == b.Endpoint || !raftnode.SameOrigin(a.cluster(), b.cluster()):
+			case a.cluster() != b.cluster():
+				return fmt.Sprintf("split brain: %s is in cluster %s and %s in cluster %s, which have the same initial members%s", a.name(), a.cluster(), b.name(), b.cluster(), remedy)
+			case a.Status.Role == "leader" && b.Status.Role == "leader": // earlier releases gave twins the same ID
+				return fmt.Sprintf("split brain, unless leadership is just changing: %s and %s both claim to lead cluster %s%s", a.name(), b.name(), a.cluster(), remedy)
+			}
+		}
+	}
+	return ""
+}
+
+// gone says which voters do not work, and what that means; "" if all do.
+func (s clusterStatus) gone() string {
+	var says []string
+	for _, n := range s.Nodes {
+		if n.Status != nil && n.cluster() == "" {
+			says = append(says, n.name()+" has not bootstrapped: all initial members must be running")
+		}
+	}
+	voters, well, gone := map[string]int{}, map[string]int{}, map[string][]string{}
+	for _, n := range s.Nodes {
+		if m := n.member; m != nil && m.Role == "voter" && !s.isFormer(m.cluster) { // those must not be started again
+			voters[m.cluster]++
+			switch n.Health {
+			case healthOK:
+				well[m.cluster]++
+			case healthUnreachable, healthFailed:
+				gone[m.cluster] = append(gone[m.cluster], n.name())
+			}
+		}
+	}
+	for _, cluster := range slices.Sorted(maps.Keys(gone)) {
+		all, lost := voters[cluster], len(gone[cluster])
+		does, it := "does", "it"
+		if lost > 1 {
+			does, it = "do", "them"
+		}
+		what := "the others go on, also if another one fails"
+		switch left := all - lost; {
+		case left <= all/2:
+			what = "the others are no majority, and take no writes: start " + it + " again, or see trivet recover"
+		case well[cluster] == 0:
+			what = "none of the others is ready now; trivet status says why below its table"
+		case left-1 <= all/2:
+			what = "the others go on, and none of them may fail: start " + it + " again, or replace " + it
+		}
+		says = append(says, fmt.Sprintf("of %d voters, %d %s not work (%s): %s", all, lost, does, strings.Join(gone[cluster], ", "), what))
+	}
+	return strings.Join(says, "; ")
+}
+
+// name returns the name of the row: the node's id, or its address if the id is unknown.
+func (n nodeRow) name() string {
+	if n.Node == "" {
+		return n.Endpoint
+	}
+	return n.Node
+}
+
+// print prints the table, followed by the reasons why nodes are not ok.
+func (s clusterStatus) print(out io.Writer) error {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "NODE\tROLE\tHEALTH\tTERM\tAPPLIED\tLAG\tREVISION\tKEYS\tBYTES\tVERSION")
+	for _, n := range s.Nodes {
+		if st := n.Status; st != nil {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\n",
+				n.name(), st.Role, n.Health, st.Term, st.AppliedIndex, n.Lag, st.Revision, st.Keys, st.Bytes, st.Version)
+		} else {
+			version := "-"
+			if n.member != nil && n.member.Version != "" {
+				version = n.member.Version
+			}
+			fmt.Fprintf(table, "%s\t-\t%s\t-\t-\t-\t-\t-\t-\t%s\n", n.name(), n.Health, version)
+		}
+	}
+	if err := table.Flush(); err != nil {
+		return err
+	}
+	for _, n := range s.Nodes {
+		if len(n.Reasons) > 0 {
+			if _, err := fmt.Fprintf(out, "%s: %s: %s\n", n.name(), n.Health, strings.Join(n.Reasons, "; ")); err != nil {
+				return err
+			}
+		}
+	}
+	if several := s.several(); several != "" {
+		_, err := fmt.Fprintln(out, several)
+		return err
+	}
+	return nil
+}
+
+// several says which node is in which cluster, "" unless there is more than one. That happens if
+// an address leads to another cluster, or if a member was left out when its cluster was recovered.
+func (s clusterStatus) several() string {
+	var clusters []string
+	nodes := map[string][]string{}
+	for _, n := range s.Nodes {
+		if id := n.cluster(); id != "" {
+			if nodes[id] == nil {
+				clusters = append(clusters, id)
+			}
+			nodes[id] = append(nodes[id], n.name())
+		}
+	}
+	if len(clusters) < 2 {
+		return ""
+	}
+	for i, id := range clusters {
+		clusters[i] = id + ": " + strings.Join(nodes[id], ", ")
+	}
+	return fmt.Sprintf("these are nodes of %d clusters: %s", len(clusters), strings.Join(clusters, "; "))
+}

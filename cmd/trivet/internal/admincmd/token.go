@@ -1,0 +1,451 @@
+package admincmd
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"text/tabwriter"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/serve"
+	"trivet/internal/access"
+	"trivet/internal/certs"
+)
+
+func NewToken() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "token COMMAND",
+		Short: "Say who may do what: make, list and revoke API tokens",
+		Long: `Make, list and revoke API tokens: the secrets by which callers show a closed
+cluster who they are, and which say what each may do. Only an admin may, but for
+token self.`,
+		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
+  trivet get app/version --token-file deploy.token
+  trivet token list`,
+		Args: cli.Takes(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, join, list, revoke, self or reset", cmd.CommandPath())
+		},
+	}
+	cmd.AddCommand(newTokenCreate(), newTokenJoin(), newTokenList(), newTokenRevoke(), newTokenSelf(), newTokenReset())
+	return cmd
+}
+
+// ruleJSON is a rule in the format of the HTTP API.
+type ruleJSON struct {
+	Keys    *string `json:"keys,omitempty"`
+	Keys64  []byte  `json:"keys64,omitempty"`
+	Locks   *string `json:"locks,omitempty"`
+	Locks64 []byte  `json:"locks64,omitempty"`
+	Pools   *string `json:"pools,omitempty"`
+	Right   string  `json:"right"`
+}
+
+// tokenJSON is an API token in that format.
+type tokenJSON struct {
+	ID        string     `json:"id"`
+	Name      string     `json:"name"`
+	Admin     bool       `json:"admin"`
+	Metrics   bool       `json:"metrics"`
+	Rules     []ruleJSON `json:"rules"`
+	Age       string     `json:"age"`
+	Remaining string     `json:"remaining"`
+	Join      bool       `json:"join"`
+	UsedBy    string     `json:"used_by"`
+}
+
+// newTokenJSON is what POST /v1/tokens takes.
+type newTokenJSON struct {
+	Name    string     `json:"name"`
+	Rules   []ruleJSON `json:"rules,omitempty"`
+	Admin   bool       `json:"admin,omitempty"`
+	Metrics bool       `json:"metrics,omitempty"`
+	Join    bool       `json:"join,omitempty"`
+	TTL     string     `json:"ttl,omitempty"`
+	Hash    string     `json:"hash"`
+}
+
+func newTokenCreate() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Make a token and print its secret",
+		Long: `Make an API token and print its secret, which nobody can read again. NAME says who
+will show it. Each --read, --write and --none is for all keys that begin with the
+prefix; of several, the longest prefix decides. "" is the prefix of everything,
+and --write includes --read.
+
+What a token makes (leases, sessions) belongs to all tokens of its NAME. So to
+replace a token, make another with the same name, hand it out, and revoke the old
+one.`,
+		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
+  trivet token create web --read "" --none secrets/ --write carts/ --lock carts/
+  trivet token create prometheus --metrics`,
+		Args: cli.Takes(1, 1),
+	}
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	grants := []struct {
+		flag, right, usage string
+		rule               func(prefix string) ruleJSON
+		prefixes           []string
+	}{
+		{flag: "read", right: "read", usage: "prefix of keys that may be read", rule: keysRule},
+		{flag: "write", right: "write", usage: "prefix of keys that may be read and written", rule: keysRule},
+		{flag: "none", right: "none", usage: "prefix of keys to except from the others", rule: keysRule},
+		{flag: "lock", right: "write", usage: "prefix of locks that may be taken", rule: locksRule},
+		{flag: "read-pool", right: "read", usage: "prefix of pools that may be followed", rule: poolsRule},
+		{flag: "pool", right: "write", usage: "prefix of pools that may be joined and changed", rule: poolsRule},
+	}
+	for i := range grants {
+		flags.StringArrayVar(&grants[i].prefixes, grants[i].flag, nil, grants[i].usage)
+	}
+	t := newTokenJSON{}
+	flags.BoolVar(&t.Admin, "admin", false, "everything: members, tokens, backups")
+	flags.BoolVar(&t.Metrics, "metrics", false, "the nodes' metrics")
+	flags.StringVar(&t.TTL, "ttl", "", "how long it is good for, such as 720h or 90d (default: until it is revoked)")
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		t.Name = strings.TrimSpace(args[0])
+		for _, g := range grants {
+			for _, prefix := range g.prefixes {
+				if strings.ContainsAny(prefix, "*,") {
+					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix, in which * and , stand for themselves; for several, repeat the flag\n", g.flag, prefix)
+				}
+				rule := g.rule(prefix)
+				rule.Right = g.right
+				t.Rules = append(t.Rules, rule)
+			}
+		}
+		if len(t.Rules) == 0 && !t.Admin && !t.Metrics {
+			return cli.Failf(cli.ExitUsage, "a token that allows nothing: give --read, --write, --lock, --pool, --metrics or --admin")
+		}
+		return createToken(cmd, f, t, func(secret string) (string, error) { return secret, nil })
+	})
+	return cmd
+}
+
+func keysRule(prefix string) (r ruleJSON) {
+	r.Keys, r.Keys64 = connect.TextOrBytes([]byte(prefix))
+	return r
+}
+
+func locksRule(prefix string) (r ruleJSON) {
+	r.Locks, r.Locks64 = connect.TextOrBytes([]byte(prefix))
+	return r
+}
+
+func poolsRule(prefix string) ruleJSON { return ruleJSON{Pools: &prefix} }
+
+// createToken makes a token and prints its secret as shown returns it. The secret is made here, and only
+// its hash is sent. So the request can be repeated, and the secret is on this machine alone.
+func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown func(secret string) (string, error)) error {
+	if t.TTL != "" || cli.OnCommandLine(cmd, "ttl") {
+		ttl, err := cli.ParseTyped(t.TTL)
+		if err != nil {
+			return cli.Failf(cli.ExitUsage, "--ttl: %q: %v", t.TTL, err)
+		}
+		t.TTL = ttl.String()
+	}
+	var random [32]byte
+	_, _ = rand.Read(random[:]) // never fails
+	secret, hash := access.Secret(random)
+	t.Hash = hex.EncodeToString(hash[:])
+	body, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	if err := f.Check(); err != nil {
+		return err
+	}
+	connect.KeepSecret(cmd.OutOrStdout())
+	asJSON := f.JSON
+	f.JSON = false
+	var made tokenJSON
+	return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
+		text, err := shown(secret)
+		if err != nil {
+			return err
+		}
+		if !asJSON {
+			_, err := fmt.Fprintln(out, text)
+			return err
+		}
+		return connect.NewJSON(out).Encode(struct {
+			Token string `json:"token"`
+			tokenJSON
+		}{text, made})
+	})
+}
+
+func newTokenJoin() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "join",
+		Short: "Make a token that lets one new member in",
+		Long: `Make a token for one new member and print it. With it, the member checks that it
+talks to this cluster, gets its certificates and is let in. It needs nothing else.`,
+		Example: `  trivet token join > t
+  # on the new host:
+  trivet serve --id n4 --data /var/lib/trivet --certs /etc/trivet/certs \
+    --api 10.0.0.4:7071 --peer 10.0.0.4:7171 \
+    --join https://10.0.0.1:7071 --join-token-file t`,
+		Args: cli.Takes(0, 0),
+	}
+	t := newTokenJSON{Name: "join", Join: true}
+	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "how long it is good for")
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		if err := f.Check(); err != nil {
+			return err
+		}
+		if f.CA == "" {
+			return cli.Failf(cli.ExitUsage, "--certs or --ca is missing: the new member is to know the cluster by its CA")
+		}
+		var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which is the one with the answer
+		f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
+			answered.Store(&state)
+			return nil
+		}
+		return createToken(cmd, f, t, func(secret string) (string, error) { return JoinTokenFor(answered.Load(), secret, cmd.ErrOrStderr()) })
+	})
+	return cmd
+}
+
+// JoinTokenFor returns a join token by which a new member knows the member at the other end of a connection. It tells
+// what the token trusts, unless that is a cluster's own CA.
+func JoinTokenFor(state *tls.ConnectionState, secret string, notes io.Writer) (string, error) {
+	if state == nil {
+		return "", errors.New("the member has answered without TLS, so a new one could not know it: start the members with --certs")
+	}
+	anchor := certs.Anchor(*state)
+	switch {
+	case anchor.Equal(state.PeerCertificates[0]):
+		fmt.Fprintf(notes, "trivet: the token names the member's --tls-cert, so --join must name a member with this very certificate (%s)\n",
+			strings.Join(certs.Names(anchor), ", "))
+	case !certs.IsClusterCA(anchor):
+		fmt.Fprintf(notes, "trivet: the token names the CA %q: the new member tells it to whoever has a certificate of that CA for the host in --join\n", anchor.Subject)
+	}
+	return certs.JoinToken(anchor, secret), nil
+}
+
+// getTokens asks any node for a document about tokens, and prints it: as JSON with --json, otherwise as
+// text writes it.
+func getTokens(cmd *cobra.Command, f *connect.Flags, path string, answer any, text func(out io.Writer) error) error {
+	return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodGet, Path: path}, answer, text)
+}
+
+func newTokenList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the tokens, without their secrets",
+		Long: `List the API tokens: who shows each, what it allows, and when it ends. Ages are by
+the cluster's clock, which stands still while nothing happens.`,
+		Example: `  trivet token list
+  trivet token list --json`,
+		Args: cli.Takes(0, 0),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		var list struct {
+			Tokens []tokenJSON `json:"tokens"`
+		}
+		return getTokens(cmd, f, "/v1/tokens", &list, func(out io.Writer) error { return writeTokens(out, list.Tokens...) })
+	})
+	return cmd
+}
+
+func newTokenSelf() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "self",
+		Short: "Show what your own token allows",
+		Long: `Show what the token of this command allows, whatever that is. Exit status 1 if it
+has none, and the node asks for none.`,
+		Example: `  trivet token self
+  trivet token self --token-file deploy.token`,
+		Args: cli.Takes(0, 0),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		var own tokenJSON
+		return getTokens(cmd, f, "/v1/tokens/self", &own, func(out io.Writer) error { return writeTokens(out, own) })
+	})
+	return cmd
+}
+
+func writeTokens(out io.Writer, tokens ...tokenJSON) error {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "ID\tNAME\tALLOWS\tAGE\tENDS IN")
+	for _, t := range tokens {
+		ends := t.Remaining
+		if ends == "" {
+			ends = "never"
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", t.ID, t.Name, t.allows(), inWords(t.Age), inWords(ends))
+	}
+	return table.Flush()
+}
+
+// inWords leaves out the parts of a duration that do not matter.
+func inWords(text string) string {
+	d, err := time.ParseDuration(text)
+	switch {
+	case err != nil:
+		return text
+	case d >= 48*time.Hour:
+		return fmt.Sprintf("%dd", (d+12*time.Hour)/(24*time.Hour))
+	case d >= time.Minute:
+		return strings.TrimSuffix(d.Truncate(time.Minute).String(), "0s")
+	}
+	return d.Truncate(time.Second).String()
+}
+
+// allows says in words what a token allows.
+func (t *tokenJSON) allows() string {
+	var parts []string
+	switch {
+	case t.Admin:
+		parts = append(parts, "everything")
+	case t.Join && t.UsedBy != "":
+		parts = append(parts, "nothing more: it has let "+t.UsedBy+" in")
+	case t.Join:
+		parts = append(parts, "one member to join")
+	}
+	if t.Metrics {
+		parts = append(parts, "metrics")
+	}
+	for _, r := range t.Rules {
+		prefix, what := "", ""
+		switch {
+		case r.Keys != nil:
+			prefix = *r.Keys
+		case r.Keys64 != nil:
+			prefix = string(r.Keys64)
+		case r.Locks != nil:
+			prefix, what = *r.Locks, "locks "
+		case r.Locks64 != nil:
+			prefix, what = string(r.Locks64), "locks "
+		case r.Pools != nil:
+			prefix, what = *r.Pools, "pools "
+		}
+		parts = append(parts, r.Right+" "+what+shownPrefix(prefix))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// shownPrefix returns a prefix as a table can have it.
+func shownPrefix(prefix string) string {
+	if prefix == "" || !utf8.ValidString(prefix) || strings.ContainsFunc(prefix, func(r rune) bool { return r <= ' ' || r == ',' || r == 0x7f }) {
+		return fmt.Sprintf("%q", prefix)
+	}
+	return prefix
+}
+
+func newTokenRevoke() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke ID",
+		Short: "Revoke a token",
+		Long: `Revoke the token with this id. Once this command has ended, nothing is written
+with it any more, on any node, and linearizable reads have ended too. A node that
+is cut off from the others does not know of it, and still answers reads that may
+be old: stale ones until it is back, bounded ones within their bound.
+
+Exit status 1 if there is no such token.`,
+		Example: `  trivet token list
+  trivet token revoke 1f0c9a03b7d25e64`,
+		Args: cli.Takes(1, 1),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		id := strings.ToLower(strings.TrimSpace(args[0]))
+		if access.IsSecret(id) { // somebody has pasted the whole token
+			id, _, _ = strings.Cut(strings.TrimPrefix(id, access.SecretPrefix), ".")
+		}
+		if _, err := access.ParseID(id); err != nil {
+			return cli.Failf(cli.ExitUsage, "%q: %w (trivet token list shows them)", args[0], err)
+		}
+		if err := f.Check(); err != nil {
+			return err
+		}
+		// The question comes first: the token that asks may be the one that is revoked.
+		last := isLastAdmin(cmd, f, id)
+		var gone tokenJSON
+		err := changeCluster(cmd, f, connect.RawRequest{Method: http.MethodDelete, Path: "/v1/tokens/" + id}, &gone, func(out io.Writer) error {
+			_, err := fmt.Fprintf(out, "%s (%s) is revoked\n", gone.ID, gone.Name)
+			return err
+		})
+		if err == nil && last {
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: that was the last admin token: trivet token reset --data DIR, on the machine of any member, makes another")
+		}
+		return err
+	})
+	return cmd
+}
+
+// isLastAdmin reports whether this is the only admin token. It returns false if that cannot be found out.
+func isLastAdmin(cmd *cobra.Command, f *connect.Flags, id string) bool {
+	endpoints, err := f.URLs()
+	if err != nil {
+		return false
+	}
+	ctx, stop := connect.Interruptible(cmd.Context())
+	defer stop()
+	answer, err := connect.NewRawClient(f.Credentials).Send(ctx, endpoints, connect.RawRequest{Method: http.MethodGet, Path: "/v1/tokens", Idempotent: true}, min(f.Timeout, connect.ResponseTimeout))
+	var list struct {
+		Tokens []tokenJSON `json:"tokens"`
+	}
+	if err != nil || json.Unmarshal(answer, &list) != nil {
+		return false
+	}
+	admins := slices.DeleteFunc(list.Tokens, func(t tokenJSON) bool { return !t.Admin })
+	return len(admins) == 1 && admins[0].ID == id
+}
+
+func newTokenReset() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "reset --data DIR",
+		Short: "Make an admin token on a node's own machine",
+		Long: `Make an admin token for whoever has the machine of a node, and print it: the first
+one of a cluster that was open, or another one if the last was lost. The node adds
+it to the cluster, which takes a second. If it does not run, it does so later.
+
+Put the token into a file, for --token-file, or into the file token of your
+--certs folder.`,
+		Example: `  trivet token reset --data /var/lib/trivet > admin.token
+  trivet token list --token-file admin.token`,
+		Args: cli.Takes(0, 0),
+	}
+	var data string
+	cmd.Flags().StringVar(&data, "data", "", "the node's data folder")
+	_ = cmd.MarkFlagRequired("data")
+	_ = cmd.MarkFlagDirname("data")
+	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
+		connect.KeepSecret(cmd.OutOrStdout())
+		secret, err := serve.ResetToken(data)
+		if err != nil {
+			return err
+		}
+		if _, err := fmt.Fprintln(cmd.OutOrStdout(), secret); err != nil {
+			return err
+		}
+		if cli.TerminalOf(cmd.OutOrStdout()) != nil { // otherwise it is in a file already
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: put this token into a file, for --token-file, or into the file token of your --certs folder")
+		}
+		if !serve.AwaitAdopted(cmd.Context(), data) {
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the cluster does not have this token yet: it will once the node runs, and all members are of a version that knows tokens")
+		}
+		return nil
+	})
+	return cmd
+}

@@ -1,0 +1,112 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/backup"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func newBackupVerify() *cobra.Command {
+	var f targetFlags
+	var from string
+	var all bool
+	cmd := &cobra.Command{
+		Use:   "verify --from TARGET",
+		Short: "Verify that a backup can be restored",
+		Long: `Load the newest snapshot and check that replaying the log from the previous one
+yields the same state. Then restore the latest state in memory.
+
+The results are recorded in the backup if it is writable. A running trivet
+backup run sees them, and takes a new snapshot if one is needed.
+
+The exit status is 1 if verification fails.`,
+		Example: `  trivet backup verify --from s3://backups/trivet --age-identity key.txt`,
+		Args:    cli.Takes(0, 0),
+	}
+	cmd.Flags().StringVar(&from, "from", "", "directory or bucket that contains the backup")
+	cmd.Flags().BoolVar(&all, "all", false, "verify every snapshot, not only the newest")
+	f.addReading(cmd)
+	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
+		ctx, stop := connect.Interruptible(cmd.Context())
+		defer stop()
+		stdout, stderr := cmd.OutOrStdout(), cmd.ErrOrStderr()
+		series, err := f.series(ctx, stderr, from)
+		if err != nil {
+			return err
+		}
+		latest, err := series.For(ctx, backup.Moment{})
+		if err != nil {
+			return err
+		}
+		var failed error
+		for _, a := range series {
+			if a.Name == latest.Name {
+				a = latest
+			} else if !all {
+				continue
+			}
+			fulls, err := a.Fulls(ctx)
+			if err != nil {
+				return errors.Join(failed, err)
+			}
+			if len(fulls) == 0 && a != latest {
+				continue // part of a gap
+			}
+			if !all {
+				fulls = fulls[max(0, len(fulls)-1):]
+			}
+			if len(series) > 1 {
+				fmt.Fprintf(stdout, "archive %s\n", a.Name)
+			}
+			v := a.Verifier()
+			failed = errors.Join(failed, verifyArchive(ctx, stdout, stderr, v, fulls))
+			if err := v.Save(ctx); err != nil && ctx.Err() == nil {
+				fmt.Fprintf(stderr, "trivet: warning: the results were not recorded in the backup: %v\n", err)
+			}
+		}
+		return failed
+	})
+	return cmd
+}
+
+// verifyArchive verifies the given snapshots and the latest state. It prints the successes and returns the failures.
+func verifyArchive(ctx context.Context, stdout, stderr io.Writer, v *backup.Verifier, fulls []backup.Full) error {
+	var failures []error
+	known := func(err error) bool {
+		return slices.ContainsFunc(failures, func(f error) bool { return f.Error() == err.Error() })
+	}
+	for _, full := range fulls {
+		result, err := v.Snapshot(ctx, full)
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err == nil {
+			how := fmt.Sprintf("%d log entries replayed", full.Index-result.Base)
+			if result.Gap {
+				how = "and has a gap before it"
+			}
+			_, err = fmt.Fprintf(stdout, "revision %d of %s is good, %s\n", full.Revision, full.At.Format(time.RFC3339), how)
+		}
+		if err != nil && !known(err) {
+			failures = append(failures, err)
+		}
+	}
+	last, err := v.Latest(ctx)
+	if err == nil {
+		warnSkipped(stderr, slices.DeleteFunc(last.Skipped, known))
+		_, err = fmt.Fprintf(stdout, "the last state, revision %d of %s, can be restored\n", last.Revision, last.At.Format(time.RFC3339))
+	}
+	if err != nil && !known(err) {
+		failures = append(failures, err)
+	}
+	return errors.Join(failures...)
+}

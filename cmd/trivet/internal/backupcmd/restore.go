@@ -1,0 +1,251 @@
+package backupcmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/backup"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+// restoreFlags holds the flags of restore.
+type restoreFlags struct {
+	*connect.Flags
+	targetFlags
+	from, out, spool string
+	to, at           string
+	revision, index  uint64
+	yes, force       bool
+}
+
+func NewRestore() *cobra.Command {
+	f := &restoreFlags{}
+	cmd := &cobra.Command{
+		Use:   "restore --from TARGET --to TIME|REVISION",
+		Short: "Restore a point in time from a backup",
+		Long: `Rebuild the state at a point in time from a backup. With -o, write it to a
+snapshot file and leave the cluster unchanged. Otherwise replace the cluster's
+entire state, as trivet snapshot restore does.
+
+--to takes a revision or a time, which is local unless it has a time zone. The
+default is the latest state in the backup. If a gap makes the requested state
+unreachable, the command fails and shows how to restore the state before the
+gap.`,
+		Example: `  trivet restore --from /mnt/backups --to 2026-12-24T15:04:05Z -o state.snapshot
+  trivet restore --from s3://backups --to "2026-12-24 16:04" -o state.snapshot
+  trivet restore --from s3://backups/trivet --revision 48211`,
+		Args: cli.Takes(0, 0),
+	}
+	f.Flags = connect.AddClusterFlags(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.from, "from", "", "directory or bucket that contains the backup")
+	flags.StringVar(&f.to, "to", "", "time or revision to restore")
+	flags.StringVar(&f.at, "at", "", "time to restore")
+	flags.Uint64Var(&f.revision, "revision", 0, "last revision to include")
+	flags.Uint64Var(&f.index, "index", 0, "last log entry to include")
+	flags.StringVarP(&f.out, "output", "o", "", "write a snapshot file instead of changing the cluster; - for standard output")
+	flags.BoolVar(&f.force, "force", false, "overwrite the output file even if it is not a snapshot")
+	flags.BoolVar(&f.yes, "yes", false, "replace the cluster's state without confirmation")
+	for _, flag := range []string{"to", "at", "revision", "index"} {
+		cli.NotFromEnv(cmd, flag) // TRIVET_TO belongs to trivet backup run
+	}
+	_ = cmd.MarkFlagFilename("output")
+	cli.NeedValues(cmd, "output")
+	addSpool(cmd, &f.spool)
+	f.addReading(cmd)
+	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error { return f.run(cmd) })
+	return cmd
+}
+
+// moment returns the restore point that the flags specify.
+func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
+	given := 0
+	for _, flag := range []string{"to", "at", "revision", "index"} {
+		if one := f.Cmd.Flags().Lookup(flag); one.Changed {
+			if text := strings.TrimSpace(one.Value.String()); strings.Trim(text, "0") == "" {
+				return m, fmt.Errorf("--%s is %s: specify a restore point, or omit the flag for the latest state", flag, cmp.Or(text, "empty"))
+			}
+			given++
+		}
+	}
+	if given > 1 {
+		return m, errors.New("--to, --at, --revision and --index are mutually exclusive")
+	}
+	m.Revision, m.Index = f.revision, f.index
+	text, flag := f.at, "at"
+	if f.to != "" {
+		if n, err := strconv.ParseUint(strings.TrimSpace(f.to), 10, 64); err == nil {
+			m.Revision = n
+			return m, nil
+		}
+		text, flag = f.to, "to"
+	}
+	if text == "" {
+		return m, nil
+	}
+	if m.Time, err = parseMoment(text); err != nil {
+		return m, fmt.Errorf("--%s: %w", flag, err)
+	}
+	if m.Time.After(now) {
+		return m, fmt.Errorf("--%s: %s is in the future", flag, text)
+	}
+	return m, nil
+}
+
+// parseMoment parses a time, which is local unless it has a time zone.
+func parseMoment(text string) (time.Time, error) {
+	plain := strings.TrimSpace(text)
+	if n := len(time.DateOnly); len(plain) > n && plain[n] == ' ' {
+		plain = plain[:n] + "T" + plain[n+1:]
+	}
+	if t, err := time.ParseInLocation(time.DateOnly, plain, time.Local); err == nil {
+		return t, nil
+	}
+	for _, clock := range []string{"T15:04:05", "T15:04"} { // seconds may have a fraction
+		for _, zone := range []string{"", "Z07:00", "Z0700", " Z07:00", " Z0700"} {
+			if t, err := time.ParseInLocation(time.DateOnly+clock+zone, plain, time.Local); err == nil {
+				return t, nil
+			}
+		}
+	}
+	return time.Time{}, fmt.Errorf("%q is neither a revision nor a time such as 2026-12-24T15:04:05Z or %q", text, "2026-12-24 16:04")
+}
+
+func (f *restoreFlags) run(cmd *cobra.Command) error {
+	if f.from == "" {
+		return cli.Failf(cli.ExitUsage, "--from is missing: specify the directory or bucket that contains the backup")
+	}
+	m, err := f.moment(time.Now())
+	if err != nil {
+		return cli.WithStatus(cli.ExitUsage, err)
+	}
+	if f.out != "" && f.out != "-" && !f.force {
+		if err := mayReplace(f.out); err != nil {
+			return err
+		}
+	}
+	ctx, stop := connect.Interruptible(cmd.Context())
+	defer stop()
+	series, err := f.series(ctx, cmd.ErrOrStderr(), f.from)
+	if err != nil {
+		return err
+	}
+	archive, err := series.For(ctx, m)
+	if err != nil {
+		return err
+	}
+	if len(series) > 1 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: using archive %s\n", archive.Name)
+	}
+	var r backup.Restored
+	write := func(w io.Writer) error {
+		p := cli.NewProgress(cmd.ErrOrStderr(), "")
+		defer p.End()
+		r, err = archive.Restore(ctx, m, w, func(entries uint64) { p.Show("applied %d log entries", entries) })
+		return err
+	}
+	switch f.out {
+	case "-":
+		if err := write(cmd.OutOrStdout()); err != nil {
+			return err
+		}
+		f.notice(cmd.ErrOrStderr(), m, r)
+		return nil
+	case "":
+		return f.intoCluster(cmd, write, func() error {
+			f.notice(cmd.ErrOrStderr(), m, r)
+			if f.yes && m != (backup.Moment{}) && !r.Reached { // with --yes, the notice would come too late
+				return errors.New("the backup does not reach that point, so nothing was restored: retry in a few seconds, specify an earlier point, or omit it for the latest state")
+			}
+			return nil
+		})
+	}
+	info, err := saveTo(f.out, write)
+	if err != nil {
+		return err
+	}
+	f.notice(cmd.ErrOrStderr(), m, r)
+	if f.JSON {
+		return printSnapshot(cmd.OutOrStdout(), true, f.out, info)
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s has revision %d, with %d keys, as of %s\n", f.out, r.Revision, r.Keys, moment(r.At))
+	return err
+}
+
+// warnSkipped reports the unreadable objects that a restore did without.
+func warnSkipped(w io.Writer, skipped []error) {
+	for _, err := range skipped {
+		fmt.Fprintf(w, "trivet: warning: skipped an unreadable object: %v\n", err)
+	}
+}
+
+// notice explains how the restored state may differ from the requested one.
+func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
+	warnSkipped(w, r.Skipped)
+	switch {
+	case m.Revision > r.Revision && r.Reached:
+		fmt.Fprintf(w, "trivet: the cluster passed revision %d within one atomic step; this is the state before that step, revision %d\n", m.Revision, r.Revision)
+	case m != backup.Moment{} && !r.Reached:
+		fmt.Fprintf(w, "trivet: the backup ends at %s, with revision %d; any writes between then and %s are missing\n", moment(r.At), r.Revision, m)
+	}
+}
+
+// intoCluster replaces the cluster's state with the restored one.
+func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) error, check func() error) error {
+	if !f.yes && !cli.CanAsk(cmd) { // before minutes of work
+		return cli.Failf(cli.ExitUsage, "%s, or -o FILE for a file", unasked)
+	}
+	file, err := os.CreateTemp(f.spool, "trivet-restore-*.part")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(file.Name())
+	defer file.Close()
+	if err := write(file); err != nil {
+		return err
+	}
+	if err := check(); err != nil {
+		return err
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	return replaceState(cmd, f.Flags, file, "the backup", f.yes)
+}
+
+// replaceState verifies a snapshot, asks for confirmation unless yes is set, and restores it into the cluster.
+func replaceState(cmd *cobra.Command, f *connect.Flags, file *os.File, name string, yes bool) error {
+	info, err := verifyGiven(file)
+	if err != nil {
+		return cli.Failf(cli.ExitUsage, "%s: %w", name, err)
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	if !yes {
+		if err := confirm(cmd, name, info); err != nil {
+			return err
+		}
+	}
+	c, ctx, end, err := f.Open(cmd, true)
+	if err != nil {
+		return err
+	}
+	defer end()
+	p := cli.NewProgress(cmd.ErrOrStderr(), "sent")
+	r, err := c.SnapshotRestore(ctx, file, p.Update)
+	p.End()
+	if err != nil {
+		return cli.WithStatus(cli.ExitUnserved, err)
+	}
+	return cli.AfterWrite(printRestored(cmd.OutOrStdout(), f.JSON, r))
+}

@@ -1,0 +1,238 @@
+package backupcmd
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/atomicfile"
+	"trivet/store"
+)
+
+func NewSnapshot() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "snapshot COMMAND",
+		Short: "Save the whole state to a file, restore it, look into a file",
+		Long: `A snapshot is the whole state of a cluster in one file: keys with their retained
+history, leases, and what is remembered of idempotency keys.`,
+		Example: `  trivet snapshot save backup.snapshot
+  trivet snapshot inspect backup.snapshot`,
+		Args: cli.Takes(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s save, restore or inspect", cmd.CommandPath())
+		},
+	}
+	cmd.AddCommand(newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())
+	return cmd
+}
+
+func newSnapshotSave() *cobra.Command {
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "save FILE",
+		Short: "Save the whole state of the cluster",
+		Long: `Save the whole state of the cluster, as it is now, to FILE, or to standard output
+where FILE is -. The file is verified before it takes its name: FILE is what it
+was before, or a whole snapshot. One that is there and is no snapshot stays, but
+with --force.`,
+		Example: `  trivet snapshot save backup.snapshot`,
+		Args:    cli.TakesNames(1, 1),
+	}
+	cmd.Flags().BoolVar(&force, "force", false, "replace a file that is no snapshot")
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		if args[0] != "-" && !force {
+			if err := mayReplace(args[0]); err != nil {
+				return err
+			}
+		}
+		c, ctx, end, err := f.Open(cmd, true)
+		if err != nil {
+			return err
+		}
+		defer end()
+		p := cli.NewProgress(cmd.ErrOrStderr(), "saved")
+		if args[0] == "-" {
+			defer p.End()
+			return c.SnapshotSave(ctx, cmd.OutOrStdout(), p.Update)
+		}
+		info, err := saveTo(args[0], func(w io.Writer) error { return c.SnapshotSave(ctx, w, p.Update) })
+		p.End()
+		if err != nil {
+			return err
+		}
+		return printSnapshot(cmd.OutOrStdout(), f.JSON, args[0], info)
+	})
+	return cmd
+}
+
+// mayReplace returns an error if the file exists and must not be overwritten.
+func mayReplace(path string) error {
+	switch info, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
+	case !info.Mode().IsRegular():
+		return cli.Failf(cli.ExitUsage, "%s is no ordinary file: FILE may be -, for standard output", path)
+	case info.Size() == 0:
+		return nil
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
+	}
+	defer file.Close()
+	if !store.BeginsSnapshot(file) {
+		return cli.Failf(cli.ExitUsage, "%s is there, and is no snapshot: take another name, or --force to replace it", path)
+	}
+	return nil
+}
+
+// saveTo atomically replaces path with the snapshot that write produces, after verifying it.
+func saveTo(path string, write func(io.Writer) error) (info *store.SnapshotInfo, err error) {
+	err = atomicfile.WriteFunc(path, atomicfile.Options{}, func(file *os.File) error {
+		if err := write(file); err != nil {
+			return err
+		}
+		if _, err := file.Seek(0, io.SeekStart); err != nil {
+			return err
+		}
+		if info, err = store.VerifySnapshot(bufio.NewReaderSize(file, 1<<20)); err != nil {
+			return fmt.Errorf("the received snapshot is incomplete or corrupt: %w", err)
+		}
+		return nil
+	})
+	return info, err
+}
+
+func newSnapshotRestore() *cobra.Command {
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Put a snapshot in the place of the whole state of the cluster",
+		Long: `Put a snapshot in the place of the whole state of the cluster, on all nodes in one
+step. FILE is verified first. What the cluster holds now is gone, locks and
+sessions end, and watches are told to begin anew. API tokens stay as they are.`,
+		Example: `  trivet snapshot restore backup.snapshot --yes`,
+		Args:    cli.TakesNames(1, 1),
+	}
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask first")
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		file, err := os.Open(args[0])
+		if err != nil {
+			return cli.WithStatus(cli.ExitUsage, err)
+		}
+		defer file.Close()
+		return replaceState(cmd, f, file, args[0], yes)
+	})
+	return cmd
+}
+
+// unasked is the error of a restore that was neither confirmed nor can be.
+const unasked = "restore replaces the whole state of the cluster: say --yes if that is meant"
+
+// confirm asks whether to replace the state of the cluster. If nobody can answer, the answer is no.
+func confirm(cmd *cobra.Command, path string, info *store.SnapshotInfo) error {
+	return cli.Ask(cmd, fmt.Sprintf("Replace the whole state of the cluster by the %d keys of %s?", info.Keys, path), unasked, "not restored")
+}
+
+func printRestored(w io.Writer, asJSON bool, r client.RestoreResult) error {
+	if asJSON {
+		return connect.NewJSON(w).Encode(struct {
+			Revision uint64 `json:"revision"`
+			Keys     uint64 `json:"keys"`
+			Bytes    uint64 `json:"bytes"`
+			Leases   uint64 `json:"leases"`
+		}{r.Revision, r.Keys, r.Bytes, r.Leases})
+	}
+	_, err := fmt.Fprintf(w, "restored %d keys and %d leases, at revision %d\n", r.Keys, r.Leases, r.Revision)
+	return err
+}
+
+func newSnapshotInspect() *cobra.Command {
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "inspect FILE",
+		Short: "Verify a snapshot file and say what is in it",
+		Long: `Verify a snapshot file, from its first byte to its checksum, and say what is in
+it. No cluster is asked.`,
+		Example: `  trivet snapshot inspect backup.snapshot`,
+		Args:    cli.TakesNames(1, 1),
+	}
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, args []string) error {
+		file, err := os.Open(args[0])
+		if err != nil {
+			return cli.WithStatus(cli.ExitUsage, err)
+		}
+		defer file.Close()
+		info, err := verifyGiven(file)
+		if err != nil {
+			return cli.Failf(cli.ExitNo, "%s: %w", args[0], err)
+		}
+		return printSnapshot(cmd.OutOrStdout(), asJSON, args[0], info)
+	})
+	return cmd
+}
+
+// snapshotJSON describes the contents of a snapshot file.
+type snapshotJSON struct {
+	File            string `json:"file"`
+	Format          uint32 `json:"format"`
+	FileBytes       uint64 `json:"file_bytes"`
+	Index           uint64 `json:"index"`
+	Revision        uint64 `json:"revision"`
+	CompactRevision uint64 `json:"compact_revision"`
+	Keys            uint64 `json:"keys"`
+	Bytes           uint64 `json:"bytes"`
+	Versions        uint64 `json:"versions"`
+	Leases          uint64 `json:"leases"`
+	Answers         uint64 `json:"answers"`
+	StateHash       string `json:"state_hash"`
+}
+
+func printSnapshot(w io.Writer, asJSON bool, path string, info *store.SnapshotInfo) error {
+	h := info.Header
+	s := snapshotJSON{
+		File: path, Format: info.Format, FileBytes: info.FileBytes,
+		Index: h.GetIndex(), Revision: h.GetRevision(), CompactRevision: h.GetCompactRevision(),
+		Keys: info.Keys, Bytes: info.Bytes, Versions: info.Versions, Leases: info.Leases, Answers: info.Answers,
+		StateHash: fmt.Sprintf("%016x", h.GetStateHash()),
+	}
+	if asJSON {
+		return connect.NewJSON(w).Encode(s)
+	}
+	_, err := fmt.Fprintf(w, `file              %s, whole
+size              %d bytes, format %d
+revision          %d
+compact revision  %d
+keys              %d, of %d bytes
+versions          %d
+leases            %d
+answers           %d
+state hash        %s
+`, s.File, s.FileBytes, s.Format, s.Revision, s.CompactRevision, s.Keys, s.Bytes, s.Versions, s.Leases, s.Answers, s.StateHash)
+	return err
+}
+
+// ageHeader begins every file that age has encrypted (https://age-encryption.org/v1).
+const ageHeader = "age-encryption.org/"
+
+// verifyGiven verifies a snapshot that a user has named.
+func verifyGiven(file io.Reader) (*store.SnapshotInfo, error) {
+	r := bufio.NewReaderSize(file, 1<<20)
+	if first, _ := r.Peek(len(ageHeader)); string(first) == ageHeader {
+		return nil, errors.New("it is encrypted: decrypt it with age -d, or use trivet restore --from FOLDER --age-identity FILE")
+	}
+	return store.VerifySnapshot(r)
+}

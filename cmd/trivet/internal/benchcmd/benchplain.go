@@ -1,0 +1,110 @@
+package benchcmd
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// plainLoad sends each request of bench separately over HTTP, like a program that has only an HTTP
+// library: writes to the leader, reads to all members in turn. Like http.DefaultTransport, it speaks HTTP/2 under TLS.
+type plainLoad struct {
+	// http has no http.Client around it, because the load takes the servers' processors.
+	http *http.Transport
+	// header is that of all requests; nothing changes it.
+	header  http.Header
+	timeout time.Duration
+	leader  string
+	// members has a place for each request that may be under way. So a member never gets more of them at a time than its share, and
+	// no connection is opened once all are there.
+	members chan string
+	query   string
+}
+
+func newPlainLoad(ctx context.Context, f *benchFlags, c *client.Client, cmd *cobra.Command) (*plainLoad, error) {
+	told, err := c.Cluster(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l := &plainLoad{
+		http:    &http.Transport{MaxIdleConnsPerHost: f.clients, TLSClientConfig: f.TLS.Clone(), ForceAttemptHTTP2: !f.http1},
+		header:  http.Header{},
+		timeout: f.Timeout,
+	}
+	if f.Token != "" {
+		l.header.Set("Authorization", "Bearer "+f.Token)
+	}
+	var members []string
+	if f.endpointsOnly { // each endpoint forwards writes
+		told.Members = nil
+		members, l.leader = f.Endpoints, f.Endpoints[0]
+	}
+	for _, m := range told.Members {
+		if m.API == "" {
+			continue
+		}
+		members = append(members, m.API)
+		if m.Leader {
+			l.leader = m.API
+		}
+	}
+	if l.leader == "" {
+		return nil, cli.Failf(cli.ExitUnserved, "no leader is known")
+	}
+	l.members = make(chan string, f.clients)
+	for i := range f.clients {
+		l.members <- members[i%len(members)]
+	}
+	q := url.Values{"timeout": {f.Timeout.String()}}
+	for _, name := range []string{"consistency", "max-staleness", "min-revision"} {
+		if flag := cmd.Flags().Lookup(name); flag.Changed {
+			q.Set(map[string]string{"consistency": name, "max-staleness": "max_staleness", "min-revision": "min_revision"}[name], flag.Value.String())
+		}
+	}
+	l.query = q.Encode()
+	return l, nil
+}
+
+func (l *plainLoad) close() { l.http.CloseIdleConnections() }
+
+func (l *plainLoad) put(ctx context.Context, key string, value []byte) error {
+	// Only reads take options for freshness.
+	return l.do(ctx, http.MethodPut, l.leader+"/v1/kv/"+key, value)
+}
+
+func (l *plainLoad) get(ctx context.Context, key string) error {
+	member := <-l.members
+	defer func() { l.members <- member }()
+	return l.do(ctx, http.MethodGet, member+"/v1/kv/"+key+"?"+l.query, nil)
+}
+
+func (l *plainLoad) do(ctx context.Context, method, target string, body []byte) error {
+	ctx, cancel := context.WithTimeout(ctx, l.timeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header = l.header
+	resp, err := l.http.RoundTrip(req)
+	if err != nil {
+		return &client.Error{Code: "unavailable", Detail: err.Error()}
+	}
+	defer resp.Body.Close()
+	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
+		return &client.Error{Code: "unavailable", Detail: err.Error()}
+	}
+	if resp.StatusCode >= 300 {
+		return &client.Error{Code: fmt.Sprintf("status_%d", resp.StatusCode), Status: resp.StatusCode}
+	}
+	return nil
+}

@@ -1,0 +1,152 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// envPrefix begins the name of every variable that this program reads or sets.
+const envPrefix = "TRIVET_"
+
+// EnvName returns the environment variable of a flag: TRIVET_INITIAL_CLUSTER for "initial-cluster".
+func EnvName(flag string) string {
+	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// connectionFlags are the flags that say how to reach a cluster, and not what to do there.
+var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file", "timeout", "json", "help", "version"}
+
+// writingCommands are the commands that write what their flags say. They print each flag that comes
+// from the environment, because a variable may have been set for another command, and the command
+// line does not show it.
+var writingCommands = []string{"put", "add", "delete", "txn", "create", "save", "restore", "load"}
+
+// typedOnly marks flags without an environment variable.
+const typedOnly = "trivet_typed_only"
+
+// fromEnv marks flags that were set by their variable.
+const fromEnv = "trivet_from_env"
+
+// OnCommandLine reports whether a flag stands on the command line.
+func OnCommandLine(cmd *cobra.Command, flag string) bool {
+	f := cmd.Flags().Lookup(flag)
+	return f != nil && f.Changed && f.Annotations[fromEnv] == nil
+}
+
+// NotFromEnv takes the environment variable from a flag.
+func NotFromEnv(cmd *cobra.Command, flag string) {
+	_ = cmd.Flags().SetAnnotation(flag, typedOnly, []string{}) // fails only if there is no such flag
+}
+
+// ApplyEnv sets the flags that are not on the command line from their environment variables. An
+// empty variable counts as not set, because scripts and unit files often leave one out that way.
+// The error names the variable.
+func ApplyEnv(cmd *cobra.Command) (err error) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if err != nil || f.Changed || f.Name == "help" || f.Name == "version" || f.Annotations[typedOnly] != nil {
+			return
+		}
+		name := EnvName(f.Name)
+		value := os.Getenv(name)
+		if value == "" || value == "\r" { // the latter from a file with the line ends of Windows
+			return
+		}
+		if serr := f.Value.Set(value); serr != nil {
+			err = fmt.Errorf("environment variable %s: invalid value %q: %w", name, value, serr)
+			return
+		}
+		if strings.HasSuffix(f.Value.String(), "\r") && f.Name != "token" { // which is trimmed later
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the environment variable %s ends with a carriage return: save the file that sets it with the line ends of Unix\n", name)
+		}
+		if f.Annotations == nil {
+			f.Annotations = map[string][]string{}
+		}
+		f.Annotations[fromEnv] = []string{}
+		// A flag from the environment counts as given, for example if it is required.
+		f.Changed = true
+		if slices.Contains(writingCommands, cmd.Name()) && !slices.Contains(connectionFlags, f.Name) {
+			if cmd.Name() == "delete" && f.Name == "prefix" { // the other flags can only restrict what is deleted
+				err = fmt.Errorf("the environment variable %s does not say what is deleted: give --%s %s on the command line", name, f.Name, value)
+				return
+			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %s, as the environment variable %s says\n", f.Name, value, name)
+		}
+	})
+	return err
+}
+
+// ChildEnv returns the environment for a command that this one starts. It has no variables of
+// flags, because those were set for this command, except for those that say how to reach the
+// cluster.
+func ChildEnv(cmd *cobra.Command) []string {
+	known := FlagVariables(cmd.Root())
+	return slices.DeleteFunc(os.Environ(), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return known[name] && !slices.ContainsFunc(connectionFlags, func(flag string) bool { return EnvName(flag) == name })
+	})
+}
+
+// FlagVariables returns the variables of all flags of a command and its subcommands.
+func FlagVariables(cmd *cobra.Command) map[string]bool {
+	known := map[string]bool{}
+	var add func(*cobra.Command)
+	add = func(cmd *cobra.Command) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) { known[EnvName(f.Name)] = true })
+		for _, sub := range cmd.Commands() {
+			add(sub)
+		}
+	}
+	add(cmd)
+	return known
+}
+
+// WarnOfTypos warns of variables that belong to no flag but nearly match one, because they would be
+// silently ignored. A name may have a typo, small letters, or the byte order mark of the file that set it.
+func WarnOfTypos(cmd *cobra.Command, to io.Writer) {
+	known := FlagVariables(cmd.Root())
+	for _, v := range os.Environ() {
+		name, value, _ := strings.Cut(v, "=")
+		if value == "" {
+			continue
+		}
+		if plain := strings.ToUpper(strings.ReplaceAll(strings.Trim(name, "\ufeff \t"), "-", "_")); plain != name && known[plain] && os.Getenv(plain) == "" {
+			fmt.Fprintf(to, "trivet: the environment variable %+q means nothing: is it %s?\n", name, plain)
+			continue
+		}
+		if !strings.HasPrefix(name, envPrefix) || known[name] || len(name) < len(envPrefix)+4 {
+			continue
+		}
+		for flag := range known {
+			if flag[0] == name[0] && isTypo(name[len(envPrefix):], flag[len(envPrefix):]) {
+				fmt.Fprintf(to, "trivet: the environment variable %s means nothing: is it %s?\n", name, flag)
+				break
+			}
+		}
+	}
+}
+
+// isTypo reports whether two words differ by one letter (missing, added or changed), or by two
+// neighbouring letters that are swapped.
+func isTypo(a, b string) bool {
+	if len(a) > len(b) {
+		a, b = b, a
+	}
+	if len(b)-len(a) > 1 {
+		return false
+	}
+	i := 0
+	for i < len(a) && a[i] == b[i] {
+		i++
+	}
+	if len(a) < len(b) {
+		return a[i:] == b[i+1:]
+	}
+	return i == len(a) || a[i+1:] == b[i+1:] ||
+		i+1 < len(a) && a[i] == b[i+1] && a[i+1] == b[i] && a[i+2:] == b[i+2:]
+}

@@ -1,0 +1,117 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"trivet/client"
+)
+
+// Exit statuses. Commands that talk to a cluster use all of them. serve and dev exit with ExitNo if
+// they cannot start or had to stop.
+const (
+	ExitDone = 0
+	// ExitNo: the key does not exist, or a condition was not met.
+	ExitNo = 1
+	// ExitUsage: the command line, the environment or the request is wrong.
+	ExitUsage = 2
+	// ExitUnserved: no node could serve the request; it was certainly not applied.
+	ExitUnserved = 3
+	// ExitUnknown: a write may have been applied, or may still be.
+	ExitUnknown = 4
+)
+
+// ExitError is an error with an exit status.
+type ExitError struct {
+	Status int
+	Err    error // nil if the status says everything and nothing is printed
+}
+
+func (e *ExitError) Error() string {
+	if e.Err == nil {
+		return fmt.Sprintf("exit status %d", e.Status)
+	}
+	return e.Err.Error()
+}
+
+func (e *ExitError) Unwrap() error { return e.Err }
+
+// PartlyDone is an error with how far the command has come. explain may reword the error, and keeps done at the end of the line.
+type PartlyDone struct {
+	Err  error
+	Done string
+}
+
+func (e PartlyDone) Error() string { return e.Err.Error() }
+
+func (e PartlyDone) Unwrap() error { return e.Err }
+
+// InnerError is an error of the client for the middle of a line, where it goes without the program's name.
+type InnerError struct{ Err error }
+
+func (e InnerError) Error() string { return OneLine(e.Err) }
+
+func (e InnerError) Unwrap() error { return e.Err }
+
+// Failf returns an error with an exit status.
+func Failf(status int, format string, args ...any) error {
+	return &ExitError{Status: status, Err: fmt.Errorf(format, args...)}
+}
+
+// AfterWrite handles an error that occurred while the result of a successful write was printed. The
+// write was applied, so the status must not say otherwise. It is ExitUnknown, because the caller
+// does not know the result. An error that already has a status has another cause, and is returned
+// unchanged.
+func AfterWrite(err error) error {
+	if own := (*ExitError)(nil); err == nil || errors.As(err, &own) {
+		return err
+	}
+	return Failf(ExitUnknown, "applied, but the result cannot be printed: %w", err)
+}
+
+// WithStatus adds an exit status to err, unless it has one.
+func WithStatus(status int, err error) error {
+	var own *ExitError
+	var fromClient *client.Error
+	switch {
+	case err == nil, errors.As(err, &own):
+		return err
+	case errors.As(err, &fromClient):
+		status = clientStatus(fromClient)
+	}
+	return &ExitError{Status: status, Err: err}
+}
+
+// clientStatus returns the exit status of a failed call.
+func clientStatus(err *client.Error) int {
+	for _, c := range []struct {
+		status int
+		match  []error
+	}{
+		// This must come first: if the outcome of a write is unknown, no other error matters more.
+		{ExitUnknown, []error{client.ErrUnknown}},
+		{ExitNo, []error{
+			client.ErrNotFound, client.ErrConflict, client.ErrNotANumber, client.ErrOverflow,
+			client.ErrLeaseNotFound, client.ErrGuardFailed, client.ErrPoolNotFound, client.ErrPoolConflict,
+		}},
+		{ExitUsage, []error{client.ErrBadRequest, client.ErrFutureRevision, client.ErrTooLarge}},
+	} {
+		for _, target := range c.match {
+			if errors.Is(err, target) {
+				return c.status
+			}
+		}
+	}
+	return ExitUnserved
+}
+
+// OneLine returns the error's text without line breaks, and without the program's name, which run
+// adds to every error.
+func OneLine(err error) string {
+	lines := strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' })
+	for i := range lines {
+		lines[i] = strings.TrimSpace(lines[i])
+	}
+	return strings.TrimPrefix(strings.Join(lines, "; "), "trivet: ")
+}

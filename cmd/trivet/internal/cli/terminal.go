@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// TerminalOf returns the terminal behind a stream, nil if there is none.
+func TerminalOf(stream any) *os.File {
+	if f, ok := stream.(*os.File); ok && IsTerminal(f) {
+		return f
+	}
+	return nil
+}
+
+// Ask asks a question on the terminal. It returns an error if the answer is no. If there is no
+// terminal, the error is unasked.
+func Ask(cmd *cobra.Command, question, unasked, no string) error {
+	if !CanAsk(cmd) {
+		return Failf(ExitUsage, "%s", unasked)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s [y/N] ", question)
+	line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	switch strings.ToLower(strings.TrimSpace(line)) {
+	case "y", "yes":
+		return nil
+	}
+	return Failf(ExitNo, "%s", no)
+}
+
+// CanAsk reports whether somebody can answer a question: there is a terminal.
+func CanAsk(cmd *cobra.Command) bool {
+	in, ok := cmd.InOrStdin().(*os.File)
+	return ok && IsTerminal(in)
+}

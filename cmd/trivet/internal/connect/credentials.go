@@ -1,0 +1,185 @@
+package connect
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/certs"
+)
+
+// Credentials are how a command proves who sends it, and checks whom it talks to.
+type Credentials struct {
+	// Certs is a folder with ca.crt, token and endpoints, each of which may be missing.
+	Certs, CA, Token, tokenFile string
+	certificate                 ClientCertificate
+	// TLS is nil if neither a CA nor a certificate is given. Without a CA the system's are used.
+	TLS    *tls.Config
+	loaded bool // by Flags.LoadCredentials
+}
+
+func (c *Credentials) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringVar(&c.Certs, "certs", "", "folder with ca.crt, token and endpoints, as trivet cert init makes one for callers (certs/admin)")
+	flags.StringVar(&c.CA, "ca", "", "file with the certificate of the cluster's CA, or of several; instead of that in --certs")
+	flags.StringVar(&c.tokenFile, "token-file", "", "file with the API token; instead of that in --certs")
+	flags.StringVar(&c.Token, "token", "", "the API token itself; others may see it in the list of processes, so use TRIVET_TOKEN or --token-file")
+	c.certificate.AddFlags(flags, "for nodes")
+	_ = cmd.MarkFlagDirname("certs")
+	_ = cmd.MarkFlagFilename("ca")
+	_ = cmd.MarkFlagFilename("token-file")
+}
+
+// chooseToken lets a token's file win over a token in the environment. It refuses an empty flag, as from a variable
+// that is not set: the command would take another token instead, which may allow more.
+func (c *Credentials) chooseToken(cmd *cobra.Command) error {
+	for _, flag := range []string{"token", "token-file"} {
+		if cli.OnCommandLine(cmd, flag) && strings.TrimSpace(cmd.Flags().Lookup(flag).Value.String()) == "" {
+			return fmt.Errorf("--%s is empty: give it a value, or leave it out", flag)
+		}
+	}
+	switch typed := cli.OnCommandLine(cmd, "token"); {
+	case typed && cli.OnCommandLine(cmd, "token-file"):
+		return errors.New("--token and --token-file exclude each other")
+	case !typed && c.tokenFile != "":
+		c.Token = ""
+	}
+	return nil
+}
+
+// load reads the files. It may be called more than once.
+func (c *Credentials) load(warnings io.Writer) error {
+	c.Token = strings.TrimSpace(c.Token) // a variable may have the line end of a file
+	if c.Certs != "" {
+		if info, err := os.Stat(c.Certs); err != nil || !info.IsDir() {
+			return fmt.Errorf("--certs: there is no folder %s: copy certs/admin from where trivet cert init was run", c.Certs)
+		}
+		// On a member's machine its folder has the CA, which is all that is wanted beside a token.
+		if c.Token == "" && c.tokenFile == "" || certs.KindOf(c.Certs) != certs.OfMember {
+			if err := certs.ForCaller(c.Certs); err != nil {
+				return fmt.Errorf("--certs: %w", err)
+			}
+		}
+		if path := filepath.Join(c.Certs, certs.CAFile); c.CA == "" && Exists(path) {
+			c.CA = path
+		}
+		if path := filepath.Join(c.Certs, certs.TokenFile); c.tokenFile == "" && c.Token == "" && Exists(path) {
+			c.tokenFile = path
+		}
+	}
+	if c.CA != "" {
+		pool, err := certs.ReadPool(c.CA)
+		if err != nil {
+			return fmt.Errorf("--ca: %w", err)
+		}
+		c.TLS = &tls.Config{RootCAs: pool}
+	}
+	certificate, err := c.certificate.Read()
+	if err != nil {
+		return err
+	}
+	if c.Show(certificate); certificate != nil {
+		c.TLS.GetClientCertificate = c.certificate.Follow(certificate)
+	}
+	if c.Token == "" && c.tokenFile != "" {
+		token, err := ReadTokenFile(c.tokenFile)
+		if err != nil {
+			return fmt.Errorf("--token-file: %w", err)
+		}
+		c.Token = token
+		if warning := Exposure(c.tokenFile); warning != "" {
+			fmt.Fprintln(warnings, "trivet:", warning)
+		}
+	}
+	if certs.IsJoinToken(c.Token) {
+		return errors.New("this is a join token, for trivet serve --join-token-file: commands take one from trivet token create")
+	}
+	return nil
+}
+
+// Show has the certificate shown to nodes that ask for one; nil is none.
+func (c *Credentials) Show(certificate *tls.Certificate) {
+	if certificate == nil {
+		return
+	}
+	if c.TLS == nil {
+		c.TLS = &tls.Config{}
+	}
+	c.TLS.Certificates = []tls.Certificate{*certificate}
+}
+
+// ClientCertificate is the files of a certificate that a caller shows.
+type ClientCertificate struct{ Cert, Key string }
+
+func (c *ClientCertificate) AddFlags(flags *pflag.FlagSet, purpose string) {
+	flags.StringVar(&c.Cert, "client-cert", "", "file with a caller's certificate, "+purpose+" with --client-ca")
+	flags.StringVar(&c.Key, "client-key", "", "file with the key of --client-cert")
+	_ = cobra.MarkFlagFilename(flags, "client-cert")
+	_ = cobra.MarkFlagFilename(flags, "client-key")
+}
+
+// Read returns nil if none is given.
+func (c ClientCertificate) Read() (*tls.Certificate, error) {
+	if (c.Cert == "") != (c.Key == "") {
+		return nil, errors.New("--client-cert and --client-key go together")
+	}
+	if c.Cert == "" {
+		return nil, nil
+	}
+	pair, err := certs.ReadPair(c.Cert, c.Key)
+	if err != nil {
+		return nil, fmt.Errorf("--client-cert, --client-key: %w", err)
+	}
+	return &pair, nil
+}
+
+// Follow returns a function for tls.Config that reads the files for each new connection, so that a command
+// that runs for long outlives its first certificate. While they have none that is of use, the last good one is shown.
+func (c ClientCertificate) Follow(first *tls.Certificate) func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+	var good atomic.Pointer[tls.Certificate]
+	good.Store(first)
+	return func(asked *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if isFile(c.Cert) && isFile(c.Key) { // a pipe gives its content once
+			if read, err := c.Read(); err == nil && certs.CheckDates(read.Leaf, time.Now()) == nil && asked.SupportsCertificate(read) == nil {
+				good.Store(read)
+			}
+		}
+		if shown := good.Load(); asked.SupportsCertificate(shown) == nil {
+			return shown, nil
+		}
+		return &tls.Certificate{}, nil // none, as crypto/tls does
+	}
+}
+
+// Endpoints returns the nodes that the folder names; nil if it names none.
+func (c *Credentials) Endpoints() []string {
+	if c.Certs == "" {
+		return nil
+	}
+	data, err := os.ReadFile(filepath.Join(c.Certs, certs.EndpointsFile))
+	if err != nil {
+		return nil
+	}
+	return strings.FieldsFunc(string(data), func(r rune) bool { return r == ',' || r == '\n' || r == '\r' || r == ' ' || r == '\t' })
+}
+
+func isFile(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular()
+}
+
+func Exists(path string) bool {
+	_, err := os.Stat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}

@@ -1,0 +1,37 @@
+package connect
+
+import (
+	"net"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// That no node listens is said only of calls that nobody has answered.
+func TestWhatAnEndpointThatRefusesExplains(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	at := l.Addr().String()
+	require.NoError(t, l.Close())
+	cmd := &cobra.Command{Use: "watch"}
+	AddClusterFlags(cmd)
+	require.NoError(t, cmd.Flags().Set("endpoints", "http://"+at))
+	for code, want := range map[string]string{
+		"unavailable": "unavailable: no node listens at http://" + at + ": start it, or name others with --endpoints",
+		"compacted":   "compacted: revision 5 is gone",
+		"local":       "local: no space left on device",
+	} {
+		e := &client.Error{Code: code, Outcome: client.NotApplied, Detail: map[string]string{
+			"unavailable": "no answer", "compacted": "revision 5 is gone", "local": "no space left on device",
+		}[code]}
+		if code == "compacted" {
+			e.Status = 410
+		}
+		_, line := Explain(cmd, &cli.ExitError{Status: cli.ExitUnserved, Err: e})
+		require.Contains(t, line, want)
+	}
+}

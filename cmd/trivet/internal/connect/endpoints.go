@@ -1,0 +1,207 @@
+package connect
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"os/signal"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// DefaultEndpoints are the addresses of the nodes of `trivet dev`.
+var DefaultEndpoints = []string{"http://127.0.0.1:7071", "http://127.0.0.1:7072", "http://127.0.0.1:7073"}
+
+// Flags holds the flags of every command that talks to a cluster.
+type Flags struct {
+	Credentials
+	Cmd       *cobra.Command
+	Endpoints []string
+	Timeout   time.Duration
+	JSON      bool
+}
+
+func AddClusterFlags(cmd *cobra.Command) *Flags {
+	f := AddConnectionFlags(cmd)
+	cmd.Flags().BoolVar(&f.JSON, "json", false, "print JSON instead of text")
+	return f
+}
+
+// AddConnectionFlags is AddClusterFlags for commands without output of their own.
+func AddConnectionFlags(cmd *cobra.Command) *Flags {
+	f := &Flags{Cmd: cmd}
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	flags.StringSliceVar(&f.Endpoints, "endpoints", DefaultEndpoints, "URLs of nodes; any of them will do")
+	f.Credentials.addFlags(cmd)
+	flags.DurationVar(&f.Timeout, "timeout", 5*time.Second, "how long the cluster may take")
+	return f
+}
+
+// LoadCredentials reads the files that the flags name, the first time that it is called.
+func (f *Flags) LoadCredentials() error {
+	if f.loaded {
+		return nil
+	}
+	err := f.chooseToken(f.Cmd)
+	if err == nil {
+		err = f.load(f.Cmd.ErrOrStderr())
+	}
+	f.loaded = err == nil
+	return cli.WithStatus(cli.ExitUsage, err)
+}
+
+// Check returns an error if the flags have invalid values. It reads the files that they name.
+func (f *Flags) Check() error {
+	if f.Timeout <= 0 {
+		return cli.Failf(cli.ExitUsage, "--timeout must be more than zero")
+	}
+	if err := f.LoadCredentials(); err != nil {
+		return err
+	}
+	if named := f.Credentials.Endpoints(); !f.Cmd.Flags().Changed("endpoints") && len(named) > 0 {
+		f.Endpoints = named
+	}
+	// Who has a token or a CA means a closed cluster, and not a trivet dev that is about to start.
+	if (f.Token != "" || f.TLS != nil) && namesNoNodes(f.Cmd) && allRefuse(f.Endpoints) {
+		return &cli.ExitError{Status: cli.ExitUnserved, Err: ErrNoLocalCluster}
+	}
+	if f.TLS != nil {
+		for i, text := range f.Endpoints { // who has the cluster's CA means HTTPS
+			if text = strings.TrimSpace(text); text != "" && !strings.Contains(text, "://") {
+				f.Endpoints[i] = "https://" + withPort(text)
+			}
+		}
+	}
+	return nil
+}
+
+// withPort adds the API's port to a host that has none.
+func withPort(host string) string {
+	if _, _, err := net.SplitHostPort(host); err == nil {
+		return host
+	}
+	return net.JoinHostPort(strings.Trim(host, "[]"), APIPort)
+}
+
+// APIPort is the port of the API where none is named.
+const APIPort = "7071"
+
+// URLs checks the endpoints and returns them.
+func (f *Flags) URLs() ([]string, error) {
+	endpoints, err := ParseEndpoints("--endpoints", f.Endpoints)
+	return endpoints, cli.WithStatus(cli.ExitUsage, err)
+}
+
+// ParseEndpoints returns the URLs in a flag's list. Superfluous commas are ignored.
+func ParseEndpoints(flag string, typed []string) ([]string, error) {
+	var endpoints []string
+	for _, text := range typed {
+		if strings.TrimSpace(text) == "" {
+			continue
+		}
+		e, err := client.ParseEndpoint(text)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %q: %w", flag, text, err)
+		}
+		endpoints = append(endpoints, e)
+	}
+	if len(endpoints) == 0 {
+		return nil, fmt.Errorf("%s is empty: need URLs such as http://127.0.0.1:7071", flag)
+	}
+	return endpoints, nil
+}
+
+// apiCallPath matches the URL of an API call.
+var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|snapshot|compact|cluster|status)(/|$)`)
+
+// WarnOfPaths warns if an endpoint is the URL of an API call, because the node would take each
+// request for another one, and could write to a wrong key. It is only a warning, because a proxy
+// may serve the API under any path.
+func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
+	endpoints, _ := cmd.Flags().GetStringSlice("endpoints") // nil if the command has no such flag
+	for _, text := range endpoints {
+		endpoint, err := client.ParseEndpoint(text)
+		if err != nil {
+			continue // the command that uses it reports the error
+		}
+		if u, err := url.Parse(endpoint); err == nil && apiCallPath.MatchString(u.Path) {
+			fmt.Fprintf(to, "trivet: --endpoints: %s has the path %s, which is right for a proxy alone: a node's URL is %s://%s\n", endpoint, u.Path, u.Scheme, u.Host)
+		}
+	}
+}
+
+// Open returns a client, a context that ends after the timeout or with a signal, and a function
+// that releases both.
+//
+// discover lets the client find the other members. A single call does not need that, and a user who
+// names a node means that node. It does not need a session either, which would cost two more
+// writes.
+func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context.Context, func(), error) {
+	if err := f.Check(); err != nil {
+		return nil, nil, nil, err
+	}
+	urls, err := f.URLs()
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	f.Endpoints = urls
+	c, err := client.Open(cmd.Context(), client.Config{
+		Endpoints:        f.Endpoints,
+		Token:            f.Token,
+		TLS:              f.TLS,
+		Timeout:          f.Timeout,
+		DisableDiscovery: !discover,
+		DisableSessions:  !discover,
+	})
+	if err != nil {
+		return nil, nil, nil, cli.Failf(cli.ExitUsage, "%s", strings.TrimPrefix(err.Error(), "trivet: open: "))
+	}
+	ctx, stop := Interruptible(cmd.Context())
+	return c, ctx, func() {
+		stop()
+		c.Close()
+	}, nil
+}
+
+// ErrNoLeader is the reason if nodes answer but cannot serve.
+var ErrNoLeader = errors.New("no_leader: the cluster has no leader; a majority of its members has to be up (trivet status shows them)")
+
+// Leaderless reports whether nodes answer and none of them knows a leader.
+func (f *Flags) Leaderless(ctx context.Context) bool {
+	answered := false
+	for _, endpoint := range f.Endpoints {
+		ask, cancel := context.WithTimeout(ctx, ResponseTimeout)
+		var node NodeStatus
+		err := NewRawClient(f.Credentials).GetJSON(ask, endpoint+"/v1/status", &node, http.StatusOK)
+		cancel()
+		if err == nil && node.Leader != "" {
+			return false
+		}
+		answered = answered || err == nil
+	}
+	return answered
+}
+
+// WithNewIdentity gives the only write of a command an identity. If a node hangs or its answer is
+// lost, the write can be sent to another node, and is still applied only once.
+func WithNewIdentity() client.IdempotencyOption { return client.WithIdempotencyKey(rand.Text()) }
+
+// Interruptible returns a context that ends with Ctrl-C or SIGTERM, so that an interrupted call can
+// still report its outcome.
+func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
+	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+}

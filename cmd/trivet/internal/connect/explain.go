@@ -1,0 +1,69 @@
+package connect
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// Explain returns the exit status of an error, and the line to print, "" for none. An error without
+// a status comes from the parsing of the command line.
+func Explain(cmd *cobra.Command, err error) (status int, line string) {
+	var e *cli.ExitError
+	if !errors.As(err, &e) {
+		return cli.ExitUsage, joinSuggestions(cli.OneLine(err)) + " (see " + cmd.CommandPath() + " --help)"
+	}
+	if e.Err == nil {
+		return e.Status, ""
+	}
+	line = cli.OneLine(e.Err)
+	if why := memberPort(err); why != "" {
+		line = "unavailable: " + why
+	}
+	var call *client.Error
+	if e.Status == cli.ExitUnserved && !errors.Is(err, ErrNoLocalCluster) {
+		if namesNoNodes(cmd) {
+			if allRefuse(DefaultEndpoints) {
+				line = "unavailable: " + ErrNoLocalCluster.Error()
+			}
+		} else if errors.As(err, &call) && unanswered(call) {
+			if what, _, ok := strings.Cut(line, call.Code+": "); ok {
+				if why := nobodyListens(cmd); why != "" {
+					line = what + "unavailable: " + why
+				}
+			}
+		}
+	}
+	if errors.Is(err, client.ErrTooLarge) && strings.Contains(line, "the value has") {
+		line += "; --max-value of the nodes sets that"
+	}
+	if strings.Contains(line, "not_found: no such path") {
+		line += "; the node may run an older version than this command: trivet status shows the versions"
+	}
+	if partly := (cli.PartlyDone{}); errors.As(err, &partly) {
+		line += "; " + partly.Done
+	}
+	return e.Status, line
+}
+
+// joinSuggestions makes a question of the commands that cobra lists after an unknown one.
+func joinSuggestions(line string) string {
+	what, names, ok := strings.Cut(line, "; Did you mean this?; ")
+	if !ok {
+		return line
+	}
+	return what + "; did you mean " + strings.ReplaceAll(names, "; ", " or ") + "?"
+}
+
+// unanswered reports whether a call failed because no node has answered.
+func unanswered(e *client.Error) bool {
+	return e.Status == 0 && (errors.Is(e, client.ErrUnavailable) || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, ErrNoFrame))
+}
+
+// ErrNoFrame means that no node serves the watch.
+var ErrNoFrame = errors.New("no node serves it")

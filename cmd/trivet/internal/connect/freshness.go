@@ -1,0 +1,64 @@
+package connect
+
+import (
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// ReadFlags holds the flags that say how fresh a read must be.
+type ReadFlags struct {
+	Consistency  *cli.Choice
+	MaxStaleness time.Duration
+	MinRevision  uint64
+}
+
+func AddReadFlags(cmd *cobra.Command) *ReadFlags {
+	f := &ReadFlags{}
+	f.Consistency = cli.ChoiceFlag(cmd, "consistency", "how fresh the answer is", "linearizable", "bounded", "session", "stale")
+	cmd.Flags().DurationVar(&f.MaxStaleness, "max-staleness", 0, "with bounded: writes older than this are seen")
+	cmd.Flags().Uint64Var(&f.MinRevision, "min-revision", 0, "with session: this revision and all before it are seen")
+	return f
+}
+
+// Freshness converts the flags to options of the client. If only a bound is given, it determines
+// the consistency.
+func (f *ReadFlags) Freshness(cmd *cobra.Command) ([]client.Freshness, error) {
+	named := cmd.Flags().Changed("consistency")
+	bounded, session := cmd.Flags().Changed("max-staleness"), cmd.Flags().Changed("min-revision")
+	name := f.Consistency.Value
+	if !named && bounded {
+		name = "bounded"
+	} else if !named && session {
+		name = "session"
+	}
+	var options []client.Freshness
+	switch {
+	case bounded && f.MaxStaleness <= 0:
+		return nil, cli.Failf(cli.ExitUsage, "--max-staleness must be more than zero")
+	case bounded && name != "bounded" && name != "session":
+		return nil, cli.Failf(cli.ExitUsage, "--max-staleness does not go with --consistency %s", name)
+	case session && name == "stale":
+		return nil, cli.Failf(cli.ExitUsage, "--min-revision does not go with --consistency stale")
+	case name == "bounded" && !bounded:
+		return nil, cli.Failf(cli.ExitUsage, "--consistency bounded needs --max-staleness")
+	case name == "session" && !session:
+		return nil, cli.Failf(cli.ExitUsage, "--consistency session needs --min-revision")
+	case name == "linearizable":
+		options = append(options, client.Linearizable())
+	case name == "stale":
+		options = append(options, client.AnyState())
+	}
+	if bounded {
+		options = append(options, client.MaxStaleness(f.MaxStaleness))
+	}
+	if session {
+		options = append(options, client.MinRevision(f.MinRevision))
+	}
+	return options, nil
+}
+
+var ErrRevisionZero = cli.Failf(cli.ExitUsage, "--revision must be at least 1; leave it out for the present state")

@@ -1,0 +1,76 @@
+package connect
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"unicode/utf8"
+
+	"trivet/client"
+)
+
+// ItemJSON is an item in the format of the HTTP API. Bytes are text if they are valid UTF-8.
+// Otherwise they are base64, under another name.
+type ItemJSON struct {
+	Key            *string `json:"key,omitempty"`
+	Key64          []byte  `json:"key64,omitempty"`
+	Value          *string `json:"value,omitempty"`
+	Value64        []byte  `json:"value64,omitempty"`
+	CreateRevision uint64  `json:"create_revision"`
+	ModRevision    uint64  `json:"mod_revision"`
+	Version        uint64  `json:"version"`
+	Lease          uint64  `json:"lease"`
+}
+
+func JSONOf(it client.Item) ItemJSON {
+	j := ItemJSON{CreateRevision: it.CreateRevision, ModRevision: it.ModRevision, Version: it.Version, Lease: it.Lease}
+	j.Key, j.Key64 = TextOrBytes([]byte(it.Key))
+	if it.Value != nil {
+		j.Value, j.Value64 = TextOrBytes(it.Value)
+	}
+	return j
+}
+
+func TextOrBytes(b []byte) (*string, []byte) {
+	if !utf8.Valid(b) {
+		return nil, b
+	}
+	text := string(b)
+	return &text, nil
+}
+
+// NewJSON returns an encoder for NDJSON that does not escape <, > and &.
+func NewJSON(out io.Writer) *json.Encoder {
+	e := json.NewEncoder(out)
+	e.SetEscapeHTML(false)
+	return e
+}
+
+// Printable returns s for a line of output. It quotes s like a Go string if s has characters that
+// would break the line, or looks as if it was quoted.
+func Printable[T ~string | ~[]byte](s T) string {
+	text := string(s)
+	if strings.HasPrefix(text, `"`) || !utf8.ValidString(text) || strings.ContainsFunc(text, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+// PrintItem prints all fields of an item, one on each line.
+func PrintItem(out io.Writer, it client.Item) error {
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(table, "key:\t%s\n", Printable(it.Key))
+	fmt.Fprintf(table, "value:\t%s\n", Printable(it.Value))
+	for _, f := range []struct {
+		name  string
+		value uint64
+	}{
+		{"create_revision", it.CreateRevision}, {"mod_revision", it.ModRevision}, {"version", it.Version}, {"lease", it.Lease},
+	} {
+		fmt.Fprintf(table, "%s:\t%d\n", f.name, f.value)
+	}
+	return table.Flush()
+}

@@ -1,0 +1,300 @@
+package connect
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/access"
+	"trivet/trivetpb"
+)
+
+// Requests that the client package does not have: to ask one particular node about itself, and to
+// send a document unchanged. Apart from benchplain.go, only this file uses plain HTTP.
+
+// RawClient sends plain HTTP requests to nodes.
+type RawClient struct {
+	HTTP  *http.Client
+	token string
+	// tlsOnly: the token is not sent over plain HTTP (see shows in client/credentials.go).
+	tlsOnly bool
+	// ContentType is the media type of request bodies. Empty means JSON.
+	ContentType string
+}
+
+func NewRawClient(by Credentials) *RawClient {
+	return &RawClient{token: by.Token, tlsOnly: by.TLS != nil && access.IsSecret(by.Token), HTTP: &http.Client{
+		// It uses no proxy from the environment, because the nodes are usually on this machine or
+		// near it. It reuses no connections: on a reused one, a write error would not show whether
+		// the request was sent.
+		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: by.TLS},
+		CheckRedirect: func(*http.Request, []*http.Request) error {
+			return errors.New("a redirect, which no node answers with")
+		},
+	}}
+}
+
+// maxAnswer is the largest answer that is read. It is larger than the result of any txn.
+const maxAnswer = 128 << 20
+
+// ErrNoResponse is the error if the time is over before a node has answered.
+var ErrNoResponse = errors.New("no answer")
+
+// Do sends a request and returns the whole answer. The error is an *unusable if it will not pass.
+func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) (status int, answer []byte, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
+	if err != nil {
+		return 0, nil, err
+	}
+	if len(body) > 0 {
+		req.Header.Set("Content-Type", cmp.Or(c.ContentType, "application/json"))
+	}
+	if c.token != "" && (req.URL.Scheme == "https" || !c.tlsOnly) {
+		req.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	resp, err := c.HTTP.Do(req)
+	if err != nil {
+		// The caller adds the URL to the error.
+		if whole := (*url.Error)(nil); errors.As(err, &whole) {
+			err = whole.Err
+		}
+		if errors.Is(err, context.DeadlineExceeded) {
+			return 0, nil, ErrNoResponse
+		}
+		return 0, nil, explained(req.URL, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusUpgradeRequired && req.URL.Scheme == "http" {
+		// The node was closed, and has done nothing: it speaks HTTPS on the same port.
+		secure := *req.URL
+		secure.Scheme = "https"
+		if secure.Port() == "" {
+			secure.Host += ":80"
+		}
+		return c.Do(ctx, method, secure.String(), body)
+	}
+	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	if err == nil && len(answer) > maxAnswer {
+		err = fmt.Errorf("an answer of more than %v", cli.Size(maxAnswer))
+	}
+	return resp.StatusCode, answer, err
+}
+
+// Problem is an error of the API in JSON.
+type Problem struct {
+	Code      string `json:"code"`
+	Title     string `json:"title"`
+	Detail    string `json:"detail"`
+	Outcome   string `json:"outcome"`
+	Retryable bool   `json:"retryable"`
+}
+
+func (p *Problem) Error() string { return p.Code + ": " + p.Detail }
+
+// NodeStatus is the answer to GET /v1/status.
+type NodeStatus struct {
+	Node            string `json:"node"`
+	Cluster         string `json:"cluster"`
+	Role            string `json:"role"`
+	Leader          string `json:"leader"`
+	Term            uint64 `json:"term"`
+	CommitIndex     uint64 `json:"commit_index"`
+	AppliedIndex    uint64 `json:"applied_index"`
+	Revision        uint64 `json:"revision"`
+	CompactRevision uint64 `json:"compact_revision"`
+	StateHash       string `json:"state_hash"`
+	Keys            uint64 `json:"keys"`
+	Bytes           uint64 `json:"bytes"`
+	Watchers        uint64 `json:"watchers"`
+	Uptime          string `json:"uptime"`
+	Version         string `json:"version"`
+	Failed          string `json:"failed"`
+	Twins           string `json:"twins,omitempty"`
+	// RecoveredFrom has the earlier ids of a cluster that was recovered (trivet recover).
+	RecoveredFrom []string `json:"recovered_from,omitempty"`
+}
+
+// nodeAnswer is what a node says about itself: its status, and whether it can serve.
+type nodeAnswer struct {
+	NodeStatus
+	Ready   bool
+	Reasons []string
+}
+
+// Ask asks one node about itself.
+func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error) {
+	var a nodeAnswer
+	if err := c.GetJSON(ctx, endpoint+"/v1/status", &a.NodeStatus, http.StatusOK); err != nil {
+		return a, err
+	}
+	var health struct {
+		Ready   bool     `json:"ready"`
+		Reasons []string `json:"reasons"`
+	}
+	err := c.GetJSON(ctx, endpoint+"/readyz", &health, http.StatusOK, http.StatusServiceUnavailable)
+	a.Ready, a.Reasons = health.Ready, health.Reasons
+	return a, err
+}
+
+// GetJSON gets a document, if the answer has one of the statuses.
+func (c *RawClient) GetJSON(ctx context.Context, target string, into any, statuses ...int) error {
+	status, answer, err := c.Do(ctx, http.MethodGet, target, nil)
+	if err != nil {
+		return err
+	}
+	for _, s := range statuses {
+		if s == status {
+			if err := json.Unmarshal(answer, into); err != nil {
+				return fmt.Errorf("an answer that no node gives: %w", err)
+			}
+			return nil
+		}
+	}
+	var p Problem
+	if json.Unmarshal(answer, &p) == nil && p.Code != "" {
+		return &p
+	}
+	if status == http.StatusNotFound {
+		return errors.New("an answer that no node gives: status 404; is this the port of --api?")
+	}
+	return fmt.Errorf("an answer that no node gives: status %d", status)
+}
+
+// The pauses between two rounds over all endpoints.
+const (
+	MinBackoff = 20 * time.Millisecond
+	MaxBackoff = 500 * time.Millisecond
+)
+
+// Post sends a document that may write. It tries one node after the other until one answers or the
+// time is over. It repeats the request only if it was certainly not applied. The error is a
+// *client.Error.
+func (c *RawClient) Post(ctx context.Context, endpoints []string, path string, query url.Values, body []byte, timeout time.Duration) ([]byte, error) {
+	return c.Send(ctx, endpoints, RawRequest{Method: http.MethodPost, Path: path, query: query, Body: body}, timeout)
+}
+
+// RawRequest is a request that may write.
+type RawRequest struct {
+	Method, Path string
+	query        url.Values
+	Body         []byte
+	// Idempotent is set if sending the request twice has the same effect as sending it once.
+	Idempotent bool
+}
+
+// Send is post for any request.
+func (c *RawClient) Send(ctx context.Context, endpoints []string, r RawRequest, timeout time.Duration) ([]byte, error) {
+	end := time.Now().Add(timeout)
+	// The node gets the remaining time as its timeout, and then reports the outcome. This side
+	// waits a little longer, because disconnecting first would leave the outcome unknown.
+	ctx, cancel := context.WithDeadline(ctx, end.Add(time.Second))
+	defer cancel()
+	last := &client.Error{Code: "unavailable", Detail: "no node answers", Outcome: client.NotApplied, Retryable: true}
+	maybe := false // set if an attempt may have been applied
+	for pause := MinBackoff; ; pause = min(2*pause, MaxBackoff) {
+		useless := 0
+		for _, endpoint := range endpoints {
+			left := time.Until(end)
+			if left < time.Millisecond || ctx.Err() != nil {
+				return nil, last
+			}
+			if len(endpoints) > 1 {
+				if err := c.answers(ctx, endpoint); err != nil {
+					why := &client.Error{Code: "unavailable", Detail: "no answer", Node: endpoint, Outcome: client.NotApplied, Retryable: true}
+					if final := (*Unusable)(nil); errors.As(err, &final) {
+						why.Detail, why.Retryable = final.why, false
+						useless++
+					}
+					if last.Status == 0 && !maybe {
+						last = why
+					}
+					continue
+				}
+			}
+			answer, err := c.SendOnce(ctx, endpoint, r, left)
+			if err == nil {
+				return answer, nil
+			}
+			last = err
+			again := err.Retryable && (err.Outcome == client.NotApplied || r.Idempotent)
+			if maybe = maybe || err.Outcome == client.Unknown; maybe {
+				last.Outcome = client.Unknown
+			}
+			if !again {
+				return nil, last
+			}
+		}
+		if useless == len(endpoints) {
+			return nil, last
+		}
+		select {
+		case <-time.After(min(pause, time.Until(end))):
+		case <-ctx.Done():
+			return nil, last
+		}
+	}
+}
+
+// ResponseTimeout is how long a node may take to show that it answers.
+const ResponseTimeout = time.Second
+
+// answers returns nil if the node answers at all. A node that hangs still accepts connections and
+// requests, and a write that was sent to it could not safely be sent to another node.
+func (c *RawClient) answers(ctx context.Context, endpoint string) error {
+	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
+	defer cancel()
+	_, _, err := c.Do(ctx, http.MethodGet, strings.TrimRight(endpoint, "/")+"/livez", nil)
+	return err
+}
+
+// maxServerTimeout is the largest ?timeout= that a node accepts.
+const maxServerTimeout = 60 * time.Second
+
+// SendOnce sends a request to one node, which may take that long.
+func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r RawRequest, timeout time.Duration) ([]byte, *client.Error) {
+	q := url.Values{"timeout": {min(timeout, maxServerTimeout).Truncate(time.Millisecond).String()}}
+	for name, values := range r.query {
+		q[name] = values
+	}
+	status, answer, err := c.Do(ctx, r.Method, strings.TrimRight(endpoint, "/")+r.Path+"?"+q.Encode(), r.Body)
+	if err != nil {
+		e := &client.Error{Code: "unavailable", Detail: err.Error(), Node: endpoint, Outcome: client.Unknown, Retryable: true}
+		// Each attempt has a new connection, so if there was none, nothing was sent.
+		if op := (*net.OpError)(nil); errors.As(err, &op) && op.Op == "dial" {
+			e.Outcome = client.NotApplied
+		}
+		if final := (*Unusable)(nil); errors.As(err, &final) {
+			e.Outcome, e.Retryable = client.NotApplied, false
+		}
+		return nil, e
+	}
+	if status == http.StatusOK || status == http.StatusCreated {
+		return answer, nil
+	}
+	var p Problem
+	if json.Unmarshal(answer, &p) != nil || p.Code == "" {
+		return nil, &client.Error{Code: "bad_response", Status: status, Node: endpoint,
+			Detail: fmt.Sprintf("an answer that no node gives: status %d", status), Outcome: client.Unknown}
+	}
+	e := &client.Error{Code: p.Code, Status: status, Detail: p.Detail, Node: endpoint, Retryable: p.Retryable}
+	if p.Outcome == "not_applied" {
+		e.Outcome = client.NotApplied
+	}
+	if e.Detail == "" {
+		if code, ok := trivetpb.CodeByName(p.Code); ok {
+			e.Detail = code.Info().Title
+		}
+	}
+	return nil, e
+}

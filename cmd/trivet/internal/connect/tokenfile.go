@@ -1,0 +1,85 @@
+package connect
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/access"
+)
+
+// ReadWord reads a file with one word, as an editor, a shell or Windows saves it.
+func ReadWord(path string) (string, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	text, err := cli.TextOf(data)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	fields := strings.Fields(string(text))
+	if len(fields) == 0 {
+		return "", fmt.Errorf("%s is empty, and should have a token", path)
+	}
+	if len(fields) != 1 {
+		return "", fmt.Errorf("%s has %d words, and should have a token alone", path, len(fields))
+	}
+	return fields[0], nil
+}
+
+func ReadTokenFile(path string) (string, error) {
+	token, err := ReadWord(path)
+	if err != nil {
+		return "", err
+	}
+	if access.IsSecret(token) {
+		if _, _, err := access.ParseSecret(token); err != nil {
+			return "", fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return token, nil
+}
+
+// Exposure returns a warning if every user of the machine may read a file with a token; "" otherwise. It is no error, because the secrets of a
+// container are mounted like that. A group may share a token.
+func Exposure(path string) string {
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // which has no such modes
+		return ""
+	}
+	if inClosedFolder(path) {
+		return ""
+	}
+	return fmt.Sprintf("%s can be read by others than its owner (%v): run chmod 600 %s; if somebody may have read it, make a new token and revoke this one", path, info.Mode(), path)
+}
+
+// inClosedFolder reports whether one of the folders above a file keeps other users out.
+func inClosedFolder(path string) bool {
+	path, err := filepath.Abs(path)
+	if err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	for ; err == nil && path != filepath.Dir(path); path = filepath.Dir(path) {
+		if folder, err := os.Stat(filepath.Dir(path)); err == nil && folder.Mode()&0o001 == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// KeepSecret is called before a token is written to out. If that is an empty file that everybody may read, as a shell makes it for >, it
+// becomes its owner's alone.
+func KeepSecret(out io.Writer) {
+	f, ok := out.(*os.File)
+	if !ok {
+		return
+	}
+	if info, err := f.Stat(); err == nil && info.Mode().IsRegular() && info.Size() == 0 && info.Mode()&0o004 != 0 {
+		_ = f.Chmod(0o600) // if it is another user's, whoever uses the token is warned
+	}
+}

@@ -1,0 +1,260 @@
+package dev
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"trivet/internal/atomicfile"
+)
+
+// devDir is the folder of a local cluster. One `trivet dev` at a time locks it.
+//
+//	dev.lock     the lock; has the process id of the dev that holds it
+//	dev.json     describes the cluster (devState). dev does not touch files that it
+//	             does not account for
+//	n1/, n2/, …  the nodes' data folders
+//	n1.log, …    the nodes' logs
+type devDir struct {
+	path  string
+	lock  *os.File
+	state devState
+}
+
+// devState is the content of dev.json.
+type devState struct {
+	Format int `json:"format"`
+	// Token makes the cluster different from every earlier one in this folder.
+	Token string `json:"token"`
+	Nodes int    `json:"nodes"`
+	// PeerPort is the peer port of n1. It cannot change, because it is in the configuration of the
+	// cluster.
+	PeerPort int `json:"peer_port"`
+	// Clear is the number of nodes whose old files must be deleted before a new cluster begins. It
+	// is written before anything is deleted, so that after a crash in between neither the new
+	// cluster starts with old files, nor the old one with half of them.
+	Clear int `json:"clear,omitempty"`
+	// Begun is set once all nodes could serve. If a data folder is missing after that, it was lost,
+	// and must not be created again: the node would have forgotten what it acknowledged, and would
+	// still count as a voter.
+	Begun bool `json:"begun"`
+	// Removed has the ids of nodes that were removed from the cluster, and have not served since. Their data folders may be missing.
+	Removed []string `json:"removed,omitempty"`
+}
+
+const (
+	devFormat    = 1
+	devStateFile = "dev.json"
+	devLockFile  = "dev.lock"
+)
+
+// devOptions holds what the command line says about the folder. The zero value says nothing.
+type devOptions struct {
+	nodes, peerPort int
+	fresh           bool
+}
+
+// openDevDir creates and locks the folder, and finds out which cluster it has. A new cluster is not
+// written before create.
+func openDevDir(path string, wants devOptions) (*devDir, error) {
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, fmt.Errorf("--dir: %w", err)
+	}
+	lock, err := lockDevDir(path)
+	if err != nil {
+		return nil, err
+	}
+	d := &devDir{path: path, lock: lock}
+	if err := d.load(wants); err != nil {
+		d.close()
+		return nil, err
+	}
+	return d, nil
+}
+
+func lockDevDir(path string) (*os.File, error) {
+	name := filepath.Join(path, devLockFile)
+	lock, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("--dir: %w", err)
+	}
+	err = syscall.Flock(int(lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		holder, _ := io.ReadAll(io.LimitReader(lock, 20))
+		lock.Close()
+		return nil, fmt.Errorf("folder %s is in use by another trivet dev (pid %s)", path, strings.TrimSpace(string(holder)))
+	}
+	if err == nil {
+		err = lock.Truncate(0)
+	}
+	if err == nil {
+		_, err = fmt.Fprintln(lock, os.Getpid())
+	}
+	if err != nil {
+		lock.Close()
+		return nil, fmt.Errorf("locking %s: %w", name, err)
+	}
+	return lock, nil
+}
+
+func (d *devDir) close() { d.lock.Close() }
+
+// data and log return the paths of a node's data folder and log.
+func (d *devDir) data(id string) string { return filepath.Join(d.path, id) }
+func (d *devDir) log(id string) string  { return filepath.Join(d.path, id+".log") }
+
+func devID(i int) string { return fmt.Sprintf("n%d", i+1) }
+
+// load reads dev.json and compares it with the options.
+func (d *devDir) load(wants devOptions) error {
+	name := filepath.Join(d.path, devStateFile)
+	b, err := os.ReadFile(name)
+	found := err == nil
+	switch {
+	case found:
+		if err := json.Unmarshal(b, &d.state); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if s := d.state; s.Format != devFormat || s.Token == "" || s.Nodes < 1 || s.Nodes > maxDevNodes || s.Clear < 0 || s.Clear > maxDevNodes {
+			return fmt.Errorf("%s: not a file that this version of trivet dev wrote", name)
+		}
+	case !errors.Is(err, fs.ErrNotExist):
+		return err
+	}
+	if !found || wants.fresh {
+		old := d.state
+		d.state = devState{
+			Format: devFormat, Token: rand.Text(), Nodes: wants.nodes, PeerPort: wants.peerPort,
+			Clear: max(old.Nodes, old.Clear),
+		}
+		if d.state.Nodes == 0 {
+			d.state.Nodes = defaultDevNodes
+		}
+		if d.state.PeerPort == 0 {
+			d.state.PeerPort = defaultDevPeerPort
+		}
+		return d.checkForeignFiles()
+	}
+	s := d.state
+	if wants.nodes != 0 && wants.nodes != s.Nodes {
+		return fmt.Errorf("--nodes: folder %s holds a cluster of %d nodes, not %d (--fresh begins anew)", d.path, s.Nodes, wants.nodes)
+	}
+	if wants.peerPort != 0 && wants.peerPort != s.PeerPort {
+		return fmt.Errorf("--peer-port: the cluster in folder %s has its peer ports from %d on, not %d (--fresh begins anew)", d.path, s.PeerPort, wants.peerPort)
+	}
+	if s.Clear > 0 {
+		return d.checkForeignFiles()
+	}
+	for i := range s.Nodes {
+		if err := d.checkData(devID(i)); s.Begun && err != nil && !d.isRemoved(devID(i)) {
+			return fmt.Errorf("the data of %s are missing from folder %s: %w (--fresh begins anew)", devID(i), d.path, err)
+		}
+	}
+	return nil
+}
+
+// checkData returns an error unless a node has its data folder.
+func (d *devDir) checkData(id string) error {
+	_, err := os.Stat(filepath.Join(d.data(id), "member.json"))
+	return err
+}
+
+func (d *devDir) isRemoved(id string) bool { return slices.Contains(d.state.Removed, id) }
+
+// markRemoved records that a node was removed from the cluster, or that it is a member again.
+func (d *devDir) markRemoved(id string, removed bool) error {
+	switch i := slices.Index(d.state.Removed, id); {
+	case removed && i < 0:
+		d.state.Removed = append(d.state.Removed, id)
+	case !removed && i >= 0:
+		d.state.Removed = slices.Delete(d.state.Removed, i, i+1)
+	default:
+		return nil
+	}
+	return d.save()
+}
+
+// checkForeignFiles returns an error if the new cluster needs a name that is in use by a file or
+// folder of somebody else.
+func (d *devDir) checkForeignFiles() error {
+	for i := d.state.Clear; i < d.state.Nodes; i++ {
+		for _, name := range []string{d.data(devID(i)), d.log(devID(i))} {
+			if _, err := os.Lstat(name); err == nil {
+				return fmt.Errorf("%s is there already, and trivet dev did not make it: choose another --dir", name)
+			}
+		}
+	}
+	return nil
+}
+
+// create writes dev.json for a new cluster, and deletes the files of the old one.
+func (d *devDir) create() error {
+	if d.state.Begun {
+		return nil
+	}
+	if err := d.save(); err != nil {
+		return err
+	}
+	if d.state.Clear == 0 {
+		return nil
+	}
+	for i := range d.state.Clear {
+		for _, name := range []string{d.data(devID(i)), d.log(devID(i))} {
+			if err := os.RemoveAll(name); err != nil {
+				return fmt.Errorf("--fresh: %w", err)
+			}
+		}
+	}
+	d.state.Clear = 0
+	return d.save()
+}
+
+// markBegun records that all nodes could serve.
+func (d *devDir) markBegun() error {
+	if d.state.Begun {
+		return nil
+	}
+	d.state.Begun = true
+	return d.save()
+}
+
+// save replaces dev.json atomically.
+func (d *devDir) save() error {
+	b, err := json.MarshalIndent(d.state, "", "  ")
+	if err != nil {
+		return err
+	}
+	name := filepath.Join(d.path, devStateFile)
+	if err := atomicfile.Write(name, append(b, '\n'), atomicfile.Options{}); err != nil {
+		return fmt.Errorf("writing %s: %w", name, err)
+	}
+	return nil
+}
+
+// lastLine returns the last line of a log after the offset, which usually says why a process ended.
+func lastLine(name string, offset int64) string {
+	f, err := os.Open(name)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	end, err := f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return ""
+	}
+	const most = 4 << 10
+	b := make([]byte, min(end-min(offset, end), most))
+	if _, err := f.ReadAt(b, end-int64(len(b))); err != nil {
+		return ""
+	}
+	lines := strings.Split(strings.TrimSpace(string(b)), "\n")
+	return lines[len(lines)-1]
+}

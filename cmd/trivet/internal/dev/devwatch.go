@@ -1,0 +1,207 @@
+package dev
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"trivet/cmd/trivet/internal/connect"
+)
+
+const (
+	// devPollTime is the pause between two requests for a node's status.
+	devPollTime = 200 * time.Millisecond
+	// devReportAfter is how long a node may not answer, or the cluster may have no leader, before
+	// that is printed.
+	devReportAfter = 2 * time.Second
+	// devBackoff is the pause before --restart restarts a node that has died. If the node keeps
+	// dying, the pause doubles each time, up to devBackoffMost.
+	devBackoff     = 500 * time.Millisecond
+	devBackoffMost = 30 * time.Second
+)
+
+// observation is the last answer of a node.
+type observation struct {
+	node *devNode
+	// answered is when the question was sent.
+	answered time.Time
+	status   connect.NodeStatus
+	ready    bool
+	reason   string // why the node is not ready
+}
+
+// observe asks a node for its status again and again, until the context ends.
+func observe(ctx context.Context, n *devNode, seen chan<- observation) {
+	nodes := connect.NewRawClient(connect.Credentials{})
+	o := observation{node: n, reason: "it has not answered yet"}
+	tick := time.NewTicker(devPollTime)
+	defer tick.Stop()
+	for {
+		asked := time.Now()
+		asking, done := context.WithTimeout(ctx, devReportAfter/2)
+		answer, err := nodes.Ask(asking, n.url)
+		done()
+		if err == nil {
+			o.answered, o.status = asked, answer.NodeStatus
+			o.ready, o.reason = answer.Ready, strings.Join(answer.Reasons, "; ")
+		} else {
+			o.ready, o.reason = false, err.Error()
+		}
+		select {
+		case seen <- o:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// watch prints what happens to the cluster until it must stop. It returns an error if no node is
+// left.
+func (c *devCluster) watch(ctx, watching context.Context) error {
+	for {
+		select {
+		case o := <-c.seen:
+			if err := c.handleObservation(o); err != nil {
+				return err
+			}
+		case e := <-c.exits:
+			if err := c.handleExit(watching, e); err != nil {
+				return err
+			}
+		case n := <-c.restarts:
+			if err := n.start(c.starter, c.program, c.exits); err != nil {
+				return err
+			}
+		case <-c.signals:
+			return errInterrupted
+		case <-ctx.Done():
+			return errInterrupted
+		}
+	}
+}
+
+// handleObservation handles the answer of a node. It returns an error if no node is left.
+func (c *devCluster) handleObservation(o observation) error {
+	n := o.node
+	// This answer was sent before the process died, so it says nothing about a restarted node.
+	if !o.answered.After(n.died) {
+		return nil
+	}
+	n.seen = o
+	switch silent := time.Since(o.answered) > devReportAfter; {
+	case silent && !n.absent:
+		n.absent = true
+		fmt.Fprintf(c.out, "%s  does not answer: %s\n", n.id, o.reason)
+		if n.process == nil && !c.restart { // it was started by hand, so nobody tells of its end
+			return c.checkAnyLeft()
+		}
+	case !silent && o.ready && n.absent:
+		n.absent, n.backoff = false, 0
+		if err := c.dir.markRemoved(n.id, false); err != nil {
+			return err
+		}
+		pid := ""
+		if n.process != nil {
+			pid = fmt.Sprintf("pid %d  ", n.process.Pid)
+		}
+		fmt.Fprintf(c.out, "%s  is back  %s  %s%s\n", n.id, n.url, pid, o.status.Role)
+	}
+	c.reportLeader()
+	return nil
+}
+
+// handleExit handles the end of a process.
+func (c *devCluster) handleExit(watching context.Context, e devExit) error {
+	n := e.node
+	if n.ended(); n.wasRemoved() {
+		if err := c.dir.markRemoved(n.id, true); err != nil {
+			return err
+		}
+		c.reportRemoved(n)
+		return c.checkAnyLeft()
+	}
+	why := e.how
+	// If a signal ended the process, its log does not say why.
+	if strings.HasPrefix(e.how, "exit status") {
+		why += ": " + n.lastOutput()
+	}
+	if c.restart {
+		n.backoff = min(max(2*n.backoff, devBackoff), devBackoffMost)
+		fmt.Fprintf(c.out, "%s  is gone (%s); it is started again in %v\n", n.id, why, n.backoff)
+		time.AfterFunc(n.backoff, func() {
+			select {
+			case c.restarts <- n:
+			case <-watching.Done():
+			}
+		})
+		return nil
+	}
+	fmt.Fprintf(c.out, "%s  is gone (%s); this would start it again:\n    %s\n", n.id, why, shellLine(append([]string{c.called}, n.serveArgs()...)))
+	return c.checkAnyLeft()
+}
+
+// reportRemoved prints that a node ended because it was removed from the cluster. It is not
+// restarted, because with the same data folder it would end again.
+func (c *devCluster) reportRemoved(n *devNode) {
+	fmt.Fprintf(c.out, "%s  is gone: it was removed from the cluster\n", n.id)
+	if others := c.running(); len(others) > 0 {
+		fmt.Fprintf(c.out, "    with an empty folder it can join again: remove %s, then\n    %s\n", shellLine([]string{n.data}),
+			shellLine(append([]string{c.called}, append(n.serveArgs(), "--join", urlsOf(others))...)))
+		fmt.Fprintln(c.out, "    in another shell, while dev runs; stop that node yourself before you start dev again")
+	}
+}
+
+// checkAnyLeft returns an error if no node is left. One that somebody has started by hand counts while it answers.
+func (c *devCluster) checkAnyLeft() error {
+	for _, n := range c.nodes {
+		if n.process != nil || !n.absent {
+			return nil
+		}
+	}
+	return errors.New("no node is left")
+}
+
+// leaderID returns the id of the leader, "" if there is none. A leader that was cut off may still
+// believe that it leads, so the one with the latest term counts.
+func (c *devCluster) leaderID() string {
+	id, term := "", uint64(0)
+	for _, n := range c.nodes {
+		if st := n.seen.status; st.Role == "leader" && !n.absent && st.Term > term {
+			id, term = n.id, st.Term
+		}
+	}
+	return id
+}
+
+// reportLeader prints a line if the leader has changed.
+func (c *devCluster) reportLeader() {
+	now := c.leaderID()
+	if now != "" {
+		c.leaderless = time.Time{}
+		if now != c.leader {
+			fmt.Fprintf(c.out, "%s  is the leader now\n", now)
+			c.leader = now
+		}
+		return
+	}
+	switch {
+	case c.leaderless.IsZero():
+		c.leaderless = time.Now()
+	case c.leader != "" && time.Since(c.leaderless) > devReportAfter:
+		here := 0
+		for _, n := range c.nodes {
+			if !n.absent {
+				here++
+			}
+		}
+		fmt.Fprintf(c.out, "no leader: %d of %d nodes answer\n", here, len(c.nodes))
+		c.leader = ""
+	}
+}

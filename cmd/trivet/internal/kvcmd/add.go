@@ -1,0 +1,70 @@
+package kvcmd
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+// maxExact is the largest integer that jq and JavaScript represent exactly. A larger counter is
+// printed as text too.
+const maxExact = 1<<53 - 1
+
+func NewAdd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "add KEY [N]",
+		Short: "Add to a counter",
+		Long: `Add N (default 1, may be negative) to the number at a key, in one step, and print
+the sum. A missing key counts from 0; the value is kept as decimal text.
+
+Exit status 1 where the value is no number, or the sum would leave the range of
+64 bits; 4 where it may have been added all the same.`,
+		Example: `  trivet add visits
+  trivet add stock/42 -3`,
+		Args: cli.Takes(1, 2),
+	}
+	guard := connect.AddGuardFlag(cmd)
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		delta := int64(1)
+		if len(args) == 2 {
+			var err error
+			if delta, err = strconv.ParseInt(args[1], 10, 64); err != nil {
+				return cli.Failf(cli.ExitUsage, "%q is no whole number of 64 bits", args[1])
+			}
+		}
+		guards, err := guard.Options()
+		if err != nil {
+			return err
+		}
+		options := []client.WriteOption{connect.WithNewIdentity()}
+		for _, g := range guards {
+			options = append(options, g)
+		}
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		sum, err := c.Add(ctx, args[0], delta, options...)
+		if err != nil {
+			return err
+		}
+		if f.JSON {
+			text := ""
+			if sum > maxExact || sum < -maxExact {
+				text = fmt.Sprintf(",\"value_text\":\"%d\"", sum)
+			}
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "{\"value\":%d%s}\n", sum, text)
+		} else {
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), sum)
+		}
+		return cli.AfterWrite(err)
+	})
+	return cmd
+}

@@ -1,0 +1,2 @@
+// Package kvcmd implements the commands for keys, transactions, watches, leases and locks.
+package kvcmd

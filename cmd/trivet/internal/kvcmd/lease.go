@@ -1,0 +1,247 @@
+package kvcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func NewLease() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "lease COMMAND",
+		Short: "Make, keep and end leases, which keys go with",
+		Long: `A lease ends when nobody has kept it alive for its ttl, or when it is revoked. The
+keys that were put with --lease are deleted with it, all at one revision.`,
+		Example: `  lease=$(trivet lease grant 30s)
+  trivet put instances/1 10.0.0.1:80 --lease $lease
+  trivet lease keepalive $lease --keep`,
+		Args: cli.Takes(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s grant, keepalive, revoke or list", cmd.CommandPath())
+		},
+	}
+	cmd.AddCommand(newLeaseGrant(), newLeaseKeepAlive(), newLeaseRevoke(), newLeaseList())
+	return cmd
+}
+
+func newLeaseGrant() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "grant TTL",
+		Short: "Make a lease and print its id",
+		Long: `Make a lease that ends TTL (1s to ten years) after it was last kept alive, and
+print its id.`,
+		Example: `  lease=$(trivet lease grant 30s)
+  trivet put instances/1 10.0.0.1:80 --lease $lease`,
+		Args: cli.Takes(1, 1),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		ttl, err := cli.ParseTyped(args[0])
+		if err != nil {
+			return cli.Failf(cli.ExitUsage, "%q: %v", args[0], err)
+		}
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		lease, err := c.LeaseGrant(ctx, ttl, connect.WithNewIdentity())
+		if err != nil {
+			return err
+		}
+		if f.JSON {
+			err = connect.NewJSON(cmd.OutOrStdout()).Encode(leaseJSON{Lease: lease.ID, TTL: lease.TTL.String()})
+		} else {
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), lease.ID)
+		}
+		return cli.AfterWrite(err)
+	})
+	return cmd
+}
+
+// leaseJSON is a lease in the format of the HTTP API.
+type leaseJSON struct {
+	Lease uint64 `json:"lease"`
+	TTL   string `json:"ttl"`
+}
+
+func newLeaseKeepAlive() *cobra.Command {
+	var keep bool
+	cmd := &cobra.Command{
+		Use:   "keepalive ID",
+		Short: "Start the ttl of a lease again",
+		Long: `Start the ttl of a lease again: once or, with --keep, three times within each ttl
+until Ctrl-C.
+
+Exit status 1 where the lease has ended; 3 where it could not be kept alive, and
+with --keep may have ended.`,
+		Example: `  trivet lease keepalive $lease
+  trivet lease keepalive $lease --keep &`,
+		Args: cli.Takes(1, 1),
+	}
+	cmd.Flags().BoolVar(&keep, "keep", false, "go on until Ctrl-C")
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		id, err := leaseID(args[0])
+		if err != nil {
+			return err
+		}
+		c, ctx, end, err := f.Open(cmd, keep)
+		if err != nil {
+			return err
+		}
+		defer end()
+		if keep {
+			return keepLease(ctx, c, cmd, f, id)
+		}
+		lease, err := c.LeaseKeepAlive(ctx, id)
+		if err != nil {
+			return err
+		}
+		return cli.AfterWrite(printKept(cmd, f, lease))
+	})
+	return cmd
+}
+
+// keepLease keeps the lease alive until ctx ends, which is not an error.
+func keepLease(ctx context.Context, c *client.Client, cmd *cobra.Command, f *connect.Flags, id uint64) error {
+	first, cancel := context.WithTimeout(ctx, f.Timeout)
+	lease, err := c.LeaseKeepAlive(first, id)
+	cancel()
+	if err != nil {
+		return err
+	}
+	kept, err := c.KeepAlive(ctx, id)
+	if err != nil {
+		return err
+	}
+	if err := printKept(cmd, f, lease); err != nil {
+		return err
+	}
+	<-kept.Done()
+	if err := kept.Err(); ctx.Err() == nil || errors.Is(err, client.ErrLeaseLost) {
+		return err
+	}
+	return nil
+}
+
+func printKept(cmd *cobra.Command, f *connect.Flags, lease client.Lease) (err error) {
+	if f.JSON {
+		return connect.NewJSON(cmd.OutOrStdout()).Encode(leaseJSON{Lease: lease.ID, TTL: lease.TTL.String()})
+	}
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "lease %d has %v again\n", lease.ID, lease.TTL)
+	return err
+}
+
+func newLeaseRevoke() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "revoke ID",
+		Short: "End a lease and delete its keys",
+		Long: `End a lease and delete its keys, at one revision. With the lease of a lock the
+lock is released.
+
+Exit status 1 where the lease has ended before.`,
+		Example: `  trivet lease revoke $lease`,
+		Args:    cli.Takes(1, 1),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		id, err := leaseID(args[0])
+		if err != nil {
+			return err
+		}
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		r, err := c.LeaseRevoke(ctx, id, connect.WithNewIdentity())
+		if err != nil {
+			return err
+		}
+		return cli.AfterWrite(printDeleted(cmd, f, r))
+	})
+	return cmd
+}
+
+func newLeaseList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List all leases",
+		Long: `List all leases: a line for each, with its ttl, what is left of it, how many keys
+are attached, and the lock that is held by it. --json prints one a line.`,
+		Example: `  trivet lease list
+  trivet lease list --json | jq 'select(.key_count == 0)'`,
+		Args: cli.Takes(0, 0),
+	}
+	read := connect.AddReadFlags(cmd)
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		freshness, err := read.Freshness(cmd)
+		if err != nil {
+			return err
+		}
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		out := cmd.OutOrStdout()
+		table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+		if !f.JSON {
+			fmt.Fprintln(table, "LEASE\tTTL\tREMAINING\tKEYS\tLOCK")
+		}
+		for l, err := range c.Leases(ctx, freshness...) {
+			if err == nil {
+				err = printLease(f, out, table, l)
+			}
+			if err != nil {
+				table.Flush()
+				return err
+			}
+		}
+		return table.Flush()
+	})
+	return cmd
+}
+
+func printLease(f *connect.Flags, out, table io.Writer, l client.LeaseInfo) error {
+	if !f.JSON {
+		_, err := fmt.Fprintf(table, "%d\t%v\t%v\t%d\t%s\n", l.ID, l.TTL, l.Remaining.Truncate(time.Millisecond), l.KeyCount, connect.Printable(l.Lock))
+		return err
+	}
+	doc := struct {
+		leaseJSON
+		Remaining string  `json:"remaining"`
+		KeyCount  uint64  `json:"key_count"`
+		Lock      *string `json:"lock,omitempty"`
+		Lock64    []byte  `json:"lock64,omitempty"`
+	}{leaseJSON: leaseJSON{l.ID, l.TTL.String()}, Remaining: l.Remaining.String(), KeyCount: l.KeyCount}
+	if l.Lock != "" {
+		doc.Lock, doc.Lock64 = connect.TextOrBytes([]byte(l.Lock))
+	}
+	return connect.NewJSON(out).Encode(doc)
+}
+
+func leaseID(text string) (uint64, error) {
+	digits, base := strings.TrimSpace(text), 10
+	if hex, ok := strings.CutPrefix(digits, "0x"); ok {
+		digits, base = hex, 16
+	}
+	id, err := strconv.ParseUint(digits, base, 64)
+	if err != nil || id == 0 {
+		return 0, cli.Failf(cli.ExitUsage, "%q is no id of a lease: give it as trivet lease list shows it, or put 0x before one that etcdctl shows", text)
+	}
+	return id, nil
+}

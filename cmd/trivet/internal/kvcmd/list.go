@@ -1,0 +1,128 @@
+package kvcmd
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func NewList() *cobra.Command {
+	var limit int
+	var keysOnly, count bool
+	var revision uint64
+	var prefix string
+	cmd := &cobra.Command{
+		Use:   "list [PREFIX]",
+		Short: "List keys and values",
+		Long: `List all keys, or those that start with a prefix, in byte order, all as of one
+revision: a line a key, with its value behind a tab. What would break the line
+is quoted like a Go string. --json prints the whole items, one a line.
+
+However much there is, it is printed as it comes.`,
+		Example: `  trivet list carts/
+  trivet list --keys-only --limit 10
+  trivet list carts/ --count
+  trivet list --json | jq -r .key`,
+		Args: cli.Takes(0, 1),
+	}
+	cmd.Flags().StringVar(&prefix, "prefix", "", "the same as PREFIX, as other commands have it")
+	cli.NotFromEnv(cmd, "prefix") // TRIVET_PREFIX may be set for another command, and would hide keys here
+	cmd.Flags().IntVar(&limit, "limit", 0, "end after so many keys (default: all)")
+	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "leave the values out")
+	cmd.Flags().BoolVar(&count, "count", false, "print how many there are instead")
+	cmd.Flags().Uint64Var(&revision, "revision", 0, "list the state as of this revision")
+	cmd.MarkFlagsMutuallyExclusive("count", "limit")
+	cmd.MarkFlagsMutuallyExclusive("count", "keys-only")
+	read := connect.AddReadFlags(cmd)
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		freshness, err := read.Freshness(cmd)
+		if err != nil {
+			return err
+		}
+		var listing []client.ListOption
+		var counting []client.CountOption
+		for _, o := range freshness {
+			listing, counting = append(listing, o), append(counting, o)
+		}
+		if cmd.Flags().Changed("revision") {
+			if revision == 0 {
+				return connect.ErrRevisionZero
+			}
+			at := client.AtRevision(revision)
+			listing, counting = append(listing, at), append(counting, at)
+		}
+		if cmd.Flags().Changed("limit") {
+			if limit < 1 {
+				return cli.Failf(cli.ExitUsage, "--limit must be at least 1")
+			}
+			listing = append(listing, client.Limit(limit))
+		}
+		if keysOnly {
+			listing = append(listing, client.KeysOnly())
+		}
+		if len(args) == 1 {
+			if prefix != "" {
+				return cli.Failf(cli.ExitUsage, "a PREFIX and --prefix exclude each other")
+			}
+			prefix = args[0]
+		}
+		keys := client.All()
+		if prefix != "" {
+			keys = client.Prefix(prefix)
+		}
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+
+		out := bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10)
+		if count {
+			n, err := c.Count(ctx, keys, counting...)
+			if err != nil {
+				return err
+			}
+			if f.JSON {
+				fmt.Fprintf(out, "{\"count\":%d}\n", n)
+			} else {
+				fmt.Fprintln(out, n)
+			}
+			return out.Flush()
+		}
+		encoder := connect.NewJSON(out)
+		shown := cli.NewProgress(cmd.ErrOrStderr(), "")
+		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
+			shown = cli.NewProgress(io.Discard, "") // the list itself shows how far it is
+		}
+		defer shown.End()
+		listed := 0
+		for item, err := range c.List(ctx, keys, listing...) {
+			if listed++; listed%1000 == 0 {
+				shown.Show("listed %d keys", listed)
+			}
+			if err == nil {
+				switch {
+				case f.JSON:
+					err = encoder.Encode(connect.JSONOf(item))
+				case keysOnly:
+					_, err = fmt.Fprintln(out, connect.Printable(item.Key))
+				default:
+					_, err = fmt.Fprintf(out, "%s\t%s\n", connect.Printable(item.Key), connect.Printable(item.Value))
+				}
+			}
+			if err != nil {
+				out.Flush() // the items before the error are valid
+				return err
+			}
+		}
+		return out.Flush()
+	})
+	return cmd
+}

@@ -1,0 +1,72 @@
+package kvcmd
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/proc"
+)
+
+// heldCommand is a command that runs while a lock is held.
+type heldCommand struct {
+	proc.GroupCommand
+	lock *client.Lock
+}
+
+// run runs the command to its end and returns its exit status. If the lock is lost first, run ends
+// the command and returns an error that says so. When run returns, no process that the command
+// started still runs (endGroup). ctx ends with a signal that arrived before the command was
+// started.
+func (h *heldCommand) run(ctx context.Context) (status int, err error) {
+	signals := make(chan os.Signal, len(proc.ForwardedSignals))
+	signal.Notify(signals, proc.ForwardedSignals...)
+	defer signal.Stop(signals)
+	if ctx.Err() != nil {
+		return 0, cli.Failf(cli.ExitUnserved, "lock %s: interrupted", connect.Printable(h.lock.Name()))
+	}
+	// The thread that starts the command must live as long as the command, see ChildStarter.
+	starter := proc.NewChildStarter()
+	defer starter.Close()
+	if err := starter.Start(h.Cmd); err != nil {
+		return 0, cli.Failf(cli.ExitUsage, "%v", err)
+	}
+	defer h.GiveTerminal()()
+	ended := make(chan error, 1)
+	go func() { ended <- h.Cmd.Wait() }()
+	gone := h.lock.Lost()
+	var kill <-chan time.Time
+	end := func() {
+		if kill == nil {
+			kill = time.After(h.Grace)
+		}
+	}
+	for {
+		select {
+		case err := <-ended:
+			h.EndRest(kill == nil)
+			if h.lock.Err() != nil {
+				return 0, lockLost(h.lock, h.lock.Err())
+			}
+			return h.Status(err)
+		case s := <-signals:
+			h.Signal(s.(syscall.Signal))
+			h.Signal(syscall.SIGCONT) // a stopped process would not handle the signal
+			if s == syscall.SIGTERM { // the other signals may not be meant to end it
+				end()
+			}
+		case <-gone:
+			gone = nil
+			h.Signal(syscall.SIGTERM)
+			h.Signal(syscall.SIGCONT) // a stopped process would not handle the signal
+			end()
+		case <-kill:
+			h.Signal(syscall.SIGKILL)
+		}
+	}
+}

@@ -1,0 +1,89 @@
+package kvcmd
+
+import (
+	"fmt"
+	"io"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func NewLocks() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "locks [PREFIX]",
+		Short: "List who holds which lock",
+		Long: `List the locks that are held, or those whose names start with a prefix: a line for
+each, with its fencing token, how long it stays held if its holder is gone, how
+many wait for it, and what the holder says about itself. --json prints one a line.`,
+		Example: `  trivet locks
+  trivet locks jobs/ --json | jq -r .name`,
+		Args: cli.Takes(0, 1),
+	}
+	read := connect.AddReadFlags(cmd)
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		freshness, err := read.Freshness(cmd)
+		if err != nil {
+			return err
+		}
+		prefix := ""
+		if len(args) == 1 {
+			prefix = args[0]
+		}
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		out := cmd.OutOrStdout()
+		table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+		headed := f.JSON
+		heading := func() {
+			if !headed {
+				fmt.Fprintln(table, "LOCK\tTOKEN\tREMAINING\tWAITING\tOWNER")
+			}
+			headed = true
+		}
+		for l, err := range c.Locks(ctx, prefix, freshness...) {
+			if err == nil {
+				heading()
+				err = printLock(f, out, table, l)
+			}
+			if err != nil {
+				table.Flush()
+				return err
+			}
+		}
+		heading()
+		return table.Flush()
+	})
+	return cmd
+}
+
+func printLock(f *connect.Flags, out, table io.Writer, l client.LockInfo) error {
+	if !f.JSON {
+		_, err := fmt.Fprintf(table, "%s\t%d\t%v\t%d\t%s\n", connect.Printable(l.Name), l.Holder.Token,
+			l.Holder.Remaining.Truncate(time.Millisecond), l.Waiting, connect.Printable(l.Holder.Owner))
+		return err
+	}
+	type holder struct {
+		Token     uint64 `json:"token"`
+		Lease     uint64 `json:"lease"`
+		Owner     string `json:"owner"`
+		TTL       string `json:"ttl"`
+		Remaining string `json:"remaining"`
+	}
+	doc := struct {
+		Name    *string `json:"name,omitempty"`
+		Name64  []byte  `json:"name64,omitempty"`
+		Holder  holder  `json:"holder"`
+		Waiting uint64  `json:"waiting"`
+	}{Holder: holder{l.Holder.Token, l.Holder.Lease, l.Holder.Owner, l.Holder.TTL.String(), l.Holder.Remaining.String()}, Waiting: l.Waiting}
+	doc.Name, doc.Name64 = connect.TextOrBytes([]byte(l.Name))
+	return connect.NewJSON(out).Encode(doc)
+}

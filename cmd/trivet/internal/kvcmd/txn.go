@@ -1,0 +1,107 @@
+package kvcmd
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func NewTxn() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "txn",
+		Short: "Run a transaction, given as JSON",
+		Long: `Run a transaction: a JSON document on standard input, as POST /v1/txn takes it. If
+all comparisons of "if" hold, the operations of "then" are done, else those of
+"else": all or none, at one revision. The result is printed as JSON.
+
+A comparison names a key (or a prefix: it must hold for every key there), a
+target (value, version, create_revision, mod_revision or lease), an op (== != <
+<= > >=) and a number or a value. An operation is a put, delete, get, range or
+add.
+
+Exit status 0 where "then" was done, 1 where "else" was. A txn that only reads
+takes --consistency.`,
+		Example: `  # move a booking only if nobody has taken the new slot
+  trivet txn <<'EOT'
+  {"if":   [{"key": "slot/9", "target": "version", "op": "==", "number": 0}],
+   "then": [{"op": "put", "key": "slot/9", "value": "ann"},
+            {"op": "delete", "key": "slot/8"}],
+   "else": [{"op": "get", "key": "slot/9"}]}
+  EOT`,
+		Args: cli.Takes(0, 0),
+	}
+	read := connect.AddReadFlags(cmd)
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		if err := f.Check(); err != nil {
+			return err
+		}
+		// The node checks these again. Here the error can name the flags.
+		if _, err := read.Freshness(cmd); err != nil {
+			return err
+		}
+		query := url.Values{}
+		flags := cmd.Flags()
+		if flags.Changed("consistency") {
+			query.Set("consistency", read.Consistency.Value)
+		} else if flags.Changed("max-staleness") {
+			query.Set("consistency", "bounded")
+		} else if flags.Changed("min-revision") {
+			query.Set("consistency", "session")
+		}
+		if flags.Changed("max-staleness") {
+			query.Set("max_staleness", read.MaxStaleness.String())
+		}
+		if flags.Changed("min-revision") {
+			query.Set("min_revision", strconv.FormatUint(read.MinRevision, 10))
+		}
+		endpoints, err := f.URLs()
+		if err != nil {
+			return err
+		}
+		document, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), maxTxnBytes+1))
+		switch {
+		case err != nil:
+			return fmt.Errorf("reading standard input: %w", err)
+		case len(document) > maxTxnBytes:
+			return cli.Failf(cli.ExitUsage, "too_large: the document on standard input is longer than %v", cli.Size(maxTxnBytes))
+		case len(bytes.TrimSpace(document)) == 0:
+			return cli.Failf(cli.ExitUsage, "bad_request: there is no document on standard input")
+		}
+		if document, err = cli.TextOf(document); err != nil {
+			return cli.Failf(cli.ExitUsage, "bad_request: the document on standard input: %v", err)
+		}
+		ctx, stop := connect.Interruptible(cmd.Context())
+		defer stop()
+		answer, err := connect.NewRawClient(f.Credentials).Post(ctx, endpoints, "/v1/txn", query, document, f.Timeout)
+		if err != nil {
+			return err
+		}
+		var result struct {
+			Succeeded *bool `json:"succeeded"`
+		}
+		if err := json.Unmarshal(answer, &result); err != nil || result.Succeeded == nil {
+			return cli.Failf(cli.ExitUnknown, "bad_response: an answer that no node gives")
+		}
+		if _, err := cmd.OutOrStdout().Write(answer); err != nil {
+			return cli.AfterWrite(err)
+		}
+		if !*result.Succeeded {
+			return &cli.ExitError{Status: cli.ExitNo}
+		}
+		return nil
+	})
+	return cmd
+}
+
+// maxTxnBytes is the largest document that is read. The limit of a node is usually lower, and the
+// node reports it.
+const maxTxnBytes = 64 << 20

@@ -1,0 +1,117 @@
+package kvcmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/proc"
+)
+
+const (
+	// maxEnvValue is the longest value that is passed in the environment. Systems do not start a
+	// program if one variable has more than 128 KiB.
+	maxEnvValue = 64 << 10
+	// execGrace is how long a command, and the processes that it started, may continue after the
+	// watch has ended.
+	execGrace = 10 * time.Second
+)
+
+// watchExec runs a shell command for each event, one after the other.
+type watchExec struct {
+	cmd     *cobra.Command
+	command string
+}
+
+func (w *watchExec) frame(ctx context.Context, f client.WatchFrame) error {
+	for _, l := range linesOf(f) {
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err := w.run(ctx, l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run runs the command for one event. It returns an error only if the shell cannot be started, or if
+// the command fails and nobody reads the output any more. Other failures of the command are only reported.
+func (w *watchExec) run(ctx context.Context, l eventLine) error {
+	c := exec.CommandContext(ctx, "sh", "-c", w.command)
+	// Ctrl-C in a terminal reaches the command directly. This passes on any other signal that ends
+	// the watch.
+	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }
+	c.WaitDelay = execGrace
+	// Variables that this event does not set must not come from the environment of this process.
+	inherited := slices.DeleteFunc(cli.ChildEnv(w.cmd), func(v string) bool {
+		name, _, _ := strings.Cut(v, "=")
+		return slices.Contains(eventVariables, name)
+	})
+	c.Env = append(inherited, l.environment()...)
+	c.Stdin = bytes.NewReader(l.item.Value)
+	c.Stdout, c.Stderr = w.cmd.OutOrStdout(), w.cmd.ErrOrStderr()
+	if err := c.Start(); err != nil {
+		return cli.Failf(cli.ExitUsage, "--exec: %v", err)
+	}
+	if err := c.Wait(); err != nil && ctx.Err() == nil {
+		if isBrokenPipe(w.cmd.OutOrStdout()) {
+			return &cli.ExitError{Status: 128 + int(syscall.SIGPIPE)} // as a watch without --exec ends
+		}
+		fmt.Fprintf(w.cmd.ErrOrStderr(), "trivet: --exec: %v, at %s of %s at revision %d\n", err, l.name, connect.Printable(l.item.Key), l.item.ModRevision)
+	}
+	proc.ReapOrphans() // those of this command and earlier ones
+	return nil
+}
+
+// isBrokenPipe reports whether out is a pipe whose reader has gone.
+func isBrokenPipe(out io.Writer) bool {
+	f, ok := out.(*os.File)
+	if !ok {
+		return false
+	}
+	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return false // a watch may outlive its terminal
+	}
+	polled := []unix.PollFd{{Fd: int32(f.Fd()), Events: unix.POLLOUT}}
+	_, err := unix.Poll(polled, 0)
+	return err == nil && polled[0].Revents&(unix.POLLERR|unix.POLLHUP) != 0
+}
+
+// eventVariables are all variables that environment can set.
+var eventVariables = []string{"TRIVET_EVENT", "TRIVET_KEY", "TRIVET_KEY64", "TRIVET_MOD_REVISION", "TRIVET_VALUE"}
+
+// environment returns what the command is told in its environment. The value is on its standard
+// input.
+func (l eventLine) environment() []string {
+	env := []string{"TRIVET_EVENT=" + l.name}
+	if l.name == "reset" {
+		return env
+	}
+	env = append(env,
+		// It is not TRIVET_REVISION, because a trivet get in the command would take that for its
+		// --revision, and read an old value.
+		fmt.Sprintf("TRIVET_MOD_REVISION=%d", l.item.ModRevision),
+		"TRIVET_KEY64="+base64.StdEncoding.EncodeToString([]byte(l.item.Key)))
+	if !strings.Contains(l.item.Key, "\x00") {
+		env = append(env, "TRIVET_KEY="+l.item.Key)
+	}
+	if v := l.item.Value; l.item.Value != nil && len(v) <= maxEnvValue && bytes.IndexByte(v, 0) < 0 {
+		env = append(env, "TRIVET_VALUE="+string(v))
+	}
+	return env
+}

@@ -1,0 +1,166 @@
+package poolcmd
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func newPoolDescribe() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "describe NAME",
+		Short: "Show a pool with its instances, what moves, and who follows",
+		Long: `Show a pool: each instance with its share of the partitions as a bar, in which
+the partitions that it is to release are hollow, and the load balancers that
+follow the pool, with the revision up to which they do.
+
+--json prints all of it as one document, with the owner of each partition.`,
+		Example: `  trivet pool describe carts
+  trivet pool describe carts --json | jq '.owners[] | .state'`,
+		Args: cli.Takes(1, 1),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		p, err := c.Pool(args[0]).Describe(ctx)
+		if err != nil {
+			return err
+		}
+		if f.JSON {
+			return connect.NewJSON(cmd.OutOrStdout()).Encode(poolStatusJSONOf(p))
+		}
+		return printPool(cmd.OutOrStdout(), p)
+	})
+	return cmd
+}
+
+// printPool prints a pool with its instances and partitions.
+func printPool(out io.Writer, p client.PoolStatus) error {
+	fmt.Fprintf(out, "%s: %d instances, %d of %d partitions owned%s\n", p.Name, p.InstanceCount, p.Owned, p.Partitions, movement(p.PoolInfo))
+	if len(p.Instances) > 0 {
+		most := 0
+		for _, in := range p.Instances {
+			most = max(most, in.Owned)
+		}
+		table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+		fmt.Fprintln(table, "\nINSTANCE\tADDRESS\tZONE\tSTATE\tWEIGHT\tALIVE FOR\tPARTITIONS")
+		for _, in := range p.Instances {
+			zone := in.Zone
+			if zone == "" {
+				zone = "-"
+			}
+			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%v\t%s\n", in.ID, in.Address, zone, in.State, in.Weight, in.Remaining.Truncate(time.Second/10), share(in, most))
+		}
+		if err := table.Flush(); err != nil {
+			return err
+		}
+	}
+	if len(p.Followers) == 0 {
+		_, err := fmt.Fprintln(out, "\nno load balancer follows it")
+		return err
+	}
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "\nFOLLOWER\tREVISION")
+	for _, f := range p.Followers {
+		fmt.Fprintf(table, "%s\t%d\n", f.ID, f.Revision)
+	}
+	return table.Flush()
+}
+
+// movement describes which partitions of the pool are moving.
+func movement(p client.PoolInfo) string {
+	switch {
+	case p.Releasing > 0:
+		return fmt.Sprintf(", %d on their way to another instance", p.Releasing)
+	case p.BalanceIn > 0:
+		return fmt.Sprintf(", to be balanced in %v", p.BalanceIn.Truncate(time.Second/10))
+	}
+	return ""
+}
+
+// barWidth is the length of the bar of the instance with the most partitions.
+const barWidth = 30
+
+// share returns how many partitions an instance has, with a bar: ██████░░ 8, 2 to release.
+func share(in client.PoolInstance, most int) string {
+	width := func(n int) int { return (n*barWidth + most/2) / max(most, 1) }
+	all := max(width(in.Owned), min(in.Owned, 1))
+	hollow := min(max(width(in.Releasing), min(in.Releasing, 1)), all)
+	text := strings.Repeat("█", all-hollow) + strings.Repeat("░", hollow)
+	if all > 0 {
+		text += " "
+	}
+	text += fmt.Sprint(in.Owned)
+	if in.Releasing > 0 {
+		text += fmt.Sprintf(", %d to release", in.Releasing)
+	}
+	return text
+}
+
+// poolStatusJSON is a whole pool in the format of the HTTP API.
+type poolStatusJSON struct {
+	poolJSON
+	Instances []instanceJSON `json:"instances"`
+	Owners    []ownerJSON    `json:"owners"`
+	Followers []followerJSON `json:"followers"`
+}
+
+type instanceJSON struct {
+	ID        string               `json:"id"`
+	Address   string               `json:"address"`
+	Weight    int                  `json:"weight"`
+	Zone      string               `json:"zone"`
+	State     client.InstanceState `json:"state"`
+	Token     uint64               `json:"token"`
+	Lease     uint64               `json:"lease"`
+	Remaining string               `json:"remaining"`
+	Owned     int                  `json:"owned"`
+	Releasing int                  `json:"releasing"`
+}
+
+type ownerJSON struct {
+	Partition int    `json:"partition"`
+	Owner     string `json:"owner"`
+	Token     uint64 `json:"token"`
+	State     string `json:"state"`
+	Remaining string `json:"remaining,omitempty"`
+}
+
+type followerJSON struct {
+	ID       string `json:"id"`
+	Revision uint64 `json:"revision"`
+}
+
+func poolStatusJSONOf(p client.PoolStatus) poolStatusJSON {
+	// Empty lists must be [] in JSON, not null.
+	j := poolStatusJSON{poolJSON: poolJSONOf(p.PoolInfo), Instances: []instanceJSON{}, Owners: []ownerJSON{}, Followers: []followerJSON{}}
+	for _, in := range p.Instances {
+		j.Instances = append(j.Instances, instanceJSON{
+			ID: in.ID, Address: in.Address, Weight: in.Weight, Zone: in.Zone, State: in.State, Token: in.Token, Lease: in.Lease,
+			Remaining: in.Remaining.String(), Owned: in.Owned, Releasing: in.Releasing,
+		})
+	}
+	for _, o := range p.Owners {
+		owner := ownerJSON{Partition: o.Partition, Owner: o.Instance, Token: o.Token, State: ownershipState(o)}
+		if o.Releasing {
+			owner.Remaining = o.Remaining.String()
+		}
+		j.Owners = append(j.Owners, owner)
+	}
+	for _, f := range p.Followers {
+		j.Followers = append(j.Followers, followerJSON(f))
+	}
+	return j
+}

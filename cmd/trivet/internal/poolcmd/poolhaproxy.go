@@ -1,0 +1,324 @@
+package poolcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/net/http/httpguts"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/haproxy"
+)
+
+func newPoolHAProxy() *cobra.Command {
+	var h haproxyFlags
+	cmd := &cobra.Command{
+		Use:   "haproxy --pool NAME",
+		Short: "Have a HAProxy follow pools",
+		Long: `Keep the HAProxy of this machine as pools are: an instance that joins gets
+requests a moment later, one that drains gets no more, one that died is out.
+HAProxy is told over its runtime socket, without a reload. --print-config writes
+the configuration that goes with it.
+
+Each pool has a backend of its own with a fixed number of slots
+(server-template), by default named like the pool: --pool NAME=BACKEND names
+another one, and where the names of its slots begin otherwise, --pool
+NAME=BACKEND/PREFIX. Other servers of the backend are left alone.
+
+--state-file and --map-dir are files that HAProxy reads when it is started or
+reloaded: they are written after each change. In --map-dir is a file NAME.map
+for each pool, by which HAProxy finds the owner of a partition.
+
+While Trivet is away, or HAProxy, all stays as it is. So it does when this
+command ends: it can be started again at any time. A drain that begins meanwhile
+waits for it, for 10 s at most. The last instance that dies stays, for HAProxy's
+health checks to judge.
+
+Exit status 2 where HAProxy refuses it or has no slots; 3 where it is not
+running.`,
+		Example: `  trivet pool haproxy --pool carts --print-config > /etc/haproxy/haproxy.cfg
+  trivet pool haproxy --pool carts
+  trivet pool haproxy --pool carts --pool orders=shop/order`,
+		Args: cli.Takes(0, 0),
+	}
+	flags := cmd.Flags()
+	flags.StringSliceVar(&h.pools, "pool", nil, "NAME, NAME=BACKEND or NAME=BACKEND/PREFIX: a pool, and where it is followed to")
+	flags.StringVar(&h.socket, "socket", "/run/haproxy/admin.sock", "HAProxy's runtime socket, with level admin")
+	flags.StringVar(&h.stateFile, "state-file", "/var/lib/haproxy/trivet.state", "HAProxy's server-state-file; empty for none")
+	flags.StringVar(&h.mapDir, "map-dir", "/var/lib/haproxy", "where the maps of partitions are; empty for none")
+	flags.StringVar(&h.id, "id", "", "what drains know this HAProxy by (default: the host and the socket)")
+	logFormat := cli.ChoiceFlag(cmd, "log-format", "how log lines are written", "text", "json")
+	flags.BoolVar(&h.print, "print-config", false, "print a configuration for HAProxy, and end")
+	flags.StringVar(&h.bind, "bind", "127.0.0.1:8080", "with --print-config: where HAProxy listens; a second pool has the next port")
+	flags.IntVar(&h.slots, "slots", 64, "with --print-config: how many instances a pool may have at a time")
+	flags.StringVar(&h.health, "health", "/healthz", "with --print-config: the path that says whether an instance serves")
+	flags.StringVar(&h.keyHeader, "key-header", "", "with --print-config: the header with the key, whose owner gets the request")
+	flags.StringVar(&h.key, "key", "", "with --print-config: the key as HAProxy finds it: path,field(3,/)")
+	flags.BoolVar(&h.retryBroken, "retry-broken", false, "with --print-config: send requests again that an instance broke off; only for a service that passes the header Idempotency-Key on to Trivet")
+	cmd.MarkFlagsMutuallyExclusive("key-header", "key")
+	cli.NeedValues(cmd, "key-header", "key")
+	f := connect.AddConnectionFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		backends, err := h.backends()
+		if err != nil {
+			return err
+		}
+		for _, path := range []*string{&h.socket, &h.stateFile, &h.mapDir} {
+			if *path == "" {
+				continue
+			}
+			// HAProxy identifies its maps by their absolute paths.
+			if *path, err = filepath.Abs(*path); err != nil {
+				return err
+			}
+		}
+		if h.print {
+			return h.printConfig(cmd, backends)
+		}
+		return h.follow(cmd, f, backends, cli.NewLogger(cmd.ErrOrStderr(), "info", logFormat.Value))
+	})
+	return cmd
+}
+
+type haproxyFlags struct {
+	pools                         []string
+	socket, stateFile, mapDir, id string
+	print, retryBroken            bool
+	bind, health, keyHeader, key  string
+	slots                         int
+}
+
+// backends returns the pools to follow.
+func (h *haproxyFlags) backends() ([]haproxy.Backend, error) {
+	var backends []haproxy.Backend
+	for _, text := range h.pools {
+		pool, backend, named := strings.Cut(text, "=")
+		if !named {
+			backend = pool
+		}
+		backend, prefix, own := strings.Cut(backend, "/")
+		if !own {
+			prefix = backend
+		}
+		for _, name := range []string{pool, backend, prefix} {
+			// The names become part of HAProxy's commands.
+			if name == "" || strings.ContainsFunc(name, func(r rune) bool { return !isNameRune(r) }) {
+				return nil, cli.Failf(cli.ExitUsage, "--pool: %q is no NAME, NAME=BACKEND or NAME=BACKEND/PREFIX of letters, digits and ._-", text)
+			}
+		}
+		for _, b := range backends {
+			if b.Pool == pool || b.Name == backend && (strings.HasPrefix(b.Prefix, prefix) || strings.HasPrefix(prefix, b.Prefix)) {
+				return nil, cli.Failf(cli.ExitUsage, "--pool: %q has the pool or the slots of another one", text)
+			}
+		}
+		backends = append(backends, haproxy.Backend{Pool: pool, Name: backend, Prefix: prefix})
+	}
+	if len(backends) == 0 {
+		return nil, cli.Failf(cli.ExitUsage, "--pool is missing: which pool is HAProxy to follow?")
+	}
+	return backends, nil
+}
+
+func isNameRune(r rune) bool {
+	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("._-", r)
+}
+
+func (h *haproxyFlags) printConfig(cmd *cobra.Command, backends []haproxy.Backend) error {
+	if h.slots < 1 {
+		return cli.Failf(cli.ExitUsage, "--slots must be more than zero")
+	}
+	key := strings.TrimSpace(h.key)
+	if h.keyHeader != "" {
+		name := strings.TrimSuffix(strings.TrimSpace(h.keyHeader), ":")
+		if !httpguts.ValidHeaderFieldName(name) || strings.ContainsAny(name, "#'") {
+			return cli.Failf(cli.ExitUsage, "--key-header: %q is no name of a header, such as X-Key", h.keyHeader)
+		}
+		key = "req.hdr(" + name + ")"
+	}
+	err := haproxy.Settings{
+		Socket: h.socket, StateFile: h.stateFile, MapDir: h.mapDir, Backends: backends, Slots: h.slots,
+		Bind: h.bind, Health: strings.TrimSpace(h.health), Key: key, RetryBroken: h.retryBroken,
+	}.Write(cmd.OutOrStdout())
+	if err != nil {
+		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
+	}
+	if key == "" {
+		return nil
+	}
+	if err := haproxy.New(haproxy.Config{Backends: backends, MapDir: h.mapDir}).MakeMaps(); err != nil {
+		// This is only a warning, because the configuration may be for another machine.
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: HAProxy starts only once \"trivet pool haproxy\" runs, which makes the maps: %v\n", err)
+	}
+	return nil
+}
+
+// followTTL is how long drains wait for a HAProxy that no longer reports what it has applied.
+const followTTL = 10 * time.Second
+
+// follow updates HAProxy from the pools until a signal arrives.
+func (h *haproxyFlags) follow(cmd *cobra.Command, f *connect.Flags, backends []haproxy.Backend, log *slog.Logger) error {
+	c, ctx, end, err := f.Open(cmd, true)
+	if err != nil {
+		return err
+	}
+	defer end()
+	id := h.id
+	if id == "" {
+		host, _ := os.Hostname()
+		id = followerID(host, h.socket)
+	}
+	acknowledge := map[string]*acknowledger{}
+	for _, b := range backends {
+		acknowledge[b.Pool] = &acknowledger{pool: c.Pool(b.Pool), id: id, latest: make(chan uint64, 1), log: log.With("pool", b.Pool)}
+	}
+	follower := haproxy.New(haproxy.Config{
+		Socket: h.socket, Backends: backends, StateFile: h.stateFile, MapDir: h.mapDir, Log: log,
+		Applied: func(pool string, revision uint64) { acknowledge[pool].tell(revision) },
+	})
+	if err := openHAProxy(ctx, follower, f.Timeout); err != nil || ctx.Err() != nil {
+		return err
+	}
+	var parts sync.WaitGroup
+	defer parts.Wait()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	changes := make(chan haproxy.Change)
+	for _, b := range backends {
+		parts.Go(func() { acknowledge[b.Pool].run(ctx) })
+		parts.Go(func() {
+			if err := watchPool(ctx, c, b.Pool, changes); err != nil && ctx.Err() == nil {
+				cancel(err)
+			}
+		})
+	}
+	follower.Run(ctx, changes)
+	if err := context.Cause(ctx); !errors.Is(err, context.Canceled) {
+		return err
+	}
+	return nil
+}
+
+// openHAProxy waits until HAProxy answers, because it may still be starting.
+func openHAProxy(ctx context.Context, follower *haproxy.Follower, timeout time.Duration) error {
+	for end := time.Now().Add(timeout); ; {
+		err := follower.Open(ctx)
+		switch {
+		case err == nil, ctx.Err() != nil:
+			return nil
+		case !errors.Is(err, haproxy.ErrNoSocket) && !errors.Is(err, haproxy.ErrSilent):
+			return &cli.ExitError{Status: cli.ExitUsage, Err: err}
+		case time.Now().After(end):
+			return &cli.ExitError{Status: cli.ExitUnserved, Err: err}
+		}
+		select {
+		case <-time.After(connect.MinBackoff):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// followerID derives an id from the host and the socket. It is different for each HAProxy, and the
+// same after a restart.
+func followerID(host, socket string) string {
+	id := strings.Map(func(r rune) rune {
+		if isNameRune(r) || r == ':' {
+			return r
+		}
+		return '-'
+	}, host+":"+strings.Trim(socket, "/"))
+	return id[:min(len(id), 128)]
+}
+
+// watchPool sends the current keys of a pool, and then their changes, until ctx ends.
+func watchPool(ctx context.Context, c *client.Client, pool string, changes chan<- haproxy.Change) error {
+	prefix := "pools/" + pool + "/"
+	change := haproxy.Change{Pool: pool, Anew: true}
+	for frame, err := range c.Watch(ctx, client.Prefix(prefix), client.Initial(), client.WithResync()) {
+		if err != nil {
+			return err
+		}
+		for _, item := range frame.Items {
+			change.Keys = append(change.Keys, haproxy.Key{Name: item.Key[len(prefix):], Value: item.Value})
+		}
+		for _, e := range frame.Events {
+			change.Keys = append(change.Keys, haproxy.Key{Name: e.Item.Key[len(prefix):], Value: e.Item.Value}) // nil if the key was deleted
+		}
+		switch frame.Kind {
+		case client.FrameReset:
+			change = haproxy.Change{Pool: pool, Anew: true}
+		case client.FrameSynced, client.FrameChange:
+			change.Revision = frame.Revision
+			select {
+			case changes <- change:
+			case <-ctx.Done():
+				return nil
+			}
+			change = haproxy.Change{Pool: pool}
+		}
+	}
+	return nil
+}
+
+// acknowledger reports to a pool up to which revision HAProxy has applied its state. Drains wait
+// for that.
+type acknowledger struct {
+	pool   *client.Pool
+	id     string
+	latest chan uint64 // the next revision to report
+	log    *slog.Logger
+}
+
+// tell reports the revision up to which HAProxy has applied the pool's state. It repeats the report
+// while HAProxy answers. After that, drains wait for this HAProxy no longer than followTTL.
+func (a *acknowledger) tell(revision uint64) {
+	select {
+	case <-a.latest:
+	default:
+	}
+	a.latest <- revision
+}
+
+func (a *acknowledger) run(ctx context.Context) {
+	var told uint64
+	var at time.Time
+	away := false
+	for {
+		var revision uint64
+		select {
+		case <-ctx.Done():
+			return
+		case revision = <-a.latest:
+		}
+		if revision == told && time.Since(at) < followTTL/3 {
+			continue
+		}
+		began := time.Now()
+		err := a.pool.Follow(ctx, a.id, revision, followTTL)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			if away {
+				a.log.Info("the pool knows of this HAProxy")
+			}
+			told, at, away = revision, began, false
+		case away:
+		case errors.Is(err, client.ErrPoolNotFound):
+			away = true
+			a.log.Warn("there is no such pool yet: make it with trivet pool create")
+		default:
+			away = true
+			a.log.Warn("Trivet does not answer: HAProxy stays as it is until it does", "err", fmt.Sprint(err))
+		}
+	}
+}

@@ -1,0 +1,247 @@
+package poolcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+// poolLife keeps an instance in its pool while the command of the instance runs.
+type poolLife struct {
+	run      *poolRun
+	answered atomic.Bool
+	// leaving is closed when the instance must drain, left when it has.
+	leaving, left chan struct{}
+	// refused is closed if the pool refuses the instance. over gets one element when the instance
+	// has left the pool: nil, or the error of the refusal.
+	refused chan struct{}
+	over    chan error
+}
+
+// join adds the command to the pool once it answers, and keeps it there until running ends.
+func (r *poolRun) join(running context.Context) *poolLife {
+	l := &poolLife{run: r, leaving: make(chan struct{}), left: make(chan struct{}), refused: make(chan struct{}), over: make(chan error, 1)}
+	go func() {
+		err := l.live(running)
+		if err != nil {
+			close(l.refused)
+		}
+		l.over <- err
+	}()
+	return l
+}
+
+// drain takes the instance out of the pool without losing a request. The returned channel is closed
+// when the command may end. drain may be called only once.
+func (l *poolLife) drain() <-chan struct{} {
+	close(l.leaving)
+	return l.left
+}
+
+func (l *poolLife) live(running context.Context) error {
+	if l.run.joins {
+		return l.watch(running)
+	}
+	joining, cancel := context.WithCancel(running)
+	defer cancel()
+	go func() {
+		select {
+		case <-l.leaving:
+			cancel()
+		case <-joining.Done():
+		}
+	}()
+	for hung := false; ; {
+		if err := l.awaitAnswer(joining); err != nil {
+			return err
+		}
+		m, err := l.enter(joining)
+		if joining.Err() != nil && m == nil {
+			close(l.left)
+			<-running.Done()
+			if l.answered.Load() {
+				l.run.remove(false) // it may just have joined
+			}
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if hung {
+			l.run.say("the command answers again, and is back in the pool")
+		}
+		hangs := l.awaitHang(joining)
+		select {
+		case <-hangs:
+			l.run.say("the command has not answered for %v: out of the pool until it does", l.run.hung)
+			l.run.leave(m)
+			hung = true
+			continue
+		case <-m.Context().Done():
+			return &cli.ExitError{Status: cli.ExitNo, Err: context.Cause(m.Context())}
+		case <-l.leaving:
+			ctx, cancel := context.WithTimeout(running, l.run.drain)
+			err := m.Drain(ctx)
+			cancel()
+			if err != nil && running.Err() == nil {
+				l.run.say("the drain took too long, and is cut short: %s", cli.OneLine(err))
+			}
+			close(l.left)
+			<-running.Done()
+		case <-running.Done():
+		}
+		l.run.leave(m)
+		return nil
+	}
+}
+
+// watch is live for a command that joins the pool by itself. If the command ends without leaving
+// the pool, watch removes it.
+func (l *poolLife) watch(running context.Context) error {
+	l.answered.Store(true)
+	r := l.run
+	// Knowing this in advance, and having a connection, halves the time that the removal takes.
+	var there atomic.Bool
+	go func() {
+		for frame := range r.client.Watch(running, client.Key(r.key()), client.Initial(), client.WithResync()) {
+			for _, item := range frame.Items {
+				there.Store(r.isMine(item))
+			}
+			for _, e := range frame.Events {
+				there.Store(r.isMine(e.Item))
+			}
+		}
+	}()
+	select {
+	case <-l.leaving:
+		close(l.left) // the command leaves the pool by itself
+		<-running.Done()
+	case <-running.Done():
+	}
+	r.remove(there.Load())
+	return nil
+}
+
+// remove takes the instance out of the pool, if it is there. known is set if that is certain.
+func (r *poolRun) remove(known bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
+	defer cancel()
+	var err error
+	if !known {
+		var item client.Item
+		item, err = r.client.Get(ctx, r.key())
+		known = err == nil && r.isMine(item)
+	}
+	if known {
+		err = r.client.Pool(r.pool).Remove(ctx, r.id)
+	}
+	if err != nil && !errors.Is(err, client.ErrNotFound) && !errors.Is(err, client.ErrPoolNotFound) {
+		r.say("out of the pool only after its ttl: %s", cli.OneLine(err))
+	}
+}
+
+// key returns the key under which the pool publishes the instance.
+func (r *poolRun) key() string { return "pools/" + r.pool + "/instances/" + r.id }
+
+// isMine reports whether the key belongs to this instance, and not to one with the same id
+// elsewhere.
+func (r *poolRun) isMine(item client.Item) bool {
+	var in struct{ Address string }
+	return json.Unmarshal(item.Value, &in) == nil && in.Address == r.address
+}
+
+// reportWaitAfter is how long to wait for the command before printing the reason.
+const reportWaitAfter = 5 * time.Second
+
+// awaitAnswer waits until the command answers.
+func (l *poolLife) awaitAnswer(ctx context.Context) error {
+	r := l.run
+	said := false
+	for began, pause := time.Now(), time.Millisecond; ; pause = min(2*pause, connect.MaxBackoff/4) {
+		err := r.answers(ctx)
+		if err == nil {
+			break
+		}
+		waited := time.Since(began)
+		if !l.answered.Load() && waited >= r.start {
+			return cli.Failf(cli.ExitNo, "pool %s: the command did not answer at %s within %v: %s", r.pool, r.address, r.start, cli.OneLine(err))
+		}
+		if !said && waited >= reportWaitAfter && ctx.Err() == nil {
+			said = true
+			r.say("still waiting for the command to answer at %s: %s", r.address, cli.OneLine(err))
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	l.answered.Store(true)
+	return nil
+}
+
+// awaitHang returns a channel that reports when the command has not answered for too long. It stops
+// when ctx ends.
+func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
+	hangs := make(chan struct{})
+	if l.run.hung == 0 {
+		return hangs
+	}
+	go func() {
+		for last := time.Now(); ; {
+			select {
+			case <-time.After(l.run.hung / 10):
+			case <-ctx.Done():
+				return
+			}
+			asked := time.Now()
+			if l.run.answers(ctx) == nil {
+				last = asked
+			} else if time.Since(last) >= l.run.hung {
+				close(hangs)
+				return
+			}
+		}
+	}()
+	return hangs
+}
+
+// enter joins the pool. It keeps trying while the cluster cannot serve it, because the command runs
+// and may be reachable in other ways.
+func (l *poolLife) enter(ctx context.Context) (*client.PoolMember, error) {
+	r := l.run
+	for away := false; ; {
+		m, err := r.client.Pool(r.pool).Join(ctx, r.instance())
+		if err == nil || ctx.Err() != nil || !errors.Is(err, client.ErrUnavailable) {
+			return m, err
+		}
+		if !away {
+			r.say("not in the pool yet, and trying on: %s", cli.OneLine(err))
+		}
+		away = true
+		select {
+		case <-time.After(connect.MaxBackoff):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// leave takes the instance out of the pool at once, without a drain, because its process has ended.
+func (r *poolRun) leave(m *client.PoolMember) {
+	atOnce, cancel := context.WithCancel(context.Background())
+	cancel()
+	if err := m.Leave(atOnce); err != nil && !errors.Is(err, context.Canceled) {
+		r.say("out of the pool only after its ttl: %s", cli.OneLine(err))
+	}
+}
+
+func (r *poolRun) say(format string, args ...any) {
+	fmt.Fprintf(r.Cmd.Stderr, "trivet: pool "+r.pool+": "+format+"\n", args...)
+}

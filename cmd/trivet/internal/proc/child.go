@@ -1,0 +1,48 @@
+package proc
+
+import (
+	"os/exec"
+	"runtime"
+)
+
+// ChildStarter starts all child processes from one thread, which lives as long as they do. Linux
+// kills a child when the thread that started it ends, not only when the process does, and the Go
+// runtime ends a thread if its goroutine ends while locked to it.
+type ChildStarter struct {
+	commands chan *exec.Cmd
+	errs     chan error
+}
+
+func NewChildStarter() *ChildStarter {
+	s := &ChildStarter{commands: make(chan *exec.Cmd), errs: make(chan error)}
+	go s.run()
+	return s
+}
+
+func (s *ChildStarter) run() {
+	runtime.LockOSThread()
+	if onMainThread() {
+		// The runtime never ends the main thread before the process. So if this goroutine has it,
+		// this goroutine keeps it, and another one gets a thread that can end.
+		defer runtime.UnlockOSThread()
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			s.run()
+		}()
+		<-ended
+		return
+	}
+	// The goroutine is never unlocked, so the thread ends with it.
+	for cmd := range s.commands {
+		s.errs <- cmd.Start()
+	}
+}
+
+func (s *ChildStarter) Start(cmd *exec.Cmd) error {
+	s.commands <- cmd
+	return <-s.errs
+}
+
+// Close ends the thread, and so every child that still runs.
+func (s *ChildStarter) Close() { close(s.commands) }

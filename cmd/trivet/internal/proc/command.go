@@ -1,0 +1,94 @@
+package proc
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// GroupCommand is a command that this process runs, together with all processes that it starts.
+type GroupCommand struct {
+	Cmd *exec.Cmd
+	// Grace is how long it may run after it was told to end.
+	Grace time.Duration
+	// Why names the purpose of the command in messages, for example "lock NAME".
+	Why string
+}
+
+// finishTime is how long the processes that the command started may continue after it has ended by
+// itself, for example to write their logs.
+const finishTime = time.Second
+
+// EndRest ends the remaining processes of the command's group. If finish is set, they first get
+// finishTime.
+func (c *GroupCommand) EndRest(finish bool) {
+	id := c.Cmd.Process.Pid
+	run := func() bool { return groupRuns(id) }
+	if !run() || finish && awaitEnd(run, min(finishTime, c.Grace)) {
+		return
+	}
+	fmt.Fprintf(c.Cmd.Stderr, "trivet: %s: ending what the command left running\n", c.Why)
+	endGroup(id, c.Grace)
+}
+
+// Signal sends a signal to the command and the processes that it started.
+func (c *GroupCommand) Signal(s syscall.Signal) {
+	// It fails if they have ended, which Wait reports.
+	_ = syscall.Kill(-c.Cmd.Process.Pid, s)
+}
+
+// Status returns the exit status that a shell would report.
+func (c *GroupCommand) Status(err error) (int, error) {
+	var exit *exec.ExitError
+	switch {
+	case err == nil:
+		return 0, nil
+	case !errors.As(err, &exit):
+		return 0, fmt.Errorf("running the command: %w", err)
+	}
+	if s, ok := exit.Sys().(syscall.WaitStatus); ok && s.Signaled() {
+		return 128 + int(s.Signal()), nil
+	}
+	return exit.ExitCode(), nil
+}
+
+// GiveTerminal makes the command's group the foreground group of the terminal, if this process has
+// one. The command can then read from the terminal and gets its Ctrl-C. The returned function takes
+// the terminal back.
+func (c *GroupCommand) GiveTerminal() (takeBack func()) {
+	tty := cli.TerminalOf(c.Cmd.Stdin)
+	if tty == nil {
+		return func() {}
+	}
+	own := syscall.Getpgrp()
+	if group, err := cli.Foreground(tty); err != nil || group != own || cli.SetForeground(tty, c.Cmd.Process.Pid) != nil {
+		return func() {}
+	}
+	// The command may have been stopped because it read from the terminal before it had it.
+	c.Signal(syscall.SIGCONT)
+	return func() {
+		// A process that does not have the terminal is stopped when it takes it, unless it ignores
+		// this signal.
+		signal.Ignore(syscall.SIGTTOU)
+		_ = cli.SetForeground(tty, own)
+		signal.Reset(syscall.SIGTTOU)
+	}
+}
+
+// ForwardedSignals are sent on to the command, instead of ending this process.
+var ForwardedSignals = WithHangup(os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT)
+
+// WithHangup returns the signals and SIGHUP, unless this process was started to ignore that, as by nohup. A
+// handler would undo that, also for the processes that this one starts.
+func WithHangup(signals ...os.Signal) []os.Signal {
+	if signal.Ignored(syscall.SIGHUP) {
+		return signals
+	}
+	return append(signals, syscall.SIGHUP)
+}

@@ -1,0 +1,2 @@
+// Package proc starts and supervises child processes and their process groups.
+package proc

@@ -1,0 +1,95 @@
+package proc
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// processStat is the part of /proc/PID/stat that is used here, see proc_pid_stat(5).
+type processStat struct {
+	pid, parent, group, session int
+}
+
+// runningProcesses lists the running processes. It leaves out zombies: a parent may never wait for
+// them, such as the first process of many containers.
+func runningProcesses() (list []processStat) {
+	places, _ := filepath.Glob("/proc/[0-9]*/stat")
+	for _, place := range places {
+		b, err := os.ReadFile(place)
+		if err != nil {
+			continue // a zombie
+		}
+		// The name is in parentheses and may have any byte. After it come the state, the parent,
+		// the group and the session.
+		fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
+		if len(fields) < 4 || fields[0][0] == 'Z' || fields[0][0] == 'X' {
+			continue
+		}
+		number := func(b []byte) int { n, _ := strconv.Atoi(string(b)); return n }
+		list = append(list, processStat{
+			pid:    number([]byte(filepath.Base(filepath.Dir(place)))),
+			parent: number(fields[1]), group: number(fields[2]), session: number(fields[3]),
+		})
+	}
+	return list
+}
+
+// groupRuns reports whether any process of the group runs.
+func groupRuns(id int) bool {
+	if syscall.Kill(-id, 0) == syscall.ESRCH {
+		return false
+	}
+	for _, p := range runningProcesses() {
+		if p.group == id {
+			return true
+		}
+	}
+	return false
+}
+
+// AdoptOrphans makes this process the parent of orphans among its descendants, so that EndOrphans
+// can find them.
+func AdoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
+
+// ReapOrphans removes the zombies among them. It must not be called while another goroutine waits
+// for a child.
+func ReapOrphans() {
+	for {
+		if pid, err := syscall.Wait4(-1, nil, syscall.WNOHANG, nil); err != nil || pid <= 0 {
+			return
+		}
+	}
+}
+
+// EndOrphans ends all processes that this process and its children started, except for those in a
+// session of their own.
+func EndOrphans(grace time.Duration) {
+	own, err := unix.Getsid(0)
+	if err != nil {
+		return
+	}
+	descendants := func() (pids []int) {
+		children := map[int][]processStat{}
+		for _, p := range runningProcesses() {
+			children[p.parent] = append(children[p.parent], p)
+		}
+		for next := children[os.Getpid()]; len(next) > 0; next = next[1:] {
+			if next[0].session == own {
+				pids = append(pids, next[0].pid)
+			}
+			next = append(next, children[next[0].pid]...)
+		}
+		return pids
+	}
+	endAll(func(s syscall.Signal) {
+		for _, pid := range descendants() {
+			_ = syscall.Kill(pid, s)
+		}
+	}, func() bool { return len(descendants()) > 0 }, grace)
+}

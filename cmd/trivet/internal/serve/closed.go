@@ -1,0 +1,328 @@
+package serve
+
+import (
+	"context"
+	"crypto"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/httpapi"
+	"trivet/internal/certs"
+	"trivet/raftnode"
+)
+
+// A node that is closed to strangers: its certificates, and how it gets them.
+
+// closedFlags are the flags of serve for that.
+type closedFlags struct {
+	certs           string
+	tlsCert, tlsKey string
+	clientCA        string
+	joinTokenFile   string
+	auditLog        string
+	// joinCertificate is shown to the member that is joined.
+	joinCertificate connect.ClientCertificate
+}
+
+// check refuses combinations that make no sense.
+func (f *closedFlags) check(insecure bool, joins bool) error {
+	switch {
+	case f.certs != "" && insecure:
+		return errors.New("--certs and --insecure exclude each other: the one closes the node, the other leaves it open")
+	case (f.tlsCert == "") != (f.tlsKey == ""):
+		return errors.New("--tls-cert and --tls-key go together")
+	case f.clientCA != "" && f.certs == "" && f.tlsCert == "":
+		return errors.New("--client-ca asks callers for certificates, which takes --certs or --tls-cert")
+	case f.joinTokenFile != "" && f.certs == "":
+		return errors.New("--join-token-file needs --certs, the folder that the node's certificates go to")
+	case f.joinTokenFile != "" && !joins:
+		return errors.New("--join-token-file goes with --join, the URL of a member")
+	}
+	return nil
+}
+
+// scheme is that of the API's URL.
+func (f *closedFlags) scheme() string {
+	if f.certs != "" || f.tlsCert != "" {
+		return "https"
+	}
+	return "http"
+}
+
+// openCerts returns the member's folder, which it first gets from the cluster if there is none and the
+// member has a join token; nil if the node is open.
+func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func(why string)) (*certs.Folder, error) {
+	if f.certs == "" {
+		return nil, nil
+	}
+	switch missing := !certs.Exists(f.certs); {
+	case missing && access.token == "" && len(f.join) > 0:
+		return nil, fmt.Errorf("--join-token-file is missing: the member gets its certificates, which go to %s, with a token from trivet token join", f.certs)
+	case missing && access.token != "":
+		endpoints, err := access.endpoints(f.join)
+		if err != nil {
+			return nil, err
+		}
+		if err := f.fetchCerts(ctx, f.id, f.role.Value, f.hosts(""), endpoints, access, told); err != nil {
+			return nil, err
+		}
+	}
+	folder, err := certs.Open(f.certs, f.id)
+	if err != nil {
+		flag := "--certs"
+		if variable := cli.EnvName("certs"); os.Getenv(variable) == f.certs { // often set for the commands of a caller
+			flag += ", by " + variable
+		}
+		return nil, fmt.Errorf("%s: %w", flag, err)
+	}
+	return folder, nil
+}
+
+// hosts returns the names and addresses under which callers may reach the API.
+func (f *serveFlags) hosts(advertisedAPI string) []string {
+	hosts := append([]string{"localhost", "127.0.0.1", "::1"}, f.allowHost...)
+	for _, text := range []string{advertisedAPI, f.advertiseAPI} {
+		if u, err := url.Parse(text); err == nil && u.Hostname() != "" {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	for _, address := range []string{f.api, f.advertisePeer, f.peer} {
+		host, _, err := net.SplitHostPort(address)
+		if ip := net.ParseIP(host); err == nil && host != "" && (ip == nil || !ip.IsUnspecified()) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
+// security is what a node needs to be closed; the zero value is for an open one.
+type security struct {
+	api       *tls.Config
+	server    *certs.Server
+	authority httpapi.Authority
+	audit     *slog.Logger
+	hosts     []string
+	first     []byte // the hash of the first admin token
+}
+
+// certificate returns nil for plain HTTP.
+func (s security) certificate() httpapi.CertificateSource {
+	if s.server == nil {
+		return nil
+	}
+	return s.server
+}
+
+// secure reads what the node needs, and sets the part of its configuration that is about members.
+func (f *serveFlags) secure(cfg *raftnode.Config, folder *certs.Folder) (s security, err error) {
+	s.hosts = f.hosts(cfg.AdvertiseAPI)
+	if s.api, s.server, err = f.apiTLS(folder, s.hosts); err != nil {
+		return s, err
+	}
+	if f.auditLog != "" {
+		out := os.Stderr
+		if f.auditLog != "-" {
+			if out, err = os.OpenFile(f.auditLog, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err != nil {
+				return s, fmt.Errorf("--audit-log: %w", err)
+			}
+		}
+		s.audit = slog.New(slog.NewJSONHandler(out, nil))
+	}
+	if folder != nil {
+		s.authority = authority{folder}
+		cfg.PeerTLS = &raftnode.PeerTLS{Certificate: folder.Member, CA: folder.CA.Cert}
+		if folder.CA.Key != nil {
+			cfg.Sign = func(member string, request []byte) ([]byte, error) {
+				return folder.SignRequest(member, request, time.Now())
+			}
+		}
+		if s.first, err = folder.FirstToken(); err != nil {
+			return s, fmt.Errorf("--certs: %w", err)
+		}
+	}
+	return s, nil
+}
+
+// keepSecure does what has to be done while the node runs, until ctx ends: it renews certificates, reads
+// changed ones, and adds admin tokens.
+func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, folder *certs.Folder, s security, log *slog.Logger) {
+	go adoptTokens(ctx, node, s.first, f.data, log, s.audit)
+	if s.server != nil {
+		go s.server.Follow(ctx, log)
+	}
+	if folder != nil && folder.CA.Key == nil && f.role.Value != "replica" {
+		log.Warn("the folder of this voter has no ca.key, so nobody can join through it: copy that file from another voter, and restart", "certs", f.certs)
+	}
+	if folder != nil && f.tlsCert == "" {
+		if err := certs.CheckDates(s.server.Certificate().Leaf, time.Now()); err != nil {
+			log.Warn("callers cannot connect until a voter has signed a new certificate, which this member asks for", "error", err)
+		}
+		go folder.Keep(ctx, s.hosts, node.Certify, log)
+	}
+}
+
+// apiTLS returns the configuration of the API's TLS, and the certificate in it; nil for plain HTTP.
+func (f *closedFlags) apiTLS(folder *certs.Folder, hosts []string) (*tls.Config, *certs.Server, error) {
+	var server *certs.Server
+	var err error
+	switch {
+	case f.tlsCert != "":
+		if server, err = certs.NewServer(f.tlsCert, f.tlsKey); err != nil {
+			return nil, nil, fmt.Errorf("--tls-cert, --tls-key: %w", err)
+		}
+	case folder != nil:
+		if server, err = folder.API(hosts); err != nil {
+			return nil, nil, fmt.Errorf("--certs: %w", err)
+		}
+	default:
+		return nil, nil, nil
+	}
+	// A replica that was off for long has to run before a voter can renew the certificate of its folder.
+	if err := certs.CheckDates(server.Certificate().Leaf, time.Now()); err != nil && f.tlsCert != "" {
+		return nil, nil, fmt.Errorf("%w: set the clock, or renew the certificate", err)
+	}
+	cfg := &tls.Config{GetCertificate: server.GetCertificate}
+	if f.clientCA != "" {
+		if cfg.ClientCAs, err = certs.ReadPool(f.clientCA); err != nil {
+			return nil, nil, fmt.Errorf("--client-ca: %w", err)
+		}
+		cfg.ClientAuth = tls.RequireAndVerifyClientCert
+	}
+	return cfg, server, nil
+}
+
+// authority lets new members in.
+type authority struct{ *certs.Folder }
+
+func (a authority) Certificate() []byte { return a.CA.Cert.Raw }
+
+func (a authority) Admit(r httpapi.AdmitRequest) (httpapi.Admission, error) {
+	if a.CA.Key == nil {
+		return httpapi.Admission{}, httpapi.ErrNoAuthority
+	}
+	member, api, err := a.Folder.Admit(r.ID, r.Member, r.API, time.Now())
+	if err != nil || !r.Voter {
+		return httpapi.Admission{Member: member, API: api}, err
+	}
+	key, err := x509.MarshalPKCS8PrivateKey(a.CA.Key)
+	return httpapi.Admission{Member: member, API: api, CAKey: key}, err
+}
+
+// joinAccess is what a member that joins knows of the cluster.
+type joinAccess struct {
+	token string
+	// tls returns the configuration for connections to a host; nil for the system's.
+	tls func(host string) *tls.Config
+	// certificate is for members with --client-ca; nil for none. sendToAny reads it, because its files may be gone once the member has joined.
+	certificate      *tls.Certificate
+	certificateFiles connect.ClientCertificate
+}
+
+// joinToken reads the join token; the zero value if there is none. The token is good for one member, so its
+// file may be gone once that has its certificates.
+func (f *closedFlags) joinToken(log *slog.Logger) (joinAccess, error) {
+	if f.joinTokenFile == "" {
+		return joinAccess{}, nil
+	}
+	text, err := connect.ReadWord(f.joinTokenFile)
+	if errors.Is(err, fs.ErrNotExist) && certs.Exists(f.certs) {
+		return joinAccess{}, nil
+	}
+	if err != nil {
+		return joinAccess{}, fmt.Errorf("--join-token-file: %w", err)
+	}
+	fingerprint, token, err := certs.ParseJoinToken(text)
+	if err != nil {
+		return joinAccess{}, fmt.Errorf("--join-token-file: %s: %w", f.joinTokenFile, err)
+	}
+	if warning := connect.Exposure(f.joinTokenFile); warning != "" && !certs.Exists(f.certs) { // afterwards it is worth nothing
+		log.Warn(warning)
+	}
+	return joinAccess{token: token, tls: func(host string) *tls.Config { return certs.Trust(fingerprint, host) }}, nil
+}
+
+// endpoints returns the URLs in --join. With a token they are all https://, whatever was typed: the secret
+// must not go over the network in the clear, and a closed cluster has no other.
+func (a joinAccess) endpoints(typed []string) ([]string, error) {
+	urls, err := connect.ParseEndpoints("--join", typed)
+	if a.token != "" {
+		for i, text := range urls {
+			if rest, plain := strings.CutPrefix(text, "http://"); plain {
+				urls[i] = "https://" + rest
+			}
+		}
+	}
+	return urls, err
+}
+
+// ask sends a request to one member.
+func (a joinAccess) ask(ctx context.Context, endpoint string, r connect.RawRequest, timeout time.Duration) ([]byte, *client.Error) {
+	by := connect.Credentials{Token: a.token}
+	if u, err := url.Parse(endpoint); err == nil && a.tls != nil {
+		by.TLS = a.tls(u.Hostname())
+	}
+	by.Show(a.certificate)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return connect.NewRawClient(by).SendOnce(ctx, endpoint, r, timeout)
+}
+
+// fetchCerts makes the folder of a new member: a member of the cluster signs its keys.
+func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, urls []string, access joinAccess, told func(why string)) error {
+	memberRequest, memberKey, err := certs.Request(id, nil)
+	if err != nil {
+		return err
+	}
+	apiRequest, apiKey, err := certs.Request(id, hosts)
+	if err != nil {
+		return err
+	}
+	body, err := json.Marshal(map[string]any{"id": id, "role": role, "member": memberRequest, "api": apiRequest})
+	if err != nil {
+		return err
+	}
+	answer, err := sendToAny(ctx, urls, access, connect.RawRequest{Method: http.MethodPost, Path: "/v1/join", Body: body, Idempotent: true}, told)
+	if err != nil {
+		return err
+	}
+	var got struct {
+		CA     []byte `json:"ca"`
+		Member []byte `json:"member"`
+		API    []byte `json:"api"`
+		CAKey  []byte `json:"ca_key"`
+	}
+	if err := json.Unmarshal(answer, &got); err != nil {
+		return errors.New("--join: bad_response: an answer that no node gives")
+	}
+	var admission certs.Admission
+	for _, cert := range []struct {
+		der  []byte
+		into **x509.Certificate
+	}{{got.CA, &admission.CA}, {got.Member, &admission.Member}, {got.API, &admission.API}} {
+		if *cert.into, err = x509.ParseCertificate(cert.der); err != nil {
+			return fmt.Errorf("--join: bad_response: %w", err)
+		}
+	}
+	if len(got.CAKey) > 0 {
+		key, err := x509.ParsePKCS8PrivateKey(got.CAKey)
+		if err != nil {
+			return fmt.Errorf("--join: bad_response: %w", err)
+		}
+		admission.CAKey, _ = key.(crypto.Signer)
+	}
+	return certs.CreateAdmitted(f.certs, id, admission, memberKey, apiKey)
+}

@@ -1,0 +1,227 @@
+package serve
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/raftnode"
+	"trivet/trivetpb"
+)
+
+// The pauses between two attempts to join.
+const (
+	firstJoinPause = 100 * time.Millisecond
+	mostJoinPause  = 2 * time.Second
+)
+
+const (
+	// joinTimeout is the longest time for one attempt.
+	joinTimeout = 5 * time.Second
+	// joinSilence is how long a member may take to answer before the log says that none came yet.
+	joinSilence = time.Second
+)
+
+// joinThrough returns a function that adds a member to the cluster through the API of any of the
+// nodes.
+//
+// It always adds the member as a replica, which is quick, because no new member has the whole log
+// yet. The member asks to become a voter itself once it has caught up.
+//
+// With replaces, the member takes the place of a dead one with its id.
+func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces bool, told func(why string)) (func(raftnode.JoinRequest) (raftnode.Joined, error), error) {
+	endpoints, err := access.endpoints(urls)
+	if err != nil {
+		return nil, err
+	}
+	return func(r raftnode.JoinRequest) (raftnode.Joined, error) {
+		body, err := json.Marshal(map[string]string{"id": r.ID, "peer": r.Peer, "role": "replica", "incarnation": r.Incarnation})
+		if err != nil {
+			return raftnode.Joined{}, err
+		}
+		ask := connect.RawRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body, Idempotent: true}
+		answer, err := sendToAny(ctx, endpoints, access, ask, told)
+		if refused := (*joinRefused)(nil); replaces && errors.As(err, &refused) && refused.code == trivetpb.Code_MEMBER_CONFLICT.Info().Name {
+			if err = removeDead(ctx, endpoints, access, r.ID, refused, told); err == nil {
+				answer, err = sendToAny(ctx, endpoints, access, ask, told)
+			}
+		}
+		if err != nil {
+			return raftnode.Joined{}, err
+		}
+		return joinedOf(answer)
+	}, nil
+}
+
+// sendToAny sends a request to one member after the other. It repeats that, with growing random pauses,
+// while none answers or the cluster cannot decide, and passes the reasons to told whenever they change. It
+// returns an error if the cluster refuses, or if no member can be asked and a reason will not pass.
+func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r connect.RawRequest, told func(why string)) ([]byte, error) {
+	var err error
+	if access.certificate, err = access.certificateFiles.Read(); err != nil {
+		return nil, err
+	}
+	waits := joinReasons{told: told, of: make([]string, len(endpoints))}
+	for pause := firstJoinPause; ; pause = min(2*pause, mostJoinPause) {
+		var final *client.Error
+		for i, endpoint := range endpoints {
+			silent := time.AfterFunc(joinSilence, func() {
+				waits.set(i, endpoint+": unavailable: "+connect.ErrNoResponse.Error())
+				waits.tell()
+			})
+			answer, err := access.ask(ctx, endpoint, r, joinTimeout/time.Duration(len(endpoints)))
+			silent.Stop()
+			switch {
+			case err == nil:
+				return answer, nil
+			case ctx.Err() != nil:
+				return nil, ctx.Err()
+			case !err.Retryable && err.Status != 0, err.Code == httpsRequired:
+				return nil, access.refusal(err)
+			case !err.Retryable: // another endpoint may do
+				final = err
+			}
+			waits.set(i, fmt.Sprintf("%s: %s: %s", endpoint, err.Code, err.Detail))
+		}
+		if final != nil {
+			return nil, access.refusal(final)
+		}
+		waits.tell()
+		select {
+		case <-time.After(pause/2 + rand.N(pause)):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// The codes of members that want to know who asks.
+var (
+	httpsRequired   = trivetpb.Code_HTTPS_REQUIRED.Info().Name
+	unauthenticated = trivetpb.Code_UNAUTHENTICATED.Info().Name
+)
+
+// refusal is the error of a member that gives up joining.
+func (a joinAccess) refusal(err *client.Error) error {
+	if a.token == "" && (err.Code == httpsRequired || err.Code == unauthenticated || err.Status == 0) {
+		return fmt.Errorf("--join: %s lets in only who has a token: make one with trivet token join, and give it with --join-token-file and --certs", err.Node)
+	}
+	if err.Status == 0 {
+		return fmt.Errorf("--join: %s: %s", err.Node, err.Detail)
+	}
+	return &joinRefused{err.Code, err.Detail}
+}
+
+// joinRefused is the error of a member that the cluster does not let in.
+type joinRefused struct{ code, detail string }
+
+func (e *joinRefused) Error() string { return "--join: " + e.code + ": " + e.detail }
+
+// A member whose place is taken has not worked for deadTime, by the word of the cluster, which is asked every deadPause: one that is
+// only started again is back by then.
+const (
+	deadTime  = 10 * time.Second
+	deadPause = 500 * time.Millisecond
+)
+
+// removeDead removes the member with this id if it is dead: its data folder is gone, and the process that asks to join
+// has come in its place. A member that works keeps its id, and refused is returned. So it is if there is no such member,
+// because then something else is in use, for example the address.
+func removeDead(ctx context.Context, endpoints []string, access joinAccess, id string, refused *joinRefused, told func(why string)) error {
+	told("waiting whether member " + id + " works")
+	for since := time.Now(); time.Since(since) < deadTime; {
+		answer, err := sendToAny(ctx, endpoints, access, connect.RawRequest{Method: http.MethodGet, Path: "/v1/cluster", Idempotent: true}, told)
+		if err != nil {
+			return err
+		}
+		var cluster struct {
+			Members []struct {
+				ID      string `json:"id"`
+				Healthy bool   `json:"healthy"`
+			} `json:"members"`
+		}
+		if err := json.Unmarshal(answer, &cluster); err != nil {
+			return errors.New("--join: bad_response: an answer that no node gives")
+		}
+		dead := false
+		for _, m := range cluster.Members {
+			dead = dead || m.ID == id && !m.Healthy
+		}
+		if !dead {
+			return refused
+		}
+		select {
+		case <-time.After(deadPause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	told("the data folder of member " + id + " is gone, so it is removed and added again")
+	_, err := sendToAny(ctx, endpoints, access, connect.RawRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/" + id, Idempotent: true}, told)
+	if err != nil {
+		return fmt.Errorf("member %s comes back with an empty data folder, and an admin has to remove it first (trivet cluster remove %s); then give it a new join token: %w", id, id, err)
+	}
+	return nil
+}
+
+// joinReasons are why the members have not let this one in, one for each endpoint.
+type joinReasons struct {
+	told func(why string)
+
+	mu   sync.Mutex
+	of   []string
+	last string // as passed to told
+}
+
+func (j *joinReasons) set(endpoint int, why string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.of[endpoint] = why
+}
+
+func (j *joinReasons) tell() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	known := slices.DeleteFunc(slices.Clone(j.of), func(why string) bool { return why == "" })
+	if why := strings.Join(known, "; "); why != j.last {
+		j.last = why
+		j.told(why)
+	}
+}
+
+// MemberAdded is the answer to POST /v1/cluster/members.
+type MemberAdded struct {
+	Cluster    string   `json:"cluster"`
+	Recovered  []string `json:"recovered_from"`
+	ID         string   `json:"id"`
+	Peer       string   `json:"peer"`
+	Role       string   `json:"role"`
+	CatchingUp bool     `json:"catching_up"`
+	Changed    bool     `json:"changed"`
+	Index      uint64   `json:"index"`
+	Members    []struct {
+		ID   string `json:"id"`
+		Peer string `json:"peer"`
+	} `json:"members"`
+}
+
+func joinedOf(answer []byte) (raftnode.Joined, error) {
+	var a MemberAdded
+	if err := json.Unmarshal(answer, &a); err != nil || a.Cluster == "" {
+		return raftnode.Joined{}, errors.New("--join: bad_response: an answer that no node gives")
+	}
+	joined := raftnode.Joined{Cluster: a.Cluster, Index: a.Index, RecoveredFrom: a.Recovered}
+	for _, m := range a.Members {
+		joined.Members = append(joined.Members, raftnode.Peer{ID: m.ID, Addr: m.Peer})
+	}
+	return joined, nil
+}

@@ -1,0 +1,47 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net"
+
+	"golang.org/x/sys/unix"
+)
+
+// pause makes the listener stop listening but keep its address. On Linux, shutdown(2) does that to
+// a listening socket; HAProxy pauses its listeners in the same way. If the kernel chose the port,
+// the listener would lose it, so such a listener continues to listen.
+func pause(ln net.Listener, asked string) (pausedListener, error) {
+	p := pausedListener{ln.(*net.TCPListener), asked}
+	if _, port, _ := net.SplitHostPort(asked); port != portOf(ln) {
+		return p, nil
+	}
+	return p, p.control("shutdown", func(fd int) error { return unix.Shutdown(fd, unix.SHUT_RD) })
+}
+
+// resume makes it listen again. It fails if another process has begun to listen on the address.
+func (p pausedListener) resume() error {
+	// The kernel limits this to net.core.somaxconn, as it does for Go's own listeners. The call has
+	// no effect on a listener that was not paused.
+	err := p.control("listen", func(fd int) error { return unix.Listen(fd, math.MaxUint16) })
+	if errors.Is(err, unix.EADDRINUSE) {
+		return fmt.Errorf("--api: %s is in use by another process", p.asked)
+	}
+	return err
+}
+
+func (p pausedListener) control(call string, do func(fd int) error) error {
+	conn, err := p.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var failed error
+	if err := conn.Control(func(fd uintptr) { failed = do(int(fd)) }); err != nil {
+		return err
+	}
+	if failed != nil {
+		return fmt.Errorf("--api: %s: %s: %w", p.asked, call, failed)
+	}
+	return nil
+}

@@ -1,0 +1,161 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/httpapi"
+	"trivet/raftnode"
+	"trivet/store"
+)
+
+// config returns the configuration of the node, as far as the command line has it.
+func (f *serveFlags) config() (raftnode.Config, error) {
+	cfg := raftnode.Config{
+		ID:              f.id,
+		DataDir:         f.data,
+		ClusterToken:    f.clusterToken,
+		Timing:          raftnode.TimingLAN,
+		LogStore:        f.logStore.Value,
+		DisableDirectIO: !f.directIO,
+		SnapshotBytes:   int64(f.snapshotBytes),
+		History:         f.history,
+		Quota:           uint64(f.quota),
+		Version:         f.version,
+	}
+	if f.timing.Value == "wan" {
+		cfg.Timing = raftnode.TimingWAN
+	}
+	cfg.Replica = f.role.Value == "replica"
+	switch {
+	case f.data == "":
+		return cfg, errors.New("--data is empty")
+	case cfg.Replica && f.initialCluster != "" && len(f.join) == 0:
+		return cfg, errors.New("--role: the first members of a cluster are voters")
+	case f.maxValue < 1 || f.maxValue > store.HardMaxValueBytes:
+		return cfg, fmt.Errorf("--max-value: %v is not from 1B to %v", f.maxValue, cli.Size(store.HardMaxValueBytes))
+	case f.snapshotBytes < 1:
+		return cfg, errors.New("--snapshot-bytes must be more than zero")
+	case f.maxRestore < 1 || f.maxRestore > httpapi.HardMaxRestoreBytes:
+		return cfg, fmt.Errorf("--max-restore: %v is not from 1B to %v", f.maxRestore, cli.Size(httpapi.HardMaxRestoreBytes))
+	case slices.ContainsFunc(f.allowHost, func(name string) bool { return strings.ContainsAny(strings.TrimSpace(name), "/:* \t") }):
+		return cfg, errors.New("--allow-host takes names such as trivet.example, without http:// and port")
+	case f.maxLockWaits < 1:
+		return cfg, errors.New("--max-lock-waits must be more than zero")
+	case f.logSlow < 0:
+		return cfg, errors.New("--log-slow must not be negative")
+	case f.history <= 0:
+		return cfg, errors.New("--history must be more than zero")
+	case f.noRestartStatus < 1 || f.noRestartStatus > 255:
+		return cfg, fmt.Errorf("--no-restart-status: %d is not from 1 to 255", f.noRestartStatus)
+	}
+	if err := f.closedFlags.check(f.insecure, len(f.join) > 0); err != nil {
+		return cfg, err
+	}
+	if f.initialCluster != "" {
+		var err error
+		if cfg.InitialCluster, err = raftnode.ParseInitialCluster(f.initialCluster); err != nil {
+			return cfg, fmt.Errorf("--initial-cluster: %s", strings.TrimPrefix(err.Error(), "initial cluster: "))
+		}
+	}
+	at := slices.IndexFunc(cfg.InitialCluster, func(p raftnode.Peer) bool { return p.ID == f.id })
+	listed := at >= 0
+	if listed {
+		f.listedAt = cfg.InitialCluster[at].Addr
+	}
+	if len(f.join) > 0 && (!listed || cfg.Replica || f.late) {
+		cfg.InitialCluster = nil // it joins
+	}
+	// This folder has no cluster yet. Errors are reported here, so that they can name the flags and
+	// no folder is created in vain.
+	if _, err := os.Stat(filepath.Join(f.data, "member.json")); errors.Is(err, fs.ErrNotExist) && len(f.join) == 0 {
+		switch {
+		case f.initialCluster == "":
+			return cfg, fmt.Errorf("--initial-cluster or --join is missing, and data folder %s knows no cluster yet; a first member by itself has --initial-cluster %s=%s", f.data, f.id, withHost(f.peer))
+		case !listed:
+			return cfg, fmt.Errorf("--initial-cluster: this member, %s, is not in the list", f.id)
+		}
+	}
+	return cfg, nil
+}
+
+// allowedHosts returns the names under which browsers may reach the API.
+func (f *serveFlags) allowedHosts(advertisedAPI string) []string {
+	if u, err := url.Parse(advertisedAPI); err == nil && u.Hostname() != "" {
+		return append(slices.Clip(f.allowHost), u.Hostname())
+	}
+	return f.allowHost
+}
+
+// advertise sets the addresses that other nodes and clients are told.
+func (f *serveFlags) advertise(cfg *raftnode.Config, api, peer net.Listener) error {
+	cfg.AdvertisePeer = f.advertisePeer
+	if cfg.AdvertisePeer == "" {
+		cfg.AdvertisePeer = reachable(f.peer, peer)
+	}
+	if cfg.AdvertisePeer == "" {
+		// The node listens on all addresses. The list has the one that the other members use. If
+		// the data folder has a cluster, it has the address too.
+		cfg.AdvertisePeer = f.listedAt
+	}
+	peerHost, _, err := net.SplitHostPort(cfg.AdvertisePeer)
+	if cfg.AdvertisePeer != "" && (err != nil || peerHost == "") {
+		return fmt.Errorf("--advertise-peer: %q is not HOST:PORT", cfg.AdvertisePeer)
+	}
+
+	cfg.AdvertiseAPI = strings.TrimSpace(f.advertiseAPI)
+	if cfg.AdvertiseAPI != "" {
+		// The format is that of --endpoints, but the port has no default.
+		if strings.Contains(cfg.AdvertiseAPI, ":") {
+			if endpoint, err := client.ParseEndpoint(cfg.AdvertiseAPI); err == nil {
+				cfg.AdvertiseAPI = endpoint
+			}
+		}
+		u, err := url.Parse(cfg.AdvertiseAPI)
+		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
+			return fmt.Errorf("--advertise-api: %q is no URL such as http://10.0.0.1:7071", cfg.AdvertiseAPI)
+		}
+		return nil
+	}
+	address := reachable(f.api, api)
+	switch {
+	case address != "":
+	case peerHost != "":
+		// The node listens on all addresses, and so also on the host of the peer port.
+		address = net.JoinHostPort(peerHost, portOf(api))
+	default:
+		return fmt.Errorf("--advertise-peer is missing: the node listens on every address, at %s and %s, and must say by which HOST:PORT other members reach it", f.api, f.peer)
+	}
+	cfg.AdvertiseAPI = f.scheme() + "://" + address
+	return nil
+}
+
+// maxConns returns the limit for connections to each API: the number of files that the process may
+// open, less a reserve for the log and the peers, so that idle callers cannot block those. 0 means
+// the default of the API.
+func (f *serveFlags) maxConns() int {
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return 0
+	}
+	const reserve, least, most = 256, 32, 16384
+	if limit.Cur > 2*most {
+		return 0
+	}
+	apis := 1
+	if f.etcd != "" {
+		apis = 2
+	}
+	// The API accepts an eighth more, to tell those callers that there are too many.
+	return min(max((int(limit.Cur)-reserve)*8/9/apis, least), most)
+}

@@ -1,0 +1,45 @@
+package serve
+
+import (
+	"context"
+	"sync/atomic"
+
+	"trivet/cmd/trivet/internal/hosttune"
+	"trivet/raftnode"
+)
+
+// tuneHost adapts the garbage collector and the number of processors to the node of cfg, until the
+// context ends. Call opened with that node once it is open.
+func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.Node)) {
+	var serving atomic.Pointer[raftnode.Node]
+	var restoring atomic.Bool
+	hosttune.BoundGarbage(ctx, func() hosttune.Phase {
+		switch node := serving.Load(); {
+		case restoring.Load():
+			return hosttune.Restoring
+		case node == nil:
+			return hosttune.Opening
+		case len(node.Ready(0)) > 0:
+			return hosttune.CatchingUp
+		}
+		return hosttune.Started
+	})
+	cfg.Restoring = func(int64) (done func()) {
+		restoring.Store(true)
+		return func() { restoring.Store(false) }
+	}
+	hosttune.BoundProcessors(ctx, func() bool {
+		node := serving.Load()
+		return node != nil && holdsAProcessor(node)
+	})
+	return serving.Store
+}
+
+// diskUser is what a raftnode.Node says of how it writes.
+type diskUser interface {
+	LogDirect() bool
+	WritesSnapshot() bool
+}
+
+// holdsAProcessor reports whether syncs of the log, or a snapshot, keep a processor from the node's other work for milliseconds at a time.
+func holdsAProcessor(node diskUser) bool { return !node.LogDirect() || node.WritesSnapshot() }

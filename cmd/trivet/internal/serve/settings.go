@@ -1,0 +1,58 @@
+package serve
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// serviceSettings is where the packages keep the variables of the service (deploy/systemd/trivet.env).
+const serviceSettings = "/etc/trivet/trivet.env"
+
+// checkSettings finds what is easily wrong with variables that come from a file and not from a shell. file is
+// that of the service, if systemd runs this process.
+func checkSettings(cmd *cobra.Command, file string) (err error) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		name := cli.EnvName(f.Name)
+		value := os.Getenv(name)
+		if err != nil || len(value) < 2 || f.Value.String() != value || f.Name == "cluster-token" { // which is any text
+			return
+		}
+		if strings.ContainsRune(`"'`, rune(value[0])) && value[len(value)-1] == value[0] { // docker --env-file keeps them
+			err = cli.Failf(cli.ExitUsage, "environment variable %s: its value has quotes around it: write %s=%s", name, name, value[1:len(value)-1])
+		}
+		if before, _, found := strings.Cut(value, " #"); found {
+			err = cli.Failf(cli.ExitUsage, "environment variable %s: its value has a comment in it: write %s=%s, and the comment on a line of its own", name, name, strings.TrimSpace(before))
+		}
+	})
+	if err != nil || cmd.Flags().Changed("id") || !cmd.Flags().Changed("data") || os.Getenv("INVOCATION_ID") == "" {
+		return err
+	}
+	text, rerr := os.ReadFile(file)
+	if rerr != nil {
+		return cli.Failf(cli.ExitUsage, "TRIVET_ID is not set, and the settings of the service cannot be read: %w", rerr)
+	}
+	return cli.Failf(cli.ExitUsage, "TRIVET_ID is not set: set it in %s%s", file, hiddenLine(text))
+}
+
+// hiddenLine says why systemd may have missed a line that is in the file.
+func hiddenLine(text []byte) string {
+	switch plain, err := cli.TextOf(text); {
+	case bytes.HasPrefix(text, []byte{0xEF, 0xBB, 0xBF}):
+		return ", which begins with a byte order mark, so that its first line counts for nothing: save it as UTF-8 without one"
+	case err != nil || !bytes.Equal(plain, text):
+		return ", which is not UTF-8 text: save it again as that"
+	}
+	for line := range strings.Lines(string(text)) {
+		if strings.HasPrefix(strings.TrimSpace(line), "export ") {
+			return fmt.Sprintf(", without the word export: %q counts for nothing", strings.TrimSpace(line))
+		}
+	}
+	return ""
+}

@@ -1,0 +1,32 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+
+	"trivet/cmd/trivet/internal/otlp"
+	"trivet/httpapi"
+)
+
+// spanSink passes the spans of requests on to the collector.
+type spanSink struct{ *otlp.Exporter }
+
+func (s spanSink) Add(span httpapi.Span) { s.Exporter.Add(otlp.Span(span)) }
+
+// exportSpans returns what sends traced requests to the collector; nil if there is none. end has the last ones sent, and
+// returns a channel that is closed when that is done. It may be called more than once.
+func (f *serveFlags) exportSpans(log *slog.Logger) (_ httpapi.SpanSink, end func() <-chan struct{}, _ error) {
+	done := make(chan struct{})
+	if f.otlp == "" {
+		close(done)
+		return nil, func() <-chan struct{} { return done }, nil
+	}
+	e, err := otlp.New(f.otlp, "trivet", f.id, log.With("node", f.id))
+	if err != nil {
+		return nil, nil, fmt.Errorf("--otlp: %w", err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() { defer close(done); e.Run(ctx) }()
+	return spanSink{e}, func() <-chan struct{} { cancel(); return done }, nil
+}
