@@ -209,13 +209,13 @@ func TestProtobufThatIsRefused(t *testing.T) {
 		says string
 	}{
 		"no protobuf":                {[]byte(`{"ops":[]}`), trivetpb.Code_BAD_REQUEST, ""},
-		"a tag that is truncated":      {[]byte{0x80}, trivetpb.Code_BAD_REQUEST, "tag"},
-		"an op that is truncated":      {[]byte{0x0a, 0x05, 0x0a}, trivetpb.Code_BAD_REQUEST, "truncated"},
+		"a tag that is truncated":    {[]byte{0x80}, trivetpb.Code_BAD_REQUEST, "tag"},
+		"an op that is truncated":    {[]byte{0x0a, 0x05, 0x0a}, trivetpb.Code_BAD_REQUEST, "truncated"},
 		"an unknown field":           {wrap(15, nil), trivetpb.Code_BAD_REQUEST, "BatchRequest has an unknown field 15"},
 		"an unknown field of an op":  {wrap(1, wrap(15, []byte("guard"))), trivetpb.Code_BAD_REQUEST, "BatchOp has an unknown field 15"},
 		"an unknown operation":       {wrap(1, wrap(1, wrap(15, nil))), trivetpb.Code_BAD_REQUEST, "Op has an unknown field 15"},
 		"a wrong wire type":          {protowire.AppendVarint(protowire.AppendTag(nil, 1, protowire.VarintType), 1), trivetpb.Code_BAD_REQUEST, "wrong wire type"},
-		"a number that is truncated":   {wrap(1, wrap(1, wrap(1, []byte{0x18, 0x80}))), trivetpb.Code_BAD_REQUEST, "malformed"},
+		"a number that is truncated": {wrap(1, wrap(1, wrap(1, []byte{0x18, 0x80}))), trivetpb.Code_BAD_REQUEST, "malformed"},
 		"a tower of txns":            {wrap(1, wrap(1, nest)), trivetpb.Code_BAD_REQUEST, "nested at most 16 deep"},
 		"more operations than taken": {[]byte(strings.Repeat("\x0a\x00", maxBatchOps+1)), trivetpb.Code_TOO_LARGE, "4096"},
 		"a txn of nothings":          {wrap(1, wrap(1, wrap(6, []byte(strings.Repeat("\x12\x00", maxElements+1))))), trivetpb.Code_TOO_LARGE, "65536"},

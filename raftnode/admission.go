@@ -103,7 +103,7 @@ func (n peerAdmission) Introduce(id string, h *trivetpb.Hello) (answered func(*t
 	h.ConfigIndex = n.confs.Claim()
 	h.Address, h.Forming = n.cfg.AdvertisePeer, n.forming()
 	h.ClusterId = cmp.Or(n.ClusterID(), n.storage.cluster)
-	h.Level, h.Seen = n.store.KnownLevel(), n.witness.seen(id)
+	h.Level, h.Seen, h.Terms = n.store.KnownLevel(), n.witness.seen(id), n.witness.terms()
 	round := n.bootstrapper.currentRound()
 	return func(r *trivetpb.HelloReply) error { return n.answered(id, round, r) }
 }
@@ -149,6 +149,11 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		}
 	case h.Forming:
 		n.answerForming(k, h, r)
+	default:
+		if err := n.checkFork(h); err != nil {
+			r.Refused = err.Error()
+			n.fail(err)
+		}
 	}
 	if r.Refused == "" && there && raftconf.IsFolder(known, h.Incarnation) && raftconf.PeerOf(known) != h.Address && raftconf.IsAddress(h.Address) {
 		n.port.Moved(h.From, h.Address)

@@ -57,6 +57,7 @@ func (f *fsm) StoreConfiguration(index uint64, _ raft.Configuration) {
 }
 
 func (f *fsm) apply(l *raft.Log) {
+	f.n.witness.applying(l)
 	var results []*trivetpb.Result
 	switch l.Type {
 	case raft.LogCommand:

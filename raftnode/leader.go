@@ -54,6 +54,9 @@ func (n *Node) marker(term uint64, settings *trivetpb.Settings) *trivetpb.Marker
 	m := &trivetpb.Marker{Term: term, Settings: settings}
 	if max(n.store.Level(), settings.Level) >= store.LevelLineage && n.store.Lineage().Cluster != n.ClusterID() {
 		m.Cluster, m.UnixMicros = n.ClusterID(), uint64(time.Now().UnixMicro())
+		if m.UnixMicros <= n.store.Revision() {
+			n.log.Warn("the wall clock is behind the recovered revision, so revisions may be issued twice; correct the clock", "revision", n.store.Revision())
+		}
 	}
 	return m
 }

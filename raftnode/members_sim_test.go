@@ -195,7 +195,7 @@ func TestSimNoChangeLosesTheQuorum(t *testing.T) {
 				cancel()
 				p := problemOf(t, err)
 				require.Equal(t, trivetpb.Code_MEMBER_CONFLICT, p.Code, "%v", p)
-				require.Contains(t, p.Detail, "of the 2 voters, only 1 are well")
+				require.Contains(t, p.Detail, "would leave 2 voters, only 1 healthy")
 				require.False(t, p.Unknown)
 			}
 		}

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -95,7 +96,6 @@ func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
 		s.crash("n1")
 		rollBack()
 
-		// A snapshot hides from n1 that the new history contradicts its log.
 		s.change = func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
 		old := s.start("n2")
 		s.start("n3")
@@ -103,8 +103,36 @@ func TestSimAnOlderCopyIsRefusedAfterItHasOvertakenItsWitness(t *testing.T) {
 			require.Nil(s.t, simPut(s.leader(), "another history", string(make([]byte, 1<<10)), time.Second))
 			time.Sleep(100 * time.Millisecond) // virtual
 		}
+		// n1 would stop if it met n3 first.
+		s.net.Set(s.ids, func(from, to string) bool { return from != "n2" && to != "n2" })
 		s.start("n1")
 		time.Sleep(30 * time.Second) // virtual
 		require.ErrorIs(s.t, old.Err(), ErrRolledBack)
+	})
+}
+
+// The leader is intact, but was elected with the vote of an older copy that it could not recognize.
+func TestSimASnapshotOfAnotherHistoryDoesNotOverwriteCommittedEntries(t *testing.T) {
+	small := func(c *Config) { c.SnapshotBytes, c.onApplied = 4<<10, nil }
+	runSim(t, 3, small, func(s *sim) {
+		s.makeLead(s.node("n1"))
+		s.converge()
+		s.crash("n3")
+		rollBack := s.copyDisk("n2")
+		require.Nil(s.t, simPut(s.node("n1"), "lost", "only n1 keeps it", time.Second))
+		s.crash("n1")
+		rollBack()
+		s.start("n2")
+		s.makeLead(s.start("n3"))
+		for range 200 {
+			require.Nil(s.t, simPut(s.node("n3"), "k", strings.Repeat("x", 1000), time.Second))
+		}
+		require.True(s.t, simCompacted(s.node("n3")))
+		s.net.Set(s.ids, func(from, to string) bool { return from != "n3" && to != "n3" })
+		before := s.members["n1"].disk.Clone()
+		returned := s.start("n1")
+		time.Sleep(10 * time.Second) // virtual
+		require.ErrorContains(s.t, returned.Err(), "the cluster has lost acknowledged writes")
+		require.Equal(s.t, before.Entries, s.members["n1"].disk.Clone().Entries)
 	})
 }

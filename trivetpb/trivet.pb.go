@@ -6803,7 +6803,9 @@ type Hello struct {
 	// level is the newest level of the state machine that the caller knows.
 	Level uint64 `protobuf:"varint,25,opt,name=level,proto3" json:"level,omitempty"`
 	// seen is the latest progress that the caller has seen of the called member.
-	Seen          *Progress `protobuf:"bytes,26,opt,name=seen,proto3" json:"seen,omitempty"`
+	Seen *Progress `protobuf:"bytes,26,opt,name=seen,proto3" json:"seen,omitempty"`
+	// terms is ProgressRecord.terms of the caller.
+	Terms         []*Progress `protobuf:"bytes,27,rep,name=terms,proto3" json:"terms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6911,6 +6913,13 @@ func (x *Hello) GetLevel() uint64 {
 func (x *Hello) GetSeen() *Progress {
 	if x != nil {
 		return x.Seen
+	}
+	return nil
+}
+
+func (x *Hello) GetTerms() []*Progress {
+	if x != nil {
+		return x.Terms
 	}
 	return nil
 }
@@ -7146,7 +7155,9 @@ type ProgressRecord struct {
 	// rolled_back is the evidence that this directory is an older copy; empty if there is none.
 	RolledBack string `protobuf:"bytes,5,opt,name=rolled_back,json=rolledBack,proto3" json:"rolled_back,omitempty"`
 	// ends has, for each start but the last, the term and the last entry that the next start found.
-	Ends          []*Progress `protobuf:"bytes,6,rep,name=ends,proto3" json:"ends,omitempty"`
+	Ends []*Progress `protobuf:"bytes,6,rep,name=ends,proto3" json:"ends,omitempty"`
+	// terms holds, for the latest terms, the first entry that the member knows to be committed.
+	Terms         []*Progress `protobuf:"bytes,7,rep,name=terms,proto3" json:"terms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7219,6 +7230,13 @@ func (x *ProgressRecord) GetRolledBack() string {
 func (x *ProgressRecord) GetEnds() []*Progress {
 	if x != nil {
 		return x.Ends
+	}
+	return nil
+}
+
+func (x *ProgressRecord) GetTerms() []*Progress {
+	if x != nil {
+		return x.Terms
 	}
 	return nil
 }
@@ -9788,7 +9806,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\vhandover_ms\x18\b \x01(\x04R\n" +
 	"handoverMs\"*\n" +
 	"\x0eSnapshotFooter\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecords\"\xbb\x02\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\"\xe6\x02\n" +
 	"\x05Hello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x1d\n" +
 	"\n" +
@@ -9801,7 +9819,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\aaddress\x18\x17 \x01(\tR\aaddress\x12\x18\n" +
 	"\aforming\x18\x18 \x01(\bR\aforming\x12\x14\n" +
 	"\x05level\x18\x19 \x01(\x04R\x05level\x12'\n" +
-	"\x04seen\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\x04seen\"\xd5\x04\n" +
+	"\x04seen\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12)\n" +
+	"\x05terms\x18\x1b \x03(\v2\x13.trivet.v1.ProgressR\x05terms\"\xd5\x04\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12.\n" +
@@ -9829,7 +9848,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\tR\vincarnation\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\xb5\x02\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xe0\x02\n" +
 	"\x0eProgressRecord\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06starts\x18\x02 \x03(\x04R\x06starts\x12\x1c\n" +
@@ -9837,7 +9856,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05peers\x18\x04 \x03(\v2$.trivet.v1.ProgressRecord.PeersEntryR\x05peers\x12\x1f\n" +
 	"\vrolled_back\x18\x05 \x01(\tR\n" +
 	"rolledBack\x12'\n" +
-	"\x04ends\x18\x06 \x03(\v2\x13.trivet.v1.ProgressR\x04ends\x1aM\n" +
+	"\x04ends\x18\x06 \x03(\v2\x13.trivet.v1.ProgressR\x04ends\x12)\n" +
+	"\x05terms\x18\a \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x1aM\n" +
 	"\n" +
 	"PeersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
@@ -10295,45 +10315,47 @@ var file_trivet_proto_depIdxs = []int32{
 	23,  // 100: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
 	54,  // 101: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
 	88,  // 102: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	8,   // 103: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	115, // 104: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	88,  // 105: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	88,  // 106: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	116, // 107: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	88,  // 108: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	91,  // 109: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	95,  // 110: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	97,  // 111: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	99,  // 112: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	101, // 113: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	105, // 114: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	103, // 115: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	110, // 116: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	112, // 117: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	108, // 118: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	96,  // 119: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	98,  // 120: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	100, // 121: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	102, // 122: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	107, // 123: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	104, // 124: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	111, // 125: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	113, // 126: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	109, // 127: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	23,  // 128: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	21,  // 129: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	21,  // 130: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	106, // 131: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	88,  // 132: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	9,   // 133: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	21,  // 134: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	114, // 135: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	88,  // 136: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	137, // [137:137] is the sub-list for method output_type
-	137, // [137:137] is the sub-list for method input_type
-	137, // [137:137] is the sub-list for extension type_name
-	137, // [137:137] is the sub-list for extension extendee
-	0,   // [0:137] is the sub-list for field type_name
+	88,  // 103: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	8,   // 104: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	115, // 105: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	88,  // 106: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	88,  // 107: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	116, // 108: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	88,  // 109: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	88,  // 110: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	91,  // 111: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	95,  // 112: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	97,  // 113: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	99,  // 114: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	101, // 115: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	105, // 116: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	103, // 117: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	110, // 118: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	112, // 119: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	108, // 120: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	96,  // 121: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	98,  // 122: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	100, // 123: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	102, // 124: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	107, // 125: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	104, // 126: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	111, // 127: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	113, // 128: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	109, // 129: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	23,  // 130: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	21,  // 131: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	21,  // 132: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	106, // 133: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	88,  // 134: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	9,   // 135: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	21,  // 136: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	114, // 137: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	88,  // 138: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	139, // [139:139] is the sub-list for method output_type
+	139, // [139:139] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }

@@ -35,7 +35,7 @@ const (
 	goldenAppendReply  = "08051009180120012a036e6179"
 	// The cluster ID and progress fields of level 7.
 	goldenProgress  = "090a0166100118022003"
-	goldenHelloSeen = "d201" + goldenProgress
+	goldenHelloSeen = "d201" + goldenProgress + "da01" + goldenProgress
 	goldenReplySeen = "ea01026331" + "f201" + goldenProgress + "fa01" + goldenProgress
 	// Of a version whose members remembered whom they had met, and told (field 25).
 	earlierHello = "0801120263311a026e3222026e31a2010430613162a80105b00107ba0109686f73743a37313731c00101"
@@ -57,7 +57,7 @@ func TestHandshakeIsGolden(t *testing.T) {
 	}{
 		{"hello", goldenHello + goldenHelloSeen, &trivetpb.Hello{
 			Protocol: 1, ClusterId: "c1", From: "n2", To: "n1", Incarnation: "0a1b", JoinedAt: 5, ConfigIndex: 7,
-			Address: "host:7171", Forming: true, Level: 6, Seen: progress,
+			Address: "host:7171", Forming: true, Level: 6, Seen: progress, Terms: []*trivetpb.Progress{progress},
 		}, &trivetpb.Hello{}},
 		{"reply", goldenReply + goldenAppendFrames + goldenReplySeen, &trivetpb.HelloReply{
 			Refused: "nay", Code: trivetpb.HelloReply_OTHER_FOLDER, ConfigIndex: 9, Incarnation: "0c1d", JoinedAt: 3, Forming: true,

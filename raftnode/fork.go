@@ -1,0 +1,59 @@
+package raftnode
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/trivetpb"
+)
+
+// After a rollback that nobody witnessed, a leader may lack entries that a returning member knows to
+// be committed. If that leader has compacted its log, it sends a snapshot, which would replace them
+// without any comparison. So each member remembers where its recent terms began, and sends that in
+// its handshakes. Terms never decrease along a log, so two histories have forked if one has a later
+// term at or before the other's last committed entry.
+
+// maxTerms is how many terms a member remembers.
+const maxTerms = 64
+
+// applying records the term of an entry before it is applied.
+func (w *witness) applying(l *raft.Log) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if terms := w.record.Terms; l.Term > lastTerm(terms) {
+		// raft opens each term with a no-op that is never applied, so the previous entry has this term too.
+		first := &trivetpb.Progress{Term: l.Term, Index: max(l.Index-1, 1)}
+		w.record.Terms = append(slices.Clone(terms[max(0, len(terms)+1-maxTerms):]), first)
+	}
+}
+
+// terms returns a list that is never modified.
+func (w *witness) terms() []*trivetpb.Progress {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.record.Terms
+}
+
+func lastTerm(terms []*trivetpb.Progress) uint64 {
+	if len(terms) == 0 {
+		return 0
+	}
+	return terms[len(terms)-1].Term
+}
+
+// checkFork returns an error if the caller's history lacks entries that were committed here.
+func (n *Node) checkFork(h *trivetpb.Hello) error {
+	committed := n.logs.DurablyCommitted() // first, so that term covers it
+	_, term := n.logs.SnapshotEnd()
+	term = max(term, lastTerm(n.witness.terms()))
+	for _, theirs := range h.Terms {
+		if theirs.Term > term && theirs.Index <= committed {
+			return fmt.Errorf("member %s has committed entry %d in term %d, but member %s committed entries up to %d by term %d: "+
+				"the cluster has lost acknowledged writes, which remain in the log in %s",
+				h.From, theirs.Index, theirs.Term, n.cfg.ID, committed, term, n.logs.Where)
+		}
+	}
+	return nil
+}
