@@ -33,7 +33,7 @@ export function open(main) {
     try {
       const { pools } = await call('/v1/pools' + stale), name = chosen() ?? pools[0]?.name;
       names.replaceChildren(...pools.map(p => h('a', { href: '/ui/pools?' + new URLSearchParams({ pool: p.name }), 'aria-current': p.name === name && 'page' }, p.name)));
-      if (!pools.length) { body.replaceChildren(); text(note, 'There are no pools. trivet pool create NAME makes one.'); }
+      if (!pools.length) { body.replaceChildren(); text(note, 'There are no pools. Create one with trivet pool create NAME.'); }
       else draw(await call(`/v1/pools/${encodeURIComponent(name)}${stale}`));
     } catch (e) { text(note, e.message); }
     if (!ended) timer = setTimeout(() => document.hidden ? 0 : ask(), 1000);

@@ -11,8 +11,8 @@ export function open(main, then) {
     try { const t = await call('/v1/tokens/self'); then(t); }
     catch (e) { signIn(null); text(note, e.status === 401 ? 'The cluster does not know this token.' : e.message); box.select(); }
   };
-  main.replaceChildren(h('div', { class: 'narrow' }, h('h1', {}, 'Who are you?'),
-    h('p', { class: 'soft' }, 'This cluster asks for an API token. An admin makes one with ', h('code', {}, 'trivet token create'), '. It is kept for this tab, until that is closed.'),
-    h('form', { class: 'tools', onsubmit: enter }, h('label', { for: 'token' }, 'Token'), box, h('button', { class: 'go' }, 'Go on')), note));
+  main.replaceChildren(h('div', { class: 'narrow' }, h('h1', {}, 'Sign in'),
+    h('p', { class: 'soft' }, 'This cluster requires an API token. An admin can create one with ', h('code', {}, 'trivet token create'), '. It is stored until you close this tab.'),
+    h('form', { class: 'tools', onsubmit: enter }, h('label', { for: 'token' }, 'Token'), box, h('button', { class: 'go' }, 'Continue')), note));
   box.focus();
 }

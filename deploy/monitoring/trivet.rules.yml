@@ -6,35 +6,35 @@ groups:
         expr: max by (job) (trivet_raft_has_leader) == 0
         for: 30s
         labels: {severity: critical}
-        annotations: {summary: "The cluster has no leader: nothing is written, and no linearizable read is served."}
+        annotations: {summary: "The cluster has no leader: writes and linearizable reads fail."}
       - alert: TrivetNobodyAnswers
         expr: max by (job) (up{job="trivet"}) == 0 or absent(up{job="trivet"})
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "No member answers Prometheus."}
+        annotations: {summary: "Prometheus cannot scrape any member."}
       - alert: TrivetTwoLeaders
         expr: sum by (job) (trivet_raft_is_leader) > 1 or max by (job) (trivet_split_brain) == 1
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "The members of this job are more than one cluster."}
+        annotations: {summary: "The members of this job belong to more than one cluster."}
       - alert: TrivetMemberDown
         expr: up{job="trivet"} == 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} does not answer. Of three voters, the next loss ends writes."}
+        annotations: {summary: "{{ $labels.instance }} is down."}
       - alert: TrivetNoFurtherLoss
         expr: count by (job) (up{job="trivet"} == 0) >= on (job) max by (job) (floor((trivet_raft_voters - 1) / 2))
         for: 5m
         labels: {severity: critical}
-        annotations: {summary: "As many members are down as the cluster can lose. The next one ends writes."}
+        annotations: {summary: "One more member failure will cause a loss of quorum."}
       - alert: TrivetStateDiverged
         expr: max by (job, instance) (trivet_state_diverged) == 1 or increase(trivet_state_hash_mismatches_total[10m]) > 0
         labels: {severity: critical}
-        annotations: {summary: "The state of {{ $labels.instance }} is not that of the others."}
+        annotations: {summary: "The state of {{ $labels.instance }} has diverged."}
       - alert: TrivetLeaderChanges
         expr: max by (job) (increase(trivet_raft_leader_changes_total[15m])) >= 4
         labels: {severity: warning}
-        annotations: {summary: "Leaders change again and again: a slow disk, a full machine or a bad network."}
+        annotations: {summary: "The leader changes frequently. Check disk latency, CPU load and the network."}
       - alert: TrivetDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(trivet_log_append_duration_seconds_bucket[5m]))) > 0.05
         for: 10m
@@ -49,7 +49,7 @@ groups:
         expr: max by (job, peer) (trivet_raft_peer_lag_entries) > 10000 or max by (job, peer) (trivet_raft_peer_last_contact_seconds) > 10
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "Member {{ $labels.peer }} is far behind, or silent."}
+        annotations: {summary: "Member {{ $labels.peer }} is lagging or unresponsive."}
       - alert: TrivetWritesFail
         expr: sum by (job, reason) (rate(trivet_proposals_failed_total[5m])) > 0.1
         for: 5m
@@ -69,7 +69,7 @@ groups:
         expr: process_open_fds{job="trivet"} / process_max_fds{job="trivet"} > 0.8
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} has nearly all files open that it may."}
+        annotations: {summary: "{{ $labels.instance }} is close to its open file limit."}
       - alert: TrivetSnapshotsFail
         expr: increase(trivet_snapshot_failures_total[1h]) > 0
         labels: {severity: warning}
@@ -78,7 +78,7 @@ groups:
         expr: trivet_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "The certificate of {{ $labels.instance }} ends within two weeks. Callers cannot connect then."}
+        annotations: {summary: "The certificate of {{ $labels.instance }} expires within two weeks."}
       # Remove this rule if you do not use trivet backup run.
       - alert: TrivetBackupAbsent
         expr: absent(trivet_backup_covered_timestamp_seconds)

@@ -25,7 +25,7 @@ func (p *tab) change(row, action string) {
 func TestTheClusterSaysHowItIs(t *testing.T) {
 	c := start(t)
 	p := open(t, c.url(1)+"/ui/")
-	p.until(`document.querySelector('h1')?.textContent === 'All three members are well.' && document.querySelectorAll('.members tbody tr').length === 3`)
+	p.until(`document.querySelector('h1')?.textContent === 'All three members are healthy.' && document.querySelectorAll('.members tbody tr').length === 3`)
 	well := time.Now().UnixMilli()
 	require.Eventually(t, func() bool {
 		var activity struct{ T []int64 }
@@ -33,12 +33,12 @@ func TestTheClusterSaysHowItIs(t *testing.T) {
 	}, time.Minute, 100*time.Millisecond, "no sample says who leads")
 	p.until(`/^Nothing since|took over/.test(document.querySelector('.events').textContent)`) // it may have seen the first one take over
 	p.yes()
-	p.change("tr:not(.leader)", "Make it the leader")
+	p.change("tr:not(.leader)", "Transfer leadership")
 	p.until(`document.querySelector('.members .leader b')?.textContent === member && asked.at(-1).startsWith('Make ' + member + ' the leader?')`)
 	p.until(`document.querySelector('.events').textContent.includes(member + ' took over')`)
-	p.change("tr:not(.leader)", "Make it a replica")
+	p.change("tr:not(.leader)", "Demote to replica")
 	p.until(`asked.at(-1).endsWith('Of 2 voters, none may then be lost.')`)
-	p.change("tr:not(.leader)", "Let it vote")
+	p.change("tr:not(.leader)", "Promote to voter")
 	p.until(`[...document.querySelectorAll('.members tbody th span')].every(s => s.textContent !== 'replica')`)
 
 	// The leader dies. This page may come from it: the page of another member goes on.
@@ -48,9 +48,9 @@ func TestTheClusterSaysHowItIs(t *testing.T) {
 	}
 	name := fmt.Sprintf("n%d", leader)
 	q := open(t, c.url(other)+"/ui/")
-	q.until(`document.querySelector('h1')?.textContent === 'All three members are well.'`)
+	q.until(`document.querySelector('h1')?.textContent === 'All three members are healthy.'`)
 	c.kill(leader)
-	q.until(`document.querySelector('h1').textContent === '` + name + ` does not answer.' && document.querySelector('.verdict .detail').textContent.includes('If one more voter is lost, writes stop.')`)
+	q.until(`document.querySelector('h1').textContent === '` + name + ` does not respond.' && document.querySelector('.verdict .detail').textContent.includes('If one more voter is lost, writes stop.')`)
 	q.until(`document.querySelectorAll('.chart .marks')[0].getAttribute('d') && document.querySelector('.members .down b').textContent === '` + name + `'`)
 	c.do2(other, "PUT", "/v1/kv/after", "1")
 }
@@ -77,14 +77,14 @@ func TestAPageIsReadable(t *testing.T) {
 func TestThePageOutlivesItsNode(t *testing.T) {
 	c := shared(t)
 	p := open(t, c.url(1)+"/ui/")
-	p.until(`document.querySelector('h1')?.textContent === 'All three members are well.'`)
+	p.until(`document.querySelector('h1')?.textContent === 'All three members are healthy.'`)
 	t.Run("while it is gone", func(t *testing.T) {
 		here := *c
 		here.t = t
 		here.kill(1)
-		p.until(`document.querySelector('h1').textContent === 'n1 does not answer.' && document.querySelectorAll('.elsewhere a').length === 2`)
+		p.until(`document.querySelector('h1').textContent === 'n1 does not respond.' && document.querySelectorAll('.elsewhere a').length === 2`)
 	})
-	p.until(`document.querySelector('h1').textContent === 'All three members are well.' && document.querySelectorAll('.elsewhere a').length === 0`)
+	p.until(`document.querySelector('h1').textContent === 'All three members are healthy.' && document.querySelectorAll('.elsewhere a').length === 0`)
 }
 
 // On a phone nothing is cut off to the side, and what is touched is large enough for a finger.

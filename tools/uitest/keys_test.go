@@ -45,7 +45,7 @@ func TestEditingAgainstSomebodyElse(t *testing.T) {
 	p.do(chromedp.KeyEvent("mine "), chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl)))
 	p.until(`document.querySelector('.notice')?.textContent.startsWith('Not saved')`)
 	require.Equal(t, "three", c.do("GET", "/v1/kv/edit/a", ""))
-	p.until(`[...document.querySelectorAll('.notice button')].find(b => b.textContent === 'Save mine over it')?.click() ?? true`)
+	p.until(`[...document.querySelectorAll('.notice button')].find(b => b.textContent === 'Overwrite')?.click() ?? true`)
 	p.until(`document.querySelector('pre.content')?.textContent.endsWith('mine two')`)
 	require.Contains(t, c.do("GET", "/v1/kv/edit/a", ""), "mine two")
 }
@@ -83,7 +83,7 @@ func TestPuttingAnOldValueBack(t *testing.T) {
 	p.until(`document.querySelector('.gone')?.textContent === 'This key does not exist.' && document.querySelectorAll('.history button').length === 3`)
 	c.loseLeader()
 	p.until(`document.querySelectorAll('.history button')[2].click() ?? document.querySelector('pre.content')?.textContent === 'good'`)
-	p.until(`[...document.querySelectorAll('.acts button')].find(b => b.textContent === 'Put this back')?.click() ?? true`)
+	p.until(`[...document.querySelectorAll('.acts button')].find(b => b.textContent === 'Restore this value')?.click() ?? true`)
 	p.until(`document.querySelector('pre.content')?.textContent === 'good' && !document.querySelector('.asof')`)
 	require.Equal(t, "good", c.do("GET", "/v1/kv/"+key, ""))
 }
@@ -99,7 +99,7 @@ func TestDeletingAFolderNamesTheNumberOfKeys(t *testing.T) {
 	c.loseLeader()
 	p.until(`document.querySelector('.sum button')?.click() ?? true`)
 	p.until(`asked[0] === 'Delete all 12 keys that begin with trash/?'`)
-	p.until(`document.querySelector('.empty b')?.textContent === 'No key begins with that.'`)
+	p.until(`document.querySelector('.empty b')?.textContent === 'No key has this prefix.'`)
 	require.Contains(t, c.do("GET", "/v1/kv?prefix=trash/&count_only=true", ""), `"count":0`)
 }
 
@@ -125,7 +125,7 @@ func TestKeyboardAlone(t *testing.T) {
 func TestANewKeyByKeyboard(t *testing.T) {
 	c := shared(t)
 	p := open(t, c.url(1)+"/ui/keys?in=new/")
-	p.until(`document.querySelector('.empty b')?.textContent === 'No key begins with that.'`)
+	p.until(`document.querySelector('.empty b')?.textContent === 'No key has this prefix.'`)
 	p.do(chromedp.KeyEvent("n"))
 	p.until(`document.activeElement.ariaLabel === 'Name of the new key'`)
 	p.until(`(document.activeElement.value = 'new/') === 'new/'`) // the driver types the n as well

@@ -24,7 +24,7 @@ func TestWatchingWithAPause(t *testing.T) {
 	p.until(`document.querySelector('.tools span')?.textContent === 'Waiting for the first change'`)
 	c.do("PUT", "/v1/kv/watched/first", "v")
 	p.until(`document.querySelectorAll('.lines li').length > 0`)
-	p.until(`document.querySelector('.tools button').click() ?? document.querySelector('.tools button').textContent === 'Go on'`)
+	p.until(`document.querySelector('.tools button').click() ?? document.querySelector('.tools button').textContent === 'Continue'`)
 	put(0, 20)
 	c.loseLeader()
 	put(20, 30)
@@ -65,7 +65,7 @@ func TestALeaseWithALargeID(t *testing.T) {
 	p := open(t, c.url(1)+"/ui/leases")
 	p.until(`[...document.querySelectorAll('tr')].some(r => r.textContent.startsWith('` + id + `'))`)
 	p = open(t, c.url(1)+"/ui/keys?key=k")
-	p.until(`document.body.textContent.includes('goes with lease ` + id + `')`)
+	p.until(`document.body.textContent.includes('attached to lease ` + id + `')`)
 	p.do(chromedp.KeyEvent("e"))
 	p.until(`document.activeElement.tagName === 'TEXTAREA'`)
 	p.do(chromedp.KeyEvent("2"), chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl)))
@@ -98,7 +98,7 @@ func TestSigningIn(t *testing.T) {
 	require.NoError(t, err)
 
 	p := open(t, "https://"+at+"/ui/keys?in=seen/&key=seen/a")
-	p.until(`document.querySelector('h1')?.textContent === 'Who are you?' && document.getElementById('alarm').hidden`)
+	p.until(`document.querySelector('h1')?.textContent === 'Sign in' && document.getElementById('alarm').hidden`)
 	p.do(chromedp.KeyEvent("tv1.wrong\r"))
 	p.until(`document.querySelector('.notice')?.textContent.length > 5`)
 	p.until(`document.getElementById('token').value = '\u200b'`) // a space without width, as from a chat
@@ -112,7 +112,7 @@ func TestSigningIn(t *testing.T) {
 	p.until(`document.querySelector('main').textContent.includes('lacks: admin')`)
 	p.until(`sessionStorage.clear() ?? true`)
 	p.do(chromedp.Navigate("https://" + at + "/ui/leases"))
-	p.until(`document.querySelector('h1')?.textContent === 'Who are you?'`)
+	p.until(`document.querySelector('h1')?.textContent === 'Sign in'`)
 	p.do(chromedp.KeyEvent(string(admin) + "\r"))
-	p.until(`document.querySelector('main').textContent.includes('Who holds what') && !document.querySelector('main').textContent.includes('lacks')`)
+	p.until(`document.querySelector('main').textContent.includes('Locks, leases and sessions') && !document.querySelector('main').textContent.includes('lacks')`)
 }
