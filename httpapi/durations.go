@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/units"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -26,9 +27,9 @@ const (
 // parseDuration parses a duration within bounds and returns it in milliseconds, the unit of the
 // replicated clock. Otherwise it returns what is wrong.
 func parseDuration(text string, least, most time.Duration) (ms uint64, wrong string) {
-	d, ok := durationOf(text)
+	d, err := units.ParseDuration(text)
 	switch {
-	case !ok:
+	case err != nil:
 		return 0, `is no duration such as "10s", "1.5h" or "30d"`
 	case d < least || d > most:
 		return 0, "must be from " + inWords(least) + " to " + inWords(most)
@@ -41,26 +42,6 @@ func parseDuration(text string, least, most time.Duration) (ms uint64, wrong str
 // day is always 24 hours. time.ParseDuration has no such unit, because days in local time can be
 // longer or shorter.
 const day = 24 * time.Hour
-
-// durationOf parses a Go duration that may begin with days: "30d", "1d12h".
-func durationOf(text string) (time.Duration, bool) {
-	if d, err := time.ParseDuration(text); err == nil {
-		return d, true
-	}
-	number, rest, _ := strings.Cut(text, "d")
-	days, err := strconv.ParseUint(number, 10, 16)
-	if err != nil || !strings.HasPrefix(text[len(number):], "d") {
-		return 0, false
-	}
-	if rest == "" {
-		return time.Duration(days) * day, true
-	}
-	d, err := time.ParseDuration(rest)
-	if err != nil || rest[0] == '-' || rest[0] == '+' || d >= day {
-		return 0, false
-	}
-	return time.Duration(days)*day + d, true
-}
 
 // inWords formats a bound for error messages: without zero units at the end, and with whole days as
 // days.

@@ -353,14 +353,15 @@ func TestLeasesAndTTLsOfAPut(t *testing.T) {
 	d := openDoor(t, node.soloNode, Config{})
 	ttls := map[string]int{
 		"?ttl=30s": 30_000, "?ttl=1s": 1000, "?ttl=24h": 86_400_000, "?ttl=1.5s": 1500, "?ttl=30d": 30 * 86_400_000,
+		"?ttl=1.5d": 36 * 3_600_000, "?ttl=1d24h": 48 * 3_600_000, "?ttl=1h2d": 49 * 3_600_000,
 		"?ttl=1d12h": 36 * 3_600_000, "?ttl=3650d": 3650 * 86_400_000, "?ttl=87600h": 3650 * 86_400_000,
 	}
 	for target, says := range map[string]string{
 		"?ttl=30s": "", "?ttl=1s": "", "?ttl=24h": "", "?ttl=1.5s": "", "?lease=7": "", "?lease=0": "",
 		"?ttl=30d": "", "?ttl=1d12h": "", "?ttl=3650d": "", "?ttl=87600h": "",
 		"?ttl=0s": "from 1s to 3650d", "?ttl=999ms": "from 1s", "?ttl=3650d1ms": "from 1s", "?ttl=-1s": "from 1s",
-		"?ttl=d": "no duration", "?ttl=-1d": "no duration", "?ttl=1d-1h": "no duration", "?ttl=1d24h": "no duration", "?ttl=1h2d": "no duration",
-		"?ttl=1.5d": "no duration", "?ttl=99999999999d": "no duration", "?ttl=65535d": "from 1s",
+		"?ttl=d": "no duration", "?ttl=-1d": "from 1s", "?ttl=1d-1h": "no duration", "?ttl=1d24h": "", "?ttl=1h2d": "",
+		"?ttl=1.5d": "", "?ttl=99999999999d": "no duration", "?ttl=65535d": "from 1s",
 		"?ttl=1e9s": "no duration", "?ttl=30": "no duration", "?ttl=": "no duration", "?ttl=99999999999h": "no duration",
 		"?ttl=1000.5ms": "whole milliseconds", "?ttl=30s&lease=7": "are mutually exclusive", "?lease=x": "not an integer",
 		"?lease=9007199254740992": "not an integer",

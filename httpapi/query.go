@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/units"
 	"trivet/trivetpb"
 )
 
@@ -89,7 +90,7 @@ func (q *query) duration(name string) (time.Duration, bool, *trivetpb.Problem) {
 	if !ok {
 		return 0, false, nil
 	}
-	d, err := time.ParseDuration(text)
+	d, err := units.ParseDuration(text)
 	if err != nil {
 		return 0, false, badRequest(`parameter %s is no duration such as "1.5s" or "200ms"`, name)
 	}

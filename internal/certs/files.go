@@ -9,14 +9,13 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"trivet/internal/atomicfile"
+	"trivet/internal/textfile"
 )
 
 // The names in a caller's folder. CAFile is in a member's, too.
@@ -155,7 +154,7 @@ func asPEM(path string, data []byte) ([]byte, error) {
 	if rest, err := asn1.Unmarshal(data, &der); err == nil && len(rest) == 0 && der.Tag == asn1.TagSequence {
 		return nil, fmt.Errorf("%s is in the binary format DER: convert it to PEM, with openssl x509 -inform der for a certificate, or openssl pkey -inform der for a key", path)
 	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), data)
+	text, err := io.ReadAll(textfile.NewReader(bytes.NewReader(data))) // text outside PEM blocks need not be UTF-8
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}

@@ -1,18 +1,16 @@
 package apitoken
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"trivet/internal/textfile"
 )
 
 // maxTokenFile is the largest file that is read for a token.
@@ -46,11 +44,11 @@ func ReadFile(path string) (token string, again bool, err error) {
 
 // tokenIn returns the only word of a text.
 func tokenIn(data []byte) (string, error) {
-	text, err := utf8Of(data)
+	text, err := textfile.Decode(data)
 	if err != nil {
 		return "", err
 	}
-	words := strings.Fields(text)
+	words := strings.Fields(string(text))
 	if len(words) != 1 {
 		return "", fmt.Errorf("file must contain only a token, but has %d words", len(words))
 	}
@@ -61,33 +59,6 @@ func tokenIn(data []byte) (string, error) {
 		return "", errors.New("incomplete token: expected tv1., 16 hex digits, a dot and 43 characters")
 	}
 	return words[0], nil
-}
-
-// utf8Of converts a text to UTF-8 without a byte order mark.
-func utf8Of(b []byte) (string, error) {
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(b, []byte{0xEF, 0xBB, 0xBF}):
-		b = b[3:]
-	case bytes.HasPrefix(b, []byte{0xFF, 0xFE}):
-		order, b = binary.LittleEndian, b[2:]
-	case bytes.HasPrefix(b, []byte{0xFE, 0xFF}):
-		order, b = binary.BigEndian, b[2:]
-	}
-	if order != nil {
-		if len(b)%2 != 0 {
-			return "", errors.New("truncated UTF-16 text; save the file as UTF-8")
-		}
-		units := make([]uint16, len(b)/2)
-		for i := range units {
-			units[i] = order.Uint16(b[2*i:])
-		}
-		return string(utf16.Decode(units)), nil
-	}
-	if !utf8.Valid(b) {
-		return "", errors.New("not UTF-8 text; save the file as UTF-8")
-	}
-	return string(b), nil
 }
 
 // Check returns an error if the token cannot be sent in an HTTP header.

@@ -48,18 +48,9 @@ Exit status 1 where the membership does not allow it (member_conflict).`,
 
 // changeCluster makes a change and prints the answer: as JSON with --json, otherwise as text writes
 // it.
-func changeCluster(cmd *cobra.Command, f *connect.Flags, r connect.RawRequest, answer any, text func(out io.Writer) error) error {
-	if err := f.Check(); err != nil {
-		return err
-	}
-	endpoints, err := f.URLs()
-	if err != nil {
-		return err
-	}
-	ctx, stop := connect.Interruptible(cmd.Context())
-	defer stop()
+func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, answer any, text func(out io.Writer) error) error {
 	r.Idempotent = true
-	b, err := connect.NewRawClient(f.Credentials).Send(ctx, endpoints, r, f.Timeout)
+	b, err := f.Send(r)
 	if refused := (*client.Error)(nil); errors.As(err, &refused) && refused.Outcome == client.NotApplied {
 		switch refused.Code {
 		case memberConflict, noSuchMember:
@@ -104,7 +95,7 @@ status 1 where the id or the address is in use otherwise.`,
 			return err
 		}
 		var a serve.MemberAdded
-		return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body}, &a, func(out io.Writer) error {
+		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body}, &a, func(out io.Writer) error {
 			switch {
 			case a.CatchingUp:
 				_, err = fmt.Fprintf(out, "%s is a member, and votes once it has caught up\n", a.ID)
@@ -131,7 +122,7 @@ func newMemberChange(cmd *cobra.Command, method, behind, did string, was func(f 
 			Changed       bool `json:"changed"`
 			UnknownMember bool `json:"unknown_member"`
 		}
-		r := connect.RawRequest{Method: method, Path: "/v1/cluster/members/" + url.PathEscape(args[0]) + behind}
+		r := client.JSONRequest{Method: method, Path: "/v1/cluster/members/" + url.PathEscape(args[0]) + behind}
 		err := changeCluster(cmd, f, r, &a, func(out io.Writer) error {
 			if a.UnknownMember {
 				return nil
@@ -268,7 +259,7 @@ Exit status 1 where there is no such voter, or it does not catch up in time.`,
 		var a struct {
 			Leader string `json:"leader"`
 		}
-		return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodPost, Path: "/v1/cluster/transfer", Body: body}, &a, func(out io.Writer) error {
+		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/transfer", Body: body}, &a, func(out io.Writer) error {
 			if a.Leader == "" {
 				_, err = fmt.Fprintln(out, "leadership was transferred")
 			} else {

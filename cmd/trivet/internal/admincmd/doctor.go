@@ -20,12 +20,13 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/doctor"
+	"trivet/internal/units"
 	"trivet/raftnode"
 )
 
 func NewDoctor() *cobra.Command {
 	var data string
-	snapshotBytes := cli.Size(raftnode.DefaultSnapshotBytes)
+	snapshotBytes := units.Size(raftnode.DefaultSnapshotBytes)
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Find what will make a member slow, or fail",

@@ -14,6 +14,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/atomicfile"
+	"trivet/internal/textfile"
 	"trivet/raftnode"
 )
 
@@ -124,7 +125,7 @@ func readPeers(path string) ([]raftnode.Peer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--peers: %s: %w", path, err)
 	}
-	if b, err = cli.TextOf(b); err != nil {
+	if b, err = textfile.Decode(b); err != nil {
 		return nil, fmt.Errorf("--peers: %s: %w", path, err)
 	}
 	peers, err := parsePeers(b)

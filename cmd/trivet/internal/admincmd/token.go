@@ -18,11 +18,13 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/serve"
 	"trivet/internal/access"
 	"trivet/internal/certs"
+	"trivet/internal/units"
 )
 
 func NewToken() *cobra.Command {
@@ -153,7 +155,7 @@ func poolsRule(prefix string) ruleJSON { return ruleJSON{Pools: &prefix} }
 // its hash is sent. So the request can be repeated, and the secret is on this machine alone.
 func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown func(secret string) (string, error)) error {
 	if t.TTL != "" || cli.OnCommandLine(cmd, "ttl") {
-		ttl, err := cli.ParseTyped(t.TTL)
+		ttl, err := units.ParseDuration(t.TTL)
 		if err != nil {
 			return cli.Failf(cli.ExitUsage, "--ttl: %q: %v", t.TTL, err)
 		}
@@ -174,7 +176,7 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown fun
 	asJSON := f.JSON
 	f.JSON = false
 	var made tokenJSON
-	return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
+	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
 		text, err := shown(secret)
 		if err != nil {
 			return err
@@ -243,7 +245,7 @@ func JoinTokenFor(state *tls.ConnectionState, secret string, notes io.Writer) (s
 // getTokens asks any node for a document about tokens, and prints it: as JSON with --json, otherwise as
 // text writes it.
 func getTokens(cmd *cobra.Command, f *connect.Flags, path string, answer any, text func(out io.Writer) error) error {
-	return changeCluster(cmd, f, connect.RawRequest{Method: http.MethodGet, Path: path}, answer, text)
+	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodGet, Path: path}, answer, text)
 }
 
 func newTokenList() *cobra.Command {
@@ -379,9 +381,9 @@ Exit status 1 if there is no such token.`,
 			return err
 		}
 		// The question comes first: the token that asks may be the one that is revoked.
-		last := isLastAdmin(cmd, f, id)
+		last := isLastAdmin(f, id)
 		var gone tokenJSON
-		err := changeCluster(cmd, f, connect.RawRequest{Method: http.MethodDelete, Path: "/v1/tokens/" + id}, &gone, func(out io.Writer) error {
+		err := changeCluster(cmd, f, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/tokens/" + id}, &gone, func(out io.Writer) error {
 			_, err := fmt.Fprintf(out, "%s (%s) is revoked\n", gone.ID, gone.Name)
 			return err
 		})
@@ -394,14 +396,10 @@ Exit status 1 if there is no such token.`,
 }
 
 // isLastAdmin reports whether this is the only admin token. It returns false if that cannot be found out.
-func isLastAdmin(cmd *cobra.Command, f *connect.Flags, id string) bool {
-	endpoints, err := f.URLs()
-	if err != nil {
-		return false
-	}
-	ctx, stop := connect.Interruptible(cmd.Context())
-	defer stop()
-	answer, err := connect.NewRawClient(f.Credentials).Send(ctx, endpoints, connect.RawRequest{Method: http.MethodGet, Path: "/v1/tokens", Idempotent: true}, min(f.Timeout, connect.ResponseTimeout))
+func isLastAdmin(f *connect.Flags, id string) bool {
+	brief := *f
+	brief.Timeout = min(f.Timeout, connect.ResponseTimeout)
+	answer, err := brief.Send(client.JSONRequest{Method: http.MethodGet, Path: "/v1/tokens"})
 	var list struct {
 		Tokens []tokenJSON `json:"tokens"`
 	}

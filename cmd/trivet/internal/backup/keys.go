@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"filippo.io/age"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+
+	"trivet/internal/textfile"
 )
 
 // Keys encrypt and decrypt a backup. Writing requires only the recipients, which are public.
@@ -43,7 +43,7 @@ func ReadIdentities(path string) ([]age.Identity, error) {
 	}
 	defer file.Close()
 	// Editors add a byte order mark, and PowerShell saves what age-keygen prints as UTF-16.
-	identities, err := age.ParseIdentities(transform.NewReader(file, unicode.BOMOverride(transform.Nop)))
+	identities, err := age.ParseIdentities(textfile.NewReader(file))
 	if err != nil {
 		return nil, fmt.Errorf("%s is not an age identity file: %w", path, err)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/textfile"
 	"trivet/internal/tlsconn"
 )
 
@@ -44,7 +45,7 @@ func (f *loadFlags) etcd(ctx context.Context) (*clientv3.Client, error) {
 	case f.user != "":
 		text, err := os.ReadFile(f.passwordFile)
 		if err == nil {
-			text, err = cli.TextOf(text)
+			text, err = textfile.Decode(text)
 		}
 		if err != nil {
 			return nil, cli.Failf(cli.ExitUsage, "--etcd-password-file: %w", err)

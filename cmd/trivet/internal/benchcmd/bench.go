@@ -25,6 +25,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/histogram"
+	"trivet/internal/units"
 	"trivet/store"
 )
 
@@ -35,7 +36,7 @@ type benchFlags struct {
 	clients, keys    int
 	duration, warmup time.Duration
 	mix              mix
-	valueBytes       cli.Size
+	valueBytes       units.Size
 	prefix           string
 	plain, http1     bool
 	endpointsOnly    bool
@@ -146,7 +147,7 @@ func (f *benchFlags) options(cmd *cobra.Command) ([]client.GetOption, error) {
 	case f.warmup < 0:
 		return nil, cli.Failf(cli.ExitUsage, "--warmup is negative")
 	case f.valueBytes > store.HardMaxValueBytes:
-		return nil, cli.Failf(cli.ExitUsage, "--value-bytes: the most is %v", cli.Size(store.HardMaxValueBytes))
+		return nil, cli.Failf(cli.ExitUsage, "--value-bytes: the most is %v", units.Size(store.HardMaxValueBytes))
 	}
 	freshness, err := f.read.Freshness(cmd)
 	if err != nil {
@@ -398,7 +399,7 @@ func summarize(h *histogram.Histogram, measured time.Duration) *benchLatency {
 }
 
 func (r benchResult) print(out io.Writer) error {
-	fmt.Fprintf(out, "%.1f s, %d clients, %d keys, values of %v\n\n", float64(r.DurationMS)/1000, r.Clients, r.Keys, cli.Size(r.ValueBytes))
+	fmt.Fprintf(out, "%.1f s, %d clients, %d keys, values of %v\n\n", float64(r.DurationMS)/1000, r.Clients, r.Keys, units.Size(r.ValueBytes))
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(table, "\tOPS\tOPS/S\tP50\tP95\tP99\tMAX\t")
 	line := func(name string, l *benchLatency) {

@@ -49,7 +49,7 @@ func NotFromEnv(cmd *cobra.Command, flag string) {
 // The error names the variable.
 func ApplyEnv(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if err != nil || f.Changed || f.Name == "help" || f.Name == "version" || f.Annotations[typedOnly] != nil {
+		if err != nil || f.Changed || !HasEnv(f) {
 			return
 		}
 		name := EnvName(f.Name)
@@ -149,4 +149,9 @@ func isTypo(a, b string) bool {
 	}
 	return i == len(a) || a[i+1:] == b[i+1:] ||
 		i+1 < len(a) && a[i] == b[i+1] && a[i+1] == b[i] && a[i+2:] == b[i+2:]
+}
+
+// HasEnv reports whether an environment variable can set the flag.
+func HasEnv(f *pflag.Flag) bool {
+	return f.Name != "help" && f.Name != "version" && f.Annotations[typedOnly] == nil
 }

@@ -2,15 +2,14 @@ package cli
 
 import (
 	"errors"
-	"fmt"
-	"math"
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"trivet/internal/units"
 )
 
 // People type values such as "10 s", "1 GiB" and " Replica". They are accepted if they can mean
@@ -122,73 +121,8 @@ func (v typedValue) IsBoolFlag() bool {
 	return ok && b.IsBoolFlag()
 }
 
-// longUnits are the units that time.ParseDuration does not know.
-var longUnits = map[string]string{
-	"msec": "ms", "msecs": "ms", "millisecond": "ms", "milliseconds": "ms",
-	"sec": "s", "secs": "s", "second": "s", "seconds": "s",
-	"min": "m", "mins": "m", "minute": "m", "minutes": "m",
-	"hr": "h", "hrs": "h", "hour": "h", "hours": "h",
-	"d": "d", "day": "d", "days": "d", "w": "w", "week": "w", "weeks": "w",
-	"y": "y", "yr": "y", "yrs": "y", "year": "y", "years": "y",
-}
-
-var durationPart = regexp.MustCompile(`([0-9]*\.?[0-9]+)\s*([a-zµμ]+)\s*`)
-
-// capitalM matches a unit that other programs use for months.
-var capitalM = regexp.MustCompile(`^\s*[0-9.]+\s*M\s*$`)
-
-// typedDuration converts values such as "1 min 30 sec" or "2d" to the format of time.ParseDuration.
+// typedDuration converts a duration to the syntax of time.ParseDuration.
 func typedDuration(text string) (string, error) {
-	if capitalM.MatchString(text) {
-		return "", errors.New("need 1m for a minute, 30d for a month: M may be either")
-	}
-	text = strings.ToLower(strings.TrimSpace(text))
-	if _, err := time.ParseDuration(text); err == nil {
-		return text, nil
-	}
-	if _, err := strconv.ParseFloat(text, 64); err == nil {
-		return "", fmt.Errorf("%s what? Say %ss, %sm or %sh", text, text, text, text)
-	}
-	sign, rest := "", text
-	if after, ok := strings.CutPrefix(text, "-"); ok {
-		sign, rest = "-", after
-	}
-	plain := ""
-	for rest != "" {
-		part := durationPart.FindStringSubmatchIndex(rest)
-		if part == nil || part[0] != 0 {
-			return "", errDuration
-		}
-		number, unit := rest[part[2]:part[3]], rest[part[4]:part[5]]
-		if known, ok := longUnits[unit]; ok {
-			unit = known
-		}
-		hours := map[string]float64{"d": 24, "w": 7 * 24, "y": 365 * 24}[unit]
-		if hours > 0 {
-			n, err := strconv.ParseFloat(number, 64)
-			if err != nil || n*hours > math.MaxInt32 {
-				return "", errDuration
-			}
-			// Rounding is necessary: 0.7 days would not be a whole number of milliseconds, and a
-			// ttl must be one.
-			number, unit = strconv.FormatFloat(math.Round(n*hours*float64(time.Hour/time.Microsecond)), 'f', -1, 64), "us"
-		}
-		plain += number + unit
-		rest = rest[part[1]:]
-	}
-	if _, err := time.ParseDuration(plain); err != nil {
-		return "", errDuration
-	}
-	return sign + plain, nil
+	d, err := units.ParseDuration(text)
+	return d.String(), err
 }
-
-// ParseTyped parses a duration as people type it.
-func ParseTyped(text string) (time.Duration, error) {
-	plain, err := typedDuration(text)
-	if err != nil {
-		return 0, err
-	}
-	return time.ParseDuration(plain)
-}
-
-var errDuration = fmt.Errorf("need a time with its unit, such as 200ms, 10s, 5m, 1h30m or 2d")

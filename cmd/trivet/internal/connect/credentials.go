@@ -17,6 +17,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/certs"
+	"trivet/internal/textfile"
 )
 
 // Credentials are how a command proves who sends it, and checks whom it talks to.
@@ -168,6 +169,9 @@ func (c *Credentials) Endpoints() []string {
 		return nil
 	}
 	data, err := os.ReadFile(filepath.Join(c.Certs, certs.EndpointsFile))
+	if err == nil {
+		data, err = textfile.Decode(data)
+	}
 	if err != nil {
 		return nil
 	}

@@ -205,3 +205,13 @@ func WithNewIdentity() client.IdempotencyOption { return client.WithIdempotencyK
 func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }
+
+// Send sends one JSON request with the client's retries and returns the response body.
+func (f *Flags) Send(r client.JSONRequest) ([]byte, error) {
+	c, ctx, end, err := f.Open(f.Cmd, false)
+	if err != nil {
+		return nil, err
+	}
+	defer end()
+	return c.DoJSON(ctx, r)
+}

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"trivet/client"
-	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/access"
+	"trivet/internal/units"
 	"trivet/trivetpb"
 )
 
@@ -86,7 +86,7 @@ func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) 
 	}
 	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	if err == nil && len(answer) > maxAnswer {
-		err = fmt.Errorf("an answer of more than %v", cli.Size(maxAnswer))
+		err = fmt.Errorf("an answer of more than %v", units.Size(maxAnswer))
 	}
 	return resp.StatusCode, answer, err
 }
@@ -177,94 +177,16 @@ const (
 	MaxBackoff = 500 * time.Millisecond
 )
 
-// Post sends a document that may write. It tries one node after the other until one answers or the
-// time is over. It repeats the request only if it was certainly not applied. The error is a
-// *client.Error.
-func (c *RawClient) Post(ctx context.Context, endpoints []string, path string, query url.Values, body []byte, timeout time.Duration) ([]byte, error) {
-	return c.Send(ctx, endpoints, RawRequest{Method: http.MethodPost, Path: path, query: query, Body: body}, timeout)
-}
-
-// RawRequest is a request that may write.
-type RawRequest struct {
-	Method, Path string
-	query        url.Values
-	Body         []byte
-	// Idempotent is set if sending the request twice has the same effect as sending it once.
-	Idempotent bool
-}
-
-// Send is post for any request.
-func (c *RawClient) Send(ctx context.Context, endpoints []string, r RawRequest, timeout time.Duration) ([]byte, error) {
-	end := time.Now().Add(timeout)
-	// The node gets the remaining time as its timeout, and then reports the outcome. This side
-	// waits a little longer, because disconnecting first would leave the outcome unknown.
-	ctx, cancel := context.WithDeadline(ctx, end.Add(time.Second))
-	defer cancel()
-	last := &client.Error{Code: "unavailable", Detail: "no node answers", Outcome: client.NotApplied, Retryable: true}
-	maybe := false // set if an attempt may have been applied
-	for pause := MinBackoff; ; pause = min(2*pause, MaxBackoff) {
-		useless := 0
-		for _, endpoint := range endpoints {
-			left := time.Until(end)
-			if left < time.Millisecond || ctx.Err() != nil {
-				return nil, last
-			}
-			if len(endpoints) > 1 {
-				if err := c.answers(ctx, endpoint); err != nil {
-					why := &client.Error{Code: "unavailable", Detail: "no answer", Node: endpoint, Outcome: client.NotApplied, Retryable: true}
-					if final := (*Unusable)(nil); errors.As(err, &final) {
-						why.Detail, why.Retryable = final.why, false
-						useless++
-					}
-					if last.Status == 0 && !maybe {
-						last = why
-					}
-					continue
-				}
-			}
-			answer, err := c.SendOnce(ctx, endpoint, r, left)
-			if err == nil {
-				return answer, nil
-			}
-			last = err
-			again := err.Retryable && (err.Outcome == client.NotApplied || r.Idempotent)
-			if maybe = maybe || err.Outcome == client.Unknown; maybe {
-				last.Outcome = client.Unknown
-			}
-			if !again {
-				return nil, last
-			}
-		}
-		if useless == len(endpoints) {
-			return nil, last
-		}
-		select {
-		case <-time.After(min(pause, time.Until(end))):
-		case <-ctx.Done():
-			return nil, last
-		}
-	}
-}
-
 // ResponseTimeout is how long a node may take to show that it answers.
 const ResponseTimeout = time.Second
-
-// answers returns nil if the node answers at all. A node that hangs still accepts connections and
-// requests, and a write that was sent to it could not safely be sent to another node.
-func (c *RawClient) answers(ctx context.Context, endpoint string) error {
-	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
-	defer cancel()
-	_, _, err := c.Do(ctx, http.MethodGet, strings.TrimRight(endpoint, "/")+"/livez", nil)
-	return err
-}
 
 // maxServerTimeout is the largest ?timeout= that a node accepts.
 const maxServerTimeout = 60 * time.Second
 
 // SendOnce sends a request to one node, which may take that long.
-func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r RawRequest, timeout time.Duration) ([]byte, *client.Error) {
+func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSONRequest, timeout time.Duration) ([]byte, *client.Error) {
 	q := url.Values{"timeout": {min(timeout, maxServerTimeout).Truncate(time.Millisecond).String()}}
-	for name, values := range r.query {
+	for name, values := range r.Query {
 		q[name] = values
 	}
 	status, answer, err := c.Do(ctx, r.Method, strings.TrimRight(endpoint, "/")+r.Path+"?"+q.Encode(), r.Body)

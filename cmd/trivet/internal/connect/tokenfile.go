@@ -8,8 +8,8 @@ import (
 	"runtime"
 	"strings"
 
-	"trivet/cmd/trivet/internal/cli"
 	"trivet/internal/access"
+	"trivet/internal/textfile"
 )
 
 // ReadWord reads a file with one word, as an editor, a shell or Windows saves it.
@@ -18,7 +18,7 @@ func ReadWord(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, err := cli.TextOf(data)
+	text, err := textfile.Decode(data)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/units"
 )
 
 func NewLease() *cobra.Command {
@@ -47,7 +48,7 @@ print its id.`,
 	}
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
-		ttl, err := cli.ParseTyped(args[0])
+		ttl, err := units.ParseDuration(args[0])
 		if err != nil {
 			return cli.Failf(cli.ExitUsage, "%q: %v", args[0], err)
 		}

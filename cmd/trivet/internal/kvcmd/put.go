@@ -10,6 +10,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/units"
 	"trivet/store"
 )
 
@@ -111,7 +112,7 @@ func valueOf(cmd *cobra.Command, args []string) ([]byte, error) {
 	case err != nil:
 		return nil, fmt.Errorf("reading standard input: %w", err)
 	case len(value) > store.HardMaxValueBytes:
-		return nil, cli.Failf(cli.ExitUsage, "too_large: the value on standard input is longer than %v", cli.Size(store.HardMaxValueBytes))
+		return nil, cli.Failf(cli.ExitUsage, "too_large: the value on standard input is longer than %v", units.Size(store.HardMaxValueBytes))
 	}
 	return value, nil
 }

@@ -2,16 +2,21 @@ package kvcmd
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
 	"net/url"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/textfile"
+	"trivet/internal/units"
 )
 
 func NewTxn() *cobra.Command {
@@ -63,25 +68,20 @@ takes --consistency.`,
 		if flags.Changed("min-revision") {
 			query.Set("min_revision", strconv.FormatUint(read.MinRevision, 10))
 		}
-		endpoints, err := f.URLs()
-		if err != nil {
-			return err
-		}
 		document, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), maxTxnBytes+1))
 		switch {
 		case err != nil:
 			return fmt.Errorf("reading standard input: %w", err)
 		case len(document) > maxTxnBytes:
-			return cli.Failf(cli.ExitUsage, "too_large: the document on standard input is longer than %v", cli.Size(maxTxnBytes))
+			return cli.Failf(cli.ExitUsage, "too_large: the document on standard input is longer than %v", units.Size(maxTxnBytes))
 		case len(bytes.TrimSpace(document)) == 0:
 			return cli.Failf(cli.ExitUsage, "bad_request: there is no document on standard input")
 		}
-		if document, err = cli.TextOf(document); err != nil {
+		if document, err = textfile.Decode(document); err != nil {
 			return cli.Failf(cli.ExitUsage, "bad_request: the document on standard input: %v", err)
 		}
-		ctx, stop := connect.Interruptible(cmd.Context())
-		defer stop()
-		answer, err := connect.NewRawClient(f.Credentials).Post(ctx, endpoints, "/v1/txn", query, document, f.Timeout)
+		// Members ignore the idempotency key of a read-only transaction.
+		answer, err := f.Send(client.JSONRequest{Method: http.MethodPost, Path: "/v1/txn", Query: query, Body: document, IdempotencyKey: rand.Text()})
 		if err != nil {
 			return err
 		}

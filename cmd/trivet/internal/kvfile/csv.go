@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"trivet/internal/textfile"
 )
 
 // readCSV reads two columns, separated as the first line says. That one may be a heading; line is its number.
@@ -84,7 +86,7 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 	key, value := record[t.keyColumn], record[1-t.keyColumn]
 	switch {
 	case !utf8.ValidString(key), !utf8.ValidString(value):
-		return none, fmt.Errorf("line %d: %w", line, errNotUTF8)
+		return none, fmt.Errorf("line %d: %w", line, textfile.ErrNotUTF8)
 	case key == "":
 		return none, fmt.Errorf("line %d has no key", line)
 	}

@@ -12,7 +12,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/unicode"
+	"trivet/internal/textfile"
 )
 
 // Pair is a key with its value.
@@ -34,13 +34,7 @@ const maxLine = 256 << 20
 // The file is JSON, one object on each line, if its first character is a '{', and otherwise CSV of two columns. It is UTF-8 or,
 // with a byte order mark, UTF-16. Empty lines mean nothing.
 func Read(r io.Reader, visit func(Pair) error) error {
-	in := bufio.NewReaderSize(r, 1<<20)
-	if mark, _ := in.Peek(2); string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff" {
-		in = bufio.NewReaderSize(unicode.UTF16(unicode.BigEndian, unicode.ExpectBOM).NewDecoder().Reader(in), 1<<20)
-	}
-	if mark, _ := in.Peek(3); string(mark) == "\xef\xbb\xbf" {
-		_, _ = in.Discard(3)
-	}
+	in := bufio.NewReaderSize(textfile.NewReader(r), 1<<20)
 	line, opening, err := skipBlankLines(in)
 	switch {
 	case err != nil || len(opening) == 0:
@@ -122,7 +116,7 @@ func pairOf(text []byte) (p Pair, err error) {
 		Lease          uint64
 	}
 	if !utf8.Valid(text) {
-		return p, errNotUTF8
+		return p, textfile.ErrNotUTF8
 	}
 	if err := json.Unmarshal(text, &item); err != nil {
 		return p, fmt.Errorf("%w: load takes what trivet list --json writes, an object on each line", err)
@@ -169,5 +163,3 @@ func halfCharacter(text []byte) bool {
 	}
 	return false
 }
-
-var errNotUTF8 = errors.New("it is not UTF-8 text: save the file again, as UTF-8")

@@ -270,7 +270,7 @@ func (a joinAccess) endpoints(typed []string) ([]string, error) {
 }
 
 // ask sends a request to one member.
-func (a joinAccess) ask(ctx context.Context, endpoint string, r connect.RawRequest, timeout time.Duration) ([]byte, *client.Error) {
+func (a joinAccess) ask(ctx context.Context, endpoint string, r client.JSONRequest, timeout time.Duration) ([]byte, *client.Error) {
 	by := connect.Credentials{Token: a.token}
 	if u, err := url.Parse(endpoint); err == nil && a.tls != nil {
 		by.TLS = a.tls(u.Hostname())
@@ -295,7 +295,7 @@ func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, ur
 	if err != nil {
 		return err
 	}
-	answer, err := sendToAny(ctx, urls, access, connect.RawRequest{Method: http.MethodPost, Path: "/v1/join", Body: body, Idempotent: true}, told)
+	answer, err := sendToAny(ctx, urls, access, client.JSONRequest{Method: http.MethodPost, Path: "/v1/join", Body: body, Idempotent: true}, told)
 	if err != nil {
 		return err
 	}

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"trivet/cmd/trivet/internal/cli"
 	"trivet/etcdapi"
+	"trivet/internal/units"
 	"trivet/raftnode"
 )
 
@@ -19,7 +19,7 @@ import (
 type etcdFlags struct {
 	etcd, advertiseEtcd string
 	// longest is --max-value, 0 if it was not set.
-	longest cli.Size
+	longest units.Size
 
 	listener net.Listener // nil if the API is disabled
 	server   *etcdapi.Server

@@ -48,7 +48,7 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 		if err != nil {
 			return raftnode.Joined{}, err
 		}
-		ask := connect.RawRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body, Idempotent: true}
+		ask := client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body, Idempotent: true}
 		answer, err := sendToAny(ctx, endpoints, access, ask, told)
 		if refused := (*joinRefused)(nil); replaces && errors.As(err, &refused) && refused.code == trivetpb.Code_MEMBER_CONFLICT.Info().Name {
 			if err = removeDead(ctx, endpoints, access, r.ID, refused, told); err == nil {
@@ -65,7 +65,7 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 // sendToAny sends a request to one member after the other. It repeats that, with growing random pauses,
 // while none answers or the cluster cannot decide, and passes the reasons to told whenever they change. It
 // returns an error if the cluster refuses, or if no member can be asked and a reason will not pass.
-func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r connect.RawRequest, told func(why string)) ([]byte, error) {
+func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r client.JSONRequest, told func(why string)) ([]byte, error) {
 	var err error
 	if access.certificate, err = access.certificateFiles.Read(); err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ const (
 func removeDead(ctx context.Context, endpoints []string, access joinAccess, id string, refused *joinRefused, told func(why string)) error {
 	told("waiting whether member " + id + " works")
 	for since := time.Now(); time.Since(since) < deadTime; {
-		answer, err := sendToAny(ctx, endpoints, access, connect.RawRequest{Method: http.MethodGet, Path: "/v1/cluster", Idempotent: true}, told)
+		answer, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/cluster", Idempotent: true}, told)
 		if err != nil {
 			return err
 		}
@@ -166,7 +166,7 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 		}
 	}
 	told("the data folder of member " + id + " is gone, so it is removed and added again")
-	_, err := sendToAny(ctx, endpoints, access, connect.RawRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/" + id, Idempotent: true}, told)
+	_, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/" + id, Idempotent: true}, told)
 	if err != nil {
 		return fmt.Errorf("member %s comes back with an empty data folder, and an admin has to remove it first (trivet cluster remove %s); then give it a new join token: %w", id, id, err)
 	}

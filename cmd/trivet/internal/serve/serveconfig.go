@@ -13,8 +13,8 @@ import (
 	"syscall"
 
 	"trivet/client"
-	"trivet/cmd/trivet/internal/cli"
 	"trivet/httpapi"
+	"trivet/internal/units"
 	"trivet/raftnode"
 	"trivet/store"
 )
@@ -43,11 +43,11 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 	case cfg.Replica && f.initialCluster != "" && len(f.join) == 0:
 		return cfg, errors.New("--role: the first members of a cluster are voters")
 	case f.maxValue < 1 || f.maxValue > store.HardMaxValueBytes:
-		return cfg, fmt.Errorf("--max-value: %v is not from 1B to %v", f.maxValue, cli.Size(store.HardMaxValueBytes))
+		return cfg, fmt.Errorf("--max-value: %v is not from 1B to %v", f.maxValue, units.Size(store.HardMaxValueBytes))
 	case f.snapshotBytes < 1:
 		return cfg, errors.New("--snapshot-bytes must be more than zero")
 	case f.maxRestore < 1 || f.maxRestore > httpapi.HardMaxRestoreBytes:
-		return cfg, fmt.Errorf("--max-restore: %v is not from 1B to %v", f.maxRestore, cli.Size(httpapi.HardMaxRestoreBytes))
+		return cfg, fmt.Errorf("--max-restore: %v is not from 1B to %v", f.maxRestore, units.Size(httpapi.HardMaxRestoreBytes))
 	case slices.ContainsFunc(f.allowHost, func(name string) bool { return strings.ContainsAny(strings.TrimSpace(name), "/:* \t") }):
 		return cfg, errors.New("--allow-host takes names such as trivet.example, without http:// and port")
 	case f.maxLockWaits < 1:

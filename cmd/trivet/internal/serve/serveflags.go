@@ -11,6 +11,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/httpapi"
+	"trivet/internal/units"
 	"trivet/raftnode"
 )
 
@@ -25,8 +26,8 @@ type serveFlags struct {
 	join                      []string
 	role                      *cli.Choice
 	timing, logStore          *cli.Choice
-	quota, maxValue           cli.Size
-	snapshotBytes, maxRestore cli.Size
+	quota, maxValue           units.Size
+	snapshotBytes, maxRestore units.Size
 	maxLockWaits              int
 	httpFastPath              bool
 	history                   time.Duration

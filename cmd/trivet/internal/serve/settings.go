@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/textfile"
 )
 
 // serviceSettings is where the packages keep the variables of the service (deploy/systemd/trivet.env).
@@ -43,7 +44,7 @@ func checkSettings(cmd *cobra.Command, file string) (err error) {
 
 // hiddenLine says why systemd may have missed a line that is in the file.
 func hiddenLine(text []byte) string {
-	switch plain, err := cli.TextOf(text); {
+	switch plain, err := textfile.Decode(text); {
 	case bytes.HasPrefix(text, []byte{0xEF, 0xBB, 0xBF}):
 		return ", which begins with a byte order mark, so that its first line counts for nothing: save it as UTF-8 without one"
 	case err != nil || !bytes.Equal(plain, text):

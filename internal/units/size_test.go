@@ -1,4 +1,4 @@
-package cli
+package units
 
 import (
 	"testing"
@@ -37,6 +37,7 @@ func TestSize(t *testing.T) {
 		{"1_000", 0, "refused"},
 		{"8Gb", 8e9, "8GB"},
 		{"8gib", 8 << 30, "8GiB"},
+		{"512Mi", 512 << 20, "512MiB"},
 		{"8G", 8 << 30, "8GiB"},
 		{"1KB", 1000, "1kB"},
 		{" 512 m ", 512 << 20, "512MiB"},
@@ -44,7 +45,7 @@ func TestSize(t *testing.T) {
 		{"1iB", 0, "refused"},
 		{"1MiBB", 0, "refused"},
 	} {
-		got, err := parseSize(tc.text)
+		got, err := ParseSize(tc.text)
 		if tc.again == "refused" {
 			require.Error(t, err, tc.text)
 			continue
@@ -55,7 +56,7 @@ func TestSize(t *testing.T) {
 			tc.again = tc.text
 		}
 		require.Equal(t, tc.again, got.String())
-		back, err := parseSize(got.String())
+		back, err := ParseSize(got.String())
 		require.NoError(t, err)
 		require.Equal(t, got, back)
 	}

@@ -1,0 +1,2 @@
+// Package units parses the durations and sizes accepted by the command line and the HTTP API.
+package units
