@@ -120,7 +120,7 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 	s.refuses("get k --endpoints "+s.api(2), "the member's certificate expired")
 	s.serve(1, "")
 	require.NoError(t, replica.await("a new certificate is in use"))
-	require.Contains(t, replica.output(), "callers cannot connect until")
+	require.Contains(t, replica.output(), "clients cannot connect until")
 	require.NotContains(t, replica.output(), "has no ca.key")
 	for n := 1; n <= 2; n++ {
 		require.Equal(t, "v", s.must("get k --endpoints "+s.api(n)))
@@ -129,8 +129,8 @@ func TestMembersStartWithCertificatesThatEnded(t *testing.T) {
 
 func TestACertificateOfOnesOwn(t *testing.T) {
 	s := newClosedSite(t)
-	s.refuses("cert init --dir= n1=127.0.0.1", "it is empty")
-	s.refuses("cert renew own/x --authority=", "it is empty")
+	s.refuses("cert init --dir= n1=127.0.0.1", "the value is empty")
+	s.refuses("cert renew own/x --authority=", "the value is empty")
 	const own = "--tls-cert own/x/api.crt --tls-key own/x/api.key"
 	s.refuses(s.serveLine(1, "--tls-cert own/x/api.crt --tls-key own/x/member.key"), "do not match")
 	s.age("own/x", "own/x")
@@ -145,7 +145,7 @@ func TestACertificateOfOnesOwn(t *testing.T) {
 	s.refuses("get k", "a CA that this client does not trust")
 
 	note, token, _ := strings.Cut(s.must("token join --ca own/x/ca.crt"), "\n")
-	require.Contains(t, note, "--join must name a member with this very certificate")
+	require.Contains(t, note, "--join must name a member with that certificate")
 	s.write("t", token)
 	s.serve(2, "")
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))
@@ -163,8 +163,8 @@ func TestWhatAJoinTokenTrusts(t *testing.T) {
 		note           string
 	}{
 		{[]*x509.Certificate{leaf, own}, []*x509.Certificate{leaf, own}, own, "^$"},
-		{[]*x509.Certificate{leaf, between}, []*x509.Certificate{leaf, between, root}, between, "whoever has a certificate of that CA"},
-		{[]*x509.Certificate{leaf, own}, []*x509.Certificate{leaf, root}, leaf, "this very certificate"},
+		{[]*x509.Certificate{leaf, between}, []*x509.Certificate{leaf, between, root}, between, "any server with a certificate from that CA"},
+		{[]*x509.Certificate{leaf, own}, []*x509.Certificate{leaf, root}, leaf, "that certificate"},
 	} {
 		var note strings.Builder
 		token, err := admincmd.JoinTokenFor(&tls.ConnectionState{PeerCertificates: c.sent, VerifiedChains: [][]*x509.Certificate{c.verified}}, "secret", &note)
@@ -182,7 +182,7 @@ func TestCallersShowCertificates(t *testing.T) {
 	s.refuses("get k", "--client-cert")
 	require.NoError(t, first.await("a client presented no certificate signed by the client CA"))
 	s.refuses("get k --client-cert certs/n1/member.crt --client-key certs/n1/member.key", "requires a client certificate")
-	s.refuses("get k --client-cert own/x/member.crt", "go together")
+	s.refuses("get k --client-cert own/x/member.crt", "must be used together")
 	s.write("t", s.must("token join"+shown))
 	joined := s.serve(2, shown)
 	require.Equal(t, "v", s.must("get k --endpoints "+s.api(2)))

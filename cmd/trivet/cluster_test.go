@@ -24,5 +24,5 @@ func TestARemovalSucceedsThoughTheMembersCannotBeListed(t *testing.T) {
 	var stdout, stderr strings.Builder
 	status := run(t.Context(), []string{"cluster", "remove", "n1", "--endpoints", node.URL}, nil, &stdout, &stderr)
 	require.Zero(t, status, stderr.String())
-	require.Contains(t, stdout.String(), "n1 is no member; no node tells who the members are")
+	require.Contains(t, stdout.String(), "n1 is not a member; cannot list the members")
 }

@@ -41,7 +41,7 @@ func loadInto(t *testing.T, cluster *trivettest.Cluster, path, stdin string) (st
 func TestAFileWithSomethingTooLongChangesNothing(t *testing.T) {
 	cluster, path := trivettest.Start(t, trivettest.Nodes(1)), filepath.Join(t.TempDir(), "keys.csv")
 	for why, line := range map[string]string{
-		"the key has":   strings.Repeat("k", store.MaxKeyBytes+1) + ",1",
+		"the key is":    strings.Repeat("k", store.MaxKeyBytes+1) + ",1",
 		"the value has": "long," + strings.Repeat("v", store.DefaultMaxValueBytes+1),
 	} {
 		require.NoError(t, os.WriteFile(path, []byte(around(line)), 0o600))
@@ -57,5 +57,5 @@ func TestALoadThatFailsCountsItsKeys(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	status, said, keys := loadInto(t, cluster, "-", around("long,"+strings.Repeat("v", store.DefaultMaxValueBytes+1)))
 	require.Equal(t, cli.ExitUsage, status, said)
-	require.Contains(t, said, fmt.Sprintf("--max-value of the nodes sets that; %d keys were loaded; once that is corrected", keys))
+	require.Contains(t, said, fmt.Sprintf("the limit is set by trivet serve --max-value; %d keys were loaded; once that is corrected", keys))
 }

@@ -32,5 +32,5 @@ func init() {
 	}
 }
 
-// isNode reports whether the arguments start a node.
+// isNode reports whether the arguments start a member.
 func isNode(args []string) bool { return len(args) > 1 && args[1] == "serve" }

@@ -20,7 +20,7 @@ func newMan() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIR",
 		Short:   "Write a man page for each command",
-		Long:    "Write a man page for each command into a folder. The same program writes the same\npages.",
+		Long:    "Write a man page for each command to a directory. The output is reproducible.",
 		Example: "  trivet man /usr/share/man/man1",
 		Hidden:  true,
 		Args:    cli.Takes(1, 1),
@@ -54,7 +54,7 @@ func writeManPages(dir string, cmd *cobra.Command) error {
 
 func manName(cmd *cobra.Command) string { return strings.ReplaceAll(cmd.CommandPath(), " ", "-") }
 
-// writeManPage writes a page as man(7) describes them. It has no date, so that it depends on the program alone.
+// writeManPage writes a man(7) page. It omits the date to keep builds reproducible.
 func writeManPage(out io.Writer, cmd *cobra.Command) {
 	name := manName(cmd)
 	fmt.Fprintf(out, ".TH %s 1 \"\" \"trivet %s\" \"Trivet\"\n", roff(strings.ToUpper(name)), roff(cmd.Root().Version))
@@ -70,7 +70,7 @@ func writeManPage(out io.Writer, cmd *cobra.Command) {
 				writeManFlag(out, f)
 			}
 		})
-		fmt.Fprintf(out, ".SH ENVIRONMENT\nEvery option can be set by a variable too, %s by\n.BR %s .\nAn option on the command line wins.\n",
+		fmt.Fprintf(out, ".SH ENVIRONMENT\nMost options can also be set in the environment, such as %s with\n.BR %s .\nThe command line takes precedence.\n",
 			roff("--some-flag"), roff(cli.EnvName("some-flag")))
 	}
 	if cmd.HasExample() {
@@ -106,7 +106,7 @@ func writeManFlag(out io.Writer, f *pflag.Flag) {
 	fmt.Fprintln(out)
 }
 
-// asWritten returns a text whose lines stay as they are.
+// asWritten returns text as a preformatted roff block.
 func asWritten(text string) string {
 	var b strings.Builder
 	b.WriteString(".nf\n")
@@ -119,7 +119,7 @@ func asWritten(text string) string {
 
 var roffEscapes = strings.NewReplacer(`\`, `\e`, "-", `\-`)
 
-// roff returns a line of text without what roff would take for a command.
+// roff escapes a line of text for roff.
 func roff(line string) string {
 	line = roffEscapes.Replace(line)
 	if strings.HasPrefix(line, ".") || strings.HasPrefix(line, "'") {

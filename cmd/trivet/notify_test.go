@@ -64,7 +64,7 @@ func TestSystemdIsTold(t *testing.T) {
 			"--initial-cluster", fmt.Sprintf("n1=127.0.0.1:%d,n2=127.0.0.1:%d", port+11, port+12))
 	}
 	n1 := serve(1)
-	require.Equal(t, "STATUS=reads and checks n1", s.await("STATUS="))
+	require.Equal(t, "STATUS=loading and verifying n1", s.await("STATUS="))
 	ready := s.await("READY=1")
 	require.Contains(t, ready, "\nSTATUS=not ready: waiting for all initial members before bootstrapping; missing: n2")
 	require.NoError(t, n1.await("listening"), "it said so before")

@@ -21,7 +21,7 @@ import (
 	"trivet/cmd/trivet/internal/serve"
 )
 
-// run runs one command line and returns its exit status. If ctx ends, that has the same effect as
+// run runs one command line and returns its exit status. If ctx is done, that has the same effect as
 // Ctrl-C.
 func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	root := newRoot()
@@ -56,14 +56,14 @@ const (
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "trivet",
-		Short: "A replicated key-value store: shared state under a pool of stateless services",
-		Long: `Trivet is the shared state under a pool of stateless service instances: a small
-cluster that replicates a key-value store with Raft, takes writes and serves
-reads on every node, and loses nothing that it has acknowledged.
+		Short: "A replicated key-value store for the shared state of stateless services",
+		Long: `Trivet is a key-value store replicated with Raft. It holds the shared state of a
+pool of stateless services. Every member accepts reads and writes, and
+acknowledged writes are durable.
 
-This one binary runs nodes and talks to them. The quickest way to see it:
+This binary is both the server and the client. To get started:
 
-  trivet dev                      three nodes on this machine
+  trivet dev                      run a local three-member cluster
   trivet put greeting hello       in another terminal
   trivet get greeting
   trivet status`,
@@ -82,7 +82,7 @@ This one binary runs nodes and talks to them. The quickest way to see it:
 	}
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
 		if strings.Contains(err.Error(), "unknown shorthand flag") {
-			return fmt.Errorf(`%w; an argument that begins with a "-" comes behind a "--"`, err)
+			return fmt.Errorf(`%w; put "--" before an argument that starts with "-"`, err)
 		}
 		return err
 	})
@@ -90,8 +90,8 @@ This one binary runs nodes and talks to them. The quickest way to see it:
 	root.SetUsageTemplate(usageTemplate)
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)
 	root.AddGroup(
-		&cobra.Group{ID: groupRun, Title: "Run nodes:"},
-		&cobra.Group{ID: groupTalk, Title: "Talk to a cluster:"},
+		&cobra.Group{ID: groupRun, Title: "Server commands:"},
+		&cobra.Group{ID: groupTalk, Title: "Client commands:"},
 	)
 	for _, cmd := range []*cobra.Command{dev.New(), serve.New(), admincmd.NewRecover(), admincmd.NewCert()} {
 		cmd.GroupID = groupRun
@@ -125,8 +125,7 @@ func negativeDelta(root *cobra.Command, args []string) []string {
 	return append(moved, "--", args[i])
 }
 
-// usageTemplate is cobra's template in the words of this program, with a line about the
-// environment.
+// usageTemplate is cobra's template plus a note about environment variables.
 const usageTemplate = `Usage:{{if .Runnable}}
   {{.UseLine}}{{end}}{{if .HasAvailableSubCommands}}
   {{.CommandPath}} COMMAND{{end}}{{if .HasExample}}
@@ -137,7 +136,7 @@ Examples:
 {{.Title}}{{range $cmds}}{{if (and (eq .GroupID $group.ID) .IsAvailableCommand)}}
   {{rpad .Name .NamePadding }} {{.Short}}{{end}}{{end}}{{end}}
 
-{{if .Groups}}And:{{else}}Commands:{{end}}{{range $cmds}}{{if (and (eq .GroupID "") (or .IsAvailableCommand (eq .Name "help")))}}
+{{if .Groups}}Other commands:{{else}}Commands:{{end}}{{range $cmds}}{{if (and (eq .GroupID "") (or .IsAvailableCommand (eq .Name "help")))}}
   {{rpad .Name .NamePadding }} {{.Short}}{{end}}{{end}}{{end}}{{if .HasAvailableLocalFlags}}
 
 Flags:
@@ -145,6 +144,6 @@ Flags:
 
 Use "{{.CommandPath}} COMMAND --help" for more about a command.{{else}}
 
-Nearly every flag can be set by an environment variable too, --some-flag by
-TRIVET_SOME_FLAG; a flag on the command line wins.{{end}}
+Most flags can also be set in the environment: TRIVET_SOME_FLAG sets --some-flag.
+The command line takes precedence.{{end}}
 `

@@ -146,7 +146,7 @@ func (s *story) begin(ctx context.Context) error {
 	if s.balancer, err = s.processes.start("haproxy", program, "-db", "-f", config.log); err != nil {
 		return err
 	}
-	version, err := s.follower.said(ctx, `HAProxy answers.* version=(\S+)`)
+	version, err := s.follower.said(ctx, `connected to HAProxy.* version=(\S+)`)
 	if err == nil {
 		fmt.Printf("three nodes of Trivet, HAProxy %s, the pool %q with %d partitions and a ttl of %v\n\n", version[1], poolName, partitions, ttl)
 	}

@@ -17,13 +17,14 @@ import (
 	"trivet/internal/certs"
 )
 
+// NewCert returns the cert command.
 func NewCert() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert COMMAND",
-		Short: "Make the certificates that close a cluster to strangers",
-		Long: `Make, show and renew the certificates of a cluster. It has a certificate authority
-of its own, so nothing is bought or registered, and running nodes renew by
-themselves what expires.`,
+		Short: "Create and manage TLS certificates for a cluster",
+		Long: `Create, show and renew a cluster's certificates. Each cluster has its own
+certificate authority (CA), and running members renew their certificates
+automatically.`,
 		Example: `  trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
   trivet cert show certs/n1`,
 		Args: cli.Takes(0, 0),
@@ -38,15 +39,14 @@ themselves what expires.`,
 func newCertInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init ID=HOST…",
-		Short: "Make a folder of certificates for each member of a new cluster",
-		Long: `Make a certificate authority, a folder for each member, and the folder admin with
-the first API token. HOST is the name or address under which callers reach the
-member; several have commas between them, and a port, if it is not 7071, stands
-behind the first.
+		Short: "Create a CA and certificates for a new cluster",
+		Long: `Create a CA, a certificate directory for each member, and an admin directory
+with the initial API token. HOST is a comma-separated list of the names or
+addresses that clients use. Add a port to the first if it is not 7071.
 
-Copy each member's folder to its host, over a way that others cannot read, and
-remove it here. Nobody but its member needs it: the folders of voters have the
-key of the authority. A host that comes later joins with trivet token join.`,
+Copy each member's directory to its host over a secure channel, then delete the
+local copy: voters' directories contain the CA key. Add later members with
+trivet token join.`,
 		Example: `  trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3
   scp -r certs/n1 10.0.0.1:/etc/trivet/certs
   trivet serve --id n1 --certs /etc/trivet/certs …         # on 10.0.0.1
@@ -54,7 +54,7 @@ key of the authority. A host that comes later joins with trivet token join.`,
 		Args: cli.Takes(1, 1000),
 	}
 	var dir string
-	cmd.Flags().StringVar(&dir, "dir", "certs", "folder that is made")
+	cmd.Flags().StringVar(&dir, "dir", "certs", "directory to create")
 	_ = cmd.MarkFlagDirname("dir")
 	cli.NeedValues(cmd, "dir")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, args []string) error {
@@ -72,13 +72,13 @@ key of the authority. A host that comes later joins with trivet token join.`,
 		}
 		admin := filepath.Join(dir, "admin")
 		fmt.Fprintf(table, "%s\tfor you: export TRIVET_CERTS=%s\n", admin, admin)
-		fmt.Fprintf(table, "%s\tthe first token, for a cluster that has none yet; for any other, put your present one here\n", filepath.Join(admin, certs.TokenFile))
+		fmt.Fprintf(table, "%s\tthe initial token; if the cluster already has tokens, replace it with yours\n", filepath.Join(admin, certs.TokenFile))
 		for i, h := range hosts {
 			at := filepath.Join(admin, certs.EndpointsFile)
 			if i > 0 {
 				at = ""
 			}
-			fmt.Fprintf(table, "%s\t%s, where callers find %s\n", at, h.API, h.ID)
+			fmt.Fprintf(table, "%s\t%s, the endpoint of %s\n", at, h.API, h.ID)
 		}
 		return table.Flush()
 	})
@@ -88,10 +88,9 @@ key of the authority. A host that comes later joins with trivet token join.`,
 func newCertShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show [DIR]",
-		Short: "Show the certificates in a folder, and when they end",
-		Long: `Show the certificates in a folder and in the folders in it: whose they are, for
-which hosts, and until when. Exit status 1 where one has ended, or is not valid
-yet by this machine's clock.`,
+		Short: "Show certificates and their expiry dates",
+		Long: `Show the subject, hosts and expiry date of every certificate under a directory.
+The exit status is 1 if any has expired or is not yet valid by the local clock.`,
 		Example: `  trivet cert show
   trivet cert show /etc/trivet/certs`,
 		Args: cli.Takes(0, 1),
@@ -119,7 +118,7 @@ yet by this machine's clock.`,
 			case now.Before(cert.NotBefore):
 				valid, bad = "from "+cert.NotBefore.Format(time.DateOnly), path
 			case now.After(cert.NotAfter):
-				valid, bad = "ended "+cert.NotAfter.Format(time.DateOnly), path
+				valid, bad = "expired "+cert.NotAfter.Format(time.DateOnly), path
 			case cert.NotAfter.Year() < 9999:
 				valid = "until " + cert.NotAfter.Format(time.DateOnly)
 			}
@@ -127,7 +126,7 @@ yet by this machine's clock.`,
 			return nil
 		})
 		if errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("there is no folder %s: name one, or make it with trivet cert init", dir)
+			return fmt.Errorf("directory %s does not exist: specify another, or create it with trivet cert init", dir)
 		}
 		if err != nil {
 			return err
@@ -139,7 +138,7 @@ yet by this machine's clock.`,
 			return err
 		}
 		if bad != "" {
-			return fmt.Errorf("%s is not valid now, %s by this machine's clock: if the clock is right, start the member, which renews it, or at a voter run trivet cert renew %s", bad, now.Format(time.DateTime), filepath.Dir(bad))
+			return fmt.Errorf("%s is not valid at %s (local clock): if the clock is correct, start the member to renew it, or on a voter run trivet cert renew %s", bad, now.Format(time.DateTime), filepath.Dir(bad))
 		}
 		return nil
 	})
@@ -165,25 +164,23 @@ func fingerprint(cert *x509.Certificate) []byte {
 func newCertRenew() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "renew DIR",
-		Short: "Make a new certificate for callers now",
-		Long: `Make a new certificate and key for callers in a member's folder, with the hosts
-of the old one and those of --host. A running node does that by itself in time,
-and takes up the new one within seconds: this is for a key that others may have
-seen, and for further hosts.
+		Short: "Renew a member's API certificate",
+		Long: `Create a new API certificate and key in a member's directory, for the existing
+hosts and any --host. A running member loads it within seconds. Routine renewal
+is automatic; use this command to add hosts or replace a compromised key.
 
-With --authority the folder changes to the CA of another one, which trivet cert
-init has made: for a CA whose key others may have seen. The member keeps the key
-that the others know it by, and is then to be restarted. Only a folder that had
-the old CA's key gets the new one.`,
+To replace a compromised CA, pass --authority with a directory from a new trivet
+cert init, then restart the member. It keeps its peer key, and receives the new
+CA key only if it had the old one.`,
 		Example: `  trivet cert renew /etc/trivet/certs
   trivet cert renew /etc/trivet/certs --host trivet.example
   trivet cert renew /etc/trivet/certs --authority new/n1`,
 		Args: cli.TakesNames(1, 1),
 	}
 	var names []string
-	cmd.Flags().StringSliceVar(&names, "host", nil, "further name or address under which callers reach the member")
+	cmd.Flags().StringSliceVar(&names, "host", nil, "additional host name or address for the certificate")
 	var authority string
-	cmd.Flags().StringVar(&authority, "authority", "", "folder whose CA this one changes to")
+	cmd.Flags().StringVar(&authority, "authority", "", "directory that contains the CA to switch to")
 	_ = cmd.MarkFlagDirname("authority")
 	cli.NeedValues(cmd, "authority")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, args []string) error {
@@ -206,7 +203,7 @@ the old CA's key gets the new one.`,
 	return cmd
 }
 
-// renew makes a new certificate for callers in a member's folder, of the CA in the folder authority if there
+// renew makes a new certificate for callers in a member's directory, of the CA in the directory authority if there
 // is one.
 func renew(dir, authority string, names []string) (*x509.Certificate, error) {
 	if authority == "" {

@@ -25,15 +25,16 @@ var (
 	noSuchMember   = trivetpb.Code_NOT_FOUND.Info().Name
 )
 
+// NewCluster returns the cluster command.
 func NewCluster() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster COMMAND",
-		Short: "Change who the members are, and who leads",
-		Long: `Change who the members of the cluster are, and who leads. Each of these says how
-things shall be: what is so already is a success, and a command whose outcome is
-unknown can be given again.
+		Short: "Manage cluster membership and leadership",
+		Long: `Manage cluster membership and leadership. These commands are idempotent: they
+succeed if the change has already been made, and are safe to retry.
 
-Exit status 1 where the membership does not allow it (member_conflict).`,
+The exit status is 1 if the current membership does not allow the change
+(member_conflict).`,
 		Example: `  trivet cluster add r1 10.0.0.9:7171 --role replica
   trivet cluster remove n2
   trivet cluster transfer n3`,
@@ -46,7 +47,7 @@ Exit status 1 where the membership does not allow it (member_conflict).`,
 	return cmd
 }
 
-// changeCluster makes a change and prints the answer: as JSON with --json, otherwise as text writes
+// changeCluster makes a change and prints the response: as JSON with --json, otherwise as text writes
 // it.
 func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, answer any, text func(out io.Writer) error) error {
 	r.Idempotent = true
@@ -61,7 +62,7 @@ func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, a
 		return err
 	}
 	if err := json.Unmarshal(b, answer); err != nil {
-		return cli.Failf(cli.ExitUnknown, "bad_response: an answer that no node gives")
+		return cli.Failf(cli.ExitUnknown, "bad_response: not a Trivet response")
 	}
 	if !f.JSON {
 		return cli.AfterWrite(text(cmd.OutOrStdout()))
@@ -76,18 +77,18 @@ func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, a
 func newClusterAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add ID PEER",
-		Short: "Let a member in",
-		Long: `Let a member in whose peer port is at PEER (HOST:PORT). It is usually not needed:
-a node that is started with --join asks for it by itself.
+		Short: "Add a member",
+		Long: `Add a member with the peer address PEER (HOST:PORT). This is rarely needed,
+because a member started with --join adds itself.
 
-A voter is added as a replica, and promoted once it has caught up, within
---timeout; after that it asks by itself, if it was started with --join. Exit
-status 1 where the id or the address is in use otherwise.`,
+A voter is added as a replica and promoted if it catches up within --timeout.
+Otherwise it requests promotion later, if it was started with --join. The exit
+status is 1 if another member has the ID or address.`,
 		Example: `  trivet cluster add n4 10.0.0.4:7171
   trivet cluster add r1 10.0.0.9:7171 --role replica`,
 		Args: cli.Takes(2, 2),
 	}
-	role := cli.ChoiceFlag(cmd, "role", "what it is to be", "voter", "replica")
+	role := cli.ChoiceFlag(cmd, "role", "role of the new member", "voter", "replica")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		body, err := json.Marshal(map[string]string{"id": args[0], "peer": args[1], "role": role.Value})
@@ -151,20 +152,20 @@ func already(text string) func(*connect.Flags, *cobra.Command, string) (string, 
 }
 
 // alreadyRemoved returns the text for a member that was removed before, which is what the user
-// wants. Leaders of earlier versions answer the same for an id that never existed. With such a
-// leader, a mistyped id is found by comparing it with the members' ids.
+// wants. Leaders of earlier versions answer the same for an ID that never existed. With such a
+// leader, a mistyped ID is found by comparing it with the members' IDs.
 func alreadyRemoved(f *connect.Flags, cmd *cobra.Command, id string) (string, error) {
 	members, alike, err := findSimilarMember(f, cmd, id)
 	switch {
-	case err != nil: // the node that was asked may be the removed one, and has stopped
-		return id + " is no member; no node tells who the members are: check with trivet status at another one", nil
+	case err != nil: // the member that was asked may be the removed one, and has stopped
+		return id + " is not a member; cannot list the members: run trivet status against another endpoint", nil
 	case alike != "":
 		return "", unknownMember(f, cmd, id)
 	}
-	return id + " is no member; the members are " + members, nil
+	return id + " is not a member; the members are " + members, nil
 }
 
-// unknownMember returns the error for an id that has never been a member.
+// unknownMember returns the error for an ID that has never been a member.
 func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
 	members, alike, err := findSimilarMember(f, cmd, id)
 	switch {
@@ -176,7 +177,7 @@ func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
 	return cli.Failf(cli.ExitNo, "there is no member %q, and none was removed: the members are %s", id, members)
 }
 
-// findSimilarMember returns the list of members, and the member whose id differs from id only in
+// findSimilarMember returns the list of members, and the member whose ID differs from ID only in
 // spelling.
 func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members, alike string, err error) {
 	c, ctx, end, err := f.Open(cmd, false)
@@ -202,15 +203,14 @@ func findSimilarMember(f *connect.Flags, cmd *cobra.Command, id string) (members
 func newClusterRemove() *cobra.Command {
 	return newMemberChange(&cobra.Command{
 		Use:   "remove ID",
-		Short: "Remove a member, the leader too",
-		Long: `Remove a member, the leader too. Its node stops by itself, with exit status 1, as
-soon as it talks to another one. The id can be added again, with an empty data
-folder.
+		Short: "Remove a member",
+		Long: `Remove a member, which may be the leader. It exits with status 1 when it next
+contacts the cluster. Its ID can be reused with an empty data directory.
 
-To remove a member again is a success: the cluster remembers for ten minutes who
-was removed. Exit status 1 where there is no such member otherwise, or too few of
-the voters that would be left answer. Name another member in --endpoints: the
-removed one cannot repeat an answer that was lost.`,
+Repeating a removal succeeds for ten minutes. Otherwise the exit status is 1 if
+the member does not exist, or if too few of the remaining voters are healthy.
+Include another member in --endpoints, because the removed one cannot serve a
+retry.`,
 		Example: `  trivet cluster remove n2`,
 	}, http.MethodDelete, "", " was removed", alreadyRemoved)
 }
@@ -218,9 +218,9 @@ removed one cannot repeat an answer that was lost.`,
 func newClusterPromote() *cobra.Command {
 	return newMemberChange(&cobra.Command{
 		Use:   "promote ID",
-		Short: "Make a replica a voter",
-		Long: `Make a replica a voter, once it has caught up. Exit status 1 where it has not
-within --timeout, or there is no such member.`,
+		Short: "Promote a replica to voter",
+		Long: `Promote a replica to voter once it has caught up. The exit status is 1 if it
+does not exist or does not catch up within --timeout.`,
 		Example: `  trivet cluster promote r1 --timeout 1m`,
 	}, http.MethodPost, "/promote", " votes now", already(" is a voter already"))
 }
@@ -228,9 +228,9 @@ within --timeout, or there is no such member.`,
 func newClusterDemote() *cobra.Command {
 	return newMemberChange(&cobra.Command{
 		Use:   "demote ID",
-		Short: "Make a voter a replica",
-		Long: `Make a voter a replica, the leader too. Exit status 1 where too few of the voters
-that would be left answer, or there is no such member.`,
+		Short: "Demote a voter to replica",
+		Long: `Demote a voter, which may be the leader, to replica. The exit status is 1 if it
+does not exist, or if too few of the remaining voters are healthy.`,
 		Example: `  trivet cluster demote n5`,
 	}, http.MethodPost, "/demote", " is a replica now", already(" is a replica already"))
 }
@@ -239,10 +239,10 @@ func newClusterTransfer() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer [ID]",
 		Short: "Transfer leadership to a voter",
-		Long: `Transfer leadership to the voter ID, or to the one with the longest log, and print
-who leads then. Writes wait meanwhile, and none is lost.
+		Long: `Transfer leadership to the voter ID, or to the most up-to-date voter, and print
+the new leader. Writes are delayed during the transfer, but not lost.
 
-Exit status 1 where there is no such voter, or it does not catch up in time.`,
+The exit status is 1 if the voter does not exist or does not catch up in time.`,
 		Example: `  trivet cluster transfer n3`,
 		Args:    cli.Takes(0, 1),
 	}

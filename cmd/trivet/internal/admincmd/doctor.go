@@ -24,31 +24,31 @@ import (
 	"trivet/raftnode"
 )
 
+// NewDoctor returns the doctor command.
 func NewDoctor() *cobra.Command {
 	var data string
 	snapshotBytes := units.Size(raftnode.DefaultSnapshotBytes)
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Find what will make a member slow, or fail",
-		Long: `Examine this machine and the cluster, in about a second: a line for each thing,
-with what was measured and its bound, and below it what to do if it is beyond it.
+		Short: "Diagnose host and cluster problems",
+		Long: `Check this host and the cluster. Each finding shows a measurement, its threshold
+and, if needed, a remedy.
 
-  this machine   how long a sync to the disk takes, free space, what other
-                 programs take away, limits on processors, memory and files
-  the cluster    who is missing, versions, addresses and ports of all members,
-                 how far they are, whose clock is wrong
+  host      fsync latency, free space, resource pressure, and limits on CPU,
+            memory and open files
+  cluster   member health, versions, connectivity, latency and clock skew
 
-The disk is that of --data, which TRIVET_DATA has where the member runs. It may be
-a folder that no member uses yet. Run this as the member's user.
+The disk checks use --data (TRIVET_DATA), which need not be initialized. Run
+this command as the member's user.
 
-Exit status 1 if something is to be done.`,
+The exit status is 1 if any finding needs attention.`,
 		Example: `  trivet doctor --data /var/lib/trivet
   trivet doctor --json | jq '.[] | select(.level != "ok")'`,
 		Args: cli.Takes(0, 0),
 	}
 	f := connect.AddClusterFlags(cmd)
-	cmd.Flags().StringVar(&data, "data", "", "data folder of the member on this machine, or where it is to be")
-	cmd.Flags().Var(&snapshotBytes, "snapshot-bytes", "as trivet serve has it")
+	cmd.Flags().StringVar(&data, "data", "", "existing or planned data directory on this host")
+	cmd.Flags().Var(&snapshotBytes, "snapshot-bytes", "the member's --snapshot-bytes setting")
 	_ = cmd.MarkFlagDirname("data")
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
 		findings, err := examine(cmd, f, data, int64(snapshotBytes))
@@ -67,7 +67,7 @@ Exit status 1 if something is to be done.`,
 			}
 		}
 		if err == nil && todo > 0 {
-			return cli.Failf(cli.ExitNo, "%d of %d findings need something to be done", todo, len(findings))
+			return cli.Failf(cli.ExitNo, "%d of %d findings need attention", todo, len(findings))
 		}
 		return err
 	})
@@ -98,7 +98,7 @@ func examine(cmd *cobra.Command, f *connect.Flags, data string, snapshotBytes in
 	both.Go(func() { cluster, live = examineCluster(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout) })
 	both.Wait()
 	if data == "" {
-		disk = []doctor.Finding{{What: "disk", Level: doctor.Skipped, Found: "not examined", Remedy: "name the data folder: --data DIR"}}
+		disk = []doctor.Finding{{What: "disk", Level: doctor.Skipped, Found: "not examined", Remedy: "specify the data directory: --data DIR"}}
 	}
 	return slices.Concat(disk, doctor.Host(data, live), cluster), nil
 }
@@ -134,13 +134,13 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		}
 	}
 	if len(versions) == 0 {
-		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no node answers", Remedy: "if there is one, name its nodes: --endpoints URL,…"}}, 0
+		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no member responded", Remedy: "if a cluster is running, specify its members: --endpoints URL,…"}}, 0
 	}
 	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, then empty the data directories of one and join its members to the other"}}, live
 	}
 	if several := s.several(); several != "" { // every other finding would mix them up
-		remedy := cmp.Or(s.leftBehind(), "name the nodes of one of them in --endpoints")
+		remedy := cmp.Or(s.leftBehind(), "list the members of only one cluster in --endpoints")
 		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, live
 	}
 	add := func(what, found string, bad bool, remedy string) {
@@ -153,7 +153,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		findings = append(findings, doctor.Finding{What: what, Level: level, Found: found, Remedy: remedy})
 	}
 	leaders = slices.Compact(slices.Sorted(slices.Values(leaders)))
-	add("leader", strings.Join(leaders, ", "), len(leaders) != 1, "!start a majority of the members, and see trivet status")
+	add("leader", strings.Join(leaders, ", "), len(leaders) != 1, "!start a quorum of voters and check trivet status")
 	voters := 0
 	for _, m := range members {
 		if m.Role == "voter" {
@@ -163,7 +163,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	gone := s.gone()
 	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
 	versions = slices.Compact(slices.Sorted(slices.Values(versions)))
-	add("versions", strings.Join(versions, ", "), len(versions) > 1, "upgrade the other members too: what is new is not used before")
+	add("versions", strings.Join(versions, ", "), len(versions) > 1, "finish the upgrade: new features stay disabled until all members support them")
 	return append(findings, examineAddresses(ctx, c, members)...), live
 }
 
@@ -171,13 +171,13 @@ func oddVoters(voters int) string {
 	if voters%2 == 1 {
 		return "see trivet status"
 	}
-	return fmt.Sprintf("%d voters survive no more than %d do: add one, or make one a replica (trivet cluster demote)", voters, voters-1)
+	return fmt.Sprintf("%d voters tolerate no more failures than %d: add one, or demote one (trivet cluster demote)", voters, voters-1)
 }
 
-// farAway is the round trip from which the members' timeouts are too short.
+// farAway is the round-trip time above which the LAN timeouts are too short.
 const farAway = 10 * time.Millisecond
 
-// examineAddresses reaches for each port of each member.
+// examineAddresses probes both ports of each member.
 func examineAddresses(ctx context.Context, c *connect.RawClient, members []*member) []doctor.Finding {
 	local := 0
 	for _, m := range members {
@@ -196,20 +196,20 @@ func examineAddresses(ctx context.Context, c *connect.RawClient, members []*memb
 			if err == nil && api != nil && api.Host != "" {
 				_, err = reach(ctx, api.Host)
 			}
-			f.Found = fmt.Sprintf("%s and %s, %v away (at most %v)", m.Peer, m.API, trip.Round(time.Microsecond), farAway)
+			f.Found = fmt.Sprintf("%s and %s, round trip %v (at most %v)", m.Peer, m.API, trip.Round(time.Microsecond), farAway)
 			switch {
 			case onlyLocal(m.Peer) && local < len(members):
-				f.Level, f.Remedy = doctor.Problem, "start it with --advertise-peer and the address under which the others reach it: this one is their own"
+				f.Level, f.Remedy = doctor.Problem, "the member advertises a loopback address: set --advertise-peer to one that the others can reach"
 			case err != nil:
-				f.Level, f.Found, f.Remedy = doctor.Problem, err.Error(), "start it, or let this machine reach both of its ports"
+				f.Level, f.Found, f.Remedy = doctor.Problem, err.Error(), "start the member, or allow this host to reach both of its ports"
 			case trip > farAway:
-				f.Level, f.Remedy = doctor.Warning, "start all members with --timing wan, or put them nearer to each other"
+				f.Level, f.Remedy = doctor.Warning, "start all members with --timing wan, or reduce the latency between them"
 			default:
 				off, err := clockOff(ctx, c, m.API)
 				if err != nil {
-					f.Level, f.Found, f.Remedy = doctor.Problem, m.API+": "+err.Error(), "see its log; if it hangs, end it and start it again"
+					f.Level, f.Found, f.Remedy = doctor.Problem, m.API+": "+err.Error(), "check the member's log, and restart it if it is hung"
 				} else if off.Abs() > maxClockOff {
-					f.Level, f.Found, f.Remedy = doctor.Warning, fmt.Sprintf("its clock is %v off this one's (at most %v)", off, maxClockOff), "keep the clocks by NTP: certificates and logs go by them"
+					f.Level, f.Found, f.Remedy = doctor.Warning, fmt.Sprintf("clock skew is %v (at most %v)", off, maxClockOff), "synchronize the clocks with NTP: certificates and logs depend on them"
 				}
 			}
 		})
@@ -245,10 +245,11 @@ func reach(ctx context.Context, address string) (shortest time.Duration, err err
 	return shortest, nil
 }
 
-// maxClockOff is more than the second that the header Date is rounded to.
+// maxClockOff must exceed the one-second resolution of the Date header.
 const maxClockOff = 3 * time.Second
 
-// clockOff returns how far the node's clock is before this one's; 0 if that is not known. The error is ErrNoResponse.
+// clockOff returns how far the member's clock is ahead of ours, or 0 if unknown. The only error is
+// ErrNoResponse.
 func clockOff(ctx context.Context, c *connect.RawClient, endpoint string) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
 	defer cancel()

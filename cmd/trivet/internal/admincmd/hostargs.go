@@ -13,8 +13,8 @@ import (
 	"trivet/raftnode"
 )
 
-// The arguments of trivet cert init. What is accepted here ends up in certificates and in the folder of the
-// admin, where a mistake shows late.
+// This file validates the arguments of trivet cert init, because mistakes in certificates surface
+// late.
 
 // parseHosts parses ID=HOST[:PORT][,HOST…].
 func parseHosts(args []string) ([]certs.Host, error) {
@@ -26,7 +26,7 @@ func parseHosts(args []string) ([]certs.Host, error) {
 				return nil, fmt.Errorf("%q is not ID=HOST, as in n1=10.0.0.1", part)
 			}
 			if _, err := raftnode.ParseInitialCluster(id + "=host:1"); err != nil || id == "admin" {
-				return nil, fmt.Errorf("%q is no name for a member: it takes 1 to 64 of a-z, A-Z, 0-9, '.', '-', '_', and admin is that of your own folder", id)
+				return nil, fmt.Errorf("%q is not a valid member ID: use 1 to 64 characters from a-z, A-Z, 0-9, '.', '-', '_'; admin is reserved", id)
 			}
 			h := certs.Host{ID: id}
 			for text := range strings.SplitSeq(list, ",") {
@@ -41,7 +41,7 @@ func parseHosts(args []string) ([]certs.Host, error) {
 			}
 			for _, other := range hosts {
 				if other.ID == h.ID || other.API == h.API {
-					return nil, fmt.Errorf("%s and %s: each member has a name and an address of its own; on one machine give each a port, as in n1=127.0.0.1:7071", other.ID+"="+other.Names[0], part)
+					return nil, fmt.Errorf("%s and %s: member IDs and addresses must be unique; on a single host, use different ports, as in n1=127.0.0.1:7071", other.ID+"="+other.Names[0], part)
 				}
 			}
 			hosts = append(hosts, h)
@@ -53,14 +53,14 @@ func parseHosts(args []string) ([]certs.Host, error) {
 // parseHost parses HOST[:PORT].
 func parseHost(text string) (host, port string, err error) {
 	if strings.Contains(text, "/") {
-		return "", "", errors.New("is no host: leave out https:// and what is behind the port")
+		return "", "", errors.New("is not a host: omit the scheme and path")
 	}
 	host, port = text, connect.APIPort
 	if name, given, err := net.SplitHostPort(text); err == nil {
 		host, port = name, given
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return "", "", errors.New("has no valid port: one is from 1 to 65535")
+		return "", "", errors.New("has an invalid port: it must be from 1 to 65535")
 	}
 	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 	return host, port, checkHost(host)
@@ -75,21 +75,21 @@ var (
 func checkHost(host string) error {
 	if ip := net.ParseIP(host); ip != nil {
 		if ip.IsUnspecified() {
-			return errors.New("stands for all addresses of a machine: give the one that callers use")
+			return errors.New("is a wildcard address: specify the address that clients use")
 		}
 		return nil
 	}
 	if strings.ContainsFunc(host, func(r rune) bool { return r > 0x7f }) {
-		return errors.New("has letters that certificates do not have: give the form that begins with xn--, which DNS has for this name")
+		return errors.New("contains non-ASCII characters: use the Punycode form, which begins with xn--")
 	}
 	labels := strings.Split(strings.TrimSuffix(host, "."), ".")
 	for _, label := range labels {
 		if len(host) > 253 || !hostLabel.MatchString(label) {
-			return errors.New("is no name or address of a host, such as n1.example or 10.0.0.1")
+			return errors.New("is not a host name or address such as n1.example or 10.0.0.1")
 		}
 	}
 	if digits.MatchString(labels[len(labels)-1]) { // no domain ends so; it is an address with a mistake
-		return errors.New("is no address: one has four numbers from 0 to 255, such as 10.0.0.1")
+		return errors.New("is not an IPv4 address: expected four numbers from 0 to 255, such as 10.0.0.1")
 	}
 	return nil
 }

@@ -19,21 +19,21 @@ func TestHostsOfANewCluster(t *testing.T) {
 	}, hosts)
 	for arg, says := range map[string]string{
 		"n1":                      "is not ID=HOST",
-		"admin=h":                 "admin is that of your own folder",
-		"n1=https://h":            "leave out https://",
+		"admin=h":                 "admin is reserved",
+		"n1=https://h":            "omit the scheme",
 		"n1=h:65536":              "from 1 to 65535",
 		"n1=h:0":                  "from 1 to 65535",
 		"n1=h:":                   "from 1 to 65535",
 		"n1=10.0.0.300":           "four numbers from 0 to 255",
 		"n1=10.0.0":               "four numbers from 0 to 255",
-		"n1=0.0.0.0":              "give the one that callers use",
-		"n1=a..b":                 "is no name or address of a host",
-		"n1=-a":                   "is no name or address of a host",
-		"n1=a,":                   "is no name or address of a host",
-		"n1=a*b":                  "is no name or address of a host",
+		"n1=0.0.0.0":              "specify the address that clients use",
+		"n1=a..b":                 "is not a host name or address",
+		"n1=-a":                   "is not a host name or address",
+		"n1=a,":                   "is not a host name or address",
+		"n1=a*b":                  "is not a host name or address",
 		"n1=bücher.example":       "begins with xn--",
-		"n1=a n1=b":               "each member has a name and an address of its own",
-		"n1=10.0.0.1 n2=10.0.0.1": "each member has a name and an address of its own",
+		"n1=a n1=b":               "member IDs and addresses must be unique",
+		"n1=10.0.0.1 n2=10.0.0.1": "member IDs and addresses must be unique",
 	} {
 		_, err := parseHosts([]string{arg})
 		require.ErrorContains(t, err, says, arg)

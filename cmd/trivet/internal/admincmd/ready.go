@@ -27,34 +27,34 @@ type readyFlags struct {
 	maxLag uint64
 }
 
+// NewReady returns the ready command.
 func NewReady() *cobra.Command {
 	f := &readyFlags{}
 	cmd := &cobra.Command{
 		Use:   "ready",
-		Short: "Say whether a node can serve, or wait until it can",
-		Long: `Ask the node on this machine whether it can serve: it knows a leader, has caught
-up and is not stopping. Exit status 0 if so. Otherwise the reasons go to standard
-error, and the exit status is 1, so this is a health check for containers, and
-the step between two members of an upgrade.
+		Short: "Check or wait for member readiness",
+		Long: `Check whether the local member is ready: it has a leader, has caught up and is
+not shutting down. If not, print the reasons to standard error and exit with
+status 1. Use this as a container health check or between the steps of a rolling
+upgrade.
 
-The node is the one that trivet serve runs with the same --api or TRIVET_API.
-With --endpoints, or with endpoints in the folder --certs, all nodes named there
-have to be ready.`,
+--api or TRIVET_API selects the local member. With --endpoints, or an endpoints
+file in --certs, all listed members must be ready.`,
 		Example: `  systemctl restart trivet && trivet ready --wait 60s
   trivet ready --endpoints http://10.0.0.1:7071,http://10.0.0.2:7071`,
 		Args: cli.Takes(0, 0),
 	}
 	f.Flags = connect.AddConnectionFlags(cmd)
-	cmd.Flags().StringVar(&f.api, "api", "127.0.0.1:"+connect.APIPort, "address of the node's API, as trivet serve has it")
-	cmd.Flags().DurationVar(&f.wait, "wait", 0, "how long to wait for it")
-	cmd.Flags().Uint64Var(&f.maxLag, "max-lag", 0, "most committed log entries that a node may be behind (default: the node's own bound, 1000)")
+	cmd.Flags().StringVar(&f.api, "api", "127.0.0.1:"+connect.APIPort, "the local member's --api address")
+	cmd.Flags().DurationVar(&f.wait, "wait", 0, "maximum time to wait for readiness")
+	cmd.Flags().Uint64Var(&f.maxLag, "max-lag", 0, "maximum lag in committed log entries (default: the member's limit, 1000)")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
 		nodes, err := f.nodes()
 		if err != nil {
 			return err
 		}
 		if f.wait < 0 || f.Timeout <= 0 {
-			return cli.Failf(cli.ExitUsage, "--wait must not be negative, and --timeout must be more than zero")
+			return cli.Failf(cli.ExitUsage, "--wait must not be negative, and --timeout must be positive")
 		}
 		ctx, stop := connect.Interruptible(cmd.Context())
 		defer stop()
@@ -74,7 +74,7 @@ have to be ready.`,
 	return cmd
 }
 
-// nodes returns the URLs of the nodes to ask.
+// members returns the URLs of the members to ask.
 func (f *readyFlags) nodes() ([]string, error) {
 	// TRIVET_CERTS is often that of the member. Its CA is all that is needed, since readiness is no secret.
 	if f.Certs != "" && f.CA == "" && certs.KindOf(f.Certs) == certs.OfMember {
@@ -97,7 +97,7 @@ func (f *readyFlags) nodes() ([]string, error) {
 	return []string{node}, nil
 }
 
-// localNode returns the URL under which this machine reaches the node with this --api.
+// localNode returns the URL under which this machine reaches the member with this --api.
 func localNode(api string, secure bool) (string, error) {
 	host, port, err := net.SplitHostPort(strings.TrimSpace(api))
 	if err != nil {
@@ -113,14 +113,14 @@ func localNode(api string, secure bool) (string, error) {
 	return client.ParseEndpoint(scheme + net.JoinHostPort(host, port))
 }
 
-// The pauses between two questions.
+// The bounds of the polling interval.
 const (
 	firstReadyPause = 50 * time.Millisecond
 	mostReadyPause  = time.Second
 )
 
-// awaitReady asks all nodes until each of them is ready, for as long as wait says, and at least once. It returns why
-// they are not, or "". Each question may take as long as timeout. told gets the reasons whenever they change.
+// awaitReady polls the members until all are ready or wait elapses, reporting changes to told. It
+// returns the remaining reasons, or "". timeout applies to each request.
 func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, wait, timeout time.Duration, told func(why string)) string {
 	end := time.Now().Add(wait)
 	last := ""
@@ -141,7 +141,7 @@ func awaitReady(ctx context.Context, c *connect.RawClient, nodes []string, path 
 	}
 }
 
-// notReady asks each node once. It returns the reasons of those that are not ready, and whether waiting is useless.
+// notReady asks each member once. It returns the reasons of those that are not ready, and whether waiting is useless.
 func notReady(ctx context.Context, c *connect.RawClient, nodes []string, path string, timeout time.Duration) (why string, final bool) {
 	type answer struct {
 		why   string

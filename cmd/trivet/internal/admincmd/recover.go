@@ -18,26 +18,26 @@ import (
 	"trivet/raftnode"
 )
 
+// NewRecover returns the recover command.
 func NewRecover() *cobra.Command {
 	var data, peersFile string
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "recover --data DIR --peers FILE",
-		Short: "Go on with what is left, where a majority is lost for good",
-		Long: `Make the data folder of a member that is left the beginning of a cluster of its
-own, for when a majority of the members is lost for good: their disks, not their
-processes. While a majority can still come back, start it instead; a single dead
-member is replaced with "trivet cluster remove" and serve --join.
+		Short: "Recover a cluster after permanent loss of quorum",
+		Long: `Start a new cluster from a surviving member's data directory. Use this only if a
+majority of the voters have permanently lost their data. If a quorum can be
+restarted, do that instead. To replace a single member, use trivet cluster
+remove and serve --join.
 
-FILE lists the voters of the new cluster, an ID=HOST:PORT a line, or as JSON:
-[{"id":"n1","peer":"10.0.0.1:7171"}]. It is best to list this member alone, to
-start it, and to join the others over empty folders. Of several survivors, take
-the one whose log is at the greatest term, and entry within it.
+FILE lists the new voters, one ID=HOST:PORT per line or as JSON:
+[{"id":"n1","peer":"10.0.0.1:7171"}]. Preferably list only this member, start
+it, and join the others with empty data directories. If several survive, choose
+the one whose log has the highest term, then the highest index.
 
-The node of the folder must have stopped. What the lost members had acknowledged
-and this one did not hear of is gone; what it holds and nobody was told of may be
-taken for written. The new cluster has another id, so that members of the old one
-that come back after all are refused.`,
+The member must be stopped. Acknowledged writes that never reached it are lost,
+and unacknowledged writes in its log may be committed. The new cluster has a new
+ID and rejects members of the old one.`,
 		Example: `  echo n3=10.0.0.3:7171 > peers
   trivet recover --data /var/lib/trivet --peers peers
   trivet serve --id n3 --data /var/lib/trivet --peer 10.0.0.3:7171 …`,
@@ -45,9 +45,9 @@ that come back after all are refused.`,
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVar(&data, "data", "", "data folder of the member that is left")
-	flags.StringVar(&peersFile, "peers", "", "file that lists the voters of the new cluster, this member among them")
-	flags.BoolVar(&yes, "yes", false, "do not ask first")
+	flags.StringVar(&data, "data", "", "data directory of the surviving member")
+	flags.StringVar(&peersFile, "peers", "", "file that lists the new cluster's voters, including this member")
+	flags.BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cli.NeedValues(cmd, "data", "peers")
 	for _, name := range []string{"data", "peers"} {
 		// This fails only if there is no such flag.
@@ -59,7 +59,7 @@ that come back after all are refused.`,
 		if err != nil {
 			return err
 		}
-		if _, err := os.Stat(data); err != nil { // recover must not create the folder
+		if _, err := os.Stat(data); err != nil { // recover must not create the directory
 			return err
 		}
 		out := cmd.OutOrStdout()
@@ -70,18 +70,18 @@ that come back after all are refused.`,
 			if yes {
 				return nil
 			}
-			return cli.Ask(cmd, fmt.Sprintf("Make %s the beginning of a new cluster?", data),
-				"recover takes a member out of its cluster: say --yes if that is meant", "nothing was changed")
+			return cli.Ask(cmd, fmt.Sprintf("Start a new cluster from %s?", data),
+				"recover detaches the member from its cluster: pass --yes to confirm", "nothing was changed")
 		})
-		// Root usually runs this, and the member is another user's, also if the recovery has to be run again. A folder that was
-		// refused, or that the answer was no for, may be any folder.
+		// Recovery often runs as root, so restore file ownership even after a failure. Leave the directory
+		// alone if recovery never started: it may not be a data directory.
 		if begun {
 			err = errors.Join(err, atomicfile.InheritOwnerAll(data))
 		}
 		if err != nil {
 			return err
 		}
-		_, err = fmt.Fprintf(out, "recovered: start %s, then join the others over empty folders\n", done.ID)
+		_, err = fmt.Fprintf(out, "recovered: start %s, then join the others with empty data directories\n", done.ID)
 		return err
 	})
 	return cmd
@@ -120,7 +120,7 @@ func readPeers(path string) ([]raftnode.Peer, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxPeersFile+1))
 	if err == nil && len(b) > maxPeersFile {
-		err = errors.New("is too long to be a list of members")
+		err = errors.New("the file is too large for a member list")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("--peers: %s: %w", path, err)
@@ -155,7 +155,7 @@ func parsePeers(b []byte) ([]raftnode.Peer, error) {
 		}
 	}
 	if len(parts) == 0 {
-		return nil, errors.New("lists nobody")
+		return nil, errors.New("the file lists no members")
 	}
 	return raftnode.ParseInitialCluster(strings.Join(parts, ","))
 }

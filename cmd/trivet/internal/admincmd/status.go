@@ -21,23 +21,23 @@ import (
 	"trivet/raftnode"
 )
 
+// NewStatus returns the status command.
 func NewStatus() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show how the nodes do",
-		Long: `Ask every node of --endpoints, and every member that these know of, about itself,
-and print a line for each; those that do not answer have a line too.
+		Short: "Show member health",
+		Long: `Show the status of every endpoint and of all members that they report.
 
-  HEALTH    ok; not ready: it cannot serve now; failed: it took itself out of
-            service; refused: it does not accept the request, for example its
-            token; unreachable: no answer. Below the table is the reason.
-  APPLIED   how far the node has got in the log, LAG how many entries that are
-            committed it has not applied yet
-  REVISION  of the node's data, KEYS and BYTES what is in it
+  HEALTH    ok; not ready (cannot serve now); failed (stopped serving after a
+            fatal error); refused (rejected the request or token); unreachable.
+            Reasons are printed below the table.
+  APPLIED   index of the last applied log entry
+  LAG       committed entries not yet applied
+  REVISION  revision of the member's data; KEYS and BYTES give its size
 
-The exit status is 1 if a voter is unreachable or has failed, if there is a split
-brain, or if a member of a cluster that was recovered or restored elsewhere is
-still running. It is 3 if no member responds.`,
+The exit status is 1 if a voter is unreachable or has failed, if there is a
+split brain, or if a member of a cluster that was recovered or restored
+elsewhere is still running. It is 3 if no member responds.`,
 		Example: `  trivet status
   trivet status --json | jq '.nodes[] | select(.health != "ok")'`,
 		Args: cli.Takes(0, 0),
@@ -64,9 +64,9 @@ still running. It is 3 if no member responds.`,
 		if err == nil && !slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil }) {
 			// The table has already shown the reasons.
 			if slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Health == healthRefused }) {
-				return cli.Failf(cli.ExitUnserved, "no node tells its status")
+				return cli.Failf(cli.ExitUnserved, "no member returned its status")
 			}
-			return cli.Failf(cli.ExitUnserved, "unavailable: no node answers")
+			return cli.Failf(cli.ExitUnserved, "unavailable: no member responded")
 		}
 		if wrong := strings.Trim(cmp.Or(s.leftBehind(), s.splitBrain())+"; "+s.gone(), "; "); err == nil && wrong != "" {
 			return cli.Failf(cli.ExitNo, "%s", wrong)
@@ -81,10 +81,10 @@ type clusterStatus struct {
 	Nodes []nodeRow `json:"nodes"`
 }
 
-// nodeRow is one node. Status is nil if the node did not answer.
+// nodeRow is one member. Status is nil if the member did not respond.
 type nodeRow struct {
 	Endpoint string `json:"endpoint"`
-	// Node is the node's id, "" if it is unknown.
+	// Node is the member's ID, "" if it is unknown.
 	Node    string              `json:"node"`
 	Health  string              `json:"health"`
 	Reasons []string            `json:"reasons,omitempty"`
@@ -129,7 +129,7 @@ func askCluster(ctx context.Context, c *connect.RawClient, endpoints []string, p
 	}
 	s.Nodes = append(append(s.Nodes, askAll(ctx, c, more)...), nowhere...)
 
-	// Two URLs of the same node get one row.
+	// Two URLs of the same member get one row.
 	seen := map[[2]string]bool{}
 	s.Nodes = slices.DeleteFunc(s.Nodes, func(n nodeRow) bool {
 		name := [2]string{n.cluster(), n.Node}
@@ -160,8 +160,8 @@ func askCluster(ctx context.Context, c *connect.RawClient, endpoints []string, p
 	return s
 }
 
-// noAddress returns the reason in the row of a member whose address is unknown. An endpoint that did not answer has a row too, and
-// nobody can tell whether that is the same node.
+// noAddress returns the reason in the row of a member whose address is unknown. An endpoint that did not respond has a row too, and
+// nobody can tell whether that is the same member.
 func noAddress(asked []nodeRow, members []member) string {
 	var silent []string
 	for _, n := range asked {
@@ -170,9 +170,9 @@ func noAddress(asked []nodeRow, members []member) string {
 		}
 	}
 	if len(silent) == 0 {
-		return "no member that answers knows the address of its API; start it, or name it in --endpoints if it runs"
+		return "its API address is unknown; start it, or add it to --endpoints if it is running"
 	}
-	return "no member that answers knows the address of its API, which may be " + strings.Join(silent, " or ") + "; start it, or name it in --endpoints if it runs elsewhere"
+	return "its API address is unknown, but may be " + strings.Join(silent, " or ") + "; start it, or add it to --endpoints if it is running elsewhere"
 }
 
 // askAll asks all endpoints at the same time.
@@ -205,7 +205,7 @@ func askAll(ctx context.Context, c *connect.RawClient, endpoints []string) []nod
 	return rows
 }
 
-// member is a member in the answer to GET /v1/cluster.
+// member is a member in the response to GET /v1/cluster.
 type member struct {
 	ID      string `json:"id"`
 	API     string `json:"api"`
@@ -216,7 +216,7 @@ type member struct {
 	cluster string
 }
 
-// askMembers asks the nodes for the list of members, until the addresses of all are known. Usually
+// askMembers asks the members for the list of members, until the addresses of all are known. Usually
 // there is one cluster, unless an address leads to another one.
 func askMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []member {
 	var all []member
@@ -243,7 +243,7 @@ func askMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []me
 	return all
 }
 
-// cluster returns the id of the node's cluster, "" if the node did not answer.
+// cluster returns the ID of the member's cluster, "" if the member did not respond.
 func (n nodeRow) cluster() string {
 	if n.Status == nil {
 		return ""
@@ -256,7 +256,7 @@ func (s clusterStatus) isFormer(cluster string) bool {
 	return slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil && slices.Contains(n.Status.RecoveredFrom, cluster) })
 }
 
-// leftBehind names the nodes of such a cluster, and what to do; "" if there are none.
+// leftBehind names the members of such a cluster, and what to do; "" if there are none.
 func (s clusterStatus) leftBehind() string {
 	var names []string
 	for _, n := range s.Nodes {
@@ -267,7 +267,7 @@ func (s clusterStatus) leftBehind() string {
 	if len(names) == 0 {
 		return ""
 	}
-	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover or restore, and start no other member of the old cluster: a majority of them would take writes that the recovered one never sees"
+	return "stop " + strings.Join(names, ", ") + ", left behind by trivet recover or restore, and start no other member of the old cluster: a quorum of them would accept writes that the new cluster never sees"
 }
 
 // splitBrain describes two clusters that run in the place of one; "" if there is no sign of that.
@@ -293,7 +293,7 @@ func (s clusterStatus) splitBrain() string {
 	return ""
 }
 
-// gone says which voters do not work, and what that means; "" if all do.
+// gone describes the voters that are down and the effect on quorum, or returns "".
 func (s clusterStatus) gone() string {
 	var says []string
 	for _, n := range s.Nodes {
@@ -315,25 +315,25 @@ func (s clusterStatus) gone() string {
 	}
 	for _, cluster := range slices.Sorted(maps.Keys(gone)) {
 		all, lost := voters[cluster], len(gone[cluster])
-		does, it := "does", "it"
+		verb, it := "is", "it"
 		if lost > 1 {
-			does, it = "do", "them"
+			verb, it = "are", "them"
 		}
-		what := "the others go on, also if another one fails"
+		what := "the cluster can tolerate another failure"
 		switch left := all - lost; {
 		case left <= all/2:
-			what = "the others are no majority, and take no writes: start " + it + " again, or see trivet recover"
+			what = "quorum is lost and writes are unavailable: start " + it + " again, or see trivet recover"
 		case well[cluster] == 0:
-			what = "none of the others is ready now; trivet status says why below its table"
+			what = "no remaining voter is ready; trivet status shows the reasons"
 		case left-1 <= all/2:
-			what = "the others go on, and none of them may fail: start " + it + " again, or replace " + it
+			what = "one more failure would lose quorum: start " + it + " again, or replace " + it
 		}
-		says = append(says, fmt.Sprintf("of %d voters, %d %s not work (%s): %s", all, lost, does, strings.Join(gone[cluster], ", "), what))
+		says = append(says, fmt.Sprintf("of %d voters, %d %s down (%s): %s", all, lost, verb, strings.Join(gone[cluster], ", "), what))
 	}
 	return strings.Join(says, "; ")
 }
 
-// name returns the name of the row: the node's id, or its address if the id is unknown.
+// name returns the name of the row: the member's ID, or its address if the ID is unknown.
 func (n nodeRow) name() string {
 	if n.Node == "" {
 		return n.Endpoint
@@ -341,7 +341,7 @@ func (n nodeRow) name() string {
 	return n.Node
 }
 
-// print prints the table, followed by the reasons why nodes are not ok.
+// print prints the table, followed by the reasons why members are not ok.
 func (s clusterStatus) print(out io.Writer) error {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "NODE\tROLE\tHEALTH\tTERM\tAPPLIED\tLAG\tREVISION\tKEYS\tBYTES\tVERSION")
@@ -374,7 +374,7 @@ func (s clusterStatus) print(out io.Writer) error {
 	return nil
 }
 
-// several says which node is in which cluster, "" unless there is more than one. That happens if
+// several says which member is in which cluster, "" unless there is more than one. That happens if
 // an address leads to another cluster, or if a member was left out when its cluster was recovered.
 func (s clusterStatus) several() string {
 	var clusters []string
@@ -393,5 +393,5 @@ func (s clusterStatus) several() string {
 	for i, id := range clusters {
 		clusters[i] = id + ": " + strings.Join(nodes[id], ", ")
 	}
-	return fmt.Sprintf("these are nodes of %d clusters: %s", len(clusters), strings.Join(clusters, "; "))
+	return fmt.Sprintf("these are members of %d clusters: %s", len(clusters), strings.Join(clusters, "; "))
 }

@@ -27,13 +27,13 @@ import (
 	"trivet/internal/units"
 )
 
+// NewToken returns the token command.
 func NewToken() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token COMMAND",
-		Short: "Say who may do what: make, list and revoke API tokens",
-		Long: `Make, list and revoke API tokens: the secrets by which callers show a closed
-cluster who they are, and which say what each may do. Only an admin may, but for
-token self.`,
+		Short: "Create, list and revoke API tokens",
+		Long: `Manage API tokens, which authenticate clients of a secured cluster and define
+their permissions. All subcommands except self and reset require an admin token.`,
 		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
   trivet get app/version --token-file deploy.token
   trivet token list`,
@@ -83,15 +83,13 @@ type newTokenJSON struct {
 func newTokenCreate() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
-		Short: "Make a token and print its secret",
-		Long: `Make an API token and print its secret, which nobody can read again. NAME says who
-will show it. Each --read, --write and --none is for all keys that begin with the
-prefix; of several, the longest prefix decides. "" is the prefix of everything,
-and --write includes --read.
+		Short: "Create a token and print its secret",
+		Long: `Create an API token and print its secret, which cannot be retrieved later. NAME
+identifies its holder. --read, --write and --none apply to key prefixes, and the
+longest match wins. The prefix "" matches all keys, and --write implies --read.
 
-What a token makes (leases, sessions) belongs to all tokens of its NAME. So to
-replace a token, make another with the same name, hand it out, and revoke the old
-one.`,
+Leases and sessions are shared by all tokens with the same NAME. To rotate a
+token, create another with that name, deploy it, and revoke the old one.`,
 		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
   trivet token create web --read "" --none secrets/ --write carts/ --lock carts/
   trivet token create prometheus --metrics`,
@@ -106,8 +104,8 @@ one.`,
 	}{
 		{flag: "read", right: "read", usage: "prefix of keys that may be read", rule: keysRule},
 		{flag: "write", right: "write", usage: "prefix of keys that may be read and written", rule: keysRule},
-		{flag: "none", right: "none", usage: "prefix of keys to except from the others", rule: keysRule},
-		{flag: "lock", right: "write", usage: "prefix of locks that may be taken", rule: locksRule},
+		{flag: "none", right: "none", usage: "prefix of keys to deny access to", rule: keysRule},
+		{flag: "lock", right: "write", usage: "prefix of locks that may be acquired", rule: locksRule},
 		{flag: "read-pool", right: "read", usage: "prefix of pools that may be followed", rule: poolsRule},
 		{flag: "pool", right: "write", usage: "prefix of pools that may be joined and changed", rule: poolsRule},
 	}
@@ -115,16 +113,16 @@ one.`,
 		flags.StringArrayVar(&grants[i].prefixes, grants[i].flag, nil, grants[i].usage)
 	}
 	t := newTokenJSON{}
-	flags.BoolVar(&t.Admin, "admin", false, "everything: members, tokens, backups")
-	flags.BoolVar(&t.Metrics, "metrics", false, "the nodes' metrics")
-	flags.StringVar(&t.TTL, "ttl", "", "how long it is good for, such as 720h or 90d (default: until it is revoked)")
+	flags.BoolVar(&t.Admin, "admin", false, "grant all permissions, including membership, tokens and backups")
+	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
+	flags.StringVar(&t.TTL, "ttl", "", "token lifetime, such as 720h or 90d (default: no expiry)")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		t.Name = strings.TrimSpace(args[0])
 		for _, g := range grants {
 			for _, prefix := range g.prefixes {
 				if strings.ContainsAny(prefix, "*,") {
-					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix, in which * and , stand for themselves; for several, repeat the flag\n", g.flag, prefix)
+					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix, in which * and , are literal; repeat the flag for several\n", g.flag, prefix)
 				}
 				rule := g.rule(prefix)
 				rule.Right = g.right
@@ -132,7 +130,7 @@ one.`,
 			}
 		}
 		if len(t.Rules) == 0 && !t.Admin && !t.Metrics {
-			return cli.Failf(cli.ExitUsage, "a token that allows nothing: give --read, --write, --lock, --pool, --metrics or --admin")
+			return cli.Failf(cli.ExitUsage, "the token has no permissions: specify --read, --write, --lock, --pool, --metrics or --admin")
 		}
 		return createToken(cmd, f, t, func(secret string) (string, error) { return secret, nil })
 	})
@@ -195,9 +193,9 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown fun
 func newTokenJoin() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "join",
-		Short: "Make a token that lets one new member in",
-		Long: `Make a token for one new member and print it. With it, the member checks that it
-talks to this cluster, gets its certificates and is let in. It needs nothing else.`,
+		Short: "Create a join token for one new member",
+		Long: `Create and print a single-use join token. A new member uses it to authenticate
+the cluster, obtain certificates and join.`,
 		Example: `  trivet token join > t
   # on the new host:
   trivet serve --id n4 --data /var/lib/trivet --certs /etc/trivet/certs \
@@ -206,16 +204,16 @@ talks to this cluster, gets its certificates and is let in. It needs nothing els
 		Args: cli.Takes(0, 0),
 	}
 	t := newTokenJSON{Name: "join", Join: true}
-	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "how long it is good for")
+	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "token lifetime")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
 		if err := f.Check(); err != nil {
 			return err
 		}
 		if f.CA == "" {
-			return cli.Failf(cli.ExitUsage, "--certs or --ca is missing: the new member is to know the cluster by its CA")
+			return cli.Failf(cli.ExitUsage, "--certs or --ca is missing: a join token identifies the cluster by its CA")
 		}
-		var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which is the one with the answer
+		var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which is the one with the response
 		f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
 			answered.Store(&state)
 			return nil
@@ -225,24 +223,24 @@ talks to this cluster, gets its certificates and is let in. It needs nothing els
 	return cmd
 }
 
-// JoinTokenFor returns a join token by which a new member knows the member at the other end of a connection. It tells
-// what the token trusts, unless that is a cluster's own CA.
+// JoinTokenFor returns a join token that pins the trust anchor of a connection. It writes a note if
+// the anchor is not the cluster's own CA.
 func JoinTokenFor(state *tls.ConnectionState, secret string, notes io.Writer) (string, error) {
 	if state == nil {
-		return "", errors.New("the member has answered without TLS, so a new one could not know it: start the members with --certs")
+		return "", errors.New("the member responded without TLS, so a new member could not authenticate it: start the members with --certs")
 	}
 	anchor := certs.Anchor(*state)
 	switch {
 	case anchor.Equal(state.PeerCertificates[0]):
-		fmt.Fprintf(notes, "trivet: the token names the member's --tls-cert, so --join must name a member with this very certificate (%s)\n",
+		fmt.Fprintf(notes, "trivet: the token pins the member's --tls-cert, so --join must name a member with that certificate (%s)\n",
 			strings.Join(certs.Names(anchor), ", "))
 	case !certs.IsClusterCA(anchor):
-		fmt.Fprintf(notes, "trivet: the token names the CA %q: the new member tells it to whoever has a certificate of that CA for the host in --join\n", anchor.Subject)
+		fmt.Fprintf(notes, "trivet: the token pins the CA %q: the new member will send it to any server with a certificate from that CA for the --join host\n", anchor.Subject)
 	}
 	return certs.JoinToken(anchor, secret), nil
 }
 
-// getTokens asks any node for a document about tokens, and prints it: as JSON with --json, otherwise as
+// getTokens asks any member for a document about tokens, and prints it: as JSON with --json, otherwise as
 // text writes it.
 func getTokens(cmd *cobra.Command, f *connect.Flags, path string, answer any, text func(out io.Writer) error) error {
 	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodGet, Path: path}, answer, text)
@@ -252,8 +250,8 @@ func newTokenList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List the tokens, without their secrets",
-		Long: `List the API tokens: who shows each, what it allows, and when it ends. Ages are by
-the cluster's clock, which stands still while nothing happens.`,
+		Long: `List API tokens with their names, permissions and expiry. Ages use the cluster's
+clock, which does not advance while the cluster is idle.`,
 		Example: `  trivet token list
   trivet token list --json`,
 		Args: cli.Takes(0, 0),
@@ -271,9 +269,9 @@ the cluster's clock, which stands still while nothing happens.`,
 func newTokenSelf() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "self",
-		Short: "Show what your own token allows",
-		Long: `Show what the token of this command allows, whatever that is. Exit status 1 if it
-has none, and the node asks for none.`,
+		Short: "Show the current token's permissions",
+		Long: `Show the permissions of the token in use. The exit status is 1 if there is no
+token and the member does not require one.`,
 		Example: `  trivet token self
   trivet token self --token-file deploy.token`,
 		Args: cli.Takes(0, 0),
@@ -299,7 +297,7 @@ func writeTokens(out io.Writer, tokens ...tokenJSON) error {
 	return table.Flush()
 }
 
-// inWords leaves out the parts of a duration that do not matter.
+// inWords rounds a duration for display.
 func inWords(text string) string {
 	d, err := time.ParseDuration(text)
 	switch {
@@ -358,12 +356,11 @@ func newTokenRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke ID",
 		Short: "Revoke a token",
-		Long: `Revoke the token with this id. Once this command has ended, nothing is written
-with it any more, on any node, and linearizable reads have ended too. A node that
-is cut off from the others does not know of it, and still answers reads that may
-be old: stale ones until it is back, bounded ones within their bound.
+		Long: `Revoke the token with this ID. Once the command returns, no member accepts it
+for writes or linearizable reads. A partitioned member may still serve stale
+reads until it reconnects, and bounded reads within their bound.
 
-Exit status 1 if there is no such token.`,
+The exit status is 1 if the token does not exist.`,
 		Example: `  trivet token list
   trivet token revoke 1f0c9a03b7d25e64`,
 		Args: cli.Takes(1, 1),
@@ -380,7 +377,7 @@ Exit status 1 if there is no such token.`,
 		if err := f.Check(); err != nil {
 			return err
 		}
-		// The question comes first: the token that asks may be the one that is revoked.
+		// Check first, because this command may revoke its own token.
 		last := isLastAdmin(f, id)
 		var gone tokenJSON
 		err := changeCluster(cmd, f, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/tokens/" + id}, &gone, func(out io.Writer) error {
@@ -388,7 +385,7 @@ Exit status 1 if there is no such token.`,
 			return err
 		})
 		if err == nil && last {
-			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: that was the last admin token: trivet token reset --data DIR, on the machine of any member, makes another")
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: that was the last admin token: to create another, run trivet token reset --data DIR on any member's host")
 		}
 		return err
 	})
@@ -413,19 +410,19 @@ func isLastAdmin(f *connect.Flags, id string) bool {
 func newTokenReset() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset --data DIR",
-		Short: "Make an admin token on a node's own machine",
-		Long: `Make an admin token for whoever has the machine of a node, and print it: the first
-one of a cluster that was open, or another one if the last was lost. The node adds
-it to the cluster, which takes a second. If it does not run, it does so later.
+		Short: "Create an admin token through a member's data directory",
+		Long: `Create and print an admin token on a member's host. Use this when securing an
+existing cluster, or after losing the last admin token. The member adds it to
+the cluster within about a second, or when it next starts.
 
-Put the token into a file, for --token-file, or into the file token of your
---certs folder.`,
+Save the token in a file for --token-file, or as "token" in your --certs
+directory.`,
 		Example: `  trivet token reset --data /var/lib/trivet > admin.token
   trivet token list --token-file admin.token`,
 		Args: cli.Takes(0, 0),
 	}
 	var data string
-	cmd.Flags().StringVar(&data, "data", "", "the node's data folder")
+	cmd.Flags().StringVar(&data, "data", "", "the member's data directory")
 	_ = cmd.MarkFlagRequired("data")
 	_ = cmd.MarkFlagDirname("data")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
@@ -438,10 +435,10 @@ Put the token into a file, for --token-file, or into the file token of your
 			return err
 		}
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil { // otherwise it is in a file already
-			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: put this token into a file, for --token-file, or into the file token of your --certs folder")
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: save this token in a file for --token-file, or as \"token\" in your --certs directory")
 		}
 		if !serve.AwaitAdopted(cmd.Context(), data) {
-			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the cluster does not have this token yet: it will once the node runs, and all members are of a version that knows tokens")
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the token is not active yet: the member must be running, and all members must support tokens")
 		}
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
+// NewBackup returns the backup command.
 func NewBackup() *cobra.Command {
 	var f targetFlags
 	var to, spool string

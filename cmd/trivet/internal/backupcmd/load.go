@@ -26,6 +26,7 @@ type loadFlags struct {
 	etcdConfig *tls.Config
 }
 
+// NewLoad returns the load command.
 func NewLoad() *cobra.Command {
 	f := &loadFlags{}
 	cmd := &cobra.Command{

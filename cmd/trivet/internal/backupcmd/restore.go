@@ -27,6 +27,7 @@ type restoreFlags struct {
 	yes, force       bool
 }
 
+// NewRestore returns the restore command.
 func NewRestore() *cobra.Command {
 	f := &restoreFlags{}
 	cmd := &cobra.Command{

@@ -17,12 +17,13 @@ import (
 	"trivet/store"
 )
 
+// NewSnapshot returns the snapshot command.
 func NewSnapshot() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "snapshot COMMAND",
-		Short: "Save the whole state to a file, restore it, look into a file",
-		Long: `A snapshot is the whole state of a cluster in one file: keys with their retained
-history, leases, and what is remembered of idempotency keys.`,
+		Short: "Save, restore and inspect snapshots",
+		Long: `A snapshot is a file with a cluster's entire state: keys and their retained
+history, leases, and the results recorded for idempotency keys.`,
 		Example: `  trivet snapshot save backup.snapshot
   trivet snapshot inspect backup.snapshot`,
 		Args: cli.Takes(0, 0),
@@ -38,15 +39,14 @@ func newSnapshotSave() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "save FILE",
-		Short: "Save the whole state of the cluster",
-		Long: `Save the whole state of the cluster, as it is now, to FILE, or to standard output
-where FILE is -. The file is verified before it takes its name: FILE is what it
-was before, or a whole snapshot. One that is there and is no snapshot stays, but
-with --force.`,
+		Short: "Save a snapshot of the cluster",
+		Long: `Save the cluster's current state to FILE, or to standard output if FILE is -.
+The snapshot is verified before it atomically replaces FILE. Overwriting a file
+that is not a snapshot requires --force.`,
 		Example: `  trivet snapshot save backup.snapshot`,
 		Args:    cli.TakesNames(1, 1),
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "replace a file that is no snapshot")
+	cmd.Flags().BoolVar(&force, "force", false, "replace a file that is not a snapshot")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		if args[0] != "-" && !force {
@@ -82,7 +82,7 @@ func mayReplace(path string) error {
 	case err != nil:
 		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
 	case !info.Mode().IsRegular():
-		return cli.Failf(cli.ExitUsage, "%s is no ordinary file: FILE may be -, for standard output", path)
+		return cli.Failf(cli.ExitUsage, "%s is not a regular file: use - for standard output", path)
 	case info.Size() == 0:
 		return nil
 	}
@@ -92,7 +92,7 @@ func mayReplace(path string) error {
 	}
 	defer file.Close()
 	if !store.BeginsSnapshot(file) {
-		return cli.Failf(cli.ExitUsage, "%s is there, and is no snapshot: take another name, or --force to replace it", path)
+		return cli.Failf(cli.ExitUsage, "%s exists and is not a snapshot: choose another name, or use --force to overwrite it", path)
 	}
 	return nil
 }
@@ -118,14 +118,14 @@ func newSnapshotRestore() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
-		Short: "Put a snapshot in the place of the whole state of the cluster",
-		Long: `Put a snapshot in the place of the whole state of the cluster, on all nodes in one
-step. FILE is verified first. What the cluster holds now is gone, locks and
-sessions end, and watches are told to begin anew. API tokens stay as they are.`,
+		Short: "Replace the cluster's state with a snapshot",
+		Long: `Verify FILE, then atomically replace the cluster's entire state with it. Current
+data is lost, locks and sessions end, and watches must resynchronize. API tokens
+are kept.`,
 		Example: `  trivet snapshot restore backup.snapshot --yes`,
 		Args:    cli.TakesNames(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask first")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		file, err := os.Open(args[0])
@@ -139,11 +139,11 @@ sessions end, and watches are told to begin anew. API tokens stay as they are.`,
 }
 
 // unasked is the error of a restore that was neither confirmed nor can be.
-const unasked = "restore replaces the whole state of the cluster: say --yes if that is meant"
+const unasked = "restore replaces the cluster's entire state: pass --yes to confirm"
 
-// confirm asks whether to replace the state of the cluster. If nobody can answer, the answer is no.
+// confirm asks whether to replace the state of the cluster. If nobody can answer, the response is no.
 func confirm(cmd *cobra.Command, path string, info *store.SnapshotInfo) error {
-	return cli.Ask(cmd, fmt.Sprintf("Replace the whole state of the cluster by the %d keys of %s?", info.Keys, path), unasked, "not restored")
+	return cli.Ask(cmd, fmt.Sprintf("Replace the cluster's entire state with the %d keys in %s?", info.Keys, path), unasked, "not restored")
 }
 
 func printRestored(w io.Writer, asJSON bool, r client.RestoreResult) error {
@@ -163,9 +163,9 @@ func newSnapshotInspect() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Verify a snapshot file and say what is in it",
-		Long: `Verify a snapshot file, from its first byte to its checksum, and say what is in
-it. No cluster is asked.`,
+		Short: "Verify a snapshot file and summarize its contents",
+		Long: `Verify an entire snapshot file and summarize its contents. This does not contact
+a cluster.`,
 		Example: `  trivet snapshot inspect backup.snapshot`,
 		Args:    cli.TakesNames(1, 1),
 	}
@@ -232,7 +232,7 @@ const ageHeader = "age-encryption.org/"
 func verifyGiven(file io.Reader) (*store.SnapshotInfo, error) {
 	r := bufio.NewReaderSize(file, 1<<20)
 	if first, _ := r.Peek(len(ageHeader)); string(first) == ageHeader {
-		return nil, errors.New("it is encrypted: decrypt it with age -d, or use trivet restore --from FOLDER --age-identity FILE")
+		return nil, errors.New("the file is encrypted: decrypt it with age -d, or use trivet restore --from DIR --age-identity FILE")
 	}
 	return store.VerifySnapshot(r)
 }

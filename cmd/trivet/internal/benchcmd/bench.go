@@ -42,26 +42,24 @@ type benchFlags struct {
 	endpointsOnly    bool
 }
 
+// New returns the bench command.
 func New() *cobra.Command {
 	f := &benchFlags{valueBytes: 256}
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Load a cluster and measure it",
-		Long: `Load a cluster with a closed loop: each of --clients sends its next request when
-it has the answer to the last, on keys drawn at random. Printed are throughput
-and latency, as the callers saw it, for each kind of request, and errors by
-their code.
+		Short: "Measure a cluster's throughput and latency",
+		Long: `Run a closed-loop benchmark: each of --clients sends one request at a time, for
+random keys. The report shows throughput and client-side latency by request
+type, and errors by code.
 
---mix is put, get, or gets and puts in per cent, such as 90/10. Where there are
-gets, missing keys are written first. The requests go through the Go client, which
-packs those of one moment into batches; with --plain each is a request of its own,
-over connections that are kept, as from a service that has no such client. That
-is HTTP/1.1, and under TLS HTTP/2, as curl and Go choose by themselves.
+--mix is put, get, or the percentages of gets and puts, such as 90/10. If there
+are gets, missing keys are written first. Requests use the Go client, which
+batches concurrent calls. --plain sends individual HTTP requests over persistent
+connections: HTTP/1.1, or HTTP/2 with TLS.
 
-It all goes on under --prefix, and stays
-there: trivet delete --prefix bench/ clears it away.
+The keys remain under --prefix. Remove them with trivet delete --prefix bench/.
 
-Ctrl-C ends the run early and prints what was measured.`,
+Ctrl-C stops early and prints the results so far.`,
 		Example: `  trivet bench
   trivet bench --mix 90/10 --clients 256 --duration 30s
   trivet bench --mix get --consistency stale --json
@@ -69,16 +67,16 @@ Ctrl-C ends the run early and prints what was measured.`,
 		Args: cli.Takes(0, 0),
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&f.clients, "clients", 64, "requests under way at a time")
-	flags.DurationVar(&f.duration, "duration", 10*time.Second, "how long to measure")
-	flags.DurationVar(&f.warmup, "warmup", time.Second, "how long to run before that")
-	flags.Var(&f.mix, "mix", "what is asked: put, get, or GETS/PUTS in per cent")
-	flags.Var(&f.valueBytes, "value-bytes", "length of the values")
-	flags.IntVar(&f.keys, "keys", 100_000, "number of different keys")
-	flags.StringVar(&f.prefix, "prefix", "bench/", "what the keys start with")
-	flags.BoolVar(&f.plain, "plain", false, "one HTTP request for each, without the Go client")
-	flags.BoolVar(&f.http1, "http1", false, "with --plain: HTTP/1.1 also under TLS, a connection for each of --clients")
-	flags.BoolVar(&f.endpointsOnly, "endpoints-only", false, "load the nodes of --endpoints and no others of the cluster")
+	flags.IntVar(&f.clients, "clients", 64, "number of concurrent requests")
+	flags.DurationVar(&f.duration, "duration", 10*time.Second, "measurement time")
+	flags.DurationVar(&f.warmup, "warmup", time.Second, "warm-up time before measuring")
+	flags.Var(&f.mix, "mix", "request mix: put, get, or GETS/PUTS in percent")
+	flags.Var(&f.valueBytes, "value-bytes", "value size")
+	flags.IntVar(&f.keys, "keys", 100_000, "number of distinct keys")
+	flags.StringVar(&f.prefix, "prefix", "bench/", "key prefix")
+	flags.BoolVar(&f.plain, "plain", false, "send individual HTTP requests instead of using the Go client")
+	flags.BoolVar(&f.http1, "http1", false, "with --plain: use HTTP/1.1 even with TLS, with one connection per client")
+	flags.BoolVar(&f.endpointsOnly, "endpoints-only", false, "send requests only to --endpoints, without discovering other members")
 	f.read = connect.AddReadFlags(cmd)
 	f.Flags = connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
@@ -86,7 +84,7 @@ Ctrl-C ends the run early and prints what was measured.`,
 		if err != nil {
 			return err
 		}
-		// The first Ctrl-C ends the run, but lets the requests under way finish. A second one ends
+		// The first Ctrl-C ends the run, but lets the requests in flight finish. A second one ends
 		// the process.
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 		defer stop()
@@ -139,15 +137,15 @@ func (f *benchFlags) options(cmd *cobra.Command) ([]client.GetOption, error) {
 	case f.clients < 1:
 		return nil, cli.Failf(cli.ExitUsage, "--clients must be at least 1")
 	case f.http1 && !f.plain:
-		return nil, cli.Failf(cli.ExitUsage, "--http1 needs --plain")
+		return nil, cli.Failf(cli.ExitUsage, "--http1 requires --plain")
 	case f.keys < 1:
 		return nil, cli.Failf(cli.ExitUsage, "--keys must be at least 1")
 	case f.duration <= 0:
-		return nil, cli.Failf(cli.ExitUsage, "--duration must be more than zero")
+		return nil, cli.Failf(cli.ExitUsage, "--duration must be positive")
 	case f.warmup < 0:
 		return nil, cli.Failf(cli.ExitUsage, "--warmup is negative")
 	case f.valueBytes > store.HardMaxValueBytes:
-		return nil, cli.Failf(cli.ExitUsage, "--value-bytes: the most is %v", units.Size(store.HardMaxValueBytes))
+		return nil, cli.Failf(cli.ExitUsage, "--value-bytes must not exceed %v", units.Size(store.HardMaxValueBytes))
 	}
 	freshness, err := f.read.Freshness(cmd)
 	if err != nil {
@@ -187,7 +185,7 @@ func (m *mix) Set(text string) error {
 	g, gerr := strconv.Atoi(gets)
 	p, perr := strconv.Atoi(puts)
 	if gerr != nil || perr != nil || g < 0 || p < 0 || g+p != 100 {
-		return errors.New("need put, get, or GETS/PUTS in per cent, such as 90/10")
+		return errors.New("must be put, get, or GETS/PUTS in percent, such as 90/10")
 	}
 	m.getPercent = g
 	return nil
@@ -272,7 +270,7 @@ func (b *bench) load(ctx context.Context, progress io.Writer) error {
 	}
 	wg.Wait()
 	if failed := (*client.Error)(nil); ctx.Err() != nil && !errors.As(context.Cause(ctx), &failed) {
-		return errors.New("interrupted while the keys were written")
+		return errors.New("interrupted while writing the keys")
 	}
 	return context.Cause(ctx)
 }
@@ -283,8 +281,8 @@ type benchWorker struct {
 	errors     map[string]uint64
 }
 
-// run runs all clients until the time is over or the context ends. Each client sends its next
-// request when it has the answer to the last one.
+// run runs all clients until the time is over or the context is done. Each client sends its next
+// request when it has the response to the last one.
 func (b *bench) run(ctx context.Context) benchResult {
 	start := time.Now().Add(b.warmup)
 	ctx, cancel := context.WithDeadline(ctx, start.Add(b.duration))
@@ -296,7 +294,7 @@ func (b *bench) run(ctx context.Context) benchResult {
 		wg.Go(func() { b.work(ctx, workers[i], start) })
 	}
 	wg.Wait()
-	// The time ends with the last answer, because the requests that were under way at the end
+	// The time ends with the last response, because the requests that were in flight at the end
 	// count.
 	measured := max(time.Since(start), 0)
 
@@ -334,7 +332,7 @@ func (b *bench) work(ctx context.Context, w *benchWorker, start time.Time) {
 		var h *histogram.Histogram
 		var began time.Time
 		var err error
-		// The request does not use ctx: one that is under way at the end must finish, within
+		// The request does not use ctx: one that is in flight at the end must finish, within
 		// --timeout.
 		if rand.IntN(100) < b.mix.getPercent {
 			h, began = &w.gets, time.Now()

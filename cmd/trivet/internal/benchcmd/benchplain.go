@@ -24,8 +24,8 @@ type plainLoad struct {
 	header  http.Header
 	timeout time.Duration
 	leader  string
-	// members has a place for each request that may be under way. So a member never gets more of them at a time than its share, and
-	// no connection is opened once all are there.
+	// members has one slot per concurrent request, which spreads the load evenly and keeps the set of
+	// connections stable.
 	members chan string
 	query   string
 }

@@ -17,7 +17,7 @@ func Action(status int, f func(cmd *cobra.Command, args []string) error) func(*c
 	}
 }
 
-// Takes lets a command have from least to most arguments.
+// Takes accepts between least and most arguments, inclusive.
 func Takes(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -32,8 +32,7 @@ func Takes(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// TakesNames is takes for arguments that name something. It refuses an empty one, which is what a script gives if its
-// variable is not set.
+// TakesNames is like Takes but rejects empty arguments, which usually come from unset variables.
 func TakesNames(least, most int) cobra.PositionalArgs {
 	return cobra.MatchAll(Takes(least, most), func(cmd *cobra.Command, args []string) error {
 		if slices.Contains(args, "") {
@@ -58,13 +57,13 @@ func unknownCommand(cmd *cobra.Command, word string) error {
 	return fmt.Errorf("unknown command %q: %s has %s%s", word, cmd.CommandPath(), strings.Join(names, ", "), meant)
 }
 
-// TakesCommand lets a command have one argument, and a command line after "--".
+// TakesCommand accepts one argument followed by "--" and a command line.
 func TakesCommand(cmd *cobra.Command, args []string) error {
 	switch dash := cmd.ArgsLenAtDash(); {
 	case len(args) == 0, dash == 0:
 		return fmt.Errorf("an argument is missing: %s", cmd.UseLine())
 	case dash < 0 || dash == len(args):
-		return fmt.Errorf(`a command is missing behind a "--": %s`, cmd.UseLine())
+		return fmt.Errorf(`missing command after "--": %s`, cmd.UseLine())
 	case dash > 1:
 		return fmt.Errorf("unexpected argument %q: %s", args[1], cmd.UseLine())
 	}

@@ -20,7 +20,7 @@ func (c *Choice) String() string { return c.Value }
 func (c *Choice) Set(text string) error {
 	i := slices.IndexFunc(c.names, func(name string) bool { return strings.EqualFold(name, text) })
 	if i < 0 {
-		return fmt.Errorf("need one of %s", strings.Join(c.names, ", "))
+		return fmt.Errorf("must be one of %s", strings.Join(c.names, ", "))
 	}
 	c.Value = c.names[i]
 	return nil

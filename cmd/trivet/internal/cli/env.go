@@ -33,13 +33,13 @@ const typedOnly = "trivet_typed_only"
 // fromEnv marks flags that were set by their variable.
 const fromEnv = "trivet_from_env"
 
-// OnCommandLine reports whether a flag stands on the command line.
+// OnCommandLine reports whether a flag was set on the command line rather than in the environment.
 func OnCommandLine(cmd *cobra.Command, flag string) bool {
 	f := cmd.Flags().Lookup(flag)
 	return f != nil && f.Changed && f.Annotations[fromEnv] == nil
 }
 
-// NotFromEnv takes the environment variable from a flag.
+// NotFromEnv prevents a flag from being set by an environment variable.
 func NotFromEnv(cmd *cobra.Command, flag string) {
 	_ = cmd.Flags().SetAnnotation(flag, typedOnly, []string{}) // fails only if there is no such flag
 }
@@ -54,7 +54,7 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 		}
 		name := EnvName(f.Name)
 		value := os.Getenv(name)
-		if value == "" || value == "\r" { // the latter from a file with the line ends of Windows
+		if value == "" || value == "\r" { // "\r" comes from a file with CRLF line endings
 			return
 		}
 		if serr := f.Value.Set(value); serr != nil {
@@ -62,7 +62,7 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 			return
 		}
 		if strings.HasSuffix(f.Value.String(), "\r") && f.Name != "token" { // which is trimmed later
-			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the environment variable %s ends with a carriage return: save the file that sets it with the line ends of Unix\n", name)
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: the environment variable %s ends with a carriage return: save the file that sets it with Unix line endings\n", name)
 		}
 		if f.Annotations == nil {
 			f.Annotations = map[string][]string{}
@@ -72,18 +72,17 @@ func ApplyEnv(cmd *cobra.Command) (err error) {
 		f.Changed = true
 		if slices.Contains(writingCommands, cmd.Name()) && !slices.Contains(connectionFlags, f.Name) {
 			if cmd.Name() == "delete" && f.Name == "prefix" { // the other flags can only restrict what is deleted
-				err = fmt.Errorf("the environment variable %s does not say what is deleted: give --%s %s on the command line", name, f.Name, value)
+				err = fmt.Errorf("refusing to delete a prefix set by the environment variable %s: pass --%s %s on the command line", name, f.Name, value)
 				return
 			}
-			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %s, as the environment variable %s says\n", f.Name, value, name)
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: using --%s %s from the environment variable %s\n", f.Name, value, name)
 		}
 	})
 	return err
 }
 
-// ChildEnv returns the environment for a command that this one starts. It has no variables of
-// flags, because those were set for this command, except for those that say how to reach the
-// cluster.
+// ChildEnv returns the environment for a child process. It omits the variables of all flags except the
+// connection flags.
 func ChildEnv(cmd *cobra.Command) []string {
 	known := FlagVariables(cmd.Root())
 	return slices.DeleteFunc(os.Environ(), func(v string) bool {
@@ -106,8 +105,8 @@ func FlagVariables(cmd *cobra.Command) map[string]bool {
 	return known
 }
 
-// WarnOfTypos warns of variables that belong to no flag but nearly match one, because they would be
-// silently ignored. A name may have a typo, small letters, or the byte order mark of the file that set it.
+// WarnOfTypos warns about unknown variables that nearly match a flag's: those with a typo, lowercase
+// letters or a byte order mark.
 func WarnOfTypos(cmd *cobra.Command, to io.Writer) {
 	known := FlagVariables(cmd.Root())
 	for _, v := range os.Environ() {
@@ -116,7 +115,7 @@ func WarnOfTypos(cmd *cobra.Command, to io.Writer) {
 			continue
 		}
 		if plain := strings.ToUpper(strings.ReplaceAll(strings.Trim(name, "\ufeff \t"), "-", "_")); plain != name && known[plain] && os.Getenv(plain) == "" {
-			fmt.Fprintf(to, "trivet: the environment variable %+q means nothing: is it %s?\n", name, plain)
+			fmt.Fprintf(to, "trivet: unknown environment variable %+q: did you mean %s?\n", name, plain)
 			continue
 		}
 		if !strings.HasPrefix(name, envPrefix) || known[name] || len(name) < len(envPrefix)+4 {
@@ -124,7 +123,7 @@ func WarnOfTypos(cmd *cobra.Command, to io.Writer) {
 		}
 		for flag := range known {
 			if flag[0] == name[0] && isTypo(name[len(envPrefix):], flag[len(envPrefix):]) {
-				fmt.Fprintf(to, "trivet: the environment variable %s means nothing: is it %s?\n", name, flag)
+				fmt.Fprintf(to, "trivet: unknown environment variable %s: did you mean %s?\n", name, flag)
 				break
 			}
 		}

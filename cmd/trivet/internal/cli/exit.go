@@ -16,7 +16,7 @@ const (
 	ExitNo = 1
 	// ExitUsage: the command line, the environment or the request is wrong.
 	ExitUsage = 2
-	// ExitUnserved: no node could serve the request; it was certainly not applied.
+	// ExitUnserved: no member could serve the request; it was certainly not applied.
 	ExitUnserved = 3
 	// ExitUnknown: a write may have been applied, or may still be.
 	ExitUnknown = 4
@@ -37,7 +37,7 @@ func (e *ExitError) Error() string {
 
 func (e *ExitError) Unwrap() error { return e.Err }
 
-// PartlyDone is an error with how far the command has come. explain may reword the error, and keeps done at the end of the line.
+// PartlyDone is an error with a description of the work completed, which is appended to its message.
 type PartlyDone struct {
 	Err  error
 	Done string
@@ -47,7 +47,7 @@ func (e PartlyDone) Error() string { return e.Err.Error() }
 
 func (e PartlyDone) Unwrap() error { return e.Err }
 
-// InnerError is an error of the client for the middle of a line, where it goes without the program's name.
+// InnerError wraps a client error for embedding in another message, without the program name.
 type InnerError struct{ Err error }
 
 func (e InnerError) Error() string { return OneLine(e.Err) }

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 )
 
-// NewLogger returns the logger of a node. The flags have checked level and format.
+// NewLogger returns the logger of a member. The flags have checked level and format.
 func NewLogger(w io.Writer, level, format string) *slog.Logger {
 	options := &slog.HandlerOptions{}
 	switch level {

@@ -13,8 +13,8 @@ import (
 // NotifySocket is the variable that systemd sets for a service with Type=notify.
 const NotifySocket = "NOTIFY_SOCKET"
 
-// Notify tells systemd how the node does: lines such as READY=1, see sd_notify(3). It does nothing if no
-// systemd wants to know. A message that does not arrive is no reason to stop, so errors are ignored.
+// Notify sends state lines such as READY=1 to systemd; see sd_notify(3). It does nothing outside
+// systemd, and ignores errors.
 func Notify(lines ...string) {
 	path := os.Getenv(NotifySocket)
 	if path == "" {
@@ -36,8 +36,8 @@ func StatusLine(text string) string {
 // statusEvery is how often the status is compared with the last one that was sent.
 const statusEvery = time.Second
 
-// NotifyReady says that the node takes requests, and then, until ctx ends, what it still waits for. A node
-// counts as started as soon as it listens: it may have to wait for others that are started after it.
+// NotifyReady reports startup to systemd, then reports readiness changes until ctx is done. A member
+// counts as started once it listens, because its peers may be started after it.
 func NotifyReady(ctx context.Context, node *raftnode.Node) {
 	if os.Getenv(NotifySocket) == "" {
 		return
@@ -61,7 +61,7 @@ func NotifyReady(ctx context.Context, node *raftnode.Node) {
 	}()
 }
 
-// readiness is the status of a node that listens.
+// readiness is the status of a member that listens.
 func readiness(node *raftnode.Node) string {
 	if reasons := node.Ready(0); len(reasons) > 0 {
 		return StatusLine("not ready: " + strings.Join(reasons, "; "))

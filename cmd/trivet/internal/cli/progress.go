@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// Progress shows how far a command is, in one line that is updated a few times a second. It only does
-// so on a terminal.
+// Progress displays a periodically updated status line if the output is a terminal.
 type Progress struct {
 	w    io.Writer // nil if there is no terminal
 	what string

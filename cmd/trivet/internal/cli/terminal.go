@@ -19,8 +19,8 @@ func TerminalOf(stream any) *os.File {
 	return nil
 }
 
-// Ask asks a question on the terminal. It returns an error if the answer is no. If there is no
-// terminal, the error is unasked.
+// Ask prompts for confirmation. It fails with the message no if the user declines, and with unasked if
+// there is no terminal.
 func Ask(cmd *cobra.Command, question, unasked, no string) error {
 	if !CanAsk(cmd) {
 		return Failf(ExitUsage, "%s", unasked)

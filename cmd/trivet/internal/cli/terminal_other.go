@@ -14,7 +14,7 @@ func IsTerminal(f *os.File) bool {
 	return err == nil && nerr == nil && info.Mode()&os.ModeCharDevice != 0 && !os.SameFile(info, null)
 }
 
-var errNoJobControl = errors.New("not on this system")
+var errNoJobControl = errors.New("job control is not supported on this platform")
 
 func Foreground(*os.File) (group int, err error) { return 0, errNoJobControl }
 

@@ -37,14 +37,14 @@ func NormalizeFlags(cmd *cobra.Command) {
 	}
 }
 
-// NeedValues makes flags refuse an empty value, which is what a script gives if its variable is not set. It is for
-// flags whose absence means something that the user would not want by mistake, such as no encryption.
+// NeedValues makes flags reject an empty value, which usually comes from an unset variable. Use it
+// where omitting the flag is dangerous, for example because that disables encryption.
 func NeedValues(cmd *cobra.Command, flags ...string) {
 	for _, name := range flags {
 		f := cmd.Flags().Lookup(name)
 		f.Value = typedValue{f.Value, func(text string) (string, error) {
 			if strings.TrimSpace(text) == "" {
-				return "", errors.New("it is empty: is a variable not set?")
+				return "", errors.New("the value is empty: check for an unset variable")
 			}
 			return text, nil
 		}}
@@ -61,7 +61,7 @@ func onePerLine(text string) (string, error) {
 func typedElement(text string) (string, error) {
 	plain := strings.TrimSpace(text)
 	if plain == "" && text != "" {
-		return "", errors.New("it is only spaces")
+		return "", errors.New("the value contains only whitespace")
 	}
 	return plain, nil
 }
@@ -74,7 +74,7 @@ func typedBool(text string) (string, error) {
 	case "false", "f", "0", "no", "off":
 		return "false", nil
 	}
-	return "", errors.New("need true or false")
+	return "", errors.New("must be true or false")
 }
 
 var leadingZeros = regexp.MustCompile(`^([-+]?)0[0_]*([0-9])`)
@@ -87,7 +87,7 @@ func notOctal(text string) string {
 func typedInt(text string) (string, error) {
 	text = notOctal(text)
 	if _, err := strconv.ParseInt(text, 0, 64); err != nil {
-		return "", errors.New("need a whole number of up to 18 digits")
+		return "", errors.New("must be an integer of up to 18 digits")
 	}
 	return text, nil
 }
@@ -95,7 +95,7 @@ func typedInt(text string) (string, error) {
 func typedUint(text string) (string, error) {
 	text = notOctal(text)
 	if _, err := strconv.ParseUint(text, 0, 64); err != nil {
-		return "", errors.New("need a whole number of up to 19 digits, without a sign")
+		return "", errors.New("must be an unsigned integer of up to 19 digits")
 	}
 	return text, nil
 }

@@ -9,7 +9,7 @@ import (
 func TestTypedIntegers(t *testing.T) {
 	for _, text := range []string{"", "seven", "1.5", "-1", "18446744073709551616"} {
 		_, err := typedUint(text)
-		require.ErrorContains(t, err, "need a whole number", text)
+		require.ErrorContains(t, err, "must be an unsigned integer", text)
 	}
 	signed, err := typedInt("-010")
 	require.NoError(t, err)
@@ -23,7 +23,7 @@ func TestTypedBooleans(t *testing.T) {
 		require.Equal(t, want, plain, text)
 	}
 	_, err := typedBool("maybe")
-	require.EqualError(t, err, "need true or false")
+	require.EqualError(t, err, "must be true or false")
 }
 
 func TestIsTypo(t *testing.T) {

@@ -8,13 +8,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// patient are the commands that take long by design, or show by themselves how far they are.
+// patient lists the commands that are long-running or report their own progress.
 var patient = []string{
 	"dev", "serve", "watch", "lock", "run", "haproxy", "keepalive", "bench", "load", "list", "save", "restore", "backup", "ready", "drain", "status", "doctor",
 }
 
-// ReportWaiting says on a terminal that a command waits for the cluster, once that takes more than a second. The returned function
-// ends that.
+// ReportWaiting prints a notice on the terminal if the command takes more than a second. The returned
+// function cancels it.
 func ReportWaiting(cmd *cobra.Command) (end func()) {
 	tty, timeout := TerminalOf(cmd.ErrOrStderr()), cmd.Flags().Lookup("timeout")
 	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "txn"}, cmd.Name()) // a person may be typing the value
@@ -22,7 +22,7 @@ func ReportWaiting(cmd *cobra.Command) (end func()) {
 		return func() {}
 	}
 	timer := time.AfterFunc(time.Second, func() {
-		fmt.Fprintf(tty, "waiting for the cluster, for %s at most (--timeout)\n", timeout.Value)
+		fmt.Fprintf(tty, "waiting for the cluster for up to %s (--timeout)\n", timeout.Value)
 	})
 	return func() { timer.Stop() }
 }

@@ -20,9 +20,9 @@ import (
 	"trivet/internal/textfile"
 )
 
-// Credentials are how a command proves who sends it, and checks whom it talks to.
+// Credentials authenticate a command to the cluster, and the cluster to the command.
 type Credentials struct {
-	// Certs is a folder with ca.crt, token and endpoints, each of which may be missing.
+	// Certs is a directory with ca.crt, token and endpoints, each of which may be missing.
 	Certs, CA, Token, tokenFile string
 	certificate                 ClientCertificate
 	// TLS is nil if neither a CA nor a certificate is given. Without a CA the system's are used.
@@ -32,27 +32,27 @@ type Credentials struct {
 
 func (c *Credentials) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&c.Certs, "certs", "", "folder with ca.crt, token and endpoints, as trivet cert init makes one for callers (certs/admin)")
-	flags.StringVar(&c.CA, "ca", "", "file with the certificate of the cluster's CA, or of several; instead of that in --certs")
-	flags.StringVar(&c.tokenFile, "token-file", "", "file with the API token; instead of that in --certs")
-	flags.StringVar(&c.Token, "token", "", "the API token itself; others may see it in the list of processes, so use TRIVET_TOKEN or --token-file")
-	c.certificate.AddFlags(flags, "for nodes")
+	flags.StringVar(&c.Certs, "certs", "", "client directory with ca.crt, token and endpoints, such as certs/admin from trivet cert init")
+	flags.StringVar(&c.CA, "ca", "", "CA certificate bundle; overrides the one in --certs")
+	flags.StringVar(&c.tokenFile, "token-file", "", "API token file; overrides the one in --certs")
+	flags.StringVar(&c.Token, "token", "", "API token; visible in the process list, so prefer TRIVET_TOKEN or --token-file")
+	c.certificate.AddFlags(flags, "for members")
 	_ = cmd.MarkFlagDirname("certs")
 	_ = cmd.MarkFlagFilename("ca")
 	_ = cmd.MarkFlagFilename("token-file")
 }
 
-// chooseToken lets a token's file win over a token in the environment. It refuses an empty flag, as from a variable
-// that is not set: the command would take another token instead, which may allow more.
+// chooseToken gives a token file precedence over a token in the environment. It rejects empty flags,
+// because a fallback token might have more permissions.
 func (c *Credentials) chooseToken(cmd *cobra.Command) error {
 	for _, flag := range []string{"token", "token-file"} {
 		if cli.OnCommandLine(cmd, flag) && strings.TrimSpace(cmd.Flags().Lookup(flag).Value.String()) == "" {
-			return fmt.Errorf("--%s is empty: give it a value, or leave it out", flag)
+			return fmt.Errorf("--%s is empty: set a value or omit the flag", flag)
 		}
 	}
 	switch typed := cli.OnCommandLine(cmd, "token"); {
 	case typed && cli.OnCommandLine(cmd, "token-file"):
-		return errors.New("--token and --token-file exclude each other")
+		return errors.New("--token and --token-file are mutually exclusive")
 	case !typed && c.tokenFile != "":
 		c.Token = ""
 	}
@@ -64,9 +64,9 @@ func (c *Credentials) load(warnings io.Writer) error {
 	c.Token = strings.TrimSpace(c.Token) // a variable may have the line end of a file
 	if c.Certs != "" {
 		if info, err := os.Stat(c.Certs); err != nil || !info.IsDir() {
-			return fmt.Errorf("--certs: there is no folder %s: copy certs/admin from where trivet cert init was run", c.Certs)
+			return fmt.Errorf("--certs: directory %s does not exist: copy certs/admin from where trivet cert init was run", c.Certs)
 		}
-		// On a member's machine its folder has the CA, which is all that is wanted beside a token.
+		// If a token is given, a member's directory can supply the CA.
 		if c.Token == "" && c.tokenFile == "" || certs.KindOf(c.Certs) != certs.OfMember {
 			if err := certs.ForCaller(c.Certs); err != nil {
 				return fmt.Errorf("--certs: %w", err)
@@ -104,12 +104,12 @@ func (c *Credentials) load(warnings io.Writer) error {
 		}
 	}
 	if certs.IsJoinToken(c.Token) {
-		return errors.New("this is a join token, for trivet serve --join-token-file: commands take one from trivet token create")
+		return errors.New("this is a join token, for trivet serve --join-token-file: use an API token from trivet token create")
 	}
 	return nil
 }
 
-// Show has the certificate shown to nodes that ask for one; nil is none.
+// Show sets the client certificate. It does nothing if certificate is nil.
 func (c *Credentials) Show(certificate *tls.Certificate) {
 	if certificate == nil {
 		return
@@ -120,20 +120,20 @@ func (c *Credentials) Show(certificate *tls.Certificate) {
 	c.TLS.Certificates = []tls.Certificate{*certificate}
 }
 
-// ClientCertificate is the files of a certificate that a caller shows.
+// ClientCertificate holds the paths of a client certificate and its key.
 type ClientCertificate struct{ Cert, Key string }
 
 func (c *ClientCertificate) AddFlags(flags *pflag.FlagSet, purpose string) {
-	flags.StringVar(&c.Cert, "client-cert", "", "file with a caller's certificate, "+purpose+" with --client-ca")
-	flags.StringVar(&c.Key, "client-key", "", "file with the key of --client-cert")
+	flags.StringVar(&c.Cert, "client-cert", "", "client certificate file "+purpose+" with --client-ca")
+	flags.StringVar(&c.Key, "client-key", "", "private key file for --client-cert")
 	_ = cobra.MarkFlagFilename(flags, "client-cert")
 	_ = cobra.MarkFlagFilename(flags, "client-key")
 }
 
-// Read returns nil if none is given.
+// Read loads the certificate. It returns nil if none is configured.
 func (c ClientCertificate) Read() (*tls.Certificate, error) {
 	if (c.Cert == "") != (c.Key == "") {
-		return nil, errors.New("--client-cert and --client-key go together")
+		return nil, errors.New("--client-cert and --client-key must be used together")
 	}
 	if c.Cert == "" {
 		return nil, nil
@@ -145,8 +145,8 @@ func (c ClientCertificate) Read() (*tls.Certificate, error) {
 	return &pair, nil
 }
 
-// Follow returns a function for tls.Config that reads the files for each new connection, so that a command
-// that runs for long outlives its first certificate. While they have none that is of use, the last good one is shown.
+// Follow returns a GetClientCertificate callback that reloads the files for each connection. If they
+// are invalid, it presents the last valid certificate.
 func (c ClientCertificate) Follow(first *tls.Certificate) func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 	var good atomic.Pointer[tls.Certificate]
 	good.Store(first)
@@ -163,7 +163,7 @@ func (c ClientCertificate) Follow(first *tls.Certificate) func(*tls.CertificateR
 	}
 }
 
-// Endpoints returns the nodes that the folder names; nil if it names none.
+// Endpoints returns the endpoints listed in the certificate directory, if any.
 func (c *Credentials) Endpoints() []string {
 	if c.Certs == "" {
 		return nil

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// What a command says if it was not told where the cluster is, and nothing listens where it looks then.
+// This file diagnoses endpoints that refuse connections.
 
-// ErrNoLocalCluster is that error. It names each way to say where the cluster is.
-var ErrNoLocalCluster = errors.New("no node listens at the default endpoints: name yours with --endpoints, or with --certs (TRIVET_CERTS), a folder that has them; trivet dev starts a local cluster")
+// ErrNoLocalCluster means that no endpoints were configured and the defaults refuse connections.
+var ErrNoLocalCluster = errors.New("no member is listening at the default endpoints: set --endpoints or --certs (TRIVET_CERTS), or start a local cluster with trivet dev")
 
 // namesNoNodes reports whether neither the flags of a command nor its environment say where the cluster is.
 func namesNoNodes(cmd *cobra.Command) bool {
@@ -27,7 +27,7 @@ func namesNoNodes(cmd *cobra.Command) bool {
 	return len(by.Endpoints()) == 0
 }
 
-// nobodyListens says so if no process listens at any endpoint that the command was told; "" if one does.
+// nobodyListens returns advice if all configured endpoints refuse connections, and "" otherwise.
 func nobodyListens(cmd *cobra.Command) string {
 	flags := cmd.Flags()
 	named, err := flags.GetStringSlice("endpoints")
@@ -42,7 +42,7 @@ func nobodyListens(cmd *cobra.Command) string {
 	if err != nil || !allRefuse(urls) {
 		return ""
 	}
-	return "no node listens at " + strings.Join(urls, ", ") + ": start it, or name others with --endpoints"
+	return "no member is listening at " + strings.Join(urls, ", ") + ": start the cluster or check --endpoints"
 }
 
 // refusalTime is how long all of them may take to refuse a connection. A host that is up does so at once.

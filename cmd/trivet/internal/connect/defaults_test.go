@@ -11,7 +11,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// That no node listens is said only of calls that nobody has answered.
+// That no member is listening is said only of calls that nobody has answered.
 func TestWhatAnEndpointThatRefusesExplains(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -21,7 +21,7 @@ func TestWhatAnEndpointThatRefusesExplains(t *testing.T) {
 	AddClusterFlags(cmd)
 	require.NoError(t, cmd.Flags().Set("endpoints", "http://"+at))
 	for code, want := range map[string]string{
-		"unavailable": "unavailable: no node listens at http://" + at + ": start it, or name others with --endpoints",
+		"unavailable": "unavailable: no member is listening at http://" + at + ": start the cluster or check --endpoints",
 		"compacted":   "compacted: revision 5 is gone",
 		"local":       "local: no space left on device",
 	} {

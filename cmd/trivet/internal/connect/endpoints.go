@@ -22,7 +22,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// DefaultEndpoints are the addresses of the nodes of `trivet dev`.
+// DefaultEndpoints are the addresses of the members of `trivet dev`.
 var DefaultEndpoints = []string{"http://127.0.0.1:7071", "http://127.0.0.1:7072", "http://127.0.0.1:7073"}
 
 // Flags holds the flags of every command that talks to a cluster.
@@ -45,9 +45,9 @@ func AddConnectionFlags(cmd *cobra.Command) *Flags {
 	f := &Flags{Cmd: cmd}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringSliceVar(&f.Endpoints, "endpoints", DefaultEndpoints, "URLs of nodes; any of them will do")
+	flags.StringSliceVar(&f.Endpoints, "endpoints", DefaultEndpoints, "URLs of one or more cluster members")
 	f.Credentials.addFlags(cmd)
-	flags.DurationVar(&f.Timeout, "timeout", 5*time.Second, "how long the cluster may take")
+	flags.DurationVar(&f.Timeout, "timeout", 5*time.Second, "request timeout, including retries")
 	return f
 }
 
@@ -67,7 +67,7 @@ func (f *Flags) LoadCredentials() error {
 // Check returns an error if the flags have invalid values. It reads the files that they name.
 func (f *Flags) Check() error {
 	if f.Timeout <= 0 {
-		return cli.Failf(cli.ExitUsage, "--timeout must be more than zero")
+		return cli.Failf(cli.ExitUsage, "--timeout must be positive")
 	}
 	if err := f.LoadCredentials(); err != nil {
 		return err
@@ -75,12 +75,12 @@ func (f *Flags) Check() error {
 	if named := f.Credentials.Endpoints(); !f.Cmd.Flags().Changed("endpoints") && len(named) > 0 {
 		f.Endpoints = named
 	}
-	// Who has a token or a CA means a closed cluster, and not a trivet dev that is about to start.
+	// Credentials imply a secured cluster, so do not wait for trivet dev to start.
 	if (f.Token != "" || f.TLS != nil) && namesNoNodes(f.Cmd) && allRefuse(f.Endpoints) {
 		return &cli.ExitError{Status: cli.ExitUnserved, Err: ErrNoLocalCluster}
 	}
 	if f.TLS != nil {
-		for i, text := range f.Endpoints { // who has the cluster's CA means HTTPS
+		for i, text := range f.Endpoints { // a CA implies HTTPS
 			if text = strings.TrimSpace(text); text != "" && !strings.Contains(text, "://") {
 				f.Endpoints[i] = "https://" + withPort(text)
 			}
@@ -97,7 +97,7 @@ func withPort(host string) string {
 	return net.JoinHostPort(strings.Trim(host, "[]"), APIPort)
 }
 
-// APIPort is the port of the API where none is named.
+// APIPort is the default port of the HTTP API.
 const APIPort = "7071"
 
 // URLs checks the endpoints and returns them.
@@ -120,7 +120,7 @@ func ParseEndpoints(flag string, typed []string) ([]string, error) {
 		endpoints = append(endpoints, e)
 	}
 	if len(endpoints) == 0 {
-		return nil, fmt.Errorf("%s is empty: need URLs such as http://127.0.0.1:7071", flag)
+		return nil, fmt.Errorf("%s is empty: expected URLs such as http://127.0.0.1:7071", flag)
 	}
 	return endpoints, nil
 }
@@ -128,7 +128,7 @@ func ParseEndpoints(flag string, typed []string) ([]string, error) {
 // apiCallPath matches the URL of an API call.
 var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|snapshot|compact|cluster|status)(/|$)`)
 
-// WarnOfPaths warns if an endpoint is the URL of an API call, because the node would take each
+// WarnOfPaths warns if an endpoint is the URL of an API call, because the member would take each
 // request for another one, and could write to a wrong key. It is only a warning, because a proxy
 // may serve the API under any path.
 func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
@@ -139,7 +139,7 @@ func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
 			continue // the command that uses it reports the error
 		}
 		if u, err := url.Parse(endpoint); err == nil && apiCallPath.MatchString(u.Path) {
-			fmt.Fprintf(to, "trivet: --endpoints: %s has the path %s, which is right for a proxy alone: a node's URL is %s://%s\n", endpoint, u.Path, u.Scheme, u.Host)
+			fmt.Fprintf(to, "trivet: --endpoints: %s has the path %s, which is valid only for a proxy: the member's URL is %s://%s\n", endpoint, u.Path, u.Scheme, u.Host)
 		}
 	}
 }
@@ -148,7 +148,7 @@ func WarnOfPaths(cmd *cobra.Command, to io.Writer) {
 // that releases both.
 //
 // discover lets the client find the other members. A single call does not need that, and a user who
-// names a node means that node. It does not need a session either, which would cost two more
+// names a member means that member. It does not need a session either, which would cost two more
 // writes.
 func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context.Context, func(), error) {
 	if err := f.Check(); err != nil {
@@ -177,10 +177,10 @@ func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context
 	}, nil
 }
 
-// ErrNoLeader is the reason if nodes answer but cannot serve.
-var ErrNoLeader = errors.New("no_leader: the cluster has no leader; a majority of its members has to be up (trivet status shows them)")
+// ErrNoLeader means that members are reachable but have no leader.
+var ErrNoLeader = errors.New("no_leader: the cluster has no leader; a quorum of voters must be running (see trivet status)")
 
-// Leaderless reports whether nodes answer and none of them knows a leader.
+// Leaderless reports whether at least one member responds and none has a leader.
 func (f *Flags) Leaderless(ctx context.Context) bool {
 	answered := false
 	for _, endpoint := range f.Endpoints {
@@ -196,8 +196,7 @@ func (f *Flags) Leaderless(ctx context.Context) bool {
 	return answered
 }
 
-// WithNewIdentity gives the only write of a command an identity. If a node hangs or its answer is
-// lost, the write can be sent to another node, and is still applied only once.
+// WithNewIdentity returns a random idempotency key, which makes a single write safe to retry.
 func WithNewIdentity() client.IdempotencyOption { return client.WithIdempotencyKey(rand.Text()) }
 
 // Interruptible returns a context that ends with Ctrl-C or SIGTERM, so that an interrupted call can

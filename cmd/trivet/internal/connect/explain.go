@@ -40,10 +40,10 @@ func Explain(cmd *cobra.Command, err error) (status int, line string) {
 		}
 	}
 	if errors.Is(err, client.ErrTooLarge) && strings.Contains(line, "the value has") {
-		line += "; --max-value of the nodes sets that"
+		line += "; the limit is set by trivet serve --max-value"
 	}
 	if strings.Contains(line, "not_found: no such path") {
-		line += "; the node may run an older version than this command: trivet status shows the versions"
+		line += "; the member may run an older version than this command: trivet status shows the versions"
 	}
 	if partly := (cli.PartlyDone{}); errors.As(err, &partly) {
 		line += "; " + partly.Done
@@ -60,10 +60,10 @@ func joinSuggestions(line string) string {
 	return what + "; did you mean " + strings.ReplaceAll(names, "; ", " or ") + "?"
 }
 
-// unanswered reports whether a call failed because no node has answered.
+// unanswered reports whether a call failed because no member has answered.
 func unanswered(e *client.Error) bool {
 	return e.Status == 0 && (errors.Is(e, client.ErrUnavailable) || errors.Is(e, context.DeadlineExceeded) || errors.Is(e, ErrNoFrame))
 }
 
-// ErrNoFrame means that no node serves the watch.
-var ErrNoFrame = errors.New("no node serves it")
+// ErrNoFrame means that no member serves the watch.
+var ErrNoFrame = errors.New("no member is serving the watch")

@@ -40,7 +40,7 @@ func TestExitStatus(t *testing.T) {
 	require.Equal(t, cli.ExitNo, status)
 	require.Equal(t, "first; second", line)
 	_, line = Explain(&cobra.Command{}, cli.WithStatus(cli.ExitNo, &client.Error{Code: "not_found", Detail: "no such path"}))
-	require.Contains(t, line, "the node may run an older version")
+	require.Contains(t, line, "the member may run an older version")
 	status, line = Explain(&cobra.Command{}, &cli.ExitError{Status: cli.ExitNo})
 	require.Equal(t, cli.ExitNo, status)
 	require.Empty(t, line)

@@ -9,7 +9,7 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// ReadFlags holds the flags that say how fresh a read must be.
+// ReadFlags holds the read consistency flags.
 type ReadFlags struct {
 	Consistency  *cli.Choice
 	MaxStaleness time.Duration
@@ -18,9 +18,9 @@ type ReadFlags struct {
 
 func AddReadFlags(cmd *cobra.Command) *ReadFlags {
 	f := &ReadFlags{}
-	f.Consistency = cli.ChoiceFlag(cmd, "consistency", "how fresh the answer is", "linearizable", "bounded", "session", "stale")
-	cmd.Flags().DurationVar(&f.MaxStaleness, "max-staleness", 0, "with bounded: writes older than this are seen")
-	cmd.Flags().Uint64Var(&f.MinRevision, "min-revision", 0, "with session: this revision and all before it are seen")
+	f.Consistency = cli.ChoiceFlag(cmd, "consistency", "read consistency", "linearizable", "bounded", "session", "stale")
+	cmd.Flags().DurationVar(&f.MaxStaleness, "max-staleness", 0, "maximum staleness of a bounded read")
+	cmd.Flags().Uint64Var(&f.MinRevision, "min-revision", 0, "minimum revision that a session read must reflect")
 	return f
 }
 
@@ -38,15 +38,15 @@ func (f *ReadFlags) Freshness(cmd *cobra.Command) ([]client.Freshness, error) {
 	var options []client.Freshness
 	switch {
 	case bounded && f.MaxStaleness <= 0:
-		return nil, cli.Failf(cli.ExitUsage, "--max-staleness must be more than zero")
+		return nil, cli.Failf(cli.ExitUsage, "--max-staleness must be positive")
 	case bounded && name != "bounded" && name != "session":
-		return nil, cli.Failf(cli.ExitUsage, "--max-staleness does not go with --consistency %s", name)
+		return nil, cli.Failf(cli.ExitUsage, "--max-staleness cannot be combined with --consistency %s", name)
 	case session && name == "stale":
-		return nil, cli.Failf(cli.ExitUsage, "--min-revision does not go with --consistency stale")
+		return nil, cli.Failf(cli.ExitUsage, "--min-revision cannot be combined with --consistency stale")
 	case name == "bounded" && !bounded:
-		return nil, cli.Failf(cli.ExitUsage, "--consistency bounded needs --max-staleness")
+		return nil, cli.Failf(cli.ExitUsage, "--consistency bounded requires --max-staleness")
 	case name == "session" && !session:
-		return nil, cli.Failf(cli.ExitUsage, "--consistency session needs --min-revision")
+		return nil, cli.Failf(cli.ExitUsage, "--consistency session requires --min-revision")
 	case name == "linearizable":
 		options = append(options, client.Linearizable())
 	case name == "stale":
@@ -61,4 +61,4 @@ func (f *ReadFlags) Freshness(cmd *cobra.Command) ([]client.Freshness, error) {
 	return options, nil
 }
 
-var ErrRevisionZero = cli.Failf(cli.ExitUsage, "--revision must be at least 1; leave it out for the present state")
+var ErrRevisionZero = cli.Failf(cli.ExitUsage, "--revision must be at least 1; omit it to read the current state")

@@ -17,7 +17,7 @@ type guardFlag struct {
 
 func AddGuardFlag(cmd *cobra.Command) *guardFlag {
 	f := &guardFlag{}
-	cmd.Flags().StringArrayVar(&f.texts, "guard", nil, "NAME=TOKEN: write only while that lock is held with that token")
+	cmd.Flags().StringArrayVar(&f.texts, "guard", nil, "write only while a lock is held with a fencing token, given as NAME=TOKEN")
 	return f
 }
 
@@ -29,7 +29,7 @@ func (f *guardFlag) Options() ([]client.GuardOption, error) {
 		at := strings.LastIndexByte(text, '=')
 		token, err := strconv.ParseUint(text[at+1:], 10, 64)
 		if at < 1 || err != nil || token == 0 {
-			return nil, cli.Failf(cli.ExitUsage, "--guard: %q is no NAME=TOKEN such as jobs/nightly=42", text)
+			return nil, cli.Failf(cli.ExitUsage, "--guard: %q is not NAME=TOKEN such as jobs/nightly=42", text)
 		}
 		options = append(options, client.WithGuard(text[:at], token))
 	}

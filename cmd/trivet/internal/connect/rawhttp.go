@@ -20,10 +20,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Requests that the client package does not have: to ask one particular node about itself, and to
-// send a document unchanged. Apart from benchplain.go, only this file uses plain HTTP.
+// This file sends single attempts to a specific member. For failover and retries, use Flags.Send.
 
-// RawClient sends plain HTTP requests to nodes.
+// RawClient sends plain HTTP requests to members.
 type RawClient struct {
 	HTTP  *http.Client
 	token string
@@ -35,12 +34,12 @@ type RawClient struct {
 
 func NewRawClient(by Credentials) *RawClient {
 	return &RawClient{token: by.Token, tlsOnly: by.TLS != nil && access.IsSecret(by.Token), HTTP: &http.Client{
-		// It uses no proxy from the environment, because the nodes are usually on this machine or
+		// It uses no proxy from the environment, because the members are usually on this machine or
 		// near it. It reuses no connections: on a reused one, a write error would not show whether
 		// the request was sent.
 		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: by.TLS},
 		CheckRedirect: func(*http.Request, []*http.Request) error {
-			return errors.New("a redirect, which no node answers with")
+			return errors.New("unexpected redirect")
 		},
 	}}
 }
@@ -48,10 +47,10 @@ func NewRawClient(by Credentials) *RawClient {
 // maxAnswer is the largest answer that is read. It is larger than the result of any txn.
 const maxAnswer = 128 << 20
 
-// ErrNoResponse is the error if the time is over before a node has answered.
-var ErrNoResponse = errors.New("no answer")
+// ErrNoResponse means that a request timed out.
+var ErrNoResponse = errors.New("no response")
 
-// Do sends a request and returns the whole answer. The error is an *unusable if it will not pass.
+// Do sends a request and returns the response body. Permanent connection errors are of type *Unusable.
 func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) (status int, answer []byte, err error) {
 	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
@@ -76,7 +75,7 @@ func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusUpgradeRequired && req.URL.Scheme == "http" {
-		// The node was closed, and has done nothing: it speaks HTTPS on the same port.
+		// The member rejected plain HTTP without acting on it, and serves HTTPS on the same port.
 		secure := *req.URL
 		secure.Scheme = "https"
 		if secure.Port() == "" {
@@ -86,7 +85,7 @@ func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) 
 	}
 	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
 	if err == nil && len(answer) > maxAnswer {
-		err = fmt.Errorf("an answer of more than %v", units.Size(maxAnswer))
+		err = fmt.Errorf("response exceeds %v", units.Size(maxAnswer))
 	}
 	return resp.StatusCode, answer, err
 }
@@ -102,7 +101,7 @@ type Problem struct {
 
 func (p *Problem) Error() string { return p.Code + ": " + p.Detail }
 
-// NodeStatus is the answer to GET /v1/status.
+// NodeStatus is the response to GET /v1/status.
 type NodeStatus struct {
 	Node            string `json:"node"`
 	Cluster         string `json:"cluster"`
@@ -121,18 +120,18 @@ type NodeStatus struct {
 	Version         string `json:"version"`
 	Failed          string `json:"failed"`
 	Twins           string `json:"twins,omitempty"`
-	// RecoveredFrom has the earlier ids of a cluster that was recovered (trivet recover).
+	// RecoveredFrom has the earlier IDs of a cluster that was recovered (trivet recover).
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
 }
 
-// nodeAnswer is what a node says about itself: its status, and whether it can serve.
+// nodeAnswer is what a member says about itself: its status, and whether it can serve.
 type nodeAnswer struct {
 	NodeStatus
 	Ready   bool
 	Reasons []string
 }
 
-// Ask asks one node about itself.
+// Ask returns a member's status and readiness.
 func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error) {
 	var a nodeAnswer
 	if err := c.GetJSON(ctx, endpoint+"/v1/status", &a.NodeStatus, http.StatusOK); err != nil {
@@ -147,7 +146,7 @@ func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error
 	return a, err
 }
 
-// GetJSON gets a document, if the answer has one of the statuses.
+// GetJSON fetches and decodes a document. Any status other than those listed is an error.
 func (c *RawClient) GetJSON(ctx context.Context, target string, into any, statuses ...int) error {
 	status, answer, err := c.Do(ctx, http.MethodGet, target, nil)
 	if err != nil {
@@ -156,7 +155,7 @@ func (c *RawClient) GetJSON(ctx context.Context, target string, into any, status
 	for _, s := range statuses {
 		if s == status {
 			if err := json.Unmarshal(answer, into); err != nil {
-				return fmt.Errorf("an answer that no node gives: %w", err)
+				return fmt.Errorf("not a Trivet response: %w", err)
 			}
 			return nil
 		}
@@ -166,24 +165,25 @@ func (c *RawClient) GetJSON(ctx context.Context, target string, into any, status
 		return &p
 	}
 	if status == http.StatusNotFound {
-		return errors.New("an answer that no node gives: status 404; is this the port of --api?")
+		return errors.New("not a Trivet response: status 404; is this the port of --api?")
 	}
-	return fmt.Errorf("an answer that no node gives: status %d", status)
+	return fmt.Errorf("not a Trivet response: status %d", status)
 }
 
-// The pauses between two rounds over all endpoints.
+// MinBackoff and MaxBackoff bound the delay between attempts in polling loops.
 const (
 	MinBackoff = 20 * time.Millisecond
 	MaxBackoff = 500 * time.Millisecond
 )
 
-// ResponseTimeout is how long a node may take to show that it answers.
+// ResponseTimeout is the timeout for health checks.
 const ResponseTimeout = time.Second
 
-// maxServerTimeout is the largest ?timeout= that a node accepts.
+// maxServerTimeout is the largest ?timeout= that a member accepts.
 const maxServerTimeout = 60 * time.Second
 
-// SendOnce sends a request to one node, which may take that long.
+// SendOnce makes one attempt against one member. Joining uses it because each endpoint needs its own
+// TLS configuration. It ignores the request's idempotency fields.
 func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSONRequest, timeout time.Duration) ([]byte, *client.Error) {
 	q := url.Values{"timeout": {min(timeout, maxServerTimeout).Truncate(time.Millisecond).String()}}
 	for name, values := range r.Query {
@@ -207,7 +207,7 @@ func (c *RawClient) SendOnce(ctx context.Context, endpoint string, r client.JSON
 	var p Problem
 	if json.Unmarshal(answer, &p) != nil || p.Code == "" {
 		return nil, &client.Error{Code: "bad_response", Status: status, Node: endpoint,
-			Detail: fmt.Sprintf("an answer that no node gives: status %d", status), Outcome: client.Unknown}
+			Detail: fmt.Sprintf("not a Trivet response: status %d", status), Outcome: client.Unknown}
 	}
 	e := &client.Error{Code: p.Code, Status: status, Detail: p.Detail, Node: endpoint, Retryable: p.Retryable}
 	if p.Outcome == "not_applied" {

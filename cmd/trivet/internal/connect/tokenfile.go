@@ -12,7 +12,7 @@ import (
 	"trivet/internal/textfile"
 )
 
-// ReadWord reads a file with one word, as an editor, a shell or Windows saves it.
+// ReadWord reads a text file that contains exactly one word.
 func ReadWord(path string) (string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -24,10 +24,10 @@ func ReadWord(path string) (string, error) {
 	}
 	fields := strings.Fields(string(text))
 	if len(fields) == 0 {
-		return "", fmt.Errorf("%s is empty, and should have a token", path)
+		return "", fmt.Errorf("%s is empty: expected a token", path)
 	}
 	if len(fields) != 1 {
-		return "", fmt.Errorf("%s has %d words, and should have a token alone", path, len(fields))
+		return "", fmt.Errorf("%s has %d words: expected only a token", path, len(fields))
 	}
 	return fields[0], nil
 }
@@ -45,8 +45,8 @@ func ReadTokenFile(path string) (string, error) {
 	return token, nil
 }
 
-// Exposure returns a warning if every user of the machine may read a file with a token; "" otherwise. It is no error, because the secrets of a
-// container are mounted like that. A group may share a token.
+// Exposure returns a warning if a token file is world-readable, and "" otherwise. This is not an
+// error, because container secrets are often mounted that way.
 func Exposure(path string) string {
 	info, err := os.Stat(path)
 	if err != nil || !info.Mode().IsRegular() || info.Mode()&0o004 == 0 || runtime.GOOS == "windows" { // which has no such modes
@@ -55,10 +55,10 @@ func Exposure(path string) string {
 	if inClosedFolder(path) {
 		return ""
 	}
-	return fmt.Sprintf("%s can be read by others than its owner (%v): run chmod 600 %s; if somebody may have read it, make a new token and revoke this one", path, info.Mode(), path)
+	return fmt.Sprintf("%s is world-readable (%v): run chmod 600 %s; if the token may have leaked, replace and revoke it", path, info.Mode(), path)
 }
 
-// inClosedFolder reports whether one of the folders above a file keeps other users out.
+// inClosedFolder reports whether one of the directories above a file keeps other users out.
 func inClosedFolder(path string) bool {
 	path, err := filepath.Abs(path)
 	if err == nil {
@@ -72,8 +72,8 @@ func inClosedFolder(path string) bool {
 	return false
 }
 
-// KeepSecret is called before a token is written to out. If that is an empty file that everybody may read, as a shell makes it for >, it
-// becomes its owner's alone.
+// KeepSecret sets mode 0600 on out if it is an empty, world-readable file, as created by shell
+// redirection. Call it before writing a token.
 func KeepSecret(out io.Writer) {
 	f, ok := out.(*os.File)
 	if !ok {

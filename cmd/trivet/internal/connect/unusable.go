@@ -11,11 +11,10 @@ import (
 	"trivet/internal/tlsconn"
 )
 
-// Why an endpoint is no use, in words. None of these reasons passes by itself, so nobody should wait for
-// it.
+// This file describes permanent connection errors, which should not be retried.
 
-// Unusable is the error of a connection that will fail again: for example, the node's certificate is not
-// trusted. Nothing was sent.
+// Unusable is a permanent connection error, such as an untrusted certificate. The request was not
+// sent.
 type Unusable struct {
 	why   string
 	cause error
@@ -24,7 +23,7 @@ type Unusable struct {
 func (e *Unusable) Error() string { return e.why }
 func (e *Unusable) Unwrap() error { return e.cause }
 
-// explained returns the *unusable for err, with which a request to a node has ended; err itself if it may pass.
+// explained wraps err in an *Unusable if it is permanent.
 func explained(asked *url.URL, err error) error {
 	why := memberPort(err)
 	switch {
@@ -40,7 +39,7 @@ func explained(asked *url.URL, err error) error {
 	return &Unusable{why, err}
 }
 
-// memberPort explains an error that comes from the port for members; "" for any other.
+// memberPort returns advice if err came from connecting to a peer port, and "" otherwise.
 func memberPort(err error) string {
 	var otherName x509.HostnameError
 	if !errors.As(err, &otherName) || otherName.Certificate == nil {
@@ -50,5 +49,5 @@ func memberPort(err error) string {
 	if id == "" {
 		return ""
 	}
-	return fmt.Sprintf("this is the port of %s for other members (--peer): use that of its API (--api), usually %s", id, APIPort)
+	return fmt.Sprintf("this is the peer port of %s (--peer): use its API port (--api), usually %s", id, APIPort)
 }

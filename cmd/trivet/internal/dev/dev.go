@@ -32,9 +32,9 @@ const (
 	// more voters.
 	maxDevNodes = 9
 
-	// devReadyTime is how long the nodes may take until all of them can serve.
+	// devReadyTime is how long the members may take until all of them can serve.
 	devReadyTime = time.Minute
-	// devStopTime is how long the nodes may take to stop gracefully. It is longer than the time
+	// devStopTime is how long the members may take to stop gracefully. It is longer than the time
 	// that serve allows itself.
 	devStopTime = 2*serve.StopTime + 5*time.Second
 )
@@ -47,28 +47,26 @@ type devFlags struct {
 	fresh, restart           bool
 }
 
+// New returns the dev command.
 func New() *cobra.Command {
 	f := &devFlags{}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a local cluster",
-		Long: `Run a cluster on this machine: nodes n1, n2, … as processes of their own on
-127.0.0.1, with their data in DIR/n1, … and their logs in DIR/n1.log, ….
+		Long: `Run a local cluster. Members n1, n2, … are separate processes on 127.0.0.1, with
+data in DIR/n1, … and logs in DIR/n1.log, …. They also serve the etcd API if its
+ports are free.
 
-Programs made for etcd, such as etcdctl, are served on ports of their own, unless
-another process has these.
+The command lists the members once they are ready, then reports leader changes
+and failures. To simulate a failure, kill a member's process. It is restarted
+only with --restart.
 
-It prints a line a node once all can serve, and from then on a line whenever the
-leader changes or a node goes or comes back. To see what a failure does, kill a
-node by its process id: it is not started again unless --restart is given.
+Ctrl-C stops the members gracefully; a second Ctrl-C kills them. The next run
+reuses their data and skips removed members. --fresh starts a new cluster.
 
-Ctrl-C stops all of them gracefully, a second one kills them. Started again, dev
-goes on with the data it finds, without nodes that were removed from the cluster;
---fresh begins anew.
-
-What serve can be told by environment variables (TRIVET_QUOTA, TRIVET_LOG_LEVEL
-and so on) reaches all nodes. Of TRIVET_PPROF n1 has the port, n2 the next, and
-so on.`,
+Environment variables for trivet serve, such as TRIVET_QUOTA and
+TRIVET_LOG_LEVEL, apply to all members. With TRIVET_PPROF, they use consecutive
+ports.`,
 		Example: `  trivet dev
   trivet dev --nodes 5 --dir /tmp/five
   trivet dev --fresh`,
@@ -76,17 +74,17 @@ so on.`,
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.IntVar(&f.nodes, "nodes", defaultDevNodes, "number of nodes")
-	flags.StringVar(&f.dir, "dir", "./trivet-data", "folder of data and logs; made where it is missing")
-	flags.IntVar(&f.apiPort, "api-port", defaultDevAPIPort, "port of n1's HTTP API; n2 has the next, and so on")
-	flags.IntVar(&f.peerPort, "peer-port", defaultDevPeerPort, "port of n1 for other nodes; n2 has the next, and so on")
-	flags.IntVar(&f.etcdPort, "etcd-port", defaultDevEtcdPort, "port of n1 for programs made for etcd; n2 has the next, and so on; 0 for none")
-	flags.BoolVar(&f.fresh, "fresh", false, "delete the cluster that is in the folder and begin anew")
-	flags.BoolVar(&f.restart, "restart", false, "start a node again that has died")
+	flags.IntVar(&f.nodes, "nodes", defaultDevNodes, "number of members")
+	flags.StringVar(&f.dir, "dir", "./trivet-data", "directory for data and logs; created if missing")
+	flags.IntVar(&f.apiPort, "api-port", defaultDevAPIPort, "first HTTP API port; members use consecutive ports")
+	flags.IntVar(&f.peerPort, "peer-port", defaultDevPeerPort, "first peer port; members use consecutive ports")
+	flags.IntVar(&f.etcdPort, "etcd-port", defaultDevEtcdPort, "first etcd API port; members use consecutive ports; 0 disables the API")
+	flags.BoolVar(&f.fresh, "fresh", false, "delete the existing cluster and start a new one")
+	flags.BoolVar(&f.restart, "restart", false, "restart members that exit")
 	_ = cmd.MarkFlagDirname("dir")
 	cmd.RunE = cli.Action(cli.ExitNo, func(cmd *cobra.Command, _ []string) error {
 		wants := devOptions{fresh: f.fresh}
-		// Without the flag, the folder decides.
+		// Without the flag, the directory decides.
 		if flags.Changed("nodes") {
 			wants.nodes = f.nodes
 		}
@@ -118,7 +116,7 @@ type devCluster struct {
 	leaderless time.Time // when the cluster lost its leader; zero while it has one
 }
 
-// dev runs the cluster until a signal arrives or the context ends.
+// dev runs the cluster until a signal arrives or the context is done.
 func (f *devFlags) dev(ctx context.Context, out io.Writer, wants devOptions) error {
 	if err := f.check(); err != nil {
 		return err
@@ -173,24 +171,24 @@ var errInterrupted = errors.New("interrupted")
 func (f *devFlags) check() error {
 	switch {
 	case f.nodes < 1 || f.nodes > maxDevNodes:
-		return fmt.Errorf("--nodes: %d is not from 1 to %d", f.nodes, maxDevNodes)
+		return fmt.Errorf("--nodes: %d is not between 1 and %d", f.nodes, maxDevNodes)
 	case f.dir == "":
 		return errors.New("--dir is empty")
 	}
 	for name, port := range map[string]int{"api-port": f.apiPort, "peer-port": f.peerPort, "etcd-port": f.etcdPort} {
 		if port < 0 || port == 0 && name != "etcd-port" || port > 1<<16-maxDevNodes {
-			return fmt.Errorf("--%s: %d is not from 1 to %d", name, port, 1<<16-maxDevNodes)
+			return fmt.Errorf("--%s: %d is not between 1 and %d", name, port, 1<<16-maxDevNodes)
 		}
 	}
 	return nil
 }
 
-// plan assigns ports to the nodes, and checks that they are free. That of etcd's API may be in use, by a real etcd for example: then
-// the node serves none.
+// plan assigns ports and checks that they are free. A member whose etcd port is taken runs without
+// that API.
 func (c *devCluster) plan(apiPort, etcdPort int) error {
 	state := c.dir.state
 	if distance := apiPort - state.PeerPort; distance > -state.Nodes && distance < state.Nodes {
-		return fmt.Errorf("--api-port: %d nodes from %d on would meet the peer ports from %d on", state.Nodes, apiPort, state.PeerPort)
+		return fmt.Errorf("--api-port: %d ports starting at %d overlap the peer ports starting at %d", state.Nodes, apiPort, state.PeerPort)
 	}
 	var members []string
 	for i := range state.Nodes {
@@ -207,7 +205,7 @@ func (c *devCluster) plan(apiPort, etcdPort int) error {
 			ln, err := net.Listen("tcp", port.address)
 			switch {
 			case errors.Is(err, syscall.EADDRINUSE):
-				return fmt.Errorf("%s, the %s of %s, is in use by another process; %s chooses others", port.address, port.what, n.id, port.flag)
+				return fmt.Errorf("%s, the %s of %s, is in use by another process; change it with %s", port.address, port.what, n.id, port.flag)
 			case err != nil:
 				return fmt.Errorf("the %s of %s: %w", port.what, n.id, err)
 			}
@@ -217,7 +215,7 @@ func (c *devCluster) plan(apiPort, etcdPort int) error {
 		if etcdPort != 0 {
 			address := net.JoinHostPort("127.0.0.1", strconv.Itoa(etcdPort+i))
 			if ln, err := net.Listen("tcp", address); err != nil {
-				fmt.Fprintf(c.out, "%s does not serve etcd's API: %s is in use by another process; --etcd-port chooses others\n", n.id, address)
+				fmt.Fprintf(c.out, "%s does not serve etcd's API: %s is in use by another process; change it with --etcd-port\n", n.id, address)
 			} else {
 				ln.Close()
 				n.etcd = address
@@ -231,7 +229,7 @@ func (c *devCluster) plan(apiPort, etcdPort int) error {
 	return nil
 }
 
-// serveArgs returns the arguments that start the node once its data folder exists.
+// serveArgs returns the arguments that start the member once its data directory exists.
 func (n *devNode) serveArgs() []string {
 	args := []string{"serve", "--id", n.id, "--data", n.data, "--api", n.api, "--peer", n.peer}
 	if n.etcd != "" {
@@ -243,7 +241,7 @@ func (n *devNode) serveArgs() []string {
 	return args
 }
 
-// begin starts the nodes, waits until all of them can serve, and prints that. It goes on without one that was removed from the cluster.
+// begin starts the members, waits until all of them can serve, and prints that. It goes on without one that was removed from the cluster.
 func (c *devCluster) begin(ctx, watching context.Context) error {
 	for _, n := range c.nodes {
 		if c.dir.isRemoved(n.id) && c.dir.checkData(n.id) != nil {
@@ -257,7 +255,7 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 	defer deadline.Stop()
 	for {
 		if len(c.running()) == 0 {
-			return fmt.Errorf("all nodes of folder %s were removed from the cluster; --fresh deletes them and begins anew, --dir begins in another folder", c.dir.path)
+			return fmt.Errorf("all members in %s were removed from the cluster; use --fresh to delete them, or choose another --dir", c.dir.path)
 		}
 		var waiting *devNode
 		for _, n := range c.running() {
@@ -285,7 +283,7 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 			}
 			fmt.Fprintln(c.out, err) // as when it has begun to join again, and was not let in
 		case <-deadline.C:
-			return fmt.Errorf("%s cannot serve after %v: %s (its log is %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)
+			return fmt.Errorf("%s is not ready after %v: %s (see %s)", waiting.id, devReadyTime, waiting.seen.reason, waiting.log)
 		case <-c.signals:
 			return errInterrupted
 		case <-ctx.Done():
@@ -307,12 +305,12 @@ func (c *devCluster) begin(ctx, watching context.Context) error {
 	return nil
 }
 
-// running returns the nodes whose processes dev has started, and that have not ended.
+// running returns the members whose processes dev has started, and that have not ended.
 func (c *devCluster) running() []*devNode {
 	return slices.DeleteFunc(slices.Clone(c.nodes), func(n *devNode) bool { return n.process == nil })
 }
 
-// urlsOf returns the URLs of nodes, separated by commas.
+// urlsOf returns the URLs of members, separated by commas.
 func urlsOf(nodes []*devNode) string {
 	var urls []string
 	for _, n := range nodes {
@@ -321,7 +319,7 @@ func urlsOf(nodes []*devNode) string {
 	return strings.Join(urls, ",")
 }
 
-// printNodes prints the nodes, and commands to try.
+// printNodes prints the members, and commands to try.
 func (c *devCluster) printNodes() {
 	c.leader = c.leaderID()
 	table := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
@@ -345,7 +343,7 @@ Try:
   curl %s/v1/kv/greeting
   %s
 
-%sCtrl-C stops the nodes; their data stay in %s.
+%sCtrl-C stops the members; their data stays in %s.
 
 `, first.url, last.url, status, c.etcdAddresses(), c.dir.path)
 }
@@ -361,10 +359,10 @@ func (c *devCluster) etcdAddresses() string {
 	if len(addresses) == 0 {
 		return ""
 	}
-	return "Programs made for etcd find it at " + strings.Join(addresses, ",") + ".\n"
+	return "The etcd API is at " + strings.Join(addresses, ",") + ".\n"
 }
 
-// stop stops all nodes gracefully. It kills them after a second signal or after devStopTime.
+// stop stops all members gracefully. It kills them after a second signal or after devStopTime.
 func (c *devCluster) stop() error {
 	running := 0
 	for _, n := range c.nodes {
@@ -381,7 +379,7 @@ func (c *devCluster) stop() error {
 	deadline := time.NewTimer(devStopTime)
 	defer deadline.Stop()
 	kill := func(why string) {
-		killed = fmt.Errorf("the nodes were killed: %s", why)
+		killed = fmt.Errorf("the members were killed: %s", why)
 		for _, n := range c.nodes {
 			n.signal(syscall.SIGKILL)
 		}
@@ -395,7 +393,7 @@ func (c *devCluster) stop() error {
 				fmt.Fprintf(c.out, "%s  did not stop gracefully (%s): %s\n", e.node.id, e.how, e.node.lastOutput())
 			}
 		case <-c.signals:
-			kill("a second signal came")
+			kill("received a second signal")
 		case <-deadline.C:
 			kill(fmt.Sprintf("they did not stop within %v", devStopTime))
 		}

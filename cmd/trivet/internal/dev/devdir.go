@@ -16,13 +16,13 @@ import (
 	"trivet/internal/atomicfile"
 )
 
-// devDir is the folder of a local cluster. One `trivet dev` at a time locks it.
+// devDir is the directory of a local cluster. One `trivet dev` at a time locks it.
 //
-//	dev.lock     the lock; has the process id of the dev that holds it
+//	dev.lock     the lock; has the process ID of the dev that holds it
 //	dev.json     describes the cluster (devState). dev does not touch files that it
 //	             does not account for
-//	n1/, n2/, …  the nodes' data folders
-//	n1.log, …    the nodes' logs
+//	n1/, n2/, …  the members' data directories
+//	n1.log, …    the members' logs
 type devDir struct {
 	path  string
 	lock  *os.File
@@ -32,21 +32,21 @@ type devDir struct {
 // devState is the content of dev.json.
 type devState struct {
 	Format int `json:"format"`
-	// Token makes the cluster different from every earlier one in this folder.
+	// Token makes the cluster different from every earlier one in this directory.
 	Token string `json:"token"`
 	Nodes int    `json:"nodes"`
 	// PeerPort is the peer port of n1. It cannot change, because it is in the configuration of the
 	// cluster.
 	PeerPort int `json:"peer_port"`
-	// Clear is the number of nodes whose old files must be deleted before a new cluster begins. It
+	// Clear is the number of members whose old files must be deleted before a new cluster begins. It
 	// is written before anything is deleted, so that after a crash in between neither the new
 	// cluster starts with old files, nor the old one with half of them.
 	Clear int `json:"clear,omitempty"`
-	// Begun is set once all nodes could serve. If a data folder is missing after that, it was lost,
-	// and must not be created again: the node would have forgotten what it acknowledged, and would
+	// Begun is set once all members could serve. If a data directory is missing after that, it was lost,
+	// and must not be created again: the member would have forgotten what it acknowledged, and would
 	// still count as a voter.
 	Begun bool `json:"begun"`
-	// Removed has the ids of nodes that were removed from the cluster, and have not served since. Their data folders may be missing.
+	// Removed has the IDs of members that were removed from the cluster, and have not served since. Their data directories may be missing.
 	Removed []string `json:"removed,omitempty"`
 }
 
@@ -56,13 +56,13 @@ const (
 	devLockFile  = "dev.lock"
 )
 
-// devOptions holds what the command line says about the folder. The zero value says nothing.
+// devOptions holds what the command line says about the directory. The zero value says nothing.
 type devOptions struct {
 	nodes, peerPort int
 	fresh           bool
 }
 
-// openDevDir creates and locks the folder, and finds out which cluster it has. A new cluster is not
+// openDevDir creates and locks the directory, and finds out which cluster it has. A new cluster is not
 // written before create.
 func openDevDir(path string, wants devOptions) (*devDir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
@@ -90,7 +90,7 @@ func lockDevDir(path string) (*os.File, error) {
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		holder, _ := io.ReadAll(io.LimitReader(lock, 20))
 		lock.Close()
-		return nil, fmt.Errorf("folder %s is in use by another trivet dev (pid %s)", path, strings.TrimSpace(string(holder)))
+		return nil, fmt.Errorf("directory %s is in use by another trivet dev (pid %s)", path, strings.TrimSpace(string(holder)))
 	}
 	if err == nil {
 		err = lock.Truncate(0)
@@ -107,7 +107,7 @@ func lockDevDir(path string) (*os.File, error) {
 
 func (d *devDir) close() { d.lock.Close() }
 
-// data and log return the paths of a node's data folder and log.
+// data and log return the paths of a member's data directory and log.
 func (d *devDir) data(id string) string { return filepath.Join(d.path, id) }
 func (d *devDir) log(id string) string  { return filepath.Join(d.path, id+".log") }
 
@@ -145,23 +145,23 @@ func (d *devDir) load(wants devOptions) error {
 	}
 	s := d.state
 	if wants.nodes != 0 && wants.nodes != s.Nodes {
-		return fmt.Errorf("--nodes: folder %s holds a cluster of %d nodes, not %d (--fresh begins anew)", d.path, s.Nodes, wants.nodes)
+		return fmt.Errorf("--nodes: directory %s holds a cluster of %d members, not %d (use --fresh to start over)", d.path, s.Nodes, wants.nodes)
 	}
 	if wants.peerPort != 0 && wants.peerPort != s.PeerPort {
-		return fmt.Errorf("--peer-port: the cluster in folder %s has its peer ports from %d on, not %d (--fresh begins anew)", d.path, s.PeerPort, wants.peerPort)
+		return fmt.Errorf("--peer-port: the cluster in %s uses peer ports starting at %d, not %d (use --fresh to start over)", d.path, s.PeerPort, wants.peerPort)
 	}
 	if s.Clear > 0 {
 		return d.checkForeignFiles()
 	}
 	for i := range s.Nodes {
 		if err := d.checkData(devID(i)); s.Begun && err != nil && !d.isRemoved(devID(i)) {
-			return fmt.Errorf("the data of %s are missing from folder %s: %w (--fresh begins anew)", devID(i), d.path, err)
+			return fmt.Errorf("the data of %s is missing from %s: %w (use --fresh to start over)", devID(i), d.path, err)
 		}
 	}
 	return nil
 }
 
-// checkData returns an error unless a node has its data folder.
+// checkData returns an error unless a member has its data directory.
 func (d *devDir) checkData(id string) error {
 	_, err := os.Stat(filepath.Join(d.data(id), "member.json"))
 	return err
@@ -169,7 +169,7 @@ func (d *devDir) checkData(id string) error {
 
 func (d *devDir) isRemoved(id string) bool { return slices.Contains(d.state.Removed, id) }
 
-// markRemoved records that a node was removed from the cluster, or that it is a member again.
+// markRemoved records that a member was removed from the cluster, or that it is a member again.
 func (d *devDir) markRemoved(id string, removed bool) error {
 	switch i := slices.Index(d.state.Removed, id); {
 	case removed && i < 0:
@@ -183,12 +183,12 @@ func (d *devDir) markRemoved(id string, removed bool) error {
 }
 
 // checkForeignFiles returns an error if the new cluster needs a name that is in use by a file or
-// folder of somebody else.
+// directory of somebody else.
 func (d *devDir) checkForeignFiles() error {
 	for i := d.state.Clear; i < d.state.Nodes; i++ {
 		for _, name := range []string{d.data(devID(i)), d.log(devID(i))} {
 			if _, err := os.Lstat(name); err == nil {
-				return fmt.Errorf("%s is there already, and trivet dev did not make it: choose another --dir", name)
+				return fmt.Errorf("%s already exists and was not created by trivet dev: choose another --dir", name)
 			}
 		}
 	}
@@ -217,7 +217,7 @@ func (d *devDir) create() error {
 	return d.save()
 }
 
-// markBegun records that all nodes could serve.
+// markBegun records that all members could serve.
 func (d *devDir) markBegun() error {
 	if d.state.Begun {
 		return nil

@@ -15,13 +15,13 @@ import (
 	"trivet/raftnode"
 )
 
-// devNode is one node of the local cluster. Its fields belong to the goroutine of dev (dev.go).
+// devNode is one member of the local cluster. Its fields belong to the goroutine of dev (dev.go).
 type devNode struct {
 	id, url   string
 	api, peer string // addresses
-	etcd      string // address of etcd's API; empty if the node serves none
+	etcd      string // address of etcd's API; empty if the member serves none
 	pprof     string // address of its profiles; empty if it serves none
-	data, log string // folder, file
+	data, log string // directory, file
 	command   []string
 
 	// process is the running process, nil if there is none.
@@ -32,18 +32,18 @@ type devNode struct {
 	// died is when the end of the last process was noticed.
 	died time.Time
 
-	// seen is the last answer. absent is set if the node was reported as not answering.
+	// seen is the last response. absent is set if the member was reported as not answering.
 	seen   observation
 	absent bool
 }
 
-// devExit reports the end of a node's process.
+// devExit reports the end of a member's process.
 type devExit struct {
 	node *devNode
 	how  string // exit status or signal
 }
 
-// start starts the node's process. When the process ends, that is sent to exits.
+// start starts the member's process. When the process ends, that is sent to exits.
 func (n *devNode) start(s *proc.ChildStarter, program string, exits chan<- devExit) error {
 	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -72,7 +72,7 @@ func (n *devNode) start(s *proc.ChildStarter, program string, exits chan<- devEx
 	return nil
 }
 
-// signal sends a signal to the node's process, if there is one. If the process has just ended, its
+// signal sends a signal to the member's process, if there is one. If the process has just ended, its
 // devExit reports that.
 func (n *devNode) signal(s syscall.Signal) {
 	if n.process != nil {
@@ -80,18 +80,18 @@ func (n *devNode) signal(s syscall.Signal) {
 	}
 }
 
-// ended notes that the node's process has ended.
+// ended notes that the member's process has ended.
 func (n *devNode) ended() {
 	n.process, n.died, n.absent = nil, time.Now(), true
 	n.seen = observation{node: n}
 }
 
-// wasRemoved reports whether the process has ended because the node is no member of the cluster any more.
+// wasRemoved reports whether the process has ended because the member is no member of the cluster any more.
 func (n *devNode) wasRemoved() bool {
 	return strings.Contains(n.lastOutput(), raftnode.ErrRemoved.Error())
 }
 
-// lastOutput returns the last line that the node's process has logged.
+// lastOutput returns the last line that the member's process has logged.
 func (n *devNode) lastOutput() string {
 	return strings.TrimPrefix(lastLine(n.log, n.logOffset), "trivet: ")
 }
@@ -109,8 +109,8 @@ func shellLine(words []string) string {
 	return strings.Join(quoted, " ")
 }
 
-// devEnv returns the environment for the nodes. It is dev's own, so that variables such as
-// TRIVET_QUOTA reach all nodes, without the variables that make sense for only one node, and without those
+// devEnv returns the environment for the members. It is dev's own, so that variables such as
+// TRIVET_QUOTA reach all members, without the variables that make sense for only one member, and without those
 // of certificates: TRIVET_CERTS is usually that of a caller of another cluster.
 func devEnv(env []string) []string {
 	return slices.DeleteFunc(env, func(v string) bool {

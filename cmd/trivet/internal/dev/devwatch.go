@@ -11,31 +11,31 @@ import (
 )
 
 const (
-	// devPollTime is the pause between two requests for a node's status.
+	// devPollTime is the pause between two requests for a member's status.
 	devPollTime = 200 * time.Millisecond
-	// devReportAfter is how long a node may not answer, or the cluster may have no leader, before
+	// devReportAfter is how long a member may not respond, or the cluster may have no leader, before
 	// that is printed.
 	devReportAfter = 2 * time.Second
-	// devBackoff is the pause before --restart restarts a node that has died. If the node keeps
+	// devBackoff is the pause before --restart restarts a member that has died. If the member keeps
 	// dying, the pause doubles each time, up to devBackoffMost.
 	devBackoff     = 500 * time.Millisecond
 	devBackoffMost = 30 * time.Second
 )
 
-// observation is the last answer of a node.
+// observation is the last response of a member.
 type observation struct {
 	node *devNode
 	// answered is when the question was sent.
 	answered time.Time
 	status   connect.NodeStatus
 	ready    bool
-	reason   string // why the node is not ready
+	reason   string // why the member is not ready
 }
 
-// observe asks a node for its status again and again, until the context ends.
+// observe asks a member for its status again and again, until the context is done.
 func observe(ctx context.Context, n *devNode, seen chan<- observation) {
 	nodes := connect.NewRawClient(connect.Credentials{})
-	o := observation{node: n, reason: "it has not answered yet"}
+	o := observation{node: n, reason: "no response yet"}
 	tick := time.NewTicker(devPollTime)
 	defer tick.Stop()
 	for {
@@ -62,7 +62,7 @@ func observe(ctx context.Context, n *devNode, seen chan<- observation) {
 	}
 }
 
-// watch prints what happens to the cluster until it must stop. It returns an error if no node is
+// watch prints what happens to the cluster until it must stop. It returns an error if no member is
 // left.
 func (c *devCluster) watch(ctx, watching context.Context) error {
 	for {
@@ -87,10 +87,10 @@ func (c *devCluster) watch(ctx, watching context.Context) error {
 	}
 }
 
-// handleObservation handles the answer of a node. It returns an error if no node is left.
+// handleObservation handles the response of a member. It returns an error if no member is left.
 func (c *devCluster) handleObservation(o observation) error {
 	n := o.node
-	// This answer was sent before the process died, so it says nothing about a restarted node.
+	// This answer was sent before the process died, so it says nothing about a restarted member.
 	if !o.answered.After(n.died) {
 		return nil
 	}
@@ -98,7 +98,7 @@ func (c *devCluster) handleObservation(o observation) error {
 	switch silent := time.Since(o.answered) > devReportAfter; {
 	case silent && !n.absent:
 		n.absent = true
-		fmt.Fprintf(c.out, "%s  does not answer: %s\n", n.id, o.reason)
+		fmt.Fprintf(c.out, "%s  is not responding: %s\n", n.id, o.reason)
 		if n.process == nil && !c.restart { // it was started by hand, so nobody tells of its end
 			return c.checkAnyLeft()
 		}
@@ -134,7 +134,7 @@ func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 	}
 	if c.restart {
 		n.backoff = min(max(2*n.backoff, devBackoff), devBackoffMost)
-		fmt.Fprintf(c.out, "%s  is gone (%s); it is started again in %v\n", n.id, why, n.backoff)
+		fmt.Fprintf(c.out, "%s  is gone (%s); restarting in %v\n", n.id, why, n.backoff)
 		time.AfterFunc(n.backoff, func() {
 			select {
 			case c.restarts <- n:
@@ -143,32 +143,32 @@ func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 		})
 		return nil
 	}
-	fmt.Fprintf(c.out, "%s  is gone (%s); this would start it again:\n    %s\n", n.id, why, shellLine(append([]string{c.called}, n.serveArgs()...)))
+	fmt.Fprintf(c.out, "%s  is gone (%s); to restart it:\n    %s\n", n.id, why, shellLine(append([]string{c.called}, n.serveArgs()...)))
 	return c.checkAnyLeft()
 }
 
-// reportRemoved prints that a node ended because it was removed from the cluster. It is not
-// restarted, because with the same data folder it would end again.
+// reportRemoved prints that a member ended because it was removed from the cluster. It is not
+// restarted, because with the same data directory it would end again.
 func (c *devCluster) reportRemoved(n *devNode) {
 	fmt.Fprintf(c.out, "%s  is gone: it was removed from the cluster\n", n.id)
 	if others := c.running(); len(others) > 0 {
-		fmt.Fprintf(c.out, "    with an empty folder it can join again: remove %s, then\n    %s\n", shellLine([]string{n.data}),
+		fmt.Fprintf(c.out, "    to rejoin, remove %s, then run\n    %s\n", shellLine([]string{n.data}),
 			shellLine(append([]string{c.called}, append(n.serveArgs(), "--join", urlsOf(others))...)))
-		fmt.Fprintln(c.out, "    in another shell, while dev runs; stop that node yourself before you start dev again")
+		fmt.Fprintln(c.out, "    in another shell, while dev runs; stop that member yourself before you start dev again")
 	}
 }
 
-// checkAnyLeft returns an error if no node is left. One that somebody has started by hand counts while it answers.
+// checkAnyLeft returns an error if no member is left. One that somebody has started by hand counts while it answers.
 func (c *devCluster) checkAnyLeft() error {
 	for _, n := range c.nodes {
 		if n.process != nil || !n.absent {
 			return nil
 		}
 	}
-	return errors.New("no node is left")
+	return errors.New("no member is left")
 }
 
-// leaderID returns the id of the leader, "" if there is none. A leader that was cut off may still
+// leaderID returns the ID of the leader, "" if there is none. A leader that was cut off may still
 // believe that it leads, so the one with the latest term counts.
 func (c *devCluster) leaderID() string {
 	id, term := "", uint64(0)
@@ -201,7 +201,7 @@ func (c *devCluster) reportLeader() {
 				here++
 			}
 		}
-		fmt.Fprintf(c.out, "no leader: %d of %d nodes answer\n", here, len(c.nodes))
+		fmt.Fprintf(c.out, "no leader: %d of %d members are responding\n", here, len(c.nodes))
 		c.leader = ""
 	}
 }

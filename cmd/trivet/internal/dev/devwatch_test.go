@@ -14,5 +14,5 @@ func TestDevEndsWithTheLastNode(t *testing.T) {
 	gone, own, byHand := &devNode{absent: true}, &devNode{absent: true, process: self}, &devNode{}
 	require.NoError(t, (&devCluster{nodes: []*devNode{gone, own}}).checkAnyLeft())
 	require.NoError(t, (&devCluster{nodes: []*devNode{gone, byHand}}).checkAnyLeft())
-	require.ErrorContains(t, (&devCluster{nodes: []*devNode{gone, gone}}).checkAnyLeft(), "no node is left")
+	require.ErrorContains(t, (&devCluster{nodes: []*devNode{gone, gone}}).checkAnyLeft(), "no member is left")
 }

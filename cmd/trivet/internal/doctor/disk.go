@@ -12,25 +12,25 @@ import (
 )
 
 const (
-	// Syncs are measured until there are syncs of them, or syncTime is over.
+	// Sampling stops after syncs calls or syncTime.
 	syncs    = 200
 	syncTime = 400 * time.Millisecond
 	syncSize = 4 << 10
-	// slowSync is how long one of a hundred syncs may take, and fastSync less than any disk needs.
+	// slowSync is the p99 threshold. A median below fastSync suggests that fsync is ignored.
 	slowSync, fastSync = 10 * time.Millisecond, 20 * time.Microsecond
 )
 
-// Syncs measures how long the disk with the folder takes to write 4 KiB for good, which every write to the cluster waits for.
+// Syncs measures the latency of a 4 KiB write and fsync in dir.
 func Syncs(dir string) Finding {
 	const what = "disk sync"
 	measured := existing(dir)
 	file, err := os.CreateTemp(measured, ".doctor-*")
 	if err != nil {
-		remedy := "give the folder that --data of trivet serve names; the folder above it has to exist"
+		remedy := "pass the member's --data directory; its parent must exist"
 		if errors.Is(err, fs.ErrPermission) {
-			remedy = "run this as the user that the member runs as, or give the folder to that user"
+			remedy = "run this command as the member's user, or make that user the directory's owner"
 		} else if errors.Is(err, syscall.EROFS) {
-			remedy = "mount the file system for writing, or choose another folder"
+			remedy = "mount the file system read-write, or choose another directory"
 		}
 		return Finding{what, Problem, err.Error(), remedy}
 	}
@@ -44,7 +44,7 @@ func Syncs(dir string) Finding {
 			err = file.Sync()
 		}
 		if err != nil {
-			return Finding{what, Problem, err.Error(), "make space on the disk, or replace it"}
+			return Finding{what, Problem, err.Error(), "free disk space or replace the disk"}
 		}
 		took = append(took, time.Since(start))
 	}
@@ -56,7 +56,7 @@ func Syncs(dir string) Finding {
 	return finding
 }
 
-// existing returns the folder or, if it is not there yet, the one that it will be made in.
+// existing returns the directory or, if it is not there yet, the one that it will be made in.
 func existing(dir string) string {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		return filepath.Dir(filepath.Clean(dir))
@@ -67,9 +67,9 @@ func existing(dir string) string {
 func judgeSyncs(what string, half, most time.Duration, n int) Finding {
 	found := fmt.Sprintf("p50 %v, p99 %v of %d writes of 4 KiB", short(half), short(most), n)
 	if half < fastSync {
-		return judged(what, found+", faster than any disk", true, "use a real disk that obeys a sync: after a power failure, what was acknowledged would be gone")
+		return judged(what, found+", faster than any disk", true, "use storage that honors fsync: acknowledged writes could be lost in a power failure")
 	}
-	return judged(what, found+fmt.Sprintf(" (at most %v)", slowSync), most > slowSync, "use a faster disk, or one that nothing else writes to: every write waits for it")
+	return judged(what, found+fmt.Sprintf(" (at most %v)", slowSync), most > slowSync, "use a faster disk or a dedicated one: every write waits for fsync")
 }
 
 // short rounds a duration to what matters of it.
@@ -80,9 +80,9 @@ func short(d time.Duration) time.Duration {
 	return d.Round(10 * time.Microsecond)
 }
 
-// Space compares the free space with what the member may need: its log and three snapshots. snapshotBytes is --snapshot-bytes,
-// and lowered says that it is below its default, which makes it a bound for large states too.
-// The longer log of a member under heavy writes does not count: it takes that only if there is room.
+// Space compares free disk space with the size of the log and three snapshots. lowered means that
+// snapshotBytes is below its default and so also limits the log of a large state. Extra log growth
+// under heavy load is not counted, because it uses only spare space.
 func Space(dir string, snapshotBytes int64, lowered bool) []Finding {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(existing(dir), &s); err != nil {
@@ -107,7 +107,7 @@ func Space(dir string, snapshotBytes int64, lowered bool) []Finding {
 	needed := spaceNeeded(snapshotBytes, newest, lowered) - used
 	free := int64(s.Bavail) * int64(s.Bsize)
 	findings := []Finding{judged("disk space", fmt.Sprintf("%s free; log and snapshots may need %s more", bytes(free), bytes(max(needed, 0))),
-		free < needed, "make space, or use a larger disk: a member whose disk is full stops")}
+		free < needed, "free space or use a larger disk: a member stops when its disk is full")}
 	if s.Files > 0 {
 		findings = append(findings, judged("inodes", fmt.Sprintf("%d free (at least 1000)", s.Ffree), s.Ffree < 1000, "delete small files on that file system"))
 	}

@@ -1,5 +1,5 @@
-// Package doctor examines the machine that a member runs on, or is to run on.
+// Package doctor checks whether a host is suitable for a cluster member.
 //
-// Its rule: each finding has what was measured, the bound that it is compared with, and, if it is beyond that, what to do. What
-// cannot be measured is left out, or is a finding that says why.
+// Each finding has a measurement, its threshold and, if that is exceeded, a remedy. Checks that cannot
+// run are omitted or report why.
 package doctor

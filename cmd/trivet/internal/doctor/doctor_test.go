@@ -21,7 +21,7 @@ func TestSyncs(t *testing.T) {
 
 	require.Equal(t, OK, judgeSyncs("", time.Millisecond, 9*time.Millisecond, 1).Level)
 	require.Contains(t, judgeSyncs("", time.Millisecond, 11*time.Millisecond, 1).Remedy, "faster disk")
-	require.Contains(t, judgeSyncs("", 5*time.Microsecond, time.Millisecond, 1).Remedy, "real disk")
+	require.Contains(t, judgeSyncs("", 5*time.Microsecond, time.Millisecond, 1).Remedy, "honors fsync")
 }
 
 func TestSpace(t *testing.T) {

@@ -1,6 +1,6 @@
 package doctor
 
-// Level is how bad a finding is.
+// Level is the severity of a finding.
 type Level string
 
 // The levels. With a Warning the member works, and may be slow or fail later; with a Problem something does not work.
@@ -11,14 +11,14 @@ const (
 	Skipped Level = "skipped" // not examined
 )
 
-// Finding is the result of one examination.
+// Finding is the result of one check.
 type Finding struct {
-	// What was examined, in a few words.
+	// What names the check.
 	What  string `json:"what"`
 	Level Level  `json:"level"`
-	// Found is what was measured, with its bound.
+	// Found is the measurement and its threshold.
 	Found string `json:"found"`
-	// Remedy says what to do; empty if nothing is.
+	// Remedy is the recommended action, if any.
 	Remedy string `json:"remedy,omitempty"`
 }
 

@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-// Host examines a Linux machine. dir is the member's data folder, by which its process is found if it runs; live is how many bytes
-// of live data it has, 0 if that is unknown.
+// Host checks a Linux host. The data directory dir identifies the member's process. live is the size
+// of its live data in bytes, or 0 if unknown.
 func Host(dir string, live uint64) []Finding {
 	m := machine{root: "/"}
 	pid := m.holder(filepath.Join(dir, "LOCK"))
@@ -34,16 +34,16 @@ func (m machine) read(path ...string) string {
 	return string(b)
 }
 
-// pressure is how much of the last ten seconds something waited for the processors, the disk or memory.
+// pressure reports CPU, I/O and memory stalls over the last ten seconds.
 func (m machine) pressure() (findings []Finding) {
 	for _, r := range []struct {
 		file, what string
 		most       float64
 		remedy     string
 	}{
-		{"cpu", "processors", 25, "move other programs away, or give the member more processors"},
-		{"io", "disk", 25, "move other programs that use the disk away"},
-		{"memory", "memory", 5, "move other programs away, or give the machine more memory"},
+		{"cpu", "processors", 25, "move other workloads off this host, or add CPUs"},
+		{"io", "disk", 25, "move other workloads off this disk"},
+		{"memory", "memory", 5, "move other workloads off this host, or add memory"},
 	} {
 		line, _, _ := strings.Cut(m.read("proc/pressure", r.file), "\n")
 		_, rest, ok := strings.Cut(line, "avg10=")
@@ -52,12 +52,12 @@ func (m machine) pressure() (findings []Finding) {
 		if !ok || err != nil {
 			continue // the kernel does not count it
 		}
-		findings = append(findings, judged("pressure: "+r.what, fmt.Sprintf("%.0f %% of the time something waited (at most %.0f %%)", share, r.most), share > r.most, r.remedy))
+		findings = append(findings, judged("pressure: "+r.what, fmt.Sprintf("tasks stalled %.0f %% of the time (at most %.0f %%)", share, r.most), share > r.most, r.remedy))
 	}
 	return findings
 }
 
-// cgroup returns the folder of the process' control group (version 2); "" if it has none.
+// cgroup returns the directory of the process' control group (version 2); "" if it has none.
 func (m machine) cgroup(pid int) string {
 	for line := range strings.Lines(m.read("proc", pidOrSelf(pid), "cgroup")) {
 		if path, ok := strings.CutPrefix(strings.TrimSpace(line), "0::"); ok {
@@ -74,15 +74,15 @@ func pidOrSelf(pid int) string {
 	return strconv.Itoa(pid)
 }
 
-// throttling is how often the member has used up its processor time.
+// throttling reports how often the member exhausted its CPU quota.
 func (m machine) throttling(pid int) []Finding {
 	stat := numbers(m.read(m.cgroup(pid), "cpu.stat"))
 	if stat["nr_periods"] == 0 {
 		return nil
 	}
 	share := 100 * float64(stat["nr_throttled"]) / float64(stat["nr_periods"])
-	return []Finding{judged("processor limit", fmt.Sprintf("held back in %.0f %% of the periods (at most 5 %%)", share), share > 5,
-		"raise the limit (CPUQuota=, cpus, resources.limits.cpu), or take it away: a member that is held back is taken for dead")}
+	return []Finding{judged("processor limit", fmt.Sprintf("throttled in %.0f %% of the periods (at most 5 %%)", share), share > 5,
+		"raise or remove the CPU limit (CPUQuota=, cpus, resources.limits.cpu): a throttled member can miss heartbeats")}
 }
 
 // numbers parses lines of a name and a number.
@@ -133,13 +133,13 @@ func (m machine) memory(pid int, live uint64) (findings []Finding) {
 	}
 	const fixed = 200 << 20
 	if needed := live*5/2 + fixed; limit > 0 && live > 0 {
-		findings = append(findings, judged("memory", fmt.Sprintf("%s has %s; two and a half times the data and 200 MiB are %s", by, bytes(int64(limit)), bytes(int64(needed))),
+		findings = append(findings, judged("memory", fmt.Sprintf("%s has %s; the recommended 2.5 times the data plus 200 MiB is %s", by, bytes(int64(limit)), bytes(int64(needed))),
 			needed > limit, "give it more memory, or see docs/operations.md for GOMEMLIMIT"))
 	}
 	if status := numbers(m.read("proc", strconv.Itoa(pid), "status")); len(status) > 0 {
 		swapped := status["VmSwap"] << 10
-		findings = append(findings, judged("swap", fmt.Sprintf("%s of the member are swapped out (at most 1 MiB)", bytes(int64(swapped))), swapped > 1<<20,
-			"switch swap off, or set MemorySwapMax=0 for the member: it stands still while it is read back"))
+		findings = append(findings, judged("swap", fmt.Sprintf("%s swapped out (at most 1 MiB)", bytes(int64(swapped))), swapped > 1<<20,
+			"disable swap or set MemorySwapMax=0: the member stalls while pages are swapped in"))
 	}
 	return findings
 }
@@ -167,7 +167,7 @@ func (m machine) hugePages() []Finding {
 	}
 	bad := strings.Contains(enabled, "[always]") && strings.Contains(defrag, "[always]")
 	return []Finding{judged("huge pages", fmt.Sprintf("enabled: %s, defrag: %s", chosen(enabled), chosen(defrag)), bad,
-		"echo madvise > /sys/kernel/mm/transparent_hugepage/defrag: the kernel stops processes to make room for them")}
+		"echo madvise > /sys/kernel/mm/transparent_hugepage/defrag: memory compaction stalls processes")}
 }
 
 // chosen returns the word in brackets.

@@ -2,5 +2,5 @@
 
 package doctor
 
-// Host knows only Linux.
+// Host returns no findings on platforms other than Linux.
 func Host(string, uint64) []Finding { return nil }

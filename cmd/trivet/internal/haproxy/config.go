@@ -12,23 +12,22 @@ import (
 	"unicode"
 )
 
-// Settings are what a configuration for HAProxy is written for.
+// Settings are the parameters of a generated HAProxy configuration.
 type Settings struct {
 	Socket, StateFile string
-	// MapDir is where the maps of owners are; of no use without Key.
+	// MapDir is the directory of the partition maps. It is used only with Key.
 	MapDir   string
 	Backends []Backend
-	// Slots is how many instances each pool may have at a time.
+	// Slots is the maximum number of instances per pool.
 	Slots int
-	// Bind is where the first pool is served, HOST:PORT; each further one is at the next port.
+	// Bind is the first pool's listen address. Other pools use consecutive ports.
 	Bind string
-	// Health is the path that says whether an instance serves.
+	// Health is the health check path.
 	Health string
-	// Key is where the key of a request is, as HAProxy has it: req.hdr(X-Key). Empty: requests go
-	// to any instance.
+	// Key is the HAProxy expression for the routing key, such as req.hdr(X-Key). If it is empty, requests
+	// go to any instance.
 	Key string
-	// RetryBroken has HAProxy send a request again that an instance broke off. It is for services
-	// that apply each Idempotency-Key once.
+	// RetryBroken retries aborted requests. The service must deduplicate them by Idempotency-Key.
 	RetryBroken bool
 }
 
@@ -40,18 +39,18 @@ func (s Settings) check() error {
 	}
 	for _, path := range paths {
 		if strings.ContainsFunc(path, endsWord) || strings.ContainsAny(path, ",();") {
-			return fmt.Errorf("HAProxy cannot take the path %q: choose one without spaces, quotes or any of #\\,();", path)
+			return fmt.Errorf("HAProxy cannot parse the path %q: choose one without spaces, quotes or any of #\\,();", path)
 		}
 	}
 	switch {
 	case s.Socket == "":
 		return errors.New("the path of HAProxy's socket is empty")
 	case !strings.HasPrefix(s.Health, "/") || strings.ContainsFunc(s.Health, endsWord):
-		return fmt.Errorf("%q is no path for health checks, such as /healthz", s.Health)
+		return fmt.Errorf("%q is not a path for health checks, such as /healthz", s.Health)
 	case s.Key != "" && s.MapDir == "":
-		return errors.New("a key needs a folder for the maps")
+		return errors.New("routing by key requires a map directory")
 	case strings.ContainsFunc(s.Key, unicode.IsControl):
-		return fmt.Errorf("the key %q has a line end or a tab in it", s.Key)
+		return fmt.Errorf("the key %q contains a control character", s.Key)
 	case strings.Contains(strings.ReplaceAll(s.Key, `\#`, ""), "#"):
 		return fmt.Errorf(`the key %q has a #, which would begin a comment: write \#`, s.Key)
 	}
@@ -69,7 +68,7 @@ func (s Settings) Write(w io.Writer) error {
 	host, port, err := net.SplitHostPort(s.Bind)
 	first, perr := strconv.Atoi(port)
 	if err != nil || perr != nil {
-		return fmt.Errorf("%q is no HOST:PORT", s.Bind)
+		return fmt.Errorf("%q is not HOST:PORT", s.Bind)
 	}
 	return configuration.Execute(w, struct {
 		Settings
@@ -117,13 +116,13 @@ frontend {{$b.Name}}
 {{- if $.RetryBroken}}
     http-request set-header Idempotency-Key %[uuid] unless { req.hdr(Idempotency-Key) -m found }
 {{- end}}
-    # Instances have it for requests that they pass on to each other.
+    # This header is reserved for requests forwarded between instances.
     http-request del-header Trivet-Routed
     default_backend {{$b.Name}}
 
 backend {{$b.Name}}
     balance roundrobin
-    # 404 is the answer of an instance that drains: it finishes what it has.
+    # A draining instance returns 404 and finishes its requests in flight.
     option httpchk GET {{$.Health}}
     http-check disable-on-404
     timeout check 500ms

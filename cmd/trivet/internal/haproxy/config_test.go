@@ -38,10 +38,10 @@ func TestConfigurations(t *testing.T) {
 
 func TestSettingsThatCannotWork(t *testing.T) {
 	for says, change := range map[string]func(*Settings){
-		"no HOST:PORT":     func(s *Settings) { s.Bind = "nowhere" },
+		"not HOST:PORT":    func(s *Settings) { s.Bind = "nowhere" },
 		"such as /healthz": func(s *Settings) { s.Health = "" },
 		"without spaces":   func(s *Settings) { s.Socket = "/my files/a.sock" },
-		"folder for the":   func(s *Settings) { s.MapDir = "" },
+		"map directory":    func(s *Settings) { s.MapDir = "" },
 		"begin a comment":  func(s *Settings) { s.Key += "#x" },
 		"line end":         func(s *Settings) { s.Key += "\r" },
 	} {

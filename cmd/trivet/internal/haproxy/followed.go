@@ -9,46 +9,45 @@ import (
 	"time"
 )
 
-// lingerFor is how long an instance that is gone keeps its slot while requests to it seem to
-// be under way.
+// lingerFor is the maximum time that a removed instance keeps its slot for requests in flight.
 const lingerFor = time.Minute
 
 // finishWithin is how long a drain waits for the requests that the instance has.
 const finishWithin = time.Minute
 
-// followed is a pool, and the backend that it is followed to.
+// followed is the synchronization state of one pool and its backend.
 type followed struct {
 	Backend
-	mapFile  string // empty: its owners are of no interest
+	mapFile  string // empty if there is no partition map
 	pool     pool
 	revision uint64 // 0: nothing is known of the pool yet
-	// pending: HAProxy may not be as the pool is.
+	// pending is set if HAProxy may be out of date.
 	pending bool
 	slots   []server
 	// owners is the map as HAProxy has it; nil where its configuration does not use it.
 	owners owners
-	// wanted is the map as it is to be, and saved what its file has; nil where that is not known.
+	// wanted is the desired map. saved is the content of its file, or nil if unknown.
 	wanted owners
 	saved  []byte
-	// lingering are the slots whose instances are gone, and until when they may be.
+	// lingering maps the slots of removed instances to their deadlines.
 	lingering map[string]time.Time
 	names     names
 	// finishing are the slots of drained instances that have requests, and since when; settled is
 	// the last revision at which there were none.
 	finishing map[string]time.Time
 	settled   uint64
-	// told is what was logged of the instances, by id, and waiting how many had no slot.
+	// told is what was logged of the instances, by ID, and waiting how many had no slot.
 	told    map[string]server
 	waiting int
 	// weightless: HAProxy has refused a weight.
 	weightless bool
 }
 
-// apply makes one backend as its pool is.
+// apply synchronizes one backend with its pool.
 func (f *Follower) apply(ctx context.Context, p *followed) error {
 	addresses, err := p.names.lookUp(ctx, p.pool.instances)
 	if err != nil {
-		f.Log.Error("instances get no requests, as their addresses lead nowhere", "pool", p.Pool, "err", err)
+		f.Log.Error("cannot resolve instance addresses; those instances receive no requests", "pool", p.Pool, "err", err)
 	}
 	to := planSlots(&p.pool, addresses, p.slots, p.idle)
 	owners := ownersOf(&p.pool, to)
@@ -65,10 +64,10 @@ func (f *Follower) apply(ctx context.Context, p *followed) error {
 	drained := p.drained(to)
 	asks := len(to.lingering)+len(drained) > 0
 	if asks {
-		// Of all backends: by its name HAProxy would take a frontend that has the same one.
+		// Query all backends, because a name could also match a frontend.
 		commands = append(commands, "show stat -1 4 -1")
 	}
-	// What HAProxy says at the end is what is gone by next time.
+	// The resulting state is the basis for the next update.
 	commands = append(commands, "show servers state")
 	from, replies, err := f.socket.run(ctx, commands...)
 	switch {
@@ -81,7 +80,7 @@ func (f *Follower) apply(ctx context.Context, p *followed) error {
 		switch err := r.err(); {
 		case err == nil:
 		case strings.Contains(r.command, " weight "):
-			// Some ways to balance have none. All else is as it should be.
+			// Some balancing algorithms do not support weights.
 			if !p.weightless {
 				f.Log.Warn("the weights of the instances have no effect", "pool", p.Pool, "err", err)
 			}
@@ -118,9 +117,8 @@ func (p *followed) drained(to plan) (slots []string) {
 	return slots
 }
 
-// finish notes which drained instances have requests. Whoever drains one ends it once this
-// follower has applied the drain, which it has when they are over: a service need not finish
-// them by itself.
+// finish tracks drained instances with requests in flight. A drain is acknowledged only after they
+// complete, so the service needs no graceful shutdown of its own.
 func (p *followed) finish(slots []string, sessions map[string]int) {
 	before := p.finishing
 	p.finishing = map[string]time.Time{}
@@ -141,7 +139,7 @@ func (p *followed) finish(slots []string, sessions map[string]int) {
 	}
 }
 
-// linger goes by how many requests there are in the slots whose instances are gone.
+// linger updates the deadlines of removed instances' slots from their request counts.
 func (p *followed) linger(slots []string, sessions map[string]int) {
 	before := p.lingering
 	p.lingering = map[string]time.Time{}
@@ -157,13 +155,13 @@ func (p *followed) linger(slots []string, sessions map[string]int) {
 	}
 }
 
-// idle says that a slot which lingers does so no longer.
+// idle reports whether a lingering slot can be freed.
 func (p *followed) idle(name string) bool {
 	until, known := p.lingering[name]
 	return known && !time.Now().Before(until)
 }
 
-// tell logs who comes and goes, and that there are too few slots.
+// tell logs instance changes and slot shortages.
 func (f *Follower) tell(p *followed, to plan) {
 	for id, i := range to.place {
 		if now := to.slots[i]; p.told[id] != now {
@@ -182,13 +180,13 @@ func (f *Follower) tell(p *followed, to plan) {
 	}
 	p.told = told
 	if to.waiting != p.waiting && to.waiting > 0 {
-		f.Log.Error("instances get no requests, as there are too few slots: raise the number in server-template, and reload HAProxy",
+		f.Log.Error("too few slots for all instances: increase the count in server-template and reload HAProxy",
 			"pool", p.Pool, "backend", p.Name, "slots", len(to.slots), "without", to.waiting, "needed", len(to.slots)+to.waiting)
 	}
 	p.waiting = to.waiting
 }
 
-// save writes the files that HAProxy reads when it starts, where they are to be others.
+// save writes the map and state files if they have changed.
 func (f *Follower) save(p *followed) error {
 	if p.mapFile != "" {
 		if file := p.wanted.file(); p.saved == nil || !bytes.Equal(file, p.saved) {

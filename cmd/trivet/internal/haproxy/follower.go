@@ -13,41 +13,37 @@ import (
 )
 
 const (
-	// checkEvery is how often HAProxy is asked whether it is still the same process, and awayEvery
-	// how often where it does not answer.
+	// checkEvery is the polling interval, and awayEvery the retry interval after a failure.
 	checkEvery = time.Second
 	awayEvery  = 100 * time.Millisecond
 	// finishEvery is how often it is asked whether the requests of a drained instance are over.
 	finishEvery = 20 * time.Millisecond
 )
 
-// Config is what a Follower goes by.
+// Config configures a Follower.
 type Config struct {
 	// Socket is the path of HAProxy's runtime socket, with level admin.
 	Socket string
 	// Backends are the pools to follow, each in a backend of its own.
 	Backends []Backend
-	// StateFile is what HAProxy's server-state-file names, or empty. It is written after each
-	// change, so that a reload finds the slots as they are.
+	// StateFile is HAProxy's server-state-file, or empty. It is written after each change.
 	StateFile string
-	// MapDir is where the maps of the partitions' owners are, or empty: a file POOL.map for each.
+	// MapDir is the directory for the partition maps, named POOL.map, or empty.
 	MapDir string
-	// Applied is told each time that HAProxy is as the pool was at the revision, and has no request
-	// left at an instance that was drained then: after a change, and every second as long as HAProxy
-	// answers. It must not block.
+	// Applied is called when HAProxy reflects a revision and the instances drained by then have no
+	// requests in flight, and every second while HAProxy responds. It must not block.
 	Applied func(pool string, revision uint64)
 	Log     *slog.Logger
 }
 
-// Backend is where a pool is followed to.
+// Backend associates a pool with an HAProxy backend.
 type Backend struct {
 	Pool string
-	// Name is the backend's in HAProxy's configuration, and Prefix what the names of its slots
-	// begin with: the first argument of server-template.
+	// Name is the backend's name. Prefix is the first argument of its server-template.
 	Name, Prefix string
 }
 
-// Follower keeps HAProxy as the pools are.
+// Follower keeps HAProxy in sync with pools.
 type Follower struct {
 	Config
 	socket   socket
@@ -59,7 +55,7 @@ type Follower struct {
 	complaint     string // the last that was logged, which is not repeated
 }
 
-// New returns a Follower, which has done nothing yet.
+// New returns a Follower. It does not contact HAProxy.
 func New(c Config) *Follower {
 	f := &Follower{Config: c, socket: socket{c.Socket}}
 	for _, b := range c.Backends {
@@ -72,8 +68,8 @@ func New(c Config) *Follower {
 	return f
 }
 
-// Open sees whether HAProxy is there and has the slots, and changes nothing in it. It makes the
-// maps that are missing, without which HAProxy does not start. Errors match those of this package.
+// Open creates missing maps and checks that HAProxy is reachable and has slots, without modifying it.
+// Use errors.Is to match this package's errors.
 func (f *Follower) Open(ctx context.Context) error {
 	if err := f.MakeMaps(); err != nil {
 		return err
@@ -81,7 +77,7 @@ func (f *Follower) Open(ctx context.Context) error {
 	return f.read(ctx)
 }
 
-// MakeMaps makes the maps that are missing, empty: HAProxy does not start without them.
+// MakeMaps creates missing map files, which HAProxy needs in order to start.
 func (f *Follower) MakeMaps() error {
 	for _, p := range f.followed {
 		if p.mapFile == "" {
@@ -96,8 +92,8 @@ func (f *Follower) MakeMaps() error {
 	return nil
 }
 
-// Run follows the changes, which are given to it pool by pool in the order of their revisions,
-// until ctx ends. HAProxy stays as it is then. Whatever fails is tried again, and logged once.
+// Run applies changes until ctx is done. Each pool's changes must arrive in revision order. Failures
+// are logged once and retried.
 func (f *Follower) Run(ctx context.Context, changes <-chan Change) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -140,26 +136,26 @@ func (f *Follower) finishing() bool {
 	return slices.ContainsFunc(f.followed, func(p *followed) bool { return p.settled != p.revision })
 }
 
-// complain logs an error that is another one than before, and that it is over.
+// complain logs new errors, and recovery from them.
 func (f *Follower) complain(err error) {
 	switch {
 	case err == nil && f.complaint != "":
 		f.complaint = ""
-		f.Log.Info("HAProxy is as the pools are again")
+		f.Log.Info("HAProxy is in sync again")
 	case err != nil && err.Error() != f.complaint:
 		f.complaint = err.Error()
-		f.Log.Error("HAProxy stays as it is, for now", "err", err)
+		f.Log.Error("cannot update HAProxy; retrying", "err", err)
 	}
 }
 
-// take takes in what has become of a pool.
+// take records a pool change.
 func (f *Follower) take(c Change) {
 	i := slices.IndexFunc(f.followed, func(p *followed) bool { return p.Pool == c.Pool })
 	p := f.followed[i]
 	existed := p.pool.exists
 	matters, err := p.pool.apply(c)
 	if err != nil {
-		f.Log.Error("a key of the pool cannot be read, and is passed by", "pool", p.Pool, "err", err)
+		f.Log.Error("skipping an invalid pool key", "pool", p.Pool, "err", err)
 	}
 	if existed && !p.pool.exists {
 		f.Log.Warn("the pool was deleted: its instances stay in HAProxy until there are others", "pool", p.Pool)
@@ -169,7 +165,7 @@ func (f *Follower) take(c Change) {
 	}
 }
 
-// settle makes HAProxy as the pools are. check has it asked also where nothing is to be done.
+// settle applies pending changes. If check is set, it also verifies unchanged pools.
 func (f *Follower) settle(ctx context.Context, check bool) (err error) {
 	for range 3 { // while it is reloaded, the old one and the new one may answer in turn
 		if err = f.settleOnce(ctx, check); !errors.Is(err, errRestarted) {
@@ -191,18 +187,18 @@ func (f *Follower) settleOnce(ctx context.Context, check bool) error {
 			continue
 		}
 		if err := f.apply(ctx, p); err != nil {
-			f.process = process{} // whatever it has become, it is read anew
+			f.process = process{} // force the state to be read again
 			failed = errors.Join(failed, err)
 			continue
 		}
 		err := f.save(p)
-		f.Applied(p.Pool, p.settled) // it is, whether or not the next reload finds it
+		f.Applied(p.Pool, p.settled) // the change is live even if saving failed
 		failed = errors.Join(failed, err)
 	}
 	return failed
 }
 
-// read learns what HAProxy has.
+// read loads HAProxy's slots and maps.
 func (f *Follower) read(ctx context.Context) error {
 	commands := []string{"show servers state"}
 	for _, p := range f.followed {
@@ -235,7 +231,7 @@ func (f *Follower) read(ctx context.Context) error {
 		}
 	}
 	if f.logged != from.pid {
-		f.Log.Info("HAProxy answers", "pid", from.pid, "version", from.version)
+		f.Log.Info("connected to HAProxy", "pid", from.pid, "version", from.version)
 		f.logged = from.pid
 		f.warnOfMaps(ctx)
 	}
@@ -254,7 +250,7 @@ func (f *Follower) warnOfMaps(ctx context.Context) {
 	for _, p := range f.followed {
 		for _, path := range loaded {
 			if p.owners == nil && filepath.Base(path) == p.Pool+".map" {
-				f.Log.Warn("HAProxy goes by a map that is not kept up to date, so keys go to former owners: give --map-dir the folder of that map",
+				f.Log.Warn("HAProxy uses a map that is not being updated, so keys go to former owners: set --map-dir to its directory",
 					"pool", p.Pool, "map", path)
 			}
 		}

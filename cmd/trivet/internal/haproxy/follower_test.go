@@ -252,6 +252,6 @@ func TestAMapThatIsNotKeptIsNamed(t *testing.T) {
 		b.settings.MapDir = dir
 		f := b.follow()
 		f.stop()
-		require.Equal(t, warns, strings.Contains(f.log.String(), "not kept up to date"), "%q: %s", dir, f.log)
+		require.Equal(t, warns, strings.Contains(f.log.String(), "not being updated"), "%q: %s", dir, f.log)
 	}
 }

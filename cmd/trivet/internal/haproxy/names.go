@@ -12,21 +12,18 @@ import (
 )
 
 const (
-	// lookUpWithin is how long the names of a pool's hosts may take together, and lookUpEvery how
-	// often those that lead nowhere are looked up.
+	// lookUpWithin limits name resolution for a whole pool. lookUpEvery is the retry interval.
 	lookUpWithin = time.Second
 	lookUpEvery  = 10 * time.Second
 )
 
-// names are the addresses of a pool's instances: they may name a host, and HAProxy takes an IP
-// address. A name is looked up once.
+// names caches resolved instance addresses, because HAProxy requires IP addresses.
 type names struct {
 	known map[string]string // IP:PORT by HOST:PORT
-	again time.Time         // when those that led nowhere are looked up again
+	again time.Time         // when to retry failed lookups
 }
 
-// lookUp returns the instances' addresses as IP:PORT, by id. The error is of those that it leaves
-// out, where they were looked up just now.
+// lookUp returns each instance's IP:PORT by ID. The error covers lookups that failed in this call.
 func (n *names) lookUp(ctx context.Context, instances map[string]instance) (map[string]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookUpWithin)
 	defer cancel()
@@ -57,13 +54,13 @@ func lookUp(ctx context.Context, address string) (string, error) {
 		return "", err
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return "", fmt.Errorf("%q is no port", port)
+		return "", fmt.Errorf("%q is not a port", port)
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return "", err
 	}
-	// A name with both kinds, localhost above all, is more often listened to on the older one.
+	// Prefer IPv4, because services often listen only on that.
 	i := max(slices.IndexFunc(ips, func(ip netip.Addr) bool { return ip.Unmap().Is4() }), 0)
 	return net.JoinHostPort(ips[i].Unmap().String(), port), nil
 }

@@ -11,11 +11,11 @@ import (
 	"strings"
 )
 
-// owners is a map file of HAProxy. Under countKey it has the number of partitions. Under a partition and that number, 7/256, it has
-// the slot of the owner and the ownership's token, b3:4711. Both are in one entry, so that no request ever gets the one without the other.
+// owners is an HAProxy map. countKey maps to the partition count, and PARTITION/COUNT to SLOT:TOKEN,
+// so that a request reads the owner and its token atomically.
 //
-// A wrong number would send a key to the owner of another partition, with a guard that holds. So the number is not in HAProxy's
-// configuration. And it is in each key, since a request looks up twice, and the pool may be made anew in between.
+// A stale count would route a key to the wrong owner with a valid guard. It is therefore kept in the
+// map, and repeated in each key in case the pool is recreated between a request's two lookups.
 type owners map[string]string
 
 const countKey = "partitions"
@@ -25,8 +25,7 @@ const foreignKey = ""
 
 var ownerKey = regexp.MustCompile(`^[0-9]+/[0-9]+$`)
 
-// replaceFrom is how many changes are made by a whole new map: HAProxy looks for each entry that
-// it is to change among all of them.
+// replaceFrom is the number of changes at which the map is replaced, since each update scans it.
 const replaceFrom = 64
 
 // ownersOf is the map of a pool whose instances are in these slots. A partition is left out
@@ -46,7 +45,7 @@ func ownersOf(p *pool, to plan) owners {
 	return m
 }
 
-// readOwners reads an answer of "show map", whose lines are a number of HAProxy's own, the key
+// readOwners reads a response of "show map", whose lines are a number of HAProxy's own, the key
 // and the value.
 func readOwners(text string) owners {
 	m := owners{}
@@ -64,7 +63,7 @@ func readOwners(text string) owners {
 	return m
 }
 
-// loadedMaps returns the paths in an answer of "show map" without a name, whose lines begin with a number and a
+// loadedMaps returns the paths in a response of "show map" without a name, whose lines begin with a number and a
 // path in brackets.
 func loadedMaps(text string) (paths []string) {
 	for line := range strings.Lines(text) {

@@ -7,31 +7,31 @@ import (
 	"strings"
 )
 
-// Change is what has become of a pool at a revision, in the keys that are published of it.
+// Change is an update to a pool's published keys.
 type Change struct {
 	Pool string
-	// Revision is the last one that is in it.
+	// Revision is the latest revision included.
 	Revision uint64
-	// Anew: Keys is all that there is; what was told before is void.
+	// Anew means that Keys replaces all earlier state.
 	Anew bool
 	Keys []Key
 }
 
 // Key is a key of a pool that was written or deleted.
 type Key struct {
-	// Name is behind pools/NAME/: instances/b-1, say.
+	// Name is relative to pools/NAME/, such as instances/b-1.
 	Name string
 	// Value is nil where the key was deleted.
 	Value []byte
 }
 
-// pool is a pool, as its keys say.
+// pool is the state decoded from a pool's keys.
 type pool struct {
 	// exists: the pool was made, and not deleted since.
 	exists bool
 	// partitions is how many it has, 0 if it does not exist.
 	partitions int
-	instances  map[string]instance // by id
+	instances  map[string]instance // by ID
 	owners     map[int]ownership   // by partition
 }
 
@@ -47,8 +47,7 @@ type ownership struct {
 	Token uint64 `json:"token"`
 }
 
-// apply takes a change in. It says whether there was anything in it that a balancer goes by;
-// what followers say of themselves is not.
+// apply applies a change and reports whether it affects routing.
 func (p *pool) apply(c Change) (matters bool, err error) {
 	if c.Anew || p.instances == nil {
 		*p = pool{instances: map[string]instance{}, owners: map[int]ownership{}}
@@ -76,7 +75,7 @@ func (p *pool) apply(c Change) (matters bool, err error) {
 			continue
 		}
 		if err != nil {
-			return true, fmt.Errorf("pools/%s/%s is not what a pool publishes: %w", c.Pool, k.Name, err)
+			return true, fmt.Errorf("invalid value for pools/%s/%s: %w", c.Pool, k.Name, err)
 		}
 		matters = true
 	}

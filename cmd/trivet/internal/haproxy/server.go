@@ -8,12 +8,12 @@ import (
 	"strings"
 )
 
-// mode is what a server is there for.
+// mode is a server's administrative state.
 type mode string
 
 const (
 	ready mode = "ready"
-	// draining: it finishes what it has, and gets what is sent to it by name.
+	// draining servers receive only requests routed to them by name.
 	draining mode = "drain"
 	// off: it gets nothing.
 	off mode = "maint"
@@ -63,7 +63,7 @@ func serversOf(states, backend, prefix string) ([]server, error) {
 		admin, err1 := strconv.Atoi(value("srv_admin_state"))
 		weight, err2 := strconv.Atoi(value("srv_uweight"))
 		if err1 != nil || err2 != nil {
-			return nil, fmt.Errorf("HAProxy describes its servers in a way that is not known here: %q", line)
+			return nil, fmt.Errorf("unrecognized HAProxy server state: %q", line)
 		}
 		s := server{name: name, address: net.JoinHostPort(value("srv_addr"), value("srv_port")), weight: weight, mode: ready}
 		switch {
@@ -86,7 +86,7 @@ func slotNumber(name, prefix string) (int, bool) {
 	return n, ok && err == nil && n > 0 && digits[0] != '+'
 }
 
-// sessionsOf reads how many requests each server of a backend has under way out of "show stat".
+// sessionsOf reads how many requests each server of a backend has in flight out of "show stat".
 func sessionsOf(stat, backend string) map[string]int {
 	sessions := map[string]int{}
 	for line := range strings.Lines(stat) {
@@ -99,8 +99,7 @@ func sessionsOf(stat, backend string) map[string]int {
 	return sessions
 }
 
-// withoutAges is "show servers state" without how long each server has been as it is, by which
-// alone the file that is made of it need not be written again.
+// withoutAges strips the age column from "show servers state", to avoid needless file writes.
 func withoutAges(states string) string {
 	var b strings.Builder
 	for line := range strings.Lines(states) {

@@ -8,24 +8,23 @@ import (
 	"strings"
 )
 
-// plan is how the slots of a backend are to be.
+// plan is the desired state of a backend's slots.
 type plan struct {
 	// slots are all of them, in their order.
 	slots []server
-	// place is the slot of each instance that has one, by id.
+	// place is the slot of each instance that has one, by ID.
 	place map[string]int
 	// waiting counts the instances that are ready and have none, as there are too few.
 	waiting int
-	// lingering are slots whose instance is gone, while requests may be under way.
+	// lingering are slots whose instance is gone, while requests may be in flight.
 	lingering []string
 }
 
-// planSlots decides which slot is for which instance. addresses are the instances', as IP:PORT,
-// by id; one that is missing cannot be placed. idle says of a slot that is drained that its
-// requests are over.
+// planSlots assigns instances to slots. Instances missing from addresses are skipped. idle reports
+// whether a draining slot has no requests left.
 //
-// An instance stays where its address is. One that comes takes a slot that is free or, where
-// there is none, that of one which is gone.
+// An instance keeps the slot with its address. A new one takes a free slot or, failing that, the slot
+// of a removed instance.
 func planSlots(p *pool, addresses map[string]string, now []server, idle func(name string) bool) plan {
 	to := plan{slots: slices.Clone(now), place: map[string]int{}}
 	byAddress := map[string]string{}
@@ -90,8 +89,7 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle func(nam
 	}
 	for _, i := range gone {
 		if now[i].mode == ready && serving {
-			// HAProxy is about to send again what the instance broke off, if it is dead. To turn the
-			// slot off would break that off as well.
+			// Disabling the slot would abort requests that HAProxy is about to retry.
 			to.slots[i].mode = draining
 		}
 		if to.slots[i].mode == draining {
@@ -108,8 +106,8 @@ func bit(b bool) int {
 	return 0
 }
 
-// commandsFor turns slots from what they are into what they are to be. Those that get requests
-// come first, so that there is always somebody who does.
+// commandsFor returns the commands that change the slots from now to to. It enables servers before
+// disabling others, so that one is always available.
 func commandsFor(backend string, now, to []server) []string {
 	var in, out []string
 	for i, s := range to {
@@ -128,7 +126,7 @@ func commandsFor(backend string, now, to []server) []string {
 		if s.mode != now[i].mode {
 			change = append(change, set+"state "+string(s.mode))
 			if s.mode == ready {
-				// It has said itself that it serves: a first check that is late proves nothing.
+				// The instance has reported itself ready, so do not wait for a health check.
 				change = append(change, set+"health up")
 			}
 		}

@@ -15,20 +15,20 @@ import (
 	"time"
 )
 
-// Why HAProxy could not be told something, by errors.Is.
+// Errors from the runtime socket. Match them with errors.Is.
 var (
-	// ErrNoSocket: there is no such socket, or nobody listens on it.
-	ErrNoSocket = errors.New("HAProxy does not listen there")
-	// ErrPermission: this user may not use the socket, or the socket not change anything.
+	// ErrNoSocket means that the socket is missing or refuses connections.
+	ErrNoSocket = errors.New("HAProxy is not listening")
+	// ErrPermission means that the socket is inaccessible or lacks level admin.
 	ErrPermission = errors.New("permission denied")
-	// ErrUnsupported: this HAProxy does not know a command.
+	// ErrUnsupported means that HAProxy does not support a command.
 	ErrUnsupported = errors.New("this HAProxy is too old")
-	// ErrSilent: HAProxy took the command, and did not answer in time, or not to the end.
-	ErrSilent = errors.New("HAProxy does not answer")
-	// ErrNoSlots: the configuration has no backend of that name, or no slots in it.
+	// ErrSilent means that the response timed out or was truncated.
+	ErrSilent = errors.New("HAProxy did not respond")
+	// ErrNoSlots means that the backend is missing or has no slots.
 	ErrNoSlots = errors.New("no slots")
-	// errRestarted: another process answers than the one that was asked before.
-	errRestarted = errors.New("HAProxy was started anew or reloaded")
+	// errRestarted means that HAProxy's process ID changed.
+	errRestarted = errors.New("HAProxy was restarted or reloaded")
 )
 
 const (
@@ -37,7 +37,7 @@ const (
 	lineBytes = 7 << 10
 	// answerWithin is how long HAProxy may take for a line; it usually takes a millisecond.
 	answerWithin = 5 * time.Second
-	// maxAnswer bounds an answer. 10,000 servers are a megabyte.
+	// maxAnswer bounds a response. 10,000 servers are a megabyte.
 	maxAnswer = 64 << 20
 	// oldest is the first version that this is tested with.
 	oldest = "2.6"
@@ -65,11 +65,11 @@ func (r reply) err() error {
 	}
 	switch {
 	case strings.HasPrefix(r.text, "Unknown command"):
-		return fmt.Errorf("%w: it does not know %q, and %s does", ErrUnsupported, r.command, oldest)
+		return fmt.Errorf("%w: %q is not supported; use %s or later", ErrUnsupported, r.command, oldest)
 	case strings.HasPrefix(r.text, "Permission denied"):
-		return fmt.Errorf(`%w: %q: give the line "stats socket" of HAProxy's configuration "level admin"`, ErrPermission, r.command)
+		return fmt.Errorf(`%w: %q: add "level admin" to "stats socket" in HAProxy's configuration`, ErrPermission, r.command)
 	}
-	return fmt.Errorf("HAProxy refuses %q: %s", r.command, r.text)
+	return fmt.Errorf("HAProxy rejected %q: %s", r.command, r.text)
 }
 
 // run runs commands in order, as many at once as a line holds, and returns what each of them
@@ -99,7 +99,7 @@ func (s socket) run(ctx context.Context, commands ...string) (process, []reply, 
 // runLine runs the commands of one line, between which nothing else happens in HAProxy's thread
 // but requests.
 func (s socket) runLine(ctx context.Context, commands []string) (process, []reply, error) {
-	// The number tells errors from what is said of a success.
+	// Numeric severities distinguish errors from informational output.
 	all := append([]string{"set severity-output number", "show info"}, commands...)
 	answer, err := s.ask(ctx, strings.Join(all, ";")+"\n")
 	if err != nil {
@@ -115,12 +115,12 @@ func (s socket) runLine(ctx context.Context, commands []string) (process, []repl
 	}
 	p := process{version: field(info.text, "Version")}
 	if p.pid, err = strconv.Atoi(field(info.text, "Pid")); err != nil {
-		return process{}, nil, fmt.Errorf("%s: what answers is no HAProxy: it has no Pid in %.60q", s.path, info.text)
+		return process{}, nil, fmt.Errorf("%s: not an HAProxy socket: no Pid in %.60q", s.path, info.text)
 	}
 	return p, replies[2:], nil
 }
 
-// payload runs one command that takes lines behind it.
+// payload runs a command with a multi-line payload.
 func (s socket) payload(ctx context.Context, command string, lines []byte) error {
 	answer, err := s.ask(ctx, command+" <<\n"+string(lines)+"\n")
 	if err != nil {
@@ -132,7 +132,7 @@ func (s socket) payload(ctx context.Context, command string, lines []byte) error
 	return nil
 }
 
-// ask sends text, and returns all of the answer.
+// ask sends text, and returns all of the response.
 func (s socket) ask(ctx context.Context, text string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, answerWithin)
 	defer cancel()
@@ -160,14 +160,14 @@ func (s socket) explain(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf(`%s: %w: there is no such file: is HAProxy running, and is that the path of "stats socket" in its configuration?`, s.path, ErrNoSocket)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return fmt.Errorf("%s: %w: the file is there, and HAProxy is not running", s.path, ErrNoSocket)
+		return fmt.Errorf("%s: %w: the socket exists, but HAProxy is not running", s.path, ErrNoSocket)
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf(`%s: %w: run this as a user who may, or give the line "stats socket" a group and "mode 660"`, s.path, ErrPermission)
+		return fmt.Errorf(`%s: %w: run as a user with access, or add a group and "mode 660" to "stats socket"`, s.path, ErrPermission)
 	}
 	return fmt.Errorf("%s: %w", s.path, err)
 }
 
-// split takes an answer apart. Behind what each command printed is an empty line.
+// split splits a response at the empty line that follows each command's output.
 func split(commands []string, answer []byte) ([]reply, error) {
 	replies := make([]reply, 0, len(commands))
 	for _, command := range commands {
@@ -180,7 +180,7 @@ func split(commands []string, answer []byte) ([]reply, error) {
 		} else {
 			text, rest, whole := bytes.Cut(answer, []byte("\n\n"))
 			if !whole {
-				return nil, fmt.Errorf("%w to the end of %q", ErrSilent, command)
+				return nil, fmt.Errorf("%w completely to %q", ErrSilent, command)
 			}
 			r.text, answer = string(text), rest
 		}
@@ -190,8 +190,8 @@ func split(commands []string, answer []byte) ([]reply, error) {
 	return replies, nil
 }
 
-// severity takes the number of a message off it, "[3]: No such server." Up to 3 they are
-// errors, as syslog has them. That a command is not known comes with a lesser one.
+// severity strips the syslog level from a message such as "[3]: No such server." and reports whether
+// it is an error: level 3 or lower, or an unknown command.
 func severity(text string) (string, bool) {
 	refused := strings.Contains(text, "Unknown command")
 	if len(text) >= 5 && text[0] == '[' && text[2] == ']' {

@@ -62,7 +62,7 @@ func TestSocketsThatAreNoUse(t *testing.T) {
 		{"no right to", fakeSocket(t, func(string) string { return info + "[3]: Permission denied\n\n" }), ErrPermission, "level admin"},
 		{"breaks off", fakeSocket(t, func(string) string { return "\nName: HA" }), ErrSilent, ""},
 		{"says nothing", fakeSocket(t, func(string) string { return "" }), ErrSilent, ""},
-		{"another program", fakeSocket(t, func(string) string { return "\nHTTP/1.1 400\n\n\n" }), nil, "is no HAProxy"},
+		{"another program", fakeSocket(t, func(string) string { return "\nHTTP/1.1 400\n\n\n" }), nil, "not an HAProxy socket"},
 		{"no such backend", fakeSocket(t, func(string) string { return info + "1\n# be_id\n\n" }), ErrNoSlots, `server-template s 64 127.0.0.1:1 disabled`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -10,67 +10,46 @@ import (
 	"time"
 )
 
-// How much garbage a node lets gather before the runtime collects it, as a share
-// of what lives in the heap. The runtime's own share, 100 %, is twice the memory
-// for a node that holds a gigabyte of keys, whether it is busy or not; a small one
-// has a busy node collect all the time. So a node that does little has the small
-// one, and where collecting would take more than a percent of the processors, the
-// share grows up to the runtime's own. The share is a matter of this process alone; no
-// answer depends on it.
-//
-// Where GOGC or GOMEMLIMIT is set, the runtime does as it says, and nothing here.
+// The GC percentage adapts to load. Go's default of 100 doubles the memory of an idle member, while a
+// low value makes a busy one collect constantly. The percentage therefore starts low and rises when
+// collection would exceed its CPU budget.
 const (
-	// leastGarbage is the share of a node that does little, mostGarbage that of a
-	// busy one with much in its heap, in percent.
+	// leastGarbage and mostGarbage are the GC percentages of an idle and a busy large heap.
 	leastGarbage, mostGarbage = 25, 100
-	// freeGarbage is a number of bytes that may always gather: a small heap is
-	// collected by it, not by its share. Nobody misses it, and a heap that grows
-	// from nothing is marked a few times less.
+	// freeGarbage is the heap growth in bytes that is always allowed, so small heaps are collected less
+	// often.
 	freeGarbage = 24 << 20
-	// busyGarbage is a number of bytes that may gather on a busy node, however small
-	// its heap is: with 90 MB in it and a third of that as garbage, collecting took a
-	// sixth of what three members and a client did.
+	// busyGarbage is the heap growth in bytes allowed under load, regardless of heap size.
 	busyGarbage = 128 << 20
 	// mostFreeGarbage bounds the share that comes of freeGarbage.
 	mostFreeGarbage = 400
-	// busyCollecting is the part of the processors' time that collecting is to take at most, and
-	// frugalCollecting that part up to busyGarbage, which is not much.
+	// The GC's CPU budget is frugalCollecting up to busyGarbage, and busyCollecting beyond it.
 	busyCollecting, frugalCollecting = 0.01, 0.005
-	// rateKept is how much of a node's rate of allocation still counts a look later, so that
-	// a short lull does not start a collection.
+	// rateKept is the decay factor per sample of the allocation rate. It smooths over short idle periods.
 	rateKept = 0.9
-	// idleAllocation is how many bytes a second a node allocates at most that does
-	// nothing, and quietLooks how many looks in a row make it idle.
+	// A member is idle after quietLooks consecutive samples below idleAllocation bytes per second.
 	idleAllocation = 1 << 20
 	quietLooks     = 3
 	garbageEvery   = time.Second
 
-	// startGarbage is freeGarbage for a node that starts. What it allocates then, as
-	// it applies the log, is mostly what it will hold, so there is little to collect. A
-	// larger heap may double, as a busy node's. So a start takes about this much more
-	// memory, or as much again as lives, until it is over. That is no hard bound: the
-	// share is of what the last collection found, and a heap that has grown since has
-	// its share lowered by the next look after its next collection (startEvery).
+	// startGarbage replaces freeGarbage during startup, when most allocations stay live. Larger heaps may
+	// double. It is a soft limit, adjusted every startEvery.
 	//
-	// While a snapshot is restored nothing is collected at all. A tenth of what that
-	// takes is garbage (package store's readState), so there is next to nothing to find, and to
-	// look for it was a sixth of what a start with a million keys took, with all members
-	// at it at once. So memory is bounded by what will be there, closer than by any
-	// share.
+	// GC is disabled while a snapshot is restored, which produces little garbage.
 	startGarbage = 128 << 20
 	startEvery   = 50 * time.Millisecond
-	// noCollection is the share that has nothing collected.
+	// noCollection disables GC.
 	noCollection = -1
-	// leastHeap is what the runtime takes for the heap of a process that has none.
+	// leastHeap is the runtime's minimum heap size.
 	leastHeap = 4 << 20
 )
 
-// Phase is how far a node's start has come.
+// Phase is a stage of member startup.
 type Phase int
 
 // The phases. Opening comes both before and after Restoring.
 const (
-	Opening    Phase = iota // it reads and checks its folder, which allocates little however long it takes
+	Opening    Phase = iota // it reads and checks its directory, which allocates little however long it takes
 	Restoring               // it restores a snapshot
 	CatchingUp              // it applies the log, or waits for other members
 	Started
@@ -84,8 +63,7 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 	}
 	var share garbageShare
 	debug.SetGCPercent(startShare(heapState{}, heapState{}))
-	// The node may use fewer later on (processors.go): what collecting takes is
-	// measured by those that there are.
+	// Budget against all CPUs, even if GOMAXPROCS is lowered later.
 	all := runtime.GOMAXPROCS(0)
 	go func() {
 		set := share.start(ctx, readHeap, phase)
@@ -118,9 +96,8 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 	}()
 }
 
-// startShare is the share of a node that starts, with a heap of a size. It is not known
-// what lives of a snapshot that was restored, until the first collection after it: all
-// that there was then is taken for it.
+// startShare returns the GC percentage during startup. Until the first collection after a restore, it
+// assumes that the whole restored heap is live.
 func startShare(heap, restored heapState) int {
 	live := max(heap.live, leastHeap)
 	if heap.collections > restored.collections {
@@ -130,9 +107,7 @@ func startShare(heap, restored heapState) int {
 	return int(100 * (max(goal, live) - live) / live)
 }
 
-// start sets the share of a node that starts until it has, and returns what it set
-// last. The share is of what the last collection found, so it is set anew soon after
-// each.
+// start adjusts the GC percentage until startup completes, and returns the last value set.
 func (g *garbageShare) start(ctx context.Context, read func() heapState, phase func() Phase) int {
 	tick := time.NewTicker(startEvery)
 	defer tick.Stop()
@@ -144,7 +119,7 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, phase f
 		case <-tick.C:
 		case <-ctx.Done():
 			if set == noCollection {
-				// It ends as it may, and what it still does is no restore.
+				// Do not leave GC disabled during shutdown.
 				set = leastGarbage
 				debug.SetGCPercent(set)
 			}
@@ -176,22 +151,17 @@ func (g *garbageShare) start(ctx context.Context, read func() heapState, phase f
 	}
 }
 
-// garbageShare finds the share from what a collection costs and how fast the node allocates. So
-// it is right a second after a load has begun: to find it by trial would take a large heap
-// several collections of seconds each, in every burst.
+// garbageShare computes the GC percentage from the cost of a collection and the allocation rate. A
+// feedback loop would need several slow collections to react to a burst.
 type garbageShare struct {
 	seen  heapState // at the last look
-	cost  float64   // of the last collection, in seconds of processor time
-	rate  float64   // bytes a second: the most of the last looks, less by rateKept for each since
-	quiet int       // looks in a row that saw next to nothing allocated
+	cost  float64   // of the last collection, in seconds of CPU time
+	rate  float64   // decaying peak allocation rate, in bytes per second
+	quiet int       // consecutive idle samples
 }
 
-// look takes what the heap is some seconds after the last look. It returns the share
-// to set, and whether the node is idle and holds more than it is to, in garbage
-// and in free memory that the system does not have back: nothing collects on an idle
-// node, and the runtime gives back by and by what it has collected.
-//
-// It is not the want of collections that makes a node idle: those of a large heap are far apart.
+// look processes a heap sample. It returns the GC percentage, and whether an idle member should
+// release excess memory, which the runtime does only slowly.
 func (g *garbageShare) look(heap heapState, seconds float64, processors int) (percent int, giveBack bool) {
 	rate := float64(heap.allocated-g.seen.allocated) / seconds
 	if g.quiet++; rate > idleAllocation {
@@ -203,17 +173,17 @@ func (g *garbageShare) look(heap heapState, seconds float64, processors int) (pe
 	}
 	g.saw(heap)
 
-	// If this much may gather, collecting takes that part of the processors.
+	// garbageFor returns the heap growth at which GC uses the given fraction of the CPUs.
 	garbageFor := func(part float64) float64 { return g.cost * g.rate / (part * float64(processors)) }
 	live := float64(max(heap.live, leastHeap))
 	garbage := max(live*leastGarbage/100, min(freeGarbage, live*mostFreeGarbage/100),
 		min(garbageFor(frugalCollecting), busyGarbage), min(garbageFor(busyCollecting), live*mostGarbage/100))
 	percent = int(math.Round(100 * garbage / live))
-	// Steps of 5, so that it is not set each second on a node that does little.
+	// Steps of 5, so that it is not set each second on a member that does little.
 	return percent - percent%5, idle && heap.held > heap.live+max(heap.live*leastGarbage/100, freeGarbage)
 }
 
-// saw has the next look count from this heap on.
+// saw makes heap the baseline for the next sample.
 func (g *garbageShare) saw(heap heapState) {
 	if heap.collections > g.seen.collections {
 		g.cost = heap.costSince(g.seen)
@@ -225,12 +195,12 @@ type heapState struct {
 	live       uint64  // bytes that the last collection found
 	objects    uint64  // bytes of objects, dead or alive
 	held       uint64  // objects, and the bytes of what is free and not given back
-	collecting float64 // seconds of processor time so far
+	collecting float64 // seconds of CPU time so far
 	// collections counts them, allocated the bytes that were ever allocated.
 	collections, allocated uint64
 }
 
-// costSince returns the mean seconds of processor time of the collections after an earlier state. There must have been one.
+// costSince returns the mean seconds of CPU time of the collections after an earlier state. There must have been one.
 func (h heapState) costSince(earlier heapState) float64 {
 	return (h.collecting - earlier.collecting) / float64(h.collections-earlier.collections)
 }
@@ -239,8 +209,7 @@ func readHeap() heapState {
 	s := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
 		{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/memory/classes/heap/free:bytes"},
-		// With what marks while nothing else in this process wants the processor: other
-		// processes do, and who wants it next waits until the marking looks up.
+		// This includes idle-time marking, which takes CPU from other processes.
 		{Name: "/cpu/classes/gc/total:cpu-seconds"},
 		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"},
 	}

@@ -17,15 +17,12 @@ import (
 // because other processes occupy the CPUs. Later changes to a container's CPU limit are ignored.
 const (
 	processorsEvery = 100 * time.Millisecond
-	// fullyBusy is the part of its processors' time a node takes that wants more,
-	// barelyBusy the part of one fewer that it takes at most to give one up, looks
-	// on end.
+	// Processors are added above fullyBusy utilization. One is released if the rest would stay below
+	// barelyBusy for barelyLooks consecutive samples.
 	fullyBusy, barelyBusy = 0.85, 0.6
 	barelyLooks           = 10
-	// longWait is how many seconds a goroutine mostly waits for a processor at most: a
-	// time slice of the runtime's. Where more than longWaits of them waited longer, the
-	// node does not get what it wants. (With a twentieth in place of half, a node on two
-	// cores with three others took both all the time, and did less.)
+	// The member is starved if more than the fraction longWaits of scheduling delays exceed longWait
+	// seconds, which is one time slice.
 	longWait  = 0.01
 	longWaits = 0.5
 )
@@ -74,10 +71,10 @@ func followLoad(ctx context.Context, held func() bool) {
 	}
 }
 
-// usage is what the process has taken and waited for until a moment.
+// usage is a sample of cumulative CPU time and scheduling delays.
 type usage struct {
 	at    time.Time
-	used  time.Duration // processor time
+	used  time.Duration // CPU time
 	waits waits
 }
 
@@ -86,14 +83,13 @@ func readUsage() usage {
 	return usage{time.Now(), used, readWaits()}
 }
 
-// processors finds the number.
+// processors computes GOMAXPROCS.
 type processors struct {
 	n, least, most int
-	barely         int // looks on end at which one fewer would have been enough
+	barely         int // consecutive samples in which one fewer would have sufficed
 }
 
-// look takes how many processors' time the process took since the last look, and
-// which part of its goroutines waited for long, and returns the number to have.
+// look returns the new GOMAXPROCS, given the CPUs used and the fraction of long scheduling delays.
 func (p *processors) look(busy, waited float64) int {
 	if p.barely++; busy > barelyBusy*float64(p.n-1) || waited > longWaits {
 		p.barely = 0

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// processorTime returns how long the process has kept a processor busy so far, all
-// its threads together, in the kernel too.
+// processorTime returns the process's total user and system CPU time.
 func processorTime() (time.Duration, bool) {
 	var u syscall.Rusage
 	err := syscall.Getrusage(syscall.RUSAGE_SELF, &u)

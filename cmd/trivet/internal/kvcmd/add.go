@@ -15,15 +15,16 @@ import (
 // printed as text too.
 const maxExact = 1<<53 - 1
 
+// NewAdd returns the add command.
 func NewAdd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "add KEY [N]",
 		Short: "Add to a counter",
-		Long: `Add N (default 1, may be negative) to the number at a key, in one step, and print
-the sum. A missing key counts from 0; the value is kept as decimal text.
+		Long: `Atomically add N (default 1, may be negative) to the integer stored at KEY and
+print the sum. A missing key counts as 0. The value is stored as decimal text.
 
-Exit status 1 where the value is no number, or the sum would leave the range of
-64 bits; 4 where it may have been added all the same.`,
+The exit status is 1 if the value is not an integer or the sum overflows 64
+bits, and 4 if the outcome is unknown.`,
 		Example: `  trivet add visits
   trivet add stock/42 -3`,
 		Args: cli.Takes(1, 2),
@@ -35,7 +36,7 @@ Exit status 1 where the value is no number, or the sum would leave the range of
 		if len(args) == 2 {
 			var err error
 			if delta, err = strconv.ParseInt(args[1], 10, 64); err != nil {
-				return cli.Failf(cli.ExitUsage, "%q is no whole number of 64 bits", args[1])
+				return cli.Failf(cli.ExitUsage, "%q is not a 64-bit integer", args[1])
 			}
 		}
 		guards, err := guard.Options()

@@ -12,20 +12,20 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
+// NewCompact returns the compact command.
 func NewCompact() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "compact REVISION",
-		Short: "Forget the history before a revision",
-		Long: `Forget the history before a revision, on all nodes. REVISION becomes the oldest
-that can be read (get --revision) and from which a watch can continue. The present
-keys stay, however old they are.
+		Short: "Discard the history before a revision",
+		Long: `Discard the history before REVISION on all members. REVISION becomes the oldest
+revision that can be read or watched. Current values are not affected.
 
-The cluster forgets old history by itself: see --history of trivet serve. This
-frees the memory of old values earlier. Logs and backups on disk may have them for
-longer. In a closed cluster, only an admin may.
+The cluster also compacts automatically (trivet serve --history); this command
+frees memory sooner. Old values may remain in logs and backups. A secured
+cluster requires an admin token.
 
-Exit status 1 where there is nothing to forget, because REVISION is the oldest
-already, or older; 2 where it does not exist yet.`,
+The exit status is 1 if the history is already compacted to REVISION, and 2 if
+REVISION does not exist yet.`,
 		Example: `  trivet compact 4711
   trivet compact $(trivet delete --prefix tmp/ --json | jq .revision)`,
 		Args: cli.Takes(1, 1),
@@ -34,7 +34,7 @@ already, or older; 2 where it does not exist yet.`,
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		revision, err := strconv.ParseUint(args[0], 10, 64)
 		if err != nil || revision == 0 {
-			return cli.Failf(cli.ExitUsage, "%q is no revision: need a whole number from 1 on", args[0])
+			return cli.Failf(cli.ExitUsage, "%q is not a revision: expected a positive integer", args[0])
 		}
 		c, ctx, end, err := f.Open(cmd, false)
 		if err != nil {

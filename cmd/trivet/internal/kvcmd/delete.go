@@ -10,22 +10,23 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
+// NewDelete returns the delete command.
 func NewDelete() *cobra.Command {
 	var prefix string
 	var ifRevision uint64
 	cmd := &cobra.Command{
 		Use:   "delete (KEY | --prefix P)",
 		Short: "Delete a key, or all keys with a prefix",
-		Long: `Delete a key, or all keys that start with a prefix, these at one revision.
+		Long: `Delete a key, or atomically delete all keys with a prefix.
 
-Exit status 1 where there is no such key, or --if-revision or --guard does not
-hold; a prefix that no key has is no failure.`,
+The exit status is 1 if the key does not exist, or if --if-revision or --guard
+fails. A prefix that matches no keys is not an error.`,
 		Example: `  trivet delete greeting
   trivet delete greeting --if-revision 7
   trivet delete --prefix carts/`,
 		Args: cli.Takes(0, 1),
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that start with this")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys with this prefix")
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "delete only if this is still the key's mod_revision")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "if-revision")
 	guard := connect.AddGuardFlag(cmd)
@@ -34,7 +35,7 @@ hold; a prefix that no key has is no failure.`,
 		ranged := cmd.Flags().Changed("prefix")
 		switch {
 		case ranged == (len(args) == 1):
-			return cli.Failf(cli.ExitUsage, "need either a KEY or --prefix: %s", cmd.UseLine())
+			return cli.Failf(cli.ExitUsage, "specify either a KEY or --prefix: %s", cmd.UseLine())
 		case ranged && prefix == "":
 			return cli.Failf(cli.ExitUsage, "--prefix is empty, which would delete every key")
 		case cmd.Flags().Changed("if-revision") && ifRevision == 0:

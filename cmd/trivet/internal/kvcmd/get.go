@@ -10,28 +10,28 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
+// NewGet returns the get command.
 func NewGet() *cobra.Command {
 	var verbose bool
 	var revision uint64
 	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
-		Long: `Print the value of a key: its bytes as they are, with nothing behind them. -v and
---json print the whole item.
+		Long: `Print the raw value of a key. -v and --json also print its metadata.
 
-The answer is linearizable by default, whatever node gives it: it sees every
-write that was acknowledged before. --consistency asks for less, --revision for
-an old state, as long as it is retained.
+Reads are linearizable by default: on any member, they reflect every
+acknowledged write. Use --consistency for a weaker guarantee, or --revision to
+read a revision that has not been compacted.
 
-Exit status 1 where there is no such key. A key that starts with a dash goes
-behind a "--".`,
+The exit status is 1 if the key does not exist. Put "--" before a key that
+starts with a dash.`,
 		Example: `  trivet get greeting
   trivet get -v greeting
   trivet get greeting --max-staleness 200ms
   trivet get greeting --revision 7`,
 		Args: cli.Takes(1, 1),
 	}
-	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "print the whole item: value, revisions, version, lease")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "also print the key's revisions, version and lease")
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "read the state as of this revision")
 	read := connect.AddReadFlags(cmd)
 	f := connect.AddClusterFlags(cmd)

@@ -18,12 +18,13 @@ import (
 	"trivet/internal/units"
 )
 
+// NewLease returns the lease command.
 func NewLease() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lease COMMAND",
-		Short: "Make, keep and end leases, which keys go with",
-		Long: `A lease ends when nobody has kept it alive for its ttl, or when it is revoked. The
-keys that were put with --lease are deleted with it, all at one revision.`,
+		Short: "Grant, renew and revoke leases",
+		Long: `A lease expires unless it is renewed within its TTL. When it expires or is
+revoked, the keys attached to it with put --lease are deleted atomically.`,
 		Example: `  lease=$(trivet lease grant 30s)
   trivet put instances/1 10.0.0.1:80 --lease $lease
   trivet lease keepalive $lease --keep`,
@@ -39,9 +40,9 @@ keys that were put with --lease are deleted with it, all at one revision.`,
 func newLeaseGrant() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "grant TTL",
-		Short: "Make a lease and print its id",
-		Long: `Make a lease that ends TTL (1s to ten years) after it was last kept alive, and
-print its id.`,
+		Short: "Grant a lease and print its ID",
+		Long: `Grant a lease and print its ID. The lease expires TTL (1s to ten years) after
+its last renewal.`,
 		Example: `  lease=$(trivet lease grant 30s)
   trivet put instances/1 10.0.0.1:80 --lease $lease`,
 		Args: cli.Takes(1, 1),
@@ -81,17 +82,16 @@ func newLeaseKeepAlive() *cobra.Command {
 	var keep bool
 	cmd := &cobra.Command{
 		Use:   "keepalive ID",
-		Short: "Start the ttl of a lease again",
-		Long: `Start the ttl of a lease again: once or, with --keep, three times within each ttl
-until Ctrl-C.
+		Short: "Renew a lease",
+		Long: `Renew a lease once or, with --keep, three times per TTL until interrupted.
 
-Exit status 1 where the lease has ended; 3 where it could not be kept alive, and
-with --keep may have ended.`,
+The exit status is 1 if the lease no longer exists, and 3 if it could not be
+renewed. With --keep, status 3 means that it may have expired.`,
 		Example: `  trivet lease keepalive $lease
   trivet lease keepalive $lease --keep &`,
 		Args: cli.Takes(1, 1),
 	}
-	cmd.Flags().BoolVar(&keep, "keep", false, "go on until Ctrl-C")
+	cmd.Flags().BoolVar(&keep, "keep", false, "keep renewing until interrupted")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		id, err := leaseID(args[0])
@@ -115,7 +115,7 @@ with --keep may have ended.`,
 	return cmd
 }
 
-// keepLease keeps the lease alive until ctx ends, which is not an error.
+// keepLease keeps the lease alive until ctx is done, which is not an error.
 func keepLease(ctx context.Context, c *client.Client, cmd *cobra.Command, f *connect.Flags, id uint64) error {
 	first, cancel := context.WithTimeout(ctx, f.Timeout)
 	lease, err := c.LeaseKeepAlive(first, id)
@@ -148,11 +148,11 @@ func printKept(cmd *cobra.Command, f *connect.Flags, lease client.Lease) (err er
 func newLeaseRevoke() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "revoke ID",
-		Short: "End a lease and delete its keys",
-		Long: `End a lease and delete its keys, at one revision. With the lease of a lock the
-lock is released.
+		Short: "Revoke a lease and delete its keys",
+		Long: `Revoke a lease and atomically delete its keys. Revoking a lock's lease releases
+the lock.
 
-Exit status 1 where the lease has ended before.`,
+The exit status is 1 if the lease no longer exists.`,
 		Example: `  trivet lease revoke $lease`,
 		Args:    cli.Takes(1, 1),
 	}
@@ -180,8 +180,8 @@ func newLeaseList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List all leases",
-		Long: `List all leases: a line for each, with its ttl, what is left of it, how many keys
-are attached, and the lock that is held by it. --json prints one a line.`,
+		Long: `List all leases with their TTL, remaining time, number of keys and lock. --json
+prints one object per line.`,
 		Example: `  trivet lease list
   trivet lease list --json | jq 'select(.key_count == 0)'`,
 		Args: cli.Takes(0, 0),
@@ -242,7 +242,7 @@ func leaseID(text string) (uint64, error) {
 	}
 	id, err := strconv.ParseUint(digits, base, 64)
 	if err != nil || id == 0 {
-		return 0, cli.Failf(cli.ExitUsage, "%q is no id of a lease: give it as trivet lease list shows it, or put 0x before one that etcdctl shows", text)
+		return 0, cli.Failf(cli.ExitUsage, "%q is not a lease ID: use the decimal ID from trivet lease list, or prefix an ID from etcdctl with 0x", text)
 	}
 	return id, nil
 }

@@ -12,6 +12,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
+// NewList returns the list command.
 func NewList() *cobra.Command {
 	var limit int
 	var keysOnly, count bool
@@ -20,22 +21,22 @@ func NewList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List keys and values",
-		Long: `List all keys, or those that start with a prefix, in byte order, all as of one
-revision: a line a key, with its value behind a tab. What would break the line
-is quoted like a Go string. --json prints the whole items, one a line.
+		Long: `List all keys, or those with a prefix, in byte order at a single revision. Each
+line has a key and its value, separated by a tab. Unprintable text is quoted as
+a Go string. --json prints one item per line, with metadata.
 
-However much there is, it is printed as it comes.`,
+Results are streamed, so there is no limit on their size.`,
 		Example: `  trivet list carts/
   trivet list --keys-only --limit 10
   trivet list carts/ --count
   trivet list --json | jq -r .key`,
 		Args: cli.Takes(0, 1),
 	}
-	cmd.Flags().StringVar(&prefix, "prefix", "", "the same as PREFIX, as other commands have it")
+	cmd.Flags().StringVar(&prefix, "prefix", "", "alternative to the PREFIX argument")
 	cli.NotFromEnv(cmd, "prefix") // TRIVET_PREFIX may be set for another command, and would hide keys here
-	cmd.Flags().IntVar(&limit, "limit", 0, "end after so many keys (default: all)")
-	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "leave the values out")
-	cmd.Flags().BoolVar(&count, "count", false, "print how many there are instead")
+	cmd.Flags().IntVar(&limit, "limit", 0, "maximum number of keys (default: all)")
+	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "omit values")
+	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "list the state as of this revision")
 	cmd.MarkFlagsMutuallyExclusive("count", "limit")
 	cmd.MarkFlagsMutuallyExclusive("count", "keys-only")
@@ -69,7 +70,7 @@ However much there is, it is printed as it comes.`,
 		}
 		if len(args) == 1 {
 			if prefix != "" {
-				return cli.Failf(cli.ExitUsage, "a PREFIX and --prefix exclude each other")
+				return cli.Failf(cli.ExitUsage, "a PREFIX and --prefix are mutually exclusive")
 			}
 			prefix = args[0]
 		}

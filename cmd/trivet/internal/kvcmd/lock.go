@@ -18,53 +18,52 @@ import (
 	"trivet/cmd/trivet/internal/proc"
 )
 
+// NewLock returns the lock command.
 func NewLock() *cobra.Command {
 	var l lockFlags
 	cmd := &cobra.Command{
 		Use:   "lock NAME -- CMD…",
 		Short: "Run a command while holding a lock",
-		Long: `Run a command while holding a lock that only one at a time holds in the whole
-cluster. Where another holds it, wait: first come, first served. The lock is kept
-alive while CMD runs and released when it ends, however it ends; where this
-process or its machine is gone, the lock is free after --ttl.
+		Long: `Run CMD while holding a cluster-wide exclusive lock. Waiters acquire the lock in
+arrival order. It is renewed while CMD runs and released when CMD exits. If this
+process or its host dies, the lock expires after --ttl.
 
-CMD finds TRIVET_LOCK_NAME and TRIVET_LOCK_TOKEN in its environment. The token is
-greater than that of any holder before; with it a write can be held to the lock
-(put --guard NAME=TOKEN). SIGINT, SIGTERM, SIGHUP and SIGQUIT are passed on to CMD
-and what it started. Where the lock is lost or may be, because the cluster could
-not be reached in time, all of them are ended: by SIGTERM, and by SIGKILL after
---grace. After a SIGTERM they have as long.
+CMD receives TRIVET_LOCK_NAME and TRIVET_LOCK_TOKEN in its environment. The
+fencing token increases with every holder; use it to guard writes (put --guard
+NAME=TOKEN). SIGINT, SIGTERM, SIGHUP and SIGQUIT are forwarded to CMD's process
+group. If the lock is lost or cannot be renewed in time, the group is sent
+SIGTERM. SIGKILL follows any SIGTERM after --grace.
 
-Nothing that CMD started outlives it for long: what still runs a second after CMD
-has ended is ended so too, before the lock is free for others. A daemon that is to
-stay takes a session of its own (setsid). If this process gets SIGKILL, only CMD
-itself ends with it (on Linux): guard the writes of what it started.
+Child processes still running one second after CMD exits are terminated before
+the lock is released. A daemon that should survive must call setsid. If this
+process receives SIGKILL, only CMD itself is killed (on Linux), so guard the
+writes of its children.
 
-A waiter leaves the queue when this process ends, as by Ctrl-C, and gives up if no
-member can be reached for --timeout. If the member that it waits at is restarted,
-it begins again at the end. If that member is killed, or stops with the majority,
-the place that it had also stays, and blocks the lock for one --ttl in its turn.
+A waiter leaves the queue when this process exits, and gives up if no member is
+reachable for --timeout. If its member restarts, it moves to the back of the
+queue. If that member is killed, or stops together with the quorum, the old
+entry also remains and blocks the lock for one --ttl when its turn comes.
 
-With --keep-place a waiter keeps its place when members are restarted or killed.
-It must tell the cluster that it leaves. If it cannot (SIGKILL, no majority), its
-place stays for up to five minutes, and blocks the lock for one --ttl in its turn.
-A cluster with members of Trivet's first version cannot be told so; there a waiter
-also begins again at the end every five minutes.
+With --keep-place, a waiter keeps its position across member failures, but must
+leave the queue explicitly. If it cannot (SIGKILL, no quorum), its entry remains
+for up to five minutes and may block the lock for one --ttl. Members running the
+first Trivet release do not support leaving; with them, a waiter also moves to
+the back every five minutes.
 
-The exit status is CMD's, 128 and the signal where one ended it; 3 where the lock
-was not got and CMD not run; 4 where the lock was or may have been lost before CMD
-ended.`,
+The exit status is CMD's, or 128 plus the number of the signal that killed it.
+It is 3 if the lock was not acquired and CMD did not run, and 4 if the lock may
+have been lost before CMD exited.`,
 		Example: `  trivet lock deploy -- ./deploy.sh
-  trivet lock nightly --wait 0s -- ./report || echo somebody is at it
+  trivet lock nightly --wait 0s -- ./report || echo already running
   trivet lock jobs -- sh -c 'trivet put job done --guard jobs=$TRIVET_LOCK_TOKEN'`,
 		Args: cli.TakesCommand,
 	}
 	flags := cmd.Flags()
-	flags.DurationVar(&l.ttl, "ttl", 10*time.Second, "the lock is free this long after its holder is gone")
-	flags.DurationVar(&l.wait, "wait", 0, "wait this long at most, 0s for not at all (default: until it is free)")
-	flags.StringVar(&l.owner, "owner", "", "who holds it, for others to see (default: the host and this process)")
-	flags.DurationVar(&l.grace, "grace", 5*time.Second, "how long CMD and what it started may take to end")
-	flags.BoolVar(&l.keepPlace, "keep-place", false, "keep the place in the queue if a member is restarted or killed")
+	flags.DurationVar(&l.ttl, "ttl", 10*time.Second, "time until the lock expires after its holder dies")
+	flags.DurationVar(&l.wait, "wait", 0, "maximum time to wait; 0s fails immediately (default: no limit)")
+	flags.StringVar(&l.owner, "owner", "", "holder description shown to others (default: host name and process ID)")
+	flags.DurationVar(&l.grace, "grace", 5*time.Second, "time between SIGTERM and SIGKILL for CMD and its children")
+	flags.BoolVar(&l.keepPlace, "keep-place", false, "keep the queue position if a member restarts or is killed")
 	f := connect.AddConnectionFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -105,7 +104,7 @@ ended.`,
 		case errors.Is(unlockErr, client.ErrGuardFailed):
 			return lockLost(lock, unlockErr)
 		case unlockErr != nil:
-			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s; the lock is free in %v\n", cli.OneLine(unlockErr), l.ttl)
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s; the lock expires in %v\n", cli.OneLine(unlockErr), l.ttl)
 		}
 		if status != 0 {
 			return &cli.ExitError{Status: status}
@@ -152,10 +151,10 @@ func (l *lockFlags) acquire(ctx context.Context, c *client.Client, f *connect.Fl
 	return lock, l.refused(ctx, f, name, err)
 }
 
-// holder returns what to call the owner of a lock, who need not have given a name.
+// holder returns the display name of a lock owner.
 func holder(owner string) string {
 	if owner == "" {
-		return "somebody without a name"
+		return "an unnamed owner"
 	}
 	return connect.Printable(owner)
 }
@@ -204,5 +203,5 @@ func (l *lockFlags) refused(ctx context.Context, f *connect.Flags, name string, 
 
 // lockLost returns the error for a lock that was lost while CMD ran.
 func lockLost(lock *client.Lock, err error) error {
-	return cli.Failf(cli.ExitUnknown, "lock %s: lost, or may have been, before the command ended: %s", connect.Printable(lock.Name()), cli.OneLine(err))
+	return cli.Failf(cli.ExitUnknown, "lock %s: may have been lost before the command exited: %s", connect.Printable(lock.Name()), cli.OneLine(err))
 }

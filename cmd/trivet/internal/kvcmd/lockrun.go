@@ -21,7 +21,7 @@ type heldCommand struct {
 
 // run runs the command to its end and returns its exit status. If the lock is lost first, run ends
 // the command and returns an error that says so. When run returns, no process that the command
-// started still runs (endGroup). ctx ends with a signal that arrived before the command was
+// started still runs (endGroup). ctx is done with a signal that arrived before the command was
 // started.
 func (h *heldCommand) run(ctx context.Context) (status int, err error) {
 	signals := make(chan os.Signal, len(proc.ForwardedSignals))

@@ -13,13 +13,13 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
+// NewLocks returns the locks command.
 func NewLocks() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "locks [PREFIX]",
-		Short: "List who holds which lock",
-		Long: `List the locks that are held, or those whose names start with a prefix: a line for
-each, with its fencing token, how long it stays held if its holder is gone, how
-many wait for it, and what the holder says about itself. --json prints one a line.`,
+		Short: "List held locks",
+		Long: `List all held locks, or those with a name prefix, with their fencing token,
+remaining TTL, number of waiters and owner. --json prints one object per line.`,
 		Example: `  trivet locks
   trivet locks jobs/ --json | jq -r .name`,
 		Args: cli.Takes(0, 1),

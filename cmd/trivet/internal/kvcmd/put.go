@@ -14,6 +14,7 @@ import (
 	"trivet/store"
 )
 
+// NewPut returns the put command.
 func NewPut() *cobra.Command {
 	var ifAbsent bool
 	var ifRevision, lease uint64
@@ -21,19 +22,17 @@ func NewPut() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "put KEY [VALUE]",
 		Short: "Write a value",
-		Long: `Write a value: the second argument or, where that is left out or "-", all of
-standard input.
+		Long: `Write VALUE to KEY. If VALUE is omitted or "-", read it from standard input.
 
---if-revision writes only if the key's mod_revision (get -v) is still the given
-one, 0 meaning that there is no such key; --if-absent only if there is no such
-key. --guard writes only while a lock is held (trivet lock).
+--if-revision writes only if the key's mod_revision (see get -v) matches; 0
+means that the key must not exist, like --if-absent. --guard writes only while a
+lock is held (see trivet lock).
 
---ttl has the key deleted after that time, 1s to ten years, unless it is written
-again before; --lease when the lease ends (trivet lease).
+--ttl deletes the key after 1s to ten years unless it is overwritten first.
+--lease deletes it when the lease expires (see trivet lease).
 
-Exit status 1 where the condition does not hold, or there is no such lease; 3
-where the write was certainly not applied; 4 where it may have been, or may yet
-be.`,
+The exit status is 1 if a condition fails or the lease does not exist, 3 if the
+write was not applied, and 4 if its outcome is unknown.`,
 		Example: `  trivet put greeting hello
   trivet put config/app.json < app.json
   trivet put leader "$HOSTNAME" --if-absent
@@ -42,10 +41,10 @@ be.`,
 		Args: cli.Takes(1, 2),
 	}
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "write only if this is still the key's mod_revision")
-	cmd.Flags().BoolVar(&ifAbsent, "if-absent", false, "write only if there is no such key")
+	cmd.Flags().BoolVar(&ifAbsent, "if-absent", false, "write only if the key does not exist")
 	cmd.MarkFlagsMutuallyExclusive("if-revision", "if-absent")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this time")
-	cmd.Flags().Uint64Var(&lease, "lease", 0, "delete the key when this lease ends")
+	cmd.Flags().Uint64Var(&lease, "lease", 0, "attach the key to this lease")
 	cmd.MarkFlagsMutuallyExclusive("ttl", "lease")
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
@@ -106,7 +105,7 @@ func valueOf(cmd *cobra.Command, args []string) ([]byte, error) {
 	if len(args) > 1 && args[1] != "-" {
 		return []byte(args[1]), nil
 	}
-	// The limit of the node is usually lower. The node reports it.
+	// The limit of the member is usually lower. The member reports it.
 	value, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), store.HardMaxValueBytes+1))
 	switch {
 	case err != nil:

@@ -19,21 +19,22 @@ import (
 	"trivet/internal/units"
 )
 
+// NewTxn returns the txn command.
 func NewTxn() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "txn",
 		Short: "Run a transaction, given as JSON",
-		Long: `Run a transaction: a JSON document on standard input, as POST /v1/txn takes it. If
-all comparisons of "if" hold, the operations of "then" are done, else those of
-"else": all or none, at one revision. The result is printed as JSON.
+		Long: `Run a transaction read from standard input, in the JSON format of POST /v1/txn.
+If all comparisons in "if" are true, the operations in "then" run; otherwise
+those in "else" do. They are applied atomically, and at most once even if the
+request is retried. The result is printed as JSON.
 
-A comparison names a key (or a prefix: it must hold for every key there), a
-target (value, version, create_revision, mod_revision or lease), an op (== != <
-<= > >=) and a number or a value. An operation is a put, delete, get, range or
-add.
+A comparison has a key (or a prefix, to compare every key under it), a target
+(value, version, create_revision, mod_revision or lease), an op (== != < <= >
+>=) and a number or value. An operation is a put, delete, get, range or add.
 
-Exit status 0 where "then" was done, 1 where "else" was. A txn that only reads
-takes --consistency.`,
+The exit status is 0 if "then" ran and 1 if "else" ran. --consistency applies
+only to read-only transactions.`,
 		Example: `  # move a booking only if nobody has taken the new slot
   trivet txn <<'EOT'
   {"if":   [{"key": "slot/9", "target": "version", "op": "==", "number": 0}],
@@ -49,7 +50,7 @@ takes --consistency.`,
 		if err := f.Check(); err != nil {
 			return err
 		}
-		// The node checks these again. Here the error can name the flags.
+		// The member checks these again. Here the error can name the flags.
 		if _, err := read.Freshness(cmd); err != nil {
 			return err
 		}
@@ -89,7 +90,7 @@ takes --consistency.`,
 			Succeeded *bool `json:"succeeded"`
 		}
 		if err := json.Unmarshal(answer, &result); err != nil || result.Succeeded == nil {
-			return cli.Failf(cli.ExitUnknown, "bad_response: an answer that no node gives")
+			return cli.Failf(cli.ExitUnknown, "bad_response: not a Trivet response")
 		}
 		if _, err := cmd.OutOrStdout().Write(answer); err != nil {
 			return cli.AfterWrite(err)
@@ -102,6 +103,6 @@ takes --consistency.`,
 	return cmd
 }
 
-// maxTxnBytes is the largest document that is read. The limit of a node is usually lower, and the
-// node reports it.
+// maxTxnBytes is the largest document that is read. The limit of a member is usually lower, and the
+// member reports it.
 const maxTxnBytes = 64 << 20

@@ -16,6 +16,7 @@ import (
 	"trivet/cmd/trivet/internal/proc"
 )
 
+// NewWatch returns the watch command.
 func NewWatch() *cobra.Command {
 	var prefix, command string
 	var from uint64
@@ -23,34 +24,32 @@ func NewWatch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "watch (KEY | --prefix P)",
 		Short: "Print changes as they happen, or run a command for each",
-		Long: `Print every change of a key, or of all keys that start with a prefix, until
-Ctrl-C: a line an event, with tabs between the revision, what happened (put,
-delete or expired), the key and, after a put, the value. What would break the line
-is quoted like a Go string. An empty prefix is all keys.
+		Long: `Print changes to a key or prefix until interrupted. Each line has the revision,
+event type (put, delete or expired), key and, for a put, value, separated by
+tabs. Unprintable text is quoted as a Go string. An empty prefix matches all
+keys.
 
-Nothing is left out and nothing comes twice: where a node goes away, another one
-continues. --from begins with an old revision, as long as it is retained;
---initial prints the items that are there first (item). Where these are cut short
-by the loss of a node they begin anew, behind a line that says reset.
+If a member fails, the watch resumes on another without gaps or duplicates.
+--from starts at a revision that has not been compacted. --initial first prints
+the existing keys as "item" events; if a failure interrupts them, they start
+again after a "reset" line.
 
-The events of one txn share a revision. To go on after a watch was ended, give
---from the last revision that it handled, and expect its events again.
+Events of one transaction share a revision. To resume an earlier watch, pass its
+last revision to --from and expect that revision's events again.
 
---json prints the frames of the HTTP API, one a line: change, items, synced and
-reset.
+--json prints one HTTP API frame per line: change, items, synced or reset.
 
---exec runs a shell command for each event instead, one after the other, with the
-value on its standard input and in its environment TRIVET_EVENT (put, delete,
-expired, item or reset), TRIVET_KEY, TRIVET_MOD_REVISION and TRIVET_VALUE. What
-cannot be there (a key with a zero byte, a value with one or longer than 64 KiB)
-is left out; TRIVET_KEY64 is always there, in base64. A command that fails is
-reported, and the next one runs. If it fails while the output is a pipe without a
-reader, the watch ends with status 141. On Linux what the commands started and
-still runs is ended with the watch, by SIGTERM, and by SIGKILL after 10 s; what is
-to stay takes a session of its own (setsid).
+--exec runs a shell command for each event, sequentially, with the value on
+standard input. It sets TRIVET_EVENT (put, delete, expired, item or reset),
+TRIVET_KEY, TRIVET_KEY64 (base64), TRIVET_MOD_REVISION and TRIVET_VALUE.
+TRIVET_KEY and TRIVET_VALUE are omitted if they contain a NUL byte or exceed 64
+KiB. A failed command is reported and the watch continues, unless standard
+output is a broken pipe (exit status 141). On Linux, leftover child processes
+receive SIGTERM when the watch exits and SIGKILL 10s later, unless they have
+called setsid.
 
-Exit status 0 after Ctrl-C; 3 where the revision is no longer retained
-(compacted): begin again with --initial.`,
+The exit status is 0 after Ctrl-C, and 3 if the revision has been compacted; in
+that case, restart with --initial.`,
 		Example: `  trivet watch greeting
   trivet watch --prefix config/ --initial
   trivet watch --prefix jobs/ --exec 'echo "$TRIVET_EVENT $TRIVET_KEY"; cat'
@@ -58,15 +57,15 @@ Exit status 0 after Ctrl-C; 3 where the revision is no longer retained
 		Args: cli.Takes(0, 1),
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&prefix, "prefix", "", "watch all keys that start with this")
-	flags.Uint64Var(&from, "from", 0, "begin with the changes of this revision (default: those to come)")
-	flags.BoolVar(&initial, "initial", false, "print the items that are there first")
+	flags.StringVar(&prefix, "prefix", "", "watch all keys with this prefix")
+	flags.Uint64Var(&from, "from", 0, "start at this revision (default: the next change)")
+	flags.BoolVar(&initial, "initial", false, "print the existing keys first")
 	flags.StringVar(&command, "exec", "", "run this shell command for each event")
 	cmd.MarkFlagsMutuallyExclusive("from", "initial")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("prefix") == (len(args) == 1) {
-			return cli.Failf(cli.ExitUsage, "need either a KEY or --prefix: %s", cmd.UseLine())
+			return cli.Failf(cli.ExitUsage, "specify either a KEY or --prefix: %s", cmd.UseLine())
 		}
 		keys := client.Prefix(prefix)
 		if len(args) == 1 {
@@ -75,7 +74,7 @@ Exit status 0 after Ctrl-C; 3 where the revision is no longer retained
 		var options []client.WatchOption
 		switch {
 		case flags.Changed("from") && from == 0:
-			return cli.Failf(cli.ExitUsage, "--from takes a revision from 1 on")
+			return cli.Failf(cli.ExitUsage, "--from must be at least 1")
 		case flags.Changed("from"):
 			options = append(options, client.FromRevision(from))
 		case initial:
@@ -87,7 +86,7 @@ Exit status 0 after Ctrl-C; 3 where the revision is no longer retained
 		}
 		defer end()
 		if len(args) == 1 && strings.HasSuffix(args[0], "/") {
-			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: watching the key %[1]s alone; --prefix %[1]s watches those that begin with it\n", connect.Printable(args[0]))
+			fmt.Fprintf(cmd.ErrOrStderr(), "trivet: watching only the key %[1]s; use --prefix %[1]s to watch the keys under it\n", connect.Printable(args[0]))
 		}
 		tell := printFrame(cmd.OutOrStdout())
 		switch {
@@ -103,7 +102,7 @@ Exit status 0 after Ctrl-C; 3 where the revision is no longer retained
 	return cmd
 }
 
-// watch prints every frame until ctx ends, which is not an error. A node sends its first frame at
+// watch prints every frame until ctx is done, which is not an error. A member sends its first frame at
 // once, so it is an error if none arrives within --timeout.
 func watch(ctx context.Context, c *client.Client, f *connect.Flags, keys client.KeyRange, options []client.WatchOption, tell func(context.Context, client.WatchFrame) error) error {
 	watching, cancel := context.WithCancelCause(ctx)

@@ -65,11 +65,11 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 	}
 	switch {
 	case len(record) < 2 || !allEmpty(record[2:]):
-		return none, fmt.Errorf("line %d has %d columns, and should have two: a key and a value; one with a %q in it stands in quotes", line, len(record), t.comma)
+		return none, fmt.Errorf("line %d has %d columns, expected a key and a value: quote fields that contain %q", line, len(record), t.comma)
 	case len(record) != t.width: // the empty column may be a separator at the end of a value
-		return none, fmt.Errorf("line %d has %d columns, and the lines before it %d: give each two, and put a value with a %q in it in quotes", line, len(record), t.width, t.comma)
+		return none, fmt.Errorf("line %d has %d columns, but earlier lines have %d: use two, and quote fields that contain %q", line, len(record), t.width, t.comma)
 	case strings.HasPrefix(record[0], "\ufeff"):
-		return none, fmt.Errorf("line %d begins with a byte order mark, as if another file began there: load each file by itself", line)
+		return none, fmt.Errorf("line %d begins with a byte order mark: load concatenated files separately", line)
 	}
 	one, two := title(record[0]), title(record[1])
 	switch heading := one != "" && two != "" && one != two; {
@@ -79,9 +79,9 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 		}
 		return none, nil
 	case heading:
-		return none, fmt.Errorf("line %d is a heading, and not the first line: remove it, or the title above it; if it is a key, write the file as JSON", line)
+		return none, fmt.Errorf("line %d is a header but not the first line: remove it or the lines above it; if it is data, use JSON", line)
 	case !t.begun && (one != "" || two != ""):
-		return none, fmt.Errorf("line %d may be a heading: if it is one, call its columns key and value; if not, write key%cvalue as the first line", line, t.comma)
+		return none, fmt.Errorf("line %d may be a header: if so, name its columns key and value; otherwise add key%cvalue as the first line", line, t.comma)
 	}
 	key, value := record[t.keyColumn], record[1-t.keyColumn]
 	switch {
@@ -111,9 +111,9 @@ func findSeparator(in *bufio.Reader, line int) (comma rune, next int, err error)
 	commas, semicolons, tabs := strings.Contains(outside, ","), strings.Contains(outside, ";"), strings.Contains(outside, "\t")
 	switch {
 	case strings.Contains(outside, "\r"):
-		return 0, 0, fmt.Errorf("line %d ends with a carriage return alone: save the file again, with the line ends of Unix or Windows", line)
+		return 0, 0, fmt.Errorf("line %d ends with a bare carriage return: save the file with Unix or Windows line endings", line)
 	case commas && semicolons:
-		return 0, 0, fmt.Errorf("line %d has both , and ; and may be read in two ways: write key,value or key;value above it", line)
+		return 0, 0, fmt.Errorf("line %d has both , and ; so the separator is ambiguous: add the header key,value or key;value", line)
 	case tabs && (commas || semicolons):
 		return 0, 0, fmt.Errorf("line %d has a tab: if tabs separate the columns, save the file as CSV; if not, write key,value or key;value above it", line)
 	case tabs:

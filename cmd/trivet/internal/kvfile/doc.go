@@ -1,4 +1,4 @@
-// Package kvfile reads files of keys and values, as `trivet list --json` writes them or a spreadsheet saves them.
+// Package kvfile reads key-value files: the output of trivet list --json, or CSV.
 //
-// Its rule: what a file says is read as it is meant, or the error names the line and what to do. Nothing is guessed of a value.
+// Ambiguous input is rejected with a line number and advice.
 package kvfile

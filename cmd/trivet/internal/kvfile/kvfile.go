@@ -18,11 +18,11 @@ import (
 // Pair is a key with its value.
 type Pair struct {
 	Key, Value []byte
-	// Lease is that of the key where it was listed, 0 for none.
+	// Lease is the key's lease in the source cluster, or 0.
 	Lease uint64
-	// Line is where it stands in the file, from 1.
+	// Line is the 1-based line number.
 	Line int
-	// Padded says that it is from CSV, and that the key or the value begins or ends with a space or a tab. That may not be meant.
+	// Padded reports whether a CSV key or value has leading or trailing whitespace.
 	Padded bool
 }
 
@@ -40,11 +40,11 @@ func Read(r io.Reader, visit func(Pair) error) error {
 	case err != nil || len(opening) == 0:
 		return err
 	case bytes.IndexByte(opening[:min(2, len(opening))], 0) >= 0:
-		return fmt.Errorf("line %d has a zero byte, as UTF-16 without a byte order mark has: save the file again, as UTF-8", line)
+		return fmt.Errorf("line %d has a NUL byte and may be UTF-16 without a byte order mark: save the file as UTF-8", line)
 	case opening[0] == '{':
 		return readJSON(in, line, visit)
 	case jsonArray.Match(opening):
-		return fmt.Errorf("line %d: it is a JSON array, and should have an object on each line, as trivet list --json writes them: jq -c '.[]' makes that of it", line)
+		return fmt.Errorf("line %d: found a JSON array, expected one object per line: convert it with jq -c '.[]'", line)
 	}
 	return readCSV(in, line, visit)
 }
@@ -104,7 +104,7 @@ func readLine(in *bufio.Reader) (line []byte, err error) {
 			return line, err
 		}
 		if len(line) > maxLine {
-			return nil, fmt.Errorf("it is longer than %d MiB", maxLine>>20)
+			return nil, fmt.Errorf("the line exceeds %d MiB", maxLine>>20)
 		}
 	}
 }
@@ -119,10 +119,10 @@ func pairOf(text []byte) (p Pair, err error) {
 		return p, textfile.ErrNotUTF8
 	}
 	if err := json.Unmarshal(text, &item); err != nil {
-		return p, fmt.Errorf("%w: load takes what trivet list --json writes, an object on each line", err)
+		return p, fmt.Errorf("%w: expected one object per line, as written by trivet list --json", err)
 	}
 	if halfCharacter(text) {
-		return p, errors.New("it has half of a character, a \\ud800 to \\udfff without its other half: write such bytes in base64, as key64 or value64")
+		return p, errors.New("unpaired surrogate (\\ud800 to \\udfff): encode binary data in base64, as key64 or value64")
 	}
 	p.Key, p.Value, p.Lease = item.Key64, item.Value64, item.Lease
 	if item.Key != nil {
@@ -133,9 +133,9 @@ func pairOf(text []byte) (p Pair, err error) {
 	}
 	switch {
 	case len(p.Key) == 0:
-		return p, errors.New("it has no key: load takes what trivet list --json writes, an object on each line")
+		return p, errors.New("missing key: expected one object per line, as written by trivet list --json")
 	case p.Value == nil:
-		return p, errors.New("it has no value: was it listed with --keys-only?")
+		return p, errors.New("missing value: was the file written with --keys-only?")
 	}
 	return p, nil
 }

@@ -2,8 +2,7 @@ package kvfile
 
 import "bufio"
 
-// quotedLineEnds gives encoding/csv a file whose quoted values keep their line ends. That package makes "\n" of each "\r\n", also within
-// quotes, and so it gets one "\r" more there.
+// quotedLineEnds preserves CRLF in quoted fields by doubling the CR, since encoding/csv strips one.
 type quotedLineEnds struct {
 	in     *bufio.Reader
 	quoted bool

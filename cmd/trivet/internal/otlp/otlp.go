@@ -1,5 +1,5 @@
-// Package otlp sends spans to an OpenTelemetry collector, as JSON over HTTP (OTLP 1.x). It is for the few requests that callers
-// trace, and never holds one up: spans that cannot be sent in time are dropped.
+// Package otlp exports spans to an OpenTelemetry collector as JSON over HTTP (OTLP 1.x). It never
+// blocks a request: spans are dropped if the queue is full.
 package otlp
 
 import (
@@ -23,13 +23,13 @@ type Span struct {
 	// TraceID and ParentID are in hex: 32 and 16 digits.
 	TraceID, ParentID string
 	Method, Route     string
-	// Status is that of HTTP, 0 if there was no answer.
+	// Status is the HTTP status, or 0 if there was no response.
 	Status     int
 	Start, End time.Time
 }
 
 const (
-	// queued is how many spans wait at most, and batch how many go in one request.
+	// queued is the queue capacity, and batch the maximum number of spans per request.
 	queued, batch = 4096, 512
 	// pause is how long a span waits for others.
 	pause = time.Second
@@ -39,7 +39,7 @@ const (
 	lastTime = time.Second
 )
 
-// Exporter sends spans. It is made by New, and may be used by any number of goroutines.
+// Exporter sends spans to a collector. It is safe for concurrent use.
 type Exporter struct {
 	url, service, instance string
 	shown                  string // the URL without what may be secret
@@ -48,12 +48,12 @@ type Exporter struct {
 	http                   *http.Client
 }
 
-// New returns an Exporter for the collector at the URL, as http://127.0.0.1:4318; /v1/traces is added if the URL has no path.
-// instance says which process of the service it is. Run has to be called.
+// New returns an Exporter for a collector URL, whose path defaults to /v1/traces. instance identifies
+// this process within the service. The caller must call Run.
 func New(collector, service, instance string, log *slog.Logger) (*Exporter, error) {
 	u, err := url.Parse(collector)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
-		return nil, errors.New("it is no URL such as http://127.0.0.1:4318")
+		return nil, errors.New("expected a URL such as http://127.0.0.1:4318")
 	}
 	if u.Path = strings.TrimRight(u.Path, "/"); u.Path == "" {
 		u.Path = "/v1/traces"
@@ -61,7 +61,7 @@ func New(collector, service, instance string, log *slog.Logger) (*Exporter, erro
 	return &Exporter{u.String(), service, instance, u.Scheme + "://" + u.Host + u.Path, make(chan Span, queued), log, &http.Client{Timeout: timeout}}, nil
 }
 
-// Add sends a span some time later. If too many wait, it is dropped.
+// Add queues a span, or drops it if the queue is full.
 func (e *Exporter) Add(s Span) {
 	select {
 	case e.spans <- s:
@@ -69,8 +69,8 @@ func (e *Exporter) Add(s Span) {
 	}
 }
 
-// Run sends spans until ctx ends, and then for at most a second those that still wait. It logs when the collector begins to fail, and when
-// it works again.
+// Run exports spans until ctx is done, then flushes for up to a second. It logs failures and
+// recoveries of the collector.
 func (e *Exporter) Run(ctx context.Context) {
 	sending, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
@@ -83,9 +83,9 @@ func (e *Exporter) Run(ctx context.Context) {
 		err := e.send(sending, spans)
 		switch {
 		case err != nil && !failing:
-			e.log.Warn("spans cannot be sent, and are dropped", "collector", e.shown, "error", err)
+			e.log.Warn("cannot export spans; dropping them", "collector", e.shown, "error", err)
 		case err == nil && failing:
-			e.log.Info("spans are sent again", "collector", e.shown)
+			e.log.Info("span export has recovered", "collector", e.shown)
 		}
 		failing = err != nil
 	}
@@ -131,7 +131,7 @@ func (e *Exporter) send(ctx context.Context, spans []Span) error {
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, 64<<10)) // so that the connection is kept
 	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("it answers with status %d", resp.StatusCode)
+		return fmt.Errorf("the collector returned status %d", resp.StatusCode)
 	}
 	return nil
 }

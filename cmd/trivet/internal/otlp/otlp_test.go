@@ -86,7 +86,7 @@ func TestTheLastSpansAreSent(t *testing.T) {
 func TestACollectorIsAURL(t *testing.T) {
 	for _, text := range []string{"", "127.0.0.1:4318", "grpc://127.0.0.1:4317", "http://"} {
 		_, err := New(text, "trivet", "n1", slog.New(slog.DiscardHandler))
-		require.ErrorContains(t, err, "no URL such as http://127.0.0.1:4318", text)
+		require.ErrorContains(t, err, "expected a URL such as http://127.0.0.1:4318", text)
 	}
 	e, err := New("https://collector/custom", "trivet", "n1", slog.New(slog.DiscardHandler))
 	require.NoError(t, err)

@@ -13,16 +13,17 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 )
 
+// New returns the pool command.
 func New() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pool COMMAND",
-		Short: "Pools of service instances: who is in them, and who owns what",
-		Long: `A pool is the instances of one service behind a load balancer. They join and
-leave as the load goes, and each partition of the service's data belongs to one
-of them at a time.
+		Short: "Manage pools of service instances and their partitions",
+		Long: `A pool is the set of instances of one service behind a load balancer. Instances
+join and leave as the service scales. Each partition of the service's data has
+one owner at a time.
 
-run starts an instance and keeps it in the pool; haproxy has a HAProxy follow
-the pool. The others show and change what there is.`,
+Use run to start and register an instance, and haproxy to keep HAProxy in sync
+with the pool.`,
 		Example: `  trivet pool create carts
   trivet pool haproxy --pool carts --print-config > haproxy.cfg
   trivet pool haproxy --pool carts &
@@ -67,26 +68,25 @@ func newPoolCreate() *cobra.Command {
 	var s client.PoolSettings
 	cmd := &cobra.Command{
 		Use:   "create NAME",
-		Short: "Make a pool, or change its settings",
-		Long: `Make a pool or, where it is there, change the settings that are given.
+		Short: "Create a pool or update its settings",
+		Long: `Create a pool, or update the given settings of an existing one.
 
-Exit status 1 where the pool has another number of partitions, which is fixed
-for as long as it lives.`,
+The number of partitions cannot be changed. The exit status is 1 if it differs.`,
 		Example: `  trivet pool create carts
   trivet pool create carts --ttl 5s --handover 30s`,
 		Args: cli.Takes(1, 1),
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&s.Partitions, "partitions", 0, "how many parts the service's data have, 1 to 4096 (default 256)")
-	flags.DurationVar(&s.TTL, "ttl", 0, "an instance is out this long after it was last heard of (default 10s)")
-	flags.IntVar(&s.Moves, "moves", 0, "how many partitions change hands at once to balance the pool (default 16)")
-	flags.DurationVar(&s.Settle, "settle", 0, "wait this long after an instance came before balancing (default 1s)")
-	flags.DurationVar(&s.Handover, "handover", 0, "how long an owner may take to release a partition (default 10s)")
+	flags.IntVar(&s.Partitions, "partitions", 0, "number of partitions, 1 to 4096 (default 256)")
+	flags.DurationVar(&s.TTL, "ttl", 0, "time until an instance expires after its last heartbeat (default 10s)")
+	flags.IntVar(&s.Moves, "moves", 0, "maximum concurrent partition moves when rebalancing (default 16)")
+	flags.DurationVar(&s.Settle, "settle", 0, "delay before rebalancing after an instance joins (default 1s)")
+	flags.DurationVar(&s.Handover, "handover", 0, "time limit for an owner to release a partition (default 10s)")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		for name, zero := range map[string]bool{"partitions": s.Partitions == 0, "ttl": s.TTL == 0, "moves": s.Moves == 0, "handover": s.Handover == 0} {
 			if zero && flags.Changed(name) {
-				return cli.Failf(cli.ExitUsage, "--%s must be more than zero", name)
+				return cli.Failf(cli.ExitUsage, "--%s must be positive", name)
 			}
 		}
 		if flags.Changed("settle") && s.Settle == 0 {
@@ -116,9 +116,8 @@ func newPoolList() *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List all pools",
-		Long: `List all pools: a line for each, with how many instances it has and how many of
-them drain, and how many of its partitions have an owner and how many of these
-were asked to release them. --json prints one a line.`,
+		Long: `List all pools with their numbers of instances, draining instances, owned
+partitions and partitions being released. --json prints one object per line.`,
 		Example: `  trivet pool ls
   trivet pool ls --json | jq 'select(.instance_count == 0)'`,
 		Args: cli.Takes(0, 0),
@@ -157,10 +156,10 @@ func newPoolOwner() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "owner NAME KEY",
 		Short: "Show which instance owns the partition of a key",
-		Long: `Show which instance owns the partition that a key belongs to: its id and
-address, the partition and the ownership's token, with tabs between them.
+		Long: `Show the owner of a key's partition: instance ID, address, partition and
+ownership token, separated by tabs.
 
-Exit status 1 where nobody does at the moment.`,
+The exit status is 1 if the partition has no owner.`,
 		Example: `  trivet pool owner carts ann
   trivet pool owner carts ann --json | jq -r .address`,
 		Args: cli.Takes(2, 2),
@@ -203,18 +202,18 @@ func newPoolDrain() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "drain NAME ID",
-		Short: "Take an instance out without losing a request",
-		Long: `Ask an instance to release its partitions, and the load balancers to send it
-nothing more; then wait until both are done. After that it can be stopped. The
-drain goes on whether or not this waits for it.
+		Short: "Drain an instance without dropping requests",
+		Long: `Ask an instance to release its partitions and the load balancers to stop routing
+to it, then wait for both. The instance can then be stopped safely. The drain
+continues if this command exits.
 
-Exit status 1 where it was not done within --wait; what is missing is on
-standard error.`,
+The exit status is 1 if the drain does not finish within --wait. The pending
+steps are printed to standard error.`,
 		Example: `  trivet pool drain carts 10.0.0.1:8080
   trivet pool drain carts 10.0.0.1:8080 --wait 0s`,
 		Args: cli.TakesNames(2, 2),
 	}
-	cmd.Flags().DurationVar(&wait, "wait", 30*time.Second, "wait this long at most, 0s for not at all")
+	cmd.Flags().DurationVar(&wait, "wait", 30*time.Second, "maximum time to wait; 0s returns immediately")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		if wait < 0 {
@@ -245,7 +244,7 @@ standard error.`,
 		case s.Done() || wait == 0:
 			return nil
 		}
-		return cli.Failf(cli.ExitNo, "%s still drains: %s", connect.Printable(s.ID), waitingFor(s))
+		return cli.Failf(cli.ExitNo, "%s is still draining: %s", connect.Printable(s.ID), waitingFor(s))
 	})
 	return cmd
 }
@@ -257,7 +256,7 @@ func waitingFor(s client.DrainStatus) string {
 		missing = append(missing, fmt.Sprintf("it has %d partitions to release", s.Partitions))
 	}
 	if len(s.WaitingFor) > 0 {
-		missing = append(missing, "to be taken out by "+strings.Join(s.WaitingFor, ", "))
+		missing = append(missing, "waiting for removal by "+strings.Join(s.WaitingFor, ", "))
 	}
 	return strings.Join(missing, "; ")
 }
@@ -267,15 +266,15 @@ func newPoolDelete() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete NAME",
 		Short: "Delete a pool",
-		Long: `Delete a pool that has no instances; with --force, one that has. These are then
-in no pool, and own nothing. Load balancers that follow it keep sending them
-requests until the pool is there again and has others.
+		Long: `Delete an empty pool. With --force, also remove its instances, which lose their
+partitions. Load balancers keep routing to them until the pool is recreated with
+other instances.
 
-Exit status 1 where there is no such pool, or it has instances.`,
+The exit status is 1 if the pool does not exist or is not empty.`,
 		Example: `  trivet pool delete carts`,
 		Args:    cli.Takes(1, 1),
 	}
-	cmd.Flags().BoolVar(&force, "force", false, "delete it with the instances that are in it")
+	cmd.Flags().BoolVar(&force, "force", false, "delete the pool even if it has instances")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		c, ctx, end, err := f.Open(cmd, false)

@@ -17,12 +17,12 @@ import (
 func newPoolDescribe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "describe NAME",
-		Short: "Show a pool with its instances, what moves, and who follows",
-		Long: `Show a pool: each instance with its share of the partitions as a bar, in which
-the partitions that it is to release are hollow, and the load balancers that
-follow the pool, with the revision up to which they do.
+		Short: "Show a pool's instances, partitions and load balancers",
+		Long: `Show each instance's share of the partitions as a bar, with partitions being
+released drawn hollow. Also list the load balancers that follow the pool and the
+revision that each has applied.
 
---json prints all of it as one document, with the owner of each partition.`,
+--json prints one document that includes the owner of every partition.`,
 		Example: `  trivet pool describe carts
   trivet pool describe carts --json | jq '.owners[] | .state'`,
 		Args: cli.Takes(1, 1),

@@ -24,47 +24,44 @@ func newPoolHAProxy() *cobra.Command {
 	var h haproxyFlags
 	cmd := &cobra.Command{
 		Use:   "haproxy --pool NAME",
-		Short: "Have a HAProxy follow pools",
-		Long: `Keep the HAProxy of this machine as pools are: an instance that joins gets
-requests a moment later, one that drains gets no more, one that died is out.
-HAProxy is told over its runtime socket, without a reload. --print-config writes
-the configuration that goes with it.
+		Short: "Keep HAProxy in sync with pools",
+		Long: `Update the local HAProxy as instances join, drain and fail. Changes go through
+its runtime socket and need no reload. --print-config prints a matching
+configuration.
 
-Each pool has a backend of its own with a fixed number of slots
-(server-template), by default named like the pool: --pool NAME=BACKEND names
-another one, and where the names of its slots begin otherwise, --pool
-NAME=BACKEND/PREFIX. Other servers of the backend are left alone.
+Each pool uses a backend with a fixed number of slots (server-template), both
+named after the pool. Use --pool NAME=BACKEND or NAME=BACKEND/PREFIX for other
+names. Other servers in the backend are not modified.
 
---state-file and --map-dir are files that HAProxy reads when it is started or
-reloaded: they are written after each change. In --map-dir is a file NAME.map
-for each pool, by which HAProxy finds the owner of a partition.
+--state-file and --map-dir are updated after every change, and HAProxy reads
+them on startup and reload. --map-dir has one NAME.map per pool, which maps
+partitions to owners.
 
-While Trivet is away, or HAProxy, all stays as it is. So it does when this
-command ends: it can be started again at any time. A drain that begins meanwhile
-waits for it, for 10 s at most. The last instance that dies stays, for HAProxy's
-health checks to judge.
+Routing stays unchanged while Trivet is unreachable or this command is stopped,
+so it is safe to restart. Drains wait up to 10s for it. The last instance is
+kept even if it expires, and is left to HAProxy's health checks.
 
-Exit status 2 where HAProxy refuses it or has no slots; 3 where it is not
-running.`,
+The exit status is 2 if HAProxy denies access or has no slots, and 3 if it is
+not running.`,
 		Example: `  trivet pool haproxy --pool carts --print-config > /etc/haproxy/haproxy.cfg
   trivet pool haproxy --pool carts
   trivet pool haproxy --pool carts --pool orders=shop/order`,
 		Args: cli.Takes(0, 0),
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&h.pools, "pool", nil, "NAME, NAME=BACKEND or NAME=BACKEND/PREFIX: a pool, and where it is followed to")
+	flags.StringSliceVar(&h.pools, "pool", nil, "pool to follow, as NAME, NAME=BACKEND or NAME=BACKEND/PREFIX")
 	flags.StringVar(&h.socket, "socket", "/run/haproxy/admin.sock", "HAProxy's runtime socket, with level admin")
 	flags.StringVar(&h.stateFile, "state-file", "/var/lib/haproxy/trivet.state", "HAProxy's server-state-file; empty for none")
-	flags.StringVar(&h.mapDir, "map-dir", "/var/lib/haproxy", "where the maps of partitions are; empty for none")
-	flags.StringVar(&h.id, "id", "", "what drains know this HAProxy by (default: the host and the socket)")
-	logFormat := cli.ChoiceFlag(cmd, "log-format", "how log lines are written", "text", "json")
-	flags.BoolVar(&h.print, "print-config", false, "print a configuration for HAProxy, and end")
-	flags.StringVar(&h.bind, "bind", "127.0.0.1:8080", "with --print-config: where HAProxy listens; a second pool has the next port")
-	flags.IntVar(&h.slots, "slots", 64, "with --print-config: how many instances a pool may have at a time")
-	flags.StringVar(&h.health, "health", "/healthz", "with --print-config: the path that says whether an instance serves")
-	flags.StringVar(&h.keyHeader, "key-header", "", "with --print-config: the header with the key, whose owner gets the request")
-	flags.StringVar(&h.key, "key", "", "with --print-config: the key as HAProxy finds it: path,field(3,/)")
-	flags.BoolVar(&h.retryBroken, "retry-broken", false, "with --print-config: send requests again that an instance broke off; only for a service that passes the header Idempotency-Key on to Trivet")
+	flags.StringVar(&h.mapDir, "map-dir", "/var/lib/haproxy", "directory for partition maps; empty disables them")
+	flags.StringVar(&h.id, "id", "", "ID of this load balancer in the pool (default: host name and socket path)")
+	logFormat := cli.ChoiceFlag(cmd, "log-format", "log format", "text", "json")
+	flags.BoolVar(&h.print, "print-config", false, "print an HAProxy configuration and exit")
+	flags.StringVar(&h.bind, "bind", "127.0.0.1:8080", "with --print-config: listen address; further pools use consecutive ports")
+	flags.IntVar(&h.slots, "slots", 64, "with --print-config: maximum number of instances per pool")
+	flags.StringVar(&h.health, "health", "/healthz", "with --print-config: health check path")
+	flags.StringVar(&h.keyHeader, "key-header", "", "with --print-config: request header that contains the routing key")
+	flags.StringVar(&h.key, "key", "", "with --print-config: HAProxy expression for the routing key, such as path,field(3,/)")
+	flags.BoolVar(&h.retryBroken, "retry-broken", false, "with --print-config: retry aborted requests; safe only if the service forwards Idempotency-Key to Trivet")
 	cmd.MarkFlagsMutuallyExclusive("key-header", "key")
 	cli.NeedValues(cmd, "key-header", "key")
 	f := connect.AddConnectionFlags(cmd)
@@ -113,18 +110,18 @@ func (h *haproxyFlags) backends() ([]haproxy.Backend, error) {
 		for _, name := range []string{pool, backend, prefix} {
 			// The names become part of HAProxy's commands.
 			if name == "" || strings.ContainsFunc(name, func(r rune) bool { return !isNameRune(r) }) {
-				return nil, cli.Failf(cli.ExitUsage, "--pool: %q is no NAME, NAME=BACKEND or NAME=BACKEND/PREFIX of letters, digits and ._-", text)
+				return nil, cli.Failf(cli.ExitUsage, "--pool: %q is not NAME, NAME=BACKEND or NAME=BACKEND/PREFIX of letters, digits and ._-", text)
 			}
 		}
 		for _, b := range backends {
 			if b.Pool == pool || b.Name == backend && (strings.HasPrefix(b.Prefix, prefix) || strings.HasPrefix(prefix, b.Prefix)) {
-				return nil, cli.Failf(cli.ExitUsage, "--pool: %q has the pool or the slots of another one", text)
+				return nil, cli.Failf(cli.ExitUsage, "--pool: %q repeats the pool or slots of another --pool", text)
 			}
 		}
 		backends = append(backends, haproxy.Backend{Pool: pool, Name: backend, Prefix: prefix})
 	}
 	if len(backends) == 0 {
-		return nil, cli.Failf(cli.ExitUsage, "--pool is missing: which pool is HAProxy to follow?")
+		return nil, cli.Failf(cli.ExitUsage, "--pool is missing: specify the pool to follow")
 	}
 	return backends, nil
 }
@@ -135,13 +132,13 @@ func isNameRune(r rune) bool {
 
 func (h *haproxyFlags) printConfig(cmd *cobra.Command, backends []haproxy.Backend) error {
 	if h.slots < 1 {
-		return cli.Failf(cli.ExitUsage, "--slots must be more than zero")
+		return cli.Failf(cli.ExitUsage, "--slots must be positive")
 	}
 	key := strings.TrimSpace(h.key)
 	if h.keyHeader != "" {
 		name := strings.TrimSuffix(strings.TrimSpace(h.keyHeader), ":")
 		if !httpguts.ValidHeaderFieldName(name) || strings.ContainsAny(name, "#'") {
-			return cli.Failf(cli.ExitUsage, "--key-header: %q is no name of a header, such as X-Key", h.keyHeader)
+			return cli.Failf(cli.ExitUsage, "--key-header: %q is not a header name such as X-Key", h.keyHeader)
 		}
 		key = "req.hdr(" + name + ")"
 	}
@@ -157,7 +154,7 @@ func (h *haproxyFlags) printConfig(cmd *cobra.Command, backends []haproxy.Backen
 	}
 	if err := haproxy.New(haproxy.Config{Backends: backends, MapDir: h.mapDir}).MakeMaps(); err != nil {
 		// This is only a warning, because the configuration may be for another machine.
-		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: HAProxy starts only once \"trivet pool haproxy\" runs, which makes the maps: %v\n", err)
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: HAProxy cannot start until \"trivet pool haproxy\" has created the maps: %v\n", err)
 	}
 	return nil
 }
@@ -227,7 +224,7 @@ func openHAProxy(ctx context.Context, follower *haproxy.Follower, timeout time.D
 	}
 }
 
-// followerID derives an id from the host and the socket. It is different for each HAProxy, and the
+// followerID derives an ID from the host and the socket. It is different for each HAProxy, and the
 // same after a restart.
 func followerID(host, socket string) string {
 	id := strings.Map(func(r rune) rune {
@@ -239,7 +236,7 @@ func followerID(host, socket string) string {
 	return id[:min(len(id), 128)]
 }
 
-// watchPool sends the current keys of a pool, and then their changes, until ctx ends.
+// watchPool sends the current keys of a pool, and then their changes, until ctx is done.
 func watchPool(ctx context.Context, c *client.Client, pool string, changes chan<- haproxy.Change) error {
 	prefix := "pools/" + pool + "/"
 	change := haproxy.Change{Pool: pool, Anew: true}
@@ -309,16 +306,16 @@ func (a *acknowledger) run(ctx context.Context) {
 			return
 		case err == nil:
 			if away {
-				a.log.Info("the pool knows of this HAProxy")
+				a.log.Info("registered HAProxy with the pool")
 			}
 			told, at, away = revision, began, false
 		case away:
 		case errors.Is(err, client.ErrPoolNotFound):
 			away = true
-			a.log.Warn("there is no such pool yet: make it with trivet pool create")
+			a.log.Warn("the pool does not exist yet: create it with trivet pool create")
 		default:
 			away = true
-			a.log.Warn("Trivet does not answer: HAProxy stays as it is until it does", "err", fmt.Sprint(err))
+			a.log.Warn("Trivet is unreachable; leaving HAProxy unchanged", "err", fmt.Sprint(err))
 		}
 	}
 }

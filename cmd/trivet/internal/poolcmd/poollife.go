@@ -75,12 +75,12 @@ func (l *poolLife) live(running context.Context) error {
 			return err
 		}
 		if hung {
-			l.run.say("the command answers again, and is back in the pool")
+			l.run.say("the command has recovered and is back in the pool")
 		}
 		hangs := l.awaitHang(joining)
 		select {
 		case <-hangs:
-			l.run.say("the command has not answered for %v: out of the pool until it does", l.run.hung)
+			l.run.say("the command has not responded for %v: removed from the pool until it recovers", l.run.hung)
 			l.run.leave(m)
 			hung = true
 			continue
@@ -91,7 +91,7 @@ func (l *poolLife) live(running context.Context) error {
 			err := m.Drain(ctx)
 			cancel()
 			if err != nil && running.Err() == nil {
-				l.run.say("the drain took too long, and is cut short: %s", cli.OneLine(err))
+				l.run.say("the drain timed out: %s", cli.OneLine(err))
 			}
 			close(l.left)
 			<-running.Done()
@@ -143,14 +143,14 @@ func (r *poolRun) remove(known bool) {
 		err = r.client.Pool(r.pool).Remove(ctx, r.id)
 	}
 	if err != nil && !errors.Is(err, client.ErrNotFound) && !errors.Is(err, client.ErrPoolNotFound) {
-		r.say("out of the pool only after its ttl: %s", cli.OneLine(err))
+		r.say("cannot remove the instance, which will expire after its TTL: %s", cli.OneLine(err))
 	}
 }
 
 // key returns the key under which the pool publishes the instance.
 func (r *poolRun) key() string { return "pools/" + r.pool + "/instances/" + r.id }
 
-// isMine reports whether the key belongs to this instance, and not to one with the same id
+// isMine reports whether the key belongs to this instance, and not to one with the same ID
 // elsewhere.
 func (r *poolRun) isMine(item client.Item) bool {
 	var in struct{ Address string }
@@ -171,11 +171,11 @@ func (l *poolLife) awaitAnswer(ctx context.Context) error {
 		}
 		waited := time.Since(began)
 		if !l.answered.Load() && waited >= r.start {
-			return cli.Failf(cli.ExitNo, "pool %s: the command did not answer at %s within %v: %s", r.pool, r.address, r.start, cli.OneLine(err))
+			return cli.Failf(cli.ExitNo, "pool %s: the command did not respond at %s within %v: %s", r.pool, r.address, r.start, cli.OneLine(err))
 		}
 		if !said && waited >= reportWaitAfter && ctx.Err() == nil {
 			said = true
-			r.say("still waiting for the command to answer at %s: %s", r.address, cli.OneLine(err))
+			r.say("still waiting for the command to respond at %s: %s", r.address, cli.OneLine(err))
 		}
 		select {
 		case <-time.After(pause):
@@ -188,7 +188,7 @@ func (l *poolLife) awaitAnswer(ctx context.Context) error {
 }
 
 // awaitHang returns a channel that reports when the command has not answered for too long. It stops
-// when ctx ends.
+// when ctx is done.
 func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 	hangs := make(chan struct{})
 	if l.run.hung == 0 {
@@ -223,7 +223,7 @@ func (l *poolLife) enter(ctx context.Context) (*client.PoolMember, error) {
 			return m, err
 		}
 		if !away {
-			r.say("not in the pool yet, and trying on: %s", cli.OneLine(err))
+			r.say("cannot join the pool; retrying: %s", cli.OneLine(err))
 		}
 		away = true
 		select {
@@ -238,7 +238,7 @@ func (r *poolRun) leave(m *client.PoolMember) {
 	atOnce, cancel := context.WithCancel(context.Background())
 	cancel()
 	if err := m.Leave(atOnce); err != nil && !errors.Is(err, context.Canceled) {
-		r.say("out of the pool only after its ttl: %s", cli.OneLine(err))
+		r.say("cannot remove the instance, which will expire after its TTL: %s", cli.OneLine(err))
 	}
 }
 

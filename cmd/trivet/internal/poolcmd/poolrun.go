@@ -26,42 +26,40 @@ func newPoolRun() *cobra.Command {
 	var r poolRun
 	cmd := &cobra.Command{
 		Use:   "run NAME --address HOST:PORT -- CMD…",
-		Short: "Run an instance of a service, and keep it in its pool",
-		Long: `Run CMD, which serves at --address, and have it in the pool for as long as it
-does: it joins once it answers, and is out at once when it ends, however it
-ends. The exit status is CMD's. Nothing is started again; that is up to systemd,
-a container or the like.
+		Short: "Run a service instance and register it in a pool",
+		Long: `Run CMD, which must serve at --address. It joins the pool once it is healthy and
+is removed as soon as it exits. The exit status is CMD's. Use a supervisor such
+as systemd to restart it.
 
-SIGTERM and SIGINT drain it first: its partitions are released, the load
-balancers send it nothing more, and only then CMD gets the signal. A second one
-is passed on at once.
+SIGTERM and SIGINT drain the instance first: CMD receives the signal after its
+partitions are released and load balancers have stopped routing to it. A second
+signal is forwarded immediately.
 
-It is taken to answer when --health does with a status of 2xx or, without that,
-when it takes a connection. One that hangs takes those too, so --health is
-better.
+CMD is healthy when --health returns 2xx or, without that flag, when it accepts
+connections. Prefer --health, because a hung process still accepts connections.
 
-CMD finds TRIVET_POOL, TRIVET_POOL_INSTANCE (its id) and TRIVET_ENDPOINTS in its
-environment. It ends with this process (on Linux), whose end takes the instance
-out of the pool after the pool's ttl.
+CMD receives TRIVET_POOL, TRIVET_POOL_INSTANCE (its ID) and TRIVET_ENDPOINTS in
+its environment. If this process is killed, so is CMD (on Linux), and the
+instance expires after the pool's TTL.
 
-Exit status 1 where the pool does not take it: there is none, or another
-instance has the id or has taken its place. CMD is ended then.`,
+If the pool does not exist, or another instance has the same ID or has replaced
+this one, CMD is terminated and the exit status is 1.`,
 		Example: `  trivet pool run carts --address 10.0.0.1:8080 --health /healthz -- ./carts
   trivet pool run carts --address 127.0.0.1:9001 -- python3 -m http.server 9001`,
 		Args: cli.TakesCommand,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&r.address, "address", "", "where load balancers reach CMD")
-	flags.StringVar(&r.id, "id", "", "what the instance is called in the pool (default: its address)")
-	flags.StringVar(&r.health, "health", "", "a path that CMD answers with 2xx once it serves")
-	flags.IntVar(&r.weight, "weight", 1, "its share of requests and partitions beside others', 1 to 256")
-	flags.StringVar(&r.zone, "zone", "", "where it is, for others to see")
-	flags.DurationVar(&r.start, "start", time.Minute, "how long CMD may take until it answers")
-	flags.DurationVar(&r.hung, "hung", 10*time.Second, "out of the pool while CMD has not answered for so long, 0s for never")
-	flags.DurationVar(&r.linger, "linger", 5*time.Second, "serve on for so long in a drain that no load balancer follows")
-	flags.BoolVar(&r.joins, "joins", false, "CMD joins and leaves the pool by itself (the Go client's Join); it is only taken out when it dies")
-	flags.DurationVar(&r.drain, "drain", 30*time.Second, "how long the drain may take before CMD gets the signal")
-	flags.DurationVar(&r.Grace, "grace", 30*time.Second, "how long CMD may take to end after that")
+	flags.StringVar(&r.address, "address", "", "address at which load balancers reach CMD")
+	flags.StringVar(&r.id, "id", "", "instance ID (default: its address)")
+	flags.StringVar(&r.health, "health", "", "health check path, which must return 2xx")
+	flags.IntVar(&r.weight, "weight", 1, "relative share of requests and partitions, 1 to 256")
+	flags.StringVar(&r.zone, "zone", "", "informational zone label")
+	flags.DurationVar(&r.start, "start", time.Minute, "time limit for CMD to become healthy")
+	flags.DurationVar(&r.hung, "hung", 10*time.Second, "remove CMD from the pool after it is unhealthy for this long; 0s disables this")
+	flags.DurationVar(&r.linger, "linger", 5*time.Second, "time to keep serving during a drain if no load balancer follows the pool")
+	flags.BoolVar(&r.joins, "joins", false, "CMD joins and leaves the pool itself (Pool.Join); only remove it when it dies")
+	flags.DurationVar(&r.drain, "drain", 30*time.Second, "time limit for draining before CMD receives the signal")
+	flags.DurationVar(&r.Grace, "grace", 30*time.Second, "time limit for CMD to exit after the signal")
 	f := connect.AddConnectionFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		if err := r.check(args[0]); err != nil {
@@ -111,13 +109,13 @@ func (r *poolRun) check(pool string) error {
 	r.address, r.health = strings.TrimSpace(r.address), strings.TrimSpace(r.health)
 	host, port, err := net.SplitHostPort(r.address)
 	if err != nil || host == "" || port == "" {
-		return cli.Failf(cli.ExitUsage, "--address: %q is no HOST:PORT, at which load balancers reach the command", r.address)
+		return cli.Failf(cli.ExitUsage, "--address: %q is not HOST:PORT", r.address)
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return cli.Failf(cli.ExitUsage, "--address: %q is no port; a port is a number from 1 to 65535", port)
+		return cli.Failf(cli.ExitUsage, "--address: %q is not a port from 1 to 65535", port)
 	}
 	if r.weight < 1 || r.weight > store.MaxWeight {
-		return cli.Failf(cli.ExitUsage, "--weight: %d is not from 1 to %d", r.weight, store.MaxWeight)
+		return cli.Failf(cli.ExitUsage, "--weight: %d is not between 1 and %d", r.weight, store.MaxWeight)
 	}
 	for name, d := range map[string]time.Duration{"start": r.start, "hung": r.hung, "linger": r.linger, "drain": r.drain, "grace": r.Grace} {
 		if d < 0 {
@@ -125,7 +123,7 @@ func (r *poolRun) check(pool string) error {
 		}
 	}
 	if r.health != "" && !strings.HasPrefix(r.health, "/") {
-		return cli.Failf(cli.ExitUsage, "--health: %q is no path such as /healthz", r.health)
+		return cli.Failf(cli.ExitUsage, "--health: %q is not a path such as /healthz", r.health)
 	}
 	if r.pool = pool; r.id == "" {
 		r.id = r.address
@@ -134,7 +132,7 @@ func (r *poolRun) check(pool string) error {
 }
 
 // run runs the command to its end and returns its exit status. If the pool refuses the instance,
-// run ends the command and returns the reason. ctx ends with a signal that arrived before the
+// run ends the command and returns the reason. ctx is done with a signal that arrived before the
 // command was started.
 func (r *poolRun) run(ctx context.Context) (int, error) {
 	signals := make(chan os.Signal, len(proc.ForwardedSignals))
@@ -147,7 +145,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	running, ended := context.WithCancel(context.WithoutCancel(ctx))
 	defer ended()
 	if r.answers(running) == nil {
-		return 0, cli.Failf(cli.ExitUsage, "something answers at %s already: end it, or give this instance an address of its own", r.address)
+		return 0, cli.Failf(cli.ExitUsage, "another process is already serving at %s: stop it or choose another address", r.address)
 	}
 	// The thread that starts the command must live as long as the command, see ChildStarter.
 	starter := proc.NewChildStarter()
@@ -183,7 +181,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 			case refused != nil:
 				return 0, refused
 			case kill == nil && !membership.answered.Load():
-				return 0, cli.Failf(max(status, cli.ExitNo), "pool %s: the command ended before it answered at %s, with exit status %d", r.pool, r.address, status)
+				return 0, cli.Failf(max(status, cli.ExitNo), "pool %s: the command exited before responding at %s, with exit status %d", r.pool, r.address, status)
 			}
 			return status, nil
 		case s := <-signals:

@@ -15,7 +15,7 @@ import (
 // GroupCommand is a command that this process runs, together with all processes that it starts.
 type GroupCommand struct {
 	Cmd *exec.Cmd
-	// Grace is how long it may run after it was told to end.
+	// Grace is the time between SIGTERM and SIGKILL.
 	Grace time.Duration
 	// Why names the purpose of the command in messages, for example "lock NAME".
 	Why string
@@ -25,15 +25,14 @@ type GroupCommand struct {
 // itself, for example to write their logs.
 const finishTime = time.Second
 
-// EndRest ends the remaining processes of the command's group. If finish is set, they first get
-// finishTime.
+// EndRest terminates the remaining processes in the group, after waiting finishTime if finish is set.
 func (c *GroupCommand) EndRest(finish bool) {
 	id := c.Cmd.Process.Pid
 	run := func() bool { return groupRuns(id) }
 	if !run() || finish && awaitEnd(run, min(finishTime, c.Grace)) {
 		return
 	}
-	fmt.Fprintf(c.Cmd.Stderr, "trivet: %s: ending what the command left running\n", c.Why)
+	fmt.Fprintf(c.Cmd.Stderr, "trivet: %s: terminating leftover child processes\n", c.Why)
 	endGroup(id, c.Grace)
 }
 

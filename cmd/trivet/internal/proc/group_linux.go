@@ -67,8 +67,7 @@ func ReapOrphans() {
 	}
 }
 
-// EndOrphans ends all processes that this process and its children started, except for those in a
-// session of their own.
+// EndOrphans terminates all descendants of this process that are still in its session.
 func EndOrphans(grace time.Duration) {
 	own, err := unix.Getsid(0)
 	if err != nil {

@@ -21,18 +21,17 @@ import (
 	"trivet/trivetpb"
 )
 
-// Admin tokens that do not come through the API: the first one of a new cluster, whose hash lies in the
-// members' certificate folders, and those that trivet token reset leaves in a data folder. The node has
-// the cluster add them.
+// This file adds admin tokens that bypass the API: a new cluster's initial token, whose hash is in the
+// certificate directory, and those that trivet token reset writes to the data directory.
 
-// resetFile is the file in a data folder that trivet token reset makes: the hash of a token, in
+// resetFile is the file in a data directory that trivet token reset makes: the hash of a token, in
 // hexadecimal digits.
 const resetFile = "new-admin-token"
 
-// ResetToken leaves a new admin token in a data folder, and returns its secret.
+// ResetToken writes the hash of a new admin token to a data directory and returns its secret.
 func ResetToken(data string) (string, error) {
 	if info, err := os.Stat(filepath.Join(data, "member.json")); err != nil || info.IsDir() {
-		return "", fmt.Errorf("--data: %s is no data folder of a node: it has no member.json", data)
+		return "", fmt.Errorf("--data: %s is not a member's data directory: it has no member.json", data)
 	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
@@ -41,8 +40,8 @@ func ResetToken(data string) (string, error) {
 	return secret, atomicfile.Write(filepath.Join(data, resetFile), []byte(line), atomicfile.Options{InheritOwner: true})
 }
 
-// AwaitAdopted waits until the node has taken up the token that ResetToken has left, so that the next command
-// can show it. It returns false if that does not happen soon.
+// AwaitAdopted waits briefly for the member to activate the token from ResetToken, and reports whether
+// it did.
 func AwaitAdopted(ctx context.Context, data string) bool {
 	ctx, cancel := context.WithTimeout(ctx, adoptedWait)
 	defer cancel()
@@ -58,20 +57,18 @@ func AwaitAdopted(ctx context.Context, data string) bool {
 	return true
 }
 
-// adoptedWait is several times as long as a node takes for that.
+// adoptedWait spans several of the member's polling intervals.
 const adoptedWait = 5 * time.Second
 
-// adoptTokens has the cluster add admin tokens, until ctx ends: first, the hash of the one that a new
-// cluster begins with (nil for none), and those that are left in the data folder.
-//
-// audit gets a line for each, as for a token that comes through the API; it may be nil.
+// adoptTokens proposes admin tokens until ctx is done: the initial token with the hash first, if not
+// nil, and any found in the data directory. It records them in audit, which may be nil.
 func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data string, log, audit *slog.Logger) {
 	added := func(id, from string) {
 		if audit != nil {
 			audit.Info("admin", "node", node.ID(), "made", "/v1/tokens/"+id, "from", from)
 		}
 	}
-	adopted := "" // of the file, in case that it cannot be removed: the token may be revoked meanwhile
+	adopted := "" // prevents re-adding a revoked token if the file cannot be removed
 	for {
 		pause := time.Second
 		// Members of earlier versions would stop at such a command.
@@ -80,7 +77,7 @@ func adoptTokens(ctx context.Context, node *raftnode.Node, first []byte, data st
 				first = nil
 			}
 			if err := adoptReset(ctx, node, filepath.Join(data, resetFile), &adopted, log, added); err != nil && ctx.Err() == nil {
-				log.Warn("the token that trivet token reset has made cannot be added yet; trying again", "error", err)
+				log.Warn("cannot add the token from trivet token reset yet; retrying", "error", err)
 			}
 		}
 		if first != nil {
@@ -106,7 +103,7 @@ func adoptFirst(ctx context.Context, node *raftnode.Node, hash []byte, log *slog
 	var refused *trivetpb.Problem
 	switch {
 	case err == nil:
-		log.Info("the cluster begins with an admin token", "token", id)
+		log.Info("added the initial admin token", "token", id)
 		added(id, "trivet cert init")
 	case errors.As(err, &refused) && refused.Code == trivetpb.Code_PRECONDITION_FAILED: // it has one
 	default:
@@ -128,19 +125,19 @@ func adoptReset(ctx context.Context, node *raftnode.Node, path string, adopted *
 	}
 	hash, err := hex.DecodeString(strings.TrimSpace(string(data)))
 	if err != nil || len(hash) != 32 {
-		return errors.Join(fmt.Errorf("%s is damaged, and was removed: run trivet token reset again", path), os.Remove(path))
+		return errors.Join(fmt.Errorf("%s is corrupt and was removed: run trivet token reset again", path), os.Remove(path))
 	}
 	id, err := addAdmin(ctx, node, hash, false)
 	if err != nil {
 		return err
 	}
 	*adopted = string(data)
-	log.Warn("an admin token was added from the data folder", "token", id, "file", path)
+	log.Warn("an admin token was added from the data directory", "token", id, "file", path)
 	added(id, "trivet token reset")
 	return os.Remove(path)
 }
 
-// addAdmin adds an admin token. It may be called again: the token's id follows from its hash.
+// addAdmin adds an admin token. It may be called again: the token's ID follows from its hash.
 func addAdmin(ctx context.Context, node *raftnode.Node, hash []byte, first bool) (id string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

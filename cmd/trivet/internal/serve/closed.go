@@ -25,9 +25,9 @@ import (
 	"trivet/raftnode"
 )
 
-// A node that is closed to strangers: its certificates, and how it gets them.
+// This file obtains and loads the certificates of a secured member.
 
-// closedFlags are the flags of serve for that.
+// closedFlags holds the security flags of serve.
 type closedFlags struct {
 	certs           string
 	tlsCert, tlsKey string
@@ -38,19 +38,19 @@ type closedFlags struct {
 	joinCertificate connect.ClientCertificate
 }
 
-// check refuses combinations that make no sense.
+// check rejects invalid flag combinations.
 func (f *closedFlags) check(insecure bool, joins bool) error {
 	switch {
 	case f.certs != "" && insecure:
-		return errors.New("--certs and --insecure exclude each other: the one closes the node, the other leaves it open")
+		return errors.New("--certs and --insecure are mutually exclusive")
 	case (f.tlsCert == "") != (f.tlsKey == ""):
-		return errors.New("--tls-cert and --tls-key go together")
+		return errors.New("--tls-cert and --tls-key must be used together")
 	case f.clientCA != "" && f.certs == "" && f.tlsCert == "":
-		return errors.New("--client-ca asks callers for certificates, which takes --certs or --tls-cert")
+		return errors.New("--client-ca requires --certs or --tls-cert")
 	case f.joinTokenFile != "" && f.certs == "":
-		return errors.New("--join-token-file needs --certs, the folder that the node's certificates go to")
+		return errors.New("--join-token-file requires --certs, the directory for the member's certificates")
 	case f.joinTokenFile != "" && !joins:
-		return errors.New("--join-token-file goes with --join, the URL of a member")
+		return errors.New("--join-token-file requires --join")
 	}
 	return nil
 }
@@ -63,15 +63,15 @@ func (f *closedFlags) scheme() string {
 	return "http"
 }
 
-// openCerts returns the member's folder, which it first gets from the cluster if there is none and the
-// member has a join token; nil if the node is open.
+// openCerts opens the certificate directory, first fetching it with the join token if it is missing.
+// It returns nil for an unsecured member.
 func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func(why string)) (*certs.Folder, error) {
 	if f.certs == "" {
 		return nil, nil
 	}
 	switch missing := !certs.Exists(f.certs); {
 	case missing && access.token == "" && len(f.join) > 0:
-		return nil, fmt.Errorf("--join-token-file is missing: the member gets its certificates, which go to %s, with a token from trivet token join", f.certs)
+		return nil, fmt.Errorf("--join-token-file is missing: obtaining certificates for %s requires a token from trivet token join", f.certs)
 	case missing && access.token != "":
 		endpoints, err := access.endpoints(f.join)
 		if err != nil {
@@ -109,7 +109,7 @@ func (f *serveFlags) hosts(advertisedAPI string) []string {
 	return hosts
 }
 
-// security is what a node needs to be closed; the zero value is for an open one.
+// security holds the TLS and audit configuration. The zero value is unsecured.
 type security struct {
 	api       *tls.Config
 	server    *certs.Server
@@ -127,7 +127,7 @@ func (s security) certificate() httpapi.CertificateSource {
 	return s.server
 }
 
-// secure reads what the node needs, and sets the part of its configuration that is about members.
+// secure loads the security configuration and sets up peer TLS in cfg.
 func (f *serveFlags) secure(cfg *raftnode.Config, folder *certs.Folder) (s security, err error) {
 	s.hosts = f.hosts(cfg.AdvertiseAPI)
 	if s.api, s.server, err = f.apiTLS(folder, s.hosts); err != nil {
@@ -157,19 +157,18 @@ func (f *serveFlags) secure(cfg *raftnode.Config, folder *certs.Folder) (s secur
 	return s, nil
 }
 
-// keepSecure does what has to be done while the node runs, until ctx ends: it renews certificates, reads
-// changed ones, and adds admin tokens.
+// keepSecure renews and reloads certificates and adds admin tokens until ctx is done.
 func (f *serveFlags) keepSecure(ctx context.Context, node *raftnode.Node, folder *certs.Folder, s security, log *slog.Logger) {
 	go adoptTokens(ctx, node, s.first, f.data, log, s.audit)
 	if s.server != nil {
 		go s.server.Follow(ctx, log)
 	}
 	if folder != nil && folder.CA.Key == nil && f.role.Value != "replica" {
-		log.Warn("the folder of this voter has no ca.key, so nobody can join through it: copy that file from another voter, and restart", "certs", f.certs)
+		log.Warn("this voter has no ca.key, so members cannot join through it: copy the file from another voter and restart", "certs", f.certs)
 	}
 	if folder != nil && f.tlsCert == "" {
 		if err := certs.CheckDates(s.server.Certificate().Leaf, time.Now()); err != nil {
-			log.Warn("callers cannot connect until a voter has signed a new certificate, which this member asks for", "error", err)
+			log.Warn("clients cannot connect until a voter renews this member's certificate; requesting renewal", "error", err)
 		}
 		go folder.Keep(ctx, s.hosts, node.Certify, log)
 	}
@@ -191,7 +190,7 @@ func (f *closedFlags) apiTLS(folder *certs.Folder, hosts []string) (*tls.Config,
 	default:
 		return nil, nil, nil
 	}
-	// A replica that was off for long has to run before a voter can renew the certificate of its folder.
+	// A replica with an expired certificate must be able to start in order to request renewal.
 	if err := certs.CheckDates(server.Certificate().Leaf, time.Now()); err != nil && f.tlsCert != "" {
 		return nil, nil, fmt.Errorf("%w: set the clock, or renew the certificate", err)
 	}
@@ -205,7 +204,7 @@ func (f *closedFlags) apiTLS(folder *certs.Folder, hosts []string) (*tls.Config,
 	return cfg, server, nil
 }
 
-// authority lets new members in.
+// authority issues certificates to joining members.
 type authority struct{ *certs.Folder }
 
 func (a authority) Certificate() []byte { return a.CA.Cert.Raw }
@@ -222,7 +221,7 @@ func (a authority) Admit(r httpapi.AdmitRequest) (httpapi.Admission, error) {
 	return httpapi.Admission{Member: member, API: api, CAKey: key}, err
 }
 
-// joinAccess is what a member that joins knows of the cluster.
+// joinAccess holds the credentials of a joining member.
 type joinAccess struct {
 	token string
 	// tls returns the configuration for connections to a host; nil for the system's.
@@ -255,8 +254,7 @@ func (f *closedFlags) joinToken(log *slog.Logger) (joinAccess, error) {
 	return joinAccess{token: token, tls: func(host string) *tls.Config { return certs.Trust(fingerprint, host) }}, nil
 }
 
-// endpoints returns the URLs in --join. With a token they are all https://, whatever was typed: the secret
-// must not go over the network in the clear, and a closed cluster has no other.
+// endpoints returns the --join URLs. With a token it forces HTTPS, to protect the secret.
 func (a joinAccess) endpoints(typed []string) ([]string, error) {
 	urls, err := connect.ParseEndpoints("--join", typed)
 	if a.token != "" {
@@ -281,7 +279,7 @@ func (a joinAccess) ask(ctx context.Context, endpoint string, r client.JSONReque
 	return connect.NewRawClient(by).SendOnce(ctx, endpoint, r, timeout)
 }
 
-// fetchCerts makes the folder of a new member: a member of the cluster signs its keys.
+// fetchCerts makes the directory of a new member: a member of the cluster signs its keys.
 func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, urls []string, access joinAccess, told func(why string)) error {
 	memberRequest, memberKey, err := certs.Request(id, nil)
 	if err != nil {
@@ -306,7 +304,7 @@ func (f *closedFlags) fetchCerts(ctx context.Context, id, role string, hosts, ur
 		CAKey  []byte `json:"ca_key"`
 	}
 	if err := json.Unmarshal(answer, &got); err != nil {
-		return errors.New("--join: bad_response: an answer that no node gives")
+		return errors.New("--join: bad_response: not a Trivet response")
 	}
 	var admission certs.Admission
 	for _, cert := range []struct {

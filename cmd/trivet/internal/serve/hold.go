@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// heldWriter keeps what is written to it until release is called. If a node cannot start, it prints
+// heldWriter keeps what is written to it until release is called. If a member cannot start, it prints
 // a single line with the reason, which earlier log lines would hide.
 type heldWriter struct {
 	mu   sync.Mutex
@@ -31,7 +31,7 @@ func (h *heldWriter) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.released = true
-	// An error is ignored, because a node should not stop only because it cannot log.
+	// An error is ignored, because a member should not stop only because it cannot log.
 	_, _ = h.out.Write(h.held)
 	h.held = nil
 }

@@ -32,12 +32,12 @@ const (
 )
 
 // joinThrough returns a function that adds a member to the cluster through the API of any of the
-// nodes.
+// members.
 //
 // It always adds the member as a replica, which is quick, because no new member has the whole log
 // yet. The member asks to become a voter itself once it has caught up.
 //
-// With replaces, the member takes the place of a dead one with its id.
+// With replaces, the member takes the place of a dead one with its ID.
 func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces bool, told func(why string)) (func(raftnode.JoinRequest) (raftnode.Joined, error), error) {
 	endpoints, err := access.endpoints(urls)
 	if err != nil {
@@ -62,9 +62,8 @@ func joinThrough(ctx context.Context, urls []string, access joinAccess, replaces
 	}, nil
 }
 
-// sendToAny sends a request to one member after the other. It repeats that, with growing random pauses,
-// while none answers or the cluster cannot decide, and passes the reasons to told whenever they change. It
-// returns an error if the cluster refuses, or if no member can be asked and a reason will not pass.
+// sendToAny tries each endpoint in turn, with jittered exponential backoff, and reports new failure
+// reasons to told. It gives up only on a rejection or a permanent connection error.
 func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r client.JSONRequest, told func(why string)) ([]byte, error) {
 	var err error
 	if access.certificate, err = access.certificateFiles.Read(); err != nil {
@@ -104,7 +103,7 @@ func sendToAny(ctx context.Context, endpoints []string, access joinAccess, r cli
 	}
 }
 
-// The codes of members that want to know who asks.
+// Error codes returned by secured members.
 var (
 	httpsRequired   = trivetpb.Code_HTTPS_REQUIRED.Info().Name
 	unauthenticated = trivetpb.Code_UNAUTHENTICATED.Info().Name
@@ -113,7 +112,7 @@ var (
 // refusal is the error of a member that gives up joining.
 func (a joinAccess) refusal(err *client.Error) error {
 	if a.token == "" && (err.Code == httpsRequired || err.Code == unauthenticated || err.Status == 0) {
-		return fmt.Errorf("--join: %s lets in only who has a token: make one with trivet token join, and give it with --join-token-file and --certs", err.Node)
+		return fmt.Errorf("--join: %s requires a join token: create one with trivet token join, and pass --join-token-file and --certs", err.Node)
 	}
 	if err.Status == 0 {
 		return fmt.Errorf("--join: %s: %s", err.Node, err.Detail)
@@ -121,23 +120,22 @@ func (a joinAccess) refusal(err *client.Error) error {
 	return &joinRefused{err.Code, err.Detail}
 }
 
-// joinRefused is the error of a member that the cluster does not let in.
+// joinRefused means that the cluster rejected the join request.
 type joinRefused struct{ code, detail string }
 
 func (e *joinRefused) Error() string { return "--join: " + e.code + ": " + e.detail }
 
-// A member whose place is taken has not worked for deadTime, by the word of the cluster, which is asked every deadPause: one that is
-// only started again is back by then.
+// A member is replaced only after the cluster reports it unhealthy for deadTime, polled every
+// deadPause. This is long enough for a restart.
 const (
 	deadTime  = 10 * time.Second
 	deadPause = 500 * time.Millisecond
 )
 
-// removeDead removes the member with this id if it is dead: its data folder is gone, and the process that asks to join
-// has come in its place. A member that works keeps its id, and refused is returned. So it is if there is no such member,
-// because then something else is in use, for example the address.
+// removeDead removes the dead member that this process replaces. It returns refused if that member is
+// healthy, or does not exist, in which case the conflict has another cause.
 func removeDead(ctx context.Context, endpoints []string, access joinAccess, id string, refused *joinRefused, told func(why string)) error {
-	told("waiting whether member " + id + " works")
+	told("checking whether member " + id + " is healthy")
 	for since := time.Now(); time.Since(since) < deadTime; {
 		answer, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodGet, Path: "/v1/cluster", Idempotent: true}, told)
 		if err != nil {
@@ -150,7 +148,7 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 			} `json:"members"`
 		}
 		if err := json.Unmarshal(answer, &cluster); err != nil {
-			return errors.New("--join: bad_response: an answer that no node gives")
+			return errors.New("--join: bad_response: not a Trivet response")
 		}
 		dead := false
 		for _, m := range cluster.Members {
@@ -165,15 +163,15 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 			return ctx.Err()
 		}
 	}
-	told("the data folder of member " + id + " is gone, so it is removed and added again")
+	told("the data directory of member " + id + " is lost; removing and re-adding the member")
 	_, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/" + id, Idempotent: true}, told)
 	if err != nil {
-		return fmt.Errorf("member %s comes back with an empty data folder, and an admin has to remove it first (trivet cluster remove %s); then give it a new join token: %w", id, id, err)
+		return fmt.Errorf("member %s has an empty data directory: an admin must remove it (trivet cluster remove %s) and issue a new join token: %w", id, id, err)
 	}
 	return nil
 }
 
-// joinReasons are why the members have not let this one in, one for each endpoint.
+// joinReasons records the latest join failure for each endpoint.
 type joinReasons struct {
 	told func(why string)
 
@@ -198,7 +196,7 @@ func (j *joinReasons) tell() {
 	}
 }
 
-// MemberAdded is the answer to POST /v1/cluster/members.
+// MemberAdded is the response to POST /v1/cluster/members.
 type MemberAdded struct {
 	Cluster    string   `json:"cluster"`
 	Recovered  []string `json:"recovered_from"`
@@ -217,7 +215,7 @@ type MemberAdded struct {
 func joinedOf(answer []byte) (raftnode.Joined, error) {
 	var a MemberAdded
 	if err := json.Unmarshal(answer, &a); err != nil || a.Cluster == "" {
-		return raftnode.Joined{}, errors.New("--join: bad_response: an answer that no node gives")
+		return raftnode.Joined{}, errors.New("--join: bad_response: not a Trivet response")
 	}
 	joined := raftnode.Joined{Cluster: a.Cluster, Index: a.Index, RecoveredFrom: a.Recovered}
 	for _, m := range a.Members {

@@ -50,11 +50,11 @@ func listen(ctx context.Context, flag, address string, insecure bool) (net.Liste
 
 // beyondLoopback is the error for an address that other machines can reach.
 func beyondLoopback(what string) error {
-	return fmt.Errorf("is beyond loopback (%s), where a node takes --certs, the folder that trivet cert init makes for it, or --insecure to stay open to everybody", what)
+	return fmt.Errorf("is not a loopback address (%s): use --certs with a directory from trivet cert init, or --insecure to allow unauthenticated access", what)
 }
 
-// everywhere is what a node without a host in its address listens on.
-const everywhere = "every address of this machine"
+// everywhere is what a member without a host in its address listens on.
+const everywhere = "all interfaces"
 
 // onlyLoopback returns nil if only this machine can reach the host, otherwise the reason.
 func onlyLoopback(ctx context.Context, host string) error {
@@ -65,7 +65,7 @@ func onlyLoopback(ctx context.Context, host string) error {
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupIPAddr(ctx, host)
 	if err != nil {
-		return fmt.Errorf("cannot be listened on: %w", err)
+		return fmt.Errorf("cannot be resolved: %w", err)
 	}
 	for _, a := range addrs {
 		switch {

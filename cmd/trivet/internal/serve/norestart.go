@@ -14,13 +14,10 @@ import (
 	"trivet/raftnode"
 )
 
-// ended returns the error of a node that has ended, with what to do about the data folder if that is not
-// obvious.
+// ended adds advice and an exit status to a member's final error.
 //
-// A node that must not be started again has the exit status of --no-restart-status. By default that is the one
-// of every node that cannot start, because scripts may know it. A supervisor that can tell them apart gives
-// another: deploy/systemd/trivet.service has 78, "configuration error" in sysexits.h, which no other command
-// uses, nor the Go runtime.
+// Permanent failures use --no-restart-status, which defaults to 1 for compatibility. The systemd unit
+// sets it to 78 (EX_CONFIG), which neither another command nor the Go runtime uses.
 func (f *serveFlags) ended(err error) error {
 	if err != nil {
 		cli.Notify(cli.StatusLine(err.Error()))
@@ -34,7 +31,7 @@ func (f *serveFlags) ended(err error) error {
 	return err
 }
 
-// folderAdvice says what to do if the system does not let this process use its data folder, "" for any other
+// folderAdvice says what to do if the system does not let this process use its data directory, "" for any other
 // error.
 func folderAdvice(folder string, err error) string {
 	failed := (*fs.PathError)(nil)
@@ -47,14 +44,14 @@ func folderAdvice(folder string, err error) string {
 		if u, err := user.Current(); err == nil && u.Username != "" {
 			name = u.Username
 		}
-		return fmt.Sprintf("the data folder and all that is in it must belong to the user that runs the node, %s here: chown -R %s %s", name, name, folder)
+		return fmt.Sprintf("the data directory and its contents must be owned by the member's user, %s: chown -R %s %s", name, name, folder)
 	case errors.Is(err, syscall.EROFS):
-		return fmt.Sprintf("nothing can be written there; if systemd runs the node, its unit must allow the folder: ReadWritePaths=%s", folder)
+		return fmt.Sprintf("the file system is read-only; under systemd, add this to the unit: ReadWritePaths=%s", folder)
 	}
 	return ""
 }
 
-// within reports whether a path is the folder or below it.
+// within reports whether a path is the directory or below it.
 func within(path, folder string) bool {
 	rest, err := filepath.Rel(folder, path)
 	return err == nil && rest != ".." && !strings.HasPrefix(rest, "../")

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// servePprof serves the profiles of this process until end is called, for `go tool pprof`. The address must be of this
-// machine alone, also on a node that is closed to strangers: the port asks nobody who they are.
+// servePprof serves profiles until end is called. The endpoint is unauthenticated, so the address must
+// be loopback even on a secured member.
 func servePprof(ctx context.Context, address string, log *slog.Logger) (end func(), err error) {
 	if address == "" {
 		runtime.MemProfileRate = 0 // nobody could read the samples, whose table takes a MiB
@@ -25,7 +25,7 @@ func servePprof(ctx context.Context, address string, log *slog.Logger) (end func
 		return nil, fmt.Errorf("--pprof: %q is not HOST:PORT", address)
 	}
 	if onlyLoopback(ctx, host) != nil {
-		return nil, fmt.Errorf("--pprof: %s is no address of loopback, such as 127.0.0.1:6060; the port asks nobody who they are, so others must not reach it", address)
+		return nil, fmt.Errorf("--pprof: %s is not a loopback address such as 127.0.0.1:6060; profiles are served without authentication", address)
 	}
 	ln, err := listen(ctx, "pprof", address, false)
 	if err != nil {
@@ -36,20 +36,20 @@ func servePprof(ctx context.Context, address string, log *slog.Logger) (end func
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
 	server := &http.Server{ReadHeaderTimeout: 10 * time.Second, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// A web page may have its own name lead here, and a browser would let it read the answer.
+		// Guard against DNS rebinding.
 		if u := (&url.URL{Host: r.Host}).Hostname(); u != "localhost" && net.ParseIP(u) == nil {
-			http.Error(w, "ask for this by an IP address, or localhost", http.StatusMisdirectedRequest)
+			http.Error(w, "the host must be an IP address or localhost", http.StatusMisdirectedRequest)
 			return
 		}
 		mux.ServeHTTP(w, r)
 	})}
 	go func() { _ = server.Serve(ln) }() // it ends by end alone
-	log.Info("profiled by go tool pprof", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
+	log.Info("serving pprof profiles", "url", "http://"+ln.Addr().String()+"/debug/pprof/")
 	return func() { server.Close() }, nil
 }
 
-// NthPprof is the address for one of several nodes of a machine, from 0: the first has address, and the others have the ports
-// after it. One that serve refuses is left as it is.
+// NthPprof adds a zero-based member index to the port of address. Invalid addresses and port 0 are
+// returned unchanged.
 func NthPprof(address string, node int) string {
 	host, port, err := net.SplitHostPort(address)
 	if first, perr := strconv.Atoi(port); err == nil && perr == nil && first != 0 {

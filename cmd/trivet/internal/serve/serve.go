@@ -19,20 +19,18 @@ import (
 )
 
 const (
-	// StopTime is how long a node that stops waits for the requests under way. Closing the node may
-	// then take as long again.
+	// StopTime limits each shutdown phase: draining requests, and closing the member.
 	StopTime = 5 * time.Second
 	// Of the first StopTime, resignTime is for handing over the leadership, and leaveTime for
-	// callers to change to other nodes.
+	// callers to change to other members.
 	resignTime = 2 * time.Second
 	leaveTime  = 250 * time.Millisecond
 )
 
-// errJoinsInstead is the end of a node that was to be a first member, and has found the cluster running. It is to be
-// started again, to join.
-var errJoinsInstead = errors.New("the cluster runs already")
+// errJoinsInstead means that an initial member found the cluster running and must restart to join it.
+var errJoinsInstead = errors.New("the cluster is already running")
 
-// serve runs the node until a signal arrives or the context ends.
+// serve runs the member until a signal arrives or the context is done.
 func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -61,8 +59,8 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	if signalled, err := untilSignal(ctx, signals, func(ctx context.Context) (err error) {
 		folder, err = f.openCerts(ctx, access, func(why string) {
 			held.release()
-			log.Warn("no certificates yet; trying again", "node", f.id, "why", why)
-			cli.Notify(cli.StatusLine("waits for its certificates: " + why))
+			log.Warn("no certificates yet; retrying", "node", f.id, "why", why)
+			cli.Notify(cli.StatusLine("waiting for certificates: " + why))
 		})
 		return err
 	}); signalled || err != nil {
@@ -78,14 +76,14 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	if len(f.join) > 0 && cfg.InitialCluster == nil {
 		if cfg.Join, err = joinThrough(ctx, f.join, access, f.initialCluster != "", func(why string) {
 			held.release() // it may take long, and the log shows the progress
-			log.Warn("not let in yet; trying again", "node", f.id, "why", why)
-			cli.Notify(cli.StatusLine("waits to be let in: " + why))
+			log.Warn("cannot join yet; retrying", "node", f.id, "why", why)
+			cli.Notify(cli.StatusLine("waiting to join: " + why))
 		}); err != nil {
 			return err
 		}
 	}
-	// Both addresses are opened before the data folder: an address in use usually means that the
-	// node runs already, or that the folder does not belong to this command line.
+	// Both addresses are opened before the data directory: an address in use usually means that the
+	// member runs already, or that the directory does not belong to this command line.
 	api, err := listen(ctx, "api", f.api, f.insecure || folder != nil)
 	if err != nil {
 		return err
@@ -134,7 +132,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		err  error
 	}
 	opening := make(chan result, 1)
-	cli.Notify(cli.StatusLine("reads and checks " + f.data))
+	cli.Notify(cli.StatusLine("loading and verifying " + f.data))
 	go func() {
 		node, err := raftnode.Open(cfg)
 		opening <- result{node, err}
@@ -202,12 +200,12 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		log.Info("stopping", "node", f.id)
 	case <-node.Failed():
 		if len(f.join) > 0 && errors.Is(node.Err(), raftnode.ErrFoundCluster) {
-			log.Info("the cluster runs already: joining it", "node", f.id, "why", node.Err())
+			log.Info("the cluster is already running; joining it", "node", f.id, "why", node.Err())
 			f.stop(log, server, node)
 			return errJoinsInstead
 		}
 		if errors.Is(node.Err(), raftnode.ErrRemoved) {
-			// The request that removed this node may have been sent to this node, and needs its
+			// The request that removed this member may have been sent to this member, and needs its
 			// answer.
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			_ = server.Shutdown(ctx)
@@ -215,7 +213,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		}
 		// Nothing else is closed. The disk may hang, and a process that waits for it would look
 		// alive.
-		return fmt.Errorf("node %s took itself out of service: %w", f.id, node.Err())
+		return fmt.Errorf("member %s took itself out of service: %w", f.id, node.Err())
 	case err := <-served:
 		return errors.Join(err, node.Close(context.Background()))
 	}
@@ -229,9 +227,9 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	select {
 	case <-stopped:
 	case <-signals:
-		return fmt.Errorf("node %s was ended by a second signal before it had stopped", f.id)
+		return fmt.Errorf("shutdown of member %s was aborted by a second signal", f.id)
 	case <-node.Failed():
-		return fmt.Errorf("node %s failed while it was stopping: %w", f.id, node.Err())
+		return fmt.Errorf("member %s failed while it was stopping: %w", f.id, node.Err())
 	}
 	log.Info("stopped", "node", f.id)
 	return nil
@@ -256,11 +254,11 @@ func untilSignal(ctx context.Context, signals <-chan os.Signal, step func(contex
 	}
 }
 
-// stop stops the node gracefully, if its time is enough for that.
+// stop stops the member gracefully, if its time is enough for that.
 func (f *serveFlags) stop(log *slog.Logger, server *httpapi.Server, node *raftnode.Node) {
 	// The order matters. First the leadership is handed over, while everything is still served:
 	// waiting writes go to the next leader, and none is refused. Meanwhile callers change to other
-	// nodes, between their requests. Then the API closes. The node closes last, because the
+	// members, between their requests. Then the API closes. The member closes last, because the
 	// remaining requests need the cluster.
 	ctx, cancel := context.WithTimeout(context.Background(), StopTime)
 	defer cancel()
@@ -275,16 +273,16 @@ func (f *serveFlags) stop(log *slog.Logger, server *httpapi.Server, node *raftno
 	if errors.Is(err, raftnode.ErrNoSuccessor) {
 		log.Info("no other member can take over the leadership: they are stopping or down", "node", f.id)
 	} else if err != nil {
-		log.Warn("leadership was not handed over", "node", f.id, "error", err)
+		log.Warn("leadership transfer failed", "node", f.id, "error", err)
 	}
 	<-left
 	f.stopEtcd(ctx, log)
 	if err := server.Shutdown(ctx); err != nil {
-		log.Warn("requests under way were cut off", "node", f.id, "error", err)
+		log.Warn("aborted in-flight requests during shutdown", "node", f.id, "error", err)
 	}
 	ctx, cancel = context.WithTimeout(context.Background(), StopTime)
 	defer cancel()
 	if err := node.Close(ctx); err != nil && !errors.Is(err, raftnode.ErrNoSuccessor) {
-		log.Warn("not stopped gracefully", "node", f.id, "error", err)
+		log.Warn("graceful shutdown failed", "node", f.id, "error", err)
 	}
 }

@@ -30,7 +30,7 @@ func TestAdvertisedAPI(t *testing.T) {
 		var cfg raftnode.Config
 		err := (&serveFlags{advertiseAPI: typed, advertisePeer: "10.0.0.1:7171"}).advertise(&cfg, nil, nil)
 		if want == "" {
-			require.ErrorContains(t, err, "is no URL such as http://10.0.0.1:7071", typed)
+			require.ErrorContains(t, err, "is not a URL such as http://10.0.0.1:7071", typed)
 			continue
 		}
 		require.NoError(t, err, typed)

@@ -19,7 +19,7 @@ import (
 	"trivet/store"
 )
 
-// config returns the configuration of the node, as far as the command line has it.
+// config returns the configuration of the member, as far as the command line has it.
 func (f *serveFlags) config() (raftnode.Config, error) {
 	cfg := raftnode.Config{
 		ID:              f.id,
@@ -41,23 +41,23 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 	case f.data == "":
 		return cfg, errors.New("--data is empty")
 	case cfg.Replica && f.initialCluster != "" && len(f.join) == 0:
-		return cfg, errors.New("--role: the first members of a cluster are voters")
+		return cfg, errors.New("--role: initial members must be voters")
 	case f.maxValue < 1 || f.maxValue > store.HardMaxValueBytes:
-		return cfg, fmt.Errorf("--max-value: %v is not from 1B to %v", f.maxValue, units.Size(store.HardMaxValueBytes))
+		return cfg, fmt.Errorf("--max-value: %v is not between 1B and %v", f.maxValue, units.Size(store.HardMaxValueBytes))
 	case f.snapshotBytes < 1:
-		return cfg, errors.New("--snapshot-bytes must be more than zero")
+		return cfg, errors.New("--snapshot-bytes must be positive")
 	case f.maxRestore < 1 || f.maxRestore > httpapi.HardMaxRestoreBytes:
-		return cfg, fmt.Errorf("--max-restore: %v is not from 1B to %v", f.maxRestore, units.Size(httpapi.HardMaxRestoreBytes))
+		return cfg, fmt.Errorf("--max-restore: %v is not between 1B and %v", f.maxRestore, units.Size(httpapi.HardMaxRestoreBytes))
 	case slices.ContainsFunc(f.allowHost, func(name string) bool { return strings.ContainsAny(strings.TrimSpace(name), "/:* \t") }):
-		return cfg, errors.New("--allow-host takes names such as trivet.example, without http:// and port")
+		return cfg, errors.New("--allow-host takes host names such as trivet.example, without a scheme or port")
 	case f.maxLockWaits < 1:
-		return cfg, errors.New("--max-lock-waits must be more than zero")
+		return cfg, errors.New("--max-lock-waits must be positive")
 	case f.logSlow < 0:
 		return cfg, errors.New("--log-slow must not be negative")
 	case f.history <= 0:
-		return cfg, errors.New("--history must be more than zero")
+		return cfg, errors.New("--history must be positive")
 	case f.noRestartStatus < 1 || f.noRestartStatus > 255:
-		return cfg, fmt.Errorf("--no-restart-status: %d is not from 1 to 255", f.noRestartStatus)
+		return cfg, fmt.Errorf("--no-restart-status: %d is not between 1 and 255", f.noRestartStatus)
 	}
 	if err := f.closedFlags.check(f.insecure, len(f.join) > 0); err != nil {
 		return cfg, err
@@ -76,12 +76,12 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 	if len(f.join) > 0 && (!listed || cfg.Replica || f.late) {
 		cfg.InitialCluster = nil // it joins
 	}
-	// This folder has no cluster yet. Errors are reported here, so that they can name the flags and
-	// no folder is created in vain.
+	// This directory has no cluster yet. Errors are reported here, so that they can name the flags and
+	// no directory is created in vain.
 	if _, err := os.Stat(filepath.Join(f.data, "member.json")); errors.Is(err, fs.ErrNotExist) && len(f.join) == 0 {
 		switch {
 		case f.initialCluster == "":
-			return cfg, fmt.Errorf("--initial-cluster or --join is missing, and data folder %s knows no cluster yet; a first member by itself has --initial-cluster %s=%s", f.data, f.id, withHost(f.peer))
+			return cfg, fmt.Errorf("--initial-cluster or --join is missing, and data directory %s is not initialized; for a single-member cluster, use --initial-cluster %s=%s", f.data, f.id, withHost(f.peer))
 		case !listed:
 			return cfg, fmt.Errorf("--initial-cluster: this member, %s, is not in the list", f.id)
 		}
@@ -97,15 +97,15 @@ func (f *serveFlags) allowedHosts(advertisedAPI string) []string {
 	return f.allowHost
 }
 
-// advertise sets the addresses that other nodes and clients are told.
+// advertise sets the addresses that other members and clients are told.
 func (f *serveFlags) advertise(cfg *raftnode.Config, api, peer net.Listener) error {
 	cfg.AdvertisePeer = f.advertisePeer
 	if cfg.AdvertisePeer == "" {
 		cfg.AdvertisePeer = reachable(f.peer, peer)
 	}
 	if cfg.AdvertisePeer == "" {
-		// The node listens on all addresses. The list has the one that the other members use. If
-		// the data folder has a cluster, it has the address too.
+		// The member listens on all addresses. The list has the one that the other members use. If
+		// the data directory has a cluster, it has the address too.
 		cfg.AdvertisePeer = f.listedAt
 	}
 	peerHost, _, err := net.SplitHostPort(cfg.AdvertisePeer)
@@ -123,7 +123,7 @@ func (f *serveFlags) advertise(cfg *raftnode.Config, api, peer net.Listener) err
 		}
 		u, err := url.Parse(cfg.AdvertiseAPI)
 		if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
-			return fmt.Errorf("--advertise-api: %q is no URL such as http://10.0.0.1:7071", cfg.AdvertiseAPI)
+			return fmt.Errorf("--advertise-api: %q is not a URL such as http://10.0.0.1:7071", cfg.AdvertiseAPI)
 		}
 		return nil
 	}
@@ -131,10 +131,10 @@ func (f *serveFlags) advertise(cfg *raftnode.Config, api, peer net.Listener) err
 	switch {
 	case address != "":
 	case peerHost != "":
-		// The node listens on all addresses, and so also on the host of the peer port.
+		// The member listens on all addresses, and so also on the host of the peer port.
 		address = net.JoinHostPort(peerHost, portOf(api))
 	default:
-		return fmt.Errorf("--advertise-peer is missing: the node listens on every address, at %s and %s, and must say by which HOST:PORT other members reach it", f.api, f.peer)
+		return fmt.Errorf("--advertise-peer is missing: it is required when listening on all interfaces (%s and %s)", f.api, f.peer)
 	}
 	cfg.AdvertiseAPI = f.scheme() + "://" + address
 	return nil

@@ -50,43 +50,42 @@ type serveFlags struct {
 	version string
 }
 
+// New returns the serve command.
 func New() *cobra.Command {
 	f := &serveFlags{quota: 8 << 30, maxValue: 1 << 20, snapshotBytes: raftnode.DefaultSnapshotBytes, maxRestore: httpapi.HardMaxRestoreBytes}
 	cmd := &cobra.Command{
 		Use:   "serve --id ID --data DIR",
-		Short: "Run one node",
-		Long: `Run one node of a cluster in the foreground: its HTTP API on --api, and the port
-that the members reach each other by on --peer.
+		Short: "Run a cluster member",
+		Long: `Run one cluster member in the foreground. It serves the HTTP API on --api and
+other members on --peer.
 
-The first members of a new cluster are started with the same --initial-cluster,
-each with its own --id, --data and --peer. From then on the data folder knows
-the cluster, and --initial-cluster is ignored.
+To bootstrap a cluster, start each initial member with the same
+--initial-cluster and its own --id, --data and --peer.
 
-A further member is started with --join and the URL of any member's API. It asks
-to be let in, again and again while no member answers, catches up and then votes
-or, with --role replica, never does. The same command goes on from wherever it
-was ended; --join is ignored once the data folder knows its cluster. A member
-that was removed stops with exit status 1, or that of --no-restart-status.
+To add a member, start it with --join and the API URL of any member. It retries
+until it is admitted, catches up, and becomes a voter unless --role is replica.
+An interrupted join resumes on restart. Both flags are ignored once the data
+directory is initialized.
 
-With both, the same command line serves for every member for good, as in a
-container whose volume may be lost. A member in the list begins the new cluster
-with the others. If that runs already, it joins it, and takes the place of the
-dead member that had its id.
+With both flags, one command line works for the life of the cluster, even if a
+container loses its volume. A listed member bootstraps the cluster with the
+others or, if it is already running, joins it and replaces the dead member with
+the same ID.
 
-With --certs, the folder that trivet cert init has made for this member, nothing
-goes over the network in the clear, callers need an API token, and nobody but
-members reaches the peer port. An address beyond loopback takes that, or
---insecure for a node that has something else in front.
+--certs, the member's directory from trivet cert init, encrypts all traffic,
+requires API tokens and restricts the peer port to members. Listening on a
+non-loopback address requires --certs or --insecure.
 
-On SIGTERM or SIGINT the node says on /readyz that it is draining, hands its
-leadership over, closes each connection behind its next answer, then takes no more
-requests, finishes those under way and exits with status 0; a second signal ends
-it at once. Where it cannot start, it exits with status
-1 and one line that names the file, address or flag at fault. If starting it again
-cannot help, because the member was removed or the data folder is not its own, the
-status is that of --no-restart-status. The log goes to standard error; the line
-"listening" says that the node takes requests, and systemd is told the same
-(Type=notify).`,
+On SIGTERM or SIGINT, the member reports draining on /readyz, transfers
+leadership, closes each connection after its next response, finishes in-flight
+requests and exits with status 0. A second signal stops it immediately.
+
+If startup fails, it prints the file, address or flag at fault and exits with
+status 1. If restarting cannot help, because the member was removed or the data
+directory belongs to another, the status is --no-restart-status.
+
+Logs go to standard error. Once the member accepts requests, it logs "listening"
+and notifies systemd (Type=notify).`,
 		Example: `  trivet serve --id n1 --data /var/lib/trivet \
     --api 127.0.0.1:7071 --peer 127.0.0.1:7171 \
     --initial-cluster n1=127.0.0.1:7171,n2=127.0.0.1:7172,n3=127.0.0.1:7173
@@ -103,43 +102,43 @@ status is that of --no-restart-status. The log goes to standard error; the line
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVar(&f.id, "id", "", "this member's name in the cluster, for good: 1 to 64 of a-z, A-Z, 0-9, '.', '-', '_'")
-	flags.StringVar(&f.data, "data", "", "folder of everything that the node keeps; made where it is missing")
-	flags.StringVar(&f.api, "api", "127.0.0.1:7071", "address of the HTTP API")
-	flags.StringVar(&f.peer, "peer", "127.0.0.1:7171", "address of the port for other members")
-	flags.StringVar(&f.initialCluster, "initial-cluster", "", "first members of a new cluster, as ID=HOST:PORT,…, the same on each of them")
-	flags.StringVar(&f.clusterToken, "cluster-token", "", "any text, tells new clusters apart whose --initial-cluster is the same")
-	flags.StringSliceVar(&f.join, "join", nil, "URLs of members of a running cluster to join; any of them will do")
-	f.role = cli.ChoiceFlag(cmd, "role", "what becomes of a member that joins", "voter", "replica")
-	flags.StringVar(&f.advertiseAPI, "advertise-api", "", "URL under which clients reach the API (default: that of --api)")
-	flags.StringVar(&f.advertisePeer, "advertise-peer", "", "HOST:PORT under which members reach --peer (default: --peer)")
-	f.timing = cli.ChoiceFlag(cmd, "timing", "how far the members are from each other", "lan", "wan")
-	f.logStore = cli.ChoiceFlag(cmd, "log-store", "what keeps the log; by default what the data folder has, wal in a new one", raftnode.LogStoreWAL, raftnode.LogStoreBoltDB)
-	f.logStore.Value = "" // use the kind that the folder has
+	flags.StringVar(&f.id, "id", "", "permanent member ID: 1 to 64 characters from a-z, A-Z, 0-9, '.', '-', '_'")
+	flags.StringVar(&f.data, "data", "", "data directory; created if missing")
+	flags.StringVar(&f.api, "api", "127.0.0.1:7071", "listen address for the HTTP API")
+	flags.StringVar(&f.peer, "peer", "127.0.0.1:7171", "listen address for peer traffic")
+	flags.StringVar(&f.initialCluster, "initial-cluster", "", "initial members as ID=HOST:PORT,…; must be identical on each of them")
+	flags.StringVar(&f.clusterToken, "cluster-token", "", "arbitrary text that distinguishes clusters with the same --initial-cluster")
+	flags.StringSliceVar(&f.join, "join", nil, "API URLs of one or more members of the cluster to join")
+	f.role = cli.ChoiceFlag(cmd, "role", "role of a joining member", "voter", "replica")
+	flags.StringVar(&f.advertiseAPI, "advertise-api", "", "API URL to advertise to clients (default: derived from --api)")
+	flags.StringVar(&f.advertisePeer, "advertise-peer", "", "HOST:PORT to advertise to other members (default: --peer)")
+	f.timing = cli.ChoiceFlag(cmd, "timing", "timeout profile for the network between members", "lan", "wan")
+	f.logStore = cli.ChoiceFlag(cmd, "log-store", "log storage engine (default: the existing one, or wal)", raftnode.LogStoreWAL, raftnode.LogStoreBoltDB)
+	f.logStore.Value = "" // use the kind that the directory has
 	flags.BoolVar(&f.directIO, "direct-io", true, "write the log with io_uring and O_DIRECT where available; if false, use the page cache and fdatasync")
 	f.etcdFlags.add(flags)
-	flags.Var(&f.quota, "quota", "most live data, keys and values; the leader's holds for all; 0 for no bound")
-	flags.Var(&f.maxValue, "max-value", "longest value; if it is not set, --etcd takes all that etcd takes, requests of 1.5MiB")
-	flags.DurationVar(&f.history, "history", 5*time.Minute, "how long old revisions can be read, up to the last 100,000; the leader's holds for all")
-	flags.Var(&f.snapshotBytes, "snapshot-bytes", "log written between two snapshots; unless this is below the default, a larger state may wait for more, up to its own size")
-	flags.Var(&f.maxRestore, "max-restore", "largest backup that is restored; it is in every node's memory meanwhile")
-	flags.IntVar(&f.maxLockWaits, "max-lock-waits", 4096, "most requests that wait for a lock here at one time")
+	flags.Var(&f.quota, "quota", "maximum size of live data, 0 for unlimited; the leader's setting applies cluster-wide")
+	flags.Var(&f.maxValue, "max-value", "maximum value size; if unset, the etcd API accepts requests of up to 1.5MiB, like etcd")
+	flags.DurationVar(&f.history, "history", 5*time.Minute, "retention time for old revisions, up to 100,000 of them; the leader's setting applies cluster-wide")
+	flags.Var(&f.snapshotBytes, "snapshot-bytes", "log size that triggers a snapshot; unless set below the default, it can grow to the size of the state")
+	flags.Var(&f.maxRestore, "max-restore", "maximum size of a snapshot to restore; every member holds it in memory")
+	flags.IntVar(&f.maxLockWaits, "max-lock-waits", 4096, "maximum number of requests waiting for locks on this member")
 	flags.BoolVar(&f.httpFastPath, "http-fast-path", true, "serve common HTTP/1.1 requests without net/http, which saves CPU; if false, use net/http for all")
-	flags.StringSliceVar(&f.allowHost, "allow-host", nil, "names under which web browsers may reach the API; its addresses, localhost and --advertise-api always are")
-	f.logLevel = cli.ChoiceFlag(cmd, "log-level", "least level to log", "info", "debug", "warn", "error")
-	f.logFormat = cli.ChoiceFlag(cmd, "log-format", "form of the log", "text", "json")
-	flags.DurationVar(&f.logSlow, "log-slow", time.Second, "log requests that take at least that long; 0 for none")
-	flags.StringVar(&f.otlp, "otlp", "", "URL of an OpenTelemetry collector, as http://127.0.0.1:4318, for the requests whose callers trace them")
-	flags.StringVar(&f.pprof, "pprof", "", "address of loopback, as 127.0.0.1:6060, at which this process is profiled by go tool pprof")
-	flags.StringVar(&f.certs, "certs", "", "folder with this member's certificates: closes the node to whoever has no API token, and the peer port to all but members")
-	f.joinCertificate.AddFlags(flags, "for --join at a member")
-	flags.StringVar(&f.tlsCert, "tls-cert", "", "file with a certificate of your own for the API; read again when it changes")
-	flags.StringVar(&f.tlsKey, "tls-key", "", "file with its key")
-	flags.StringVar(&f.clientCA, "client-ca", "", "file with the CA whose certificates callers must have, beside their token")
-	flags.StringVar(&f.joinTokenFile, "join-token-file", "", "file with a token from trivet token join: gets the member its certificates, and lets it in")
-	flags.StringVar(&f.auditLog, "audit-log", "", "file that gets a line of JSON for each administrative call; - for standard error")
-	flags.BoolVar(&f.insecure, "insecure", false, "listen beyond loopback without encryption or authentication")
-	flags.IntVar(&f.noRestartStatus, "no-restart-status", cli.ExitNo, "exit status if starting again cannot help: the member was removed, or the data folder is not its own")
+	flags.StringSliceVar(&f.allowHost, "allow-host", nil, "host names that browsers may use, in addition to IP addresses, localhost and --advertise-api")
+	f.logLevel = cli.ChoiceFlag(cmd, "log-level", "minimum log level", "info", "debug", "warn", "error")
+	f.logFormat = cli.ChoiceFlag(cmd, "log-format", "log format", "text", "json")
+	flags.DurationVar(&f.logSlow, "log-slow", time.Second, "log requests that take at least this long; 0 disables this")
+	flags.StringVar(&f.otlp, "otlp", "", "OpenTelemetry collector URL for traced requests, such as http://127.0.0.1:4318")
+	flags.StringVar(&f.pprof, "pprof", "", "loopback listen address for pprof profiles, such as 127.0.0.1:6060")
+	flags.StringVar(&f.certs, "certs", "", "this member's certificate directory; enables TLS, API tokens and peer authentication")
+	f.joinCertificate.AddFlags(flags, "for joining a cluster")
+	flags.StringVar(&f.tlsCert, "tls-cert", "", "custom certificate file for the API; reloaded when it changes")
+	flags.StringVar(&f.tlsKey, "tls-key", "", "private key file for --tls-cert")
+	flags.StringVar(&f.clientCA, "client-ca", "", "CA file; clients must present a certificate signed by it, in addition to their token")
+	flags.StringVar(&f.joinTokenFile, "join-token-file", "", "file with a token from trivet token join, used to obtain certificates and join")
+	flags.StringVar(&f.auditLog, "audit-log", "", "file for a JSON log of administrative requests; - for standard error")
+	flags.BoolVar(&f.insecure, "insecure", false, "allow non-loopback addresses without encryption or authentication")
+	flags.IntVar(&f.noRestartStatus, "no-restart-status", cli.ExitNo, "exit status if restarting cannot help: the member was removed, or the data directory belongs to another")
 	for _, name := range []string{"id", "data"} {
 		// This fails only if there is no such flag.
 		_ = cmd.MarkFlagRequired(name)
@@ -152,7 +151,7 @@ status is that of --no-restart-status. The log goes to standard error; the line
 		if cmd.Flags().Changed("max-value") {
 			f.longest = f.maxValue
 		}
-		// Room for two: the signal that stops the node, and one that ends it at once.
+		// Room for two: the signal that stops the member, and one that ends it at once.
 		signals := make(chan os.Signal, 2)
 		signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 		defer signal.Stop(signals)

@@ -8,8 +8,8 @@ import (
 	"trivet/raftnode"
 )
 
-// tuneHost adapts the garbage collector and the number of processors to the node of cfg, until the
-// context ends. Call opened with that node once it is open.
+// tuneHost adapts the garbage collector and the number of processors to the member of cfg, until the
+// context is done. Call opened with that member once it is open.
 func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.Node)) {
 	var serving atomic.Pointer[raftnode.Node]
 	var restoring atomic.Bool
@@ -41,5 +41,5 @@ type diskUser interface {
 	WritesSnapshot() bool
 }
 
-// holdsAProcessor reports whether syncs of the log, or a snapshot, keep a processor from the node's other work for milliseconds at a time.
+// holdsAProcessor reports whether syncs of the log, or a snapshot, keep a processor from the member's other work for milliseconds at a time.
 func holdsAProcessor(node diskUser) bool { return !node.LogDirect() || node.WritesSnapshot() }

@@ -16,8 +16,7 @@ import (
 // serviceSettings is where the packages keep the variables of the service (deploy/systemd/trivet.env).
 const serviceSettings = "/etc/trivet/trivet.env"
 
-// checkSettings finds what is easily wrong with variables that come from a file and not from a shell. file is
-// that of the service, if systemd runs this process.
+// checkSettings detects common mistakes in environment files. file is the systemd service's.
 func checkSettings(cmd *cobra.Command, file string) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		name := cli.EnvName(f.Name)
@@ -46,13 +45,13 @@ func checkSettings(cmd *cobra.Command, file string) (err error) {
 func hiddenLine(text []byte) string {
 	switch plain, err := textfile.Decode(text); {
 	case bytes.HasPrefix(text, []byte{0xEF, 0xBB, 0xBF}):
-		return ", which begins with a byte order mark, so that its first line counts for nothing: save it as UTF-8 without one"
+		return ", which begins with a byte order mark that hides its first line: save it as UTF-8 without one"
 	case err != nil || !bytes.Equal(plain, text):
-		return ", which is not UTF-8 text: save it again as that"
+		return ", which is not UTF-8 text: save it as UTF-8"
 	}
 	for line := range strings.Lines(string(text)) {
 		if strings.HasPrefix(strings.TrimSpace(line), "export ") {
-			return fmt.Sprintf(", without the word export: %q counts for nothing", strings.TrimSpace(line))
+			return fmt.Sprintf(", without the word export: %q is ignored", strings.TrimSpace(line))
 		}
 	}
 	return ""

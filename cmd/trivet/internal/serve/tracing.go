@@ -14,8 +14,8 @@ type spanSink struct{ *otlp.Exporter }
 
 func (s spanSink) Add(span httpapi.Span) { s.Exporter.Add(otlp.Span(span)) }
 
-// exportSpans returns what sends traced requests to the collector; nil if there is none. end has the last ones sent, and
-// returns a channel that is closed when that is done. It may be called more than once.
+// exportSpans starts the span exporter, or returns nil if there is no collector. end starts a final
+// flush and returns a channel that is closed on completion. It is idempotent.
 func (f *serveFlags) exportSpans(log *slog.Logger) (_ httpapi.SpanSink, end func() <-chan struct{}, _ error) {
 	done := make(chan struct{})
 	if f.otlp == "" {
