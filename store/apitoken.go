@@ -23,7 +23,7 @@ const (
 	maxUsedByBytes = 256
 )
 
-// LevelTokens is the level from which on there are API tokens.
+// LevelTokens is the first level that supports API tokens.
 const LevelTokens = 5
 
 // apiToken is an API token. Views have it too, so it is replaced and never changed.
@@ -40,7 +40,7 @@ func (t apiToken) hash() uint64 {
 	return mix(hashAPIToken, t.Id, textHash(string(b)))
 }
 
-// APITokens is the API tokens of one moment. It does not change.
+// APITokens is an immutable set of API tokens.
 type APITokens struct {
 	// tokens is by id; nil if there are none.
 	tokens *btree.Map[uint64, apiToken]
@@ -68,11 +68,11 @@ func (t *APITokens) All() iter.Seq[*access.Token] {
 // Ever reports whether there has ever been a token in the cluster.
 func (t *APITokens) Ever() bool { return t.ever }
 
-// APITokens returns the present API tokens, without a lock. The result is the same pointer until a
+// APITokens returns the current API tokens without locking. It returns the same pointer until a
 // token changes.
 //
-// Who decides about a read must call it after the data was read. A reader that sees the effects of a
-// log entry then also sees every token that was revoked up to that entry.
+// A reader that has seen the effects of a log entry and then calls APITokens also sees every
+// revocation up to that entry, so reads must be authorized again after the data is read.
 func (s *Store) APITokens() *APITokens { return s.apiTokens.Load() }
 
 // showAPITokens publishes the state's API tokens. The caller must hold s.mu, and show the rest of the

@@ -37,12 +37,12 @@ func (b *backupBounds) check(bytes uint64) error {
 	return nil
 }
 
-// CheckBackup is VerifySnapshot for a file that is to be restored through the log (RestoreChunk,
-// RestoreCommit), before any of it is proposed. It fails if the commit would be refused, and builds
-// nothing for that. The error is VerifySnapshot's, or a *trivetpb.Problem. QUOTA_EXCEEDED comes at
-// the first key beyond the quota, or beyond memory, the bytes that the process may use (0 if that
-// is not known). BAD_REQUEST means that the state has not reached the file's level yet. In a new
-// cluster that takes a moment, and the caller should wait.
+// CheckBackup verifies a snapshot and checks that a RestoreCommit would accept it, without building
+// its state. memory is the process's memory limit, or 0 if unknown.
+//
+// It returns the errors of VerifySnapshot or a *trivetpb.Problem: QUOTA_EXCEEDED at the first key
+// beyond the quota or memory, or BAD_REQUEST if the cluster has not reached the file's level, which
+// is temporary in a new cluster.
 func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	in, err := openSnapshot(r, Level)
 	if err != nil {

@@ -5,12 +5,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// MaxWalkedKeys is the most keys that one command may look at in ranges. That counts the keys that
-// it compares, counts, reads and deletes, each again for every range that it is in, and also keys
-// that were deleted after the compact revision. A command is applied in one go, and everything else
-// waits: this many keys take about a tenth of a second. It is part of the state machine from
-// levelBounded on, so it must never change, and what a command is charged must depend only on the
-// log.
+// MaxWalkedKeys is the maximum number of keys that one command may visit, which bounds how long it
+// blocks other requests. A key counts once per range that contains it, and so do keys deleted after
+// the compact revision. The limit is part of the state machine and must never change.
 const MaxWalkedKeys = 1_000_000
 
 // All commands of an entry together delay everything else too. Once they have looked at entryWalk

@@ -11,15 +11,14 @@ const (
 	// MaxKeyBytes is the longest key; the shortest has one byte. A bound of a range may have one
 	// byte more, for the key right after the longest.
 	MaxKeyBytes = 4096
-	// MaxResultBytes limits the answer to one command or read: the keys and values of all its
-	// items, and 64 bytes for each.
+	// MaxResultBytes limits the result of one command or read, counting keys, values and 64 bytes per
+	// item.
 	MaxResultBytes = 8 << 20
-	// DefaultRangeItems is the limit of a range that names none, MaxRangeItems the greatest limit.
+	// DefaultRangeItems and MaxRangeItems are the default and maximum limits of a range.
 	DefaultRangeItems = 1000
 	MaxRangeItems     = 10_000
-	// MaxDeleteKeys is the most keys that one command may delete by ranges, all ranges of a txn
-	// together. A command is applied in one go, which takes half a microsecond or more for each
-	// key, and everything else waits.
+	// MaxDeleteKeys is the maximum number of keys that one command may delete by range, which bounds
+	// how long it blocks other requests.
 	MaxDeleteKeys = 100_000
 	// DefaultMaxValueBytes and DefaultMaxTxnOps are what zero values in Limits mean.
 	// HardMaxValueBytes and HardMaxTxnOps are the greatest settings, which Apply enforces.
@@ -27,7 +26,7 @@ const (
 	DefaultMaxTxnOps     = 512
 	HardMaxValueBytes    = 4 << 20
 	HardMaxTxnOps        = 4096
-	// MaxTxnDepth is how deep txns may be in each other; one without others in it is 1 deep.
+	// MaxTxnDepth is the maximum nesting depth of transactions. A flat transaction has depth 1.
 	MaxTxnDepth = 16
 )
 
@@ -37,8 +36,8 @@ const _ = uint(keyindex.LongestValue - HardMaxValueBytes) // a version has room 
 type Limits struct {
 	// MaxValueBytes is the longest value of a put.
 	MaxValueBytes int
-	// MaxTxnOps is the most comparisons of a txn, and the most operations in either branch. The txns in
-	// it may have so many of both in all.
+	// MaxTxnOps limits a transaction's comparisons, the operations in each branch, and the total of
+	// both in its nested transactions.
 	MaxTxnOps int
 }
 
@@ -69,9 +68,8 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Check refuses everything that can be refused without looking at the state, before it is proposed.
-// It returns nil if the operation is fine. Such an operation never makes Apply return
-// ErrUnknownCommand.
+// Check validates an operation without reading the state, and returns nil if it is valid. A valid
+// operation never causes ErrUnknownCommand.
 func Check(op *trivetpb.Op, l Limits) *trivetpb.Problem {
 	if err := knownOp(op); err != nil {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%v", err)

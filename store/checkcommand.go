@@ -2,10 +2,8 @@ package store
 
 import "trivet/trivetpb"
 
-// CheckCommand is Check for a whole command as a client sends it. It refuses everything that can be
-// refused without looking at the state, before it is proposed, and returns nil if the command is
-// fine. It refuses Markers and Expire, which only leaders propose. The identity may be missing. A
-// command that it accepts never makes Apply return ErrUnknownCommand.
+// CheckCommand is like Check for a whole client command. It rejects Marker and Expire, which only
+// leaders propose. The identity is optional.
 func CheckCommand(c *trivetpb.Command, l Limits) *trivetpb.Problem {
 	if err := knownCommand(c); err != nil {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%v", err)

@@ -6,12 +6,9 @@ import (
 	"math"
 )
 
-// NextDeadline returns the replicated clock that the leader's next Expire command should
-// carry. It returns false if there is nothing to wait for. The next deadline can be that of a
-// lease, a wait for a lock, a session, an idempotency key, an upload, or something in a pool. It
-// can also be when retained history gets old enough to be compacted, in coarse steps, or when more
-// compacted history can be removed from memory, if nobody writes meanwhile. The method takes no
-// lock. Until something that is due has ended, its deadline is returned, which is then in the past.
+// NextDeadline returns the replicated clock value at which the leader should propose Expire, or
+// false if nothing is scheduled. It covers leases, lock waits, sessions, idempotency keys, uploads,
+// pools and compaction. The deadline can be in the past. It does not lock.
 func (s *Store) NextDeadline() (clockMS uint64, ok bool) {
 	next := s.next.Load()
 	return next, next != never

@@ -1,8 +1,7 @@
 package store
 
-// The most that one Expire command ends, so that it delays other writes by only some milliseconds.
-// The leader proposes the next one while more is due. A lease is always ended completely, even if
-// it has more keys. These are part of the state machine and must never change.
+// Limits on the work of one Expire command, so that it delays other writes only briefly. A lease is
+// always deleted completely. They are part of the state machine and must never change.
 const (
 	MaxExpired     = 256
 	MaxExpiredKeys = 4096

@@ -6,17 +6,12 @@ import (
 	"trivet/store/internal/keyindex"
 )
 
-// Together is the most keys that Gets can read: a little more than a core can wait for at the same
-// time.
+// Together is the maximum number of keys in one call to Gets.
 const Together = keyindex.WarmKeys
 
-// Gets is Get for up to Together keys, all as of the same revision, which it returns. It writes
-// their items to items. If a key does not exist, its item has Version 0. The items have no Key.
-// Values point into the store's memory and must not be changed; keys are not kept.
-//
-// Finding one of millions of keys takes three loads from memory, for the bucket, the chain and the
-// version, and each needs the one before. Here each step is done for all keys, so that the
-// processor waits for all of its loads together.
+// Gets reads up to Together keys into items, all at the returned revision. A missing key has
+// Version 0, and Key is not set. Values must not be modified, and keys are not retained. It is
+// faster than separate calls to Get, because the cache misses overlap.
 func (s *Store) Gets(keys [][]byte, items []Item) (revision uint64) {
 	var hashes [Together]uint64
 	var chains [Together]*keyindex.Chain

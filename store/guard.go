@@ -6,7 +6,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// MaxGuards is the most guards of one command. Apply enforces it, so it must never change.
+// MaxGuards is the maximum number of guards in a command. Apply enforces it, so it must never
+// change.
 const MaxGuards = 16
 
 // guard fails unless every lock is held, and every partition is owned, with exactly the given

@@ -57,8 +57,8 @@ const (
 	MaxTTLMS = 10 * 365 * dayMS
 	// dayMS was the longest ttl below levelYears.
 	dayMS = 24 * 60 * 60 * 1000
-	// MaxSessionTTLMS limits the ttl of sessions at every level. Nobody can list sessions, or close
-	// one whose id is lost, and they all share one limit.
+	// MaxSessionTTLMS limits the TTL of sessions at every level, so that abandoned ones do not fill the
+	// shared table.
 	MaxSessionTTLMS = dayMS
 )
 

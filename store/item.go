@@ -7,13 +7,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// ItemOverheadBytes is the size of a live item beside its key and value, as Stats.Bytes and the
-// quota count it. In memory it takes 55 to 90 bytes (keyindex/version.go, keyindex/chain.go,
-// keyindex/table.go, keyindex/tree.go; BenchmarkMillion measures it). It was 155 when this number
-// was chosen. It is part of the state machine and must never change.
+// ItemOverheadBytes is the per-item overhead counted by Stats.Bytes and the quota. It exceeds the
+// actual memory overhead, but is part of the state machine and must never change.
 const ItemOverheadBytes = 128
 
-// Item is a key with its value and numbers, as of some revision. The terms are etcd's.
+// Item is a key with its value and metadata at some revision. The fields have the same meaning as
+// in etcd.
 type Item struct {
 	Key string
 	// Value points into the store's memory and must not be changed. It is never nil.

@@ -4,11 +4,11 @@ import "trivet/trivetpb"
 
 // Limits of leases. Apply enforces them, so they must never change.
 const (
-	// MaxLeases is the most leases, including those of single puts. From levelShares on, the leases
-	// of locks have the same limit for themselves; below, they count among these.
+	// MaxLeases is the maximum number of leases, including those of keys with a TTL. From level 2, the
+	// leases of locks have a separate limit of the same size.
 	MaxLeases = 1_000_000
-	// MaxLeaseKeys is the most keys of one lease. They are deleted in one go, which takes half a
-	// microsecond or more for each key, and everything else waits.
+	// MaxLeaseKeys is the maximum number of keys attached to a lease, all of which are deleted in one
+	// step.
 	MaxLeaseKeys = 100_000
 )
 

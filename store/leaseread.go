@@ -3,8 +3,8 @@ package store
 // LeaseInfo is a lease as of the replicated clock.
 type LeaseInfo struct {
 	ID, TTLMS uint64
-	// RemainingMS is the time until its deadline. It is 0 if the lease is due and waits for the
-	// command that ends it; until then it is alive.
+	// RemainingMS is the time until the lease expires. It is 0 if the lease is due but no Expire
+	// command has deleted it yet.
 	RemainingMS uint64
 	// Keys is the number of keys attached to it.
 	Keys uint64

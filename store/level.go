@@ -42,7 +42,7 @@ import (
 //	   the caller chooses, and puts that keep the value or the lease
 //	7  the lineage of the state, and revision jumps (lineage.go)
 
-// Level is the newest level that this version knows.
+// Level is the highest feature level that this version supports.
 const Level = 7
 
 // The level from which on something is so.
@@ -56,10 +56,10 @@ const (
 	levelYears = 4
 )
 
-// LevelPools is the level from which on there are pools.
+// LevelPools is the first level that supports pools.
 const LevelPools = 3
 
-// LevelEtcd is the level from which on the state machine has what etcd's API needs.
+// LevelEtcd is the first level that supports the etcd API.
 const LevelEtcd = 6
 
 // LevelLineage is the first level at which the state records its cluster and revisions can jump.
@@ -88,12 +88,11 @@ func (s *Store) Level() uint64 {
 	return s.state.settings.Level
 }
 
-// KnownLevel returns the highest level that this Store knows.
+// KnownLevel returns the highest level that this Store supports.
 func (s *Store) KnownLevel() uint64 { return s.level }
 
-// LevelOf returns the level that the state must have before the command may be proposed, and what
-// in the command needs it. Members of earlier versions would refuse the command, or stop at it. The
-// level is 0 if all versions know the command. CheckCommand must have accepted it.
+// LevelOf returns the level required to propose a valid command, and the name of the feature that
+// requires it. It returns 0 if every version supports the command.
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if jumps(c) {
 		return LevelLineage, revisionJumps

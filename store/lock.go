@@ -15,7 +15,7 @@ const (
 	MaxOwnerBytes    = 1024
 	// MaxWaitMS is the longest wait of one request for a lock.
 	MaxWaitMS = 60 * 60 * 1000
-	// MaxWaiters is the most waiting requests, for all locks together.
+	// MaxWaiters is the maximum number of waiters across all locks.
 	MaxWaiters = 100_000
 )
 

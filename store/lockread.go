@@ -61,9 +61,9 @@ func (s *Store) Lock(name string, queueLimit int) (LockInfo, bool) {
 	return info, true
 }
 
-// Locks returns up to limit locks that are held, of those whose names begin with the prefix and come after the given name
-// ("" for the first), in byte order, and whether there are more. The queues are left out. It holds the store's read lock
-// while it lists them, so the caller must choose a moderate limit.
+// Locks returns up to limit held locks with the given prefix, in byte order after the given name,
+// and whether there are more. Queues are omitted. It holds the read lock, so limit should be
+// moderate.
 func (s *Store) Locks(prefix, after string, limit int) (infos []LockInfo, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -7,7 +7,7 @@ import (
 	"trivet/store/internal/partitions"
 )
 
-// PoolInfo is a pool's settings and present numbers.
+// PoolInfo holds a pool's settings and current counts.
 type PoolInfo struct {
 	Name string
 	PoolSettings
@@ -16,9 +16,9 @@ type PoolInfo struct {
 	// Owned is how many partitions have an owner, Releasing how many of them the owner was asked to
 	// release.
 	Owned, Releasing int
-	// Late is how many of the latter have used more than half of the time for that.
+	// Late is the number of releasing partitions that have used more than half of the handover time.
 	Late int
-	// Granted counts the ownerships that were given since this Store has the state.
+	// Granted counts the partition assignments since the state was loaded.
 	Granted uint64
 	// BalanceMS is the time until the pool is balanced, 0 if that is not planned.
 	BalanceMS uint64
@@ -54,7 +54,7 @@ type InstanceInfo struct {
 	Partitions, Releasing int
 }
 
-// InstanceState says how an instance takes part in its pool.
+// InstanceState is the state of an instance in its pool.
 type InstanceState string
 
 const (

@@ -9,8 +9,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// PlainRange reports whether the range has only what the first releases know: it is of the present revision, and has
-// its first items in the order of their keys.
+// PlainRange reports whether the range uses no level 6 feature: it reads the current revision, in
+// key order, with a limit.
 func PlainRange(op *trivetpb.RangeOp) bool {
 	return op.Revision == 0 && !op.All && !filtered(op) && inOrder(op)
 }

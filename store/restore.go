@@ -16,7 +16,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// SnapshotInfo is what VerifySnapshot has found in a file.
+// SnapshotInfo describes a verified snapshot file.
 type SnapshotInfo struct {
 	Header *trivetpb.SnapshotHeader
 	// Format is the version of the file's format.

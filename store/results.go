@@ -32,9 +32,9 @@ type txnAnswer struct {
 	results [2]*trivetpb.Result
 }
 
-// Reuse returns all results of the last Apply, so that their memory is used for the next entry.
-// Nobody may look at them any more. Only the goroutine that calls Apply may call it, and it need
-// not. It does nothing if anything else than an Apply came last.
+// Reuse releases the results of the last Apply for reuse by the next; they must no longer be
+// accessed. It is optional, must be called by the goroutine that calls Apply, and does nothing
+// unless Apply was the last call.
 func (s *Store) Reuse() {
 	m := &s.memory
 	m.results.reset()

@@ -8,16 +8,14 @@ import (
 
 // Limits of sessions. Apply enforces them, so they must never change.
 const (
-	// MaxSessions is the most sessions of clients, MaxNodeSessions that of members. Neither takes
-	// room from the other.
+	// MaxSessions and MaxNodeSessions are the separate limits on client and member sessions.
 	MaxSessions     = 100_000
 	MaxNodeSessions = 1000
 	// MaxOpenSeqs is how far a seq may be ahead of the last one acknowledged.
 	MaxOpenSeqs = 65_536
-	// MaxSessionAnswerBytes limits the remembered answers of one client's session,
-	// MaxNodeAnswerBytes those of a member's, and MaxAnswerBytes those of all clients' sessions
-	// together. If there is no room for an answer, its command is refused. No answer is forgotten
-	// early.
+	// MaxSessionAnswerBytes limits the remembered results of one client session, MaxNodeAnswerBytes
+	// those of one member session, and MaxAnswerBytes those of all client sessions. A command whose
+	// result does not fit is rejected; results are never evicted early.
 	MaxSessionAnswerBytes = 16 << 20
 	MaxNodeAnswerBytes    = 64 << 20
 	MaxAnswerBytes        = 128 << 20

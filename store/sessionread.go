@@ -27,7 +27,7 @@ type SessionInfo struct {
 	ID          uint64
 	TTLMS       uint64
 	RemainingMS uint64
-	// Node says that a member opened it, for the writes of its callers without a session of their own.
+	// Node reports that a member opened the session, for writes that have no identity.
 	Node bool
 	// Owner is the name of the API token that opened it; empty if there was none.
 	Owner string

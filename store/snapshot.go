@@ -64,14 +64,14 @@ const (
 )
 
 var (
-	// ErrSnapshotCorrupt: the file is not a snapshot, or was cut off or changed.
+	// ErrSnapshotCorrupt means that the file is not a snapshot, or is truncated or altered.
 	ErrSnapshotCorrupt = errors.New("store: the snapshot is corrupt")
 	// ErrSnapshotVersion: this version cannot read the file's format.
 	ErrSnapshotVersion = errors.New("store: the snapshot is of another format version")
 )
 
-// BeginsSnapshot reads the beginning of a file, and reports whether it is that of a snapshot. The
-// rest may still be damaged: see VerifySnapshot.
+// BeginsSnapshot reports whether r starts with the snapshot magic number. Use VerifySnapshot to
+// check the rest.
 func BeginsSnapshot(r io.Reader) bool {
 	var begin [len(snapshotMagic)]byte
 	_, err := io.ReadFull(r, begin[:])

@@ -23,7 +23,7 @@ import (
 // pieceBytes is the size of the records at which a piece ends. One of less than a quarter is not copied, or they would become ever smaller.
 const pieceBytes = 1 << 20
 
-// SnapshotLayout says what a later snapshot may copy from the file of one. It never changes.
+// SnapshotLayout describes the parts of a snapshot file that a later one may copy. It is immutable.
 type SnapshotLayout struct {
 	// CopiedBytes is how many bytes of the file were copied from the one before.
 	CopiedBytes int64
@@ -43,8 +43,8 @@ type piece struct {
 	sum          uint64
 }
 
-// WriteSnapshotAfter is WriteSnapshot, and copies what has not changed from file, for which an earlier call has returned last. Either may be nil.
-// What cannot be read from file, or is not as it was written, is encoded anew.
+// WriteSnapshotAfter is like WriteSnapshot, but copies unchanged parts from file, whose layout is
+// last. Either may be nil. Unreadable or corrupt parts are encoded again.
 func (v *View) WriteSnapshotAfter(w io.Writer, last *SnapshotLayout, file io.ReaderAt) (*SnapshotLayout, error) {
 	return v.writePieces(w, last, file, pieceBytes)
 }

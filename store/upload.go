@@ -11,7 +11,7 @@ import (
 
 // Limits of uploads. Apply enforces them, so they must never change.
 const (
-	// MaxChunkBytes is the most bytes in one RestoreChunk; an empty one is refused.
+	// MaxChunkBytes is the maximum size of a RestoreChunk. Empty chunks are rejected.
 	MaxChunkBytes = 4 << 20
 	// MaxUploadBytes is the largest file that can be restored through the log. Until then it is in
 	// the memory of every member, and in their snapshots.

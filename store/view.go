@@ -197,9 +197,8 @@ func (v *View) Count(r *trivetpb.KeyRange) uint64 {
 	return v.count(r)
 }
 
-// Do answers an operation that only reads (ReadOnly): a get, a range, or a txn of these. For any
-// other operation, and for one that Check would refuse with the highest limits, the result has a
-// problem. The operation is not kept; the bytes in the answer must not be changed.
+// Do executes a read-only operation (see ReadOnly). Any other or invalid operation yields a result
+// with a Problem. The operation is not retained, and the result's bytes must not be modified.
 func (v *View) Do(op *trivetpb.Op) *trivetpb.Result {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)

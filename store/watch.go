@@ -167,9 +167,9 @@ func (w *Watcher) Ready() <-chan struct{} {
 	return g.ready
 }
 
-// Notify is Ready for a goroutine that serves many watchers: it has wake called once, when Next has something to return. It must be
-// called after a Next that has returned nil, and not again before wake was called. The store's writer calls wake, or Notify itself, so
-// wake must not wait. It may still be called during or shortly after Close.
+// Notify is an alternative to Ready for a goroutine that serves many watchers. It calls wake once,
+// when Next has something to return. Call it only after Next has returned nil, and not again until
+// wake is called. wake must not block, and may be called during or shortly after Close.
 func (w *Watcher) Notify(wake func()) {
 	if g := w.group; w.at != nil {
 		g.mu.Lock()

@@ -66,8 +66,8 @@ func (e *Event) bytes() int64 {
 	return n
 }
 
-// FrameEncodings is how many encodings of the HTTP API a Frame can keep, and EtcdFrameEncodings how many of etcd's, which come after
-// them.
+// FrameEncodings and EtcdFrameEncodings are the numbers of encodings that a Frame can cache for the
+// HTTP and etcd APIs.
 const (
 	FrameEncodings     = 6
 	EtcdFrameEncodings = 2

@@ -1,24 +1,20 @@
-// Package certs makes and reads the certificates of a cluster: its own certificate authority (CA), and a
-// folder for each member.
+// Package certs manages a cluster's certificate authority (CA) and its certificate directories:
 //
 //	certs/
-//	  n1/                a member's folder: all that `trivet serve --certs` needs
-//	    ca.crt           the CA's certificate, for everybody
-//	    ca.key           the CA's key, 0600; voters have it, replicas do not
-//	    member.crt, .key by which the other members know this one; it does not expire
-//	    api.crt, .key    what callers see; 90 days, made anew after 60
-//	    first-token      the hash of the admin token that a new cluster begins with
-//	  admin/             what a caller needs
+//	  n1/                a member's directory, for trivet serve --certs
+//	    ca.crt           the CA certificate
+//	    ca.key           the CA key, mode 0600; only on voters
+//	    member.crt, .key the peer certificate, which does not expire
+//	    api.crt, .key    the API certificate; valid for 90 days, renewed after 60
+//	    first-token      the hash of the initial admin token
+//	  admin/             a client's directory
 //	    ca.crt
-//	    token            the secret of that token, 0600
-//	    endpoints        the URLs of the members
+//	    token            the initial admin token, mode 0600
+//	    endpoints        the members' URLs
 //
-// Its rules: a key never leaves its folder, and is never in a log, an error or the replicated state. A
-// file is replaced as a whole, so that a reader finds either the old one or the new one. Every error names
-// the file, and what to do.
+// Private keys never appear in logs, errors or the replicated state. Files are replaced atomically.
+// Every error names the file and a remedy.
 //
-// Reading order: authority.go (the CA and what it signs), folder.go (a member's folder), api.go
-// (certificates for callers, which renew themselves), server.go (one that follows its files),
-// join.go (how a new member gets a folder), kind.go (which folder is whose),
-// files.go (reading and writing files).
+// Start with authority.go and folder.go. api.go renews certificates, server.go reloads them, and
+// join.go provisions new members.
 package certs

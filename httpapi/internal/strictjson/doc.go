@@ -1,8 +1,5 @@
-// Package strictjson reads and writes the JSON of the API.
+// Package strictjson encodes and decodes the JSON of the HTTP API.
 //
-// Its rule: nothing is guessed. A field that is unknown or comes twice, a null, a number with a fraction,
-// text that is no UTF-8 and anything behind the document are errors that name the place.
-//
-// Reading order: decode.go, encode.go. Tests: those beside the files, and the fuzz targets of package
-// httpapi.
+// Unknown or duplicate fields, null, fractional numbers, invalid UTF-8 and trailing data are errors
+// that name their position. The fuzz targets are in package httpapi.
 package strictjson

@@ -1,6 +1,5 @@
-// Package logentry is the format of what travels beside each entry of the log: a checksum, the term
-// that its proposer led, and who waits for it. Every reader of the log checks it by Decode.
+// Package logentry encodes the metadata of a log entry: its checksum, and the term and identity of
+// its proposer. Every reader verifies it with Decode.
 //
-// Its rule: the format never changes. A later one gets another version byte, and is written only from
-// a new level on (docs/design/compatibility.md). TestEntryMetaIsGolden holds the bytes.
+// The format never changes. A new one needs another version byte and a new feature level.
 package logentry

@@ -1,4 +1,3 @@
-// Package memdisk is a disk in memory, for tests in virtual time: a log, term and vote, and snapshots.
-// After a crash it has what a real disk would have, which is what was synced. Writes take time, and
-// fail or hang if a test says so.
+// Package memdisk is an in-memory log, stable store and snapshot store for tests in virtual time.
+// Only synced data survives a crash. Writes take time, and can be made to fail or hang.
 package memdisk

@@ -1,19 +1,10 @@
-// Package peer is how members reach each other: one port, for raft's messages and for everything else
-// that members ask each other.
+// Package peer implements the port that carries Raft messages and other requests between members.
 //
-// Its rules:
+//   - No data is exchanged before both sides are identified, so an acknowledgment cannot be counted
+//     for the wrong member. Members decides whom to accept.
+//   - Unidentified connections cannot lock members out: they share a few slots, and newer ones
+//     evict older ones (handshakes.go).
+//   - A failed request reports whether it was certainly not sent (ErrNotSent).
 //
-//  1. Nothing is read or said before both sides know who the other one is. Raft counts
-//     acknowledgements, and one by the wrong member would be counted for the right one. Who may talk to
-//     whom is decided by Members (raftnode/admission.go).
-//  2. Strangers cannot keep members out: connections that have not said who they are have few slots,
-//     and lose them to newer ones.
-//  3. A request that failed says whether it was certainly not sent (ErrNotSent).
-//
-// Reading order: port.go (the listener, the handshake, all open connections), tls.go (the same under TLS),
-// handshakes.go (slots of strangers), raftstreams.go (what raft's transport sees of it), spares.go (streams for
-// the next election), requests.go (the asking side and the answering side of requests), id.go.
-//
-// Tests: port_test.go, tls_test.go and handshakes_test.go, over memnet and in virtual time; formats_test.go holds the
-// bytes of the handshake.
+// Start with port.go, then tls.go and requests.go. formats_test.go pins the handshake's encoding.
 package peer

@@ -1,12 +1,6 @@
-// Package raftconf says who the members are, by raft's configurations, and which data folder each is.
+// Package raftconf tracks Raft configurations (configurations.go), and encodes each member's data
+// directory incarnation (folder.go) and public key (key.go) in its address.
 //
-// Its rule: a member is its id and its folder together. A member that lost its folder has forgotten its
-// vote, and is another server, as far as Raft is concerned.
-//
-// Reading order: folder.go (why, and how a folder fits into an address), key.go (the public key that a member
-// is known by), configurations.go (which of the
-// configurations in the log counts for what).
-//
-// Tests: formats_test.go holds the bytes; the simulations of raftnode that wipe and replace folders
-// (folder_sim_test.go) hold the rule.
+// A member is identified by its ID and incarnation together. One that lost its directory has
+// forgotten its vote, so Raft must treat it as a different server.
 package raftconf

@@ -1,13 +1,8 @@
-// Package transport is how raft's messages travel between members: raft's own network transport, with
-// what it lacks or does wrong.
+// Package transport wraps hashicorp/raft's network transport.
 //
-// Its rules:
+//   - A follower's copy of an entry is counted only once both it and the leader's are synced.
+//   - A message never commits an entry that it does not cover.
 //
-//  1. raft counts no copy of an entry before both that copy and the leader's own are synced.
-//  2. Nothing is committed by a message that does not cover it.
-//
-// Reading order: transport.go (each difference from raft's transport, and why), appendstream.go (the
-// connection that entries go over), receive.go (its other end), codec.go (what goes over it).
-//
-// Tests: transport_test.go and appendstream_test.go; the simulations of raftnode lose, delay and repeat messages.
+// transport.go explains each difference from raft's transport. appendstream.go sends entries, and
+// receive.go receives them.
 package transport
