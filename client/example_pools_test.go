@@ -20,7 +20,7 @@ import (
 // with SIGTERM. The last part of a request's path is its key, and the key's owner serves it.
 func Serve(ctx context.Context, c *client.Client, l net.Listener, in client.Instance, carts http.Handler) error {
 	pool := c.Pool("carts")
-	if _, err := pool.Create(ctx, client.PoolSettings{}); err != nil { // one that is there stays as it is
+	if _, err := pool.Create(ctx, client.PoolSettings{}); err != nil { // an existing pool is unchanged
 		return err
 	}
 	member, err := pool.Join(ctx, in)
@@ -35,12 +35,12 @@ func Serve(ctx context.Context, c *client.Client, l net.Listener, in client.Inst
 
 	select {
 	case <-ctx.Done():
-	case <-member.Leaving(): // somebody else drains it
+	case <-member.Leaving(): // drained remotely
 	}
 	leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 	defer cancel()
-	_ = member.Drain(leaving)    // it serves on, until nobody sends it anything any more
-	_ = server.Shutdown(leaving) // what is under way is finished
+	_ = member.Drain(leaving)    // keep serving until traffic has moved away
+	_ = server.Shutdown(leaving) // finish in-flight requests
 	return member.Leave(leaving)
 }
 

@@ -33,9 +33,9 @@ func Allow(ctx context.Context, c *client.Client, caller string, limit int, wind
 			return err
 		}
 		if allowed = used < limit; !allowed {
-			return nil // and nothing is written
+			return nil // nothing is written
 		}
-		// Under the same lease: the key still goes when its window is over.
+		// Keep the lease, so that the key expires at the end of its window.
 		return tx.Put(key, []byte(strconv.Itoa(used+1)), client.WithLease(it.Lease))
 	})
 	return allowed && err == nil, err
@@ -125,11 +125,11 @@ func Work(ctx context.Context, q *client.Queue, do func(job []byte) (result []by
 			return err
 		}
 		result, err := do(job.Value())
-		// Also if ctx has ended meanwhile.
+		// Finish the job even if ctx is canceled.
 		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		switch {
 		case err == nil:
-			// The result is written, and the job ends, in one step.
+			// Write the result and complete the job atomically.
 			err = job.Done(ending, client.OpPut("results/"+job.ID(), result))
 		case job.Attempt() < 5:
 			log.Println("job", job.ID(), "goes to the next worker:", err)
@@ -254,23 +254,23 @@ func Lead(ctx context.Context, c *client.Client, self string, task func(ctx cont
 	for {
 		leadership, err := c.Election("leader").Campaign(ctx, []byte(self))
 		if err != nil {
-			return err // most likely that of ctx
+			return err // usually the error of ctx
 		}
-		// ctx ends the task too.
+		// Canceling ctx also stops the task.
 		working, stop := context.WithCancel(leadership.Context())
 		unhook := context.AfterFunc(ctx, stop)
 		err = task(working, leadership.Guard())
 		lost := leadership.Err()
 		unhook()
 		stop()
-		// Also where ctx has ended: whoever comes next should not wait for the ttl.
+		// Resign even if ctx is canceled, so that the successor need not wait for the TTL.
 		resigning, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		rerr := leadership.Resign(resigning)
 		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case lost != nil: // another leads; this one waits for its next turn
+		case lost != nil: // leadership was lost; campaign again
 		default:
 			return errors.Join(err, rerr)
 		}
@@ -304,7 +304,7 @@ func Example_leaderOnlyTask() {
 // false for a repeat.
 func Consume(ctx context.Context, c *client.Client, id string, does ...client.Op) (bool, error) {
 	seen := "consumed/" + id
-	// As long as the queue may deliver it again.
+	// The TTL must cover the queue's redelivery window.
 	mark := client.OpPut(seen, nil, client.WithTTL(24*time.Hour))
 	res, err := c.Txn().If(client.Absent(seen)).Then(append(does, mark)...).Commit(ctx)
 	return res.Succeeded, err

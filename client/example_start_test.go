@@ -18,7 +18,7 @@ func Example_open() {
 	fmt.Println(func() error {
 		c, err := client.Open(ctx, client.Config{Endpoints: []string{"http://127.0.0.1:7071", "http://127.0.0.1:7072"}})
 		if err != nil {
-			return err // something is wrong with the configuration; nobody was asked
+			return err // invalid configuration; Open sends no requests
 		}
 		defer c.Close()
 		return nil
@@ -39,7 +39,7 @@ func Example_outcome() {
 	for range 2 {
 		_, err = c.Put(ctx, "greeting", []byte("hello"), client.IfAbsent())
 		switch {
-		case errors.Is(err, client.ErrConflict): // somebody was first
+		case errors.Is(err, client.ErrConflict): // the key already exists
 		case errors.Is(err, client.ErrUnknown): // ctx ended first: c.Resolve(newCtx, err) finds out
 		}
 		fmt.Println("written:", err == nil, "somebody was first:", errors.Is(err, client.ErrConflict))

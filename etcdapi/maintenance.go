@@ -110,5 +110,5 @@ func (s *Server) HashKV(context.Context, *pb.HashKVRequest) (*pb.HashKVResponse,
 
 // Downgrade is not supported. It returns an Unimplemented error that names the alternative.
 func (s *Server) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	return nil, unsupported("downgrading", "the steps under Restarting and upgrading in docs/operations.md")
+	return nil, unsupported("downgrading", "the steps in docs/upgrade.md")
 }

@@ -46,7 +46,7 @@ func Example_inside() {
 		log.Fatal(err)
 	}
 	_, err = node.AwaitRead(ctx, raftnode.ReadOptions{Consistency: raftnode.Bounded, MaxStaleness: 200 * time.Millisecond})
-	item, found, revision := node.Store().Get([]byte("greeting")) // as fresh as asked, nothing encoded in between
+	item, found, revision := node.Store().Get([]byte("greeting")) // a direct read, within the staleness bound
 	fmt.Println(string(item.Value), found, revision, err)
 
 	fmt.Println(c.Close(), api.Shutdown(ctx), node.Close(ctx))

@@ -43,8 +43,8 @@ func TestOrdersWhoseAnswerIsLost(t *testing.T) {
 	orders := NewOrders(cluster.Client())
 	ctx, order := t.Context(), "an apple"
 	lost := cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"))
-	err := orders.Place(ctx, order) // is to succeed, and to have placed it once
-	<-lost                          // it did happen
+	err := orders.Place(ctx, order) // must succeed and place exactly one order
+	<-lost                          // the fault was injected
 	require.NoError(t, err)
 }
 
@@ -54,7 +54,7 @@ func TestALeaseThatRunsOut(t *testing.T) {
 		c := cluster.Client()
 		_, err := c.Put(t.Context(), "offer", []byte("1"), client.WithTTL(time.Minute))
 		require.NoError(t, err)
-		time.Sleep(time.Minute + 10*time.Second) // no time at all
+		time.Sleep(time.Minute + 10*time.Second) // virtual time
 		_, err = c.Get(t.Context(), "offer")
 		require.ErrorIs(t, err, client.ErrNotFound)
 	})

@@ -25,7 +25,7 @@ import (
 	"trivet/store"
 )
 
-// TestClosingAClusterThatRuns does what docs/security.md says under "Closing a cluster that runs", with real
+// TestClosingAClusterThatRuns does what docs/security.md says under "Secure a running cluster", with real
 // members under load: no request fails, none is done twice or lost, and then strangers are refused. With
 // BINARY_OLD the members first run that program, and are upgraded to BINARY_NEW under load before.
 func TestClosingAClusterThatRuns(t *testing.T) {

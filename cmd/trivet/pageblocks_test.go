@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pageBlock is what stands between two fences of a page.
+// pageBlock is a fenced code block.
 type pageBlock struct {
 	line     int // of the page, where it begins
 	language string
@@ -21,12 +21,12 @@ type pageBlock struct {
 
 var fences = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 
-// blocksOf returns the blocks of a page that have a language, in order.
+// blocksOf returns a page's code blocks in order, skipping plain text.
 func blocksOf(t *testing.T, file string) (blocks []pageBlock) {
 	page, err := os.ReadFile(file)
 	require.NoError(t, err)
 	for _, at := range fences.FindAllSubmatchIndex(page, -1) {
-		if language := string(page[at[2]:at[3]]); language != "" {
+		if language := string(page[at[2]:at[3]]); language != "" && language != "text" {
 			blocks = append(blocks, pageBlock{1 + strings.Count(string(page[:at[4]]), "\n"), language, string(page[at[4]:at[5]])})
 		}
 	}

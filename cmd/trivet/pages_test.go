@@ -95,9 +95,8 @@ var leftOut = map[string]string{
 	"go run ./jepsen-lite --endpoints http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073":                 "takes a minute",
 }
 
-// TestPages runs the examples of the pages as they stand there: pasted in order into one shell a
-// page, beside a cluster of three processes. What a page shows of the output has to come. The Go
-// code is held by client/docs_test.go.
+// TestPages runs each page's examples in order in one shell, against real processes, and compares
+// their output with the page. Go code is checked by client/docs_test.go.
 func TestPages(t *testing.T) {
 	for _, program := range []string{"bash", "make", "curl", "jq"} {
 		if _, err := exec.LookPath(program); err != nil {

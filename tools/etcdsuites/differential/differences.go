@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A Difference is something that Trivet does otherwise than etcd on purpose.
+// A Difference is an intentional deviation from etcd's behavior.
 type Difference struct {
-	// Etcd and Trivet are what each of them does, and Why is the reason, in words for the
-	// documentation: docs/etcd.md has a row for each.
+	// Etcd and Trivet describe each system's behavior, and Why gives the reason.
+	// They form a table row in docs/etcd.md.
 	Etcd, Trivet, Why string
 
 	// shown is a sequence whose last step alone is answered differently, by Trivet with an
@@ -24,53 +24,67 @@ type Difference struct {
 	covers func(s step, etcd, trivet string) bool
 }
 
-// Differences is everything in which the tests accept another answer than etcd's.
+// Differences lists every deviation that the tests accept.
 var Differences = slices.Concat(limitDifferences, keyDifferences, watchDifferences, operationDifferences)
 
 var limitDifferences = []Difference{
 	{
-		Etcd: "a key may be as long as a request", Trivet: "at most 4,096 bytes", Why: "all that comes from outside has a limit",
-		shown: []step{one("KV/Put", &pb.PutRequest{Key: []byte(strings.Repeat("k", 4097))})}, says: "4096",
+		Etcd:   "A key can be as long as a request",
+		Trivet: "Keys are limited to 4,096 bytes",
+		Why:    "All input is bounded",
+		shown:  []step{one("KV/Put", &pb.PutRequest{Key: []byte(strings.Repeat("k", 4097))})}, says: "4096",
 	},
 	{
-		Etcd: "a request has up to 1.5 MiB (`--max-request-bytes`)", Trivet: "the same; `--max-value` limits values here only if it is set, not by its default",
-		Why: "both APIs write the same keys",
+		Etcd:   "Requests are limited to 1.5 MiB (`--max-request-bytes`)",
+		Trivet: "The limit is the same. `--max-value` also applies, but only if set explicitly",
+		Why:    "Both APIs write the same keys",
 	},
 	{
-		Etcd: "any number of keys is deleted at once", Trivet: "at most 100,000", Why: "they are deleted in one go, and everything else waits",
+		Etcd:   "A request can delete any number of keys",
+		Trivet: "It can delete 100,000",
+		Why:    "A delete blocks other requests",
 	},
 	{
-		Etcd: "the ranges in a txn, and a delete with `prev_kv`, may return anything", Trivet: "at most 8 MiB in one request: delete in parts, or without `prev_kv`",
-		Why:   "members remember the answers to writes, in case one is sent again",
-		shown: append(bigValues(9), one("KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: all}}, putOf("a", "1")}})),
-		says:  "8",
+		Etcd:   "Ranges in a transaction, and deletes with `prev_kv`, can return any amount of data",
+		Trivet: "They can return 8 MiB per request. Delete in parts, or without `prev_kv`",
+		Why:    "Members retain write responses for retries",
+		shown:  append(bigValues(9), one("KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: all}}, putOf("a", "1")}})),
+		says:   "8",
 	},
 	{
-		Etcd: "txns may be in each other as deep as their operations allow", Trivet: "at most 16 deep", Why: "all that comes from outside has a limit",
-		shown: []step{one("KV/Txn", nested(17))}, says: "deep",
+		Etcd:   "Transaction nesting is limited only by the operation count",
+		Trivet: "It is limited to 16 levels",
+		Why:    "All input is bounded",
+		shown:  []step{one("KV/Txn", nested(17))}, says: "deep",
 	},
 	{
-		Etcd: "a ttl of up to 285 years", Trivet: "ten years", Why: "all that comes from outside has a limit",
-		shown: []step{one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 1, TTL: 9_000_000_000})}, says: "too large lease TTL",
+		Etcd:   "The maximum TTL is 285 years",
+		Trivet: "It is ten years",
+		Why:    "All input is bounded",
+		shown:  []step{one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 1, TTL: 9_000_000_000})}, says: "too large lease TTL",
 	},
 	{
-		Etcd:   "the quota is for the file, with history and gaps, and a full one has to be cleared by hand",
-		Trivet: "it is for live keys and values. A write that would exceed it is refused, and others go on, so `NOSPACE` is seldom raised: alert on [`TrivetQuota`](metrics.md#alerts)",
-		Why:    "there is no such file",
+		Etcd:   "The quota covers the database file, including history and free pages, and its alarm must be cleared manually",
+		Trivet: "It covers live data, and only writes that would exceed it fail. `NOSPACE` is rarely raised, so alert on [`TrivetQuota`](metrics.md#alerts)",
+		Why:    "There is no database file",
 	},
 }
 
 var keyDifferences = []Difference{
 	{
-		Etcd: "history is kept until somebody compacts it", Trivet: "it is also compacted by itself: after 5 minutes (`--history`), 100,000 revisions or 512 MiB",
-		Why: "so memory is bounded",
+		Etcd:   "History is retained until it is compacted",
+		Trivet: "It is also compacted automatically, after 5 minutes (`--history`), 100,000 revisions or 512 MiB",
+		Why:    "Memory use is bounded",
 	},
 	{
-		Etcd: "keys may have any name", Trivet: "those below `pools/NAME/` belong to the pool of that name, if there is one", Why: "the state of a pool is in keys",
+		Etcd:   "No keys are reserved",
+		Trivet: "`pools/NAME/` is reserved while that pool exists",
+		Why:    "Pools publish their state as keys",
 	},
 	{
-		Etcd: "in a txn, a key may be written and deleted if the delete is of all keys from one on, or in a later inner txn", Trivet: "refused as a duplicate key",
-		Why: "etcd means to refuse it too, and does in all other forms",
+		Etcd:   "A transaction can put and delete the same key if the delete is open-ended or in a later nested transaction",
+		Trivet: "This is rejected as a duplicate key",
+		Why:    "etcd rejects every other form of this overlap",
 		shown: []step{one("KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{
 			txnOf(&pb.TxnRequest{Success: []*pb.RequestOp{putOf("a", "1")}}), txnOf(&pb.TxnRequest{Success: []*pb.RequestOp{deleteOf("a", "")}}),
 		}})},
@@ -80,46 +94,51 @@ var keyDifferences = []Difference{
 		},
 	},
 	{
-		Etcd: "a range in a txn with a negative revision is refused as compacted, except for -1 before the first compaction", Trivet: "it reads the newest revision",
-		Why: "etcd's API reference says so, and etcd does so outside of txns",
+		Etcd:   "In a transaction, a range with a negative revision fails as compacted, except for -1 before the first compaction",
+		Trivet: "It reads the latest revision",
+		Why:    "This matches etcd's API reference and its behavior outside transactions",
 		shown: []step{put("a", "newest"), one("KV/Txn", &pb.TxnRequest{Success: []*pb.RequestOp{
 			{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("a"), Revision: -1}}},
 		}})},
 		says: "newest",
 	},
 	{
-		Etcd: "the leader tells its followers of each commit at once", Trivet: "a follower hears of it with the next write, or asks the leader if none comes for 5 ms; until then a serializable read there misses the write",
-		Why: "writes that follow each other closely then need no message for their commit",
+		Etcd:   "The leader announces each commit immediately",
+		Trivet: "A follower learns of it with the next write, or asks after 5 ms. Until then, its serializable reads miss the write",
+		Why:    "Consecutive writes need no separate commit messages",
 	},
 	{
-		Etcd: "a change of leader starts every ttl again", Trivet: "it does not",
-		Why: "leases end by [the replicated clock](design/time.md), which all members have",
+		Etcd:   "A leader change resets every TTL",
+		Trivet: "TTLs are not reset",
+		Why:    "Leases expire by the [replicated clock](design/time.md)",
 	},
 }
 
 var watchDifferences = []Difference{
 	{
-		Etcd: "a watch with `progress_notify` hears every 10 minutes how far it is", Trivet: "every 5 seconds", Why: "that is what Kubernetes sets",
+		Etcd:   "`progress_notify` reports every 10 minutes",
+		Trivet: "It reports every 5 seconds",
+		Why:    "Kubernetes configures this interval",
 	},
 	{
-		Etcd: "a watch gets each change as it comes", Trivet: "an event of a busy watch may wait: up to 16 ms if many watches of the member are busy, and up to 32 ms after its stream has sent thousands of events at once; a watch that was quiet for that long does not wait",
-		Why: "so more events arrive in the same time",
+		Etcd:   "A progress request gets a response if all watches on the stream are up to date",
+		Trivet: "It is ignored for a second after a watch is canceled with a reason, such as a revoked token. Retry it",
+		Why:    "etcd's Go client panics if the response closely follows the cancellation",
 	},
 	{
-		Etcd: "a progress request is answered if all watches of its stream are up to date", Trivet: "it gets no answer during the second after a watch was canceled with a reason, such as a revoked token: ask again",
-		Why: "etcd's Go client panics if that answer closely follows the cancellation",
+		Etcd:   "Responses are queued for a slow watcher",
+		Trivet: "Only its position is kept, so it may fail as compacted sooner. While its stream is full, requests on it wait, including create and cancel",
+		Why:    "Unread watches must not exhaust memory",
 	},
 	{
-		Etcd: "a watch whose caller reads slowly has a queue of answers", Trivet: "it has only its place in the history, and so may end as compacted sooner; while its stream is full, requests on it wait, also those to create or cancel a watch",
-		Why: "watches that are not read must not fill the memory",
+		Etcd:   "A response with past events has the current revision in its header",
+		Trivet: "It has the revision of its last event",
+		Why:    "A client that resumes from it misses nothing",
 	},
 	{
-		Etcd: "the header of an answer with past changes has the present revision", Trivet: "it has that of the last change in the answer",
-		Why: "a client that resumes from it misses nothing",
-	},
-	{
-		Etcd: "a watch from the compacted revision itself begins with all that was changed then", Trivet: "it leaves out what was deleted then",
-		Why: "nothing is kept of keys that were deleted before a compaction",
+		Etcd:   "A watch from the compaction revision includes all events of that revision",
+		Trivet: "It omits that revision's deletions",
+		Why:    "Compaction discards deleted keys entirely",
 		shown: []step{
 			put("a", "1"), one("KV/DeleteRange", &pb.DeleteRangeRequest{Key: []byte("a")}), put("b", "1"), // 4
 			one("KV/Compact", &pb.CompactionRequest{Revision: 3}),
@@ -131,29 +150,38 @@ var watchDifferences = []Difference{
 
 var operationDifferences = []Difference{
 	{
-		Etcd: "`Status` has the version of etcd", Trivet: "it always reports 3.6.0", Why: "clients switch features on by it: see [how it is made](design/etcd.md)",
-		shown: []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
+		Etcd:   "`Status` reports the server's version",
+		Trivet: "It always reports 3.6.0",
+		Why:    "Clients [enable features by version](design/etcd.md)",
+		shown:  []step{one("Maintenance/Status", &pb.StatusRequest{})}, says: "version:3.6.0",
 	},
 	{
-		Etcd:   "`/health`, `/livez` and `/readyz`, with `serializable=true`, `exclude` and the paths of single checks",
-		Trivet: "the same, but a full store is healthy, a replica is ready, and a member that has no state yet is alive",
-		Why:    "the first two serve reads, and a restart would not help the third",
+		Etcd:   "`/health`, `/livez` and `/readyz` support `serializable=true`, `exclude` and per-check paths",
+		Trivet: "They do too, but a full store is healthy, a replica is ready, and a member without state is live",
+		Why:    "The first two serve reads, and a restart would not help the third",
 	},
 	{
-		Etcd: "members are added and removed", Trivet: "use `trivet serve --join` and `trivet cluster`", Why: "a new member is started first, and then joins by itself",
-		shown: []step{one("Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1})}, says: "trivet cluster remove",
+		Etcd:   "The API adds and removes members",
+		Trivet: "Use `trivet serve --join` and `trivet cluster`",
+		Why:    "A new member starts first and then joins automatically",
+		shown:  []step{one("Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1})}, says: "trivet cluster remove",
 	},
 	{
-		Etcd: "connections stay open without calls", Trivet: "they end after two to three minutes; clients open another by themselves",
-		Why: "idle ones must not use up file descriptors",
+		Etcd:   "Idle connections stay open",
+		Trivet: "They are closed after two minutes, and clients reconnect automatically",
+		Why:    "They must not exhaust file descriptors",
 	},
 	{
-		Etcd: "users and roles", Trivet: "use [API tokens](security.md#tokens)", Why: "Trivet's rights differ from etcd's, so the same calls would mislead",
-		shown: []step{one("Auth/UserList", &pb.AuthUserListRequest{})}, says: "trivet token",
+		Etcd:   "Access control has users and roles",
+		Trivet: "Use [API tokens](security.md#tokens)",
+		Why:    "The permission models differ",
+		shown:  []step{one("Auth/UserList", &pb.AuthUserListRequest{})}, says: "trivet token",
 	},
 	{
-		Etcd: "`snapshot save`, `Hash` and `HashKV`", Trivet: "use `trivet snapshot save`, and `trivet status`, which compares the members", Why: "they are about etcd's files",
-		shown: []step{one("Maintenance/HashKV", &pb.HashKVRequest{})}, says: "trivet status",
+		Etcd:   "`snapshot save`, `Hash` and `HashKV` are available",
+		Trivet: "Use `trivet snapshot save`, and `trivet status` to compare members",
+		Why:    "These calls depend on etcd's file format",
+		shown:  []step{one("Maintenance/HashKV", &pb.HashKVRequest{})}, says: "trivet status",
 	},
 }
 

@@ -224,7 +224,7 @@ func TestDifferencesAreDocumented(t *testing.T) {
 		{"Watches", watchDifferences},
 		{"Operation", operationDifferences},
 	} {
-		want += "### " + topic.heading + "\n\n| in etcd | here | because |\n| --- | --- | --- |\n"
+		want += "### " + topic.heading + "\n\n| etcd | Trivet | Reason |\n| --- | --- | --- |\n"
 		for _, d := range topic.differences {
 			want += fmt.Sprintf("| %s | %s | %s |\n", d.Etcd, d.Trivet, d.Why)
 		}
@@ -238,10 +238,10 @@ func TestDifferencesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	table := regexp.MustCompile(`(?m)(^### .*\n\n\| in etcd \|.*\n(\|.*\n)+\n)+`)
+	table := regexp.MustCompile(`(?m)(^### .*\n\n\| etcd \|.*\n(\|.*\n)+\n)+`)
 	have := table.Find(text)
 	if have == nil {
-		t.Fatalf("%s has no heading (###) with a table that begins with | in etcd |", path)
+		t.Fatalf("%s has no heading (###) with a table that begins with | etcd |", path)
 	}
 	if os.Getenv("TRIVET_WRITE_DOCS") != "" {
 		if err := os.WriteFile(path, table.ReplaceAllLiteral(text, []byte(want)), 0o644); err != nil {
