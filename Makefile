@@ -28,15 +28,15 @@ PGO ?= off
 bench bench-peers bench-turns pgo: PGO = cmd/trivet/release.pgo
 
 .PHONY: cluster
-cluster: trivet ## run a cluster of three nodes on this machine (ARGS="--fresh" and other flags of `trivet dev`)
+cluster: trivet ## run a local three-member cluster (ARGS="--fresh" and other flags of `trivet dev`)
 	$(BIN)/trivet dev $(ARGS)
 
 .PHONY: demo
-demo: build ## run a cluster and two instances of the example service over it
+demo: build ## run a cluster and two instances of the example service
 	tools/scripts/demo
 
 .PHONY: demo-pool
-demo-pool: build ## a pool behind a real HAProxy: instances come, leave, die and hang under load (ARGS="-instances 10")
+demo-pool: build ## run a pool behind HAProxy while instances join, leave, crash and hang under load (ARGS="-instances 10")
 	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
 	tools/scripts/demo-pool $(ARGS)
 
@@ -46,7 +46,7 @@ test: ## run all tests (`make check` vets them)
 	$(GO) test -vet=off $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3) ./raftnode ./cmd/trivet ./client ./httpapi ./store ./...
 
 .PHONY: check
-check: ## gofmt, vet, staticcheck, other platforms, go.mod, the import rule
+check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and imports
 	@out=$$(gofmt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofmt-ed:"; echo "$$out"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json ./client ./httpapi
@@ -71,11 +71,11 @@ sim: ## simulate clusters under random faults in virtual time (SEEDS=FIRST+COUNT
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis|TestSimQuietNemesis' ./raftnode
 
 .PHONY: sim-files
-sim-files: ## simulate crashes and partitions over real data folders in $TMPDIR (SEEDS=FIRST+COUNT)
+sim-files: ## simulate crashes and partitions with real data directories in $TMPDIR (SEEDS=FIRST+COUNT)
 	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 0 -v -run 'TestSimOnFilesNemesis' ./raftnode
 
 .PHONY: calm
-calm: ## an hour of virtual time on a slow network, under load, without an election
+calm: ## check that a simulated hour of load on a slow network causes no election
 	TRIVET_SIM_CALM=1h $(GO) test -count=1 -timeout 10m -v -run 'TestSimSlowNetwork' ./raftnode
 
 .PHONY: rolling
@@ -84,27 +84,27 @@ rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=
 		$(GO) test -count=1 -timeout 30m -v -run 'TestRollingRestart' ./cmd/trivet
 
 .PHONY: operator
-operator: ## random operator actions (wipe, roll back, recover, restore, damage a backup) under a live client (SEED=1 ROUNDS=1)
+operator: ## run random operator actions (wipe, roll back, recover, restore, corrupt a backup) under a live client (SEED=1 ROUNDS=1)
 	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
 .PHONY: compat
-compat: ## hold this source to the released version: names, flags, variables, calls, figures, folders, backups, upgrades under load
+compat: ## check compatibility with the released version: names, flags, variables, routes, metrics, data directories, backups, upgrades under load
 	tools/scripts/compat/run
 
 .PHONY: mutants
-mutants: ## break the program on purpose, each time in one way, and expect the tests to notice
+mutants: ## inject bugs one at a time and check that the tests detect them
 	tools/scripts/mutants
 
 .PHONY: jepsen
-jepsen: ## attack a cluster of real processes for a minute and check what clients saw (SEED=1)
+jepsen: ## inject faults into a real cluster for a minute and check the client history (SEED=1)
 	$(GO) run ./jepsen-lite --duration 60s --seed $(SEED)
 
 .PHONY: jepsen-long
-jepsen-long: ## the same for DURATION, in rounds; what a violation leaves is in jepsen-report
+jepsen-long: ## run jepsen in rounds for DURATION; violations are saved in jepsen-report
 	$(GO) run ./jepsen-lite --duration $(DURATION) --seed $(SEED) --wall-clocks --report jepsen-report
 
 .PHONY: mutants-jepsen
-mutants-jepsen: ## break the server on purpose, and expect jepsen-lite to show it; takes a quarter of an hour
+mutants-jepsen: ## inject bugs and check that jepsen-lite detects them; takes a quarter of an hour
 	tools/scripts/mutants-jepsen
 
 .PHONY: fuzz
@@ -116,11 +116,11 @@ bench: trivet ## measure the store, the write path, and a cluster of real proces
 	tools/scripts/bench
 
 .PHONY: bench-peers
-bench-peers: trivet ## the same work against Trivet, etcd, PostgreSQL and Redis: tools/bench/README.md (ARGS="-quick")
+bench-peers: trivet ## run the same workloads against Trivet, etcd, PostgreSQL and Redis: tools/bench/README.md (ARGS="-quick")
 	cd tools/bench && $(GO) build -o ../../bin/bench-peers . && ../../bin/bench-peers $(ARGS)
 
 .PHONY: bench-turns
-bench-turns: trivet ## compare builds or systems in short turns: tools/bench/README.md (ARGS="redis:go trivet:go")
+bench-turns: trivet ## compare builds or systems in short interleaved runs: tools/bench/README.md (ARGS="redis:go trivet:go")
 	cd tools/bench && $(GO) build -o ../../bin/bench-turns ./turns && exec ../../bin/bench-turns $(ARGS)
 
 .PHONY: pgo
@@ -129,30 +129,30 @@ pgo: trivet ## profile the servers under the loads of bench-peers, for the compi
 	  -rows '(put|get)-(1|64|256)|stale-256|mix-64|scan-16|txn-64|watch.*' -pgo ../../cmd/trivet/release.pgo -out ../../bench-report/pgo
 
 .PHONY: ui-check
-ui-check: trivet ## drive the page at /ui/ in a real Chromium, as a person does
+ui-check: trivet ## test the web UI in Chromium
 	@command -v chromium >/dev/null || command -v google-chrome >/dev/null || { echo "ui-check needs Chromium: apt-get install chromium"; exit 1; }
 	cd tools/uitest && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
 	cd tools/uitest && $(GO) test -count=1 -timeout 15m ./...
 
 .PHONY: ui-figures
-ui-figures: trivet ## measure the page: a folder of a million keys, scrolling, and what an open page costs its node
+ui-figures: trivet ## benchmark the web UI: a million keys, scrolling, and the load on the member
 	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
 
 .PHONY: screenshots
-screenshots: trivet ## make the pictures of the README anew
+screenshots: trivet ## regenerate the README screenshots
 	mkdir -p docs/ui
 	cd tools/uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -run TestScreenshots .
 
 .PHONY: alerts
-alerts: trivet ## make each alert fire on a real Prometheus, by its fault; takes five minutes
+alerts: trivet ## inject faults and check that each Prometheus alert fires; takes five minutes
 	tools/scripts/alerts
 
 .PHONY: from-git
-from-git: ## use this commit from another module, by the URL of a git server
+from-git: ## check that another module can import this commit from a git server
 	tools/scripts/from-git
 
 .PHONY: bench-check
-bench-check: ## vet, staticcheck, go.mod and the quick tests of the side-by-side benchmarks
+bench-check: ## lint and test the side-by-side benchmarks
 	cd tools/bench && $(GO) vet ./...
 	cd tools/bench && $(GO) run $(STATICCHECK) ./...
 	cd tools/bench && $(GO) mod tidy -diff
@@ -165,7 +165,7 @@ s3-check: ## test backups against a real S3 service, which it builds (versitygw)
 	TRIVET_TEST_VERSITYGW=$(abspath $(BIN))/versitygw $(GO) test -count=1 ./cmd/trivet/internal/backup/target
 
 .PHONY: etcd-check
-etcd-check: trivet ## the same requests to a real etcd and to Trivet, in under a minute: tools/etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
+etcd-check: trivet ## compare the responses of etcd and Trivet, in under a minute: tools/etcdsuites/README.md (ARGS="-seed 7 -requests 100000")
 	cd tools/etcdsuites && $(GO) vet ./...
 	cd tools/etcdsuites && $(GO) run $(STATICCHECK) ./...
 	cd tools/etcdsuites && $(GO) mod tidy -diff
@@ -173,13 +173,13 @@ etcd-check: trivet ## the same requests to a real etcd and to Trivet, in under a
 	cd tools/etcdsuites && $(GO) test -count=1 -timeout 60m ./differential $(ARGS)
 
 .PHONY: etcd-suites
-etcd-suites: trivet ## the test suites of programs that speak to etcd, on etcd and on Trivet; takes forty minutes (ARGS="-suites patroni")
+etcd-suites: trivet ## run the test suites of etcd clients against etcd and Trivet; takes forty minutes (ARGS="-suites patroni")
 	cd tools/etcdsuites/given && $(GO) vet ./... && $(GO) mod tidy -diff
 	cd tools/etcdsuites/etcdtests && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
 	cd tools/etcdsuites && $(GO) build -o ../../bin/etcdsuites . && ../../bin/etcdsuites $(ARGS)
 
 .PHONY: generate
-generate: ## make the protobuf code anew from trivetpb/trivet.proto
+generate: ## regenerate the protobuf code from trivetpb/trivet.proto
 	cd trivetpb && $(GO) run $(BUF) generate
 	cd trivetpb && sed -i -E -f depth.sed trivet_vtproto.pb.go && gofmt -w trivet_vtproto.pb.go
 
@@ -198,7 +198,7 @@ package: ## make packages (.deb, .rpm, .tar.gz) for amd64 and arm64 in dist (ARC
 	tools/scripts/package
 
 .PHONY: package-check
-package-check: ## the packages are reproducible, and systemd and Kubernetes can read what is in deploy
+package-check: ## check that packages are reproducible and validate the files in deploy
 	tools/scripts/package-check
 
 .PHONY: image
@@ -206,5 +206,5 @@ image: ## build the container image trivet:latest (IMAGE=name:tag)
 	tools/scripts/package-image
 
 .PHONY: clean
-clean: ## remove what was built (not the data of a cluster)
+clean: ## remove build output, but not cluster data
 	rm -rf $(BIN) dist

@@ -10,7 +10,7 @@ type CodeInfo struct {
 	Status int
 	// Title is the problem's "title": the same for every problem of the code.
 	Title string
-	// Retryable says that the very same request may succeed later.
+	// Retryable reports whether the same request may succeed later.
 	Retryable bool
 }
 

@@ -97,8 +97,8 @@ const (
 	compareValue    = 6<<3 | delimited
 )
 
-// Entry returns an entry of the log, which is good until Reset is called. It is decoded
-// however deep its messages are nested, but for what is in too many txns.
+// Entry decodes a log entry, which is valid until Reset. Only the nesting of transactions is
+// limited.
 func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	n := 0
 	for rest := data; len(rest) > 0; {
@@ -128,7 +128,7 @@ func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	return &d.entry, nil
 }
 
-// Command returns a command, which is good until Reset is called.
+// Command decodes a command, which is valid until Reset.
 func (d *Decoder) Command(data []byte) (*Command, error) {
 	m := d.commands.next()
 	if d.command(m, data) {
@@ -181,7 +181,7 @@ func (d *Decoder) command(m *commandMessages, data []byte) bool {
 	return true
 }
 
-// Batch returns a batch, which is good until Reset is called.
+// Batch decodes a batch, which is valid until Reset.
 func (d *Decoder) Batch(data []byte) (*BatchRequest, error) {
 	n := 0
 	for rest := data; len(rest) > 0; {
@@ -235,7 +235,7 @@ func (d *Decoder) batchOp(m *BatchOp, data []byte) bool {
 	return true
 }
 
-// Reset takes back all messages. Nothing of what was decoded is kept.
+// Reset invalidates all decoded messages and drops their references to the input.
 func (d *Decoder) Reset() {
 	d.puts.reset()
 	d.gets.reset()

@@ -2,11 +2,8 @@ package trivetpb
 
 import "errors"
 
-// ErrTooDeep is the error of UnmarshalVT, and of a Decoder, for data whose messages
-// are nested more than 100 deep. What Trivet sends has 37 levels at most: that is a txn
-// that is in fifteen others. On the wire there could be more of them; a decoder that
-// followed them as deep as some megabytes can go would overflow its stack, which ends
-// the process.
+// ErrTooDeep is returned by UnmarshalVT and Decoder for messages nested more than 100 deep, which
+// could otherwise overflow the stack. Trivet sends at most 37 levels, for 16 nested transactions.
 var ErrTooDeep = errors.New("trivetpb: messages are nested more than 100 deep")
 
 // The generated decoders count the levels down (depth.sed). From maxDepth they come to
@@ -19,8 +16,8 @@ const (
 	deepest = 100_000
 )
 
-// UnmarshalDeep is UnmarshalVT for records of a state that the first releases may have made:
-// they have no bound, and restore backups with answers that are nested deeper.
+// UnmarshalDeep is like UnmarshalVT for state records from early releases, which had no depth limit
+// and could restore more deeply nested results.
 func (m *SnapshotRecord) UnmarshalDeep(data []byte) error { return m.unmarshalVT(data, deepest) }
 
 func tooDeep(depth int) error {

@@ -1,15 +1,8 @@
-// Package trivetpb holds Trivet's one schema, trivet.proto, and the code that
-// `make generate` makes of it: the commands of the replicated log, the records
-// of a snapshot, the protobuf form of /v1/batch and the messages of the peer
-// port.
+// Package trivetpb contains trivet.proto and its generated code: log commands, snapshot records,
+// the protobuf form of /v1/batch, and peer messages. codes.go has the error codes shared by server
+// and client.
 //
-// It also holds the one table of error codes (codes.go), which the server
-// reads from code to status and the client from name to code.
+// decoder.go and plainresult.go are fast paths that must be kept in sync with the schema.
 //
-// Two files are written by hand for speed, and must follow the schema: decoder.go
-// decodes the usual commands, and plainresult.go encodes the usual results.
-//
-// Ownership: messages alias nothing, but for those of a Decoder (decoder.go). The
-// generated UnmarshalVT copies bytes fields, so a message stays good when the buffer
-// it was read from is used again.
+// Messages from a Decoder alias its input. UnmarshalVT copies, so its input may be reused.
 package trivetpb

@@ -1,5 +1,5 @@
-// Package ui is the page that every node serves at /ui/: plain HTML, CSS and JavaScript modules, embedded as they lie here.
-// README.md says how to change them.
+// Package ui embeds the web UI that every member serves at /ui/. It consists of plain HTML, CSS and
+// JavaScript modules; see README.md.
 package ui
 
 import (
@@ -17,20 +17,22 @@ import (
 //go:embed *.html *.css *.js *.svg
 var files embed.FS
 
-// ContentSecurityPolicy lets the page load and ask nothing but this node, and refuses to make markup of text.
+// ContentSecurityPolicy restricts the UI to its own origin and forbids creating markup from
+// strings.
 const ContentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
-// File is a file of the page. Nobody may change its bytes.
+// File is a static asset. Its bytes must not be modified.
 type File struct {
 	Type string // the media type
-	// Tag is another one whenever the content is.
+	// Tag changes whenever the content does.
 	Tag string
 	// Plain is the content, Gzip the same compressed.
 	Plain, Gzip []byte
 }
 
-// Find returns the file at a path behind /ui/. A path without an extension is an address within the page, and has the page itself.
+// Find returns the file at a path below /ui/. A path without an extension is a client-side route
+// and yields the main page.
 func Find(name string) (File, bool) {
 	if path.Ext(name) == "" {
 		name = "index.html"

@@ -1,12 +1,9 @@
-// Package api asks nodes over HTTP, one request over one connection at a time,
-// and knows of each what became of it. It uses no http.Client: that one keeps
-// connections, sends some requests again by itself and hides whether a byte went
-// out, and each of these blurs what the record must say exactly.
+// Package api sends HTTP requests to members, one at a time per connection, and classifies each
+// outcome. It avoids http.Client, which pools connections, retries some requests and hides whether
+// any byte was sent.
 //
-// A request is never repeated here. What is not proven is Info: an answer that
-// did not come in time, a connection that broke after a byte was written, a
-// status that no node gives.
+// Requests are never retried. An unproven outcome is Info: a timeout, a connection that failed
+// after a write, or an unexpected status.
 //
-// Reading order: caller.go, conn.go, calls.go (the calls that the workloads
-// make), stream.go.
+// Start with caller.go, then conn.go, calls.go and stream.go.
 package api

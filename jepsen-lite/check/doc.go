@@ -1,15 +1,10 @@
-// Package check says of a history whether the cluster kept its promises. Each
-// checker is a function of calls and touches nothing else; each has tests with
-// histories that must be called violated and such that must not.
+// Package check verifies a history against the cluster's guarantees. Each checker is a pure
+// function, tested with both valid and invalid histories.
 //
-// What they all keep to: a call that is OK took place between its invocation and
-// its return; one that is Fail never did, and what it would have written must
-// never be seen; one that is Info may have taken place at any time after its
-// invocation, however late, or not at all. A checker that runs out of time says
-// inconclusive, never valid.
+// An OK call took effect between its invocation and its return. A Fail call never took effect. An
+// Info call may have taken effect at any time after its invocation, or not at all. A checker that
+// times out reports inconclusive, never valid.
 //
-// Reading order: result.go; register.go (porcupine), revisions.go; append.go,
-// graph.go, cycles.go (Elle's kind of checking); bank.go, set.go, counter.go,
-// watch.go, lock.go, lease.go, fresh.go, hashes.go; vacuous.go and service.go,
-// which judge the run itself.
+// Start with result.go. register.go uses porcupine; append.go, graph.go and cycles.go find cycles
+// as Elle does; vacuous.go and service.go check the run itself.
 package check

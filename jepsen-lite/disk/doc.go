@@ -1,30 +1,22 @@
-// Package disk is a disk that can lose power, run full, be slow and fail: a file
-// system in memory, mounted by FUSE under a process that knows nothing of it.
+// Package disk is an in-memory FUSE file system that simulates power loss, a full disk, latency and
+// I/O errors.
 //
-// # What survives a loss of power
+// # Power loss
 //
-// A file has the pages and the length of its last sync (fsync or fdatasync); one
-// that was never synced is empty. A folder has the names of its last sync, and
-// those on the way to a file that was synced after it was given its name: ext4,
-// XFS and btrfs all promise that much, POSIX does not. Renames and removals take
-// a sync of the folder. Modes and times are of no interest and survive.
+// A file keeps the pages and length of its last sync, and is empty if it was never synced. A
+// directory keeps the entries of its last sync, plus those on the path to a file that was synced
+// after it was named, as in ext4, XFS and btrfs (POSIX does not require this). Renames and removals
+// need a directory sync. Modes and times always survive.
 //
-// Of what was not synced nothing survives, or, in a torn loss, what chance takes:
-// each page of a file by itself, a new length, the names of each folder as a
-// whole. A page is 4 KiB and is never half written. A file that was shortened
-// since its sync is either as before or as after.
+// Unsynced changes are lost. In a torn loss, each 4 KiB page, new length, truncation and directory
+// instead survives at random, as a unit.
 //
-// A sync that fails is the last that is heard of what it was for: Linux takes
-// such pages for clean, so that the next sync succeeds and they are not on the
-// disk all the same.
+// As on Linux, a failed sync marks its pages clean, so the next one succeeds without writing them.
 //
-// # What it is not
+// # Limitations
 //
-// It keeps no order between syncs of one process that overlap, writes nothing
-// late by itself, and has no hard links, no symbolic links and no attributes. A
-// mapping of a file sees what is written to it, as on any disk; what is written
-// through a mapping is no more than written.
+// Concurrent syncs are unordered. There is no background writeback, and there are no links or
+// attributes. Memory mappings see writes, and writes through them are not synced.
 //
-// Reading order: content.go (a file), disk.go (names and faults), power.go,
-// fuse_linux.go and mount_linux.go.
+// Start with content.go, then disk.go, power.go and fuse_linux.go.
 package disk

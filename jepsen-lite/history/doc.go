@@ -1,14 +1,9 @@
-// Package history is the record of a run: what every client asked, of which
-// node, when, what it was told, and what was done to the cluster meanwhile.
+// Package history records the requests, responses and faults of a run.
 //
-// A Recorder takes it from any number of goroutines, writes each line as it
-// comes (record.jsonl), and keeps what the checkers need in memory, as Calls.
-// Lines are Jepsen's: index, time, process, type, f, value, with the node and
-// the workload beside them. EDN turns the file into what tools of Jepsen's world
-// read.
+// A Recorder is safe for concurrent use. It appends each event to record.jsonl and keeps Calls in
+// memory for the checkers. Events have Jepsen's fields plus the member and the workload. EDN
+// converts the file for Jepsen's tools.
 //
-// Times are nanoseconds since the start of the run, all from one monotonic
-// clock: clients and cluster are on one machine, or at least all clients are.
-//
-// Reading order: op.go, recorder.go, edn.go.
+// Times are nanoseconds since the start of the run on one monotonic clock, so all clients must run
+// on one machine.
 package history

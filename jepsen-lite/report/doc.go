@@ -1,6 +1,3 @@
-// Package report writes what is left of a round for people: index.html with
-// plots over the faults, the record as JSON lines and as EDN, the plan and what
-// came of it, and the files of checkers that found something.
-//
-// Reading order: report.go, page.go, plot.go.
+// Package report writes the results of a round: index.html with plots, the history as JSON lines
+// and EDN, the fault plan and its outcome, and the evidence for any violation.
 package report

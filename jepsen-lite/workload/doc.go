@@ -1,11 +1,8 @@
-// Package workload is what clients do to the cluster while it is attacked, and
-// which checkers judge what they saw. A workload has workers, each a process in
-// Jepsen's sense: it does one thing at a time, and after an operation of unknown
-// outcome it goes on as a new process, since the old one may never return.
+// Package workload defines client operations and their checkers. Each worker is a Jepsen process:
+// it runs one operation at a time, and continues as a new process after an unknown outcome.
 //
-// Workloads know nothing of faults, and of the cluster no more than the URLs of
-// its nodes: they run against any. They keep to keys of their own, under
+// Workloads know only the members' URLs, so they run against any cluster. They use only keys under
 // Run.Prefix.
 //
-// Reading order: workload.go, worker.go; then one file for each.
+// Start with workload.go and worker.go.
 package workload
