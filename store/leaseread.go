@@ -12,8 +12,8 @@ type LeaseInfo struct {
 	Lock string
 	// Pool is the name of the pool whose instance has this lease; empty if there is none.
 	Pool string
-	// Owner is the name of the API token that made the lease; empty if there was none, or if the
-	// lease is that of a lock, an instance or a key.
+	// Owner is the name of the API token that granted the lease, if any. It is empty for the lease of a
+	// lock, instance or key.
 	Owner string
 }
 

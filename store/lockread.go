@@ -20,7 +20,7 @@ type LockHolder struct {
 	Lease uint64
 	Owner string
 	TTLMS uint64
-	// RemainingMS is what is left of the lease or, for a waiting request, of the wait.
+	// RemainingMS is the time until the lease or the wait expires.
 	RemainingMS uint64
 }
 
@@ -29,13 +29,12 @@ type LockInfo struct {
 	Name string
 	// Holder is never nil.
 	Holder *LockHolder
-	// Queue has the first of the waiting requests, in their order; Waiting is the number of all.
+	// Queue holds the first waiters in order, and Waiting is their total number.
 	Queue   []LockHolder
 	Waiting int
 }
 
-// Lock returns the holder of the lock, and up to queueLimit of the requests that wait for it. It
-// returns false if nobody holds it; then nobody waits either.
+// Lock returns a lock's holder and up to queueLimit waiters. It returns false if the lock is free.
 func (s *Store) Lock(name string, queueLimit int) (LockInfo, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -95,13 +94,12 @@ func (st *state) lockHolder(l lock) LockHolder {
 	}
 }
 
-// AwaitLock waits until the token holds the lock, and returns the holder. It fails with a
-// *trivetpb.Problem, LOCKED, as soon as the token neither holds the lock nor waits for it: its wait
-// has ended, it was cancelled, or it has lost the lock again. The problem names the holder, if
-// there is one. Otherwise the error is the context's.
+// AwaitLock waits until the token holds the lock, and returns the holder. If the token is neither
+// holding nor waiting, it fails with a LOCKED *trivetpb.Problem that names any current holder.
+// Other errors come from the context.
 //
-// If this store has not seen the token yet, AwaitLock waits for it. So a caller that got the token
-// from another node need not first wait until this node has caught up.
+// It also waits for a token that this store has not seen yet, so the token may come from another
+// member.
 func (s *Store) AwaitLock(ctx context.Context, name string, token uint64) (LockHolder, error) {
 	for {
 		// Register first and look afterwards, so that no change in between is missed.

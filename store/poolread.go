@@ -58,11 +58,11 @@ type InstanceInfo struct {
 type InstanceState string
 
 const (
-	// InstanceReady: it gets requests and partitions.
+	// InstanceReady means that the instance receives requests and partitions.
 	InstanceReady InstanceState = "ready"
-	// InstanceDraining: it gets no more of either, and still has partitions.
+	// InstanceDraining means that the instance receives neither, but still owns partitions.
 	InstanceDraining InstanceState = "draining"
-	// InstanceDrained: it has no partitions any more.
+	// InstanceDrained means that the instance has released all its partitions.
 	InstanceDrained InstanceState = "drained"
 )
 

@@ -44,10 +44,9 @@ func ReadSnapshotHeader(r io.Reader) (*trivetpb.SnapshotHeader, error) {
 	return in.header, nil
 }
 
-// VerifySnapshot reads a whole snapshot, up to the end of r, and makes all checks of Restore, but
-// does not build the state. It needs 8 bytes of memory for each change in the retained history and
-// 8 for each revision, so at most 16 for each change, and some hundred for each lease, session and
-// remembered idempotency key. The errors are Restore's.
+// VerifySnapshot reads r to the end with the same checks and errors as Restore, but does not build
+// the state. It needs 8 bytes of memory per retained change and per revision, and a few hundred per
+// lease, session and idempotency key.
 func VerifySnapshot(r io.Reader) (*SnapshotInfo, error) {
 	in, err := openSnapshot(r, Level)
 	if err != nil {

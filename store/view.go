@@ -12,13 +12,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// View is the store as of one revision. It shares the store's chains of versions, and has a
-// copy-on-write copy of the tree. So it costs O(1), neither delays others nor is delayed by them,
-// and does not change, whatever is applied, compacted or restored later. Reading a key takes one
-// step for each of its versions since the revision.
+// View is an immutable view of the store at one revision. It is created in O(1) by copy-on-write,
+// and neither blocks nor is blocked by other operations. Reading a key takes one step per newer
+// version.
 //
-// Any number of goroutines may use a View. It keeps the history that was retained when it was
-// opened, so it must be closed. After that it must not be used (its methods panic).
+// A View is safe for concurrent use. It pins history, so it must be closed. Its methods panic after
+// Close.
 type View struct {
 	reading
 	state  *state // for pins only; everything else in it needs the store's lock
@@ -46,8 +45,8 @@ type frozenRest struct {
 	upload                  *upload // a copy; nil if there is none
 }
 
-// View opens a View at the revision, 0 for the present one. The error is a *trivetpb.Problem:
-// COMPACTED below the retained history, FUTURE_REVISION above the present revision.
+// View opens a View at a revision, or at the current one for 0. The error is a *trivetpb.Problem
+// with code COMPACTED or FUTURE_REVISION.
 func (s *Store) View(revision uint64) (*View, error) {
 	s.mu.RLock()
 	if !s.state.frozen() {
@@ -133,8 +132,8 @@ func (st *state) view(revision uint64) (*View, error) {
 	return v, nil
 }
 
-// Close releases what the View keeps. It may be called more than once, but not while anybody still
-// reads: it lets the store free old versions that only this View needs (keyindex.Version.Prev).
+// Close releases the versions that the View pins. It is idempotent, but must not run concurrently
+// with reads.
 func (v *View) Close() {
 	if !v.closed.Swap(true) {
 		v.state.pins.drop(v.stats.CompactRevision)

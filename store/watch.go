@@ -4,14 +4,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// Watcher is a position among the changes to a range of keys. It returns each revision that changes
-// the range once, in order, none left out, or a problem that ends it.
+// Watcher iterates over the changes to a key range. It returns each revision exactly once, in
+// order, until it fails.
 //
-// While nobody asks it, it holds only its position and at most a part of the history (about
-// readBytes, or one revision if that is larger). Neither the writer nor the retained history waits
-// for it: if it falls behind what is retained, it ends with COMPACTED.
+// It buffers about readBytes, or one revision if that is larger. It blocks neither writes nor
+// compaction, and fails with COMPACTED if it falls behind the retained history.
 //
-// A Watcher must be used by one goroutine at a time, and must be closed.
+// A Watcher is not safe for concurrent use, and must be closed.
 type Watcher struct {
 	store *Store
 	group *watchGroup
@@ -36,10 +35,9 @@ type Watcher struct {
 	closed bool
 }
 
-// Watch opens a watcher for the changes to the range from a revision on; 0 is for the next one. A
-// nil range is for all keys; the range is not kept. The error is a *trivetpb.Problem: COMPACTED if
-// the changes of the revision are no longer all held, FUTURE_REVISION if it is greater than the
-// next one.
+// Watch watches a range from a revision, or from the next one for 0. A nil range means all keys;
+// the range is not retained. The error is a *trivetpb.Problem: COMPACTED, or FUTURE_REVISION beyond
+// the next revision.
 func (s *Store) Watch(keys *trivetpb.KeyRange, from uint64) (*Watcher, error) {
 	// While the lock is held no entry is being applied, so the watcher gets the changes of every
 	// later one.

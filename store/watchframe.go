@@ -73,8 +73,8 @@ const (
 	EtcdFrameEncodings = 2
 )
 
-// Frame is one revision as seen by the watchers of one range: all of the revision's changes in that
-// range, in order. It never changes, and any number of goroutines may use it.
+// Frame holds one revision's changes to a watched range, in order. It is immutable and safe for
+// concurrent use.
 type Frame struct {
 	// Revision is the revision.
 	Revision uint64
@@ -107,9 +107,8 @@ func (f *Frame) add(e Event) {
 	f.bytes += e.bytes()
 }
 
-// Encoded returns the frame's encoding of this kind, 0 to FrameEncodings+EtcdFrameEncodings-1; encode makes it. If
-// several watchers may share the frame, it keeps the encoding, so that it is made once for all of
-// them; or twice, if two ask for it at the same moment. The bytes must not be changed.
+// Encoded returns the result of encode for a kind below FrameEncodings+EtcdFrameEncodings. Shared
+// frames cache it, although concurrent callers may each encode. The bytes must not be modified.
 func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 	if b := f.encoded[kind].Load(); b != nil {
 		return *b

@@ -16,8 +16,8 @@ import (
 // that a condition did not find. Of a txn, the token must allow both branches, whichever is done:
 // otherwise the choice would tell what a comparison may not.
 
-// Command returns what the token lacks for a command; nil if it allows the command. Whose leases and
-// sessions the command names is for the state machine to check.
+// Command returns nil if the token permits a command, and otherwise the missing permission. The
+// state machine checks ownership of leases and sessions.
 func (t *Token) Command(c *trivetpb.Command) *trivetpb.Problem {
 	if t.Admin {
 		return nil
@@ -111,7 +111,7 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 	return t.ForAdmin()
 }
 
-// One returns what the token lacks for one key, lock or pool.
+// One checks the permission for one key, lock or pool.
 func (t *Token) One(kind Kind, name []byte, needed Right) *trivetpb.Problem {
 	if t.Admin || t.of[kind].of(name) >= needed {
 		return nil
@@ -122,8 +122,8 @@ func (t *Token) One(kind Kind, name []byte, needed Right) *trivetpb.Problem {
 	return t.lacks(words[needed] + " for the " + nouns[kind] + " " + shown(name))
 }
 
-// Range returns what the token lacks for the keys of a range. A range of which it allows a part is
-// refused as a whole: an answer with gaps would look complete.
+// Range checks the permission for a key range. A partly permitted range is denied, because a
+// response with gaps would look complete.
 func (t *Token) Range(r *trivetpb.KeyRange, needed Right) *trivetpb.Problem {
 	if t.Admin || t.of[Keys].over(r.GetStart(), r.GetEnd()) >= needed {
 		return nil
@@ -172,7 +172,7 @@ func poolOfRange(r *trivetpb.KeyRange) []byte {
 	return name
 }
 
-// All returns what the token lacks for all keys, locks or pools.
+// All checks the permission for all keys, locks or pools.
 func (t *Token) All(kind Kind, needed Right) *trivetpb.Problem {
 	if t.Admin || t.of[kind].over(nil, nil) >= needed {
 		return nil
@@ -180,7 +180,7 @@ func (t *Token) All(kind Kind, needed Right) *trivetpb.Problem {
 	return t.lacks(words[needed] + " for all " + nouns[kind] + "s")
 }
 
-// Prefix returns what the token lacks for all keys, locks or pools whose names begin with the prefix.
+// Prefix checks the permission for all keys, locks or pools with a prefix.
 func (t *Token) Prefix(kind Kind, prefix []byte, needed Right) *trivetpb.Problem {
 	if t.Admin || t.of[kind].over(prefix, prefixEnd(string(prefix))) >= needed {
 		return nil
@@ -203,7 +203,7 @@ func (t *Token) some(needed Right) *trivetpb.Problem {
 	return t.lacks(words[needed] + " for anything")
 }
 
-// ForAdmin returns what the token lacks for what only an admin may do.
+// ForAdmin checks that the token has admin permission.
 func (t *Token) ForAdmin() *trivetpb.Problem {
 	if t.Admin {
 		return nil
@@ -211,7 +211,7 @@ func (t *Token) ForAdmin() *trivetpb.Problem {
 	return t.lacks("admin")
 }
 
-// ForMetrics returns what the token lacks to read a node's metrics.
+// ForMetrics checks that the token may read metrics.
 func (t *Token) ForMetrics() *trivetpb.Problem {
 	if t.Admin || t.Metrics {
 		return nil
@@ -219,11 +219,11 @@ func (t *Token) ForMetrics() *trivetpb.Problem {
 	return t.lacks("metrics")
 }
 
-// Owns reports whether the token may use what a token of that name has made. What was made without a
-// token is for everybody.
+// Owns reports whether the token may use a resource with the given owner. Anyone may use one that
+// has no owner.
 func (t *Token) Owns(owner string) bool { return t.Admin || owner == "" || owner == t.Name }
 
-// NotOwner is the problem of a token that does not own what it names.
+// NotOwner returns the error for a resource that the token does not own.
 func (t *Token) NotOwner(what string) *trivetpb.Problem {
 	return t.lacks("ownership of " + what)
 }

@@ -8,7 +8,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Short names for those of the schema.
+// These are aliases for names in the schema.
 const (
 	Keys  = trivetpb.AccessRule_KEYS
 	Locks = trivetpb.AccessRule_LOCKS

@@ -12,13 +12,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// Token is an API token, ready to decide. It is never changed.
+// Token is an immutable API token, prepared for permission checks.
 type Token struct {
 	*trivetpb.APIToken
 	of [3]rules // by Kind
 }
 
-// New returns the Token of what the state has. m must not change any more.
+// New returns the Token for a stored record. m must not be modified afterwards.
 func New(m *trivetpb.APIToken) *Token {
 	t := &Token{APIToken: m}
 	for kind := range t.of {
@@ -43,7 +43,7 @@ const (
 	idDigits    = 16
 )
 
-// ErrMalformed is that of a text that cannot be a token. It does not have the text in it.
+// ErrMalformed is returned for a malformed token. It does not include the input.
 var ErrMalformed = errors.New("the token is incomplete: expected tv1., 16 digits, a dot and 43 characters")
 
 // Secret returns the text of a token with these random bytes, and their hash.
@@ -52,8 +52,8 @@ func Secret(random [secretBytes]byte) (text string, hash [sha256.Size]byte) {
 	return SecretPrefix + FormatID(IDOf(hash[:])) + "." + base64.RawURLEncoding.EncodeToString(random[:]), hash
 }
 
-// IsSecret reports whether the text begins as a token of this kind does. What does not is meant for
-// somebody else: a proxy in front, for example.
+// IsSecret reports whether the text has a Trivet token's prefix. Other credentials may be meant for
+// a proxy.
 func IsSecret(text string) bool { return strings.HasPrefix(text, SecretPrefix) }
 
 // ParseSecret returns the id and the hash of a token's text. It does not say whether there is such a
@@ -78,7 +78,7 @@ func ParseSecret(text string) (id uint64, hash [sha256.Size]byte, err error) {
 // IDOf returns the id of the token with this hash, which must have 32 bytes.
 func IDOf(hash []byte) uint64 { return binary.BigEndian.Uint64(hash) }
 
-// FormatID returns an id as people see it.
+// FormatID formats a token ID for display.
 func FormatID(id uint64) string {
 	digits := strconv.FormatUint(id, 16)
 	return strings.Repeat("0", idDigits-len(digits)) + digits
@@ -93,7 +93,7 @@ func ParseID(text string) (uint64, error) {
 	return id, nil
 }
 
-// Is reports whether the token has this hash. It takes the same time for every other hash.
+// Is reports, in constant time, whether the token has this hash.
 func (t *Token) Is(hash [sha256.Size]byte) bool {
 	return subtle.ConstantTimeCompare(t.Hash, hash[:]) == 1
 }

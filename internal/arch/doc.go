@@ -1,2 +1,2 @@
-// Package arch holds the rule of who imports whom, as a test.
+// Package arch tests the import rules between packages.
 package arch

@@ -1,16 +1,9 @@
-// Package bufpool keeps buffers for their next use. What
-// a write passes through, a request's body, commands as they are encoded, an answer to
-// a watch, is read by nobody half a millisecond later. Made anew each time,
-// it would be most of what the collector has to do.
+// Package bufpool reuses short-lived buffers, such as request bodies and encoded commands, which
+// would otherwise dominate garbage collection.
 //
-// Rules for who uses it:
-//
-//   - A buffer is given back by its one owner, once, when it is certain that nobody
-//     reads it any more. Where it is not certain (a caller gave up, a panic), it is
-//     not given back: the collector has it then, and nothing is lost but time.
-//   - Tests have buffers overwritten the moment that they come back (Overwrite), so
-//     that whoever reads one too late reads rubbish: each test of the package is then
-//     a test of that.
+// A buffer's owner returns it once, and only if no reader remains. When in doubt, as after a
+// cancellation or panic, leave it to the garbage collector. Tests set Overwrite to detect use after
+// Put.
 package bufpool
 
 import (
@@ -18,29 +11,26 @@ import (
 	"sync"
 )
 
-// Buffers are kept by size, each for up to twice what was asked for, or 64 bytes: so a
-// small need never ties up a large buffer. How many are kept is up to the collector
-// (sync.Pool). The zero value is ready, for any number of goroutines.
+// Buffers has a sync.Pool per size class. A buffer's capacity is at most twice the requested size,
+// or 64 bytes. The zero value is ready and safe for concurrent use.
 type Buffers struct {
 	sizes [maxBits - minBits + 1]sync.Pool
 }
 
-// Buffer is one of them.
+// Buffer is a pooled buffer.
 type Buffer struct{ B []byte }
 
-// Needs of up to 256 KiB are met from what is kept. Larger ones are rare, and would stay for long.
+// Sizes up to 256 KiB are pooled. Larger buffers are rare and would pin memory.
 const (
 	minBits, maxBits = 6, 18
-	// Max is the largest need, in bytes, that one which was kept is for. What is kept for
-	// it may be up to twice as large.
+	// Max is the largest pooled request in bytes. Its buffer may be up to twice as large.
 	Max = 1 << maxBits
 )
 
-// Overwrite says that buffers are overwritten as they come back. For tests, which
-// set it before they begin.
+// Overwrite makes Put overwrite buffers. Tests set it before they start.
 var Overwrite bool
 
-// Get returns a buffer with size bytes, which say nothing.
+// Get returns a buffer of size bytes with undefined contents.
 func (p *Buffers) Get(size int) *Buffer {
 	if size > Max {
 		return &Buffer{make([]byte, size)}
@@ -54,7 +44,7 @@ func (p *Buffers) Get(size int) *Buffer {
 	return b
 }
 
-// Put gives a buffer back. Nobody may use it from here on.
+// Put returns a buffer to the pool. It must not be used afterwards.
 func (p *Buffers) Put(b *Buffer) {
 	b.B = b.B[:cap(b.B)]
 	if Overwrite {

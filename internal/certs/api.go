@@ -44,8 +44,8 @@ func (f *Folder) writeAPI(cert *x509.Certificate, key crypto.Signer) error {
 	return writeFile(f.path(apiCertFile), pemOfCert(cert, f.CA.Cert), publicMode)
 }
 
-// Renew makes a new certificate for callers now, with the names of the present one and these. A running
-// node takes it up within a few seconds.
+// Renew issues a new API certificate for the current names plus the given ones. A running member
+// reloads it within seconds.
 func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error) {
 	if f.CA.Key == nil {
 		return nil, fmt.Errorf("%s is missing: start the member to obtain its certificates from a voter or, if it is a voter, copy the file from another one", f.path(caKeyFile))
@@ -59,12 +59,11 @@ func (f *Folder) Renew(names []string, now time.Time) (*x509.Certificate, error)
 	return ReadCert(f.path(apiCertFile))
 }
 
-// ChangeAuthority changes a member's folder to the CA of another one, which must have that CA's key, and
-// returns the new certificate for callers, with the names of the old one and these. The member keeps its own
-// key, by which the others know it. Only a folder that had the key of the old CA gets that of the new one: a
-// replica must not have it.
+// ChangeAuthority switches a member to the CA of another directory, which must have the CA key. It
+// returns a new API certificate for the old names plus the given ones. The member keeps its own
+// key, and gets the new CA key only if it had the old one.
 //
-// It needs no more than the member's key and certificate, so it can be run again if it was interrupted.
+// It needs only the member's key and certificate, so it can be retried after an interruption.
 func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*x509.Certificate, error) {
 	if from.CA.Key == nil {
 		return nil, fmt.Errorf("%s is missing: the new CA needs it for signing", from.path(caKeyFile))
@@ -104,11 +103,10 @@ func ChangeAuthority(dir string, from *Folder, names []string, now time.Time) (*
 	return api, errors.Join(f.write(cert, key), f.writeAPI(api, apiKey))
 }
 
-// Sign returns a certificate of the CA for the request: of this folder, or of another member if it does
-// not have the CA's key.
+// Sign signs a certificate request with the CA key, locally or through another member.
 type Sign func(ctx context.Context, request []byte) ([]byte, error)
 
-// Request returns a request for a certificate for callers, with a new key.
+// Request creates a key and a signing request for an API certificate.
 func Request(id string, names []string) (request []byte, key crypto.Signer, err error) {
 	if key, err = newKey(); err != nil {
 		return nil, nil, err
@@ -120,7 +118,7 @@ func Request(id string, names []string) (request []byte, key crypto.Signer, err 
 	return request, key, err
 }
 
-// SignRequest signs a request for a certificate for callers of the member with this id.
+// SignRequest issues an API certificate for the member with this ID.
 func (f *Folder) SignRequest(id string, request []byte, now time.Time) ([]byte, error) {
 	r, err := x509.ParseCertificateRequest(request)
 	if err == nil {
@@ -140,8 +138,8 @@ func (f *Folder) SignRequest(id string, request []byte, now time.Time) ([]byte, 
 	return cert.Raw, nil
 }
 
-// Keep keeps the certificate for callers valid until ctx ends: it is made anew 60 days after it was made,
-// or when it lacks one of the names. elsewhere signs for a folder without the CA's key; it may be nil.
+// Keep renews the API certificate after 60 days or when it lacks a name, until ctx is done.
+// elsewhere, if not nil, signs when the directory has no CA key.
 func (f *Folder) Keep(ctx context.Context, names []string, elsewhere Sign, log *slog.Logger) {
 	const soon, again = time.Second, time.Minute
 	for retry := soon; ; {
@@ -175,7 +173,7 @@ func (f *Folder) compareClocks(log *slog.Logger) {
 	}
 }
 
-// CheckDates returns an error with the dates if a certificate for callers is not valid now.
+// CheckDates returns an error if an API certificate is expired or not yet valid.
 func CheckDates(cert *x509.Certificate, now time.Time) error {
 	if now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
 		return fmt.Errorf("the API's certificate is valid from %s to %s, and this machine's clock says %s",
@@ -234,8 +232,7 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 	return f.writeAPI(cert, key)
 }
 
-// API makes sure that there is a certificate for callers with these names, if this folder can make one,
-// and returns it.
+// API returns an API certificate for these names, issuing one if necessary and possible.
 func (f *Folder) API(names []string) (*Server, error) {
 	if f.CA.Key != nil && f.untilRenewal(names, time.Now()) <= 0 {
 		if err := f.makeAPI(context.Background(), names, nil); err != nil {

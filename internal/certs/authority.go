@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// APILifetime is how long a certificate for callers is valid, and RenewAfter is when it is
-	// replaced: a node that is off for a month still has a valid one.
+	// APILifetime is an API certificate's validity period, and RenewAfter its age at renewal. The
+	// difference lets a member be offline for a month.
 	APILifetime = 90 * 24 * time.Hour
 	RenewAfter  = 60 * 24 * time.Hour
 	// backdated is how far a new certificate begins in the past, for clocks that are behind.
@@ -35,7 +35,7 @@ var forever = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 // Authority is a cluster's CA.
 type Authority struct {
 	Cert *x509.Certificate
-	// Key signs; nil if this machine does not have it.
+	// Key is the signing key, or nil if it is not on this machine.
 	Key crypto.Signer
 }
 
@@ -76,7 +76,7 @@ func (a *Authority) Pool() *x509.CertPool {
 	return pool
 }
 
-// ErrNoKey is that of a CA whose key is not on this machine.
+// ErrNoKey means that the CA key is not on this machine.
 var ErrNoKey = errors.New("the CA key is not available")
 
 func (a *Authority) sign(template *x509.Certificate, public crypto.PublicKey) (*x509.Certificate, error) {
@@ -93,12 +93,12 @@ func (a *Authority) sign(template *x509.Certificate, public crypto.PublicKey) (*
 	return x509.ParseCertificate(der)
 }
 
-// MemberName is the URI by which a certificate says that its key is that of a member. Certificates for
-// callers have none.
+// MemberName returns the URI that identifies a member in its peer certificate. API certificates
+// have none.
 func MemberName(id string) *url.URL { return &url.URL{Scheme: "trivet", Opaque: "member:" + id} }
 
-// SignMember returns a certificate for connections between members. It does not expire: a member that was
-// off for years comes back. Removing a member from the cluster is what takes its rights away.
+// SignMember issues a peer certificate. It does not expire, so a member can return after any
+// downtime. Removing the member revokes its access.
 func (a *Authority) SignMember(id string, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	cert, err := a.sign(&x509.Certificate{
 		Subject:     pkix.Name{CommonName: id},
@@ -114,7 +114,7 @@ func (a *Authority) SignMember(id string, public crypto.PublicKey, now time.Time
 	return cert, err
 }
 
-// SignAPI returns a certificate for callers, who reach the member under these names and addresses.
+// SignAPI issues an API certificate for these names and addresses.
 func (a *Authority) SignAPI(id string, hosts []string, public crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: id},
@@ -157,5 +157,6 @@ func newSerial() *big.Int {
 // caName begins the name of every cluster's CA.
 const caName = "Trivet CA "
 
-// IsClusterCA reports whether a CA calls itself that of a cluster. That is for messages: it proves nothing.
+// IsClusterCA reports whether a CA is named like a cluster CA. Use it only for messages, not for
+// authentication.
 func IsClusterCA(ca *x509.Certificate) bool { return strings.HasPrefix(ca.Subject.CommonName, caName) }

@@ -18,12 +18,12 @@ import (
 	"trivet/internal/textfile"
 )
 
-// The names in a caller's folder. CAFile is in a member's, too.
+// These are the files in a client's directory. A member's directory also has CAFile.
 const (
 	CAFile = "ca.crt"
 	// TokenFile has the caller's API token.
 	TokenFile = "token"
-	// EndpointsFile has URLs of nodes, one in a line.
+	// EndpointsFile lists member URLs, one per line.
 	EndpointsFile = "endpoints"
 )
 

@@ -25,8 +25,8 @@ type Host struct {
 	API   string
 }
 
-// Init makes dir with a new CA, a folder for each host, and one for an admin. It fails if dir has
-// anything in it, so that no CA is lost.
+// Init creates dir with a new CA and a subdirectory for each host and the admin. It fails if dir is
+// not empty, so that no CA is overwritten.
 func Init(dir string, hosts []Host, now time.Time) error {
 	if found, err := os.ReadDir(dir); err == nil && len(found) > 0 {
 		return fmt.Errorf("%s is not empty: choose another directory with --dir, or remove it if its cluster no longer exists; to add a host to a cluster, use trivet token join", dir)
@@ -66,12 +66,12 @@ func Init(dir string, hosts []Host, now time.Time) error {
 	)
 }
 
-// Folder is a member's folder.
+// Folder is a member's certificate directory.
 type Folder struct {
 	Dir string
 	ID  string
 	CA  *Authority
-	// Member is the certificate between members, with its key.
+	// Member is the peer certificate and its key.
 	Member tls.Certificate
 }
 
@@ -120,8 +120,8 @@ func (f *Folder) write(cert *x509.Certificate, key crypto.Signer) error {
 	return writeFile(f.path(CAFile), pemOfCert(f.CA.Cert), publicMode)
 }
 
-// Open reads a member's folder and checks that its files belong together, and to the member with this
-// id; "" is any.
+// Open reads a member's directory and checks that its files match each other and the ID, unless
+// that is empty.
 func Open(dir, id string) (*Folder, error) {
 	f := &Folder{Dir: dir, ID: id}
 	cert, err := ReadCert(f.path(CAFile))
@@ -164,7 +164,7 @@ func Open(dir, id string) (*Folder, error) {
 	return f, nil
 }
 
-// MemberID returns the id of the member whose key a certificate has; "" if it is none's.
+// MemberID returns the member ID in a certificate, or "" if it has none.
 func MemberID(cert *x509.Certificate) string {
 	for _, u := range cert.URIs {
 		if id, ok := strings.CutPrefix(u.Opaque, "member:"); ok && u.Scheme == "trivet" {

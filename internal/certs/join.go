@@ -62,7 +62,7 @@ func ParseJoinToken(text string) (fingerprint []byte, token string, err error) {
 	return fingerprint, token, nil
 }
 
-// ErrOtherCluster is that of a host whose CA is not the one that a join token names.
+// ErrOtherCluster means that a host's CA does not match the join token.
 var ErrOtherCluster = errors.New("does not use the CA named in the join token, and may belong to another cluster")
 
 // Trust returns a configuration for connections to a host of the cluster whose CA has the fingerprint.
@@ -94,7 +94,7 @@ func Trust(fingerprint []byte, host string) *tls.Config {
 	}
 }
 
-// Admission is what a new member gets.
+// Admission holds the credentials issued to a new member.
 type Admission struct {
 	CA, Member, API *x509.Certificate
 	// CAKey is nil for a replica.
@@ -118,7 +118,7 @@ func (f *Folder) Admit(id string, member, api []byte, now time.Time) (memberCert
 	return cert.Raw, apiCert, err
 }
 
-// CreateAdmitted makes the folder of a member that was admitted, with the keys of its two requests.
+// CreateAdmitted creates an admitted member's directory, with the keys of its two requests.
 func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer) error {
 	for _, cert := range []*x509.Certificate{a.Member, a.API} {
 		if err := cert.CheckSignatureFrom(a.CA); err != nil {
@@ -136,7 +136,8 @@ func CreateAdmitted(dir, id string, a Admission, memberKey, apiKey crypto.Signer
 	return f.write(a.Member, memberKey)
 }
 
-// Exists reports whether there is a complete folder, or one that this process may not read: Open says so.
+// Exists reports whether the directory is complete or unreadable. Open reports the latter as an
+// error.
 func Exists(dir string) bool {
 	_, err := os.Stat((&Folder{Dir: dir}).path(CAFile))
 	return !errors.Is(err, fs.ErrNotExist)

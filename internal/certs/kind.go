@@ -11,20 +11,20 @@ import (
 // adminFolder is the caller's folder that Init makes beside those of the members.
 const adminFolder = "admin"
 
-// Kind says for whom a folder is.
+// Kind is the type of a certificate directory.
 type Kind int
 
 const (
-	// OfCaller has some of the caller's files. It is also the kind of a folder with the CA alone.
+	// OfCaller is a directory with client files, or with only the CA certificate.
 	OfCaller Kind = iota
 	OfMember
-	// OfAll is a folder as Init makes it: it has those of the members and of the admin in it.
+	// OfAll is the top-level directory that Init creates.
 	OfAll
 	// OfNobody has none of these files.
 	OfNobody
 )
 
-// KindOf returns the kind of a folder.
+// KindOf returns the kind of a directory.
 func KindOf(dir string) Kind {
 	has := func(names ...string) bool {
 		for _, name := range names {
@@ -48,8 +48,7 @@ func KindOf(dir string) Kind {
 	return OfNobody
 }
 
-// ForCaller returns an error if a caller was given a folder that is not for callers. It names the one that
-// is.
+// ForCaller returns an error, naming the right directory, if the given one is not for clients.
 func ForCaller(dir string) error {
 	beside := filepath.Join(filepath.Dir(filepath.Clean(dir)), adminFolder)
 	inside := filepath.Join(dir, adminFolder)

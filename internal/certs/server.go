@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// Server is a certificate for callers that follows its files: a file that was replaced is used for the
-// next connections.
+// Server holds an API certificate that is reloaded when its files change.
 type Server struct {
 	certPath, keyPath string
 	current           atomic.Pointer[tls.Certificate]
@@ -62,9 +61,8 @@ func (s *Server) changed() (times [2]time.Time) {
 // lookEvery is how often files are looked at.
 const lookEvery = 2 * time.Second
 
-// Follow reads the files again whenever they have changed, until ctx ends. If they cannot be used, the
-// log says why once, and the last good certificate stays. They are tried again and again then, since chmod,
-// chown or the passing of time may mend them without a change.
+// Follow reloads changed files until ctx is done. If they are invalid, it logs once, keeps the last
+// valid certificate and retries, since chmod, chown or time may fix them.
 func (s *Server) Follow(ctx context.Context, log *slog.Logger) {
 	look := time.NewTicker(lookEvery)
 	defer look.Stop()

@@ -9,14 +9,14 @@ import (
 	"trivet/internal/access"
 )
 
-// Audit is the log of the calls that only an admin may make, of one API. All methods can be called concurrently; a nil Audit writes nothing.
+// Audit logs one API's admin requests. It is safe for concurrent use, and a nil Audit does nothing.
 type Audit struct {
 	log       *slog.Logger
 	node      string
 	strangers *rate.Limiter
 }
 
-// So many lines a second, and some at once, are written about refused callers without a token.
+// These limit the rate of log lines about rejected unauthenticated requests.
 const (
 	strangersPerSecond = 10
 	// StrangersAtOnce is the burst.
@@ -31,10 +31,10 @@ func NewAudit(log *slog.Logger, node string) *Audit {
 	return &Audit{log: log, node: node, strangers: rate.NewLimiter(strangersPerSecond, StrangersAtOnce)}
 }
 
-// Write adds a line about a call. It must have no secrets: tokens are named by their ids, and bodies are left out. caller is nil if the call
-// had no valid token, refused says that it was refused, and more has what came of it.
+// Write logs a request, which must not include secrets or bodies. caller is nil without a valid
+// token, and more describes the outcome.
 //
-// A caller without a token can make many such calls. Only some of them get a line, so that he cannot fill the disk.
+// Lines about unauthenticated requests are rate-limited so that they cannot fill the disk.
 func (a *Audit) Write(ctx context.Context, remote, method, path string, caller *access.Token, refused bool, more ...slog.Attr) {
 	if a == nil || refused && caller == nil && !a.strangers.Allow() {
 		return

@@ -11,9 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Each unknown token costs a question to the cluster, so their number is limited: to so many a second,
-// and some at once. The limit is for all callers together, and does not concern those whose token this
-// node knows.
+// Each unknown token costs a request to the cluster, so these lookups share a rate limit. Known
+// tokens are unaffected.
 const (
 	UnknownTokensPerSecond = 50
 	UnknownTokensAtOnce    = 200
@@ -22,13 +21,13 @@ const (
 // Tokens returns the API tokens as this node knows them now.
 func (g *Gate) Tokens() *store.APITokens { return g.node.Store().APITokens() }
 
-// Open reports whether this node lets callers in without a token, and its cluster has never had any.
+// Open reports whether this member accepts unauthenticated clients and the cluster has never had a
+// token.
 func (g *Gate) Open(tokens *store.APITokens) bool { return !g.requireToken && !tokens.Ever() }
 
-// Identify returns the token with this secret, or why there is none. Both are nil if a token means nothing, because
-// the cluster is open. If this node does not know the token, it calls ask, and asks the cluster for as long as the context
-// that ask returns; a nil ask is for a health check, which must not wait for that. OVERLOADED means that too many callers show
-// unknown tokens.
+// Identify authenticates a secret. Both results are nil in an unsecured cluster. For an unknown
+// token it consults the cluster, using the context that ask returns; health checks pass nil to
+// avoid waiting. OVERLOADED means too many such lookups.
 func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Token, *trivetpb.Problem) {
 	id, hash, err := access.ParseSecret(secret)
 	if err != nil {
@@ -97,7 +96,7 @@ func (g *Gate) May(caller *access.Token, check func(*access.Token) *trivetpb.Pro
 	return check(now)
 }
 
-// Sign puts the caller's token on commands, for the state machine to decide by.
+// Sign attaches the caller's token to commands, so that the state machine can authorize them.
 func Sign(caller *access.Token, commands []*trivetpb.Command) {
 	if caller != nil {
 		for _, command := range commands {

@@ -13,14 +13,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// Node is what a Gate needs of a member.
+// Node is the part of a member that a Gate uses.
 type Node interface {
 	Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error)
 	AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error)
 	Store() *store.Store
 }
 
-// Gate is the way to a node. Its methods can be called concurrently.
+// Gate controls access to a member. It is safe for concurrent use.
 type Gate struct {
 	node         Node
 	requireToken bool
@@ -45,8 +45,8 @@ const NewClusterWait = 3 * time.Second
 // levelPause is the pause between two looks whether a new cluster has the level.
 const levelPause = 20 * time.Millisecond
 
-// Propose has the commands committed and applied, and returns a result for each. It refuses those that some members may
-// not know yet.
+// Propose commits and applies commands, and returns a result for each. It rejects those that some
+// members may not support.
 func (g *Gate) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
 	if level, what := requiredLevel(commands); level > 0 {
 		if p := g.AwaitLevel(ctx, level, what); p != nil {
@@ -72,9 +72,8 @@ func (g *Gate) proposeAll(ctx context.Context, commands []*trivetpb.Command) ([]
 	return results, nil
 }
 
-// Problem converts an error of the node to the problem for the answer. write must be set if the
-// cluster may have received the request as a write: then the outcome is unknown, unless the error
-// proves it.
+// Problem converts a member's error to an API problem. Set write if the cluster may have received a
+// write; the outcome is then unknown unless the error proves it.
 func (g *Gate) Problem(err error, write bool) *trivetpb.Problem {
 	var p *trivetpb.Problem
 	switch {

@@ -1,5 +1,4 @@
-// Package histogram counts durations and tells their quantiles: for load
-// generators, whose callers have one each.
+// Package histogram records latencies and computes quantiles for load generators.
 package histogram
 
 import (
@@ -7,15 +6,12 @@ import (
 	"time"
 )
 
-// Histogram counts durations in a fixed amount of memory. Its buckets are linear
-// within each power of two, subBuckets of them, so that what it says of a
-// duration is at most 1/subBuckets too much, from nanoseconds to hours. (That
-// is the layout of HdrHistogram.) The zero value is empty. It is for one
-// goroutine; several have one each and merge them.
+// Histogram counts durations in constant memory. As in HdrHistogram, each power of two has
+// subBuckets linear buckets, so results overestimate by at most 1/subBuckets. The zero value is
+// empty. It is not safe for concurrent use; keep one per goroutine and merge them.
 type Histogram struct {
 	buckets [(64 - subBits + 1) << subBits]uint64
-	// Count is how many were counted, Max the longest of them. Who reads them
-	// leaves them as they are.
+	// Count is the number of samples and Max the largest. Both are read-only.
 	Count uint64
 	Max   time.Duration
 	sum   time.Duration
@@ -47,7 +43,7 @@ func bucketMost(bucket int) time.Duration {
 	return time.Duration(low + 1<<shift - 1)
 }
 
-// Add counts a duration; one below 0 as 0.
+// Add records a duration. Negative durations count as 0.
 func (h *Histogram) Add(d time.Duration) {
 	h.buckets[bucketOf(d)]++
 	h.Count++
@@ -55,7 +51,7 @@ func (h *Histogram) Add(d time.Duration) {
 	h.Max = max(h.Max, d)
 }
 
-// Merge adds what other has counted; other stays as it is.
+// Merge adds the samples of other, which is not modified.
 func (h *Histogram) Merge(other *Histogram) {
 	for i, n := range other.buckets {
 		h.buckets[i] += n
@@ -65,7 +61,7 @@ func (h *Histogram) Merge(other *Histogram) {
 	h.Max = max(h.Max, other.Max)
 }
 
-// Mean is 0 where nothing was counted.
+// Mean returns the mean, or 0 if there are no samples.
 func (h *Histogram) Mean() time.Duration {
 	if h.Count == 0 {
 		return 0
@@ -73,8 +69,7 @@ func (h *Histogram) Mean() time.Duration {
 	return h.sum / time.Duration(h.Count)
 }
 
-// Quantile returns the duration that the given part of all, from 0 to 1, did not
-// exceed; 0 where nothing was counted.
+// Quantile returns the given quantile, from 0 to 1, or 0 if there are no samples.
 func (h *Histogram) Quantile(part float64) time.Duration {
 	// The rank of the one that is asked for, from 1.
 	rank := max(uint64(part*float64(h.Count)+0.5), 1)

@@ -14,8 +14,8 @@ import (
 
 // Failures of TLS, in words: what is wrong, and what to do about it.
 
-// WillNotPass reports whether err is a failure of TLS that does not pass by itself: a certificate that is not
-// trusted, or https to a port that speaks http. Trying again would only hide it.
+// WillNotPass reports whether err is a permanent TLS error, such as an untrusted certificate or a
+// port that serves plain HTTP.
 func WillNotPass(err error) bool {
 	var untrusted *tls.CertificateVerificationError
 	return errors.As(err, &untrusted) || speaksPlainHTTP(err) || AsksForCertificate(err)
@@ -27,8 +27,8 @@ func speaksPlainHTTP(err error) bool {
 	return errors.As(err, &noTLS) || errors.Is(err, http.ErrSchemeMismatch)
 }
 
-// AsksForCertificate reports whether err is that of a node that wants a certificate from its callers,
-// and has got none, or one of another CA.
+// AsksForCertificate reports whether err means that a required client certificate was missing or
+// from another CA.
 func AsksForCertificate(err error) bool {
 	var op *net.OpError
 	if !errors.As(err, &op) || op.Op != "remote error" || op.Err == nil {
@@ -49,7 +49,7 @@ func RefusedCertificate(err error) bool {
 	return errors.As(err, &untrusted) || err != nil && err.Error() == "tls: client didn't provide a certificate"
 }
 
-// Explain returns what a failure of TLS with a host means for who runs the program; "" for any other failure.
+// Explain describes a TLS error for the user. It returns "" for other errors.
 func Explain(host string, err error, now time.Time) string {
 	var untrusted x509.UnknownAuthorityError
 	var invalid x509.CertificateInvalidError

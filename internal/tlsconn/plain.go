@@ -10,8 +10,8 @@ import (
 // Begins reports whether the first bytes of a connection are those of a TLS handshake. No HTTP request begins with them.
 func Begins(first []byte) bool { return bytes.HasPrefix(first, []byte{0x16, 3}) }
 
-// PlainHTTP tells whether err, which a read of a server's Conn has returned, is because the caller speaks HTTP without TLS. If so, it returns the
-// connection below TLS, on which the caller can be told, and what was read from that so far, five bytes at least. Otherwise it returns nil.
+// PlainHTTP detects a server read error caused by a plain HTTP client. It returns the underlying
+// connection and the bytes read so far (at least five), or nil for other errors.
 func PlainHTTP(err error) (c net.Conn, read []byte) {
 	var wrong tls.RecordHeaderError
 	if !errors.As(err, &wrong) {

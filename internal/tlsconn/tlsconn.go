@@ -1,8 +1,7 @@
-// Package tlsconn has connections under TLS that write to the network seldom, and says in words why one failed.
+// Package tlsconn provides TLS connections with batched I/O, and explains TLS errors.
 //
-// crypto/tls writes each record by itself, and a record has at most 16 KiB. So a long message takes many system
-// calls, and the other end is woken for each of its parts. A Conn writes all records of a message at once. crypto/tls also reads
-// only as much at once as its buffer holds. A Conn reads more if there is more.
+// crypto/tls writes each record of up to 16 KiB separately, costing a system call and a wakeup of
+// the peer. A Conn writes all records of a message at once, and reads ahead.
 package tlsconn
 
 import (
@@ -24,20 +23,20 @@ const (
 
 var buffers bufpool.Buffers
 
-// Conn is a connection under TLS. As with a net.Conn, several goroutines may use it at once.
+// Conn is a TLS connection. It is safe for concurrent use.
 type Conn struct {
 	*tls.Conn
 	below below
 }
 
-// Client returns the calling side of a TLS connection over c; see tls.Client.
+// Client returns the client side of a TLS connection over c; see tls.Client.
 func Client(c net.Conn, config *tls.Config) *Conn {
 	conn := &Conn{below: below{Conn: c}}
 	conn.Conn = tls.Client(&conn.below, config)
 	return conn
 }
 
-// Server returns the called side of a TLS connection over c; see tls.Server.
+// Server returns the server side of a TLS connection over c; see tls.Server.
 func Server(c net.Conn, config *tls.Config) *Conn {
 	conn := &Conn{below: below{Conn: c}}
 	conn.Conn = tls.Server(&conn.below, config)

@@ -5,18 +5,17 @@ import (
 	"time"
 )
 
-// Yielder lets whoever is about to ask do so first, before a round of reads or a group of
-// writes is made: each costs several times what one more in it does, and what woke the
-// goroutine that makes them has put it before all others that can run.
+// Yielder lets runnable goroutines join a batch of reads or writes before it is closed. A new batch
+// costs several times more than an extra item, and the scheduler runs the newly woken batching
+// goroutine first.
 //
-// That is no wait if nothing can run. If something can that takes long, a scan, it
-// is one for a slice of the scheduler's, ten milliseconds or more. So nothing is yielded
-// if nobody shared the last one, as a single caller has nothing to gain, and for a while
-// after it took long and few came.
+// Yielding is free if nothing is runnable, but a long scan can delay it by 10 ms or more. It is
+// therefore skipped if the last batch had a single caller, and for a while after a slow yield that
+// gained few items.
 type Yielder struct {
 	Shared int // in the last one
 	rest   int // how many are made without
-	// GiveWay lets the others run; nil: runtime.Gosched.
+	// GiveWay yields the processor. Nil means runtime.Gosched.
 	GiveWay func()
 }
 
@@ -27,7 +26,7 @@ const (
 	yieldRest = 100
 )
 
-// Before is called before a round or a group is made; waiting says how many are to be in it.
+// Before is called before a batch is formed. waiting returns the number of pending items.
 func (y *Yielder) Before(waiting func() int) {
 	if !y.due() {
 		return

@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// RecoverDamage makes a panic of bolt, its answer to damaged pages, an error.
+// RecoverDamage converts bolt's panic on a corrupt page into an error.
 func RecoverDamage(path string, err *error) {
 	if r := recover(); r != nil {
 		*err = fmt.Errorf("%s is corrupt: %v", path, r)
@@ -19,7 +19,7 @@ func RecoverDamage(path string, err *error) {
 // still have it: the kernel keeps it until that process's memory is freed, which takes up to 2 s for 20 GiB.
 const lockedAtMost = 15 * time.Second
 
-// OpenBolt opens a bolt file; one that should be there must be.
+// OpenBolt opens a bolt file. It fails if a file that should exist is missing.
 func OpenBolt(path string, fresh bool) (b *boltstore.BoltStore, err error) {
 	defer RecoverDamage(path, &err)
 	if !fresh {

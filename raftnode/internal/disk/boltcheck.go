@@ -14,10 +14,8 @@ import (
 	berrors "go.etcd.io/bbolt/errors"
 )
 
-// CheckBolt reads a whole bolt file and checks its structure, before it is
-// opened for good, and makes sure that it is on the disk (rewriteBolt). bolt maps the file:
-// if it was truncated, the first access beyond its end is a SIGBUS, which would end the
-// process without a word about the file. A damaged page is a panic.
+// CheckBolt verifies a bolt file's structure and makes it durable (rewriteBolt) before use.
+// Otherwise a truncated file would cause SIGBUS, and a corrupt page a panic.
 func CheckBolt(path string) error { return checkBolt(path, lockedAtMost) }
 
 // checkBolt is CheckBolt with how long bolt's lock is waited for.

@@ -5,7 +5,7 @@ import (
 	"runtime"
 )
 
-// SyncFolder makes renames and new files in a folder durable.
+// SyncFolder makes renames and new files in a directory durable.
 func SyncFolder(dir string) error {
 	if runtime.GOOS == "windows" { // cannot sync a directory
 		return nil

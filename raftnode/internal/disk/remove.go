@@ -16,7 +16,7 @@ const (
 	shrinkPause = 10 * time.Millisecond
 )
 
-// OpenToRemove opens a file that may be removed soon, for Shrink. It fails if the file system does not count names.
+// OpenToRemove opens a file for a later Shrink. It fails if the file system has no link counts.
 func OpenToRemove(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
@@ -33,9 +33,8 @@ func OpenToRemove(path string) (*os.File, error) {
 	return f, nil
 }
 
-// Shrink gives the space of a removed file back, a little at a time, and closes the file. A file that still has a name, be it
-// another one, is only closed. Shrink returns early once stop is closed: then the system gives the rest back at once, as it does
-// if the process ends.
+// Shrink gradually frees the space of an unlinked file and closes it. A file that still has a link
+// is only closed. If stop is closed, the remaining space is freed at once.
 func Shrink(f *os.File, stop <-chan struct{}) {
 	defer f.Close()
 	info, err := f.Stat()

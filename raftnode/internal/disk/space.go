@@ -8,7 +8,7 @@ import (
 // answerTime is how long Bytes waits for a file system. One on a machine that is gone may never answer.
 const answerTime = 100 * time.Millisecond
 
-// Space is how much room the file system of a folder has. Its methods may be called by several goroutines.
+// Space reports a file system's free space. It is safe for concurrent use.
 type Space struct {
 	dir  string
 	read func(dir string) (free, size uint64)
@@ -18,11 +18,11 @@ type Space struct {
 	reading    chan struct{} // closed when the read that is under way has ended; nil if none is
 }
 
-// SpaceOf returns that of a folder, which must exist.
+// SpaceOf returns the Space of an existing directory.
 func SpaceOf(dir string) *Space { return &Space{dir: dir, read: statfs} }
 
-// Bytes returns how many bytes an ordinary process may still write there, and the size of the file system; zeros if it does
-// not say. If the file system does not answer, it returns what was read last.
+// Bytes returns the space available to unprivileged processes and the file system's size, or zeros
+// if unknown. If the file system does not respond, it returns the previous values.
 func (s *Space) Bytes() (free, size uint64) {
 	s.mu.Lock()
 	if s.reading == nil {

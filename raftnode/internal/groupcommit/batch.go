@@ -27,7 +27,7 @@ type segment struct {
 	from, to int
 }
 
-// Batch is commands that left the queue together: one log entry, or one request to the leader.
+// Batch is a group of commands that forms one log entry or one request to the leader.
 type Batch struct {
 	segments []segment
 	count    int // commands

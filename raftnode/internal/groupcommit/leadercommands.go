@@ -21,8 +21,9 @@ type waitingExpire struct {
 	done    chan struct{}
 }
 
-// ProposeIn proposes an encoded command of the leader's own, in that term or not at all. It returns what is closed
-// when the command is applied or given up; nil if the term is over, or is being handed over.
+// ProposeIn proposes an encoded leader command, only in the given term. It returns a channel that
+// is closed when the command is applied or abandoned, or nil if the term has ended or leadership is
+// being transferred.
 func (q *Queue) ProposeIn(lead *Leadership, command []byte) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -37,8 +38,8 @@ func (q *Queue) ProposeIn(lead *Leadership, command []byte) <-chan struct{} {
 	return done
 }
 
-// ProposeExpire is ProposeIn for an Expire, which then ends only what was due in a millisecond that is over.
-// Only one may be under way.
+// ProposeExpire is like ProposeIn for an Expire, which covers only fully elapsed milliseconds. At
+// most one may be in flight.
 func (q *Queue) ProposeExpire(lead *Leadership, command []byte) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -41,8 +41,8 @@ import (
 //     has an unknown outcome; what another member forwarded is told to look for
 //     the leader again, with an unknown outcome, and has its identity there.
 
-// Storing notes where entries of ours are about to be written. Called by the log
-// store in raft's main goroutine.
+// Storing records the indexes at which this member's entries are about to be written. The log store
+// calls it on raft's main goroutine.
 func (q *Queue) Storing(logs []*raft.Log) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -65,10 +65,9 @@ func (q *Queue) own(l *raft.Log) *Batch {
 	return q.entries[binary.BigEndian.Uint64(l.Extensions[21:])]
 }
 
-// Applied concludes what an applied entry decides: its own batch, if it was
-// proposed here, and those that it shows to be lost. It returns the term of a
-// marker of this node, 0 if the entry is none, and whether anybody may have been
-// given a result. Called by the state machine, in the order of the log.
+// Applied completes an applied entry's batch, if it was proposed here, and any batches that the
+// entry proves lost. It returns the term if the entry is this member's marker (otherwise 0), and
+// whether a caller may have received a result. The state machine calls it in log order.
 func (q *Queue) Applied(l *raft.Log, results []*trivetpb.Result) (markerOf uint64, answered bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -106,8 +105,7 @@ func (q *Queue) Applied(l *raft.Log, results []*trivetpb.Result) (markerOf uint6
 	return markerOf, answered
 }
 
-// Skipped puts back what a restored snapshot leaves open: an entry up to its
-// index may be in it or not.
+// Skipped requeues entries up to a restored snapshot's index, whose outcome is unknown.
 func (q *Queue) Skipped(index uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -223,9 +221,8 @@ var gone = &trivetpb.Result{Problem: &trivetpb.Problem{
 	Detail: "the leader stepped down while the forwarded write was in flight",
 }}
 
-// Serve says that this node leads from here on: its marker was applied. The
-// notice that the term is over may have come before; then it is not served.
-// nil says that the marker is not applied yet.
+// Serve starts a leadership once its marker is applied, unless the term has already ended. Nil
+// means that the marker is not applied yet.
 func (q *Queue) Serve(l *Leadership) {
 	q.mu.Lock()
 	if l == nil || l.Term > q.over {
@@ -246,10 +243,9 @@ func (q *Queue) Leading() *Leadership {
 	return q.lead
 }
 
-// StepDown says that a leader loop of raft has ended, and which term raft leads
-// now (0: none). The notice may be late: raft may have won again since, and
-// entries of that term may be under way. Those are left alone. A term that was
-// marked and is not led now is over for good, as no term is led twice.
+// StepDown records that a raft leader loop has ended, and the term that raft leads now (0 for
+// none). The call may arrive after a re-election, so entries of that term are unaffected. Any other
+// marked term has ended permanently.
 func (q *Queue) StepDown(leads uint64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -286,9 +282,8 @@ func (q *Queue) StepDown(leads uint64) {
 	q.Kick()
 }
 
-// Forwarded takes what became of a forward: why it did not get through (err),
-// why the member that it went to took none of it (refused), or the results, one
-// for each command.
+// Forwarded records the outcome of a forwarded batch: a transport error (err), a rejection
+// (refused), or one result per command.
 func (q *Queue) Forwarded(g *Batch, results []*trivetpb.Result, refused *trivetpb.Problem, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -330,13 +325,13 @@ func (q *Queue) Forwarded(g *Batch, results []*trivetpb.Result, refused *trivetp
 	q.Kick()
 }
 
-// LookAgain says that the member asked does not lead, or not any more. All
-// other problems are answers.
+// LookAgain reports whether a problem means that the member is not the leader. Other problems are
+// final.
 func LookAgain(p *trivetpb.Problem) bool {
 	return p != nil && (p.Code == trivetpb.Code_NO_LEADER || p.Code == trivetpb.Code_DRAINING)
 }
 
-// Close refuses what comes from here on with why.
+// Close rejects all further commands with why.
 func (q *Queue) Close(why *trivetpb.Problem) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -346,15 +341,14 @@ func (q *Queue) Close(why *trivetpb.Problem) {
 	q.Kick() // what is held is not any more
 }
 
-// Idle reports whether nothing waits and nothing is under way.
+// Idle reports whether no commands are queued or in flight.
 func (q *Queue) Idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bytes == 0
 }
 
-// Abandon concludes everything: what waits was certainly not applied, what is
-// under way may have been.
+// Abandon fails all commands. Queued ones were not applied; those in flight may have been.
 func (q *Queue) Abandon(why *trivetpb.Problem) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

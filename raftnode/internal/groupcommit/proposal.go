@@ -7,7 +7,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Proposal is what one caller waits for.
+// Proposal holds one caller's pending commands.
 type Proposal struct {
 	// hop marks commands that another member forwarded: they are never
 	// forwarded again but answered NO_LEADER, and their origin looks anew.
@@ -25,8 +25,8 @@ type Proposal struct {
 
 // Command is one command of a proposal.
 type Command struct {
-	// Data is the command, encoded, without the stamp. It is not read once the command
-	// is concluded: then its memory is used again (Node.Propose).
+	// Data is the encoded command without its stamp. Its memory is reused once the command completes
+	// (Node.Propose).
 	Data  []byte
 	Kind  commandKind
 	state commandState
@@ -53,7 +53,7 @@ const (
 	concluded              // has its result, or was withdrawn from the queue
 )
 
-// Submit queues commands, or returns at once why it does not. hop says that another member forwarded them.
+// Submit queues commands or rejects them immediately. hop is true if another member forwarded them.
 func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Problem) {
 	p := &Proposal{
 		commands: commands,
@@ -95,8 +95,8 @@ func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Probl
 	return p, nil
 }
 
-// Wait returns a proposal's results. If the context ends first, a command that still waits is withdrawn, and was
-// certainly not applied; the outcome of one that is under way is unknown.
+// Wait returns a proposal's results. If the context is done first, queued commands are withdrawn
+// unapplied, and those in flight have an unknown outcome.
 func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
 	select {
 	case <-p.done:
@@ -153,7 +153,7 @@ func (q *Queue) sweep() {
 	q.queue, q.stale = kept, 0
 }
 
-// UnknownResult is the answer to a command that may have been applied, or may yet be.
+// UnknownResult returns the result of a command whose outcome is unknown.
 func UnknownResult(detail string) *trivetpb.Result {
 	return &trivetpb.Result{Problem: &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true, Detail: detail}}
 }

@@ -25,8 +25,7 @@ import (
 type Leadership struct {
 	Term  uint64
 	Start uint64 // index of the marker: everything before it is applied
-	// The replicated clock goes on from what the state had at start, by this
-	// process's monotonic clock alone.
+	// The replicated clock advances from the state's value at start, using only the monotonic clock.
 	ClockMS uint64
 	Since   time.Time
 }
@@ -36,22 +35,22 @@ func (l *Leadership) Now() uint64 {
 	return l.ClockMS + uint64(time.Since(l.Since).Milliseconds())
 }
 
-// Config is what a Queue is made with.
+// Config configures a Queue.
 type Config struct {
 	Self     string // the id of this member
-	MaxBytes int64  // of commands that wait and are under way; more are refused
-	InFlight int    // most entries, and most forwards, under way: see MaxInFlight
-	// Apply gives raft an entry; it returns when raft has taken it or is gone.
+	MaxBytes int64  // limit on queued and in-flight commands
+	InFlight int    // limit on entries and on forwards in flight; see MaxInFlight
+	// Apply submits an entry, and returns once raft has accepted it or stopped.
 	Apply func(raft.Log)
 	// Forward sends a batch to a member and calls Forwarded in the end.
 	Forward func(leader string, g *Batch)
-	// Leader returns the id of the member that raft takes for the leader.
+	// Leader returns the leader's ID according to raft.
 	Leader func() string
-	// Made is called with the commands and the bytes of each entry that is made, by several goroutines.
+	// Made is called with each new entry's command count and size, possibly concurrently.
 	Made func(commands, bytes int)
 }
 
-// Queue is the writes that wait, and those that left it and have no answer yet.
+// Queue holds pending and in-flight writes.
 type Queue struct {
 	Config
 	boot uint64          // this start of the node, drawn at random: logentry.Meta.Proposer
@@ -107,7 +106,7 @@ type Queue struct {
 	encodings bufpool.Buffers // where Propose encodes commands
 }
 
-// New returns an empty Queue. ctx is the node's: nothing goes out once it has ended.
+// New returns an empty Queue, which stops sending when ctx is done.
 func New(ctx context.Context, cfg Config) *Queue {
 	var drawn [16]byte
 	rand.Read(drawn[:]) // never fails
@@ -132,7 +131,7 @@ type proposerStats struct {
 	Failed    [failures]uint64
 }
 
-// Counted returns what was counted up to now, and the term that this node leads; nil for none.
+// Counted returns the counters and the current leadership, if any.
 func (q *Queue) Counted() (*Leadership, proposerStats) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -398,8 +397,8 @@ func (q *Queue) logOf(g *Batch, data []byte) raft.Log {
 	return raft.Log{Data: data, Extensions: logentry.Meta{Term: g.term, Proposer: q.boot, Seq: g.seq}.Encode(data)}
 }
 
-// Pause stops proposing while this member leads the term, until Resume. The channel is closed once none of its
-// entries is under way.
+// Pause suspends proposals in the term until Resume. The channel is closed once none of its entries
+// is in flight.
 func (q *Queue) Pause(term uint64) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -16,9 +16,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Disk is a disk in memory: a log, term and vote, snapshots. It holds what a
-// real one would after the loss of power: what was synced. Writes take time, and
-// fail or hang on request.
+// Disk is an in-memory log, stable store and snapshot store that holds only synced data. Writes
+// take time and can be made to fail or hang.
 type Disk struct {
 	Mu      sync.Mutex
 	Entries map[uint64]*raft.Log
@@ -142,8 +141,7 @@ type simSnapshot struct {
 	data []byte
 }
 
-// Snapshots is the disk's snapshot store: one that is not closed is not
-// there.
+// Snapshots is the disk's snapshot store. A snapshot becomes visible when it is closed.
 type Snapshots struct{ Disk *Disk }
 
 func (s Snapshots) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
@@ -198,7 +196,7 @@ func (s *simSink) Close() error {
 	return nil
 }
 
-// Entry makes an entry as the proposer that led the term proposedIn did.
+// Entry returns an entry as proposed by the leader of term proposedIn.
 func Entry(index, term, proposedIn uint64, data string) *raft.Log {
 	return &raft.Log{
 		Index: index, Term: term, Type: raft.LogCommand, Data: []byte(data),

@@ -1,3 +1,2 @@
-// Package memnet is a network in memory, for tests in virtual time: streams between named members, with
-// a latency, that stall while a link is cut, as TCP does, and that are reset when a member crashes.
+// Package memnet is an in-memory network for tests in virtual time.
 package memnet

@@ -13,9 +13,8 @@ import (
 	"time"
 )
 
-// Net is a network in memory and in virtual time: streams between named
-// members with a latency, that stall like TCP while a link is cut (what was
-// sent arrives once it is healed), and that are reset when a member crashes.
+// Net connects named members by streams with latency. Like TCP connections, streams stall during a
+// partition, resume when it heals, and are reset when a member crashes.
 type Net struct {
 	Mu        sync.Mutex
 	Listeners map[string]*Listener // by address, which is the member's id
@@ -23,13 +22,11 @@ type Net struct {
 	Latency   func() time.Duration // of one way; called under mu
 	changed   chan struct{}        // closed at each change of cut
 	conns     map[*Conn]bool
-	// OnWrite, if it is set, is called before each write to a stream and says
-	// what becomes of it.
+	// OnWrite, if set, decides the outcome of each write.
 	OnWrite func(c *Conn) WriteFate
-	// Delay, if it is set, is what a link adds to the latency; called under mu.
+	// Delay, if set, returns a link's extra latency. It is called with mu held.
 	Delay func(from, to string) time.Duration
-	// Refuse, if it is set, says which members cannot dial which; called
-	// under mu.
+	// Refuse, if set, reports whether a dial is refused. It is called with mu held.
 	Refuse func(from, to string) bool
 }
 
@@ -204,7 +201,7 @@ func (n *Net) Crash(id string) {
 	}
 }
 
-// Reset ends the streams that one member has dialled to another, but for raft's.
+// Reset closes the non-Raft streams that one member has opened to another.
 func (n *Net) Reset(from, to string) {
 	n.Mu.Lock()
 	var conns []*Conn
@@ -401,8 +398,8 @@ func (c *Conn) SetWriteDeadline(t time.Time) error { return nil }
 func (c *Conn) LocalAddr() net.Addr                { return Address(Addr(c.Local)) }
 func (c *Conn) RemoteAddr() net.Addr               { return Address(Addr(c.Remote)) }
 
-// Flood holds connections to an address that say nothing, and opens each again
-// when it is closed, until the context ends; it waits for that.
+// Flood holds idle connections to an address, reopening closed ones. It blocks until the context is
+// done.
 func (n *Net) Flood(ctx context.Context, from, address string, connections int) (wait func()) {
 	var wg sync.WaitGroup
 	for i := range connections {

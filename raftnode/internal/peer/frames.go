@@ -9,7 +9,8 @@ import (
 	"slices"
 )
 
-// MaxFrame is the most bytes that the message of a frame has. A frame is a length (4 bytes, big endian) and a protobuf message.
+// MaxFrame is the maximum message size. A frame is a 4-byte big-endian length and a protobuf
+// message.
 const MaxFrame = 64 << 20
 
 // Frames reads and writes the frames of a connection, for one goroutine at a time.
@@ -19,7 +20,7 @@ type Frames struct {
 	buf  []byte
 }
 
-// NewFrames returns the frames of a connection that nobody else reads.
+// NewFrames wraps a connection, which must have no other reader.
 func NewFrames(c net.Conn) *Frames { return &Frames{conn: c, r: bufio.NewReaderSize(c, 64<<10)} }
 
 // Write sends a message in one write.
@@ -32,7 +33,7 @@ func (f *Frames) Write(m frameMessage) error {
 	return err
 }
 
-// Read decodes the next message into an empty one, which has copies of all bytes.
+// Read decodes the next frame into an empty message, copying all bytes.
 func (f *Frames) Read(m vtMessage) error {
 	frame, err := readFrame(f.r, f.buf)
 	if err == nil {

@@ -32,25 +32,23 @@ type Port struct {
 	cluster string
 	ID      string
 	DialTo  func(ctx context.Context, address string) (net.Conn, error)
-	// Address finds where a member is now.
+	// Address returns a member's current address.
 	Address func(id string) (string, error)
 	// Serve runs a stream of peer requests until the connection ends.
 	Serve func(from Caller, c net.Conn)
 	// ServeAppends runs a stream of entries (DialAppends) until the connection ends; nil if they are left to raft's transport.
 	ServeAppends func(from Caller, c net.Conn)
-	// Members is the member's word on who it is and who may talk to it; nil: all
-	// that address finds.
+	// Members identifies this member and authorizes peers. Nil accepts every peer that Address knows.
 	Members Members
 	// OtherCluster reports whether a caller belongs to another cluster, and if so fills in the
 	// refusal. By default the caller must name the ID given to NewPort.
 	OtherCluster func(*trivetpb.Hello, *trivetpb.HelloReply) bool
-	// TLS, if it is set, is how this member proves who it is. Without it the port speaks no TLS.
+	// TLS holds this member's credentials. Nil disables TLS.
 	TLS *TLS
 	// Seen, if it is set, is called when a member has connected.
 	Seen func(id string)
-	// Silence is how long a peer may say nothing at all with a request under
-	// way, once somebody gave up on it, before the connection is given up too:
-	// after a partition, TCP's own patience would outlast it by far.
+	// Silence is how long a peer may send nothing with a request in flight before an abandoned request
+	// also closes the connection. TCP's own timeout would far outlast a partition.
 	Silence time.Duration
 	log     *slog.Logger
 
@@ -60,44 +58,43 @@ type Port struct {
 
 	Mu    sync.Mutex
 	Conns map[net.Conn]Conn // all open ones, in and out
-	// At is where callers said that they are, if that is not what address says.
+	// At holds the addresses that peers announced, where they differ from Address.
 	At      map[string]string
 	refused map[string]string // why a member and this one do not talk to each other, by its id
 	spares  map[string][]net.Conn
 	closed  bool
 }
 
-// Caller is who opened a connection: a member, its data folder, and its public key, which is empty if
-// there is no TLS.
+// Caller identifies who opened a connection: its member ID, data directory and, with TLS, public
+// key.
 type Caller struct{ ID, Folder, Key string }
 
-// Conn is who is at the other end of a connection.
+// Conn describes the remote end of a connection.
 type Conn struct {
 	ID       string // empty until it is known
 	Folder   string
 	Incoming bool
-	// Claim is by what configuration an incoming one says to be a member.
+	// Claim identifies the configuration by which an incoming peer claims membership.
 	Claim uint64
 	// stranger: it is a member by what it showed alone.
 	stranger bool
-	// Met: its handshake is over; folder is known.
+	// Met is true once the handshake is complete and the data directory is known.
 	Met bool
 	// appendFrames: the one that was called has said that it serves streams of entries.
 	appendFrames bool
 	Proof
 }
 
-// Members decides about members, for the port.
+// Members authorizes the port's peers.
 type Members interface {
-	// Distrusts says why the other side of a connection, known by its id and its proof alone, is not
-	// taken for that member, and what to do about it; "" if it is.
+	// Distrusts returns a reason and a remedy if a peer's proof does not authenticate its ID, and ""
+	// otherwise.
 	Distrusts(Conn) string
-	// Introduce says who this member is to one that it calls. The function takes
-	// what that one answers; its error says why that is not to be talked to.
+	// Introduce identifies this member to a peer. The returned function validates the peer's response.
 	Introduce(id string, h *trivetpb.Hello) (answered func(*trivetpb.HelloReply) error)
-	// Admit says whether the caller of a connection may stay.
+	// Admit decides whether to accept an incoming connection.
 	Admit(*trivetpb.Hello, *trivetpb.HelloReply)
-	// Keeps says whether a connection is to stay open, as things are now.
+	// Keeps reports whether a connection is still authorized.
 	Keeps(Conn) bool
 }
 
@@ -153,7 +150,7 @@ func RefuseCluster(h *trivetpb.Hello, r *trivetpb.HelloReply, member, cluster st
 	r.Refused = fmt.Sprintf("member %s belongs to cluster %s, not %s (is --initial-cluster the same on every member? After trivet recover, stop the members that were left behind)", member, cluster, h.ClusterId)
 }
 
-// Start begins to accept.
+// Start starts accepting connections.
 func (p *Port) Start() {
 	p.spawn(p.accept)
 }
@@ -290,8 +287,7 @@ func (p *Port) member(id string) bool {
 	return err == nil
 }
 
-// Dial opens a stream to a member: where it said last that it is, and else where
-// the configuration has it.
+// Dial opens a stream to a member's last announced address, falling back to its configured one.
 func (p *Port) Dial(ctx context.Context, kind byte, id string) (net.Conn, error) {
 	address, err := p.Address(id)
 	if err != nil {
@@ -312,7 +308,7 @@ func (p *Port) Dial(ctx context.Context, kind byte, id string) (net.Conn, error)
 	return p.dialAt(ctx, kind, id, address)
 }
 
-// Moved notes where a member says that it is; "" forgets it.
+// Moved records a member's announced address. An empty address clears it.
 func (p *Port) Moved(id, at string) {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
@@ -427,7 +423,7 @@ func (p *Port) newRefusal(id, sentence string) bool {
 	return sentence != "" && !again
 }
 
-// Refusals are why this member and others do not talk to each other, as was last found.
+// Refusals returns the latest reasons for rejected peer connections.
 func (p *Port) Refusals() []string {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
@@ -451,8 +447,8 @@ func (p *Port) met(c net.Conn, reply *trivetpb.HelloReply) {
 	}
 }
 
-// CutOff closes the connections that are not to be kept. Those whose handshake is
-// under way are asked about after it (answer, and the one who called by answered).
+// CutOff closes connections that are no longer authorized. Those still in their handshake are
+// checked when it completes.
 func (p *Port) CutOff() {
 	p.Mu.Lock()
 	conns := maps.Clone(p.Conns)
@@ -496,7 +492,7 @@ func readHello(c net.Conn, m vtMessage) error {
 	return m.UnmarshalVT(b)
 }
 
-// Track notes an open connection; false if the port is closed.
+// Track registers an open connection. It returns false if the port is closed.
 func (p *Port) Track(c net.Conn, with Conn) bool {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()
@@ -562,7 +558,7 @@ func (p *Port) Close() {
 	p.wg.Wait()
 }
 
-// Cut closes everything and waits for nothing.
+// Cut closes the listener and all connections without waiting.
 func (p *Port) Cut() {
 	p.Mu.Lock()
 	if p.closed {

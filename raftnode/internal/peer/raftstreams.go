@@ -24,7 +24,7 @@ func (s RaftStreams) Accept() (net.Conn, error) {
 func (s RaftStreams) Close() error   { return nil } // the port outlives the transport
 func (s RaftStreams) Addr() net.Addr { return s.Ln.Addr() }
 
-// DialError is why no stream could be opened, as opposed to the failure of one that was open.
+// DialError is a failure to open a stream, as opposed to a failure of an open one.
 type DialError struct{ error }
 
 // Unwrap returns the cause.

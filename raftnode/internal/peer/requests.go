@@ -24,10 +24,10 @@ const (
 )
 
 var (
-	// ErrNotSent says that a request certainly never left this node.
+	// ErrNotSent means that a request was definitely not sent.
 	ErrNotSent = errors.New("raftnode: the request was not sent")
-	// ErrPeerLost says that the connection ended with the request under way:
-	// the peer may or may not have acted on it.
+	// ErrPeerLost means that the connection closed with the request in flight, so its outcome is
+	// unknown.
 	ErrPeerLost = errors.New("raftnode: the connection to the peer was lost")
 )
 
@@ -108,8 +108,8 @@ func (w *frameWriter) end() {
 	<-w.done
 }
 
-// Handler answers peer requests. Its methods are called in goroutines of
-// their own, but for confirm and ReadIndexAtOnce, which answer from memory.
+// Handler serves peer requests. Each call has its own goroutine, except for Confirm and
+// ReadIndexAtOnce, which must not block.
 type Handler interface {
 	// ReadIndexAtOnce returns nil if ReadIndex has to be asked.
 	ReadIndexAtOnce(from Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply
@@ -128,7 +128,7 @@ type Handler interface {
 // past it the connection is not read until one is done.
 const maxServing = 64
 
-// Serve runs the answering side of a stream until the connection ends.
+// Serve handles requests on a stream until the connection closes.
 func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 	from := caller.ID
 	ctx, cancel := context.WithCancel(ctx)
@@ -188,7 +188,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 	}
 }
 
-// Clients is the asking side: a client for each other member.
+// Clients holds a client for each peer.
 type Clients struct {
 	port *Port
 
@@ -200,8 +200,8 @@ func NewClients(port *Port) *Clients {
 	return &Clients{port: port, clients: map[string]*client{}}
 }
 
-// Call asks one member. The error is ErrNotSent, ErrPeerLost or the context's
-// (sent, and not answered in time), wrapped.
+// Call sends a request and waits for the response. Its error wraps ErrNotSent, ErrPeerLost or, if a
+// sent request timed out, the context's error.
 func (p *Clients) Call(ctx context.Context, id string, req *trivetpb.PeerRequest) (*trivetpb.PeerReply, error) {
 	reply, err := p.client(id).call(ctx, req)
 	if err != nil {
@@ -210,9 +210,9 @@ func (p *Clients) Call(ctx context.Context, id string, req *trivetpb.PeerRequest
 	return reply, nil
 }
 
-// Begin asks one member and waits for nothing. What becomes of it goes to the
-// channel, once, which has to have room; drop ends that. False, and nothing goes
-// there, if there is no connection, or no room on it: call would wait.
+// Begin sends a request without blocking. Unless the call is dropped, its outcome is delivered once
+// to the channel, which must have capacity. Begin returns false and delivers nothing if the
+// connection is missing or full.
 func (p *Clients) Begin(id string, req *trivetpb.PeerRequest, to chan<- Answer) (Call, bool) {
 	c := p.client(id)
 	c.mu.Lock()
@@ -277,14 +277,13 @@ type stream struct {
 	ended   bool
 }
 
-// Answer is what became of a request: a reply, or nil if the connection
-// was lost.
+// Answer holds a request's reply, which is nil if the connection was lost.
 type Answer struct {
 	From  string
 	Reply *trivetpb.PeerReply
 }
 
-// Call is a request under way.
+// Call is a request in flight.
 type Call struct {
 	s  *stream
 	id uint64
@@ -320,9 +319,8 @@ func (s *stream) begin(req *trivetpb.PeerRequest, to chan<- Answer, wait bool) (
 	return Call{}, ErrNotSent
 }
 
-// Drop gives up on the answer. A connection on which nothing at all was heard for
-// as long as the port has patience, with a request under way, is given up with it:
-// this one or an earlier one, as each may have been given less time than that.
+// Drop abandons the request. It also closes the connection if the peer has been silent for
+// Port.Silence, counted across requests because each may have a shorter timeout.
 func (c Call) Drop() {
 	s := c.s
 	if s == nil {

@@ -26,7 +26,7 @@ import (
 // that is called decides after it, when the caller has said who it is: so the refusal is a HelloReply, which
 // says what is wrong, and not one of TLS's few numbers. The caller has got nothing else until then.
 
-// TLS is what a port needs to speak TLS.
+// TLS holds a port's TLS credentials.
 type TLS struct {
 	Certificate tls.Certificate
 	CA          *x509.Certificate
@@ -35,7 +35,7 @@ type TLS struct {
 	signed sync.Map
 }
 
-// Proof is what a certificate says of the other side of a connection; the zero value if there is no TLS.
+// Proof describes a peer's certificate. It is zero without TLS.
 type Proof struct {
 	// Key is its public key (raftconf.KeyOf).
 	Key string

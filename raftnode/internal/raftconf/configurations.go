@@ -7,15 +7,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Configurations is what this member knows of who the members are, with the log
-// entries that say so: raft tells no index of a configuration.
+// Configurations tracks Raft configurations with their log indexes, which raft does not expose.
 //
-// Three of them matter, and differ. The newest stored one is what a server goes by
-// (Raft dissertation §4.1), committed or not. raft keeps it, and
-// Node.configuration returns it; this one has it a moment earlier, before raft
-// counts anything by it. The newest that is committed for certain is what may be
-// told to others as a fact: that somebody is no member any more. The newest
-// applied one is what is shown to users.
+// The latest stored configuration is in effect even if uncommitted (Raft dissertation §4.1); it is
+// recorded here before raft uses it. Only the latest committed one can justify telling a peer that
+// it was removed. The latest applied one is shown to users.
 type Configurations struct {
 	id, folder string // this member's
 
@@ -39,7 +35,7 @@ func NewConfigurations(id, folder string, joinedAt uint64) *Configurations {
 	return &Configurations{id: id, folder: folder, has: joinedAt, changed: make(chan struct{})}
 }
 
-// Store notes an entry of the log that is a configuration.
+// Store records a configuration entry.
 func (c *Configurations) Store(index uint64, data []byte) {
 	conf := raft.DecodeConfiguration(data)
 	c.mu.Lock()
@@ -49,17 +45,15 @@ func (c *Configurations) Store(index uint64, data []byte) {
 	}
 }
 
-// Cut forgets what was stored from an entry on: the log was truncated there.
+// Cut discards the configurations from an index on, after log truncation.
 func (c *Configurations) Cut(from uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stored = slices.DeleteFunc(c.stored, func(s storedConfiguration) bool { return s.index >= from })
 }
 
-// Commit takes a committed configuration: the newest up to an entry (through) that
-// was applied, or that a snapshot ends with. Any other that was stored up to there is
-// of a deposed leader, whose log the snapshot took the place of. It returns false if
-// nothing is new in that.
+// Commit records the latest configuration up to through, an applied or snapshot index. Any other
+// stored up to there came from a deposed leader. It returns false if nothing changed.
 func (c *Configurations) Commit(index uint64, conf raft.Configuration, through uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -77,16 +71,16 @@ func (c *Configurations) Commit(index uint64, conf raft.Configuration, through u
 	return true
 }
 
-// Now returns the newest applied configuration, which is not to be changed, its
-// entry, and a channel that is closed at the next.
+// Now returns the latest applied configuration, which must not be modified, its index, and a
+// channel that is closed on the next change.
 func (c *Configurations) Now() (raft.Configuration, uint64, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.committed, c.index, c.changed
 }
 
-// Claim is the newest configuration known here that has this member, committed
-// or not: what it shows to others to be let in.
+// Claim identifies the latest configuration, committed or not, that includes this member. Peers use
+// it for admission.
 func (c *Configurations) Claim() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -98,15 +92,13 @@ func (c *Configurations) Claim() uint64 {
 	return c.has
 }
 
-// Known is what a member lets others in and counts their answers by.
+// Known holds the configurations used to admit peers and count their responses.
 type Known struct {
-	// Newest is the newest in the log, and NewestIndex its entry; no servers if there is none.
+	// Newest is the latest configuration in the log, or empty, and NewestIndex is its index.
 	Newest      raft.Configuration
 	NewestIndex uint64
-	// Certain is the newest that is committed for certain, and index its entry: the
-	// newest applied, or the newest stored but one. raft makes none before the one
-	// before it is committed. The initial one is given, not made, and holds before
-	// anything is committed.
+	// Certain is the latest configuration known to be committed: the last applied or the second to last
+	// stored, since raft makes one change at a time. The initial configuration is always certain.
 	Certain raft.Configuration
 	Index   uint64
 }
@@ -127,17 +119,15 @@ func (c *Configurations) Known() Known {
 	return k
 }
 
-// Lets says whether a member with some folder, which claims to be one by the
-// configuration of an entry, is let in: if it is one by the newest configuration,
-// or by the one that is committed for certain (its removal may come to nothing
-// yet), or by a later one, of which this member has not heard.
+// Lets reports whether to admit a peer with the given data directory. It must be in the latest
+// configuration or the committed one (its removal may still fail), or claim a later one that this
+// member has not seen.
 func (k Known) Lets(id, folder string, claim uint64) bool {
 	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index
 }
 
-// Counts says whether what a folder answers may be counted for a member: what is
-// counted is counted by the newest configuration, so by the folder that has. A
-// member that is not in it is called by its last words only.
+// Counts reports whether responses from a data directory count for a member in the latest
+// configuration. A member outside it only receives final messages.
 func (k Known) Counts(id, folder string) bool {
 	s, ok := ServerOf(k.Newest, id)
 	if !ok {
@@ -160,7 +150,7 @@ func HasServer(conf raft.Configuration, id string) bool {
 	return ok
 }
 
-// Voters returns the ids of those that vote.
+// Voters returns the IDs of the voters.
 func Voters(conf raft.Configuration) []string {
 	var ids []string
 	for _, s := range conf.Servers {

@@ -49,8 +49,8 @@ import (
 // the same: it is one of the first of a new cluster or one that joins, and neither
 // takes part before a configuration has it.
 
-// LevelFolders is the level (raftnode/level.go) from which on configurations have the
-// folders of their members.
+// LevelFolders is the first feature level at which configurations record data directory
+// incarnations.
 const LevelFolders = 1
 
 // IsFolderName reports whether s has the form of an incarnation: 1 to 64 of 0-9, a-z, A-Z. This
@@ -67,8 +67,8 @@ func IsFolderName(s string) bool {
 	return true
 }
 
-// ServerAddress returns what a configuration has for a member. An empty folder or key is none, and
-// there is no key without a folder.
+// ServerAddress encodes a member's address for a configuration. The incarnation and key are
+// optional, but a key requires an incarnation.
 func ServerAddress(peer, folder, key string) raft.ServerAddress {
 	switch {
 	case folder == "":
@@ -85,7 +85,7 @@ func PeerOf(s raft.Server) string {
 	return peer
 }
 
-// FolderOf is the folder that a server is, "" if that is not known.
+// FolderOf returns a server's incarnation, or "" if it is unknown.
 func FolderOf(s raft.Server) string {
 	_, folder, _ := SplitAddress(s.Address)
 	return folder
@@ -105,7 +105,7 @@ func SplitAddress(a raft.ServerAddress) (peer, folder, key string) {
 	return peer[:i], folder, key
 }
 
-// FoldersOf are the folders of a configuration, nil if it has none.
+// FoldersOf returns the incarnations in a configuration, or nil if it has none.
 func FoldersOf(conf raft.Configuration) map[string]string {
 	var folders map[string]string
 	for _, s := range conf.Servers {
@@ -119,7 +119,7 @@ func FoldersOf(conf raft.Configuration) map[string]string {
 	return folders
 }
 
-// IsFolder says whether a server of a configuration is a member's folder.
+// IsFolder reports whether a configured server matches a member's incarnation.
 func IsFolder(s raft.Server, folder string) bool {
 	of := FolderOf(s)
 	return of == "" || of == folder
@@ -131,7 +131,7 @@ func hasFolder(conf raft.Configuration, id, folder string) bool {
 	return ok && IsFolder(s, folder)
 }
 
-// IsAddress says whether an address is one that others can reach.
+// IsAddress reports whether peers could dial an address.
 func IsAddress(s string) bool {
 	host, port, err := net.SplitHostPort(s)
 	if err != nil || len(s) > maxAddress || host == "" {

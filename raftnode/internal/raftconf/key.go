@@ -16,8 +16,8 @@ import (
 // member asks to have its own written down (raftnode/reconcile.go). Until then, the CA of the cluster
 // answers for it: raftnode/secure.go.
 
-// LevelKeys is the level (raftnode/level.go) from which on configurations have the public keys of their
-// members. Versions that know no such level take an address with a key for one without a folder.
+// LevelKeys is the first feature level at which configurations record public keys. Older versions
+// parse an address with a key as having no incarnation.
 const LevelKeys = 5
 
 // isKey reports whether s has the form of a pin: a SHA-256 in hex, in lower case.

@@ -40,8 +40,9 @@ func (g *Log) keepsApplied(from, to uint64) error {
 	return nil
 }
 
-// ConfirmApplied is told the term of an entry that the leader knows as committed, and that was applied here or is in the snapshot. If the log or the snapshot's end
-// contradicts that, the cluster has lost acknowledged writes: it poisons the store and returns why. So it does for a damaged entry.
+// ConfirmApplied checks the leader's term for a committed entry that was applied here or is in the
+// snapshot. A mismatch means that the cluster has lost acknowledged writes. That, or a corrupt
+// entry, poisons the store and returns an error.
 func (g *Log) ConfirmApplied(index, term uint64) error {
 	end, endTerm := g.SnapshotEnd()
 	differs := index == end && term != endTerm || index < end && term > endTerm // terms never fall

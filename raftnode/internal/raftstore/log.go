@@ -47,15 +47,14 @@ type Log struct {
 	// from here on they may be on disk, whatever the write answers. stored is
 	// called once raft can read them.
 	Storing, stored func([]*raft.Log)
-	// MayQueue says that this member's copy of an entry is no majority by itself, so that
-	// StoreLogs need not wait for the disk (writebehind.go). nil: it always waits.
+	// MayQueue reports that this member alone is not a quorum, so StoreLogs need not wait for the disk
+	// (writebehind.go). If it is nil, StoreLogs always waits.
 	MayQueue func() bool
 	// Applied returns the index of the last entry that was applied.
 	Applied func() uint64
 	// Committed is the last entry that was known to be committed before this start.
 	Committed uint64
-	// Counted is called after entries were written and synced, with the time
-	// before.
+	// Counted is called with the start time of each write once it is synced.
 	Counted func(start time.Time, logs []*raft.Log)
 	// Configured is called with each configuration that the log holds, once it is
 	// synced or found at the start, and truncated if the log was cut off from
@@ -79,7 +78,7 @@ type Log struct {
 	snapshotIndex, snapshotTerm uint64
 }
 
-// ErrFenced is what an entry of another term than its proposer led gets.
+// ErrFenced is returned for an entry whose term differs from the one that its proposer led.
 var ErrFenced = errors.New("raftnode: the entry was proposed in a different term")
 
 func NewLog(inner raft.LogStore, where string, limit time.Duration, fail func(error), stored func([]*raft.Log)) *Log {
@@ -88,7 +87,7 @@ func NewLog(inner raft.LogStore, where string, limit time.Duration, fail func(er
 	return g
 }
 
-// Start says that raft runs from here on.
+// Start records that raft is running.
 func (g *Log) Start() {
 	g.mu.Lock()
 	g.running = true
@@ -240,7 +239,7 @@ func (g *Log) Forget() {
 	g.cache.clear()
 }
 
-// ForgetOld has the cache forget what is old, until done.
+// ForgetOld evicts old cache entries until done is closed.
 func (g *Log) ForgetOld(done <-chan struct{}) {
 	tick := time.NewTicker(cacheAge)
 	defer tick.Stop()

@@ -11,8 +11,8 @@ import (
 	"trivet/raftnode/internal/logentry"
 )
 
-// GetLog reads one entry. An entry that is not what was written poisons the
-// store and does not return while raft runs (abandon).
+// GetLog reads one entry. A corrupt entry poisons the store, and the call then does not return
+// while raft runs (abandon).
 func (g *Log) GetLog(index uint64, l *raft.Log) error {
 	g.mu.Lock()
 	broken, cached := g.broken, g.inMemory(index)
@@ -32,12 +32,11 @@ func (g *Log) GetLog(index uint64, l *raft.Log) error {
 	return g.read(index, l)
 }
 
-// ErrGone is what Read returns for an entry that a snapshot has taken the place of.
+// ErrGone is returned by Read for a compacted entry.
 var ErrGone = errors.New("the log entry has been compacted")
 
-// Read is GetLog for readers beside raft. It returns ErrGone for one that is
-// not in the log any more, and raft.ErrLogNotFound for one that is not there yet.
-// A damaged entry takes the node out of service, as for raft, but Read returns.
+// Read is like GetLog for callers other than raft. It returns ErrGone for a compacted entry and
+// raft.ErrLogNotFound for a future one. A corrupt entry stops the member, but Read still returns.
 func (g *Log) Read(index uint64, l *raft.Log) error {
 	g.mu.Lock()
 	broken, cached, covered := g.broken, g.inMemory(index), g.snapshotIndex
@@ -98,8 +97,8 @@ func (g *Log) TermOf(index uint64) (uint64, error) {
 	return l.Term, err
 }
 
-// Verify reads every entry and checks it, so that Open refuses a
-// damaged log before raft sees it. It returns the log's first and last index.
+// Verify checks every entry, so that Open rejects a corrupt log before raft sees it. It returns the
+// first and last index.
 func (g *Log) Verify() (first, last uint64, err error) {
 	if first, err = g.FirstIndex(); err != nil {
 		return 0, 0, fmt.Errorf("log in %s: %w", g.Where, err)
@@ -136,9 +135,8 @@ func (g *Log) Verify() (first, last uint64, err error) {
 	return first, last, err
 }
 
-// Scanner is a log store that can read its entries one after the other at less
-// cost than one by one. The entry's Data and Extensions are visit's until it
-// returns. An error that is not visit's names the entry.
+// Scanner is a log store with efficient sequential reads. An entry's Data and Extensions are valid
+// until visit returns. Read errors name the entry.
 type Scanner interface {
 	Scan(first, last uint64, visit func(*raft.Log) error) error
 }

@@ -34,9 +34,8 @@ import (
 //   - a message that follows the snapshot's end is not compared with what raft
 //     remembers of the log (matchSnapshot in transport/transport.go).
 
-// Snapshot says where a snapshot that is on disk ends, and deletes what the log
-// has up to there if it is not what led to the snapshot. A crash in between
-// leaves that to the next start, which calls this too.
+// Snapshot records the end of a durable snapshot, and deletes the log up to there if it diverges
+// from the snapshot. It is also called at startup, in case a crash interrupted it.
 func (g *Log) Snapshot(index, term uint64) {
 	g.mu.Lock()
 	newer := index > g.snapshotIndex
@@ -62,8 +61,8 @@ func (g *Log) Snapshot(index, term uint64) {
 	_ = g.DeleteRange(first, min(index, last)) // poisons if it fails
 }
 
-// SnapshotUnopened is told why the newest snapshot could not be opened. If that is the leader's, which was to be restored, it poisons the store:
-// the entries up to its end are gone, and raft would go on and panic when it misses them.
+// SnapshotUnopened handles a failure to open the latest snapshot. If that came from the leader and
+// was to be restored, it poisons the store, because raft would panic on the missing entries.
 func (g *Log) SnapshotUnopened(err error) {
 	g.mu.Lock()
 	running, end := g.running, g.snapshotIndex
@@ -121,5 +120,5 @@ func (g *Log) closeGap(next uint64) error {
 	return nil
 }
 
-// IsMonotonic says no: see above. raft-wal itself takes no gaps.
+// IsMonotonic returns false, although raft-wal itself allows no gaps; see above.
 func (g *Log) IsMonotonic() bool { return false }

@@ -13,35 +13,25 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Stable is the stable store that raft gets for its term and vote:
-// another one with a checksum on every value (bolt reads a flipped bit as
-// valid, and a wrong term or vote can elect two leaders), an end to the node
-// if a write fails, and the gate that makes the heartbeat fast path safe.
+// Stable stores raft's term and vote. It checksums every value, because bolt does not detect bit
+// flips and a wrong vote can elect two leaders. A failed write stops the member.
 //
 // # The gate
 //
-// raft lets heartbeats bypass its main goroutine, so that a slow disk does not
-// look like a dead leader: they run appendEntries concurrently with it. That
-// is a data race on the term. A heartbeat of a new term can change the term
-// under a running leader loop (raft issue 695). And even one of the current
-// term can do harm: between its check and its act the main goroutine may stand
-// for election and raise the term, and the heartbeat, meeting a candidate,
-// sets it back.
+// raft handles heartbeats outside its main goroutine, so that a slow disk does not look like a dead
+// leader. This races on the term: a newer heartbeat can change it under a running leader loop (raft
+// issue 695), and a current one can reset it after the main goroutine has started an election.
 //
-// So the fast path (transport/transport.go) holds the gate shared, and takes a heartbeat
-// only if its term is the one last written here; every change of the term is
-// written here first, and holds the gate alone. While a heartbeat is in the
-// fast path the term cannot change; once it has changed, no older heartbeat
-// gets in. The one write of the term that the fast path may make itself sets
-// it to what it is, and is answered without touching gate or disk.
+// The fast path (transport/transport.go) therefore holds the gate shared, and accepts only
+// heartbeats of the last written term. Every term change is written here first, holding the gate
+// exclusively. The fast path can only rewrite the same term, which touches neither the gate nor the
+// disk.
 //
 // # The vote
 //
-// raft keeps a vote in two writes, first its term, then for whom, and answers
-// once both are done. Here they are one: the term waits for the candidate, and
-// goes to disk with it. A crash before is a crash before the vote. An election
-// has a vote at the candidate and one at each voter, one after the other, with
-// two syncs to each write: on a busy disk they are most of what it takes.
+// raft stores a vote's term and candidate in two writes, and responds after both. Stable combines
+// them, so an earlier crash means that no vote was cast. Each write costs two syncs, which dominate
+// election time on a busy disk.
 type Stable struct {
 	inner raft.StableStore
 	where string
@@ -91,8 +81,8 @@ func (s *Stable) CurrentTerm() uint64 {
 // keyMember names the member whose term and vote these are.
 var keyMember = []byte("TrivetMember")
 
-// Claim makes sure that term and vote are this member's own: with another one's,
-// copied here, it would vote twice.
+// Claim ensures that the term and vote belong to this member. With a copy of another's, it could
+// vote twice.
 func (s *Stable) Claim(id string, fresh bool) error {
 	owner, err := s.Get(keyMember)
 	switch {
@@ -115,9 +105,8 @@ func (s *Stable) Start() {
 	s.mu.Unlock()
 }
 
-// FastPath runs f if term is the current one, and keeps it so until f returns.
-// It waits for nobody: while the term is being changed, a write to disk, the
-// answer is false.
+// FastPath runs f if term is current, and blocks term changes until f returns. It returns false
+// without waiting if the term is being changed.
 func (s *Stable) FastPath(term uint64, f func()) bool {
 	if !s.gate.TryRLock() {
 		return false

@@ -80,8 +80,8 @@ func (g *Log) queue(logs []*raft.Log) bool {
 	return true
 }
 
-// AwaitSynced returns nil once all entries up to index that StoreLogs has taken are on the disk. Otherwise it returns why the
-// Log is poisoned, which a disk that hangs comes to.
+// AwaitSynced waits until the stored entries up to index are durable. It fails if the Log is
+// poisoned, for example by a hung disk.
 func (g *Log) AwaitSynced(index uint64) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -14,7 +14,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Dir is a folder of snapshots, and a raft.SnapshotStore. Its methods may be called at the same time. Their errors name the snapshot.
+// Dir is a raft.SnapshotStore backed by a directory. It is safe for concurrent use, and its errors
+// name the snapshot.
 type Dir struct {
 	path string
 	log  *slog.Logger
@@ -31,8 +32,9 @@ type Dir struct {
 	readers map[string]int
 }
 
-// Open opens a folder that no other Dir has open, and makes it if need be. It removes what is left of unfinished snapshots. It fails if List
-// does, or if another folder holds a newer snapshot than the one that List returns.
+// Open opens or creates a directory, which no other Dir may have open, and removes incomplete
+// snapshots. It fails if List does, or if another subdirectory holds a newer snapshot than the
+// listed one.
 func Open(path string, log *slog.Logger) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err

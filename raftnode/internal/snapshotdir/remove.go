@@ -8,8 +8,8 @@ import (
 	"trivet/raftnode/internal/disk"
 )
 
-// Retained is how many snapshots stay on disk. The member rests on the newest; the one before it may just have been listed, and is for a
-// person to look at.
+// Retained is the number of snapshots kept. The member needs only the latest; the previous one may
+// just have been listed, and helps with diagnosis.
 const Retained = 2
 
 // removeOld removes all but the Retained newest.
@@ -42,7 +42,7 @@ func (d *Dir) shrink(id string, state *os.File) bool {
 	return true
 }
 
-// Close gives back at once the space that removed snapshots still have. It may be called more than once.
+// Close immediately frees the remaining space of removed snapshots. It is idempotent.
 func (d *Dir) Close() {
 	d.mu.Lock()
 	if !d.closed {

@@ -28,8 +28,8 @@ var syncFile, syncFolder = (*os.File).Sync, disk.SyncFolder
 
 var errCancelled = errors.New("the snapshot was cancelled")
 
-// Create begins a snapshot, and returns its *Sink. If it ends at the same entry as the newest, it is the newer of the two, whatever
-// the clock says: a recovery writes the same state with other members.
+// Create starts a snapshot and returns its *Sink. It supersedes one with the same last entry
+// regardless of the clock, because recovery rewrites the same state with different members.
 func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	if version != raft.SnapshotVersionMax {
 		return nil, fmt.Errorf("cannot write raft snapshot version %d", version)

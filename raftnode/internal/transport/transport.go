@@ -161,8 +161,7 @@ func (t *Transport) anyCandidate(rpc raft.RPC) {
 	}
 }
 
-// Close ends the transport. Requests under way end with their connections,
-// which the peer port closes.
+// Close stops the transport. Requests in flight fail when the peer port closes their connections.
 func (t *Transport) Close() {
 	t.once.Do(func() { close(t.Stop) })
 	<-t.done
@@ -197,9 +196,8 @@ func (t *Transport) EncodePeer(id raft.ServerID, _ raft.ServerAddress) []byte { 
 
 func (t *Transport) DecodePeer(b []byte) raft.ServerAddress { return raft.ServerAddress(b) }
 
-// SetHeartbeatHandler gives raft's handler only what may run beside its main
-// goroutine: a heartbeat of the current term, met by a follower. All else goes
-// the way of every other message. raft issue 695 is the case of a new term.
+// SetHeartbeatHandler restricts raft's fast path to heartbeats of the current term on a follower.
+// Others are handled like ordinary messages (raft issue 695).
 func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	if handle == nil {
 		t.NetworkTransport.SetHeartbeatHandler(nil)
@@ -222,9 +220,9 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 // resendPause is how long AppendEntries waits before it sends again.
 const resendPause = 25 * time.Millisecond
 
-// Inject puts a message before raft as if it had come from the network. It
-// returns once raft has taken it, false if the transport closed before. The
-// answer goes to reply (nil: nowhere), a channel with room for it.
+// Inject delivers a message to raft as if it came from the network. It blocks until raft accepts
+// it, or returns false if the transport closes. reply, if not nil, receives the response and must
+// have capacity for it.
 func (t *Transport) Inject(command any, reply chan raft.RPCResponse) bool {
 	if req, ok := command.(*raft.AppendEntriesRequest); ok {
 		t.matchSnapshot(req)
@@ -242,11 +240,9 @@ func (t *Transport) Inject(command any, reply chan raft.RPCResponse) bool {
 
 // Outgoing requests are addressed by id.
 
-// AppendEntries sends again by itself while it fails, this node still leads the
-// term and the other is a member: raft stops what replicates to a removed one
-// between two calls of this. raft would count the failures, and after some sleep up to ten seconds
-// before it tries again, however long the follower has been back. Heartbeats
-// come from another goroutine of raft, with a bound of its own.
+// AppendEntries retries while this member leads the term and the target remains a member. Otherwise
+// raft would back off for up to ten seconds, even after the follower has recovered. Heartbeats use
+// another goroutine with its own limit.
 func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if err := t.awaitBegin(); err != nil {
 		return err
@@ -325,7 +321,7 @@ func (t *Transport) askVoter(send func() error) error {
 	}
 }
 
-// InstallSnapshot logs only a success: raft tries again and again while the member is away, and warns of that by itself.
+// InstallSnapshot logs only successes, because raft retries and logs failures itself.
 func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if err := t.awaitBegin(); err != nil {
 		return err

@@ -70,7 +70,8 @@ func (b *begunSegment) note(id uint64) error {
 // can only be read, and that segment's file stays as it was.
 func (l *Log) Lost() error { return l.begun.lost }
 
-// AcceptLoss lets the next Open go on without what Lost names. What is left of the file is kept, with ".damaged" after its name.
+// AcceptLoss lets the next Open proceed without the lost segment. The file is kept with the suffix
+// ".damaged".
 func (l *Log) AcceptLoss() error {
 	if l.begun.lost == nil {
 		return nil

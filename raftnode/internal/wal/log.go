@@ -167,7 +167,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 	return nil
 }
 
-// Open opens the log in dir; its own bolt file may be damaged.
+// Open opens the log in dir, whose bolt file may be corrupt.
 func Open(dir string, log hclog.Logger) (*Log, error) { return open(dir, log, &begunSegment{}) }
 
 // OpenBuffered is Open without direct I/O: it writes through the page cache and calls fdatasync.

@@ -36,8 +36,8 @@ func newSpareFiles(dir string, marks *batchMarks, segmentBytes int64) *spareFile
 	return &spareFiles{dir: dir, marks: marks, segmentBytes: segmentBytes, rename: os.Rename}
 }
 
-// ReuseFiles has the log write new segments over old ones from now on. The caller must have made sure that the first release
-// never opens the folder again, which would take old batches for new ones.
+// ReuseFiles enables recycling of segment files. The caller must ensure that the first release
+// never opens the directory again, because it would mistake stale batches for new ones.
 func (l *Log) ReuseFiles() {
 	l.spares.mu.Lock()
 	defer l.spares.mu.Unlock()

@@ -15,16 +15,11 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// Scan reads entries first to last, which the log has, in order, and calls visit
-// with each, whose Data and Extensions are good until visit returns. It is for the
-// start, before anything is written.
+// Scan calls visit for the existing entries first to last, in order. Data and Extensions are valid
+// until visit returns. It must be called before any write.
 //
-// raft-wal reads an entry by two reads of the file, into memory that it makes for
-// it, and copies it from there: two thirds of what it took a start to verify a
-// log. Here a segment is read from its first entry to its last in large steps,
-// and an entry lies in the buffer as it is in the file. What raft-wal goes by when
-// it reads one later is verified too: in a sealed segment the entry must be where
-// the index says.
+// It reads segments in large blocks, avoiding raft-wal's two reads, allocation and copy per entry.
+// It also verifies the index of each sealed segment.
 func (l *Log) Scan(first, last uint64, visit func(*raft.Log) error) error {
 	in := bufio.NewReaderSize(nil, scanBuffer)
 	next := first

@@ -68,7 +68,7 @@ func NewChain(key string) *Chain {
 	return &(&chainApart{Chain: Chain{size: keyApart}, key: strings.Clone(key)}).Chain
 }
 
-// Key returns the chain's key. It stays valid as long as anybody has it.
+// Key returns the chain's key, which remains valid indefinitely.
 func (c *Chain) Key() string {
 	if c.size == keyApart {
 		return (*chainApart)(unsafe.Pointer(c)).key

@@ -14,16 +14,15 @@ import (
 // allocator's size classes, and this picks the smallest that is large enough.
 func newRecord(size int) unsafe.Pointer { return recordMakers[units(size)].record() }
 
-// NewUnscanned is newRecord for memory that the garbage collector does not look into. What a
-// pointer in it points to must be kept alive by something else. A version is the beginning of such
-// memory (see following.prev).
+// NewUnscanned is like newRecord for memory that the garbage collector does not scan, such as
+// versions (see following.prev). The targets of its pointers must be kept alive elsewhere.
 func NewUnscanned(size int) unsafe.Pointer { return recordMakers[units(size)].unscanned() }
 
 // units returns a size in units of 16 bytes, rounded up.
 func units(size int) int { return (size + 15) / 16 }
 
-// MaxRecord is the largest record. Above it, the allocator puts a word of its own before memory
-// with pointers, and the size classes are far apart, also for memory without.
+// MaxRecord is the maximum record size. Above it, the allocator adds a header to objects with
+// pointers, and size classes are far apart.
 const MaxRecord = 512
 
 const pointerBytes = bits.UintSize / 8

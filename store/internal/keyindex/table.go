@@ -4,22 +4,18 @@ import (
 	"hash/maphash"
 )
 
-// Table finds the chain of a key by the key's hash, for point reads and writes. That takes two
-// loads from memory (the bucket, and the chain with its key), where going down the tree of a
-// million keys takes twenty. It is guarded by the store's lock.
+// Table is a hash index of chains for point reads and writes, guarded by the store's lock. A lookup
+// takes two memory loads, compared with twenty in a tree of a million keys.
 //
-// It is an array of small hash tables, each of which grows by itself. So no write ever waits for a
-// million keys to be moved: with ten million keys, a table has some ten thousand. Rejected: a Go
-// map. It grows in parts too, but hashes every key of a part again, with a cache miss for each,
-// while these buckets keep the hashes. And reading it touches more lines of memory.
+// Its shards grow independently, so no write waits for a full rehash. A Go map would rehash keys on
+// growth, with a cache miss each, and touch more cache lines on reads.
 //
-// The garbage collector does not look into the table (tableSlot), so something else must keep the
-// chains alive: the tree does. Therefore a chain must be added to the tree first and removed from
-// it last (store's addChain and removeChain). A reader of the table holds the store's lock
-// meanwhile, and under that lock both have the same chains.
+// The garbage collector does not scan the table (tableSlot), so the tree keeps chains alive. A
+// chain must be added to the tree first and removed from it last (store's addChain and
+// removeChain).
 //
-// The hash has a random seed, so that nobody can choose keys that collide. That does not affect the
-// state, because nothing ever iterates over a table.
+// The hash is randomly seeded against collision attacks. The state remains deterministic because
+// nothing iterates over the table.
 type Table struct {
 	shards [1 << tableShardBits]tableShard
 }

@@ -38,7 +38,8 @@ const mostChains, leastChains = 56, 14
 // NewTree returns an empty tree.
 func NewTree() Tree { return Tree{&tree{root: &node{}, owner: new(owner)}} }
 
-// Copy returns a tree that later changes of t do not reach. It counts as a change of t, except that t may be read meanwhile.
+// Copy returns a copy-on-write clone. It counts as a write to t, but may run concurrently with
+// reads.
 func (t Tree) Copy() Tree {
 	t.owner = new(owner)
 	return Tree{&tree{root: t.root, owner: new(owner)}}

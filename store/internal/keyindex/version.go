@@ -53,7 +53,7 @@ type linked struct {
 const (
 	lengthBits = 24
 	lengthMask = 1<<lengthBits - 1
-	// LongestValue is the most bytes that a value may have.
+	// LongestValue is the maximum value size in bytes.
 	LongestValue = lengthMask
 )
 
@@ -73,8 +73,7 @@ type VersionApart struct {
 	value *byte
 }
 
-// Numbers are the numbers of a live version that most versions leave out. Number is the item's
-// Version.
+// Numbers holds the metadata that most live versions omit. Number is the item's Version.
 type Numbers struct{ Create, Number, Lease uint64 }
 
 const (
@@ -139,15 +138,15 @@ func (v *Version) ClearPrev() {
 	}
 }
 
-// KeepHash keeps the hash of the item if the version has room for it: if its key is one that gets overwritten, or its value is long. It is called before
-// anybody else has the version.
+// KeepHash caches the item's hash if the version has space for it, as with overwritten keys and
+// long values. It must be called before the version is published.
 func (v *Version) KeepHash(hash uint64) {
 	if v.Flags&isLinked != 0 {
 		v.linked().hash = hash
 	}
 }
 
-// KeptHash returns what KeepHash has kept, or 0.
+// KeptHash returns the cached hash, or 0.
 func (v *Version) KeptHash() uint64 {
 	if v.Flags&isLinked == 0 {
 		return 0

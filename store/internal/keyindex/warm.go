@@ -6,8 +6,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// WarmKeys is how many keys are looked up together: more than the number of loads that a core can
-// wait for at the same time.
+// WarmKeys is the number of keys prefetched together. It exceeds a core's limit on outstanding
+// loads.
 const WarmKeys = 32
 
 // Warm reads what the commands of an entry will soon read from the table, the chains and the

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// Ownership is the ownership of a partition. The zero value is for none.
+// Ownership records a partition's owner. The zero value means unowned.
 type Ownership struct {
 	Owner uint64 // the instance's token
 	Token uint64 // the ownership's
-	// DeadlineMS is until when the owner must release the partition; 0 if it was not asked to.
+	// DeadlineMS is the deadline for releasing the partition, or 0 if no release was requested.
 	DeadlineMS uint64
 }
 
@@ -79,9 +79,9 @@ func (in *Instance) above() int {
 	return 0
 }
 
-// Assign gives partitions without an owner to the ready instances that have less than their share. They
-// take turns, so that neighbouring partitions are spread. If no instance is ready, the partitions
-// wait. ready is ordered by Token, and is Assign's from then on. give may change the partition's entry in parts.
+// Assign distributes unowned partitions round-robin among the ready instances that are below their
+// share, if any. It takes ownership of ready, which must be sorted by Token. give may modify the
+// partition's entry in parts.
 func Assign(parts []Ownership, ready []Instance, give func(partition int, instance uint64)) {
 	plan(parts, ready)
 	lacking := slices.DeleteFunc(ready, func(in Instance) bool { return in.have >= in.quota })
@@ -106,10 +106,9 @@ func Assign(parts []Ownership, ready []Instance, give func(partition int, instan
 	}
 }
 
-// Release returns the partitions that instances with more than their share are to be asked for, the newest ownerships
-// first: a partition that was long at one place has most to lose by moving. At most moves partitions
-// move at the same time; more says that others are to be asked for when these are released. ready is ordered by Token,
-// and is Release's from then on.
+// Release selects partitions to reclaim from instances above their share, newest first, since
+// long-held ones cost most to move. At most moves partitions move at once; more reports that others
+// remain. It takes ownership of ready, which must be sorted by Token.
 func Release(parts []Ownership, ready []Instance, moves int) (release []int, more bool) {
 	plan(parts, ready)
 	var over []int

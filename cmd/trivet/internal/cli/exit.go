@@ -12,13 +12,13 @@ import (
 // they cannot start or had to stop.
 const (
 	ExitDone = 0
-	// ExitNo: the key does not exist, or a condition was not met.
+	// ExitNo means that the key does not exist or a condition was not met.
 	ExitNo = 1
-	// ExitUsage: the command line, the environment or the request is wrong.
+	// ExitUsage means that the command line, environment or request is invalid.
 	ExitUsage = 2
-	// ExitUnserved: no member could serve the request; it was certainly not applied.
+	// ExitUnserved means that no member could serve the request, and it was not applied.
 	ExitUnserved = 3
-	// ExitUnknown: a write may have been applied, or may still be.
+	// ExitUnknown means that the outcome of a write is unknown.
 	ExitUnknown = 4
 )
 

@@ -37,7 +37,7 @@ func Ask(cmd *cobra.Command, question, unasked, no string) error {
 	return Failf(ExitNo, "%s", no)
 }
 
-// CanAsk reports whether somebody can answer a question: there is a terminal.
+// CanAsk reports whether a terminal is available for prompts.
 func CanAsk(cmd *cobra.Command) bool {
 	in, ok := cmd.InOrStdin().(*os.File)
 	return ok && IsTerminal(in)

@@ -2,5 +2,5 @@
 
 package hosttune
 
-// CalmMonitor does nothing: other systems have other timers.
+// CalmMonitor does nothing on platforms other than Linux.
 func CalmMonitor() {}

@@ -80,11 +80,11 @@ func (c *GroupCommand) GiveTerminal() (takeBack func()) {
 	}
 }
 
-// ForwardedSignals are sent on to the command, instead of ending this process.
+// ForwardedSignals are relayed to the command instead of terminating this process.
 var ForwardedSignals = WithHangup(os.Interrupt, syscall.SIGTERM, syscall.SIGQUIT)
 
-// WithHangup returns the signals and SIGHUP, unless this process was started to ignore that, as by nohup. A
-// handler would undo that, also for the processes that this one starts.
+// WithHangup adds SIGHUP to the signals unless it is ignored, as under nohup. A handler would undo
+// that for child processes too.
 func WithHangup(signals ...os.Signal) []os.Signal {
 	if signal.Ignored(syscall.SIGHUP) {
 		return signals
