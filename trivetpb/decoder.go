@@ -2,19 +2,15 @@ package trivetpb
 
 import "errors"
 
-// Decoder decodes to what UnmarshalVT makes of the data, for those who decode much
-// and are soon done with it: what is applied, and what a request asks for. It
-// differs in two things:
+// Decoder is a faster UnmarshalVT for short-lived messages, such as log entries and requests. It
+// differs in two ways:
 //
-//   - The keys and values of operations alias the data. Whoever keeps one longer than
-//     the data, or longer than the data should be kept for it, has to copy it.
-//   - Messages are laid out together, and used again after Reset. A command that is a
-//     put is five messages, a txn of a compare and two puts fifteen: to allocate and
-//     collect them costs more than to decode them.
+//   - Keys and values alias the input. Copy them to retain them without it.
+//   - Messages are allocated together and reused after Reset, because allocating them costs more
+//     than decoding them.
 //
-// Only what is common is decoded here: puts, gets, and txns of these and of compares. All else,
-// and whatever is not as it should be, is left to UnmarshalVT, which copies, and says
-// what is wrong. The zero value is ready for use, by one goroutine at a time.
+// The fast path covers puts, gets and transactions of them. Other or malformed input falls back to
+// UnmarshalVT. The zero value is ready to use. It is not safe for concurrent use.
 type Decoder struct {
 	puts     arena[putMessages]
 	gets     arena[getMessages]

@@ -31,10 +31,9 @@ func New(m *trivetpb.APIToken) *Token {
 //
 //	tv1.ID.SECRET
 //
-// SECRET is 32 random bytes in base64url. The SHA-256 of these bytes is all that a cluster keeps. ID is
-// the first 8 bytes of that, in 16 hexadecimal digits: whoever has the secret finds the id, and whoever
-// has the id learns nothing of the secret. With 256 random bits, a fast hash is enough: there is
-// nothing to guess.
+// SECRET is 32 random bytes in base64url. The cluster stores only their SHA-256, whose first 8
+// bytes in hexadecimal are the ID. The ID reveals nothing about the secret, and 256 random bits
+// make a slow hash unnecessary.
 const (
 	// SecretPrefix begins the text of every token.
 	SecretPrefix = "tv1."

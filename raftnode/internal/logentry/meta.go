@@ -9,21 +9,21 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Meta is what travels beside every log entry, in raft.Log.Extensions:
+// Meta is the metadata of a log entry, stored in raft.Log.Extensions:
 //
 //	0      1             5              13             21             29
 //	+------+------+------+------+-------+------+-------+------+-------+
 //	| vsn  | CRC-32C     | term         | proposer     | seq          |
 //	+------+-------------+--------------+--------------+--------------+
 //
-// all big endian; the CRC covers what follows it here, then raft.Log.Data.
+// Numbers are big endian. The CRC covers the following fields and then raft.Log.Data.
 //
 // term is the term that the proposer led when it made the entry. The log store
 // refuses an entry whose raft.Log.Term differs (the fence): hashicorp/raft can
 // stamp an entry with a term that its leader loop never won (its issue 695).
 //
-// proposer and seq say who waits for the entry: proposer is drawn at random at
-// each start of a node. Both are 0 for entries that raft itself makes.
+// proposer and seq identify the waiting batch. proposer is chosen randomly at startup. Both are 0
+// for entries that raft creates.
 type Meta struct {
 	Term, Proposer, Seq uint64
 }

@@ -16,17 +16,14 @@ import (
 	"trivet/trivetpb"
 )
 
-// Port is the one listener that members reach each other by. Every
-// connection, under TLS (tls.go) or not, opens with
+// Port is the listener for peer traffic. Every connection, with or without TLS, starts with
 //
 //	1 byte   'R' for a stream of raft's transport, 'P' for peer requests
 //	2 bytes  length of a Hello, big endian, then the Hello
 //
-// and is answered with a HelloReply, framed alike, before anything else is
-// read or said: a member of another cluster, or one that meant to reach
-// another member (an address used again), is refused before a word of Raft.
-// That check is not for comfort: an acknowledgement by the wrong member would
-// be counted for the right one.
+// The response is a HelloReply with the same framing. A caller from another cluster, or one that
+// expected another member at a reused address, is rejected before any Raft traffic. Otherwise
+// acknowledgments could be counted for the wrong member.
 type Port struct {
 	Ln      net.Listener
 	cluster string

@@ -13,8 +13,7 @@ import (
 	"trivet/raftnode/internal/logentry"
 )
 
-// Log is the log store that raft gets: another one (package wal or
-// raft-boltdb) with what that lacks.
+// Log is raft's log store. It wraps package wal or raft-boltdb and adds:
 //
 //   - A fence: an entry whose proposer led another term than raft stamped it
 //     with is refused (logentry/meta.go).
@@ -33,8 +32,7 @@ import (
 //   - What a snapshot that the leader sent does to the log (snapshot.go).
 //   - A refusal to go on if the leader contradicts what was applied (applied.go).
 //
-// A poisoned store fails every call from then on and tells the node, which
-// stops (Node.fail).
+// A poisoned store fails all further calls and stops the member (Node.fail).
 type Log struct {
 	Inner raft.LogStore
 	Where string // the file or folder, for errors

@@ -21,24 +21,19 @@ import (
 	"trivet/raftnode/internal/disk"
 )
 
-// Log is raft-wal with what it does not do if a segment file is full.
+// Log wraps raft-wal and handles failures during segment rotation.
 //
 // The last batch that fits seals the segment: its index is written and synced
 // with the batch. Then, in a goroutine of its own, raft-wal writes down in
 // wal-meta.db that the segment is sealed, and makes the file of the next one.
 //
-//   - An error of that (no space is left for the next file, most often) goes to
-//     the log alone, and every later write fails with "segment is sealed", which
-//     names neither the file nor the reason. So what failed is remembered, and is
-//     the error of those writes.
-//   - If that never happened, because of an error or because the process died
-//     between the two, the next start takes the sealed segment for the one to
-//     write to, and every write fails with "segment is sealed", at each start
-//     anew. So the start ends what was begun (finishRotation).
+//   - raft-wal only logs a rotation error, usually a full disk, and later writes fail with "segment
+//     is sealed". Log returns the original error instead.
+//   - After a failed or interrupted rotation, raft-wal would reopen the sealed segment for writing
+//     and fail permanently. Open completes the rotation (finishRotation).
 //
-// And before raft-wal reads the segment that is written to, that ends with its last
-// whole batch (tail.go), and must not be gone (begun.go); batches are marked (marks.go); entries are encoded into
-// memory that is used again (encode.go).
+// Log also checks that the active segment exists (begun.go) and ends with a complete batch
+// (tail.go), marks batches (marks.go), and reuses encoding buffers (encode.go).
 type Log struct {
 	*wal.WAL
 	logger   hclog.Logger

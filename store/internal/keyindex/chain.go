@@ -36,8 +36,7 @@ import (
 //     is written again it gets a new chain. The View does not know that one, and need not, because
 //     all its versions are newer than p.
 //
-// A chain is the beginning of a record that also has the key. So whoever finds a chain in the
-// table, or compares keys in the tree, has the key without another load from memory.
+// The key is stored in the same record as the chain, so comparing it needs no extra memory load.
 type Chain struct {
 	Head atomic.Pointer[Version]
 	// size is the length of the key, whose bytes follow. It is keyApart if they do not; then this

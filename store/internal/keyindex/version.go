@@ -6,8 +6,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// Version is what one write made of a key: a value, or a tombstone. It is the beginning of a
-// record, and leaves out what most versions need not say. After these 16 bytes follow, as Flags says:
+// Version is a value or tombstone written to a key. It is a 16-byte record header, followed by the
+// fields that Flags selects:
 //
 //	isLinked: the rest of a linked, unless the version is the first of its chain and has created its key
 //	hasLease: the lease, 8 bytes

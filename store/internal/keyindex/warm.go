@@ -10,11 +10,9 @@ import (
 // loads.
 const WarmKeys = 32
 
-// Warm reads what the commands of an entry will soon read from the table, the chains and the
-// versions, so that it is in the processor's cache. It only adds it up, so that the compiler leaves
-// out no load. Finding one of a million keys takes four loads from memory, and each needs the one
-// before. Here each step is done for many keys, and the processor waits for all of them together.
-// An entry with 256 puts takes half the time, and less than half of that under the lock.
+// Warm prefetches the buckets, chains and versions that an entry will access. Each lookup needs
+// four dependent loads, so it performs each step for many keys to overlap the cache misses. This
+// halves the time for an entry of 256 puts. The sum only keeps the compiler from eliminating loads.
 //
 // Only the writer changes what is read here, and only the writer calls this, so it takes no lock.
 // Nothing depends on what it finds.
