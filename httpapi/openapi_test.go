@@ -9,53 +9,43 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/stretchr/testify/require"
 
 	"trivet/trivetpb"
 )
 
-func loadOpenAPI(t *testing.T) *openapi3.T {
-	t.Helper()
-	doc, err := openapi3.NewLoader().LoadFromData(openAPIDocument)
-	require.NoError(t, err)
-	require.NoError(t, doc.Validate(t.Context()))
-	require.NotNil(t, doc.Security, "nothing says that no credentials are needed")
-	return doc
-}
-
 // The document and the routes name the same paths, methods and parameters.
 func TestTheDocumentDescribesEveryResource(t *testing.T) {
-	doc := loadOpenAPI(t)
+	doc := openAPIRoot(t)
 	s, err := New(newSoloNode(), Config{})
 	require.NoError(t, err)
 	resources := s.resources()
-	require.Len(t, resources, doc.Paths.Len())
+	require.Len(t, resources, len(doc.at("paths").fields))
 	for _, rs := range resources {
-		item := doc.Paths.Value(rs.path)
+		item := doc.at("paths", rs.path)
 		require.NotNil(t, item, "%s is not described", rs.path)
 		methods := []string{http.MethodOptions}
-		for name := range item.Operations() {
+		for name := range item.operations() {
 			methods = append(methods, name)
 		}
 		slices.Sort(methods)
 		require.Equal(t, rs.allow(), strings.Join(methods, ", "), rs.path)
-		for name, op := range item.Operations() {
+		for name, op := range item.operations() {
 			m, _, _ := rs.lookUp(name)
 			known := with(m.params, "timeout")
 			var described []string
-			for _, p := range op.Parameters {
-				if p.Value.In == openapi3.ParameterInQuery {
-					described = append(described, p.Value.Name)
+			for _, p := range op.parameters() {
+				if p.fields["in"] == "query" {
+					described = append(described, p.fields["name"].(string))
 				}
 			}
 			slices.Sort(known)
 			slices.Sort(described)
 			require.Equal(t, known, described, "%s %s", name, rs.path)
-			require.NotNil(t, op.Responses.Status(403), "%s %s: browsers may be refused", name, rs.path)
-			for status, r := range op.Responses.Map() {
+			require.NotNil(t, op.at("responses", "403"), "%s %s: browsers may be refused", name, rs.path)
+			for status := range op.at("responses").fields {
 				for _, h := range []string{"Trivet-Revision", "Trivet-Node", "Trivet-Cluster"} {
-					require.Contains(t, r.Value.Headers, h, "%s %s %s", name, rs.path, status)
+					require.Contains(t, op.at("responses", status, "headers").fields, h, "%s %s %s", name, rs.path, status)
 				}
 			}
 		}
@@ -95,7 +85,7 @@ func TestTTLsInDaysAreDescribed(t *testing.T) {
 
 // Answers are as the document says: status, media type, body and headers.
 func TestAnswersAreAsDescribed(t *testing.T) {
-	doc := loadOpenAPI(t)
+	doc := openAPIRoot(t)
 	d := openDoor(t, newSoloNode(), Config{MaxValueBytes: 100})
 	d.node.put(t, "a", "1", "b/1", "2", "text", "x", "\xff/\xfe", "\xff", "c", "3")
 	ndjson := "Accept: application/x-ndjson"
@@ -258,18 +248,18 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		{"PUT", "/v1/snapshot", "/v1/snapshot", "x", []string{"Content-Type: text/plain"}},
 	} {
 		r := d.do(call.method, call.target, call.body, call.headers...)
-		op := doc.Paths.Value(call.path).GetOperation(call.method)
-		described := op.Responses.Status(r.status)
+		op := doc.at("paths", call.path, strings.ToLower(call.method))
+		described := op.at("responses", itoa(r.status))
 		require.NotNil(t, described, "%s %s: %d is not described: %s", call.method, call.target, r.status, r.body)
 		for name := range r.header {
 			if strings.HasPrefix(name, "Trivet-") || name == "Vary" || name == "Etag" || name == "Content-Disposition" {
-				require.True(t, hasHeader(described.Value.Headers, name), "%s %s: header %s of %d is not described", call.method, call.target, name, r.status)
+				require.True(t, hasHeader(described.at("headers"), name), "%s %s: header %s of %d is not described", call.method, call.target, name, r.status)
 			}
 		}
 		if call.method == http.MethodHead || r.status == http.StatusNotModified {
 			continue
 		}
-		mediaType := described.Value.Content.Get(r.header.Get("Content-Type"))
+		mediaType := described.content(r.header.Get("Content-Type"))
 		require.NotNil(t, mediaType, "%s %s: %s is not described", call.method, call.target, r.header.Get("Content-Type"))
 		if strings.Contains(r.header.Get("Content-Type"), "json") {
 			documents := []string{r.body}
@@ -279,22 +269,22 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 			for _, line := range documents {
 				var v any
 				require.NoError(t, json.Unmarshal([]byte(line), &v))
-				require.NoError(t, mediaType.Schema.Value.VisitJSON(v, openapi3.EnableJSONSchema2020()), "%s %s: %s", call.method, call.target, line)
+				require.NoError(t, mediaType.at("schema").validate(v), "%s %s: %s", call.method, call.target, line)
 			}
 		}
-		if call.body != "" && r.status < 300 && op.RequestBody.Value.Content.Get("application/json") != nil {
+		if call.body != "" && r.status < 300 && op.at("requestBody").content("application/json") != nil {
 			var v any
 			require.NoError(t, json.Unmarshal([]byte(call.body), &v))
-			schema := op.RequestBody.Value.Content.Get("application/json").Schema.Value
+			schema := op.at("requestBody").content("application/json").at("schema")
 			if !strings.HasPrefix(call.target, "/v1/kv/") {
-				require.NoError(t, schema.VisitJSON(v, openapi3.EnableJSONSchema2020()), call.body)
+				require.NoError(t, schema.validate(v), call.body)
 			}
 		}
 	}
 }
 
-func hasHeader(headers openapi3.Headers, name string) bool {
-	for described := range headers {
+func hasHeader(headers *specObject, name string) bool {
+	for described := range headers.fields {
 		if strings.EqualFold(described, name) {
 			return true
 		}

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/stretchr/testify/require"
 
 	"trivet/raftnode"
@@ -152,19 +151,11 @@ func (w *watchReader) requireEnd(f watchFrame, code string) *problemJSON {
 	return f.Problem
 }
 
-var frameSchema = func() *openapi3.Schema {
-	doc, err := openapi3.NewLoader().LoadFromData(openAPIDocument)
-	if err != nil {
-		panic(err)
-	}
-	return doc.Components.Schemas["WatchFrame"].Value
-}()
-
 func requireFrameSchema(t testing.TB, line string) {
 	t.Helper()
 	var v any
 	require.NoError(t, json.Unmarshal([]byte(line), &v))
-	require.NoError(t, frameSchema.VisitJSON(v, openapi3.EnableJSONSchema2020()), line)
+	require.NoError(t, openAPIRoot(t).at("components", "schemas", "WatchFrame").validate(v), line)
 }
 
 func (n *soloNode) apply1(t testing.TB, op *trivetpb.Op) {
