@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -36,7 +37,8 @@ func (c *Copier) compare(ctx context.Context) (*difference, error) {
 	}
 	d := &difference{Summary: Summary{Revision: revision}, deletes: map[string]clientv3.LeaseID{}}
 	entries := make([]entry, 0, len(c.copied))
-	from, to := c.scan(c.From, revision), c.scan(c.To, 0)
+	known := slices.Sorted(maps.Keys(c.copied))
+	from, to := c.scan(c.From, revision, known), c.scan(c.To, 0, known)
 	for {
 		if err := c.fillUnexpired(ctx, from); err != nil {
 			return nil, err

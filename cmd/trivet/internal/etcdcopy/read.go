@@ -3,12 +3,13 @@ package etcdcopy
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Pages are large because etcd counts all remaining keys for each one.
+// Pages are large because etcd counts all keys of the requested range for each one.
 const (
 	maxPageKeys = 10_000
 	pageBytes   = 8 << 20 // a target: the size of the next values is unknown
@@ -49,31 +50,41 @@ type scanner struct {
 	revision int64  // zero reads each page at the latest revision
 	next     string // start of the next page; empty after the last
 	end      clientv3.OpOption
+	known    []string // sorted keys that probably exist; they only determine where pages end
 	limit    int
 	page     []*mvccpb.KeyValue // the keys that have not been consumed
 }
 
-func (c *Copier) scan(cluster *clientv3.Client, revision int64) *scanner {
+func (c *Copier) scan(cluster *clientv3.Client, revision int64, known []string) *scanner {
 	start, end := c.keyRange()
-	return &scanner{cluster: cluster, revision: revision, next: start, end: end, limit: maxBatchOps}
+	return &scanner{cluster: cluster, revision: revision, next: start, end: end, known: known, limit: maxBatchOps}
 }
 
 // fill reads the next page if the current one is consumed. The page stays empty only at the end of the range.
 func (s *scanner) fill(ctx context.Context) error {
-	if len(s.page) > 0 || s.next == "" {
-		return nil
-	}
-	r, err := get(ctx, s.cluster, s.next, s.end, clientv3.WithRev(s.revision), clientv3.WithLimit(int64(s.limit)))
-	if err != nil {
-		return err
-	}
-	s.page, s.next = r.Kvs, ""
-	if n := len(r.Kvs); r.More && n > 0 {
-		size := 0
-		for _, kv := range r.Kvs {
-			size += len(kv.Key) + len(kv.Value)
+	for len(s.page) == 0 && s.next != "" {
+		// Requesting the whole remainder each time takes quadratic time. The ranges are contiguous, so they also
+		// cover unknown keys.
+		end, next := s.end, ""
+		if i, _ := slices.BinarySearch(s.known, s.next); i+s.limit < len(s.known) {
+			next = s.known[i+s.limit]
+			end = clientv3.WithRange(next)
 		}
-		s.next, s.limit = string(r.Kvs[n-1].Key)+"\x00", max(1, min(maxPageKeys, pageBytes/(size/n)))
+		r, err := get(ctx, s.cluster, s.next, end, clientv3.WithRev(s.revision), clientv3.WithLimit(int64(s.limit)))
+		if err != nil {
+			return err
+		}
+		s.page, s.next = r.Kvs, next
+		if n := len(r.Kvs); n > 0 {
+			size := 0
+			for _, kv := range r.Kvs {
+				size += len(kv.Key) + len(kv.Value)
+			}
+			s.limit = max(1, min(maxPageKeys, pageBytes/(size/n)))
+			if r.More {
+				s.next = string(r.Kvs[n-1].Key) + "\x00"
+			}
+		}
 	}
 	return nil
 }
