@@ -14,6 +14,7 @@ import (
 	_ "google.golang.org/grpc/encoding/gzip" // etcd accepts compressed messages
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // newGRPCServer returns a gRPC server with the services that this package implements.
@@ -50,7 +51,7 @@ var errDefaultTimeout = errors.New("default request timeout exceeded")
 
 func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (_ any, err error) {
 	defer s.recoverPanic(info.FullMethod, &err)
-	if err := messageReceived(ctx); err != nil {
+	if err := messageReceived(ctx, request); err != nil {
 		return nil, err
 	}
 	blocks := info.FullMethod == v3lockpb.Lock_Lock_FullMethodName || info.FullMethod == v3electionpb.Election_Campaign_FullMethodName
@@ -92,20 +93,21 @@ func (s serverStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	return messageReceived(s.ctx)
+	return messageReceived(s.ctx, m)
 }
 
 type receiveHookKey struct{}
 
 // withReceiveHook arranges for hook to be called for each request message that reaches the handler.
 // The transports use it to enforce their limits. An error fails the call.
-func withReceiveHook(ctx context.Context, hook func() error) context.Context {
+func withReceiveHook(ctx context.Context, hook func(proto.Message) error) context.Context {
 	return context.WithValue(ctx, receiveHookKey{}, hook)
 }
 
-func messageReceived(ctx context.Context) error {
-	if hook, ok := ctx.Value(receiveHookKey{}).(func() error); ok {
-		return hook()
+func messageReceived(ctx context.Context, m any) error {
+	if hook, ok := ctx.Value(receiveHookKey{}).(func(proto.Message) error); ok {
+		message, _ := m.(proto.Message)
+		return hook(message)
 	}
 	return nil
 }

@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // routeGRPC serves gRPC requests that arrive through net/http, and passes all others to next.
@@ -147,10 +149,14 @@ func (b *grpcBody) startMessage(p []byte) error {
 	}
 }
 
-// consumed is the receive hook. The message of a unary call stays reserved until the call returns.
-func (b *grpcBody) consumed() error {
+// consumed is the receive hook. The message of a unary call stays reserved until the call returns, at
+// its decompressed size.
+func (b *grpcBody) consumed(m proto.Message) error {
+	received := <-b.pending
 	if b.streaming {
-		b.memory.shrink(<-b.pending)
+		b.memory.shrink(received)
+	} else if extra := int64(proto.Size(m)) - received; extra > 0 && !b.memory.grow(extra) {
+		return status.Error(codes.ResourceExhausted, errBuffersFull.Error())
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
+	"google.golang.org/protobuf/proto"
 )
 
 // nativeOptions returns the limits for grpc-go's own HTTP/2 transport, which serves an unsecured port.
@@ -49,7 +50,7 @@ func (s *Server) limitSlowRequest(ctx context.Context, info *tap.Info) (context.
 		}
 		cancel()
 	})
-	return withReceiveHook(ctx, func() error {
+	return withReceiveHook(ctx, func(proto.Message) error {
 		if slow.Stop() {
 			return nil
 		}

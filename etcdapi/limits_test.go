@@ -290,3 +290,18 @@ func TestAnonymousCallsHaveTheirOwnLimit(t *testing.T) {
 		require.Equal(t, codes.OK, call(t.Context()))
 	})
 }
+
+func TestCompressedRequestCountsAtItsDecodedSize(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		results := make(chan codes.Code, 3)
+		for range cap(results) {
+			go func() {
+				_, err := pb.NewKVClient(v.conn).Put(v.ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1_200_000)}, grpc.UseCompressor("gzip"))
+				results <- status.Code(err)
+			}()
+			synctest.Wait()
+		}
+		require.Len(t, results, 1, "there is memory for only two")
+		require.Equal(t, codes.ResourceExhausted, <-results)
+	})
+}
