@@ -158,8 +158,20 @@ func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context
 	if err != nil {
 		return nil, nil, nil, err
 	}
+	c, err := f.newClient(cmd.Context(), urls, discover)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	ctx, stop := Interruptible(cmd.Context())
+	return c, ctx, func() {
+		stop()
+		c.Close()
+	}, nil
+}
+
+func (f *Flags) newClient(ctx context.Context, urls []string, discover bool) (*client.Client, error) {
 	f.Endpoints = urls
-	c, err := client.Open(cmd.Context(), client.Config{
+	c, err := client.Open(ctx, client.Config{
 		Endpoints:        f.Endpoints,
 		Token:            f.Token,
 		TLS:              f.TLS,
@@ -168,13 +180,9 @@ func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context
 		DisableSessions:  !discover,
 	})
 	if err != nil {
-		return nil, nil, nil, cli.Failf(cli.ExitUsage, "%s", strings.TrimPrefix(err.Error(), "trivet: open: "))
+		return nil, cli.Failf(cli.ExitUsage, "%s", strings.TrimPrefix(err.Error(), "trivet: open: "))
 	}
-	ctx, stop := Interruptible(cmd.Context())
-	return c, ctx, func() {
-		stop()
-		c.Close()
-	}, nil
+	return c, nil
 }
 
 // ErrNoLeader means that members are reachable but have no leader.
@@ -203,14 +211,4 @@ func WithNewIdentity() client.IdempotencyOption { return client.WithIdempotencyK
 // still report its outcome.
 func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-}
-
-// Send sends one JSON request with the client's retries and returns the response body.
-func (f *Flags) Send(r client.JSONRequest) ([]byte, error) {
-	c, ctx, end, err := f.Open(f.Cmd, false)
-	if err != nil {
-		return nil, err
-	}
-	defer end()
-	return c.DoJSON(ctx, r)
 }
