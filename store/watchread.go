@@ -22,7 +22,6 @@ func (w *Watcher) read() error {
 	st := w.store.state
 	if w.seen < st.compactRevision {
 		return compactedWatch(w.seen+1, st)
-		w.seen, w.sub, w.part = st.compactRevision, 0, nil
 	}
 	if w.seen > st.revision {
 		// Only possible if the state was replaced by an older one.

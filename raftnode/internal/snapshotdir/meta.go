@@ -83,7 +83,7 @@ func checkedMeta(folder string) (*meta, error) {
 	switch {
 	case m.Checksum != "" && m.ID != filepath.Base(folder):
 		return nil, fmt.Errorf("it was written as %s: restore that name, or move it elsewhere if it is a copy", m.ID)
-	case (m.Term != n.term || m.Index != n.index):
+	case m.Term != n.term || m.Index != n.index:
 		return nil, damaged("its meta.json has term %d and index %d, which do not match its name", m.Term, m.Index)
 	case m.ID != filepath.Base(folder):
 		return nil, damaged("its meta.json has a different name, %q", m.ID)
