@@ -130,11 +130,14 @@ func (k *Cache) keepFresh() {
 		k.used.Store(false)
 		shown := k.c.credentials.present.Load()
 		tl, frames, revision, sent, err := k.c.changesSince(k.ctx, k.keys, s.revision, k.maxAge)
+		switch {
+		case errors.Is(err, ErrCompacted):
+			err = k.reload(s.timeline)
+		case err == nil && tl == s.timeline: // otherwise the revisions belong to another timeline
+			k.apply(tl, frames, revision, sent)
+		}
 		if err == nil {
 			round = 0
-			if tl == s.timeline { // otherwise the revisions belong to another timeline
-				k.apply(tl, frames, revision, sent)
-			}
 			continue
 		}
 		if k.ctx.Err() != nil {
@@ -152,6 +155,32 @@ func (k *Cache) keepFresh() {
 		}
 		round++
 	}
+}
+
+// reload lists the range again, because the changes since the state's revision have been compacted.
+// That happens even with a healthy watch: in a quiet range, the revision advances only with
+// progress frames, and a busy cluster can outrun its history between two of them.
+func (k *Cache) reload(tl *timeline) error {
+	s := &cacheState{timeline: tl, confirmed: k.c.now()}
+	var items []*Item
+	for it, err := range k.c.List(k.ctx, k.keys, RevisionTo(&s.revision)) {
+		if err != nil {
+			return err
+		}
+		items = append(items, keptItem(&it))
+	}
+	s.items = indexOf(items)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if old := k.state.Load(); old != nil && old.timeline == tl && k.c.timeline() == tl {
+		if old.revision > s.revision { // the watch has overtaken the list
+			s.items, s.revision = old.items, old.revision
+		}
+		s.confirmed = max(s.confirmed, old.confirmed)
+		k.state.Store(s)
+	}
+	k.notify(nil)
+	return nil
 }
 
 // awaitToken waits until the client has another token than the one that was shown, because the cluster

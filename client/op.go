@@ -13,6 +13,8 @@ type Op struct {
 	delta int64
 	keys  KeyRange
 	txn   *Txn
+	// invalid is the error of an operation that could not be built. Its other fields are zero.
+	invalid *Error
 	// params never change, and are nil in the zero Op alone. They are twice as large as the rest, and mostly noParams.
 	*params
 }
@@ -111,6 +113,9 @@ func (op *Op) check(call string, txns int) *Error {
 		return firstOf(op.keys.check(call, false), op.checkRange(call))
 	case opTxn:
 		return op.txn.check(call, txns+1)
+	}
+	if op.invalid != nil {
+		return op.invalid
 	}
 	return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Op is invalid")
 }

@@ -27,8 +27,8 @@ type ViewOption func(*viewOptions)
 type viewOptions struct{ strict bool }
 
 // DisallowUnknownFields makes reads fail with [ErrDocument] if a document has fields that T lacks.
-// By default they are ignored, which lets an older version of a service read newer documents, but
-// its Update then drops those fields.
+// By default reads ignore them and Update preserves them, so an older version of a service can work
+// with newer documents.
 func DisallowUnknownFields() ViewOption { return func(o *viewOptions) { o.strict = true } }
 
 // JSON returns a typed view of a prefix that uses encoding/json.
@@ -62,9 +62,9 @@ func (v View[T]) Get(ctx context.Context, key string, opts ...GetOption) (Docume
 // Put stores a document. It returns [ErrDocument] without writing if the value cannot be encoded,
 // and otherwise fails like [Client.Put].
 func (v View[T]) Put(ctx context.Context, key string, value T, opts ...PutOption) (PutResult, error) {
-	text, err := v.encode(key, value)
-	if err != nil {
-		return PutResult{}, err
+	text, e := v.encode(key, value)
+	if e != nil {
+		return PutResult{}, e
 	}
 	return v.c.Put(ctx, v.prefix+key, text, opts...)
 }
@@ -78,34 +78,15 @@ func (v View[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (
 // value, or with the zero T if the document does not exist. The document keeps its lease and
 // remaining TTL. An error from f aborts the update. See [Client.Update] for the requirements on f
 // and for other errors.
+//
+// Only what f changes is rewritten, so fields that T lacks and numbers that T would round are
+// preserved. The exception is an array element that f modifies while it also moves or removes
+// elements of that array.
 func (v View[T]) Update(ctx context.Context, key string, f func(value *T, exists bool) error, opts ...WriteOption) (T, error) {
 	var value T
-	_, err := v.c.Update(ctx, func(tx *Tx) error {
-		value = *new(T) // f may be called again
-		it, err := tx.Get(v.prefix + key)
-		exists := err == nil
-		if err != nil && !isNotFound(err) {
-			return err
-		}
-		if exists {
-			doc, err := v.document(it)
-			if err != nil {
-				return err
-			}
-			value = doc.Value
-		}
-		if err := f(&value, exists); err != nil {
-			return err
-		}
-		text, err := v.encode(key, value)
-		if err != nil {
-			return err
-		}
-		if exists && it.Lease != 0 {
-			// A put without this would detach the key from its lease, and so end its ttl.
-			return tx.Put(v.prefix+key, text, WithLease(it.Lease))
-		}
-		return tx.Put(v.prefix+key, text)
+	_, err := v.c.Update(ctx, func(tx *Tx) (err error) {
+		value, err = v.In(tx).Update(key, f)
+		return err
 	}, opts...)
 	if err != nil {
 		return *new(T), err
@@ -113,9 +94,14 @@ func (v View[T]) Update(ctx context.Context, key string, f func(value *T, exists
 	return value, nil
 }
 
-func isNotFound(err error) bool {
-	e, ok := err.(*Error)
-	return ok && e.Is(ErrNotFound)
+// OpPut returns an operation that stores a document. If the value cannot be encoded, the
+// transaction fails with [ErrDocument].
+func (v View[T]) OpPut(key string, value T, opts ...OpPutOption) Op {
+	text, e := v.encode(key, value)
+	if e != nil {
+		return Op{invalid: e}
+	}
+	return OpPut(v.prefix+key, text, opts...)
 }
 
 // List returns an iterator over the documents in key order, like [Client.List]. For a value that
@@ -213,7 +199,7 @@ func (v View[T]) document(it Item) (Document[T], error) {
 	return doc, nil
 }
 
-func (v View[T]) encode(key string, value T) ([]byte, error) {
+func (v View[T]) encode(key string, value T) ([]byte, *Error) {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return nil, v.fails("encode", v.prefix+key, err)
@@ -225,6 +211,6 @@ func (v View[T]) encode(key string, value T) ([]byte, error) {
 func (v View[T]) fails(what, key string, err error) *Error {
 	return &Error{
 		op: what + " " + shown(key), Code: codeDocument, Outcome: NotApplied, causes: []error{err},
-		Detail: fmt.Sprintf("cannot decode JSON as %T: %v", *new(T), err),
+		Detail: fmt.Sprintf("cannot %s JSON as %T: %v", what, *new(T), err),
 	}
 }

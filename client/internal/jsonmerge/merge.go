@@ -1,0 +1,147 @@
+package jsonmerge
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+)
+
+// Merge returns stored with the changes from before to after. Before is stored as the Go type
+// encodes it, and after is the encoding of the modified value. All three must be valid JSON. Values
+// that did not change keep their stored bytes.
+func Merge(stored, before, after []byte) []byte {
+	stored = bytes.TrimSpace(stored)
+	switch {
+	case bytes.Equal(before, after):
+		return stored
+	case stored[0] != before[0] || stored[0] != after[0]:
+		return after
+	case stored[0] == '{':
+		return mergeObjects(children(stored), children(before), children(after))
+	case stored[0] == '[':
+		return mergeArrays(children(stored), children(before), children(after))
+	}
+	return after
+}
+
+// child is a member of an object or an element of an array.
+type child struct {
+	name    string
+	rawName []byte // quoted; nil for an element
+	value   json.RawMessage
+}
+
+// children splits a valid object or array.
+func children(text []byte) (list []child) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	_, _ = d.Token()
+	for d.More() {
+		var c child
+		if text[0] == '{' {
+			start := d.InputOffset()
+			name, _ := d.Token()
+			c.name, _ = name.(string)
+			c.rawName = bytes.TrimLeft(text[start:d.InputOffset()], ", \t\r\n")
+		}
+		if d.Decode(&c.value) != nil {
+			break
+		}
+		list = append(list, c)
+	}
+	return list
+}
+
+func join(open, end byte, list []child) []byte {
+	out := []byte{open}
+	for i, c := range list {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		if c.rawName != nil {
+			out = append(append(out, c.rawName...), ':')
+		}
+		out = append(out, c.value...)
+	}
+	return append(out, end)
+}
+
+func byName(list []child) map[string][]byte {
+	values := make(map[string][]byte, len(list))
+	for _, c := range list {
+		values[c.name] = c.value
+	}
+	return values
+}
+
+func mergeObjects(stored, before, after []child) []byte {
+	has, was, is := byName(stored), byName(before), byName(after)
+	// encoding/json matches struct fields case-insensitively, so "Name" may stand for "name".
+	aliases := map[string]string{}
+	for _, known := range [][]child{before, after} {
+		for _, c := range known {
+			if has[c.name] == nil {
+				aliases[strings.ToLower(c.name)] = c.name
+			}
+		}
+	}
+	var merged []child
+	for _, c := range stored {
+		name := c.name
+		if alias, ok := aliases[strings.ToLower(name)]; ok && was[name] == nil && is[name] == nil {
+			name = alias
+			has[name] = c.value
+		}
+		switch {
+		case was[name] != nil && is[name] == nil:
+			continue
+		case was[name] != nil:
+			c.value = Merge(c.value, was[name], is[name])
+		case is[name] != nil:
+			c.value = is[name]
+		}
+		merged = append(merged, c)
+	}
+	for _, c := range after {
+		if has[c.name] == nil {
+			merged = append(merged, c)
+		}
+	}
+	return join('{', '}', merged)
+}
+
+// mergeArrays keeps the stored form of unchanged elements, wherever they have moved. A changed
+// element is merged with its predecessor only if no element has moved or been removed. Otherwise its
+// identity is unknown, and it could inherit the members of another.
+func mergeArrays(stored, before, after []child) []byte {
+	if len(stored) != len(before) {
+		return join('[', ']', after)
+	}
+	stayed := func(i int) bool {
+		return i < len(before) && i < len(after) && bytes.Equal(before[i].value, after[i].value)
+	}
+	left := map[string][]int{} // the previous positions of values that are no longer there
+	for i, c := range before {
+		if !stayed(i) {
+			left[string(c.value)] = append(left[string(c.value)], i)
+		}
+	}
+	merged := make([]child, len(after))
+	inPlace := len(after) >= len(before)
+	var changed []int
+	for i, c := range after {
+		switch from := left[string(c.value)]; {
+		case stayed(i):
+			merged[i] = stored[i]
+		case len(from) > 0:
+			merged[i], left[string(c.value)], inPlace = stored[from[0]], from[1:], false
+		default:
+			merged[i], changed = c, append(changed, i)
+		}
+	}
+	for _, i := range changed {
+		if inPlace && i < len(before) {
+			merged[i].value = Merge(stored[i].value, before[i].value, after[i].value)
+		}
+	}
+	return join('[', ']', merged)
+}

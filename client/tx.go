@@ -1,0 +1,160 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// Tx records the reads and writes of the function passed to [Client.Update]. It must not be used
+// after that function returns. For typed access, see [View.In].
+type Tx struct {
+	ctx context.Context
+	c   *Client
+	// read has the items that were read, by key. For a key that did not exist, only Key is set.
+	read map[string]Item
+	// ops are the operations to commit. written maps a key to the index of the one that writes it.
+	ops     []Op
+	written map[string]int
+	// yielded is how long reads have waited to let other clients go first.
+	yielded time.Duration
+	// readFailed is set once a read has failed for a reason other than a missing key.
+	readFailed bool
+	over       bool
+}
+
+var errTxOver = errors.New("trivet: Tx used after its function returned")
+
+// maxUpdateKeys is how many keys an Update may read, and how many it may write: the limits of a
+// transaction's comparisons and operations.
+const maxUpdateKeys = 512
+
+// Get returns the item for a key, reflecting earlier puts and deletes in this Tx. If the key does
+// not exist, Get returns [ErrNotFound], and the commit requires that it still does not exist.
+//
+// An item written in this Tx has only Key and Value set.
+func (tx *Tx) Get(key string) (Item, error) {
+	at, written := tx.written[key]
+	it, read := tx.read[key]
+	if e := firstOf(tx.check(len(tx.read) >= maxUpdateKeys && !read && !written), checkKey("update of "+shown(key), key)); e != nil {
+		return Item{}, e
+	}
+	if written {
+		switch op := &tx.ops[at]; op.kind {
+		case opDelete:
+			return Item{}, tx.notFound(key)
+		case opPut:
+			return Item{Key: key, Value: slices.Clone(op.value)}, nil
+		default:
+			return Item{}, refusal("update", trivetpb.Code_BAD_REQUEST, "cannot read %s: the result of its %s is not known until the commit", shown(key), op.kind)
+		}
+	}
+	if !read {
+		tx.yielded += tx.c.updateTurns.of(key).yield(tx.ctx, key)
+		var err error
+		it, err = tx.c.Get(tx.ctx, key)
+		switch {
+		case errors.Is(err, ErrNotFound):
+			it = Item{Key: key}
+		case err != nil:
+			tx.readFailed = true
+			return Item{}, err
+		}
+		tx.read[key] = it
+	}
+	if it.ModRevision == 0 {
+		return Item{}, tx.notFound(key)
+	}
+	it.Value = slices.Clone(it.Value)
+	return it, nil
+}
+
+func (tx *Tx) notFound(key string) error {
+	return (&request{op: "get " + shown(key)}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND}, "")
+}
+
+// Put buffers a copy of value to be written at commit. The write conflicts with concurrent changes
+// to the key only if the Tx has read it.
+//
+// Put returns [ErrBadRequest] for an invalid key or option and [ErrTooLarge] for too many keys. The
+// write is then omitted; return the error to abort the update.
+func (tx *Tx) Put(key string, value []byte, opts ...OpPutOption) error {
+	return tx.Do(OpPut(key, append([]byte{}, value...), opts...))
+}
+
+// Delete buffers the deletion of a key until commit. It fails like Put.
+func (tx *Tx) Delete(key string) error { return tx.Do(OpDelete(key)) }
+
+// Do buffers operations until commit, such as [Queue.OpEnqueue], [OpIncrement] or [OpPatch]. They
+// read nothing in advance and so cause no conflicts. Do fails like Put, at the first invalid
+// operation.
+//
+// A put or delete replaces an earlier put or delete of the same key. Any other write must be the
+// only one to its key, and Get cannot read that key afterwards. Get does not reflect OpDeleteRange
+// or OpTxn.
+func (tx *Tx) Do(ops ...Op) error {
+	for _, op := range ops {
+		writesKey := op.key != "" && !op.reads()
+		at, again := tx.written[op.key]
+		again = again && writesKey
+		if e := firstOf(tx.check(len(tx.ops) >= maxUpdateKeys && !again), op.check("update", 1)); e != nil {
+			return e
+		}
+		switch {
+		case again && op.replacesValue() && tx.ops[at].replacesValue():
+			tx.ops[at] = op
+			continue
+		case again:
+			return refusal("update", trivetpb.Code_DUPLICATE_KEY, "cannot combine %s and %s of %s in one transaction", tx.ops[at].kind, op.kind, shown(op.key))
+		case writesKey:
+			tx.written[op.key] = len(tx.ops)
+		}
+		tx.ops = append(tx.ops, op)
+	}
+	return nil
+}
+
+func (op *Op) replacesValue() bool { return op.kind == opPut || op.kind == opDelete }
+
+// check rejects a call after the function has returned, or one that would exceed the key limit.
+func (tx *Tx) check(tooMany bool) *Error {
+	switch {
+	case tx.over:
+		return &Error{op: "update", Code: codeLocal, Detail: errTxOver.Error(), Outcome: NotApplied, causes: []error{errTxOver}}
+	case tooMany:
+		e := refusal("update", trivetpb.Code_TOO_LARGE, "Update may read at most %d keys and write as many", maxUpdateKeys)
+		e.Limit = maxUpdateKeys
+		return e
+	}
+	return nil
+}
+
+// first returns the lowest key that was read.
+func (tx *Tx) first() (first string) {
+	for key := range tx.read {
+		if first == "" || key < first {
+			first = key
+		}
+	}
+	return first
+}
+
+// commit executes ops if nothing that was read has changed. Without ops it only validates the
+// reads, which a single read does not need.
+func (tx *Tx) commit(ops []Op, guards []guard) (TxnResult, error) {
+	if len(ops) == 0 && len(tx.read) < 2 && len(guards) == 0 {
+		return TxnResult{Succeeded: true, Revision: tx.c.Revision()}, nil
+	}
+	txn := tx.c.Txn().Then(ops...)
+	for _, it := range tx.read {
+		txn.If(Unchanged(it))
+	}
+	var opts []TxnOption
+	for _, g := range guards {
+		opts = append(opts, GuardOption{g})
+	}
+	return txn.Commit(tx.ctx, opts...)
+}

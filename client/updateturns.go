@@ -1,0 +1,115 @@
+package client
+
+import (
+	"context"
+	"hash/maphash"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+// Updates that contend for a key share it by three rules. A round is the duration of one attempt.
+//
+//   - Within a client, updates that have conflicted retry one at a time. Retrying together would
+//     cost work quadratic in their number.
+//   - The pause after a conflict stays within a few rounds. Exponential backoff would favor new
+//     updates over those that have waited longest.
+//   - The winner yields. It learns of its commit first, so its next attempt would start first and
+//     win again. It yields after winning a key from another client and, because a client that always
+//     wins never sees the contention, after every maxStreak commits.
+//
+// A cluster lock would be strictly fair, but needs permissions that the caller may not have.
+const (
+	maxPauseRounds = 4
+	yieldRounds    = 2
+	maxStreak      = 32
+
+	// turnTimeout bounds the wait for a turn. Its holder may be waiting for this update, if its
+	// function calls Update.
+	turnTimeout = time.Second
+)
+
+// conflictPause returns how long to wait after an update has conflicted again.
+func conflictPause(round time.Duration, conflicts int) time.Duration {
+	window := round * time.Duration(min(conflicts+1, maxPauseRounds))
+	return rand.N(min(max(window, time.Millisecond), maxRetryPause)) + 1
+}
+
+// updateTurns holds a fixed number of turns. Keys may share one, which costs only time.
+type updateTurns struct {
+	seed  maphash.Seed
+	turns [64]updateTurn
+}
+
+type updateTurn struct {
+	// taken is full while an update has the turn.
+	taken chan struct{}
+
+	mu sync.Mutex
+	// key and revision identify the last commit, and streak counts consecutive commits to the key.
+	key      string
+	revision uint64
+	streak   int
+	// yieldUntil is when updates may read the key again.
+	yieldUntil time.Time
+}
+
+func newUpdateTurns() *updateTurns {
+	t := &updateTurns{seed: maphash.MakeSeed()}
+	for i := range t.turns {
+		t.turns[i].taken = make(chan struct{}, 1)
+	}
+	return t
+}
+
+func (t *updateTurns) of(key string) *updateTurn {
+	return &t.turns[maphash.String(t.seed, key)%uint64(len(t.turns))]
+}
+
+// committed records a commit for each key that it both read and wrote.
+func (t *updateTurns) committed(tx *Tx, revision uint64, round time.Duration, conflicted bool) {
+	for key := range tx.written {
+		if read, ok := tx.read[key]; ok {
+			t.of(key).committed(read, revision, round, conflicted)
+		}
+	}
+}
+
+func (t *updateTurn) committed(read Item, revision uint64, round time.Duration, conflicted bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.key != read.Key {
+		t.key, t.revision, t.streak, t.yieldUntil = read.Key, 0, 0, time.Time{}
+	}
+	if t.streak++; t.streak == maxStreak || conflicted && read.ModRevision != t.revision {
+		t.streak, t.yieldUntil = 0, time.Now().Add(min(yieldRounds*round, maxRetryPause))
+	}
+	t.revision = revision
+}
+
+// yield waits while this client is yielding the key, and returns how long that was. It leaves most
+// of the context's time to the update.
+func (t *updateTurn) yield(ctx context.Context, key string) time.Duration {
+	t.mu.Lock()
+	until, same := t.yieldUntil, t.key == key
+	t.mu.Unlock()
+	d := min(time.Until(until), timeLeft(ctx)/4)
+	if !same || d <= 0 {
+		return 0
+	}
+	sleep(ctx, d)
+	return d
+}
+
+// take waits for the turn and returns the function that ends it, or nil after a timeout.
+func (t *updateTurn) take(ctx context.Context) (end func()) {
+	timer := time.NewTimer(turnTimeout)
+	defer timer.Stop()
+	select {
+	case t.taken <- struct{}{}:
+		return func() { <-t.taken }
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return nil
+}
