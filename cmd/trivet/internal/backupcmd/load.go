@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"crypto/tls"
+	"time"
 
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
@@ -17,13 +18,16 @@ type loadFlags struct {
 	prefix       string
 	once, merge  bool
 	keepRevision bool
-	// ifAbsent and leased apply only to a file.
-	ifAbsent, leased bool
-	user             string
-	passwordFile     string
-	etcdTLS          transport.TLSInfo
+	user         string
+	passwordFile string
+	etcdTLS      transport.TLSInfo
 	// etcdConfig is built from etcdTLS. It is nil without TLS.
 	etcdConfig *tls.Config
+
+	// These apply only to a file.
+	ifAbsent, leased, dryRun bool
+	ttl                      time.Duration
+	rows                     rowFlags
 }
 
 // NewLoad returns the load command.
@@ -31,12 +35,21 @@ func NewLoad() *cobra.Command {
 	f := &loadFlags{}
 	cmd := &cobra.Command{
 		Use:   "load [FILE | --from-etcd URL]",
-		Short: "Import keys from a file, or migrate them from or to etcd",
-		Long: `Import keys from FILE, or from standard input if FILE is -. The input is either
-the output of trivet list --json, or CSV with two columns and an optional header
-line "key,value". Existing keys are overwritten unless --if-absent is set.
-A file is validated first, so malformed input or an oversized key or value
-changes nothing. Invalid input from a pipe may be loaded partially.
+		Short: "Import keys or table rows from a file, or migrate keys from or to etcd",
+		Long: `Import keys from FILE, or from standard input if FILE is -. Existing keys are
+overwritten unless --if-absent is set.
+
+With --key, each row of a table becomes a JSON document. The input is CSV with a
+header, JSON Lines or a JSON array. In the template, {id} stands for the column
+id, and {id:08} pads it with zeros. CSV columns are text unless --type is set.
+The whole input is validated first. Invalid rows and duplicate keys are reported
+with their line, and nothing is loaded unless --skip-bad-rows is set. If the
+cluster rejects rows, the others are loaded and the exit status is 1.
+
+Without --key, the input is either the output of trivet list --json, or CSV with
+two columns and an optional header line "key,value". A file is validated first,
+so malformed input or an oversized key or value changes nothing. Invalid input
+from a pipe may be loaded partially.
 
 With --from-etcd, copy all keys from a running etcd and follow its changes:
 
@@ -55,7 +68,9 @@ etcd's and its history is compacted, so that clients which remember a revision
 resynchronize. This requires admin permission; --keep-revision skips it.
 
 With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
-		Example: `  trivet list --json >keys.json && trivet load keys.json
+		Example: `  trivet load users.csv --key 'users/{id}' --type age=integer,joined=time
+  trivet load logins.jsonl --key 'logins/{token}' --ttl-column expires --dry-run
+  trivet list --json >keys.json && trivet load keys.json
   trivet load settings.csv --if-absent
   trivet load --from-etcd http://10.0.0.9:2379
   trivet load --from-etcd https://10.0.0.9:2379 --etcd-ca ca.crt
@@ -71,6 +86,13 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 	cli.NotFromEnv(cmd, "prefix") // TRIVET_PREFIX may be set for another command, and would silently omit keys here
 	flags.BoolVar(&f.ifAbsent, "if-absent", false, "with FILE: do not overwrite existing keys")
 	flags.BoolVar(&f.leased, "leased", false, "with FILE: also load keys that had a lease, as permanent keys")
+	flags.DurationVar(&f.ttl, "ttl", 0, "with FILE: TTL of the keys that have none in the file")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "with FILE: validate it and print the first rows, without contacting the cluster")
+	f.rows.add(cmd)
+	fileFlags := append([]string{"key", "ttl", "dry-run"}, keyOnlyFlags...)
+	for _, name := range fileFlags {
+		cli.NotFromEnv(cmd, name) // they describe one file, and TRIVET_TTL may be set for another command
+	}
 	flags.BoolVar(&f.once, "once", false, "copy, verify and exit without following changes")
 	flags.BoolVar(&f.merge, "merge", false, "allow a destination that already has keys, and overwrite those with the same name")
 	flags.BoolVar(&f.keepRevision, "keep-revision", false, "with --from-etcd: do not advance Trivet's revision or compact its history")
@@ -86,6 +108,8 @@ With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 			return cli.Failf(cli.ExitUsage, "FILE cannot be combined with --from-etcd or --to-etcd")
 		case etcd && f.ifAbsent:
 			return cli.Failf(cli.ExitUsage, "--if-absent requires a FILE: a migration overwrites existing keys with --merge, and otherwise refuses to start")
+		case etcd && firstGiven(cmd, fileFlags) != "":
+			return cli.Failf(cli.ExitUsage, "--%s requires a FILE", firstGiven(cmd, fileFlags))
 		case len(f.from) > 0 && len(f.to) > 0:
 			return cli.Failf(cli.ExitUsage, "--from-etcd and --to-etcd are mutually exclusive: one side is always the cluster at --endpoints")
 		case len(f.from) == 0 && cli.OnCommandLine(cmd, "keep-revision"):

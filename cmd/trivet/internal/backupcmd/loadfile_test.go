@@ -17,11 +17,12 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/cmd/trivet/internal/rowfile"
 	"trivet/store"
 	"trivet/trivettest"
 )
 
-// The client refuses the long key at once, while the other write is still on its way.
+// The long key is refused while the other write is still in flight.
 func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		in, file := io.Pipe()
@@ -38,7 +39,7 @@ func TestALoadThatFailsLetsItsWritesEnd(t *testing.T) {
 	})
 }
 
-// Its input stays open and silent, and its only write is on its way.
+// Its input stays open and silent, and its only write is in flight.
 func TestAnInterruptedLoadSaysWhatItDoesNotKnow(t *testing.T) {
 	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, l *fileLoad) {
 		ctx, interrupt := context.WithCancel(t.Context())
@@ -73,6 +74,86 @@ func TestACheckWithoutAnAnswerHasLoadedNothing(t *testing.T) {
 func inMemoryLoad(t *testing.T, f func(*testing.T, *trivettest.Cluster, *fileLoad)) {
 	synctest.Test(t, func(t *testing.T) {
 		cluster := trivettest.Start(t, trivettest.Nodes(1), trivettest.InMemory())
-		f(t, cluster, &fileLoad{c: cluster.Client(), held: semaphore.NewWeighted(maxWaitingBytes), progress: cli.NewProgress(io.Discard, "")})
+		f(t, cluster, &fileLoad{c: cluster.Client(), held: semaphore.NewWeighted(maxWaitingBytes), log: loadLog{out: io.Discard, progress: cli.NewProgress(io.Discard, "")}})
 	})
+}
+
+// loadRows runs load with a pipe as its input.
+func loadRows(t *testing.T, cluster *trivettest.Cluster, input string, flags ...string) (status int, stdout, stderr string) {
+	var out, errOut strings.Builder
+	cmd := NewLoad()
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetArgs(append([]string{"-", "--endpoints", cluster.Endpoints()[0]}, flags...))
+	cmd.SetIn(strings.NewReader(input))
+	cmd.SetOut(&out)
+	cmd.SetErr(&errOut)
+	if err := cmd.ExecuteContext(t.Context()); err != nil {
+		var line string
+		status, line = connect.Explain(cmd, err)
+		fmt.Fprintln(&errOut, line)
+	}
+	return status, out.String(), errOut.String()
+}
+
+func TestLoadRows(t *testing.T) {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	c := cluster.Client()
+	requireKeys := func(want uint64) {
+		t.Helper()
+		n, err := c.Count(t.Context(), client.All())
+		require.NoError(t, err)
+		require.Equal(t, want, n)
+	}
+	const file = "id,age\n1,30\n2,old\n1,31\n3,\n"
+	const problems = `trivet: standard input: line 3: column "age": invalid value "old": expected a number, without a unit or currency
+trivet: standard input: line 4: duplicate key "u/1", first on line 2
+`
+	flags := []string{"--key", "u/{id}", "--type", "age=integer", "--ttl", "1h"}
+
+	status, _, stderr := loadRows(t, cluster, file, flags...)
+	require.Equal(t, cli.ExitUsage, status)
+	require.Equal(t, problems+"standard input has 2 bad rows: correct the file, or use --skip-bad-rows; nothing was loaded\n", stderr)
+	requireKeys(0)
+
+	_, stdout, _ := loadRows(t, cluster, file, append(flags, "--skip-bad-rows", "--dry-run")...)
+	require.Equal(t, `u/1  {"id":"1","age":30}  (TTL 1h0m0s)
+u/3  {"id":"3","age":null}  (TTL 1h0m0s)
+would load 2 keys
+left out 2 that are invalid or duplicate
+`, stdout)
+	requireKeys(0)
+
+	status, stdout, stderr = loadRows(t, cluster, file, append(flags, "--skip-bad-rows")...)
+	require.Equal(t, cli.ExitDone, status)
+	require.Equal(t, problems, stderr)
+	require.Equal(t, "loaded 2 keys\nleft out 2 that are invalid or duplicate\n", stdout)
+	item, err := c.Get(t.Context(), "u/1")
+	require.NoError(t, err)
+	require.Equal(t, `{"id":"1","age":30}`, string(item.Value))
+	require.NotZero(t, item.Lease)
+
+	// The cluster rejects a value above its own limit.
+	status, stdout, stderr = loadRows(t, cluster, "id,a\n4,x\n5,"+strings.Repeat("x", store.DefaultMaxValueBytes)+"\n", "--key", "u/{id}", "--skip-bad-rows")
+	require.Equal(t, cli.ExitDone, status)
+	require.Regexp(t, `^trivet: standard input: line 3: put "u/5": too_large`, stderr)
+	require.Equal(t, "loaded 1 keys\nleft out 1 that the cluster rejected\n", stdout)
+	requireKeys(3)
+
+	// Without --key, the last duplicate wins.
+	status, stdout, stderr = loadRows(t, cluster, "a,1\na,2\n")
+	require.Equal(t, cli.ExitDone, status)
+	require.Equal(t, "loaded 2 keys\n", stdout)
+	require.Equal(t, "trivet: warning: standard input: line 2: duplicate key \"a\", first on line 1\n", stderr)
+	item, err = c.Get(t.Context(), "a")
+	require.NoError(t, err)
+	require.Equal(t, "2", string(item.Value))
+}
+
+func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
+	var stderr strings.Builder
+	l := &fileLoad{rows: &rowfile.Options{}, ifAbsent: true, log: loadLog{name: "f", out: &stderr, progress: cli.NewProgress(io.Discard, "")}}
+	require.NoError(t, l.record(kvfile.Pair{Line: 7}, &client.Error{Code: "bad_request", Detail: "not_unique", Outcome: client.NotApplied}))
+	require.Equal(t, "trivet: f: line 7: bad_request: not_unique\n", stderr.String())
+	require.Error(t, l.record(kvfile.Pair{Line: 8}, &client.Error{Code: "quota_exceeded", Outcome: client.NotApplied}))
+	require.EqualValues(t, 1, l.count.rejected.Load())
 }

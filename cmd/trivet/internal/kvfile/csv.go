@@ -2,10 +2,12 @@ package kvfile
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -13,15 +15,15 @@ import (
 	"trivet/internal/textfile"
 )
 
-// readCSV reads two columns, separated as the first line says. That one may be a heading; line is its number.
-func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
+// readCSV reads two columns. The first line, numbered line, determines the separator and may be a header.
+func readCSV(in *bufio.Reader, line int, visit func(Pair) error, warn WarnFunc) error {
 	comma, line, err := findSeparator(in, line)
 	if err != nil {
 		return err
 	}
 	r := csv.NewReader(&quotedLineEnds{in: in})
 	r.Comma, r.FieldsPerRecord, r.ReuseRecord = comma, -1, true
-	rows := table{comma: comma}
+	rows := table{comma: comma, warn: warn}
 	for {
 		record, err := r.Read()
 		if errors.Is(err, io.EOF) {
@@ -44,16 +46,19 @@ func readCSV(in *bufio.Reader, line int, visit func(Pair) error) error {
 	}
 }
 
-// table is what the rows so far say about the next one.
+// table holds the layout inferred from the rows read so far.
 type table struct {
+	warn      WarnFunc
 	comma     rune
 	width     int // of the first row that is not empty; 0 before it
 	keyColumn int
-	// begun is set by a heading or a value. A row without a value before that may be a title.
+	// begun is set by a header or a value. A row without a value before that may be a title.
 	begun bool
+	// suspect is the first row, until the second shows whether it looks like a header.
+	suspect Pair
 }
 
-// pairOf returns the pair in a row. It has no key if the row is empty or the heading.
+// pairOf returns the pair in a row. It has no key if the row is empty or the header.
 func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 	// Spreadsheets also save rows and columns that were once used, and are empty now.
 	if len(record) > 1 && allEmpty(record) || len(record) == 1 && t.width > 0 && strings.TrimSpace(record[0]) == "" {
@@ -65,20 +70,20 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 	}
 	switch {
 	case len(record) < 2 || !allEmpty(record[2:]):
-		return none, fmt.Errorf("line %d has %d columns, expected a key and a value: quote fields that contain %q", line, len(record), t.comma)
+		return none, fmt.Errorf("line %d has %d columns, expected a key and a value: quote fields that contain %q, or use --key to load rows as documents", line, len(record), t.comma)
 	case len(record) != t.width: // the empty column may be a separator at the end of a value
 		return none, fmt.Errorf("line %d has %d columns, but earlier lines have %d: use two, and quote fields that contain %q", line, len(record), t.width, t.comma)
 	case strings.HasPrefix(record[0], "\ufeff"):
 		return none, fmt.Errorf("line %d begins with a byte order mark: load concatenated files separately", line)
 	}
 	one, two := title(record[0]), title(record[1])
-	switch heading := one != "" && two != "" && one != two; {
-	case heading && first:
+	switch header := one != "" && two != "" && one != two; {
+	case header && first:
 		if t.begun = true; two == "key" {
 			t.keyColumn = 1
 		}
 		return none, nil
-	case heading:
+	case header:
 		return none, fmt.Errorf("line %d is a header but not the first line: remove it or the lines above it; if it is data, use JSON", line)
 	case !t.begun && (one != "" || two != ""):
 		return none, fmt.Errorf("line %d may be a header: if so, name its columns key and value; otherwise add key%cvalue as the first line", line, t.comma)
@@ -91,11 +96,34 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 		return none, fmt.Errorf("line %d has no key", line)
 	}
 	t.begun = t.begun || value != ""
-	return Pair{Key: []byte(key), Value: []byte(value), Line: line, Padded: padded(key) || padded(value)}, nil
+	p := Pair{Key: []byte(key), Value: []byte(value), Line: line, Padded: padded(key) || padded(value)}
+	t.warnOfHeader(p, first)
+	return p, nil
 }
 
-// findSeparator returns what separates the columns, by the first line. Some spreadsheets write a line that only names it. That one is read, and
-// next is the number of the line after it; otherwise nothing is read, and next is line.
+var (
+	words      = regexp.MustCompile(`^[\pL_ ][\pL_ -]*$`)
+	columnName = regexp.MustCompile(`(?i)^\s*((\pL*[_ ])?(id|key)|uuid|sku|code|(user)?name|e-?mail)\s*$`)
+)
+
+// warnOfHeader warns if the first row looks like column names: it has only words, and either its key is a common column
+// name or the next key is not a word. The row is still loaded, because it may be data.
+func (t *table) warnOfHeader(p Pair, first bool) {
+	switch {
+	case first && words.Match(p.Key) && words.Match(p.Value):
+		if t.suspect = p; !columnName.Match(p.Key) {
+			return
+		}
+	case t.suspect.Key == nil || !bytes.ContainsAny(p.Key, "0123456789@"):
+		t.suspect = Pair{}
+		return
+	}
+	t.warn(t.suspect.Line, fmt.Sprintf("this looks like a header, but is treated as the key %.60q: use --key to load rows as documents, or start the file with key%cvalue", t.suspect.Key, t.comma))
+	t.suspect = Pair{}
+}
+
+// findSeparator infers the separator from the first line. It consumes that line only if it is Excel's "sep=" directive.
+// next is the number of the first unread line.
 func findSeparator(in *bufio.Reader, line int) (comma rune, next int, err error) {
 	first, err := in.Peek(64 << 10)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -117,14 +145,14 @@ func findSeparator(in *bufio.Reader, line int) (comma rune, next int, err error)
 	case tabs && (commas || semicolons):
 		return 0, 0, fmt.Errorf("line %d has a tab: if tabs separate the columns, save the file as CSV; if not, write key,value or key;value above it", line)
 	case tabs:
-		return 0, 0, fmt.Errorf("line %d: the columns are separated by tabs: use trivet list --json, or save the file as CSV", line)
-	case semicolons: // spreadsheets, in countries where the comma is in numbers
+		return 0, 0, fmt.Errorf("line %d: the columns are separated by tabs: use --key to load rows as documents, or save the file as CSV", line)
+	case semicolons: // spreadsheets in locales with a decimal comma
 		return ';', line, nil
 	}
 	return ',', line, nil
 }
 
-// unquoted returns a line of CSV without what stands in quotes.
+// unquoted returns a line of CSV without its quoted parts.
 func unquoted(line string) string {
 	var out strings.Builder
 	for i, part := range strings.Split(line, `"`) {

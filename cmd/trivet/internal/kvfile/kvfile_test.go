@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf16"
 
 	"github.com/stretchr/testify/require"
@@ -15,9 +16,11 @@ func read(text string) (pairs []string, err error) {
 	err = Read(strings.NewReader(text), func(p Pair) error {
 		pairs = append(pairs, fmt.Sprintf("%d %q=%q %d", p.Line, p.Key, p.Value, p.Lease))
 		return nil
-	})
+	}, ignore)
 	return pairs, err
 }
+
+func ignore(int, string) {}
 
 func utf16le(text string) string {
 	b := []byte{0xff, 0xfe}
@@ -69,7 +72,7 @@ func TestRead(t *testing.T) {
 
 func TestReadNamesTheLine(t *testing.T) {
 	for file, why := range map[string]string{
-		"price;1,5\n":                          "write key,value or key;value above it",
+		"price;1,5\n":                          "the separator is ambiguous",
 		`[{"key":"a","value":"b"}]`:            "line 1",
 		"a,1\nb\n":                             "line 2 has 1 columns",
 		"a,1\nb,2,3\n":                         "line 2 has 3 columns",
@@ -105,17 +108,51 @@ func TestReadNamesTheLine(t *testing.T) {
 		require.ErrorContains(t, err, why, "%q", file)
 	}
 	stop := errors.New("stop")
-	require.Equal(t, stop, Read(strings.NewReader("a,1"), func(Pair) error { return stop }))
+	require.Equal(t, stop, Read(strings.NewReader("a,1"), func(Pair) error { return stop }, ignore))
 }
 
 func TestSpacesAroundAFieldAreKeptAndNoted(t *testing.T) {
 	var got []Pair
-	require.NoError(t, Read(strings.NewReader("a b,1 2\nc ,3\nd, 4\n"), func(p Pair) error { got = append(got, p); return nil }))
+	require.NoError(t, Read(strings.NewReader("a b,1 2\nc ,3\nd, 4\n"), func(p Pair) error { got = append(got, p); return nil }, ignore))
 	require.Equal(t, []Pair{
 		{Key: []byte("a b"), Value: []byte("1 2"), Line: 1},
 		{Key: []byte("c "), Value: []byte("3"), Line: 2, Padded: true},
 		{Key: []byte("d"), Value: []byte(" 4"), Line: 3, Padded: true},
 	}, got)
+}
+
+func TestJSONItemsKeepTheirTTLAndDocument(t *testing.T) {
+	for line, want := range map[string]Pair{
+		`{"key":"a","value":"x","ttl":"30m"}`:               {Value: []byte("x"), TTL: 30 * time.Minute},
+		`{"Key":"a","Value":"x","TTL":1.0005}`:              {Value: []byte("x"), TTL: 1001 * time.Millisecond},
+		`{"key":"a","value":"x","ttl":"1 day 02:00:00"}`:    {Value: []byte("x"), TTL: 26 * time.Hour},
+		`{"key":"a","value":"x","ttl":-1}`:                  {Value: []byte("x")},
+		`{"key":"a","value":"","ttl":null}`:                 {Value: []byte{}},
+		`{"key" : "a", "value" : {"id": 9007199254740993}}`: {Value: []byte(`{"id":9007199254740993}`)},
+		`{"key":"a","json":"x"}`:                            {Value: []byte(`"x"`)},
+	} {
+		var got Pair
+		require.NoError(t, Read(strings.NewReader(line), func(p Pair) error { got = p; return nil }, ignore), line)
+		want.Key, want.Line = []byte("a"), 1
+		require.Equal(t, want, got, line)
+	}
+	_, err := read(`{"key":"a","value":"x","ttl":1767323045}`)
+	require.EqualError(t, err, `line 1: field "ttl": a TTL must be between 1s and 3650 days`)
+}
+
+func TestWarnings(t *testing.T) {
+	for file, want := range map[string]string{
+		"id,email\n1,a@example.com\n":                     `^1 this looks like a header, but is treated as the key "id"[^\n]*\n$`,
+		"\nItem,Price\nA-1,3\nA-2,4\n":                    `^2 this looks like a header[^\n]*\n$`,
+		"color,blue\nsize,12\nk1,2\n":                     `^$`,
+		"key,value\nid,email\n1,2\n":                      `^$`,
+		`{"key":"a","value":"x","version":2,"owner":"b"}`: `^1 ignored the field "owner"[^\n]*\n$`,
+	} {
+		var got strings.Builder
+		warn := func(line int, text string) { fmt.Fprintln(&got, line, text) }
+		require.NoError(t, Read(strings.NewReader(file), func(Pair) error { return nil }, warn))
+		require.Regexp(t, want, got.String(), file)
+	}
 }
 
 func FuzzRead(f *testing.F) {
@@ -127,6 +164,6 @@ func FuzzRead(f *testing.F) {
 			require.NotEmpty(t, p.Key)
 			require.Positive(t, p.Line)
 			return nil
-		})
+		}, ignore)
 	})
 }

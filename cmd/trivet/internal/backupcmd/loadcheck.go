@@ -1,0 +1,182 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/duplicates"
+	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/store"
+)
+
+// checkedFile is the result of validating a file.
+type checkedFile struct {
+	keys    int64       // number of keys to load
+	longest kvfile.Pair // the pair with the longest value
+	// preview holds the first pairs, for --dry-run.
+	preview []kvfile.Pair
+}
+
+const (
+	// previewRows is the number of rows that --dry-run prints.
+	previewRows = 10
+	// maxBadRowsShown limits the errors printed for a file that is refused.
+	maxBadRowsShown = 20
+)
+
+// checkAndRewind validates a file and prepares it for the second pass.
+func (l *fileLoad) checkAndRewind(file *os.File) (checkedFile, error) {
+	begin, err := file.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return checkedFile{}, err
+	}
+	checked, err := l.check(file)
+	if err != nil {
+		return checked, err
+	}
+	l.checked, l.count = true, loadCounts{bad: l.count.bad} // the second pass counts the rest again
+	_, err = file.Seek(begin, io.SeekStart)
+	return checked, err
+}
+
+// check validates the input without contacting the cluster, and reports every problem.
+func (l *fileLoad) check(in io.Reader) (checked checkedFile, err error) {
+	err = l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
+		l.log.progress.Show("checked %d rows", position)
+		if checked.keys++; len(p.Value) >= len(checked.longest.Value) {
+			checked.longest = p
+		}
+		if len(checked.preview) < previewRows {
+			checked.preview = append(checked.preview, p)
+		}
+		return l.rememberKey(position, p)
+	}, l.badRow)
+	if err == nil {
+		var dropped int64
+		dropped, err = l.reportDuplicates()
+		checked.keys -= dropped
+	}
+	l.log.flushWarnings()
+	switch {
+	case err != nil:
+		return checked, cli.Failf(cli.ExitUsage, "%s: %w; nothing was loaded", l.log.name, err)
+	case l.count.bad > maxBadRowsShown && !l.skipBadRows:
+		return checked, cli.Failf(cli.ExitUsage, "%s has %d bad rows: correct them, or list all with --dry-run --skip-bad-rows; nothing was loaded", l.log.name, l.count.bad)
+	case l.count.bad > 0 && !l.skipBadRows:
+		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file, or use --skip-bad-rows; nothing was loaded", l.log.name, plural(l.count.bad, "bad row"))
+	}
+	return checked, nil
+}
+
+// checkSize checks the limits that no member's settings can raise.
+func (l *fileLoad) checkSize(p kvfile.Pair) error {
+	switch {
+	case len(p.Key) > store.MaxKeyBytes:
+		return fmt.Errorf("the key is %d bytes long, but the limit is %d", len(p.Key), store.MaxKeyBytes)
+	case len(p.Value) > store.HardMaxValueBytes:
+		return fmt.Errorf("the value has %d bytes, but no cluster accepts more than %d", len(p.Value), store.HardMaxValueBytes)
+	}
+	return nil
+}
+
+// badRow reports an invalid row. Without --key, the first one ends the load.
+func (l *fileLoad) badRow(line int, err error) error {
+	if l.rows == nil {
+		return fmt.Errorf("line %d: %w", line, err)
+	}
+	if l.count.bad++; l.skipBadRows || l.count.bad <= maxBadRowsShown {
+		l.log.error(line, err)
+	}
+	return nil
+}
+
+// rememberKey records a key for reportDuplicates. Without --key duplicates are allowed, so a lack of temporary space is
+// only worth a warning.
+func (l *fileLoad) rememberKey(position int64, p kvfile.Pair) error {
+	if l.keysErr == nil {
+		l.keysErr = l.keys.Add(duplicates.Entry{Key: p.Key, Row: position, Line: int64(p.Line)})
+	}
+	if l.keysErr != nil && l.rows != nil {
+		return duplicatesError(l.keysErr)
+	}
+	return nil
+}
+
+func duplicatesError(err error) error {
+	return fmt.Errorf("cannot check for duplicate keys: %w: set TMPDIR to a writable directory with free space", err)
+}
+
+// reportDuplicates reports repeated keys. With --key they are bad rows, which it marks and counts as dropped.
+func (l *fileLoad) reportDuplicates() (dropped int64, err error) {
+	l.log.progress.Show("checking for duplicate keys")
+	if err = l.keysErr; err == nil {
+		err = l.keys.Each(func(first, repeat duplicates.Entry) error {
+			duplicate := fmt.Errorf("duplicate key %.200q, first on line %d", repeat.Key, first.Line)
+			if l.rows == nil {
+				l.log.warn(int(repeat.Line), duplicate.Error())
+				return nil
+			}
+			dropped++
+			return errors.Join(l.badRow(int(repeat.Line), duplicate), l.keys.Mark(repeat.Row))
+		})
+	}
+	switch {
+	case err == nil:
+	case l.rows != nil:
+		return dropped, duplicatesError(err)
+	default:
+		l.log.printf("warning: %s: %v", l.log.name, duplicatesError(err))
+	}
+	return dropped, nil
+}
+
+// neverRevision is the highest revision that the API accepts.
+const neverRevision = 1<<53 - 1
+
+// checkLength checks a value against the members' size limit, by writing it with a precondition that no key meets.
+func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
+	_, err := l.c.Put(ctx, string(p.Key), p.Value, client.IfRevision(neverRevision))
+	switch {
+	case err == nil, errors.Is(err, client.ErrConflict), errors.Is(err, client.ErrPoolConflict):
+		return nil
+	case errors.Is(err, client.ErrTooLarge):
+		err = l.inLine(p, err)
+	case errors.Is(err, client.ErrUnknown): // the write changes nothing in either case
+		err = &cli.ExitError{Status: cli.ExitUnserved, Err: err}
+	}
+	return cli.PartlyDone{Err: err, Done: "nothing was loaded"}
+}
+
+// dryRun validates the input and prints its first rows as they would be stored.
+func (l *fileLoad) dryRun(in io.Reader, out io.Writer) error {
+	checked, err := l.check(in)
+	if err != nil {
+		return err
+	}
+	if p := checked.longest; len(p.Value) > store.DefaultMaxValueBytes {
+		l.log.printf("warning: %s: line %d: the value has %d bytes, which exceeds the default of trivet serve --max-value", l.log.name, p.Line, len(p.Value))
+	}
+	l.log.progress.End()
+	seen := map[string]bool{}
+	for _, p := range checked.preview {
+		if l.rows != nil && seen[string(p.Key)] {
+			continue
+		}
+		seen[string(p.Key)] = true
+		ttl := ""
+		if p.TTL > 0 {
+			ttl = fmt.Sprintf("  (TTL %v)", p.TTL)
+		}
+		if _, err := fmt.Fprintf(out, "%s  %s%s\n", connect.Printable(p.Key), connect.Printable(p.Value), ttl); err != nil {
+			return err
+		}
+	}
+	l.count.loaded.Store(checked.keys)
+	return l.count.write(out, "would load")
+}

@@ -1,0 +1,120 @@
+package backupcmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"trivet/cmd/trivet/internal/cli"
+)
+
+// loadCounts counts rows by outcome.
+type loadCounts struct {
+	// The writers update these. unknown counts writes that failed and may have been applied.
+	loaded, kept, ofPool, rejected, unknown atomic.Int64
+	// The reader updates these.
+	outside, withLease, bad int64
+	expired, padded         lineCount
+}
+
+// lineCount counts occurrences and remembers the line of the first.
+type lineCount struct {
+	n     int64
+	first int
+}
+
+func (c *lineCount) add(line int) { c.n, c.first = c.n+1, cmp.Or(c.first, line) }
+
+// write prints the summary, which starts with verb.
+func (c *loadCounts) write(out io.Writer, verb string) error {
+	var text strings.Builder
+	fmt.Fprintf(&text, "%s %d keys\n", verb, c.loaded.Load())
+	for _, left := range []struct {
+		keys int64
+		why  string
+	}{
+		{c.kept.Load(), "already exist"},
+		{c.outside, "do not begin with --prefix"},
+		{c.withLease, "had a lease (--leased loads them as permanent keys)"},
+		{c.ofPool.Load(), "are managed by pools"},
+		{c.expired.n, fmt.Sprintf("have expired, first in line %d", c.expired.first)},
+		{c.bad, "are invalid or duplicate"},
+		{c.rejected.Load(), "the cluster rejected"},
+	} {
+		if left.keys > 0 {
+			fmt.Fprintf(&text, "left out %d that %s\n", left.keys, left.why)
+		}
+	}
+	if c.padded.n > 0 {
+		fmt.Fprintf(&text, "kept spaces before or after the key or value of %d, first in line %d\n", c.padded.n, c.padded.first)
+	}
+	_, err := io.WriteString(out, text.String())
+	return err
+}
+
+// maxWarnings is the number of distinct warnings that are printed. The rest are counted.
+const maxWarnings = 50
+
+// loadLog prints the diagnostics of a load. printf and error are safe for concurrent use.
+type loadLog struct {
+	name     string // of the input
+	progress *cli.Progress
+
+	mu  sync.Mutex // guards out
+	out io.Writer
+
+	// warnings counts the lines of each text in order.
+	warnings map[string]*lineCount
+	order    []string
+	overflow int64
+}
+
+func (l *loadLog) printf(format string, args ...any) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.progress.End()
+	fmt.Fprintf(l.out, "trivet: "+format+"\n", args...)
+}
+
+func (l *loadLog) error(line int, err error) {
+	l.printf("%s: line %d: %s", l.name, line, cli.OneLine(err))
+}
+
+// warn records a warning for flushWarnings, which prints one that repeats only once.
+func (l *loadLog) warn(line int, text string) {
+	if l.warnings[text] == nil {
+		if len(l.order) == maxWarnings {
+			l.overflow++
+			return
+		}
+		if l.warnings == nil {
+			l.warnings = map[string]*lineCount{}
+		}
+		l.warnings[text], l.order = &lineCount{}, append(l.order, text)
+	}
+	l.warnings[text].add(line)
+}
+
+func (l *loadLog) flushWarnings() {
+	for _, text := range l.order {
+		lines, more := l.warnings[text], ""
+		if lines.n > 1 {
+			more = fmt.Sprintf(" and %d more", lines.n-1)
+		}
+		l.printf("warning: %s: line %d%s: %s", l.name, lines.first, more, text)
+	}
+	if l.overflow > 0 {
+		l.printf("warning: %s: %s not shown", l.name, plural(l.overflow, "more warning"))
+	}
+	l.warnings, l.order, l.overflow = nil, nil, 0
+}
+
+func plural(n int64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

@@ -1,0 +1,179 @@
+package backupcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"io"
+	"sync"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/kvfile"
+)
+
+const (
+	// loadWriters is the number of writes in flight: enough to fill the cluster's batches.
+	loadWriters = 256
+	// maxWaitingBytes is the approximate memory limit for values waiting to be written.
+	maxWaitingBytes = 64 << 20
+)
+
+// run writes the keys concurrently, keeping writes to the same key in order. If a write fails, those in flight
+// still complete, so that they are counted. total is the expected number of keys, or 0 if it is unknown.
+func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error {
+	ctx, cancel := context.WithCancelCause(writing)
+	defer cancel(nil)
+	var writers sync.WaitGroup
+	var queues [loadWriters]chan kvfile.Pair
+	for i := range queues {
+		queues[i] = make(chan kvfile.Pair, 16)
+		writers.Go(func() {
+			for p := range queues[i] {
+				if ctx.Err() != nil {
+					continue
+				}
+				err := l.record(p, l.put(writing, p))
+				l.held.Release(weight(p))
+				if err != nil {
+					cancel(l.inLine(p, err))
+				}
+			}
+		})
+	}
+	seed := maphash.MakeSeed()
+	err := l.readToWrite(untilDone(ctx, in), func(p kvfile.Pair) error {
+		if done := l.count.loaded.Load(); total > 0 {
+			l.log.progress.Show("loaded %d of %d keys", done, total)
+		} else {
+			l.log.progress.Show("loaded %d keys", done)
+		}
+		if err := l.held.Acquire(ctx, weight(p)); err != nil {
+			return err
+		}
+		select {
+		case queues[maphash.Bytes(seed, p.Key)%loadWriters] <- p:
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	})
+	for _, q := range queues {
+		close(q)
+	}
+	writers.Wait()
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+		if errors.Is(err, context.Canceled) {
+			err = errors.New("interrupted")
+		}
+	} else if err != nil {
+		err = &cli.ExitError{Status: cli.ExitUsage, Err: fmt.Errorf("%s: %w", l.log.name, err)}
+	}
+	if err != nil {
+		l.log.progress.End()
+		return l.stopped(err)
+	}
+	return nil
+}
+
+// readToWrite calls write for each pair to load. Unless the input was checked, it also reports its problems.
+func (l *fileLoad) readToWrite(in io.Reader, write func(kvfile.Pair) error) error {
+	if !l.checked {
+		defer l.log.flushWarnings()
+		err := l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
+			return errors.Join(l.rememberKey(position, p), write(p))
+		}, l.badRow)
+		if err == nil {
+			_, err = l.reportDuplicates()
+		}
+		return err
+	}
+	var skipped int64
+	skip := func(line int, err error) error {
+		if skipped++; skipped > l.count.bad {
+			return fmt.Errorf("line %d: the file has changed since it was checked: %w", line, err)
+		}
+		return nil
+	}
+	return l.read(in, func(int, string) {}, func(position int64, p kvfile.Pair) error {
+		if duplicate, err := l.keys.Marked(position); err != nil || duplicate {
+			return err
+		}
+		return write(p)
+	}, skip)
+}
+
+// inLine adds the file name and line number to a write error.
+func (l *fileLoad) inLine(p kvfile.Pair, err error) error {
+	return fmt.Errorf("%s: line %d: %w", l.log.name, p.Line, cli.InnerError{Err: err})
+}
+
+// untilDone returns a reader that fails once ctx is canceled, even if in is blocked. That read may last until the process exits.
+func untilDone(ctx context.Context, in io.Reader) io.Reader {
+	r, w := io.Pipe()
+	context.AfterFunc(ctx, func() { r.Close() })
+	go func() {
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	return r
+}
+
+// stopped adds the progress so far and advice to an error.
+func (l *fileLoad) stopped(err error) error {
+	var failed *cli.ExitError
+	errors.As(cli.WithStatus(cli.ExitUnserved, err), &failed)
+	status, done, next := failed.Status, fmt.Sprintf("%d keys were loaded", l.count.loaded.Load()), "the same command loads the rest"
+	switch {
+	case status == cli.ExitUsage:
+		next = "once that is corrected, " + next
+	case errors.Is(err, client.ErrPermissionDenied):
+		next = "with a token that has permission, " + next
+	}
+	if unknown := l.count.unknown.Load(); unknown > 0 {
+		status, done = cli.ExitUnknown, fmt.Sprintf("%s, and %d more may have been", done, unknown)
+	}
+	return &cli.ExitError{Status: status, Err: cli.PartlyDone{Err: err, Done: done + "; " + next}}
+}
+
+func weight(p kvfile.Pair) int64 { return int64(min(len(p.Key)+len(p.Value), maxWaitingBytes)) }
+
+func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {
+	var opts []client.PutOption
+	if l.ifAbsent {
+		opts = append(opts, client.IfAbsent())
+	}
+	if p.TTL > 0 {
+		opts = append(opts, client.WithTTL(p.TTL))
+	}
+	_, err := l.c.Put(ctx, string(p.Key), p.Value, opts...)
+	return err
+}
+
+// record counts the result of a write. It returns err if the load must stop.
+func (l *fileLoad) record(p kvfile.Pair, err error) error {
+	switch {
+	case err == nil:
+		l.count.loaded.Add(1)
+	case errors.Is(err, client.ErrUnknown):
+		l.count.unknown.Add(1)
+		return err
+	case l.rows != nil && rejectsRow(err):
+		l.count.rejected.Add(1)
+		l.log.error(p.Line, err)
+	case errors.Is(err, client.ErrPoolConflict):
+		l.count.ofPool.Add(1)
+	case errors.Is(err, client.ErrConflict) && l.ifAbsent && !rejectsRow(err):
+		l.count.kept.Add(1)
+	default:
+		return err
+	}
+	return nil
+}
+
+// rejectsRow reports whether err is specific to one row, as a violation of a unique index is.
+func rejectsRow(err error) bool {
+	return errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrPoolConflict)
+}

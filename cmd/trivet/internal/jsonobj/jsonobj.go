@@ -1,0 +1,163 @@
+// Package jsonobj validates and splits JSON without converting it, so numbers keep every digit and members keep their order.
+package jsonobj
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"trivet/internal/textfile"
+)
+
+// MaxDepth is the deepest nesting of objects and arrays that a cluster accepts in a document.
+const MaxDepth = 32
+
+// Member is a member of an object.
+type Member struct {
+	Name string
+	// Value is compact JSON.
+	Value []byte
+}
+
+// Compact returns a copy of text without insignificant whitespace. It rejects invalid JSON, and also invalid UTF-8 and
+// unpaired surrogates, which encoding/json would replace with U+FFFD.
+func Compact(text []byte) ([]byte, error) {
+	if !utf8.Valid(text) {
+		return nil, textfile.ErrNotUTF8
+	}
+	var out bytes.Buffer
+	if err := json.Compact(&out, text); err != nil {
+		return nil, err
+	}
+	if hasUnpairedSurrogate(text) {
+		return nil, ErrSurrogate
+	}
+	return out.Bytes(), nil
+}
+
+// ErrSurrogate reports an escape that does not encode a character.
+var ErrSurrogate = errors.New(`unpaired surrogate (\ud800 to \udfff)`)
+
+func hasUnpairedSurrogate(text []byte) bool {
+	unit := func(at int) rune { // of the escape that begins there
+		if at+6 > len(text) || text[at] != '\\' || text[at+1] != 'u' {
+			return 0
+		}
+		n, _ := strconv.ParseUint(string(text[at+2:at+6]), 16, 16)
+		return rune(n)
+	}
+	for at := 0; at < len(text); at++ {
+		if text[at] != '\\' {
+			continue
+		}
+		if first := unit(at); !utf16.IsSurrogate(first) {
+			at++ // the escaped byte, which may be a backslash
+		} else if utf16.DecodeRune(first, unit(at+6)) == utf8.RuneError {
+			return true
+		} else {
+			at += 11
+		}
+	}
+	return false
+}
+
+// Members returns the members of an object, which must be a result of Compact. The values share its memory.
+func Members(object []byte) []Member {
+	var members []Member
+	for at := 1; at < len(object)-1; {
+		colon := stringEnd(object, at)
+		end := valueEnd(object, colon+1)
+		members = append(members, Member{Unquote(object[at:colon]), object[colon+1 : end]})
+		at = end + 1
+	}
+	return members
+}
+
+// CheckDocument reports whether a result of Compact has duplicate names or exceeds MaxDepth. A cluster can neither index
+// nor patch such a value.
+func CheckDocument(text []byte) error {
+	var open []map[string]bool // the names in each enclosing object; empty for an array
+	for at := 0; at < len(text); at++ {
+		switch text[at] {
+		case '{', '[':
+			if open = append(open, map[string]bool{}); len(open) > MaxDepth {
+				return fmt.Errorf("the document is nested more than %d levels deep", MaxDepth)
+			}
+		case '}', ']':
+			open = open[:len(open)-1]
+		case '"':
+			end := stringEnd(text, at)
+			if end < len(text) && text[end] == ':' {
+				name, names := Unquote(text[at:end]), open[len(open)-1]
+				if names[name] {
+					return fmt.Errorf("field %.60q appears twice in an object", name)
+				}
+				names[name] = true
+			}
+			at = end - 1
+		}
+	}
+	return nil
+}
+
+// stringEnd returns the offset after the string that starts at start.
+func stringEnd(text []byte, start int) int {
+	at := start + 1
+	for ; text[at] != '"'; at++ {
+		if text[at] == '\\' {
+			at++
+		}
+	}
+	return at + 1
+}
+
+// valueEnd returns the offset after the member value that starts at start.
+func valueEnd(text []byte, start int) int {
+	for at, depth := start, 0; ; at++ {
+		switch c := text[at]; {
+		case c == '"':
+			at = stringEnd(text, at) - 1
+		case depth == 0 && (c == ',' || c == '}'):
+			return at
+		case c == '{' || c == '[':
+			depth++
+		case c == '}' || c == ']':
+			depth--
+		}
+	}
+}
+
+// Unquote returns the text of a valid JSON string, or the literal of any other value.
+func Unquote(value []byte) string {
+	if value[0] != '"' {
+		return string(value)
+	}
+	if bytes.IndexByte(value, '\\') < 0 {
+		return string(value[1 : len(value)-1])
+	}
+	var text string
+	_ = json.Unmarshal(value, &text) // it is valid
+	return text
+}
+
+// AppendString appends valid UTF-8 text as a JSON string. Unlike encoding/json, it escapes only what JSON requires.
+func AppendString(dst []byte, text string) []byte {
+	dst = append(dst, '"')
+	for i := range len(text) {
+		switch c := text[i]; {
+		case c == '"' || c == '\\':
+			dst = append(dst, '\\', c)
+		case c == '\n':
+			dst = append(dst, `\n`...)
+		case c < ' ':
+			dst = fmt.Appendf(dst, `\u%04x`, c)
+		default:
+			dst = append(dst, c)
+		}
+	}
+	return append(dst, '"')
+}

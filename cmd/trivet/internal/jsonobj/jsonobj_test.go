@@ -1,0 +1,49 @@
+package jsonobj
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCheckDocument(t *testing.T) {
+	nested := func(depth int) []byte { return []byte(strings.Repeat("[", depth) + strings.Repeat("]", depth)) }
+	require.NoError(t, CheckDocument(nested(MaxDepth)))
+	require.ErrorContains(t, CheckDocument(nested(MaxDepth+1)), "nested more than 32")
+	require.NoError(t, CheckDocument([]byte(`{"a":{"a":"a"},"b":[{"b":1},{"b":"\":"}]}`)))
+	require.ErrorContains(t, CheckDocument([]byte(`{"x":[{"a":{},"\u0061":2}]}`)), `field "a" appears twice`)
+}
+
+func FuzzMembersMatchEncodingJSON(f *testing.F) {
+	f.Add(`{"a" : [1,{"b":"}"}], "c\"\\":null, "":1e5}`)
+	f.Add(`{}`)
+	f.Add("\x01\t\"\\")
+	f.Fuzz(func(t *testing.T, text string) {
+		if utf8.ValidString(text) {
+			quoted := AppendString(nil, text)
+			require.True(t, json.Valid(quoted))
+			require.Equal(t, text, Unquote(quoted))
+		}
+		compact, err := Compact([]byte(text))
+		if err != nil {
+			return
+		}
+		invalid := CheckDocument(compact)
+		if compact[0] != '{' {
+			return
+		}
+		want, got := map[string]json.RawMessage{}, map[string]json.RawMessage{}
+		require.NoError(t, json.Unmarshal(compact, &want))
+		members := Members(compact)
+		for _, m := range members {
+			got[m.Name] = m.Value
+		}
+		require.Equal(t, want, got)
+		if len(members) > len(want) {
+			require.Error(t, invalid)
+		}
+	})
+}

@@ -1,0 +1,137 @@
+package kvfile
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"trivet/cmd/trivet/internal/jsonobj"
+)
+
+// maxLineBytes leaves ample room for the largest key and value with every byte escaped.
+const maxLineBytes = 256 << 20
+
+// readJSON reads objects with the fields of an item in the HTTP API.
+func readJSON(in *bufio.Reader, line int, visit func(Pair) error, warn WarnFunc) error {
+	for ; ; line++ {
+		text, err := readLine(in)
+		if text = bytes.TrimSpace(text); len(text) > 0 {
+			p, err := parseItem(text, line, warn)
+			if err != nil {
+				return fmt.Errorf("line %d: %w", line, err)
+			}
+			if err := visit(p); err != nil {
+				return err
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("line %d: %w", line, err)
+		}
+	}
+}
+
+// readLine returns the next line. The last one may be returned with io.EOF.
+func readLine(in *bufio.Reader) (line []byte, err error) {
+	for {
+		part, err := in.ReadSlice('\n')
+		line = append(line, part...)
+		if !errors.Is(err, bufio.ErrBufferFull) {
+			return line, err
+		}
+		if len(line) > maxLineBytes {
+			return nil, fmt.Errorf("the line exceeds %d MiB", maxLineBytes>>20)
+		}
+	}
+}
+
+const expectedItem = "expected one object per line, as written by trivet list --json; use --key to load other objects as documents"
+
+func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
+	text, err := jsonobj.Compact(text)
+	if _, syntax := errors.AsType[*json.SyntaxError](err); syntax {
+		return Pair{}, fmt.Errorf("%w: %s", err, expectedItem)
+	}
+	switch {
+	case errors.Is(err, jsonobj.ErrSurrogate):
+		return Pair{}, fmt.Errorf("%w: encode binary data in base64, as key64 or value64", err)
+	case err != nil:
+		return Pair{}, err
+	case text[0] != '{':
+		return Pair{}, errors.New(expectedItem)
+	}
+	it := item{Pair: Pair{Line: line}}
+	for _, m := range jsonobj.Members(text) {
+		known, err := it.set(strings.ToLower(m.Name), m.Value)
+		if err != nil {
+			return Pair{}, fmt.Errorf("field %q: %w", m.Name, err)
+		}
+		if !known {
+			warn(line, fmt.Sprintf("ignored the field %.60q: use --key to load whole objects as documents", m.Name))
+		}
+	}
+	if it.Key == nil {
+		it.Key = it.key64
+	}
+	if it.Value == nil {
+		it.Value = it.value64
+	}
+	if it.document != nil && it.Value != nil {
+		warn(line, `ignored the field "json", because the line also has a value`)
+	} else if it.document != nil {
+		it.Value = it.document
+	}
+	switch {
+	case len(it.Key) == 0:
+		return Pair{}, errors.New("missing key: " + expectedItem)
+	case it.Value == nil:
+		return Pair{}, errors.New("missing value: was the file written with --keys-only? Use --key to load whole objects as documents")
+	}
+	return it.Pair, nil
+}
+
+// item collects the fields of one line.
+type item struct {
+	Pair
+	key64, value64, document []byte
+}
+
+func (it *item) set(name string, value []byte) (known bool, err error) {
+	decode := func(into any, expected string) error {
+		if json.Unmarshal(value, into) != nil {
+			return errors.New("expected " + expected)
+		}
+		return nil
+	}
+	switch null := string(value) == "null"; {
+	case name == "json":
+		it.document = value
+	case null:
+	case name == "key" && value[0] != '"':
+		err = errors.New("expected a string")
+	case name == "key":
+		it.Key = []byte(jsonobj.Unquote(value))
+	case name == "value": // any other type is stored as JSON
+		it.Value = []byte(jsonobj.Unquote(value))
+	case name == "key64":
+		err = decode(&it.key64, "base64")
+	case name == "value64":
+		err = decode(&it.value64, "base64")
+	case name == "lease":
+		err = decode(&it.Lease, "a lease ID")
+	case name == "ttl":
+		if text := jsonobj.Unquote(value); text != "" && text != "0" && text != "0s" {
+			it.TTL, err = ParseTTL(text)
+		}
+	case name == "create_revision", name == "mod_revision", name == "version": // the cluster assigns new ones
+	default:
+		return false, nil
+	}
+	return true, err
+}

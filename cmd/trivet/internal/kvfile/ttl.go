@@ -1,0 +1,50 @@
+package kvfile
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"time"
+
+	"trivet/internal/units"
+	"trivet/store"
+)
+
+// The range of TTLs that a cluster accepts.
+const (
+	MinTTL = store.MinTTLMS * time.Millisecond
+	MaxTTL = store.MaxTTLMS * time.Millisecond
+)
+
+var (
+	seconds = regexp.MustCompile(`^[0-9]+(\.[0-9]+)?$`)
+	// clockSuffix matches the end of a PostgreSQL interval, such as "2 days 00:30:00".
+	clockSuffix = regexp.MustCompile(`([0-9]+):([0-9]{2}):([0-9.]+)$`)
+)
+
+// ParseTTL parses a duration, a PostgreSQL interval or a number of seconds. It returns 0 for "-1", which is how Redis
+// reports a key that does not expire.
+func ParseTTL(text string) (time.Duration, error) {
+	switch text = strings.TrimSpace(text); {
+	case text == "-1":
+		return 0, nil
+	case seconds.MatchString(text):
+		text += "s"
+	default:
+		text = clockSuffix.ReplaceAllString(text, "${1}h${2}m${3}s")
+	}
+	ttl, err := units.ParseDuration(text)
+	if err != nil {
+		return 0, errors.New("expected a duration such as 30m, or a number of seconds")
+	}
+	return RoundTTL(ttl)
+}
+
+// RoundTTL checks the range of a TTL and rounds it up to whole milliseconds.
+func RoundTTL(ttl time.Duration) (time.Duration, error) {
+	if ttl < MinTTL || ttl > MaxTTL {
+		return 0, fmt.Errorf("a TTL must be between %v and %d days", MinTTL, MaxTTL/(24*time.Hour))
+	}
+	return (ttl + time.Millisecond - 1).Truncate(time.Millisecond), nil
+}

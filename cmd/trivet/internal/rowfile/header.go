@@ -1,0 +1,110 @@
+package rowfile
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// maxTitleRows is the number of rows that may precede the header.
+const maxTitleRows = 20
+
+// separatorLine matches the line with which Excel names the separator.
+var separatorLine = regexp.MustCompile(`^(?i)"?sep=([^\r\n"])"?[ ,;\t]*[\r\n]`)
+
+// layout describes the start of a CSV file.
+type layout struct {
+	separator byte
+	names     []string
+	// line is the last line before the data, or 0 if there is none. The header starts at headerLine.
+	line, headerLine int
+	// spaced reports whether the header has a space after every separator, which is then not part of any field.
+	spaced bool
+}
+
+// findLayout finds the separator and the header in the start of a file. The header is the first row that has all columns
+// of the key. If several separators produce one, the earliest and then the widest is chosen.
+func findLayout(head []byte, o *Options) (layout, error) {
+	separators, start := []byte(",;\t|"), 0
+	if m := separatorLine.FindSubmatch(head); m != nil {
+		separators, start = m[1][:1], 1
+	}
+	if o.Separator != 0 {
+		separators = []byte{o.Separator}
+	}
+	var best, widest layout
+	for _, separator := range separators {
+		found, seen := searchHeader(head, separator, start, o)
+		if found.names != nil && (best.names == nil || found.headerLine < best.headerLine ||
+			found.headerLine == best.headerLine && len(found.names) > len(best.names)) {
+			best = found
+		}
+		if len(seen.names) > len(widest.names) {
+			widest = seen
+		}
+	}
+	switch {
+	case best.names != nil:
+		return best, nil
+	case !utf8.ValidString(strings.Join(widest.names, "")):
+		return best, fmt.Errorf("line %d: %w", widest.headerLine, errNotUTF8)
+	case o.Columns != nil:
+		return best, fmt.Errorf("line %d has %d columns, but --columns names %d: check the list, or use --separator", max(1, widest.headerLine), len(widest.names), len(o.Columns))
+	}
+	return best, fmt.Errorf("no header has the key columns %s; line %d has %s: correct --key, or use --columns if there is no header",
+		listNames(o.Key.columns()), max(1, widest.headerLine), listNames(widest.names))
+}
+
+// searchHeader looks for the header after line start, assuming one separator. It also returns the widest row, for error messages.
+func searchHeader(head []byte, separator byte, start int, o *Options) (found, widest layout) {
+	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), separator: separator}
+	for rows := 0; rows <= maxTitleRows; {
+		rec, err := r.next()
+		if err != nil {
+			break
+		}
+		if rec.line <= start || rec.blank() {
+			continue
+		}
+		rows++
+		l := layout{separator: separator, line: r.lines, headerLine: rec.line, spaced: len(rec.fields) > 1}
+		for i, f := range rec.fields {
+			name := strings.TrimSpace(f.text)
+			if i > 0 && (f.quoted || !strings.HasPrefix(f.text, " ")) {
+				l.spaced = false
+			} else if i > 0 {
+				name = strings.Trim(name, `"`)
+			}
+			l.names = append(l.names, name)
+		}
+		if len(l.names) > len(widest.names) {
+			widest = l
+		}
+		if o.Columns != nil {
+			if len(l.names) != len(o.Columns) {
+				break
+			}
+			if !slices.EqualFunc(l.names, o.Columns, strings.EqualFold) {
+				l.line, l.headerLine, l.spaced = start, 0, false
+			}
+			l.names = o.Columns
+			return l, widest
+		}
+		if rec.err == nil && !slices.ContainsFunc(o.Key.columns(), func(name string) bool { return findColumn(l.names, name) < 0 }) {
+			return l, widest
+		}
+	}
+	return layout{}, widest
+}
+
+// findColumn returns the index of a name, or -1. It ignores case unless there is an exact match.
+func findColumn(names []string, name string) int {
+	if i := slices.Index(names, name); i >= 0 {
+		return i
+	}
+	return slices.IndexFunc(names, func(other string) bool { return strings.EqualFold(other, name) })
+}

@@ -1,0 +1,160 @@
+package rowfile
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"trivet/cmd/trivet/internal/jsonobj"
+	"trivet/internal/textfile"
+)
+
+// readJSON reads a sequence of objects, or of arrays of objects.
+func readJSON(in *bufio.Reader, o *Options, visit func(Row) error) error {
+	c := newConverter(o, true, func(name string) string { return name })
+	r := valueReader{in: in, line: 1}
+	unseen := o.named()
+	var firstNames []string
+	for {
+		text, line, err := r.next()
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		var row Row
+		members, err := splitObject(text)
+		if _, syntax := errors.AsType[*json.SyntaxError](err); syntax && !r.perLine {
+			return fmt.Errorf("line %d: %w", line, err) // it is unknown where the next row starts
+		}
+		if err == nil {
+			if firstNames == nil {
+				firstNames = namesOf(members)
+			}
+			unseen = slices.DeleteFunc(unseen, func(name string) bool { return lookup(members, name) != nil })
+			row, err = c.convert(members)
+		}
+		row.Line, row.Err = line, err
+		if err := visit(row); err != nil {
+			return err
+		}
+	}
+	if len(unseen) > 0 && firstNames != nil {
+		return fmt.Errorf("no row has the field %q: the first has %s", unseen[0], listNames(firstNames))
+	}
+	return nil
+}
+
+func splitObject(text []byte) ([]jsonobj.Member, error) {
+	text, err := jsonobj.Compact(text)
+	switch {
+	case errors.Is(err, textfile.ErrNotUTF8):
+		return nil, errNotUTF8
+	case err != nil:
+		return nil, fmt.Errorf("invalid JSON: %w", err)
+	case text[0] != '{':
+		return nil, fmt.Errorf("expected a JSON object, found %.40q", text)
+	}
+	return jsonobj.Members(text), nil
+}
+
+func namesOf(members []jsonobj.Member) []string {
+	names := make([]string, len(members))
+	for i, m := range members {
+		names[i] = m.Name
+	}
+	return names
+}
+
+// valueReader splits JSON into rows by matching brackets. Unlike json.Decoder, it counts lines, bounds the size of a row,
+// and can continue after an invalid line.
+type valueReader struct {
+	in   *bufio.Reader
+	line int
+	text []byte
+
+	// arrays reports whether the input started with an array, whose elements are then the rows.
+	begun, arrays bool
+	// inArray is set between the brackets of such an array, and afterRow between an element and its comma.
+	inArray, afterRow bool
+	// perLine is set for JSON Lines, in which a line ending also ends a row.
+	perLine bool
+}
+
+// next returns the unvalidated text of the next row and its first line, or io.EOF. The text is valid until the next call.
+func (r *valueReader) next() (text []byte, line int, err error) {
+	for {
+		c, err := r.in.ReadByte()
+		switch {
+		case err == io.EOF && r.inArray:
+			return nil, 0, fmt.Errorf("line %d: the array has no closing bracket: check whether the file is truncated", r.line)
+		case err == io.EOF:
+			return nil, 0, err
+		case err != nil:
+			return nil, 0, fmt.Errorf("line %d: %w", r.line, err)
+		case c == '\n':
+			r.line++
+		case c == ' ', c == '\t', c == '\r':
+		case c == '[' && !r.inArray && (r.arrays || !r.begun):
+			r.begun, r.arrays, r.inArray = true, true, true
+		case c == ']' && r.inArray:
+			r.inArray, r.afterRow = false, false
+		case c == ',' && r.afterRow:
+			r.afterRow = false
+		case r.afterRow:
+			return nil, 0, fmt.Errorf("line %d: invalid JSON: expected , or ] after an array element", r.line)
+		default:
+			_ = r.in.UnreadByte()
+			line = r.line
+			if err := r.readValue(); err != nil {
+				return nil, 0, fmt.Errorf("line %d: %w", line, err)
+			}
+			if !r.begun {
+				r.begun, r.perLine = true, r.line == line
+			}
+			r.afterRow = r.inArray
+			return r.text, line, nil
+		}
+	}
+}
+
+// readValue reads at least one byte into r.text.
+func (r *valueReader) readValue() error {
+	r.text = r.text[:0]
+	depth, inString, escaped := 0, false, false
+	for len(r.text) < maxRowBytes {
+		c, err := r.in.ReadByte()
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		scalarEnds := depth == 0 && len(r.text) > 0 && (c == '\n' || r.inArray && !inString && (c == ',' || c == ']'))
+		if scalarEnds || c == '\n' && (r.perLine || inString) {
+			return r.in.UnreadByte()
+		}
+		r.text = append(r.text, c)
+		switch {
+		case escaped:
+			escaped = false
+		case inString:
+			inString, escaped = c != '"', c == '\\'
+		case c == '"':
+			inString = true
+		case c == '\n':
+			r.line++
+		case c == '{', c == '[':
+			depth++
+		case c == '}', c == ']':
+			if depth--; depth <= 0 {
+				return nil
+			}
+		}
+	}
+	return fmt.Errorf("the row exceeds %d MiB: if the rows are inside an object, extract them with jq", maxRowBytes>>20)
+}

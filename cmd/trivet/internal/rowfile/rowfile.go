@@ -1,0 +1,122 @@
+package rowfile
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"time"
+
+	"golang.org/x/text/encoding"
+
+	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/internal/textfile"
+)
+
+// Options describes a file and the documents to build from it. Only Key is required.
+type Options struct {
+	Key Template
+	// Types has the types of some columns, by name.
+	Types map[string]Type
+	// Omit lists columns to leave out of the documents.
+	Omit []string
+	// TTLColumn names a column with each row's TTL or expiry time.
+	TTLColumn string
+
+	// Columns names the columns of a CSV file that has no header.
+	Columns []string
+	// Separator separates CSV fields. If it is 0, it is detected.
+	Separator byte
+	// Null is an unquoted CSV field that means null, in addition to the empty field.
+	Null string
+	// Encoding is the encoding of a file without a byte order mark. Nil means UTF-8.
+	Encoding encoding.Encoding
+
+	// DecimalMark is '.' or ','. If it is 0, ambiguous numbers are errors.
+	DecimalMark byte
+	// DateOrder resolves dates such as 01/02/2026.
+	DateOrder DateOrder
+	// Zone is the zone of times without an offset. If it is nil, such times are errors, and dates are in UTC.
+	Zone *time.Location
+}
+
+// named returns all columns that the options refer to.
+func (o *Options) named() []string {
+	names := slices.Concat(o.Key.columns(), o.Omit)
+	for name := range o.Types {
+		names = append(names, name)
+	}
+	if o.TTLColumn != "" {
+		names = append(names, o.TTLColumn)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Row is a converted row.
+type Row struct {
+	kvfile.Pair
+	// Expired reports whether the time in Options.TTLColumn has passed.
+	Expired bool
+	// Err is set if the row is invalid. Only Line is meaningful then.
+	Err error
+}
+
+// maxRowBytes bounds the memory used for a row. It is four times the largest value that a cluster can allow.
+const maxRowBytes = 16 << 20
+
+// lookaheadBytes is how much of the input is examined to detect its format and header.
+const lookaheadBytes = 256 << 10
+
+var jsonStart = regexp.MustCompile(`^\s*(\{|\[\s*([\[\]{"0-9]|$))`)
+
+// Read calls visit for each row, valid or not, and stops at the first error that visit returns. visit may retain the row.
+// Read also fails if the rest of the file cannot be parsed, or if an option names a column that the file lacks.
+func Read(r io.Reader, o Options, visit func(Row) error, warn kvfile.WarnFunc) error {
+	in := bufio.NewReaderSize(decode(r, o.Encoding), lookaheadBytes)
+	head, err := in.Peek(lookaheadBytes)
+	if err != nil && err != io.EOF {
+		return err
+	}
+	switch {
+	case bytes.HasPrefix(head, []byte("PK\x03\x04")), bytes.HasPrefix(head, []byte("\xd0\xcf\x11\xe0")):
+		return errors.New("this is a workbook or an archive: save the sheet as CSV")
+	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
+		return errors.New("the file is compressed: pipe it through gunzip, and pass - as the file name")
+	case bytes.IndexByte(head[:min(4, len(head))], 0) >= 0:
+		return errors.New("line 1 has a NUL byte and may be UTF-16 without a byte order mark: save the file as UTF-8")
+	case len(bytes.TrimSpace(head)) == 0 && err != nil:
+		warn(1, "the input is empty")
+		return nil
+	case jsonStart.Match(head) && o.Columns == nil && o.Separator == 0:
+		return readJSON(in, &o, visit)
+	}
+	return readCSV(in, head, &o, visit, warn)
+}
+
+// decode converts r to UTF-8. A byte order mark takes precedence over enc.
+func decode(r io.Reader, enc encoding.Encoding) io.Reader {
+	if enc == nil {
+		return textfile.NewReader(r)
+	}
+	in := bufio.NewReader(r)
+	switch head, _ := in.Peek(2); string(head) {
+	case "\xef\xbb", "\xff\xfe", "\xfe\xff":
+		return textfile.NewReader(in)
+	}
+	return enc.NewDecoder().Reader(in)
+}
+
+var errNotUTF8 = fmt.Errorf("%w, or specify its encoding, as in --encoding windows-1252", textfile.ErrNotUTF8)
+
+// listNames formats column names for an error message.
+func listNames(names []string) string {
+	const limit = 20
+	if len(names) > limit {
+		return fmt.Sprintf("%.40q and %d more", names[:limit], len(names)-limit)
+	}
+	return fmt.Sprintf("%.40q", names)
+}

@@ -1,0 +1,85 @@
+package rowfile
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"trivet/cmd/trivet/internal/jsonobj"
+)
+
+// Type is the type of a column.
+type Type int
+
+// Column types. An index reads Integer and Decimal as its decimal type, and Text, Boolean and Time as the types of the same name.
+const (
+	Text Type = iota
+	Integer
+	Decimal
+	Boolean
+	Time
+	JSON
+)
+
+// typeNames includes the names that SQL uses.
+var typeNames = map[string]Type{
+	"text": Text, "string": Text, "varchar": Text, "uuid": Text,
+	"integer": Integer, "int": Integer, "bigint": Integer, "smallint": Integer,
+	"decimal": Decimal, "number": Decimal, "numeric": Decimal, "float": Decimal,
+	"boolean": Boolean, "bool": Boolean,
+	"time": Time, "date": Time, "datetime": Time, "timestamp": Time, "timestamptz": Time,
+	"json": JSON, "jsonb": JSON,
+}
+
+// ParseType returns the type with the given name.
+func ParseType(name string) (Type, error) {
+	t, ok := typeNames[strings.ToLower(strings.TrimSpace(name))]
+	if !ok {
+		return 0, fmt.Errorf("unknown type %q: use text, integer, decimal, boolean, time or json", name)
+	}
+	return t, nil
+}
+
+// booleans includes the words that localized spreadsheets write.
+var booleans = map[string]bool{
+	"true": true, "t": true, "yes": true, "y": true, "on": true, "1": true, "wahr": true, "vrai": true, "verdadero": true,
+	"false": false, "f": false, "no": false, "n": false, "off": false, "0": false, "falsch": false, "faux": false, "falso": false,
+}
+
+// typed returns the value of m as JSON of type t. Blank text becomes null, except for Text.
+func (c *converter) typed(t Type, m jsonobj.Member) ([]byte, error) {
+	isString, text := m.Value[0] == '"', jsonobj.Unquote(m.Value)
+	switch {
+	case !isString && (text == "null" || t == JSON):
+		return m.Value, nil
+	case t == Text:
+		return jsonobj.AppendString(nil, text), nil
+	}
+	if text = strings.TrimSpace(text); text == "" {
+		return null, nil
+	}
+	switch t {
+	case Integer, Decimal:
+		parser := c.numbers[m.Name]
+		if !isString {
+			parser = &numberParser{mark: '.'}
+		}
+		number, err := parser.parse(text, t == Integer)
+		return []byte(number), err
+	case Boolean:
+		b, ok := booleans[strings.ToLower(text)]
+		if !ok {
+			return nil, errors.New("expected a boolean such as true, false, t, f, 1 or 0")
+		}
+		return fmt.Append(nil, b), nil
+	case Time:
+		instant, err := c.parseTime(text)
+		return jsonobj.AppendString(nil, instant.UTC().Format(time.RFC3339Nano)), err
+	}
+	value, err := jsonobj.Compact([]byte(text))
+	if err != nil {
+		return nil, fmt.Errorf("expected JSON: %w", err)
+	}
+	return value, nil
+}
