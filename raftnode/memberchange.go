@@ -279,7 +279,7 @@ func moved(s raft.Server, to raft.ServerAddress) *changeStep {
 }
 
 func noMember(id string) *trivetpb.Problem {
-	return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: fmt.Sprintf("there is no member %s", id)}
+	return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: fmt.Sprintf("member %s does not exist", id)}
 }
 
 func lastVoter(votes bool, left []string, id string) *trivetpb.Problem {

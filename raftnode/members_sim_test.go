@@ -161,8 +161,8 @@ func TestSimMembershipRefusals(t *testing.T) {
 				_, err := n.AddMember(ctx, NewMember{ID: s.followers()[0].ID(), Peer: memnet.Addr(s.followers()[0].ID()), Incarnation: "other"})
 				return err
 			}, conflict, "returned with a different data directory: remove it and add it again"},
-			{"promote nobody", func(ctx context.Context, n *Node) error { _, err := n.PromoteMember(ctx, "n4"); return err }, missing, "there is no member n4"},
-			{"demote nobody", func(ctx context.Context, n *Node) error { _, err := n.DemoteMember(ctx, "n4"); return err }, missing, "there is no member n4"},
+			{"promote nobody", func(ctx context.Context, n *Node) error { _, err := n.PromoteMember(ctx, "n4"); return err }, missing, "member n4 does not exist"},
+			{"demote nobody", func(ctx context.Context, n *Node) error { _, err := n.DemoteMember(ctx, "n4"); return err }, missing, "member n4 does not exist"},
 			{"transfer to nobody", func(ctx context.Context, n *Node) error { _, err := n.Transfer(ctx, "n4"); return err }, conflict, "no voter to transfer leadership to"},
 		} {
 			for _, n := range s.up() {

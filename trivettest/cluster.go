@@ -208,7 +208,7 @@ func (c *Cluster) Leader() int {
 			return leader
 		}
 		if time.Now().After(deadline) {
-			c.failed(errors.New("trivettest: there is no leader"))
+			c.failed(errors.New("trivettest: no leader was elected"))
 			return -1
 		}
 		time.Sleep(2 * time.Millisecond)

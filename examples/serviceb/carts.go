@@ -24,7 +24,7 @@ const (
 	orderNumber = "next-order"
 )
 
-// Cart is what a customer has chosen so far: how many of each item.
+// Cart holds the quantity of each item that a customer has selected.
 type Cart struct {
 	Items map[string]int `json:"items"`
 	// Recent is the idempotency keys of the last changes, where the cart has an owner.
@@ -92,7 +92,7 @@ func (s *service) getCart(w http.ResponseWriter, r *http.Request) {
 func (s *service) setQuantity(w http.ResponseWriter, r *http.Request) {
 	quantity, err := strconv.Atoi(r.URL.Query().Get("quantity"))
 	if err != nil {
-		fail(w, http.StatusBadRequest, "say how many: ?quantity=3")
+		fail(w, http.StatusBadRequest, "quantity is required, as in ?quantity=3")
 		return
 	}
 	s.change(w, r, func(int) int { return quantity })
@@ -102,7 +102,7 @@ func (s *service) setQuantity(w http.ResponseWriter, r *http.Request) {
 func (s *service) addQuantity(w http.ResponseWriter, r *http.Request) {
 	add, err := strconv.Atoi(r.URL.Query().Get("add"))
 	if err != nil || add < -maxQuantity || add > maxQuantity {
-		fail(w, http.StatusBadRequest, fmt.Sprintf("say how many more, from %d to %d: ?add=1", -maxQuantity, maxQuantity))
+		fail(w, http.StatusBadRequest, fmt.Sprintf("add must be between %d and %d, as in ?add=1", -maxQuantity, maxQuantity))
 		return
 	}
 	s.change(w, r, func(had int) int { return had + add })
@@ -248,7 +248,7 @@ func reply(w http.ResponseWriter, v any, err error) {
 		w.Header().Set("Retry-After", "1")
 		fail(w, http.StatusServiceUnavailable, "nothing was done, another instance has the cart now: try again")
 	case errors.Is(err, client.ErrNotFound):
-		fail(w, http.StatusNotFound, "there is no such thing")
+		fail(w, http.StatusNotFound, "not found")
 	case errors.Is(err, client.ErrBadRequest), errors.Is(err, client.ErrTooLarge):
 		fail(w, http.StatusBadRequest, err.Error())
 	case errors.Is(err, client.ErrUnknown):

@@ -69,7 +69,7 @@ func (l *limits) open(ctx context.Context) (*client.Cache, error) {
 func (s *service) setLimit(w http.ResponseWriter, r *http.Request) {
 	most, err := strconv.Atoi(r.URL.Query().Get("most"))
 	if err != nil || most < 0 || most > maxQuantity {
-		fail(w, http.StatusBadRequest, fmt.Sprintf("say how many at most, from 0 to %d: ?most=5", maxQuantity))
+		fail(w, http.StatusBadRequest, fmt.Sprintf("most must be between 0 and %d, as in ?most=5", maxQuantity))
 		return
 	}
 	_, err = s.store.Put(r.Context(), limitPrefix+r.PathValue("item"), strconv.AppendInt(nil, int64(most), 10))

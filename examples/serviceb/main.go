@@ -50,12 +50,12 @@ func run(ctx context.Context, args []string, getenv func(string) string, logTo i
 		"URLs of Trivet nodes, separated by commas ($SERVICEB_TRIVET)")
 	var p pooled
 	flags.StringVar(&p.name, "pool", getenv("SERVICEB_POOL"),
-		"pool to join, in which each cart is the business of one instance; none unless said ($SERVICEB_POOL)")
+		"optional pool to join, in which one instance owns each cart ($SERVICEB_POOL)")
 	flags.StringVar(&p.address, "address", getenv("SERVICEB_ADDRESS"),
-		"where others reach this instance, if not by --listen ($SERVICEB_ADDRESS)")
-	flags.StringVar(&p.id, "id", getenv("SERVICEB_ID"), "the instance's name in the pool; the address unless said ($SERVICEB_ID)")
+		"advertised address, if it differs from --listen ($SERVICEB_ADDRESS)")
+	flags.StringVar(&p.id, "id", getenv("SERVICEB_ID"), "instance ID in the pool; defaults to the address ($SERVICEB_ID)")
 	flags.DurationVar(&p.linger, "linger", 5*time.Second,
-		"how long to serve on when stopped, for balancers that learn of it by /healthz alone")
+		"time to keep serving during shutdown, for load balancers that only poll /healthz")
 	if err := flags.Parse(args); err != nil {
 		return flag.ErrHelp // flags has said why
 	}

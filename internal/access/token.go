@@ -55,8 +55,7 @@ func Secret(random [secretBytes]byte) (text string, hash [sha256.Size]byte) {
 // a proxy.
 func IsSecret(text string) bool { return strings.HasPrefix(text, SecretPrefix) }
 
-// ParseSecret returns the id and the hash of a token's text. It does not say whether there is such a
-// token.
+// ParseSecret returns the ID and hash of a token. It does not check that the token exists.
 func ParseSecret(text string) (id uint64, hash [sha256.Size]byte, err error) {
 	rest, ok := strings.CutPrefix(text, SecretPrefix)
 	digits, secret, dot := strings.Cut(rest, ".")

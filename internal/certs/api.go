@@ -176,7 +176,7 @@ func (f *Folder) compareClocks(log *slog.Logger) {
 // CheckDates returns an error if an API certificate is expired or not yet valid.
 func CheckDates(cert *x509.Certificate, now time.Time) error {
 	if now.Before(cert.NotBefore) || now.After(cert.NotAfter) {
-		return fmt.Errorf("the API's certificate is valid from %s to %s, and this machine's clock says %s",
+		return fmt.Errorf("the API's certificate is valid from %s to %s, but the current time is %s",
 			cert.NotBefore.Format(time.DateOnly), cert.NotAfter.Format(time.DateOnly), now.Format(time.DateTime))
 	}
 	return nil
@@ -220,7 +220,7 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 	}
 	der, err := elsewhere(ctx, request)
 	if err != nil {
-		return fmt.Errorf("%s is missing, so a voter must sign: %w", f.path(caKeyFile), err)
+		return fmt.Errorf("%s is missing, and a voter could not sign the certificate: %w", f.path(caKeyFile), err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {

@@ -39,7 +39,7 @@ type Authority struct {
 	Key crypto.Signer
 }
 
-// NewAuthority makes a CA with a new key.
+// NewAuthority creates a CA with a new key.
 func NewAuthority(now time.Time) (*Authority, error) {
 	key, err := newKey()
 	if err != nil {

@@ -68,7 +68,7 @@ func TestFoldersThatAreNotRight(t *testing.T) {
 		"is incomplete, it has no ca.crt: copy it again": func(t *testing.T, dir string) {
 			require.NoError(t, os.Remove(dir+"/n1/ca.crt"))
 		},
-		"there is no directory": func(t *testing.T, dir string) {
+		"does not exist: initial members": func(t *testing.T, dir string) {
 			require.NoError(t, os.RemoveAll(dir+"/n1"))
 		},
 		"is a client's directory: a member needs its own": func(t *testing.T, dir string) {
@@ -175,7 +175,7 @@ func TestChangedFilesAreReadAgain(t *testing.T) {
 		renew("ended.example", now.AddDate(-1, 0, 0))
 		pass(lookEvery)
 		require.False(t, serves("ended.example"))
-		require.Contains(t, log.String(), "this machine's clock says")
+		require.Contains(t, log.String(), "the current time is")
 
 		require.NoError(t, os.WriteFile(f.path(apiCertFile), []byte("x"), 0o600))
 		pass(lookEvery)

@@ -174,7 +174,7 @@ func MemberID(cert *x509.Certificate) string {
 	return ""
 }
 
-// FirstToken returns the hash of the token that a new cluster begins with; nil if there is none.
+// FirstToken returns the hash of a new cluster's initial token, or nil if there is none.
 func (f *Folder) FirstToken() ([]byte, error) {
 	data, err := readSecret(f.path(firstTokenFile))
 	if errors.Is(err, fs.ErrNotExist) {

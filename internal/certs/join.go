@@ -25,7 +25,7 @@ import (
 // So the new member knows whom it talks to before it tells the secret.
 const joinPrefix = "tvj1."
 
-// IsJoinToken reports whether a text begins like a join token.
+// IsJoinToken reports whether text has the prefix of a join token.
 func IsJoinToken(text string) bool { return strings.HasPrefix(text, joinPrefix) }
 
 // Anchor returns the certificate that a join token should name, of a connection that was verified: the
@@ -65,7 +65,7 @@ func ParseJoinToken(text string) (fingerprint []byte, token string, err error) {
 // ErrOtherCluster means that a host's CA does not match the join token.
 var ErrOtherCluster = errors.New("does not use the CA named in the join token, and may belong to another cluster")
 
-// Trust returns a configuration for connections to a host of the cluster whose CA has the fingerprint.
+// Trust returns a TLS configuration for connecting to a host of the cluster, identified by its CA fingerprint.
 func Trust(fingerprint []byte, host string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,

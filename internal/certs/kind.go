@@ -67,7 +67,7 @@ func ForCaller(dir string) error {
 // CA where a cluster has one.
 func forMember(dir, id string) error {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("there is no directory %s: initial members get theirs from trivet cert init, and others with --join-token-file", dir)
+		return fmt.Errorf("directory %s does not exist: initial members get theirs from trivet cert init, and others with --join-token-file", dir)
 	}
 	parent := filepath.Dir(filepath.Clean(dir))
 	switch KindOf(dir) {

@@ -27,7 +27,7 @@ func NewServer(certPath, keyPath string) (*Server, error) {
 // Certificate returns the present certificate.
 func (s *Server) Certificate() *tls.Certificate { return s.current.Load() }
 
-// GetCertificate is for tls.Config.
+// GetCertificate implements tls.Config.GetCertificate.
 func (s *Server) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return s.current.Load(), nil
 }

@@ -18,7 +18,7 @@ const (
 	UnknownTokensAtOnce    = 200
 )
 
-// Tokens returns the API tokens as this node knows them now.
+// Tokens returns this member's current view of the API tokens.
 func (g *Gate) Tokens() *store.APITokens { return g.node.Store().APITokens() }
 
 // Open reports whether this member accepts unauthenticated clients and the cluster has never had a

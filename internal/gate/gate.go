@@ -101,9 +101,9 @@ func requiredLevel(commands []*trivetpb.Command) (level uint64, what string) {
 	return level, what
 }
 
-// AwaitLevel returns nil once the state has the level, otherwise a problem. It waits only in a new
-// cluster, and only until ctx ends. In other clusters an upgrade takes as long as its operators
-// need, and a waiting request would delay others, because a client sends its calls together.
+// AwaitLevel returns nil if the cluster has reached the feature level, and otherwise a problem. It waits only in a new
+// cluster, until ctx is done. Elsewhere an upgrade can take arbitrarily long, and a waiting request would delay the
+// others in its batch.
 func (g *Gate) AwaitLevel(ctx context.Context, level uint64, what string) *trivetpb.Problem {
 	data := g.node.Store()
 	if data.Level() >= level {

@@ -72,11 +72,11 @@ func Message(b []byte, field protowire.Number, m Generated) []byte {
 	return b[:len(b)+size]
 }
 
-// Opened is where a message begins whose length is not written yet.
+// Opened is the start of a message whose length has not been written yet.
 type Opened struct{ length, content int }
 
-// Open begins a message whose size is not known yet. The caller appends its fields, and then calls Close. The nearer guess is to
-// the size, the less likely Close has to move the message; 0 is right for up to 127 bytes.
+// Open starts a message of unknown size. The caller appends its fields and then calls Close. A guess close to the size
+// saves Close from moving the message; 0 suits up to 127 bytes.
 func Open(b []byte, field protowire.Number, guess int) ([]byte, Opened) {
 	length := len(b) + 1
 	b = Len(b, field, guess)

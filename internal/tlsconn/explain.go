@@ -41,8 +41,7 @@ func AsksForCertificate(err error) bool {
 	return false
 }
 
-// RefusedCertificate reports whether a server's handshake has failed because the caller showed no certificate, or
-// one that is not accepted.
+// RefusedCertificate reports whether a server handshake failed because the client certificate was missing or rejected.
 func RefusedCertificate(err error) bool {
 	var untrusted *tls.CertificateVerificationError
 	// crypto/tls has no value for the second.

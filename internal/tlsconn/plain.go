@@ -7,7 +7,7 @@ import (
 	"net"
 )
 
-// Begins reports whether the first bytes of a connection are those of a TLS handshake. No HTTP request begins with them.
+// Begins reports whether the first bytes of a connection start a TLS handshake, which no HTTP request does.
 func Begins(first []byte) bool { return bytes.HasPrefix(first, []byte{0x16, 3}) }
 
 // PlainHTTP detects a server read error caused by a plain HTTP client. It returns the underlying

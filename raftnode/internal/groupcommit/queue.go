@@ -30,7 +30,7 @@ type Leadership struct {
 	Since   time.Time
 }
 
-// Now returns the replicated clock, in milliseconds, for an entry that is made now.
+// Now returns the replicated clock, in milliseconds, for a new entry.
 func (l *Leadership) Now() uint64 {
 	return l.ClockMS + uint64(time.Since(l.Since).Milliseconds())
 }

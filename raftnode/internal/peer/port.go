@@ -521,7 +521,7 @@ func (p *Port) name(c net.Conn, with Conn) bool {
 	return true
 }
 
-// open returns who is at the other end of each open connection.
+// Connections returns the peer of each open connection.
 func (p *Port) Connections() []Conn {
 	p.Mu.Lock()
 	defer p.Mu.Unlock()

@@ -53,8 +53,8 @@ import (
 // incarnations.
 const LevelFolders = 1
 
-// IsFolderName reports whether s has the form of an incarnation: 1 to 64 of 0-9, a-z, A-Z. This
-// version's are 20 of 0-9a-f. (No regular expression: the leader asks this for reads at followers.)
+// IsFolderName reports whether s is a valid incarnation: 1 to 64 ASCII letters or digits. This version generates 20 hex
+// digits. It avoids a regular expression because the leader calls it for follower reads.
 func IsFolderName(s string) bool {
 	if len(s) < 1 || len(s) > 64 {
 		return false

@@ -15,22 +15,17 @@ import (
 
 // Log is raft's log store. It wraps package wal or raft-boltdb and adds:
 //
-//   - A fence: an entry whose proposer led another term than raft stamped it
-//     with is refused (logentry/meta.go).
-//   - A checksum, added when an entry is first stored and checked whenever one
-//     is stored or read back. raft-wal checks its own at recovery only, bolt
-//     never: a flipped bit in a data page reads as valid.
-//   - A watch: a write or sync that fails, or takes longer than limit, poisons
-//     the store. A failed fsync is never tried again: the kernel may have
-//     dropped the pages that it could not write and would report success
-//     (Rebello et al., "Can Applications Recover from fsync Failures?", 2020).
-//     And a leader whose disk hangs would keep its leadership, because raft
-//     heartbeats come from other goroutines (raft issues 503, 666).
-//   - A cache of the newest entries, so that replication and application read
-//     none of them back from disk.
-//   - A queue, so that raft goes on while the disk writes (writebehind.go).
-//   - What a snapshot that the leader sent does to the log (snapshot.go).
-//   - A refusal to go on if the leader contradicts what was applied (applied.go).
+//   - Fencing. An entry is rejected if raft stamped it with a term other than its proposer's (logentry/meta.go).
+//   - A checksum, added when an entry is first stored and verified on every store and read. raft-wal verifies its own
+//     only during recovery, and bolt never does.
+//   - A watchdog. A write or sync that fails or exceeds limit poisons the store. A failed fsync is never retried,
+//     because the kernel may have dropped the dirty pages and would then report success (Rebello et al., "Can
+//     Applications Recover from fsync Failures?", 2020). A leader with a hung disk would otherwise stay leader, since
+//     other goroutines send raft's heartbeats (raft issues 503, 666).
+//   - A cache of recent entries, so that replicating and applying them needs no disk reads.
+//   - A write queue, so that raft does not wait for the disk (writebehind.go).
+//   - Handling of snapshots received from the leader (snapshot.go).
+//   - A check that the leader does not contradict applied entries (applied.go).
 //
 // A poisoned store fails all further calls and stops the member (Node.fail).
 type Log struct {

@@ -72,7 +72,7 @@ func (g *Log) SnapshotUnopened(err error) {
 	}
 }
 
-// SnapshotEnd returns where the newest snapshot ends; 0 for none.
+// SnapshotEnd returns the position of the last entry in the latest snapshot, or 0 if there is none.
 func (g *Log) SnapshotEnd() (index, term uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

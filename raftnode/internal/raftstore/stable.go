@@ -98,7 +98,7 @@ func (s *Stable) Claim(id string, fresh bool) error {
 	return nil
 }
 
-// Start says that raft runs from here on.
+// Start records that raft is running.
 func (s *Stable) Start() {
 	s.mu.Lock()
 	s.running = true
@@ -164,9 +164,8 @@ func (s *Stable) GetUint64(key []byte) (uint64, error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// Set writes and syncs. If that fails while raft runs, the node is failed
-// and the calling goroutine ends: raft would panic (the term) or go on without
-// having kept its vote.
+// Set writes and syncs a value. If that fails while raft is running, it fails the node and terminates the calling
+// goroutine, because raft would otherwise panic (for the term) or continue without a durable vote.
 func (s *Stable) Set(key, value []byte) error {
 	if string(key) == string(keyVoteCand) {
 		if s.voteTerm == 0 || len(value) == 0 {

@@ -33,8 +33,8 @@ import (
 // Whatever changes the log in another way waits for the queue first. The queue is short: a leader has few entries that are
 // not applied yet, and a follower is sent more only after its answer.
 
-// WriteQueued writes and syncs what StoreLogs has queued, until the context has ended and nothing is left, or the Log is
-// poisoned. While it does not run, StoreLogs writes by itself.
+// WriteQueued writes and syncs the entries queued by StoreLogs, until the context is done and the queue is empty, or
+// the Log is poisoned. When it is not running, StoreLogs writes synchronously.
 func (g *Log) WriteQueued(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() {
 		g.mu.Lock()

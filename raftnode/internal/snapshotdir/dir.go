@@ -109,7 +109,8 @@ func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
 	return []*raft.SnapshotMeta{&m.SnapshotMeta}, nil
 }
 
-// Open checks a whole snapshot against its checksum, and opens its state. That stays readable until it is closed, even if the snapshot is removed.
+// Open verifies a snapshot's checksum and opens its state, which stays readable until closed, even if the snapshot is
+// removed.
 func (d *Dir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, state, err := d.open(id)
 	if err != nil {

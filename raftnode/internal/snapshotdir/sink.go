@@ -53,7 +53,7 @@ func (d *Dir) Create(version raft.SnapshotVersion, index, term uint64, c raft.Co
 // ID returns the name that the snapshot gets.
 func (s *Sink) ID() string { return s.meta.ID }
 
-// Write adds to the state. After an error, Close fails too.
+// Write appends to the snapshot. After an error, Close also fails.
 func (s *Sink) Write(p []byte) (int, error) {
 	if s.ended {
 		return 0, os.ErrClosed
@@ -68,7 +68,7 @@ func (s *Sink) Write(p []byte) (int, error) {
 	return s.sum.Write(p)
 }
 
-// Close makes the snapshot durable, and removes old ones. Further calls return what the first did.
+// Close makes the snapshot durable and removes older ones. Later calls return the same result.
 func (s *Sink) Close() error {
 	if s.ended {
 		return s.err
@@ -105,7 +105,7 @@ func (s *Sink) publish() error {
 	return syncFolder(s.dir.path)
 }
 
-// Cancel removes what was written. After Close or Cancel it does nothing.
+// Cancel discards the snapshot. It does nothing after Close or Cancel.
 func (s *Sink) Cancel() error {
 	if s.ended {
 		return nil

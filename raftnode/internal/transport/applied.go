@@ -42,7 +42,7 @@ func (t *Transport) skipCompacted(req *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// ErrSnapshotNotNeeded ends the installation of a snapshot before anything has changed. raft logs it as a failure.
+// ErrSnapshotNotNeeded aborts a snapshot installation before it changes anything. raft logs it as a failure.
 var ErrSnapshotNotNeeded = errors.New("it is not needed: this member already has all its entries")
 
 // receiveSnapshot has raft install a leader's snapshot, unless this member is that far. It returns once it has answered, or the transport is closed.

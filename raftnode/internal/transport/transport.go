@@ -17,27 +17,22 @@ import (
 	"trivet/raftnode/internal/raftstore"
 )
 
-// Transport is raft's network transport with these differences.
+// Transport is raft's network transport, with these differences:
 //
-//   - Servers are addressed by id; the peer port finds the address when it
-//     dials. What raft puts into its messages and its vote as an address is the
-//     id too, so that a member may come back under another address.
-//   - Heartbeats bypass raft's main goroutine only if that is safe
-//     (raftstore/stable.go).
-//   - A message commits nothing that lies beyond it (boundCommit).
-//   - A message that goes on right behind the newest snapshot is compared with
-//     that (matchSnapshot).
-//   - Entries and snapshots that this member has already are acknowledged, and left out (applied.go).
+//   - Servers are addressed by ID, and the peer port resolves the address when it dials. raft also uses the ID as the
+//     address in messages and votes, so a member can restart at another address.
+//   - Heartbeats bypass raft's main goroutine only when that is safe (raftstore/stable.go).
+//   - A message cannot commit entries beyond its last one (boundCommit).
+//   - A message that directly follows the latest snapshot is checked against it (matchSnapshot).
+//   - Entries and snapshots that this member already has are acknowledged and skipped (applied.go).
 //   - The snapshot is sent instead of the placeholder for its last entry (askForSnapshot).
-//   - A request for a vote is judged by its log alone, not by whether this member
-//     knows the candidate as a voter (anyCandidate).
-//   - A request for a vote is sent again if its connection turns out to be dead (askVoter).
-//   - Nothing is sent before the node knows its raft (begun).
-//   - The node can put a message of its own in front of raft (Inject): one that
-//     the leader could have sent.
-//   - Entries go to a follower over a connection of their own (appendstream.go).
-//   - An answer that acknowledges entries waits until they are synced, at the follower and
-//     again at the leader (raftstore/writebehind.go).
+//   - A vote request is judged only by its log, even if the candidate is not a known voter (anyCandidate).
+//   - A vote request is retried if its connection was dead (askVoter).
+//   - Nothing is sent until the node's raft instance is set (begun).
+//   - The node can deliver a message to raft on the leader's behalf (Inject).
+//   - Entries reach each follower over a dedicated connection (appendstream.go).
+//   - An acknowledgment of entries is held until they are synced, first on the follower and then on the leader
+//     (raftstore/writebehind.go).
 type Transport struct {
 	*raft.NetworkTransport
 	id     raft.ServerID
@@ -71,8 +66,8 @@ type Transport struct {
 	done chan struct{}
 }
 
-// New returns the transport over a port that is not started yet. timeout is that of a short request. logger is told of snapshots
-// that are sent and received.
+// New returns a transport over a port that has not been started. timeout applies to short requests. logger records
+// snapshots sent and received.
 func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stable *raftstore.Stable, log *raftstore.Log, logger *slog.Logger) *Transport {
 	t := &Transport{
 		appends:          &appendStreams{port: port, timeout: timeout, idle: map[raft.ServerID]*appendStream{}},
@@ -169,8 +164,8 @@ func (t *Transport) Close() {
 	t.NetworkTransport.CloseStreams()
 }
 
-// SetState tells the transport how to ask for raft's state, for the term that it leads, and for the index
-// of the last entry that it has passed to the state machine; once, when the node knows its raft.
+// SetState provides the functions that return raft's state, the term that it leads, and the last index passed to the
+// state machine. It is called once, after raft is created.
 func (t *Transport) SetState(state func() raft.RaftState, leads, applied func() uint64) {
 	t.applied = applied
 	t.state.Store(&state)
@@ -288,8 +283,8 @@ func askForSnapshot(req *raft.AppendEntriesRequest) raft.AppendEntriesResponse {
 	return raft.AppendEntriesResponse{Term: req.Term, NoRetryBackoff: true}
 }
 
-// AppendEntriesPipeline refuses. The answers of a pipeline would reach raft before this member's own sync. It can also wedge on a
-// follower's log error (raft issues 611, 612), and leaves the end of a burst waiting for CommitTimeout.
+// AppendEntriesPipeline always fails. Pipelined responses would reach raft before this member's own sync. A pipeline
+// can also hang on a follower's log error (raft issues 611, 612), and delays the end of a burst by CommitTimeout.
 func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }

@@ -66,8 +66,8 @@ func (b *begunSegment) note(id uint64) error {
 	return nil
 }
 
-// Lost returns why the entries of the newest segment are gone, if the log was opened by OpenToRecover; otherwise nil. Such a log
-// can only be read, and that segment's file stays as it was.
+// Lost returns the reason why OpenToRecover could not read the latest segment, or nil. Such a log is read-only, and the
+// segment's file is left unchanged.
 func (l *Log) Lost() error { return l.begun.lost }
 
 // AcceptLoss lets the next Open proceed without the lost segment. The file is kept with the suffix

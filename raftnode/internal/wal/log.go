@@ -171,7 +171,7 @@ func OpenBuffered(dir string, log hclog.Logger) (*Log, error) {
 	return openOver(dir, log, &metadb.BoltMetaDB{}, files, wal.DefaultSegmentSize, &begunSegment{})
 }
 
-// OpenToRecover is Open, but takes a log whose newest segment is gone: see Lost and AcceptLoss.
+// OpenToRecover is like Open but accepts a log whose latest segment is lost. See Lost and AcceptLoss.
 func OpenToRecover(dir string, log hclog.Logger) (*Log, error) {
 	return open(dir, log, &begunSegment{tolerant: true})
 }

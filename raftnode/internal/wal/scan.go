@@ -139,7 +139,7 @@ func (w *segmentWalk) entry() ([]byte, error) {
 		case size > walsegment.MaxEntrySize:
 			return nil, fmt.Errorf("its frame has %d bytes", size)
 		case w.index != nil && int64(binary.LittleEndian.Uint32(w.index)) != w.at:
-			return nil, fmt.Errorf("is at offset %d of its segment, and the index says %d", w.at, binary.LittleEndian.Uint32(w.index))
+			return nil, fmt.Errorf("is at offset %d of its segment, but the index has %d", w.at, binary.LittleEndian.Uint32(w.index))
 		}
 		w.next++
 		if w.index != nil {

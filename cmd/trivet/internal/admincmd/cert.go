@@ -29,7 +29,7 @@ automatically.`,
   trivet cert show certs/n1`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s init, show or renew", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s init, show or renew", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newCertInit(), newCertShow(), newCertRenew())

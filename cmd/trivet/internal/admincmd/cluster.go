@@ -40,7 +40,7 @@ The exit status is 1 if the current membership does not allow the change
   trivet cluster transfer n3`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s add, remove, promote, demote or transfer", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s add, remove, promote, demote or transfer", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newClusterAdd(), newClusterRemove(), newClusterPromote(), newClusterDemote(), newClusterTransfer())
@@ -170,11 +170,11 @@ func unknownMember(f *connect.Flags, cmd *cobra.Command, id string) error {
 	members, alike, err := findSimilarMember(f, cmd, id)
 	switch {
 	case err != nil:
-		return cli.Failf(cli.ExitNo, "there is no member %q, and none was removed", id)
+		return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed", id)
 	case alike != "":
-		return cli.Failf(cli.ExitNo, "there is no member %q, and none was removed: did you mean %s? The members are %s", id, alike, members)
+		return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed: did you mean %s? The members are %s", id, alike, members)
 	}
-	return cli.Failf(cli.ExitNo, "there is no member %q, and none was removed: the members are %s", id, members)
+	return cli.Failf(cli.ExitNo, "member %q does not exist, so none was removed: the members are %s", id, members)
 }
 
 // findSimilarMember returns the list of members, and the member whose ID differs from ID only in

@@ -39,7 +39,7 @@ their permissions. All subcommands except self and reset require an admin token.
   trivet token list`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, join, list, revoke, self or reset", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s create, join, list, revoke, self or reset", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newTokenCreate(), newTokenJoin(), newTokenList(), newTokenRevoke(), newTokenSelf(), newTokenReset())

@@ -28,7 +28,7 @@ history, leases, and the results recorded for idempotency keys.`,
   trivet snapshot inspect backup.snapshot`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s save, restore or inspect", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s save, restore or inspect", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newSnapshotSave(), newSnapshotRestore(), newSnapshotInspect())

@@ -20,7 +20,7 @@ var typedByType = map[string]func(string) (string, error){
 	"duration": typedDuration, "bool": typedBool, "int": typedInt, "uint64": typedUint, "stringSlice": onePerLine, "stringArray": typedElement,
 }
 
-// NormalizeFlags makes the flags of a command and its subcommands accept such values.
+// NormalizeFlags makes the flags of a command and its subcommands accept informally written values.
 func NormalizeFlags(cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if plain := typedByType[f.Value.Type()]; plain != nil {

@@ -207,8 +207,8 @@ func (f *Flags) Leaderless(ctx context.Context) bool {
 // WithNewIdentity returns a random idempotency key, which makes a single write safe to retry.
 func WithNewIdentity() client.IdempotencyOption { return client.WithIdempotencyKey(rand.Text()) }
 
-// Interruptible returns a context that ends with Ctrl-C or SIGTERM, so that an interrupted call can
-// still report its outcome.
+// Interruptible returns a context that is canceled by Ctrl-C or SIGTERM, so that an interrupted call can still report
+// its outcome.
 func Interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
 	return signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 }

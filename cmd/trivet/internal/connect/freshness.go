@@ -24,8 +24,7 @@ func AddReadFlags(cmd *cobra.Command) *ReadFlags {
 	return f
 }
 
-// Freshness converts the flags to options of the client. If only a bound is given, it determines
-// the consistency.
+// Freshness converts the flags to client options. A bound given alone implies its consistency level.
 func (f *ReadFlags) Freshness(cmd *cobra.Command) ([]client.Freshness, error) {
 	named := cmd.Flags().Changed("consistency")
 	bounded, session := cmd.Flags().Changed("max-staleness"), cmd.Flags().Changed("min-revision")

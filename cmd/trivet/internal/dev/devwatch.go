@@ -134,7 +134,7 @@ func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 	}
 	if c.restart {
 		n.backoff = min(max(2*n.backoff, devBackoff), devBackoffMost)
-		fmt.Fprintf(c.out, "%s  is gone (%s); restarting in %v\n", n.id, why, n.backoff)
+		fmt.Fprintf(c.out, "%s  exited (%s); restarting in %v\n", n.id, why, n.backoff)
 		time.AfterFunc(n.backoff, func() {
 			select {
 			case c.restarts <- n:
@@ -143,14 +143,14 @@ func (c *devCluster) handleExit(watching context.Context, e devExit) error {
 		})
 		return nil
 	}
-	fmt.Fprintf(c.out, "%s  is gone (%s); to restart it:\n    %s\n", n.id, why, shellLine(append([]string{c.called}, n.serveArgs()...)))
+	fmt.Fprintf(c.out, "%s  exited (%s); to restart it:\n    %s\n", n.id, why, shellLine(append([]string{c.called}, n.serveArgs()...)))
 	return c.checkAnyLeft()
 }
 
 // reportRemoved prints that a member ended because it was removed from the cluster. It is not
 // restarted, because with the same data directory it would end again.
 func (c *devCluster) reportRemoved(n *devNode) {
-	fmt.Fprintf(c.out, "%s  is gone: it was removed from the cluster\n", n.id)
+	fmt.Fprintf(c.out, "%s  exited: it was removed from the cluster\n", n.id)
 	if others := c.running(); len(others) > 0 {
 		fmt.Fprintf(c.out, "    to rejoin, remove %s, then run\n    %s\n", shellLine([]string{n.data}),
 			shellLine(append([]string{c.called}, append(n.serveArgs(), "--join", urlsOf(others))...)))

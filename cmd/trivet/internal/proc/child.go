@@ -44,5 +44,5 @@ func (s *ChildStarter) Start(cmd *exec.Cmd) error {
 	return <-s.errs
 }
 
-// Close ends the thread, and so every child that still runs.
+// Close terminates the thread, which kills all remaining children.
 func (s *ChildStarter) Close() { close(s.commands) }

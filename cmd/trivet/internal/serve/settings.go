@@ -25,7 +25,7 @@ func checkSettings(cmd *cobra.Command, file string) (err error) {
 			return
 		}
 		if strings.ContainsRune(`"'`, rune(value[0])) && value[len(value)-1] == value[0] { // docker --env-file keeps them
-			err = cli.Failf(cli.ExitUsage, "environment variable %s: its value has quotes around it: write %s=%s", name, name, value[1:len(value)-1])
+			err = cli.Failf(cli.ExitUsage, "environment variable %s: the value is enclosed in quotes: write %s=%s", name, name, value[1:len(value)-1])
 		}
 		if before, _, found := strings.Cut(value, " #"); found {
 			err = cli.Failf(cli.ExitUsage, "environment variable %s: its value has a comment in it: write %s=%s, and the comment on a line of its own", name, name, strings.TrimSpace(before))

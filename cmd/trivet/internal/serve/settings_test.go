@@ -23,7 +23,7 @@ func TestCheckSettings(t *testing.T) {
 		{name: "a byte order mark", text: "\uFEFFTRIVET_ID=n1\n", err: "begins with a byte order mark"},
 		{name: "UTF-16", text: "\xFF\xFEI\x00", err: "is not UTF-8 text"},
 		{name: "a line for a shell", text: "# mine\nexport TRIVET_ID=n1\n", err: `without the word export: "export TRIVET_ID=n1"`},
-		{name: "quotes that are kept", env: map[string]string{"TRIVET_ID": "n1", "TRIVET_DATA": `"/srv/trivet"`}, err: "TRIVET_DATA: its value has quotes around it: write TRIVET_DATA=/srv/trivet"},
+		{name: "quotes that are kept", env: map[string]string{"TRIVET_ID": "n1", "TRIVET_DATA": `"/srv/trivet"`}, err: "TRIVET_DATA: the value is enclosed in quotes: write TRIVET_DATA=/srv/trivet"},
 		{name: "a comment behind", env: map[string]string{"TRIVET_ID": "n1 # the first"}, err: "TRIVET_ID: its value has a comment in it: write TRIVET_ID=n1,"},
 		{name: "a token in quotes", env: map[string]string{"TRIVET_ID": "n1", "TRIVET_CLUSTER_TOKEN": `"a"`}},
 		{name: "another service, without flags", env: map[string]string{"TRIVET_DATA": ""}},

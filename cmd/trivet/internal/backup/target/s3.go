@@ -59,7 +59,7 @@ func newBucket(path string, o Options) (*bucket, error) {
 	}
 	from := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
 	if v, err := from.GetWithContext(nil); err != nil || v.AccessKeyID == "" {
-		return nil, errors.New("there are no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for a profile in ~/.aws/credentials")
+		return nil, errors.New("no S3 credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for a profile in ~/.aws/credentials")
 	} else if strings.ContainsAny(v.AccessKeyID+v.SecretAccessKey+v.SessionToken, "\r\n") {
 		return nil, errors.New("the S3 credentials contain a line break: save the file that sets them with Unix line endings")
 	}
