@@ -1,12 +1,6 @@
-// Command bench runs the same work against Trivet and against what a user would pick
-// instead, on one machine in one run, and says how they compare.
+// Command bench runs the same workloads against Trivet, etcd, PostgreSQL and Redis on one machine, and compares them.
 //
-// `make bench-peers` runs it; README.md says what it does, and its flags.
-//
-// main.go has the flags and puts the rest together, machine.go says what it runs on,
-// profile.go profiles the load generator, or the whole machine.
-// The work is in internal: load (the load generator), systems (what is compared),
-// rows (what is measured), report (what comes out), samples (what a machine works on).
+// make bench-peers runs it. README.md describes the workloads and flags.
 package main
 
 import (
@@ -45,34 +39,33 @@ func main() {
 
 // flags is the command line.
 type flags struct {
-	trivet, systems, rows, dir, out, docs, plots, from string
-	cpuProfile, memProfile, pgo                        string
-	port, rounds, failovers                            int
-	warmup, measure                                    time.Duration
-	quick, perf                                        bool
+	trivet, systems, rows, dir, out, from string
+	cpuProfile, memProfile, pgo           string
+	port, keys, rounds, failovers         int
+	warmup, measure                       time.Duration
+	quick, perf                           bool
 }
 
 func parse(args []string) (*flags, error) {
 	f := &flags{}
 	set := flag.NewFlagSet("bench", flag.ContinueOnError)
-	set.StringVar(&f.trivet, "trivet", "../../bin/trivet", "cmd/trivet, built")
-	set.StringVar(&f.systems, "systems", "trivet,etcd,postgres,redis", "what to measure; one that is not installed is left out")
-	set.StringVar(&f.rows, "rows", "", "a regular expression of the ids of rows to measure, as put-64|txn-64; all where it is empty")
-	set.StringVar(&f.dir, "dir", "", "a folder on the disk that is to be measured, in which the servers' data have one of their own until the end; that of temporary files where it is empty")
-	set.StringVar(&f.out, "out", "../../bench-report", "the folder of report.json, report.md and the plots")
-	set.StringVar(&f.docs, "docs", "", "a document whose marked section is written anew, with plots in the folder -plots beside it")
-	set.StringVar(&f.plots, "plots", "performance", "with -docs: the folder of the plots")
-	set.StringVar(&f.from, "from", "", "a report.json to make the report of again, with nothing measured; several, separated by commas, of runs on one machine are put together, and what more than one measured counts with the rounds of all")
-	set.IntVar(&f.port, "port", 0, "first port of the servers; 0: any that are free")
-	set.StringVar(&f.cpuProfile, "cpuprofile", "", "a file for a CPU profile of the load generator with the clients in it")
-	set.StringVar(&f.memProfile, "memprofile", "", "a file for an allocation profile of the same")
-	set.StringVar(&f.pgo, "pgo", "", "with -systems trivet: a file for a CPU profile of the servers in all closed loops together, which the compiler optimises for")
-	set.BoolVar(&f.perf, "perf", false, "with -systems trivet: sample the whole machine with Linux's perf during each closed loop, and write to where.md what its time goes to, in per cent of what was not idle, first of plain HTTP, then of the Go client; the figures suffer")
-	set.BoolVar(&f.quick, "quick", false, "minutes instead of hours: fewer keys, one short round")
-	set.IntVar(&f.rounds, "rounds", 0, "rounds, instead of the plan's")
-	set.IntVar(&f.failovers, "failovers", 0, "kills for each way, instead of the plan's")
-	set.DurationVar(&f.warmup, "warmup", 0, "warming up of each closed loop, instead of the plan's")
-	set.DurationVar(&f.measure, "measure", 0, "measured time of each closed loop, instead of the plan's")
+	set.StringVar(&f.trivet, "trivet", "../../bin/trivet", "path of the trivet binary")
+	set.StringVar(&f.systems, "systems", "trivet,etcd,postgres,redis", "systems to measure; those that are not installed are skipped")
+	set.StringVar(&f.rows, "rows", "", "regular expression that selects rows by ID, such as put-64|txn-64 (default: all)")
+	set.StringVar(&f.dir, "dir", "", "directory on the disk to measure (default: the temporary directory)")
+	set.StringVar(&f.out, "out", "../../bench-report", "directory for report.json, report.md and the plots")
+	set.StringVar(&f.from, "from", "", "comma-separated report.json files from one machine to merge into a report, without measuring")
+	set.IntVar(&f.port, "port", 0, "first port for the servers (default: any free ports)")
+	set.StringVar(&f.cpuProfile, "cpuprofile", "", "write a CPU profile of the load generator and its clients to this file")
+	set.StringVar(&f.memProfile, "memprofile", "", "write an allocation profile of the load generator and its clients to this file")
+	set.StringVar(&f.pgo, "pgo", "", "with -systems trivet: write a CPU profile of the servers to this file, for profile-guided optimization")
+	set.BoolVar(&f.perf, "perf", false, "with -systems trivet: sample the machine with Linux perf and write where.md; this lowers the results")
+	set.BoolVar(&f.quick, "quick", false, "run one short round with fewer keys")
+	set.IntVar(&f.keys, "keys", 0, "override the number of keys, in rows that do not specify one")
+	set.IntVar(&f.rounds, "rounds", 0, "override the number of rounds")
+	set.IntVar(&f.failovers, "failovers", 0, "override the number of leader kills per client")
+	set.DurationVar(&f.warmup, "warmup", 0, "override the warm-up time of each workload")
+	set.DurationVar(&f.measure, "measure", 0, "override the measured time of each workload")
 	if err := set.Parse(args); err != nil {
 		return nil, err
 	}
@@ -80,7 +73,9 @@ func parse(args []string) (*flags, error) {
 	case set.NArg() > 0:
 		return nil, fmt.Errorf("unknown argument %q", set.Arg(0))
 	case f.pgo != "" && (f.systems != "trivet" || f.perf || f.from != ""):
-		return nil, errors.New("-pgo is with -systems trivet, and without -perf and -from")
+		return nil, errors.New("-pgo requires -systems trivet, and cannot be combined with -perf or -from")
+	case f.keys != 0 && f.keys <= 100:
+		return nil, errors.New("-keys must be greater than 100")
 	case f.rounds < 0 || f.failovers < 0 || f.warmup < 0 || f.measure < 0:
 		return nil, errors.New("-rounds, -failovers, -warmup and -measure must not be negative")
 	}
@@ -92,6 +87,9 @@ func (f *flags) plan() (rows.Plan, error) {
 	p := rows.Full()
 	if f.quick {
 		p = rows.Quick()
+	}
+	if f.keys > 0 {
+		p.Keys = f.keys
 	}
 	if f.rounds > 0 {
 		p.Rounds = f.rounds
@@ -127,11 +125,6 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	if f.docs != "" {
-		if _, err := os.Stat(f.docs); err != nil {
-			return err // not after an hour
-		}
-	}
 	if f.pgo != "" {
 		if _, err := os.Stat(filepath.Dir(f.pgo)); err != nil {
 			return fmt.Errorf("-pgo: %w", err)
@@ -153,8 +146,6 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	fmt.Println(d.Table())
-	fmt.Println(d.Targets())
-	fmt.Println(d.RedisTargets())
 	fmt.Print(d.Failures())
 	return f.write(d)
 }
@@ -299,24 +290,18 @@ func (f *flags) choose(ctx context.Context, d *report.Data, profiled *samples.Se
 	return chosen, nil
 }
 
-// write writes the report and the plots and, where it is asked for, the document.
+// write writes the report and the plots.
 func (f *flags) write(d *report.Data) error {
 	if err := d.WritePlots(f.out); err != nil {
 		return err
 	}
 	text := filepath.Join(f.out, "report.md")
-	if err := os.WriteFile(text, []byte("# Side by side\n\n"+d.Markdown("")), 0o644); err != nil {
+	if err := os.WriteFile(text, []byte("# Side by side\n\n"+d.Markdown()), 0o644); err != nil {
 		return err
 	}
 	log.Printf("report: %s", text)
 	if n := d.Failed(); n > 0 {
-		return fmt.Errorf("%d measurements failed, as the report says; no document was changed", n)
+		return fmt.Errorf("%d measurements failed; see the report", n)
 	}
-	if f.docs == "" {
-		return nil
-	}
-	if err := report.WriteSection(f.docs, d.Markdown(f.plots)); err != nil {
-		return err
-	}
-	return d.WritePlots(filepath.Join(filepath.Dir(f.docs), f.plots))
+	return nil
 }

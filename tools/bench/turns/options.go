@@ -18,15 +18,14 @@ import (
 
 const usage = `usage: turns [flags] CONTESTANT…
 
-A contestant is SYSTEM:WAY, one of trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http,
-postgres:go and redis:go. For Trivet, :PATH of its program may follow, and :PATH of another build of turns,
-whose clients it then uses. Ratios are to the first contestant.
+A contestant is SYSTEM:CLIENT: trivet:go, trivet:http, trivet:nethttp, trivet:etcd, etcd:go, etcd:http, postgres:go
+or redis:go. For Trivet, append :PATH to select the server binary, and a second :PATH to use the clients of another
+build of turns. Ratios are relative to the first contestant.
 
-trivet1 and trivet2, in place of trivet, have one and two members. They show what replication costs.
+trivet1 and trivet2 run one and two members, to show the cost of replication.
 
-floor1:go, floor2:go and floor3:go are one, two and three processes that only pass puts on and sync them.
-With rows like put-1 and put-64 they show how much of the time is the machine's.
-raft2:go and raft3:go do the same through hashicorp/raft, with its goroutines and asynchronous writes.
+floor1:go, floor2:go and floor3:go are baselines of one to three processes that only forward and sync puts.
+raft2:go and raft3:go do the same through hashicorp/raft.
 
 `
 
@@ -54,15 +53,15 @@ func parseOptions(args []string, help io.Writer) (options, error) {
 		fmt.Fprint(help, usage)
 		set.PrintDefaults()
 	}
-	loops := set.String("rows", "put-64", "the loops, separated by commas: "+strings.Join(rows.Loops(), ", ")+".\n"+rows.ShapeUsage)
-	set.IntVar(&o.turns, "turns", 20, "how many turns each contestant has at each row")
-	set.DurationVar(&o.plan.Warmup, "warmup", 100*time.Millisecond, "warming up of each turn")
+	loops := set.String("rows", "put-64", "comma-separated workloads: "+strings.Join(rows.Loops(), ", ")+".\n"+rows.ShapeUsage)
+	set.IntVar(&o.turns, "turns", 20, "number of turns per contestant and row")
+	set.DurationVar(&o.plan.Warmup, "warmup", 100*time.Millisecond, "warm-up time of each turn")
 	set.DurationVar(&o.plan.Measure, "measure", 400*time.Millisecond, "measured time of each turn")
-	keys := set.String("keys", strconv.Itoa(o.plan.Keys), "how many keys there are, more than 100; or a number for each contestant, separated by commas")
-	set.IntVar(&o.plan.ValueBytes, "value", o.plan.ValueBytes, "bytes of each value, up to 1 MiB")
+	keys := set.String("keys", strconv.Itoa(o.plan.Keys), "number of keys (more than 100), or one number per contestant, separated by commas")
+	set.IntVar(&o.plan.ValueBytes, "value", o.plan.ValueBytes, "value size in bytes, up to 1 MiB")
 	set.BoolVar(&o.freeze, "freeze", false, fmt.Sprintf(
-		"stop each contestant's servers during the others' turns, which may take %v together: snapshots and collections then count against their own", rows.LongestFreeze))
-	set.StringVar(&o.compete, "compete", "", "be this contestant, for another process of turns")
+		"stop each contestant's servers during the others' turns, which may total %v, so that background work counts against the system that causes it", rows.LongestFreeze))
+	set.StringVar(&o.compete, "compete", "", "internal: run as this contestant")
 	if err := set.Parse(args); err != nil {
 		return o, err
 	}

@@ -146,18 +146,10 @@ func (d *Data) cell(row string, c Column) cell {
 	return out
 }
 
-// ratio returns what a row's target is compared with: the value to that of the base. It
-// is false where one of them is missing.
-//
-// Of runs that were put together it is the median of their ratios, as only what the same
-// hour of a machine has seen can be compared; where no run has both, the ratio of the
-// medians.
+// ratio returns the ratio of a column's value to the baseline, or false if either is missing. For joined runs it is the
+// median of their ratios, because machines vary over time; if no run has both values, it is the ratio of the medians.
 func (d *Data) ratio(row rows.Row, c Column) (float64, bool) {
-	return d.ratioTo(row, c, Column{rows.BaseSystem, rows.BaseWay})
-}
-
-// ratioTo is ratio with any column as the base.
-func (d *Data) ratioTo(row rows.Row, c, to Column) (float64, bool) {
+	to := Column{rows.BaseSystem, rows.BaseWay}
 	if row.Base != "" {
 		return d.ratioInRounds(row, c)
 	}
@@ -203,25 +195,6 @@ func (d *Data) run(n int) *Data {
 	one := *d
 	one.Results = slices.DeleteFunc(slices.Clone(d.Results), func(r rows.Result) bool { return r.Run != n })
 	return &one
-}
-
-// bestRounds is d with only the best result of each column in a row, from each run.
-func (d *Data) bestRounds(row rows.Row) *Data {
-	best := *d
-	best.Results = nil
-	for _, r := range d.Results {
-		if r.Row != row.ID || r.Unsupported || r.Error != "" {
-			continue
-		}
-		i := slices.IndexFunc(best.Results, func(b rows.Result) bool { return b.Run == r.Run && b.System == r.System && b.Way == r.Way })
-		switch {
-		case i < 0:
-			best.Results = append(best.Results, r)
-		case Reached(row, r.Value, best.Results[i].Value):
-			best.Results[i] = r
-		}
-	}
-	return &best
 }
 
 func (d *Data) ratioOfMedians(row rows.Row, c, to Column) (float64, bool) {

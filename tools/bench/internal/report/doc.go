@@ -1,6 +1,3 @@
-// Package report says what a run has measured: as JSON with everything (data.go), as
-// tables in Markdown (table.go, targets.go, details.go), as plots (plot.go, svg.go), and in a
-// marked section of a document (section.go). All but the first are made from the
-// JSON, so that they can be made again without a run; join.go puts the JSON of several
-// runs together.
+// Package report stores the results of a run as JSON, and renders them as Markdown tables and SVG plots. Everything is
+// derived from the JSON, so a report can be regenerated, or joined with others, without measuring again.
 package report

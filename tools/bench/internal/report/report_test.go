@@ -56,15 +56,14 @@ func TestRatios(t *testing.T) {
 	for _, test := range []struct {
 		row, way string
 		ratio    float64
-		reached  bool
 	}{
-		{"put-64", "http", 2.5, true},      // of medians
-		{"put-64", "go", 7.999, false},     // at least 8
-		{"put-1", "http", 0.28, true},      // at most
-		{"put-1", "go", 0.7, false},        //
-		{"memory", "http", 0.6, false},     // to the one way that it was measured by
-		{"snapshot", "go", 1.05, true},     // to nothing
-		{"put-at-2000", "go", 0.79, false}, // to itself with fewer keys, round by round
+		{"put-64", "http", 2.5}, // of medians
+		{"put-64", "go", 7.999},
+		{"put-1", "http", 0.28},
+		{"put-1", "go", 0.7},
+		{"memory", "http", 0.6},     // to the one way that it was measured by
+		{"snapshot", "go", 1.05},    // to nothing
+		{"put-at-2000", "go", 0.79}, // to itself with fewer keys, round by round
 	} {
 		for _, row := range d.Rows {
 			if row.ID != test.row {
@@ -73,7 +72,6 @@ func TestRatios(t *testing.T) {
 			ratio, ok := d.ratio(row, Column{"trivet", test.way})
 			require.True(t, ok, test.row)
 			require.InDelta(t, test.ratio, ratio, 1e-9, test.row)
-			require.Equal(t, test.reached, Reached(row, ratio, row.Targets[test.way]), test.row)
 		}
 	}
 	_, ok := d.ratio(rows.Row{ID: "get-64"}, Column{"trivet", "go"})
@@ -90,74 +88,20 @@ func TestTable(t *testing.T) {
 	require.NotContains(t, table, "Redis", "it was left out")
 }
 
-func TestTargets(t *testing.T) {
-	text := example().Targets()
-	require.Contains(t, text, "| put, 64 callers | 2.5× | ≥ 2.5× | yes | 7.999× | ≥ 8.0× | no |")
-	require.Contains(t, text, "| put, 1 caller | 0.28× | ≤ 0.28× | yes | 0.70× | ≤ 0.28× | no |")
-	require.Contains(t, text, "to that at the fewest keys in the same round | – | ≥ 0.85× | not measured | 0.79× | ≥ 0.85× | no |")
-}
-
-func TestAVerdictThatRestsOnSlowRoundsIsUnclear(t *testing.T) {
-	for _, test := range []struct {
-		row          string
-		trivet, etcd []float64
-		want         string
-	}{
-		{"put-1", []float64{0.96, 1.1, 1.9}, []float64{7, 9, 2}, "| 0.16× | ≤ 0.28× | unclear (best rounds: 0.48×) |"},
-		{"put-1", []float64{0.5, 0.5, 0.6}, []float64{7, 9, 2}, "| 0.07× | ≤ 0.28× | yes |"},
-		{"put-64", []float64{40, 90, 50}, []float64{10, 10, 10}, "| 5.0× | ≥ 8.0× | unclear (best rounds: 9.0×) |"},
-		{"put-64", []float64{79.9, 79.9, 79.9}, []float64{9, 9, 10}, "| 8.9× | ≥ 8.0× | unclear (best rounds: 7.99×) |"},
-		{"put-64", []float64{40, 70, 50}, []float64{10, 10, 10}, "| 5.0× | ≥ 8.0× | no |"},
-	} {
-		d := &Data{Rows: rows.List(rows.Full()), Results: []rows.Result{{System: "trivet", Way: "go", Row: test.row, Round: 4, Error: "it broke"}}}
-		for system, values := range map[string][]float64{"trivet": test.trivet, "etcd": test.etcd} {
-			for i, v := range values {
-				d.Results = append(d.Results, rows.Result{System: system, Way: "go", Row: test.row, Round: i + 1, Value: v})
-			}
-		}
-		require.Contains(t, d.Targets(), test.want)
-	}
-}
-
-func TestWhatIsMeasuredInTurnsNeedsNoBestRounds(t *testing.T) {
-	d := example()
-	for i, r := range d.Results {
-		if r.System == "trivet" && r.Row == "put-at-2000" {
-			d.Results[i].Value *= 1.2
-		}
-	}
-	require.Contains(t, d.Targets(), "| 0.95× | ≥ 0.85× | yes |")
-}
-
-// The fastest round of one system in one hour says nothing about that of another system in another hour.
-func TestBestRoundsAreComparedWithinEachRun(t *testing.T) {
-	d := &Data{Rows: rows.List(rows.Full()), Runs: make([]time.Time, 3)}
-	for i, etcd := range []float64{10, 10, 30} {
-		d.Results = append(d.Results,
-			rows.Result{System: "trivet", Way: "go", Row: "put-64", Run: i + 1, Round: 1, Value: 90},
-			rows.Result{System: "etcd", Way: "go", Row: "put-64", Run: i + 1, Round: 1, Value: etcd})
-	}
-	require.Contains(t, d.Targets(), "| 9.0× | ≥ 8.0× | yes |")
-}
-
-func TestTargetsBesideRedis(t *testing.T) {
-	d := example()
-	require.Empty(t, d.RedisTargets(), "it was left out")
-	trivet := d.cell("put-64", Column{"trivet", "go"}).value
-	d.Results = append(d.Results, rows.Result{System: "redis", Way: "go", Row: "put-64", Round: 1, Value: 2 * trivet})
-	require.Contains(t, d.Markdown(""), "| put, 64 callers | 0.50× | ≥ 1.0× | no |")
+func TestScalingIsReported(t *testing.T) {
+	require.Contains(t, example().Markdown(), "2 thousand keys of 32 + 64 bytes, Trivet, Go client: 0.79×")
 }
 
 func TestMarkdownTellsWhatIsMissing(t *testing.T) {
-	text := example().Markdown("plots")
+	text := example().Markdown()
 	require.Contains(t, text, "redis was left out: redis-server is not installed")
 	require.Contains(t, text, "watch, Trivet, Go client, round 1 failed: it broke")
-	require.Contains(t, text, "](plots/throughput.svg)")
+	require.Contains(t, text, "](throughput.svg)")
 	require.Contains(t, text, "| etcd, Go client | 1,000 | 1.00 | 0 | 2.00 | 0 | 50.0 | 10.0 |")
 	require.NotContains(t, text, "quick run")
 	quick := example()
 	quick.Quick = true
-	require.Contains(t, quick.Markdown(""), "quick run")
+	require.Contains(t, quick.Markdown(), "quick run")
 }
 
 // TestPlotsAreXML: whatever a title has in it.
@@ -180,8 +124,8 @@ func TestPlotsAreXML(t *testing.T) {
 	}
 	empty := &Data{Plan: rows.Full(), Rows: rows.List(rows.Full())}
 	require.Empty(t, empty.Plots())
-	require.NotEmpty(t, empty.Markdown(""))
-	require.NotContains(t, empty.Markdown(""), "Latencies")
+	require.NotEmpty(t, empty.Markdown())
+	require.NotContains(t, empty.Markdown(), "Latencies")
 }
 
 func TestLogScale(t *testing.T) {
@@ -201,28 +145,13 @@ func TestNumber(t *testing.T) {
 	require.Equal(t, "0.05", Ratio(0.05))
 }
 
-func TestReplaceSection(t *testing.T) {
-	doc := "before\n" + sectionBegin + "\nold\n" + sectionEnd + "\nafter\n"
-	once, err := ReplaceSection(doc, "new\n")
-	require.NoError(t, err)
-	require.Equal(t, "before\n"+sectionBegin+"\n\nnew\n\n"+sectionEnd+"\nafter\n", once)
-	twice, err := ReplaceSection(once, "new\n")
-	require.NoError(t, err)
-	require.Equal(t, once, twice)
-	for _, bad := range []string{"none", sectionBegin, doc + sectionEnd, sectionEnd + sectionBegin} {
-		same, err := ReplaceSection(bad, "new")
-		require.Error(t, err)
-		require.Equal(t, bad, same)
-	}
-}
-
 func TestDataIsReadAsItWasWritten(t *testing.T) {
 	d := example()
 	path := filepath.Join(t.TempDir(), "report.json")
 	require.NoError(t, d.Write(path))
 	again, err := Read(path)
 	require.NoError(t, err)
-	require.Equal(t, d.Markdown("x"), again.Markdown("x"))
+	require.Equal(t, d.Markdown(), again.Markdown())
 	left, err := os.ReadDir(filepath.Dir(path))
 	require.NoError(t, err)
 	require.Len(t, left, 1)
@@ -258,7 +187,7 @@ func TestRunsArePutTogether(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, whole.Rows, d.Rows, "in the order of the report, whichever run has them")
 	require.Equal(t, whole.Table(), d.Table())
-	require.Equal(t, whole.Targets(), d.Targets())
+	require.Equal(t, whole.scaling(), d.scaling())
 	require.Equal(t, whole.LeftOut, d.LeftOut, "what one of them measured was not left out")
 	require.Contains(t, d.Setting(), "2026-01-02, in 1h30m0s, in 2 runs of some rows each")
 	require.Contains(t, d.Setting(), "took 0.180 ms", "the median of the runs")
@@ -282,7 +211,8 @@ func TestRoundsOfAllRunsCount(t *testing.T) {
 	require.Contains(t, d.Setting(), "That is in each run")
 
 	// The machine was ten times as fast, for both systems alike.
-	require.Equal(t, first.Targets(), d.Targets())
+	ratio, _ := d.ratio(rows.Row{ID: "put-64"}, Column{"trivet", "http"})
+	require.InDelta(t, 2.5, ratio, 1e-9)
 
 	third := example()
 	third.Began = third.Began.Add(2 * time.Hour)

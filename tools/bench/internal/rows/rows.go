@@ -13,18 +13,9 @@ type Row struct {
 	Title string `json:"title"`
 	// Unit is of Result.Value.
 	Unit string `json:"unit"`
-	// Lower says that less is better.
-	Lower bool `json:"lower,omitempty"`
-	// Targets are what Trivet is to reach, by its ways: a ratio to the base, at least
-	// that or, where less is better, at most. The base is etcd through its Go client
-	// in the same row unless Own or Base say otherwise.
-	Targets map[string]float64 `json:"targets,omitempty"`
-	// ToRedis is what the Go client is to reach at least, as a ratio to Redis; 0 for nothing.
-	ToRedis float64 `json:"to_redis,omitempty"`
 	// Base is the row that the ratio is to, of the same system and way.
 	Base string `json:"base,omitempty"`
-	// Own says that the value is a ratio itself, and is compared with the target as
-	// it is.
+	// Own reports whether the value is itself a ratio.
 	Own bool `json:"own,omitempty"`
 }
 
@@ -57,38 +48,32 @@ type Result struct {
 	Error string `json:"error,omitempty"`
 }
 
-func both(http, client float64) map[string]float64 {
-	return map[string]float64{"http": http, "go": client}
-}
-
 // List returns the rows of a plan, in the order of the report.
 func List(p Plan) []Row {
 	rows := []Row{
-		{ID: "put-1", Title: "put, 1 caller", Unit: "ms (p50)", Lower: true, Targets: both(0.28, 0.28)},
-		{ID: "put-64", Title: "put, 64 callers", Unit: "ops/s", Targets: map[string]float64{"http": 2.5, "go": 8, "nethttp": 2.2, "etcd": 2}, ToRedis: 1},
-		{ID: "put-256", Title: "put, 256 callers", Unit: "ops/s", Targets: both(2.5, 8), ToRedis: 1},
-		{ID: "get-1", Title: "linearizable get, 1 caller", Unit: "ms (p50)", Lower: true},
-		{ID: "get-64", Title: "linearizable get, 64 callers", Unit: "ops/s", Targets: map[string]float64{"http": 2.5, "go": 8, "nethttp": 1.8, "etcd": 1.7}, ToRedis: 1.2},
-		{ID: "get-256", Title: "linearizable get, 256 callers", Unit: "ops/s", Targets: both(2.5, 8), ToRedis: 1.2},
-		{ID: "stale-256", Title: "stale get, 256 callers", Unit: "ops/s", Targets: both(2, 8)},
-		{ID: "mix-64", Title: "90 gets to 10 puts, 64 callers", Unit: "ops/s", Targets: both(2.5, 8), ToRedis: 1},
-		{ID: "scan-16", Title: "scan of 100 keys, 16 callers", Unit: "ops/s", Targets: both(4, 5)},
-		{ID: "txn-64", Title: "txn of a compare and two puts, 64 callers", Unit: "ops/s", Targets: both(3, 8), ToRedis: 1},
-		{ID: "watch", Title: "watch, 100 watches of one client, 16 writers", Unit: "events/s", Targets: map[string]float64{"http": 3, "go": 5, "etcd": 3}},
-		{ID: "watch-each", Title: "watch, 100 clients with a watch each, 16 writers", Unit: "events/s", Targets: map[string]float64{"http": 3, "go": 5, "etcd": 3}},
-		{ID: "failover", Title: "gap after kill -9 of the leader", Unit: "ms", Lower: true, Targets: both(0.05, 0.05)},
-		{ID: "memory", Title: "memory per node, " + Count(p.Million) + " keys", Unit: "MiB", Lower: true, Targets: map[string]float64{"http": 0.35}},
-		{ID: "restart", Title: "restart to the first linearizable read, " + Count(p.Million) + " keys", Unit: "s", Lower: true, Targets: map[string]float64{"http": 0.25}},
-		{ID: "snapshot", Title: "put p99 while a backup of " + Count(p.Million) + " keys is taken, to p99 without, 16 callers", Unit: "times", Lower: true,
-			Targets: both(1.1, 1.1), Own: true},
-		{ID: "own-snapshot", Title: "put p99 while a member writes a snapshot of " + Count(p.Million) + " keys, to p99 without, 16 callers", Unit: "times", Lower: true,
-			Targets: map[string]float64{"http": 1.1}, Own: true},
+		{ID: "put-1", Title: "put, 1 caller", Unit: "ms (p50)"},
+		{ID: "put-64", Title: "put, 64 callers", Unit: "ops/s"},
+		{ID: "put-256", Title: "put, 256 callers", Unit: "ops/s"},
+		{ID: "get-1", Title: "linearizable get, 1 caller", Unit: "ms (p50)"},
+		{ID: "get-64", Title: "linearizable get, 64 callers", Unit: "ops/s"},
+		{ID: "get-256", Title: "linearizable get, 256 callers", Unit: "ops/s"},
+		{ID: "stale-256", Title: "stale get, 256 callers", Unit: "ops/s"},
+		{ID: "mix-64", Title: "90 gets to 10 puts, 64 callers", Unit: "ops/s"},
+		{ID: "scan-16", Title: "scan of 100 keys, 16 callers", Unit: "ops/s"},
+		{ID: "txn-64", Title: "txn of a compare and two puts, 64 callers", Unit: "ops/s"},
+		{ID: "watch", Title: "watch, 100 watches of one client, 16 writers", Unit: "events/s"},
+		{ID: "watch-each", Title: "watch, 100 clients with a watch each, 16 writers", Unit: "events/s"},
+		{ID: "failover", Title: "gap after kill -9 of the leader", Unit: "ms"},
+		{ID: "memory", Title: "memory per node, " + Count(p.Million) + " keys", Unit: "MiB"},
+		{ID: "restart", Title: "restart to the first linearizable read, " + Count(p.Million) + " keys", Unit: "s"},
+		{ID: "snapshot", Title: "put p99 while a backup of " + Count(p.Million) + " keys is taken, to p99 without, 16 callers", Unit: "times", Own: true},
+		{ID: "own-snapshot", Title: "put p99 while a member writes a snapshot of " + Count(p.Million) + " keys, to p99 without, 16 callers", Unit: "times", Own: true},
 	}
 	for i, n := range p.Sizes {
 		for _, kind := range []string{"put", "get"} {
 			r := Row{ID: sizeID(kind, n), Title: fmt.Sprintf("%s, 64 callers, %s keys of 32 + %d bytes", kind, Count(n), p.SmallBytes), Unit: "ops/s"}
 			if i > 0 && i == len(p.Sizes)-1 {
-				r.Base, r.Targets = sizeID(kind, p.Sizes[0]), both(0.85, 0.85)
+				r.Base = sizeID(kind, p.Sizes[0])
 			}
 			rows = append(rows, r)
 		}
