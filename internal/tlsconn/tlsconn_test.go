@@ -3,6 +3,7 @@ package tlsconn
 import (
 	"bytes"
 	"crypto/tls"
+	"fmt"
 	"io"
 	"net"
 	"net/http/httptest"
@@ -133,5 +134,47 @@ func TestFewReadsForAMessage(t *testing.T) {
 		require.Equal(t, message, got)
 		require.LessOrEqual(t, calls.reads.Load()-before, c.reads, "%d: %d bytes", i, c.size)
 		require.Nil(t, from.below.in)
+	}
+}
+
+// BenchmarkRoundTrip compares Conn with plain crypto/tls, for a message and a one-byte response over loopback.
+func BenchmarkRoundTrip(b *testing.B) {
+	server := httptest.NewTLSServer(nil) // for its certificate
+	server.Close()
+	config := &tls.Config{Certificates: server.TLS.Certificates, InsecureSkipVerify: true, DynamicRecordSizingDisabled: true}
+	for _, size := range []int{1 << 10, 64 << 10} {
+		for _, buffered := range []bool{false, true} {
+			b.Run(fmt.Sprintf("bytes=%d/buffered=%t", size, buffered), func(b *testing.B) {
+				ln, err := net.Listen("tcp", "127.0.0.1:0")
+				require.NoError(b, err)
+				defer ln.Close()
+				dialed, err := net.Dial("tcp", ln.Addr().String())
+				require.NoError(b, err)
+				accepted, err := ln.Accept()
+				require.NoError(b, err)
+				var from, to net.Conn = tls.Client(dialed, config), tls.Server(accepted, config)
+				if buffered {
+					from, to = Client(dialed, config), Server(accepted, config)
+				}
+				defer from.Close()
+				go func() {
+					defer to.Close()
+					for message := make([]byte, size); ; {
+						if _, err := io.ReadFull(to, message); err != nil {
+							return
+						}
+						_, _ = to.Write(message[:1])
+					}
+				}()
+				for message := make([]byte, size); b.Loop(); {
+					if _, err = from.Write(message); err == nil {
+						_, err = io.ReadFull(from, message[:1])
+					}
+					if err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
 	}
 }
