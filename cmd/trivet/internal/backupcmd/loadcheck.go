@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
+	"unicode"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
@@ -173,7 +175,11 @@ func (l *fileLoad) dryRun(in io.Reader, out io.Writer) error {
 		if p.TTL > 0 {
 			ttl = fmt.Sprintf("  (TTL %v)", p.TTL)
 		}
-		if _, err := fmt.Fprintf(out, "%s  %s%s\n", connect.Printable(p.Key), connect.Printable(p.Value), ttl); err != nil {
+		value := string(p.Value)
+		if l.rows == nil || strings.ContainsFunc(value, unicode.IsControl) { // JSON escapes only some of them
+			value = connect.Printable(value)
+		}
+		if _, err := fmt.Fprintf(out, "%s  %s%s\n", connect.Printable(p.Key), value, ttl); err != nil {
 			return err
 		}
 	}

@@ -116,8 +116,12 @@ func (c *converter) keyText(members []jsonobj.Member, name string) (string, erro
 		return "", fmt.Errorf("the key field %q is an object or array", name)
 	}
 	text := jsonobj.Unquote(value)
-	if _, typed := c.types[name]; !typed && strings.Contains(text, "E+") && roundedID.MatchString(text) {
+	switch _, typed := c.types[name]; {
+	case typed:
+	case strings.Contains(text, "E+") && roundedID.MatchString(text):
 		return "", columnError(name, value, errRounded)
+	case strings.HasSuffix(text, ".0") && allDigits(text[:len(text)-2]): // how data frames write IDs that became floats
+		return "", columnError(name, value, errors.New("give the column the type integer to drop .0 from the key, or text to keep it"))
 	}
 	return text, nil
 }

@@ -3,6 +3,7 @@ package rowfile
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -15,6 +16,9 @@ const maxTitleRows = 20
 
 // separatorLine matches the line with which Excel names the separator.
 var separatorLine = regexp.MustCompile(`^(?i)"?sep=([^\r\n"])"?[ ,;\t]*[\r\n]`)
+
+// laterJSON matches JSON that starts after the first line.
+var laterJSON = regexp.MustCompile(`\n(\[\s*)?\{\s*"`)
 
 // layout describes the start of a CSV file.
 type layout struct {
@@ -52,6 +56,8 @@ func findLayout(head []byte, o *Options) (layout, error) {
 		return best, nil
 	case !utf8.ValidString(strings.Join(widest.names, "")):
 		return best, fmt.Errorf("line %d: %w", widest.headerLine, errNotUTF8)
+	case laterJSON.Match(head):
+		return best, errors.New("the input looks like JSON with other text before it: remove that text")
 	case o.Columns != nil:
 		return best, fmt.Errorf("line %d has %d columns, but --columns names %d: check the list, or use --separator", max(1, widest.headerLine), len(widest.names), len(o.Columns))
 	}

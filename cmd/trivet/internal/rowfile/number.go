@@ -29,17 +29,14 @@ var (
 type numberParser struct {
 	// mark is the decimal mark, or 0 if it is inferred from each value.
 	mark byte
-	// pointIsDecimal resolves values such as 1.234.
+	// pointIsDecimal resolves values such as 1.234, unless they are to be integers.
 	pointIsDecimal bool
 	// inferred is the mark of the earlier values, or 0.
 	inferred byte
 }
 
 func (p *numberParser) parse(text string, integer bool) (string, error) {
-	text, negative := strings.CutPrefix(normalizeNumber.Replace(text), "-")
-	if !negative {
-		text = strings.TrimPrefix(text, "+")
-	}
+	text, negative := cutSign(normalizeNumber.Replace(text))
 	text, exponentText, scientific := strings.Cut(text, "e")
 	exponent, err := strconv.ParseInt(exponentText, 10, 16)
 	if scientific && err != nil {
@@ -47,7 +44,7 @@ func (p *numberParser) parse(text string, integer bool) (string, error) {
 	}
 	mark := p.mark
 	if mark == 0 {
-		if mark, err = p.inferMark(text, scientific); err != nil {
+		if mark, err = p.inferMark(text, scientific, integer); err != nil {
 			return "", err
 		}
 	}
@@ -83,8 +80,22 @@ func (p *numberParser) parse(text string, integer bool) (string, error) {
 	return number, nil
 }
 
+// cutSign removes the sign of a number. Accounting formats write -5 as (5) or 5-.
+func cutSign(text string) (unsigned string, negative bool) {
+	if strings.HasPrefix(text, "(") && strings.HasSuffix(text, ")") {
+		return text[1 : len(text)-1], true
+	}
+	if unsigned, negative = strings.CutPrefix(text, "-"); negative {
+		return unsigned, true
+	}
+	if unsigned, negative = strings.CutSuffix(text, "-"); negative {
+		return unsigned, true
+	}
+	return strings.TrimPrefix(text, "+"), false
+}
+
 // inferMark returns the decimal mark that an unsigned number implies, or 0 if it has neither point nor comma.
-func (p *numberParser) inferMark(text string, scientific bool) (byte, error) {
+func (p *numberParser) inferMark(text string, scientific, integer bool) (byte, error) {
 	last := strings.LastIndexAny(text, ".,")
 	if last < 0 {
 		return 0, nil
@@ -92,7 +103,7 @@ func (p *numberParser) inferMark(text string, scientific bool) (byte, error) {
 	switch mark := text[last]; {
 	case strings.IndexByte(text, mark) < last: // only a group separator can repeat
 		return '.' + ',' - mark, nil
-	case scientific, len(text)-last != 4, mark == '.' && p.pointIsDecimal, !groupedDigits.MatchString(text):
+	case scientific, len(text)-last != 4, mark == '.' && p.pointIsDecimal && !integer, !groupedDigits.MatchString(text):
 		return mark, nil
 	}
 	return 0, errAmbiguousNumber

@@ -98,6 +98,8 @@ func TestNothingIsDroppedSilently(t *testing.T) {
 		"id\n1.23457E+18\n":                  {`2 bad: column "id": invalid value "1.23457E+18": a spreadsheet`},
 		"id,a\n1,x\n2,\"y\n3,z\n":            {`2 u/1`, `error: line 3: a quoted field has no closing quote`},
 		"1,x\n2,y\n":                         {`error: no header has the key columns ["id"]; line 1 has ["1" "x"]`},
+		"id\n7.0\n":                          {`2 bad: column "id": invalid value "7.0": give the column the type integer`},
+		"# users\n{\"id\":1}\n":              {`error: the input looks like JSON`},
 		"id,a,a\n":                           {`error: line 1: two columns are named "a"`},
 		"PK\x03\x04":                         {`error: this is a workbook`},
 		"":                                   {`1 warning: the input is empty`},

@@ -29,6 +29,7 @@ func TestNumbers(t *testing.T) {
 		{want: map[string]string{
 			"19.90": "19.90", "+007": "7", "-.5": "-0.5", "5.": "5", "-0": "0", "\u221219,9": "-19.9", "0,125": "0.125", "1234,567": "1234.567",
 			"1,234,567": "1234567", "1.234.567,891": "1234567.891", "1'234.567": "1234.567", "12,34,567.5": "1234567.5", "1,234E+05": "1.234e5",
+			"(1,234.5)": "-1234.5", "5-": "-5", "-5-": "!expected a number",
 			"1,234": "!--decimal-mark", "1.234": "!--decimal-mark", "1,2,3": "!expected a number", "12 34": "!expected a number",
 			"$5": "!currency", "NaN": "!expected a number", "-": "!expected a number", "1e": "!expected a number", "1e309": "!exponent",
 			strings.Repeat("9", 38): strings.Repeat("9", 38), strings.Repeat("9", 39): "!38 significant",
@@ -36,6 +37,7 @@ func TestNumbers(t *testing.T) {
 		{parser: numberParser{pointIsDecimal: true}, want: map[string]string{"1.234": "1.234", "1,234": "!--decimal-mark"}},
 		{parser: numberParser{mark: ','}, want: map[string]string{"1.234": "1234", "1,234": "1.234", "1.5": "!expected a number"}},
 		{parser: numberParser{mark: '.'}, want: map[string]string{"1.234": "1.234", "1,234": "1234", "1,5": "!expected a number"}},
+		{parser: numberParser{pointIsDecimal: true}, integer: true, want: map[string]string{"12.000": "!--decimal-mark"}},
 		{integer: true, want: map[string]string{"18446744073709551615": "18446744073709551615", "3.0": "3", "3.5": "!an integer", "1.2E+18": "!spreadsheet"}},
 	} {
 		for input, want := range c.want {
