@@ -52,6 +52,14 @@ var codes = map[Code]CodeInfo{
 	Code_HTTPS_REQUIRED:         {"https_required", http.StatusUpgradeRequired, "This port speaks HTTPS", true},
 	Code_WRONG_MEMBER:           {"wrong_member", http.StatusMisdirectedRequest, "Another member can do this", true},
 	Code_LEASE_EXISTS:           {"lease_exists", http.StatusConflict, "The lease already exists", false},
+	Code_OUT_OF_BOUNDS:          {"out_of_bounds", http.StatusConflict, "The counter would pass its bound", false},
+	Code_NO_TTL:                 {"no_ttl", http.StatusConflict, "The key has no TTL", false},
+	Code_NOT_A_DOCUMENT:         {"not_a_document", http.StatusConflict, "The value is not a valid JSON document", false},
+	Code_JOB_LOST:               {"job_lost", http.StatusConflict, "The receipt is no longer valid", false},
+	Code_INDEX_CONFLICT:         {"index_conflict", http.StatusConflict, "The index conflicts with existing indexes", false},
+	Code_INDEX_NOT_READY:        {"index_not_ready", http.StatusConflict, "The index is not ready", false},
+	Code_NOT_UNIQUE:             {"not_unique", http.StatusConflict, "Another document has the same indexed values", false},
+	Code_NOT_INDEXABLE:          {"not_indexable", http.StatusConflict, "A unique index cannot index the document", false},
 	Code_INTERNAL:               {"internal", http.StatusInternalServerError, "Internal server error", false},
 }
 
@@ -80,10 +88,19 @@ func CodeByName(name string) (Code, bool) {
 	return c, ok
 }
 
+// Cause returns the most specific code of the problem: its reason if this version knows it, and
+// otherwise its code. JSON responses and error messages use it.
+func (p *Problem) Cause() Code {
+	if _, known := codes[p.GetReason()]; known && p.GetReason() != Code_OK {
+		return p.Reason
+	}
+	return p.GetCode()
+}
+
 // Error makes a Problem an error: "precondition_failed: mod_revision is 7".
 func (p *Problem) Error() string {
 	if p.Detail == "" {
-		return p.Code.Info().Name
+		return p.Cause().Info().Name
 	}
-	return p.Code.Info().Name + ": " + p.Detail
+	return p.Cause().Info().Name + ": " + p.Detail
 }

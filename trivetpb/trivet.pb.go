@@ -73,6 +73,22 @@ const (
 	Code_WRONG_MEMBER Code = 34
 	// LEASE_EXISTS means that the requested lease ID is in use.
 	Code_LEASE_EXISTS Code = 35
+	// OUT_OF_BOUNDS means that a counter would pass its min or max.
+	Code_OUT_OF_BOUNDS Code = 36
+	// NO_TTL means that a touched key has no TTL of its own.
+	Code_NO_TTL Code = 37
+	// NOT_A_DOCUMENT means that a patched value is not valid JSON.
+	Code_NOT_A_DOCUMENT Code = 38
+	// JOB_LOST means that a receipt is no longer valid.
+	Code_JOB_LOST Code = 39
+	// INDEX_CONFLICT means that an index has another definition, or that there are too many.
+	Code_INDEX_CONFLICT Code = 40
+	// INDEX_NOT_READY means that a queried index is being built or has failed.
+	Code_INDEX_NOT_READY Code = 41
+	// NOT_UNIQUE and NOT_INDEXABLE mean that a unique index rejects a document. They occur as
+	// Problem.reason.
+	Code_NOT_UNIQUE    Code = 42
+	Code_NOT_INDEXABLE Code = 43
 )
 
 // Enum value maps for Code.
@@ -114,6 +130,14 @@ var (
 		33: "HTTPS_REQUIRED",
 		34: "WRONG_MEMBER",
 		35: "LEASE_EXISTS",
+		36: "OUT_OF_BOUNDS",
+		37: "NO_TTL",
+		38: "NOT_A_DOCUMENT",
+		39: "JOB_LOST",
+		40: "INDEX_CONFLICT",
+		41: "INDEX_NOT_READY",
+		42: "NOT_UNIQUE",
+		43: "NOT_INDEXABLE",
 	}
 	Code_value = map[string]int32{
 		"OK":                     0,
@@ -152,6 +176,14 @@ var (
 		"HTTPS_REQUIRED":         33,
 		"WRONG_MEMBER":           34,
 		"LEASE_EXISTS":           35,
+		"OUT_OF_BOUNDS":          36,
+		"NO_TTL":                 37,
+		"NOT_A_DOCUMENT":         38,
+		"JOB_LOST":               39,
+		"INDEX_CONFLICT":         40,
+		"INDEX_NOT_READY":        41,
+		"NOT_UNIQUE":             42,
+		"NOT_INDEXABLE":          43,
 	}
 )
 
@@ -238,6 +270,66 @@ func (RangeOp_Sort) EnumDescriptor() ([]byte, []int) {
 	return file_trivet_proto_rawDescGZIP(), []int{6, 0}
 }
 
+type JobOp_Action int32
+
+const (
+	// ACK deletes a received job.
+	JobOp_ACK JobOp_Action = 0
+	// NACK makes a received job ready again, after delay_ms.
+	JobOp_NACK JobOp_Action = 1
+	// EXTEND restarts a received job's visibility timeout.
+	JobOp_EXTEND JobOp_Action = 2
+	// RETRY makes a dead or delayed job ready, and resets its attempts.
+	JobOp_RETRY JobOp_Action = 3
+	// DELETE deletes a job in any state.
+	JobOp_DELETE JobOp_Action = 4
+)
+
+// Enum value maps for JobOp_Action.
+var (
+	JobOp_Action_name = map[int32]string{
+		0: "ACK",
+		1: "NACK",
+		2: "EXTEND",
+		3: "RETRY",
+		4: "DELETE",
+	}
+	JobOp_Action_value = map[string]int32{
+		"ACK":    0,
+		"NACK":   1,
+		"EXTEND": 2,
+		"RETRY":  3,
+		"DELETE": 4,
+	}
+)
+
+func (x JobOp_Action) Enum() *JobOp_Action {
+	p := new(JobOp_Action)
+	*p = x
+	return p
+}
+
+func (x JobOp_Action) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JobOp_Action) Descriptor() protoreflect.EnumDescriptor {
+	return file_trivet_proto_enumTypes[2].Descriptor()
+}
+
+func (JobOp_Action) Type() protoreflect.EnumType {
+	return &file_trivet_proto_enumTypes[2]
+}
+
+func (x JobOp_Action) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JobOp_Action.Descriptor instead.
+func (JobOp_Action) EnumDescriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{12, 0}
+}
+
 type Precondition_Kind int32
 
 const (
@@ -275,11 +367,11 @@ func (x Precondition_Kind) String() string {
 }
 
 func (Precondition_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[2].Descriptor()
+	return file_trivet_proto_enumTypes[3].Descriptor()
 }
 
 func (Precondition_Kind) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[2]
+	return &file_trivet_proto_enumTypes[3]
 }
 
 func (x Precondition_Kind) Number() protoreflect.EnumNumber {
@@ -288,7 +380,7 @@ func (x Precondition_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Precondition_Kind.Descriptor instead.
 func (Precondition_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{9, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{15, 0}
 }
 
 type Compare_Target int32
@@ -299,6 +391,8 @@ const (
 	Compare_CREATE_REVISION Compare_Target = 2
 	Compare_MOD_REVISION    Compare_Target = 3
 	Compare_LEASE           Compare_Target = 4
+	// FIELD compares a field of a JSON document with the JSON scalar in value. From level 7.
+	Compare_FIELD Compare_Target = 5
 )
 
 // Enum value maps for Compare_Target.
@@ -309,6 +403,7 @@ var (
 		2: "CREATE_REVISION",
 		3: "MOD_REVISION",
 		4: "LEASE",
+		5: "FIELD",
 	}
 	Compare_Target_value = map[string]int32{
 		"VALUE":           0,
@@ -316,6 +411,7 @@ var (
 		"CREATE_REVISION": 2,
 		"MOD_REVISION":    3,
 		"LEASE":           4,
+		"FIELD":           5,
 	}
 )
 
@@ -330,11 +426,11 @@ func (x Compare_Target) String() string {
 }
 
 func (Compare_Target) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[3].Descriptor()
+	return file_trivet_proto_enumTypes[4].Descriptor()
 }
 
 func (Compare_Target) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[3]
+	return &file_trivet_proto_enumTypes[4]
 }
 
 func (x Compare_Target) Number() protoreflect.EnumNumber {
@@ -343,7 +439,7 @@ func (x Compare_Target) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Target.Descriptor instead.
 func (Compare_Target) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{10, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type Compare_Relation int32
@@ -388,11 +484,11 @@ func (x Compare_Relation) String() string {
 }
 
 func (Compare_Relation) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[4].Descriptor()
+	return file_trivet_proto_enumTypes[5].Descriptor()
 }
 
 func (Compare_Relation) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[4]
+	return &file_trivet_proto_enumTypes[5]
 }
 
 func (x Compare_Relation) Number() protoreflect.EnumNumber {
@@ -401,7 +497,7 @@ func (x Compare_Relation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Compare_Relation.Descriptor instead.
 func (Compare_Relation) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{10, 1}
+	return file_trivet_proto_rawDescGZIP(), []int{16, 1}
 }
 
 type WatchFrame_Type int32
@@ -446,11 +542,11 @@ func (x WatchFrame_Type) String() string {
 }
 
 func (WatchFrame_Type) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[5].Descriptor()
+	return file_trivet_proto_enumTypes[6].Descriptor()
 }
 
 func (WatchFrame_Type) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[5]
+	return &file_trivet_proto_enumTypes[6]
 }
 
 func (x WatchFrame_Type) Number() protoreflect.EnumNumber {
@@ -459,7 +555,7 @@ func (x WatchFrame_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use WatchFrame_Type.Descriptor instead.
 func (WatchFrame_Type) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{28, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{40, 0}
 }
 
 type AccessRule_Kind int32
@@ -495,11 +591,11 @@ func (x AccessRule_Kind) String() string {
 }
 
 func (AccessRule_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[6].Descriptor()
+	return file_trivet_proto_enumTypes[7].Descriptor()
 }
 
 func (AccessRule_Kind) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[6]
+	return &file_trivet_proto_enumTypes[7]
 }
 
 func (x AccessRule_Kind) Number() protoreflect.EnumNumber {
@@ -508,7 +604,7 @@ func (x AccessRule_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRule_Kind.Descriptor instead.
 func (AccessRule_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{51, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{63, 0}
 }
 
 type AccessRule_Right int32
@@ -545,11 +641,11 @@ func (x AccessRule_Right) String() string {
 }
 
 func (AccessRule_Right) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[7].Descriptor()
+	return file_trivet_proto_enumTypes[8].Descriptor()
 }
 
 func (AccessRule_Right) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[7]
+	return &file_trivet_proto_enumTypes[8]
 }
 
 func (x AccessRule_Right) Number() protoreflect.EnumNumber {
@@ -558,7 +654,110 @@ func (x AccessRule_Right) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use AccessRule_Right.Descriptor instead.
 func (AccessRule_Right) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{51, 1}
+	return file_trivet_proto_rawDescGZIP(), []int{63, 1}
+}
+
+type IndexField_Type int32
+
+const (
+	IndexField_TEXT IndexField_Type = 0
+	// DECIMAL accepts a number, or a string that holds one.
+	IndexField_DECIMAL IndexField_Type = 1
+	IndexField_BOOLEAN IndexField_Type = 2
+	// TIME accepts an RFC 3339 string.
+	IndexField_TIME IndexField_Type = 3
+)
+
+// Enum value maps for IndexField_Type.
+var (
+	IndexField_Type_name = map[int32]string{
+		0: "TEXT",
+		1: "DECIMAL",
+		2: "BOOLEAN",
+		3: "TIME",
+	}
+	IndexField_Type_value = map[string]int32{
+		"TEXT":    0,
+		"DECIMAL": 1,
+		"BOOLEAN": 2,
+		"TIME":    3,
+	}
+)
+
+func (x IndexField_Type) Enum() *IndexField_Type {
+	p := new(IndexField_Type)
+	*p = x
+	return p
+}
+
+func (x IndexField_Type) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (IndexField_Type) Descriptor() protoreflect.EnumDescriptor {
+	return file_trivet_proto_enumTypes[9].Descriptor()
+}
+
+func (IndexField_Type) Type() protoreflect.EnumType {
+	return &file_trivet_proto_enumTypes[9]
+}
+
+func (x IndexField_Type) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use IndexField_Type.Descriptor instead.
+func (IndexField_Type) EnumDescriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{70, 0}
+}
+
+type SnapshotIndex_State int32
+
+const (
+	SnapshotIndex_BUILDING SnapshotIndex_State = 0
+	SnapshotIndex_READY    SnapshotIndex_State = 1
+	SnapshotIndex_FAILED   SnapshotIndex_State = 2
+)
+
+// Enum value maps for SnapshotIndex_State.
+var (
+	SnapshotIndex_State_name = map[int32]string{
+		0: "BUILDING",
+		1: "READY",
+		2: "FAILED",
+	}
+	SnapshotIndex_State_value = map[string]int32{
+		"BUILDING": 0,
+		"READY":    1,
+		"FAILED":   2,
+	}
+)
+
+func (x SnapshotIndex_State) Enum() *SnapshotIndex_State {
+	p := new(SnapshotIndex_State)
+	*p = x
+	return p
+}
+
+func (x SnapshotIndex_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SnapshotIndex_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_trivet_proto_enumTypes[10].Descriptor()
+}
+
+func (SnapshotIndex_State) Type() protoreflect.EnumType {
+	return &file_trivet_proto_enumTypes[10]
+}
+
+func (x SnapshotIndex_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SnapshotIndex_State.Descriptor instead.
+func (SnapshotIndex_State) EnumDescriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{83, 0}
 }
 
 type HelloReply_Code int32
@@ -601,11 +800,11 @@ func (x HelloReply_Code) String() string {
 }
 
 func (HelloReply_Code) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[8].Descriptor()
+	return file_trivet_proto_enumTypes[11].Descriptor()
 }
 
 func (HelloReply_Code) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[8]
+	return &file_trivet_proto_enumTypes[11]
 }
 
 func (x HelloReply_Code) Number() protoreflect.EnumNumber {
@@ -614,7 +813,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{93, 0}
 }
 
 type MembershipRequest_Change int32
@@ -664,11 +863,11 @@ func (x MembershipRequest_Change) String() string {
 }
 
 func (MembershipRequest_Change) Descriptor() protoreflect.EnumDescriptor {
-	return file_trivet_proto_enumTypes[9].Descriptor()
+	return file_trivet_proto_enumTypes[12].Descriptor()
 }
 
 func (MembershipRequest_Change) Type() protoreflect.EnumType {
-	return &file_trivet_proto_enumTypes[9]
+	return &file_trivet_proto_enumTypes[12]
 }
 
 func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
@@ -677,7 +876,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{118, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -835,6 +1034,11 @@ type Op struct {
 	//	*Op_Range
 	//	*Op_Add
 	//	*Op_Txn
+	//	*Op_Touch
+	//	*Op_Patch
+	//	*Op_Enqueue
+	//	*Op_Job
+	//	*Op_Receive
 	Op            isOp_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -931,6 +1135,51 @@ func (x *Op) GetTxn() *TxnOp {
 	return nil
 }
 
+func (x *Op) GetTouch() *TouchOp {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Touch); ok {
+			return x.Touch
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetPatch() *PatchOp {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Patch); ok {
+			return x.Patch
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetEnqueue() *EnqueueOp {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Enqueue); ok {
+			return x.Enqueue
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetJob() *JobOp {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Job); ok {
+			return x.Job
+		}
+	}
+	return nil
+}
+
+func (x *Op) GetReceive() *ReceiveOp {
+	if x != nil {
+		if x, ok := x.Op.(*Op_Receive); ok {
+			return x.Receive
+		}
+	}
+	return nil
+}
+
 type isOp_Op interface {
 	isOp_Op()
 }
@@ -959,6 +1208,27 @@ type Op_Txn struct {
 	Txn *TxnOp `protobuf:"bytes,6,opt,name=txn,proto3,oneof"`
 }
 
+type Op_Touch struct {
+	// The following operations need level 7.
+	Touch *TouchOp `protobuf:"bytes,7,opt,name=touch,proto3,oneof"`
+}
+
+type Op_Patch struct {
+	Patch *PatchOp `protobuf:"bytes,8,opt,name=patch,proto3,oneof"`
+}
+
+type Op_Enqueue struct {
+	Enqueue *EnqueueOp `protobuf:"bytes,9,opt,name=enqueue,proto3,oneof"`
+}
+
+type Op_Job struct {
+	Job *JobOp `protobuf:"bytes,10,opt,name=job,proto3,oneof"`
+}
+
+type Op_Receive struct {
+	Receive *ReceiveOp `protobuf:"bytes,11,opt,name=receive,proto3,oneof"`
+}
+
 func (*Op_Put) isOp_Op() {}
 
 func (*Op_Delete) isOp_Op() {}
@@ -970,6 +1240,16 @@ func (*Op_Range) isOp_Op() {}
 func (*Op_Add) isOp_Op() {}
 
 func (*Op_Txn) isOp_Op() {}
+
+func (*Op_Touch) isOp_Op() {}
+
+func (*Op_Patch) isOp_Op() {}
+
+func (*Op_Enqueue) isOp_Op() {}
+
+func (*Op_Job) isOp_Op() {}
+
+func (*Op_Receive) isOp_Op() {}
 
 type PutOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1331,9 +1611,14 @@ func (x *RangeOp) GetAll() bool {
 // AddOp adds delta to the decimal number that the key holds; a missing key
 // counts from 0.
 type AddOp struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Delta         int64                  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Delta int64                  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	// min bounds the sum if delta is negative, and max if it is positive. From level 7.
+	Min *int64 `protobuf:"zigzag64,3,opt,name=min,proto3,oneof" json:"min,omitempty"`
+	Max *int64 `protobuf:"zigzag64,4,opt,name=max,proto3,oneof" json:"max,omitempty"`
+	// ttl_ms gives the key a TTL if the operation creates it. From level 7.
+	TtlMs         uint64 `protobuf:"varint,5,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1382,6 +1667,446 @@ func (x *AddOp) GetDelta() int64 {
 	return 0
 }
 
+func (x *AddOp) GetMin() int64 {
+	if x != nil && x.Min != nil {
+		return *x.Min
+	}
+	return 0
+}
+
+func (x *AddOp) GetMax() int64 {
+	if x != nil && x.Max != nil {
+		return *x.Max
+	}
+	return 0
+}
+
+func (x *AddOp) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+// TouchOp restarts a key's TTL. It creates no revision and no event.
+type TouchOp struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TouchOp) Reset() {
+	*x = TouchOp{}
+	mi := &file_trivet_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TouchOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TouchOp) ProtoMessage() {}
+
+func (x *TouchOp) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TouchOp.ProtoReflect.Descriptor instead.
+func (*TouchOp) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TouchOp) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+// PatchOp changes parts of a JSON document. The key must exist, and keeps its lease.
+type PatchOp struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// merge is a JSON merge patch (RFC 7396), or empty for none.
+	Merge []byte `protobuf:"bytes,2,opt,name=merge,proto3" json:"merge,omitempty"`
+	// add is applied after merge. Each field may occur once.
+	Add          []*Increment  `protobuf:"bytes,3,rep,name=add,proto3" json:"add,omitempty"`
+	Precondition *Precondition `protobuf:"bytes,4,opt,name=precondition,proto3" json:"precondition,omitempty"`
+	// max_value_bytes is the value limit of the member that proposed the operation; 0 means the
+	// default. Clients leave it unset.
+	MaxValueBytes uint32 `protobuf:"varint,5,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PatchOp) Reset() {
+	*x = PatchOp{}
+	mi := &file_trivet_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PatchOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PatchOp) ProtoMessage() {}
+
+func (x *PatchOp) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PatchOp.ProtoReflect.Descriptor instead.
+func (*PatchOp) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PatchOp) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *PatchOp) GetMerge() []byte {
+	if x != nil {
+		return x.Merge
+	}
+	return nil
+}
+
+func (x *PatchOp) GetAdd() []*Increment {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *PatchOp) GetPrecondition() *Precondition {
+	if x != nil {
+		return x.Precondition
+	}
+	return nil
+}
+
+func (x *PatchOp) GetMaxValueBytes() uint32 {
+	if x != nil {
+		return x.MaxValueBytes
+	}
+	return 0
+}
+
+// Increment adds delta to an integer in a document. A missing field counts from 0.
+type Increment struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// field is a JSON Pointer (RFC 6901) through objects.
+	Field string `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	Delta int64  `protobuf:"zigzag64,2,opt,name=delta,proto3" json:"delta,omitempty"`
+	// min and max are as in AddOp.
+	Min           *int64 `protobuf:"zigzag64,3,opt,name=min,proto3,oneof" json:"min,omitempty"`
+	Max           *int64 `protobuf:"zigzag64,4,opt,name=max,proto3,oneof" json:"max,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Increment) Reset() {
+	*x = Increment{}
+	mi := &file_trivet_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Increment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Increment) ProtoMessage() {}
+
+func (x *Increment) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Increment.ProtoReflect.Descriptor instead.
+func (*Increment) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Increment) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *Increment) GetDelta() int64 {
+	if x != nil {
+		return x.Delta
+	}
+	return 0
+}
+
+func (x *Increment) GetMin() int64 {
+	if x != nil && x.Min != nil {
+		return *x.Min
+	}
+	return 0
+}
+
+func (x *Increment) GetMax() int64 {
+	if x != nil && x.Max != nil {
+		return *x.Max
+	}
+	return 0
+}
+
+// EnqueueOp appends a job to a queue.
+type EnqueueOp struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Queue []byte                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// delay_ms is the time until the job becomes ready; 0 for none.
+	DelayMs       uint64 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EnqueueOp) Reset() {
+	*x = EnqueueOp{}
+	mi := &file_trivet_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EnqueueOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EnqueueOp) ProtoMessage() {}
+
+func (x *EnqueueOp) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EnqueueOp.ProtoReflect.Descriptor instead.
+func (*EnqueueOp) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *EnqueueOp) GetQueue() []byte {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *EnqueueOp) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *EnqueueOp) GetDelayMs() uint64 {
+	if x != nil {
+		return x.DelayMs
+	}
+	return 0
+}
+
+// JobOp changes one job of a queue.
+type JobOp struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Action JobOp_Action           `protobuf:"varint,1,opt,name=action,proto3,enum=trivet.v1.JobOp_Action" json:"action,omitempty"`
+	Queue  []byte                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
+	Id     []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
+	// receipt is required for ACK, NACK and EXTEND, which fail with JOB_LOST unless it is current.
+	Receipt       []byte `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	DelayMs       uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobOp) Reset() {
+	*x = JobOp{}
+	mi := &file_trivet_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobOp) ProtoMessage() {}
+
+func (x *JobOp) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobOp.ProtoReflect.Descriptor instead.
+func (*JobOp) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *JobOp) GetAction() JobOp_Action {
+	if x != nil {
+		return x.Action
+	}
+	return JobOp_ACK
+}
+
+func (x *JobOp) GetQueue() []byte {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *JobOp) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *JobOp) GetReceipt() []byte {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+func (x *JobOp) GetDelayMs() uint64 {
+	if x != nil {
+		return x.DelayMs
+	}
+	return 0
+}
+
+// ReceiveOp takes the ready jobs with the lowest IDs. It does not wait, and can be neither part of a
+// transaction nor have an idempotency key.
+type ReceiveOp struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Queue []byte                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	// limit is the maximum number of jobs; 0 means 1.
+	Limit uint32 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// visibility_ms is how long the jobs stay in flight unless they are extended; 0 means 30 seconds.
+	VisibilityMs uint64 `protobuf:"varint,3,opt,name=visibility_ms,json=visibilityMs,proto3" json:"visibility_ms,omitempty"`
+	// max_attempts marks jobs dead that were already delivered this often; 0 means unlimited.
+	MaxAttempts uint32 `protobuf:"varint,4,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
+	// ordered takes nothing while any job of the queue is in flight or delayed.
+	Ordered       bool `protobuf:"varint,5,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceiveOp) Reset() {
+	*x = ReceiveOp{}
+	mi := &file_trivet_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceiveOp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceiveOp) ProtoMessage() {}
+
+func (x *ReceiveOp) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceiveOp.ProtoReflect.Descriptor instead.
+func (*ReceiveOp) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ReceiveOp) GetQueue() []byte {
+	if x != nil {
+		return x.Queue
+	}
+	return nil
+}
+
+func (x *ReceiveOp) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ReceiveOp) GetVisibilityMs() uint64 {
+	if x != nil {
+		return x.VisibilityMs
+	}
+	return 0
+}
+
+func (x *ReceiveOp) GetMaxAttempts() uint32 {
+	if x != nil {
+		return x.MaxAttempts
+	}
+	return 0
+}
+
+func (x *ReceiveOp) GetOrdered() bool {
+	if x != nil {
+		return x.Ordered
+	}
+	return false
+}
+
 // TxnOp compares, then does all of `then` or all of `else`, at one revision.
 type TxnOp struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1394,7 +2119,7 @@ type TxnOp struct {
 
 func (x *TxnOp) Reset() {
 	*x = TxnOp{}
-	mi := &file_trivet_proto_msgTypes[8]
+	mi := &file_trivet_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +2131,7 @@ func (x *TxnOp) String() string {
 func (*TxnOp) ProtoMessage() {}
 
 func (x *TxnOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[8]
+	mi := &file_trivet_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +2144,7 @@ func (x *TxnOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnOp.ProtoReflect.Descriptor instead.
 func (*TxnOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{8}
+	return file_trivet_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TxnOp) GetIf() []*Compare {
@@ -1455,7 +2180,7 @@ type Precondition struct {
 
 func (x *Precondition) Reset() {
 	*x = Precondition{}
-	mi := &file_trivet_proto_msgTypes[9]
+	mi := &file_trivet_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +2192,7 @@ func (x *Precondition) String() string {
 func (*Precondition) ProtoMessage() {}
 
 func (x *Precondition) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[9]
+	mi := &file_trivet_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +2205,7 @@ func (x *Precondition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition.ProtoReflect.Descriptor instead.
 func (*Precondition) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{9}
+	return file_trivet_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Precondition) GetKind() Precondition_Kind {
@@ -1507,14 +2232,16 @@ type Compare struct {
 	Number   uint64           `protobuf:"varint,5,opt,name=number,proto3" json:"number,omitempty"`
 	Value    []byte           `protobuf:"bytes,6,opt,name=value,proto3" json:"value,omitempty"`
 	// or_missing treats an empty range as one missing key. Otherwise any comparison holds for it.
-	OrMissing     bool `protobuf:"varint,7,opt,name=or_missing,json=orMissing,proto3" json:"or_missing,omitempty"`
+	OrMissing bool `protobuf:"varint,7,opt,name=or_missing,json=orMissing,proto3" json:"or_missing,omitempty"`
+	// field is a JSON Pointer through objects, for FIELD. Empty selects the whole document.
+	Field         string `protobuf:"bytes,8,opt,name=field,proto3" json:"field,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Compare) Reset() {
 	*x = Compare{}
-	mi := &file_trivet_proto_msgTypes[10]
+	mi := &file_trivet_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1526,7 +2253,7 @@ func (x *Compare) String() string {
 func (*Compare) ProtoMessage() {}
 
 func (x *Compare) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[10]
+	mi := &file_trivet_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1539,7 +2266,7 @@ func (x *Compare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compare.ProtoReflect.Descriptor instead.
 func (*Compare) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{10}
+	return file_trivet_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Compare) GetKey() []byte {
@@ -1591,6 +2318,13 @@ func (x *Compare) GetOrMissing() bool {
 	return false
 }
 
+func (x *Compare) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
 // Problem describes why an operation failed.
 type Problem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1610,14 +2344,21 @@ type Problem struct {
 	// limit is the exceeded limit, for TOO_LARGE.
 	Limit uint64 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	// holder is the lock's holder, for LOCKED.
-	Holder        *LockHolder `protobuf:"bytes,8,opt,name=holder,proto3" json:"holder,omitempty"`
+	Holder *LockHolder `protobuf:"bytes,8,opt,name=holder,proto3" json:"holder,omitempty"`
+	// reason refines the code BAD_REQUEST. Released clients retry codes that they do not know, so new
+	// errors of existing operations use this field.
+	Reason Code `protobuf:"varint,9,opt,name=reason,proto3,enum=trivet.v1.Code" json:"reason,omitempty"`
+	// index names the index, for NOT_UNIQUE and NOT_INDEXABLE.
+	Index string `protobuf:"bytes,10,opt,name=index,proto3" json:"index,omitempty"`
+	// value is the counter's unchanged value, for OUT_OF_BOUNDS.
+	Value         int64 `protobuf:"zigzag64,11,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_trivet_proto_msgTypes[11]
+	mi := &file_trivet_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1629,7 +2370,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[11]
+	mi := &file_trivet_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1642,7 +2383,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{11}
+	return file_trivet_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Problem) GetCode() Code {
@@ -1701,6 +2442,27 @@ func (x *Problem) GetHolder() *LockHolder {
 	return nil
 }
 
+func (x *Problem) GetReason() Code {
+	if x != nil {
+		return x.Reason
+	}
+	return Code_OK
+}
+
+func (x *Problem) GetIndex() string {
+	if x != nil {
+		return x.Index
+	}
+	return ""
+}
+
+func (x *Problem) GetValue() int64 {
+	if x != nil {
+		return x.Value
+	}
+	return 0
+}
+
 // LockHolder describes a lock's holder or waiter.
 type LockHolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1716,7 +2478,7 @@ type LockHolder struct {
 
 func (x *LockHolder) Reset() {
 	*x = LockHolder{}
-	mi := &file_trivet_proto_msgTypes[12]
+	mi := &file_trivet_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1728,7 +2490,7 @@ func (x *LockHolder) String() string {
 func (*LockHolder) ProtoMessage() {}
 
 func (x *LockHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[12]
+	mi := &file_trivet_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1741,7 +2503,7 @@ func (x *LockHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockHolder.ProtoReflect.Descriptor instead.
 func (*LockHolder) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{12}
+	return file_trivet_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LockHolder) GetToken() uint64 {
@@ -1792,6 +2554,11 @@ type Result struct {
 	//	*Result_Session
 	//	*Result_Pool
 	//	*Result_Token
+	//	*Result_Touch
+	//	*Result_Patch
+	//	*Result_Job
+	//	*Result_Receive
+	//	*Result_Index
 	Result isResult_Result `protobuf_oneof:"result"`
 	// replayed is true if this is the cached result of an earlier write with the same identity.
 	Replayed      bool `protobuf:"varint,12,opt,name=replayed,proto3" json:"replayed,omitempty"`
@@ -1801,7 +2568,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_trivet_proto_msgTypes[13]
+	mi := &file_trivet_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +2580,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[13]
+	mi := &file_trivet_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +2593,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{13}
+	return file_trivet_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Result) GetRevision() uint64 {
@@ -1949,6 +2716,51 @@ func (x *Result) GetToken() *TokenResult {
 	return nil
 }
 
+func (x *Result) GetTouch() *TouchResult {
+	if x != nil {
+		if x, ok := x.Result.(*Result_Touch); ok {
+			return x.Touch
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetPatch() *PatchResult {
+	if x != nil {
+		if x, ok := x.Result.(*Result_Patch); ok {
+			return x.Patch
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetJob() *JobResult {
+	if x != nil {
+		if x, ok := x.Result.(*Result_Job); ok {
+			return x.Job
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetReceive() *ReceiveResult {
+	if x != nil {
+		if x, ok := x.Result.(*Result_Receive); ok {
+			return x.Receive
+		}
+	}
+	return nil
+}
+
+func (x *Result) GetIndex() *IndexResult {
+	if x != nil {
+		if x, ok := x.Result.(*Result_Index); ok {
+			return x.Index
+		}
+	}
+	return nil
+}
+
 func (x *Result) GetReplayed() bool {
 	if x != nil {
 		return x.Replayed
@@ -2004,6 +2816,26 @@ type Result_Token struct {
 	Token *TokenResult `protobuf:"bytes,14,opt,name=token,proto3,oneof"`
 }
 
+type Result_Touch struct {
+	Touch *TouchResult `protobuf:"bytes,15,opt,name=touch,proto3,oneof"`
+}
+
+type Result_Patch struct {
+	Patch *PatchResult `protobuf:"bytes,16,opt,name=patch,proto3,oneof"`
+}
+
+type Result_Job struct {
+	Job *JobResult `protobuf:"bytes,17,opt,name=job,proto3,oneof"`
+}
+
+type Result_Receive struct {
+	Receive *ReceiveResult `protobuf:"bytes,18,opt,name=receive,proto3,oneof"`
+}
+
+type Result_Index struct {
+	Index *IndexResult `protobuf:"bytes,19,opt,name=index,proto3,oneof"`
+}
+
 func (*Result_Put) isResult_Result() {}
 
 func (*Result_Delete) isResult_Result() {}
@@ -2026,6 +2858,16 @@ func (*Result_Pool) isResult_Result() {}
 
 func (*Result_Token) isResult_Result() {}
 
+func (*Result_Touch) isResult_Result() {}
+
+func (*Result_Patch) isResult_Result() {}
+
+func (*Result_Job) isResult_Result() {}
+
+func (*Result_Receive) isResult_Result() {}
+
+func (*Result_Index) isResult_Result() {}
+
 type PutResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -2037,7 +2879,7 @@ type PutResult struct {
 
 func (x *PutResult) Reset() {
 	*x = PutResult{}
-	mi := &file_trivet_proto_msgTypes[14]
+	mi := &file_trivet_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2891,7 @@ func (x *PutResult) String() string {
 func (*PutResult) ProtoMessage() {}
 
 func (x *PutResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[14]
+	mi := &file_trivet_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2904,7 @@ func (x *PutResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutResult.ProtoReflect.Descriptor instead.
 func (*PutResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{14}
+	return file_trivet_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PutResult) GetVersion() uint64 {
@@ -2096,7 +2938,7 @@ type DeleteResult struct {
 
 func (x *DeleteResult) Reset() {
 	*x = DeleteResult{}
-	mi := &file_trivet_proto_msgTypes[15]
+	mi := &file_trivet_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2950,7 @@ func (x *DeleteResult) String() string {
 func (*DeleteResult) ProtoMessage() {}
 
 func (x *DeleteResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[15]
+	mi := &file_trivet_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2963,7 @@ func (x *DeleteResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteResult.ProtoReflect.Descriptor instead.
 func (*DeleteResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{15}
+	return file_trivet_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DeleteResult) GetDeleted() uint64 {
@@ -2148,7 +2990,7 @@ type GetResult struct {
 
 func (x *GetResult) Reset() {
 	*x = GetResult{}
-	mi := &file_trivet_proto_msgTypes[16]
+	mi := &file_trivet_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2160,7 +3002,7 @@ func (x *GetResult) String() string {
 func (*GetResult) ProtoMessage() {}
 
 func (x *GetResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[16]
+	mi := &file_trivet_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2173,7 +3015,7 @@ func (x *GetResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResult.ProtoReflect.Descriptor instead.
 func (*GetResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{16}
+	return file_trivet_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetResult) GetItem() *Item {
@@ -2196,7 +3038,7 @@ type RangeResult struct {
 
 func (x *RangeResult) Reset() {
 	*x = RangeResult{}
-	mi := &file_trivet_proto_msgTypes[17]
+	mi := &file_trivet_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +3050,7 @@ func (x *RangeResult) String() string {
 func (*RangeResult) ProtoMessage() {}
 
 func (x *RangeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[17]
+	mi := &file_trivet_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +3063,7 @@ func (x *RangeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeResult.ProtoReflect.Descriptor instead.
 func (*RangeResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{17}
+	return file_trivet_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RangeResult) GetItems() []*Item {
@@ -2254,7 +3096,7 @@ type AddResult struct {
 
 func (x *AddResult) Reset() {
 	*x = AddResult{}
-	mi := &file_trivet_proto_msgTypes[18]
+	mi := &file_trivet_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2266,7 +3108,7 @@ func (x *AddResult) String() string {
 func (*AddResult) ProtoMessage() {}
 
 func (x *AddResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[18]
+	mi := &file_trivet_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2279,7 +3121,7 @@ func (x *AddResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResult.ProtoReflect.Descriptor instead.
 func (*AddResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{18}
+	return file_trivet_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AddResult) GetValue() int64 {
@@ -2287,6 +3129,335 @@ func (x *AddResult) GetValue() int64 {
 		return x.Value
 	}
 	return 0
+}
+
+type TouchResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Item          *Item                  `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
+	TtlMs         uint64                 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TouchResult) Reset() {
+	*x = TouchResult{}
+	mi := &file_trivet_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TouchResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TouchResult) ProtoMessage() {}
+
+func (x *TouchResult) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TouchResult.ProtoReflect.Descriptor instead.
+func (*TouchResult) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *TouchResult) GetItem() *Item {
+	if x != nil {
+		return x.Item
+	}
+	return nil
+}
+
+func (x *TouchResult) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+type PatchResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Version uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// sums holds the new value of each increment's field.
+	Sums          []int64 `protobuf:"zigzag64,2,rep,packed,name=sums,proto3" json:"sums,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PatchResult) Reset() {
+	*x = PatchResult{}
+	mi := &file_trivet_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PatchResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PatchResult) ProtoMessage() {}
+
+func (x *PatchResult) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PatchResult.ProtoReflect.Descriptor instead.
+func (*PatchResult) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *PatchResult) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *PatchResult) GetSums() []int64 {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
+// JobResult is the result of an EnqueueOp or JobOp.
+type JobResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// id is the new job's ID, for an EnqueueOp. It is empty for a JobOp.
+	Id            []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobResult) Reset() {
+	*x = JobResult{}
+	mi := &file_trivet_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobResult) ProtoMessage() {}
+
+func (x *JobResult) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobResult.ProtoReflect.Descriptor instead.
+func (*JobResult) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *JobResult) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+type ReceiveResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Jobs  []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// dead is the number of jobs that the operation marked dead.
+	Dead          uint32 `protobuf:"varint,2,opt,name=dead,proto3" json:"dead,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReceiveResult) Reset() {
+	*x = ReceiveResult{}
+	mi := &file_trivet_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReceiveResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReceiveResult) ProtoMessage() {}
+
+func (x *ReceiveResult) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReceiveResult.ProtoReflect.Descriptor instead.
+func (*ReceiveResult) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ReceiveResult) GetJobs() []*Job {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *ReceiveResult) GetDead() uint32 {
+	if x != nil {
+		return x.Dead
+	}
+	return 0
+}
+
+// Job is a received job.
+type Job struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	// attempt counts the deliveries, including this one.
+	Attempt uint64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Receipt []byte `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// lease is the lease of the visibility timeout. Renewing it extends the job.
+	Lease         uint64 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_trivet_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Job) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *Job) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+func (x *Job) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Job) GetReceipt() []byte {
+	if x != nil {
+		return x.Receipt
+	}
+	return nil
+}
+
+func (x *Job) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+// IndexResult is the result of index_create and index_drop.
+type IndexResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// changed is false if the index already existed with the same definition, or did not exist.
+	Changed       bool `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IndexResult) Reset() {
+	*x = IndexResult{}
+	mi := &file_trivet_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IndexResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IndexResult) ProtoMessage() {}
+
+func (x *IndexResult) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IndexResult.ProtoReflect.Descriptor instead.
+func (*IndexResult) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *IndexResult) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
 }
 
 type TxnResult struct {
@@ -2299,7 +3470,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_trivet_proto_msgTypes[19]
+	mi := &file_trivet_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +3482,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[19]
+	mi := &file_trivet_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +3495,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{19}
+	return file_trivet_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TxnResult) GetSucceeded() bool {
@@ -2354,7 +3525,7 @@ type LeaseResult struct {
 
 func (x *LeaseResult) Reset() {
 	*x = LeaseResult{}
-	mi := &file_trivet_proto_msgTypes[20]
+	mi := &file_trivet_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +3537,7 @@ func (x *LeaseResult) String() string {
 func (*LeaseResult) ProtoMessage() {}
 
 func (x *LeaseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[20]
+	mi := &file_trivet_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +3550,7 @@ func (x *LeaseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResult.ProtoReflect.Descriptor instead.
 func (*LeaseResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{20}
+	return file_trivet_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LeaseResult) GetLease() uint64 {
@@ -2418,7 +3589,7 @@ type LockResult struct {
 
 func (x *LockResult) Reset() {
 	*x = LockResult{}
-	mi := &file_trivet_proto_msgTypes[21]
+	mi := &file_trivet_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2430,7 +3601,7 @@ func (x *LockResult) String() string {
 func (*LockResult) ProtoMessage() {}
 
 func (x *LockResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[21]
+	mi := &file_trivet_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2443,7 +3614,7 @@ func (x *LockResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockResult.ProtoReflect.Descriptor instead.
 func (*LockResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{21}
+	return file_trivet_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *LockResult) GetHolder() *LockHolder {
@@ -2478,7 +3649,7 @@ type SessionResult struct {
 
 func (x *SessionResult) Reset() {
 	*x = SessionResult{}
-	mi := &file_trivet_proto_msgTypes[22]
+	mi := &file_trivet_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2490,7 +3661,7 @@ func (x *SessionResult) String() string {
 func (*SessionResult) ProtoMessage() {}
 
 func (x *SessionResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[22]
+	mi := &file_trivet_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2503,7 +3674,7 @@ func (x *SessionResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResult.ProtoReflect.Descriptor instead.
 func (*SessionResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{22}
+	return file_trivet_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SessionResult) GetSession() uint64 {
@@ -2537,7 +3708,7 @@ type PoolResult struct {
 
 func (x *PoolResult) Reset() {
 	*x = PoolResult{}
-	mi := &file_trivet_proto_msgTypes[23]
+	mi := &file_trivet_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +3720,7 @@ func (x *PoolResult) String() string {
 func (*PoolResult) ProtoMessage() {}
 
 func (x *PoolResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[23]
+	mi := &file_trivet_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +3733,7 @@ func (x *PoolResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolResult.ProtoReflect.Descriptor instead.
 func (*PoolResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{23}
+	return file_trivet_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PoolResult) GetCreated() bool {
@@ -2611,7 +3782,7 @@ type TokenResult struct {
 
 func (x *TokenResult) Reset() {
 	*x = TokenResult{}
-	mi := &file_trivet_proto_msgTypes[24]
+	mi := &file_trivet_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2623,7 +3794,7 @@ func (x *TokenResult) String() string {
 func (*TokenResult) ProtoMessage() {}
 
 func (x *TokenResult) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[24]
+	mi := &file_trivet_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2636,7 +3807,7 @@ func (x *TokenResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenResult.ProtoReflect.Descriptor instead.
 func (*TokenResult) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{24}
+	return file_trivet_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TokenResult) GetToken() *APIToken {
@@ -2658,7 +3829,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_trivet_proto_msgTypes[25]
+	mi := &file_trivet_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +3841,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[25]
+	mi := &file_trivet_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +3854,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{25}
+	return file_trivet_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BatchRequest) GetOps() []*BatchOp {
@@ -2718,7 +3889,7 @@ type BatchOp struct {
 
 func (x *BatchOp) Reset() {
 	*x = BatchOp{}
-	mi := &file_trivet_proto_msgTypes[26]
+	mi := &file_trivet_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2730,7 +3901,7 @@ func (x *BatchOp) String() string {
 func (*BatchOp) ProtoMessage() {}
 
 func (x *BatchOp) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[26]
+	mi := &file_trivet_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2743,7 +3914,7 @@ func (x *BatchOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchOp.ProtoReflect.Descriptor instead.
 func (*BatchOp) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{26}
+	return file_trivet_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BatchOp) GetOp() *Op {
@@ -2778,7 +3949,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_trivet_proto_msgTypes[27]
+	mi := &file_trivet_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +3961,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[27]
+	mi := &file_trivet_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +3974,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{27}
+	return file_trivet_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BatchResponse) GetRevision() uint64 {
@@ -2836,7 +4007,7 @@ type WatchFrame struct {
 
 func (x *WatchFrame) Reset() {
 	*x = WatchFrame{}
-	mi := &file_trivet_proto_msgTypes[28]
+	mi := &file_trivet_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2848,7 +4019,7 @@ func (x *WatchFrame) String() string {
 func (*WatchFrame) ProtoMessage() {}
 
 func (x *WatchFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[28]
+	mi := &file_trivet_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2861,7 +4032,7 @@ func (x *WatchFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchFrame.ProtoReflect.Descriptor instead.
 func (*WatchFrame) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{28}
+	return file_trivet_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WatchFrame) GetType() WatchFrame_Type {
@@ -2915,7 +4086,7 @@ type WatchEvent struct {
 
 func (x *WatchEvent) Reset() {
 	*x = WatchEvent{}
-	mi := &file_trivet_proto_msgTypes[29]
+	mi := &file_trivet_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +4098,7 @@ func (x *WatchEvent) String() string {
 func (*WatchEvent) ProtoMessage() {}
 
 func (x *WatchEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[29]
+	mi := &file_trivet_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +4111,7 @@ func (x *WatchEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchEvent.ProtoReflect.Descriptor instead.
 func (*WatchEvent) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{29}
+	return file_trivet_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WatchEvent) GetItem() *Item {
@@ -2988,7 +4159,7 @@ type RangePage struct {
 
 func (x *RangePage) Reset() {
 	*x = RangePage{}
-	mi := &file_trivet_proto_msgTypes[30]
+	mi := &file_trivet_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3000,7 +4171,7 @@ func (x *RangePage) String() string {
 func (*RangePage) ProtoMessage() {}
 
 func (x *RangePage) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[30]
+	mi := &file_trivet_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3013,7 +4184,7 @@ func (x *RangePage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangePage.ProtoReflect.Descriptor instead.
 func (*RangePage) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{30}
+	return file_trivet_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RangePage) GetRevision() uint64 {
@@ -3065,7 +4236,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_trivet_proto_msgTypes[31]
+	mi := &file_trivet_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +4248,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[31]
+	mi := &file_trivet_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +4261,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{31}
+	return file_trivet_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Entry) GetClockMs() uint64 {
@@ -3139,6 +4310,8 @@ type Command struct {
 	//	*Command_TokenUse
 	//	*Command_Compact
 	//	*Command_Advance
+	//	*Command_IndexCreate
+	//	*Command_IndexDrop
 	Command isCommand_Command `protobuf_oneof:"command"`
 	// session is the id of an open session, 0 for none.
 	Session uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
@@ -3160,7 +4333,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_trivet_proto_msgTypes[32]
+	mi := &file_trivet_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3172,7 +4345,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[32]
+	mi := &file_trivet_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3185,7 +4358,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{32}
+	return file_trivet_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Command) GetCommand() isCommand_Command {
@@ -3438,6 +4611,24 @@ func (x *Command) GetAdvance() *Advance {
 	return nil
 }
 
+func (x *Command) GetIndexCreate() *IndexSpec {
+	if x != nil {
+		if x, ok := x.Command.(*Command_IndexCreate); ok {
+			return x.IndexCreate
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetIndexDrop() *IndexDrop {
+	if x != nil {
+		if x, ok := x.Command.(*Command_IndexDrop); ok {
+			return x.IndexDrop
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -3599,6 +4790,14 @@ type Command_Advance struct {
 	Advance *Advance `protobuf:"bytes,40,opt,name=advance,proto3,oneof"`
 }
 
+type Command_IndexCreate struct {
+	IndexCreate *IndexSpec `protobuf:"bytes,41,opt,name=index_create,json=indexCreate,proto3,oneof"`
+}
+
+type Command_IndexDrop struct {
+	IndexDrop *IndexDrop `protobuf:"bytes,42,opt,name=index_drop,json=indexDrop,proto3,oneof"`
+}
+
 func (*Command_Op) isCommand_Command() {}
 
 func (*Command_Marker) isCommand_Command() {}
@@ -3653,6 +4852,10 @@ func (*Command_Compact) isCommand_Command() {}
 
 func (*Command_Advance) isCommand_Command() {}
 
+func (*Command_IndexCreate) isCommand_Command() {}
+
+func (*Command_IndexDrop) isCommand_Command() {}
+
 // Guard requires that a lock, or a pool's partition, is held with the given fencing token.
 type Guard struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3667,7 +4870,7 @@ type Guard struct {
 
 func (x *Guard) Reset() {
 	*x = Guard{}
-	mi := &file_trivet_proto_msgTypes[33]
+	mi := &file_trivet_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3679,7 +4882,7 @@ func (x *Guard) String() string {
 func (*Guard) ProtoMessage() {}
 
 func (x *Guard) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[33]
+	mi := &file_trivet_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3692,7 +4895,7 @@ func (x *Guard) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Guard.ProtoReflect.Descriptor instead.
 func (*Guard) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{33}
+	return file_trivet_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Guard) GetLock() []byte {
@@ -3735,7 +4938,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_trivet_proto_msgTypes[34]
+	mi := &file_trivet_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3747,7 +4950,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[34]
+	mi := &file_trivet_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3760,7 +4963,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{34}
+	return file_trivet_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LeaseGrant) GetTtlMs() uint64 {
@@ -3787,7 +4990,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[35]
+	mi := &file_trivet_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3799,7 +5002,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[35]
+	mi := &file_trivet_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3812,7 +5015,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{35}
+	return file_trivet_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LeaseKeepAlive) GetLease() uint64 {
@@ -3832,7 +5035,7 @@ type LeaseRevoke struct {
 
 func (x *LeaseRevoke) Reset() {
 	*x = LeaseRevoke{}
-	mi := &file_trivet_proto_msgTypes[36]
+	mi := &file_trivet_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +5047,7 @@ func (x *LeaseRevoke) String() string {
 func (*LeaseRevoke) ProtoMessage() {}
 
 func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[36]
+	mi := &file_trivet_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +5060,7 @@ func (x *LeaseRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRevoke.ProtoReflect.Descriptor instead.
 func (*LeaseRevoke) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{36}
+	return file_trivet_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LeaseRevoke) GetLease() uint64 {
@@ -3883,7 +5086,7 @@ type LockAcquire struct {
 
 func (x *LockAcquire) Reset() {
 	*x = LockAcquire{}
-	mi := &file_trivet_proto_msgTypes[37]
+	mi := &file_trivet_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3895,7 +5098,7 @@ func (x *LockAcquire) String() string {
 func (*LockAcquire) ProtoMessage() {}
 
 func (x *LockAcquire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[37]
+	mi := &file_trivet_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3908,7 +5111,7 @@ func (x *LockAcquire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockAcquire.ProtoReflect.Descriptor instead.
 func (*LockAcquire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{37}
+	return file_trivet_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LockAcquire) GetName() []byte {
@@ -3956,7 +5159,7 @@ type LockKeepAlive struct {
 
 func (x *LockKeepAlive) Reset() {
 	*x = LockKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[38]
+	mi := &file_trivet_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3968,7 +5171,7 @@ func (x *LockKeepAlive) String() string {
 func (*LockKeepAlive) ProtoMessage() {}
 
 func (x *LockKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[38]
+	mi := &file_trivet_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3981,7 +5184,7 @@ func (x *LockKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockKeepAlive.ProtoReflect.Descriptor instead.
 func (*LockKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{38}
+	return file_trivet_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LockKeepAlive) GetName() []byte {
@@ -4009,7 +5212,7 @@ type LockRelease struct {
 
 func (x *LockRelease) Reset() {
 	*x = LockRelease{}
-	mi := &file_trivet_proto_msgTypes[39]
+	mi := &file_trivet_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4021,7 +5224,7 @@ func (x *LockRelease) String() string {
 func (*LockRelease) ProtoMessage() {}
 
 func (x *LockRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[39]
+	mi := &file_trivet_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4034,7 +5237,7 @@ func (x *LockRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRelease.ProtoReflect.Descriptor instead.
 func (*LockRelease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{39}
+	return file_trivet_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LockRelease) GetName() []byte {
@@ -4067,7 +5270,7 @@ type LockCancel struct {
 
 func (x *LockCancel) Reset() {
 	*x = LockCancel{}
-	mi := &file_trivet_proto_msgTypes[40]
+	mi := &file_trivet_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +5282,7 @@ func (x *LockCancel) String() string {
 func (*LockCancel) ProtoMessage() {}
 
 func (x *LockCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[40]
+	mi := &file_trivet_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +5295,7 @@ func (x *LockCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockCancel.ProtoReflect.Descriptor instead.
 func (*LockCancel) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{40}
+	return file_trivet_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LockCancel) GetName() []byte {
@@ -4136,7 +5339,7 @@ type SessionOpen struct {
 
 func (x *SessionOpen) Reset() {
 	*x = SessionOpen{}
-	mi := &file_trivet_proto_msgTypes[41]
+	mi := &file_trivet_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4148,7 +5351,7 @@ func (x *SessionOpen) String() string {
 func (*SessionOpen) ProtoMessage() {}
 
 func (x *SessionOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[41]
+	mi := &file_trivet_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4161,7 +5364,7 @@ func (x *SessionOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionOpen.ProtoReflect.Descriptor instead.
 func (*SessionOpen) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{41}
+	return file_trivet_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SessionOpen) GetTtlMs() uint64 {
@@ -4187,7 +5390,7 @@ type SessionKeepAlive struct {
 
 func (x *SessionKeepAlive) Reset() {
 	*x = SessionKeepAlive{}
-	mi := &file_trivet_proto_msgTypes[42]
+	mi := &file_trivet_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4199,7 +5402,7 @@ func (x *SessionKeepAlive) String() string {
 func (*SessionKeepAlive) ProtoMessage() {}
 
 func (x *SessionKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[42]
+	mi := &file_trivet_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4212,7 +5415,7 @@ func (x *SessionKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionKeepAlive.ProtoReflect.Descriptor instead.
 func (*SessionKeepAlive) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{42}
+	return file_trivet_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SessionKeepAlive) GetSession() uint64 {
@@ -4231,7 +5434,7 @@ type SessionClose struct {
 
 func (x *SessionClose) Reset() {
 	*x = SessionClose{}
-	mi := &file_trivet_proto_msgTypes[43]
+	mi := &file_trivet_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4243,7 +5446,7 @@ func (x *SessionClose) String() string {
 func (*SessionClose) ProtoMessage() {}
 
 func (x *SessionClose) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[43]
+	mi := &file_trivet_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4256,7 +5459,7 @@ func (x *SessionClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionClose.ProtoReflect.Descriptor instead.
 func (*SessionClose) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{43}
+	return file_trivet_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SessionClose) GetSession() uint64 {
@@ -4287,7 +5490,7 @@ type PoolPut struct {
 
 func (x *PoolPut) Reset() {
 	*x = PoolPut{}
-	mi := &file_trivet_proto_msgTypes[44]
+	mi := &file_trivet_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4299,7 +5502,7 @@ func (x *PoolPut) String() string {
 func (*PoolPut) ProtoMessage() {}
 
 func (x *PoolPut) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[44]
+	mi := &file_trivet_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4312,7 +5515,7 @@ func (x *PoolPut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolPut.ProtoReflect.Descriptor instead.
 func (*PoolPut) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{44}
+	return file_trivet_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PoolPut) GetName() []byte {
@@ -4368,7 +5571,7 @@ type PoolDelete struct {
 
 func (x *PoolDelete) Reset() {
 	*x = PoolDelete{}
-	mi := &file_trivet_proto_msgTypes[45]
+	mi := &file_trivet_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4380,7 +5583,7 @@ func (x *PoolDelete) String() string {
 func (*PoolDelete) ProtoMessage() {}
 
 func (x *PoolDelete) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[45]
+	mi := &file_trivet_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4393,7 +5596,7 @@ func (x *PoolDelete) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolDelete.ProtoReflect.Descriptor instead.
 func (*PoolDelete) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{45}
+	return file_trivet_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PoolDelete) GetName() []byte {
@@ -4428,7 +5631,7 @@ type PoolJoin struct {
 
 func (x *PoolJoin) Reset() {
 	*x = PoolJoin{}
-	mi := &file_trivet_proto_msgTypes[46]
+	mi := &file_trivet_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4440,7 +5643,7 @@ func (x *PoolJoin) String() string {
 func (*PoolJoin) ProtoMessage() {}
 
 func (x *PoolJoin) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[46]
+	mi := &file_trivet_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4453,7 +5656,7 @@ func (x *PoolJoin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolJoin.ProtoReflect.Descriptor instead.
 func (*PoolJoin) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{46}
+	return file_trivet_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PoolJoin) GetPool() []byte {
@@ -4518,7 +5721,7 @@ type PoolDrain struct {
 
 func (x *PoolDrain) Reset() {
 	*x = PoolDrain{}
-	mi := &file_trivet_proto_msgTypes[47]
+	mi := &file_trivet_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4530,7 +5733,7 @@ func (x *PoolDrain) String() string {
 func (*PoolDrain) ProtoMessage() {}
 
 func (x *PoolDrain) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[47]
+	mi := &file_trivet_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4543,7 +5746,7 @@ func (x *PoolDrain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolDrain.ProtoReflect.Descriptor instead.
 func (*PoolDrain) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{47}
+	return file_trivet_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PoolDrain) GetPool() []byte {
@@ -4579,7 +5782,7 @@ type PoolLeave struct {
 
 func (x *PoolLeave) Reset() {
 	*x = PoolLeave{}
-	mi := &file_trivet_proto_msgTypes[48]
+	mi := &file_trivet_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +5794,7 @@ func (x *PoolLeave) String() string {
 func (*PoolLeave) ProtoMessage() {}
 
 func (x *PoolLeave) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[48]
+	mi := &file_trivet_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +5807,7 @@ func (x *PoolLeave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolLeave.ProtoReflect.Descriptor instead.
 func (*PoolLeave) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{48}
+	return file_trivet_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PoolLeave) GetPool() []byte {
@@ -4640,7 +5843,7 @@ type PoolRelease struct {
 
 func (x *PoolRelease) Reset() {
 	*x = PoolRelease{}
-	mi := &file_trivet_proto_msgTypes[49]
+	mi := &file_trivet_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4652,7 +5855,7 @@ func (x *PoolRelease) String() string {
 func (*PoolRelease) ProtoMessage() {}
 
 func (x *PoolRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[49]
+	mi := &file_trivet_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4665,7 +5868,7 @@ func (x *PoolRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolRelease.ProtoReflect.Descriptor instead.
 func (*PoolRelease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{49}
+	return file_trivet_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PoolRelease) GetPool() []byte {
@@ -4718,7 +5921,7 @@ type APIToken struct {
 
 func (x *APIToken) Reset() {
 	*x = APIToken{}
-	mi := &file_trivet_proto_msgTypes[50]
+	mi := &file_trivet_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4730,7 +5933,7 @@ func (x *APIToken) String() string {
 func (*APIToken) ProtoMessage() {}
 
 func (x *APIToken) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[50]
+	mi := &file_trivet_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4743,7 +5946,7 @@ func (x *APIToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use APIToken.ProtoReflect.Descriptor instead.
 func (*APIToken) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{50}
+	return file_trivet_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *APIToken) GetId() uint64 {
@@ -4829,7 +6032,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_trivet_proto_msgTypes[51]
+	mi := &file_trivet_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4841,7 +6044,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[51]
+	mi := &file_trivet_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4854,7 +6057,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{51}
+	return file_trivet_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AccessRule) GetKind() AccessRule_Kind {
@@ -4893,7 +6096,7 @@ type TokenCreate struct {
 
 func (x *TokenCreate) Reset() {
 	*x = TokenCreate{}
-	mi := &file_trivet_proto_msgTypes[52]
+	mi := &file_trivet_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4905,7 +6108,7 @@ func (x *TokenCreate) String() string {
 func (*TokenCreate) ProtoMessage() {}
 
 func (x *TokenCreate) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[52]
+	mi := &file_trivet_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4918,7 +6121,7 @@ func (x *TokenCreate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenCreate.ProtoReflect.Descriptor instead.
 func (*TokenCreate) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{52}
+	return file_trivet_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *TokenCreate) GetToken() *APIToken {
@@ -4951,7 +6154,7 @@ type TokenRevoke struct {
 
 func (x *TokenRevoke) Reset() {
 	*x = TokenRevoke{}
-	mi := &file_trivet_proto_msgTypes[53]
+	mi := &file_trivet_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4963,7 +6166,7 @@ func (x *TokenRevoke) String() string {
 func (*TokenRevoke) ProtoMessage() {}
 
 func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[53]
+	mi := &file_trivet_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4976,7 +6179,7 @@ func (x *TokenRevoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenRevoke.ProtoReflect.Descriptor instead.
 func (*TokenRevoke) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{53}
+	return file_trivet_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *TokenRevoke) GetId() uint64 {
@@ -4997,7 +6200,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_trivet_proto_msgTypes[54]
+	mi := &file_trivet_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5009,7 +6212,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[54]
+	mi := &file_trivet_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5022,7 +6225,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{54}
+	return file_trivet_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TokenUse) GetId() uint64 {
@@ -5049,7 +6252,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_trivet_proto_msgTypes[55]
+	mi := &file_trivet_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5061,7 +6264,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[55]
+	mi := &file_trivet_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5074,7 +6277,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{55}
+	return file_trivet_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Compact) GetRevision() uint64 {
@@ -5095,7 +6298,7 @@ type Advance struct {
 
 func (x *Advance) Reset() {
 	*x = Advance{}
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5107,7 +6310,7 @@ func (x *Advance) String() string {
 func (*Advance) ProtoMessage() {}
 
 func (x *Advance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[56]
+	mi := &file_trivet_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5120,7 +6323,7 @@ func (x *Advance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Advance.ProtoReflect.Descriptor instead.
 func (*Advance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{56}
+	return file_trivet_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Advance) GetAtLeast() uint64 {
@@ -5130,8 +6333,183 @@ func (x *Advance) GetAtLeast() uint64 {
 	return 0
 }
 
-// Expire processes a bounded number of elapsed deadlines, earliest first. Only the leader proposes
-// it.
+// IndexSpec defines an index on the JSON documents under a prefix. From level 7.
+type IndexSpec struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Unique        bool                   `protobuf:"varint,3,opt,name=unique,proto3" json:"unique,omitempty"`
+	Fields        []*IndexField          `protobuf:"bytes,4,rep,name=fields,proto3" json:"fields,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IndexSpec) Reset() {
+	*x = IndexSpec{}
+	mi := &file_trivet_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IndexSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IndexSpec) ProtoMessage() {}
+
+func (x *IndexSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IndexSpec.ProtoReflect.Descriptor instead.
+func (*IndexSpec) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *IndexSpec) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *IndexSpec) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *IndexSpec) GetUnique() bool {
+	if x != nil {
+		return x.Unique
+	}
+	return false
+}
+
+func (x *IndexSpec) GetFields() []*IndexField {
+	if x != nil {
+		return x.Fields
+	}
+	return nil
+}
+
+type IndexField struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// field is a JSON Pointer through objects.
+	Field string          `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
+	Type  IndexField_Type `protobuf:"varint,2,opt,name=type,proto3,enum=trivet.v1.IndexField_Type" json:"type,omitempty"`
+	// fold_ascii ignores the case of A to Z in TEXT.
+	FoldAscii     bool `protobuf:"varint,3,opt,name=fold_ascii,json=foldAscii,proto3" json:"fold_ascii,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IndexField) Reset() {
+	*x = IndexField{}
+	mi := &file_trivet_proto_msgTypes[70]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IndexField) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IndexField) ProtoMessage() {}
+
+func (x *IndexField) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[70]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IndexField.ProtoReflect.Descriptor instead.
+func (*IndexField) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{70}
+}
+
+func (x *IndexField) GetField() string {
+	if x != nil {
+		return x.Field
+	}
+	return ""
+}
+
+func (x *IndexField) GetType() IndexField_Type {
+	if x != nil {
+		return x.Type
+	}
+	return IndexField_TEXT
+}
+
+func (x *IndexField) GetFoldAscii() bool {
+	if x != nil {
+		return x.FoldAscii
+	}
+	return false
+}
+
+type IndexDrop struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IndexDrop) Reset() {
+	*x = IndexDrop{}
+	mi := &file_trivet_proto_msgTypes[71]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IndexDrop) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IndexDrop) ProtoMessage() {}
+
+func (x *IndexDrop) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[71]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IndexDrop.ProtoReflect.Descriptor instead.
+func (*IndexDrop) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{71}
+}
+
+func (x *IndexDrop) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+// Expire processes a bounded number of elapsed deadlines, earliest first, and one step of an index
+// build. Only the leader proposes it.
 type Expire struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -5140,7 +6518,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5152,7 +6530,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[57]
+	mi := &file_trivet_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5165,7 +6543,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{57}
+	return file_trivet_proto_rawDescGZIP(), []int{72}
 }
 
 // RestoreChunk stages a part of a snapshot file. offset 0 begins the upload.
@@ -5181,7 +6559,7 @@ type RestoreChunk struct {
 
 func (x *RestoreChunk) Reset() {
 	*x = RestoreChunk{}
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5193,7 +6571,7 @@ func (x *RestoreChunk) String() string {
 func (*RestoreChunk) ProtoMessage() {}
 
 func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[58]
+	mi := &file_trivet_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5206,7 +6584,7 @@ func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreChunk.ProtoReflect.Descriptor instead.
 func (*RestoreChunk) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{58}
+	return file_trivet_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RestoreChunk) GetUpload() uint64 {
@@ -5248,7 +6626,7 @@ type RestoreCommit struct {
 
 func (x *RestoreCommit) Reset() {
 	*x = RestoreCommit{}
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5260,7 +6638,7 @@ func (x *RestoreCommit) String() string {
 func (*RestoreCommit) ProtoMessage() {}
 
 func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[59]
+	mi := &file_trivet_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5273,7 +6651,7 @@ func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreCommit.ProtoReflect.Descriptor instead.
 func (*RestoreCommit) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{59}
+	return file_trivet_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RestoreCommit) GetUpload() uint64 {
@@ -5313,7 +6691,7 @@ type RestoreAbort struct {
 
 func (x *RestoreAbort) Reset() {
 	*x = RestoreAbort{}
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5325,7 +6703,7 @@ func (x *RestoreAbort) String() string {
 func (*RestoreAbort) ProtoMessage() {}
 
 func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[60]
+	mi := &file_trivet_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5338,7 +6716,7 @@ func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAbort.ProtoReflect.Descriptor instead.
 func (*RestoreAbort) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{60}
+	return file_trivet_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RestoreAbort) GetUpload() uint64 {
@@ -5369,7 +6747,7 @@ type Marker struct {
 
 func (x *Marker) Reset() {
 	*x = Marker{}
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5381,7 +6759,7 @@ func (x *Marker) String() string {
 func (*Marker) ProtoMessage() {}
 
 func (x *Marker) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[61]
+	mi := &file_trivet_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5394,7 +6772,7 @@ func (x *Marker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Marker.ProtoReflect.Descriptor instead.
 func (*Marker) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{61}
+	return file_trivet_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *Marker) GetTerm() uint64 {
@@ -5449,7 +6827,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5461,7 +6839,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[62]
+	mi := &file_trivet_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5474,7 +6852,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{62}
+	return file_trivet_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Settings) GetHistoryMs() uint64 {
@@ -5521,6 +6899,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Pool
 	//	*SnapshotRecord_Instance
 	//	*SnapshotRecord_Token
+	//	*SnapshotRecord_Index
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5528,7 +6907,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5540,7 +6919,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[63]
+	mi := &file_trivet_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5553,7 +6932,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{63}
+	return file_trivet_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -5671,6 +7050,15 @@ func (x *SnapshotRecord) GetToken() *APIToken {
 	return nil
 }
 
+func (x *SnapshotRecord) GetIndex() *SnapshotIndex {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Index); ok {
+			return x.Index
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -5723,6 +7111,10 @@ type SnapshotRecord_Token struct {
 	Token *APIToken `protobuf:"bytes,12,opt,name=token,proto3,oneof"`
 }
 
+type SnapshotRecord_Index struct {
+	Index *SnapshotIndex `protobuf:"bytes,13,opt,name=index,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Version) isSnapshotRecord_Record() {}
@@ -5746,6 +7138,8 @@ func (*SnapshotRecord_Pool) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Instance) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Token) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Index) isSnapshotRecord_Record() {}
 
 // SnapshotHeader comes first.
 type SnapshotHeader struct {
@@ -5773,7 +7167,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5785,7 +7179,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[64]
+	mi := &file_trivet_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5798,7 +7192,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{64}
+	return file_trivet_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -5907,7 +7301,7 @@ type SnapshotVersion struct {
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5919,7 +7313,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[65]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5932,7 +7326,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{65}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -6010,7 +7404,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6022,7 +7416,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[66]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6035,7 +7429,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{66}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -6065,14 +7459,16 @@ type SnapshotLease struct {
 	// pool is the pool whose instance holds the lease, if any.
 	Pool []byte `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`
 	// owner is the name of the API token that made the lease; empty for none.
-	Owner         string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
+	// delay marks the lease of a delayed job, which becomes ready when the lease ends. From level 7.
+	Delay         bool `protobuf:"varint,8,opt,name=delay,proto3" json:"delay,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6084,7 +7480,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[67]
+	mi := &file_trivet_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6097,7 +7493,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{67}
+	return file_trivet_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -6149,6 +7545,117 @@ func (x *SnapshotLease) GetOwner() string {
 	return ""
 }
 
+func (x *SnapshotLease) GetDelay() bool {
+	if x != nil {
+		return x.Delay
+	}
+	return false
+}
+
+// SnapshotIndex is an index without its entries, which the reader rebuilds and verifies. From level 7.
+type SnapshotIndex struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Spec  *IndexSpec             `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	State SnapshotIndex_State    `protobuf:"varint,2,opt,name=state,proto3,enum=trivet.v1.SnapshotIndex_State" json:"state,omitempty"`
+	// cursor is the last key that the build has indexed, or the key at which it failed.
+	Cursor []byte `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// failure is NOT_UNIQUE, NOT_INDEXABLE or QUOTA_EXCEEDED if the build failed.
+	Failure Code   `protobuf:"varint,4,opt,name=failure,proto3,enum=trivet.v1.Code" json:"failure,omitempty"`
+	Entries uint64 `protobuf:"varint,5,opt,name=entries,proto3" json:"entries,omitempty"`
+	Skipped uint64 `protobuf:"varint,6,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	Bytes   uint64 `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// checksum is a sum over the entries' keys and canonical field values.
+	Checksum      uint64 `protobuf:"varint,8,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotIndex) Reset() {
+	*x = SnapshotIndex{}
+	mi := &file_trivet_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotIndex) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotIndex) ProtoMessage() {}
+
+func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotIndex.ProtoReflect.Descriptor instead.
+func (*SnapshotIndex) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *SnapshotIndex) GetSpec() *IndexSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *SnapshotIndex) GetState() SnapshotIndex_State {
+	if x != nil {
+		return x.State
+	}
+	return SnapshotIndex_BUILDING
+}
+
+func (x *SnapshotIndex) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *SnapshotIndex) GetFailure() Code {
+	if x != nil {
+		return x.Failure
+	}
+	return Code_OK
+}
+
+func (x *SnapshotIndex) GetEntries() uint64 {
+	if x != nil {
+		return x.Entries
+	}
+	return 0
+}
+
+func (x *SnapshotIndex) GetSkipped() uint64 {
+	if x != nil {
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *SnapshotIndex) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SnapshotIndex) GetChecksum() uint64 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
 // SnapshotLock is a lock that is held, with its queue in order.
 type SnapshotLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6161,7 +7668,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6173,7 +7680,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[68]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6186,7 +7693,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{68}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -6220,7 +7727,7 @@ type SnapshotWaiter struct {
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6232,7 +7739,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[69]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6245,7 +7752,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{69}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -6278,7 +7785,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6290,7 +7797,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[70]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6303,7 +7810,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{70}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -6366,7 +7873,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6378,7 +7885,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[71]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6391,7 +7898,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{71}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -6456,7 +7963,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6468,7 +7975,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6481,7 +7988,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{72}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -6533,7 +8040,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6545,7 +8052,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6558,7 +8065,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{73}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -6627,7 +8134,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6639,7 +8146,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6652,7 +8159,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{74}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -6721,7 +8228,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6733,7 +8240,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6746,7 +8253,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{75}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -6787,7 +8294,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6799,7 +8306,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6812,7 +8319,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{76}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -6931,7 +8438,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6943,7 +8450,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6956,7 +8463,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -7059,7 +8566,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7071,7 +8578,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7084,7 +8591,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -7138,7 +8645,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7150,7 +8657,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7163,7 +8670,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -7230,7 +8737,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7242,7 +8749,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7255,7 +8762,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -7309,7 +8816,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7321,7 +8828,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7334,7 +8841,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -7395,7 +8902,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7407,7 +8914,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7420,7 +8927,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -7481,7 +8988,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7493,7 +9000,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7506,7 +9013,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -7683,7 +9190,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7695,7 +9202,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7708,7 +9215,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -7876,7 +9383,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7888,7 +9395,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7901,7 +9408,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -7927,7 +9434,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7939,7 +9446,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7952,7 +9459,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -7995,7 +9502,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8007,7 +9514,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8020,7 +9527,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -8042,7 +9549,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +9561,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +9574,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -8101,7 +9608,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8113,7 +9620,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8126,7 +9633,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -8146,7 +9653,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +9665,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +9678,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -8195,7 +9702,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8207,7 +9714,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8220,7 +9727,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -8253,7 +9760,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8265,7 +9772,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8278,7 +9785,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -8306,7 +9813,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8318,7 +9825,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8331,7 +9838,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -8382,7 +9889,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8394,7 +9901,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8407,7 +9914,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -8445,7 +9952,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8457,7 +9964,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8470,7 +9977,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -8519,7 +10026,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8531,7 +10038,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8544,7 +10051,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -8649,7 +10156,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8661,7 +10168,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8674,7 +10181,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -8794,7 +10301,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8806,7 +10313,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8819,7 +10326,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -8840,7 +10347,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8852,7 +10359,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8865,7 +10372,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -8897,7 +10404,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8909,7 +10416,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8922,7 +10429,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -8957,7 +10464,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8969,7 +10476,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8982,7 +10489,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -9022,7 +10529,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9034,7 +10541,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9047,7 +10554,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -9129,7 +10636,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9141,7 +10648,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9154,7 +10661,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -9218,7 +10725,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9230,7 +10737,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9243,7 +10750,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -9281,14 +10788,20 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05lease\x18\x06 \x01(\x04R\x05lease\"2\n" +
 	"\bKeyRange\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xfd\x01\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xdf\x03\n" +
 	"\x02Op\x12$\n" +
 	"\x03put\x18\x01 \x01(\v2\x10.trivet.v1.PutOpH\x00R\x03put\x12-\n" +
 	"\x06delete\x18\x02 \x01(\v2\x13.trivet.v1.DeleteOpH\x00R\x06delete\x12$\n" +
 	"\x03get\x18\x03 \x01(\v2\x10.trivet.v1.GetOpH\x00R\x03get\x12*\n" +
 	"\x05range\x18\x04 \x01(\v2\x12.trivet.v1.RangeOpH\x00R\x05range\x12$\n" +
 	"\x03add\x18\x05 \x01(\v2\x10.trivet.v1.AddOpH\x00R\x03add\x12$\n" +
-	"\x03txn\x18\x06 \x01(\v2\x10.trivet.v1.TxnOpH\x00R\x03txnB\x04\n" +
+	"\x03txn\x18\x06 \x01(\v2\x10.trivet.v1.TxnOpH\x00R\x03txn\x12*\n" +
+	"\x05touch\x18\a \x01(\v2\x12.trivet.v1.TouchOpH\x00R\x05touch\x12*\n" +
+	"\x05patch\x18\b \x01(\v2\x12.trivet.v1.PatchOpH\x00R\x05patch\x120\n" +
+	"\aenqueue\x18\t \x01(\v2\x14.trivet.v1.EnqueueOpH\x00R\aenqueue\x12$\n" +
+	"\x03job\x18\n" +
+	" \x01(\v2\x10.trivet.v1.JobOpH\x00R\x03job\x120\n" +
+	"\areceive\x18\v \x01(\v2\x14.trivet.v1.ReceiveOpH\x00R\areceiveB\x04\n" +
 	"\x02op\"\xeb\x01\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
@@ -9330,10 +10843,54 @@ const file_trivet_proto_rawDesc = "" +
 	"\aVERSION\x10\x01\x12\x13\n" +
 	"\x0fCREATE_REVISION\x10\x02\x12\x10\n" +
 	"\fMOD_REVISION\x10\x03\x12\t\n" +
-	"\x05VALUE\x10\x04\"/\n" +
+	"\x05VALUE\x10\x04\"\x84\x01\n" +
 	"\x05AddOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05delta\x18\x02 \x01(\x12R\x05delta\"q\n" +
+	"\x05delta\x18\x02 \x01(\x12R\x05delta\x12\x15\n" +
+	"\x03min\x18\x03 \x01(\x12H\x00R\x03min\x88\x01\x01\x12\x15\n" +
+	"\x03max\x18\x04 \x01(\x12H\x01R\x03max\x88\x01\x01\x12\x15\n" +
+	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMsB\x06\n" +
+	"\x04_minB\x06\n" +
+	"\x04_max\"\x1b\n" +
+	"\aTouchOp\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\"\xbe\x01\n" +
+	"\aPatchOp\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05merge\x18\x02 \x01(\fR\x05merge\x12&\n" +
+	"\x03add\x18\x03 \x03(\v2\x14.trivet.v1.IncrementR\x03add\x12;\n" +
+	"\fprecondition\x18\x04 \x01(\v2\x17.trivet.v1.PreconditionR\fprecondition\x12&\n" +
+	"\x0fmax_value_bytes\x18\x05 \x01(\rR\rmaxValueBytes\"u\n" +
+	"\tIncrement\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12\x14\n" +
+	"\x05delta\x18\x02 \x01(\x12R\x05delta\x12\x15\n" +
+	"\x03min\x18\x03 \x01(\x12H\x00R\x03min\x88\x01\x01\x12\x15\n" +
+	"\x03max\x18\x04 \x01(\x12H\x01R\x03max\x88\x01\x01B\x06\n" +
+	"\x04_minB\x06\n" +
+	"\x04_max\"R\n" +
+	"\tEnqueueOp\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x19\n" +
+	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\"\xd3\x01\n" +
+	"\x05JobOp\x12/\n" +
+	"\x06action\x18\x01 \x01(\x0e2\x17.trivet.v1.JobOp.ActionR\x06action\x12\x14\n" +
+	"\x05queue\x18\x02 \x01(\fR\x05queue\x12\x0e\n" +
+	"\x02id\x18\x03 \x01(\fR\x02id\x12\x18\n" +
+	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\x19\n" +
+	"\bdelay_ms\x18\x05 \x01(\x04R\adelayMs\">\n" +
+	"\x06Action\x12\a\n" +
+	"\x03ACK\x10\x00\x12\b\n" +
+	"\x04NACK\x10\x01\x12\n" +
+	"\n" +
+	"\x06EXTEND\x10\x02\x12\t\n" +
+	"\x05RETRY\x10\x03\x12\n" +
+	"\n" +
+	"\x06DELETE\x10\x04\"\x99\x01\n" +
+	"\tReceiveOp\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\rR\x05limit\x12#\n" +
+	"\rvisibility_ms\x18\x03 \x01(\x04R\fvisibilityMs\x12!\n" +
+	"\fmax_attempts\x18\x04 \x01(\rR\vmaxAttempts\x12\x18\n" +
+	"\aordered\x18\x05 \x01(\bR\aordered\"q\n" +
 	"\x05TxnOp\x12\"\n" +
 	"\x02if\x18\x01 \x03(\v2\x12.trivet.v1.CompareR\x02if\x12!\n" +
 	"\x04then\x18\x02 \x03(\v2\r.trivet.v1.OpR\x04then\x12!\n" +
@@ -9347,7 +10904,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"\x06EXISTS\x10\x02\x12\n" +
 	"\n" +
-	"\x06ABSENT\x10\x03\"\xb9\x03\n" +
+	"\x06ABSENT\x10\x03\"\xda\x03\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x121\n" +
@@ -9356,20 +10913,22 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06number\x18\x05 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05value\x18\x06 \x01(\fR\x05value\x12\x1d\n" +
 	"\n" +
-	"or_missing\x18\a \x01(\bR\torMissing\"R\n" +
+	"or_missing\x18\a \x01(\bR\torMissing\x12\x14\n" +
+	"\x05field\x18\b \x01(\tR\x05field\"]\n" +
 	"\x06Target\x12\t\n" +
 	"\x05VALUE\x10\x00\x12\v\n" +
 	"\aVERSION\x10\x01\x12\x13\n" +
 	"\x0fCREATE_REVISION\x10\x02\x12\x10\n" +
 	"\fMOD_REVISION\x10\x03\x12\t\n" +
-	"\x05LEASE\x10\x04\"d\n" +
+	"\x05LEASE\x10\x04\x12\t\n" +
+	"\x05FIELD\x10\x05\"d\n" +
 	"\bRelation\x12\t\n" +
 	"\x05EQUAL\x10\x00\x12\r\n" +
 	"\tNOT_EQUAL\x10\x01\x12\b\n" +
 	"\x04LESS\x10\x02\x12\x11\n" +
 	"\rLESS_OR_EQUAL\x10\x03\x12\v\n" +
 	"\aGREATER\x10\x04\x12\x14\n" +
-	"\x10GREATER_OR_EQUAL\x10\x05\"\x8f\x02\n" +
+	"\x10GREATER_OR_EQUAL\x10\x05\"\xe4\x02\n" +
 	"\aProblem\x12#\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0f.trivet.v1.CodeR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -9378,13 +10937,17 @@ const file_trivet_proto_rawDesc = "" +
 	"\x10compact_revision\x18\x05 \x01(\x04R\x0fcompactRevision\x12\x1a\n" +
 	"\brevision\x18\x06 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05limit\x18\a \x01(\x04R\x05limit\x12-\n" +
-	"\x06holder\x18\b \x01(\v2\x15.trivet.v1.LockHolderR\x06holder\"e\n" +
+	"\x06holder\x18\b \x01(\v2\x15.trivet.v1.LockHolderR\x06holder\x12'\n" +
+	"\x06reason\x18\t \x01(\x0e2\x0f.trivet.v1.CodeR\x06reason\x12\x14\n" +
+	"\x05index\x18\n" +
+	" \x01(\tR\x05index\x12\x14\n" +
+	"\x05value\x18\v \x01(\x12R\x05value\"e\n" +
 	"\n" +
 	"LockHolder\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x14\n" +
 	"\x05owner\x18\x03 \x01(\tR\x05owner\x12\x15\n" +
-	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\"\xf3\x04\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\"\xe3\x06\n" +
 	"\x06Result\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12,\n" +
 	"\aproblem\x18\x02 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\x12(\n" +
@@ -9399,7 +10962,12 @@ const file_trivet_proto_rawDesc = "" +
 	" \x01(\v2\x15.trivet.v1.LockResultH\x00R\x04lock\x124\n" +
 	"\asession\x18\v \x01(\v2\x18.trivet.v1.SessionResultH\x00R\asession\x12+\n" +
 	"\x04pool\x18\r \x01(\v2\x15.trivet.v1.PoolResultH\x00R\x04pool\x12.\n" +
-	"\x05token\x18\x0e \x01(\v2\x16.trivet.v1.TokenResultH\x00R\x05token\x12\x1a\n" +
+	"\x05token\x18\x0e \x01(\v2\x16.trivet.v1.TokenResultH\x00R\x05token\x12.\n" +
+	"\x05touch\x18\x0f \x01(\v2\x16.trivet.v1.TouchResultH\x00R\x05touch\x12.\n" +
+	"\x05patch\x18\x10 \x01(\v2\x16.trivet.v1.PatchResultH\x00R\x05patch\x12(\n" +
+	"\x03job\x18\x11 \x01(\v2\x14.trivet.v1.JobResultH\x00R\x03job\x124\n" +
+	"\areceive\x18\x12 \x01(\v2\x18.trivet.v1.ReceiveResultH\x00R\areceive\x12.\n" +
+	"\x05index\x18\x13 \x01(\v2\x16.trivet.v1.IndexResultH\x00R\x05index\x12\x1a\n" +
 	"\breplayed\x18\f \x01(\bR\breplayedB\b\n" +
 	"\x06result\"d\n" +
 	"\tPutResult\x12\x18\n" +
@@ -9416,7 +10984,26 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\"!\n" +
 	"\tAddResult\x12\x14\n" +
-	"\x05value\x18\x01 \x01(\x12R\x05value\"V\n" +
+	"\x05value\x18\x01 \x01(\x12R\x05value\"I\n" +
+	"\vTouchResult\x12#\n" +
+	"\x04item\x18\x01 \x01(\v2\x0f.trivet.v1.ItemR\x04item\x12\x15\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\";\n" +
+	"\vPatchResult\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
+	"\x04sums\x18\x02 \x03(\x12R\x04sums\"\x1b\n" +
+	"\tJobResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\"G\n" +
+	"\rReceiveResult\x12\"\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x0e.trivet.v1.JobR\x04jobs\x12\x12\n" +
+	"\x04dead\x18\x02 \x01(\rR\x04dead\"u\n" +
+	"\x03Job\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
+	"\aattempt\x18\x03 \x01(\x04R\aattempt\x12\x18\n" +
+	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\x14\n" +
+	"\x05lease\x18\x05 \x01(\x04R\x05lease\"'\n" +
+	"\vIndexResult\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achanged\"V\n" +
 	"\tTxnResult\x12\x1c\n" +
 	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12+\n" +
 	"\aresults\x18\x02 \x03(\v2\x11.trivet.v1.ResultR\aresults\"T\n" +
@@ -9483,7 +11070,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bprefixes\x18\x05 \x03(\fR\bprefixes\"R\n" +
 	"\x05Entry\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
-	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\"\xf3\r\n" +
+	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\"\xe5\x0e\n" +
 	"\aCommand\x12\x1f\n" +
 	"\x02op\x18\x01 \x01(\v2\r.trivet.v1.OpH\x00R\x02op\x12+\n" +
 	"\x06marker\x18\x02 \x01(\v2\x11.trivet.v1.MarkerH\x00R\x06marker\x128\n" +
@@ -9516,7 +11103,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\ftoken_revoke\x18% \x01(\v2\x16.trivet.v1.TokenRevokeH\x00R\vtokenRevoke\x122\n" +
 	"\ttoken_use\x18& \x01(\v2\x13.trivet.v1.TokenUseH\x00R\btokenUse\x12.\n" +
 	"\acompact\x18' \x01(\v2\x12.trivet.v1.CompactH\x00R\acompact\x12.\n" +
-	"\aadvance\x18( \x01(\v2\x12.trivet.v1.AdvanceH\x00R\aadvance\x12\x18\n" +
+	"\aadvance\x18( \x01(\v2\x12.trivet.v1.AdvanceH\x00R\aadvance\x129\n" +
+	"\findex_create\x18) \x01(\v2\x14.trivet.v1.IndexSpecH\x00R\vindexCreate\x125\n" +
+	"\n" +
+	"index_drop\x18* \x01(\v2\x14.trivet.v1.IndexDropH\x00R\tindexDrop\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12(\n" +
@@ -9641,7 +11231,25 @@ const file_trivet_proto_rawDesc = "" +
 	"\aCompact\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"$\n" +
 	"\aAdvance\x12\x19\n" +
-	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\b\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"~\n" +
+	"\tIndexSpec\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x16\n" +
+	"\x06unique\x18\x03 \x01(\bR\x06unique\x12-\n" +
+	"\x06fields\x18\x04 \x03(\v2\x15.trivet.v1.IndexFieldR\x06fields\"\xa7\x01\n" +
+	"\n" +
+	"IndexField\x12\x14\n" +
+	"\x05field\x18\x01 \x01(\tR\x05field\x12.\n" +
+	"\x04type\x18\x02 \x01(\x0e2\x1a.trivet.v1.IndexField.TypeR\x04type\x12\x1d\n" +
+	"\n" +
+	"fold_ascii\x18\x03 \x01(\bR\tfoldAscii\"4\n" +
+	"\x04Type\x12\b\n" +
+	"\x04TEXT\x10\x00\x12\v\n" +
+	"\aDECIMAL\x10\x01\x12\v\n" +
+	"\aBOOLEAN\x10\x02\x12\b\n" +
+	"\x04TIME\x10\x03\"\x1f\n" +
+	"\tIndexDrop\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\b\n" +
 	"\x06Expire\"R\n" +
 	"\fRestoreChunk\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
@@ -9668,7 +11276,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x11history_revisions\x18\x02 \x01(\x04R\x10historyRevisions\x12\x1f\n" +
 	"\vquota_bytes\x18\x03 \x01(\x04R\n" +
 	"quotaBytes\x12\x14\n" +
-	"\x05level\x18\x14 \x01(\x04R\x05level\"\x88\x05\n" +
+	"\x05level\x18\x14 \x01(\x04R\x05level\"\xba\x05\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.trivet.v1.SnapshotHeaderH\x00R\x06header\x126\n" +
 	"\aversion\x18\x02 \x01(\v2\x1a.trivet.v1.SnapshotVersionH\x00R\aversion\x120\n" +
@@ -9682,7 +11290,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04pool\x18\n" +
 	" \x01(\v2\x17.trivet.v1.SnapshotPoolH\x00R\x04pool\x129\n" +
 	"\binstance\x18\v \x01(\v2\x1b.trivet.v1.SnapshotInstanceH\x00R\binstance\x12+\n" +
-	"\x05token\x18\f \x01(\v2\x13.trivet.v1.APITokenH\x00R\x05tokenB\b\n" +
+	"\x05token\x18\f \x01(\v2\x13.trivet.v1.APITokenH\x00R\x05token\x120\n" +
+	"\x05index\x18\r \x01(\v2\x18.trivet.v1.SnapshotIndexH\x00R\x05indexB\b\n" +
 	"\x06record\"\xfb\x02\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
@@ -9713,7 +11322,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\aexpired\x18\t \x01(\bR\aexpired\"F\n" +
 	"\rSnapshotClock\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
-	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xa7\x01\n" +
+	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xbd\x01\n" +
 	"\rSnapshotLease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x1f\n" +
@@ -9722,7 +11331,22 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03own\x18\x04 \x01(\bR\x03own\x12\x12\n" +
 	"\x04lock\x18\x05 \x01(\fR\x04lock\x12\x12\n" +
 	"\x04pool\x18\x06 \x01(\fR\x04pool\x12\x14\n" +
-	"\x05owner\x18\a \x01(\tR\x05owner\"\x82\x01\n" +
+	"\x05owner\x18\a \x01(\tR\x05owner\x12\x14\n" +
+	"\x05delay\x18\b \x01(\bR\x05delay\"\xc6\x02\n" +
+	"\rSnapshotIndex\x12(\n" +
+	"\x04spec\x18\x01 \x01(\v2\x14.trivet.v1.IndexSpecR\x04spec\x124\n" +
+	"\x05state\x18\x02 \x01(\x0e2\x1e.trivet.v1.SnapshotIndex.StateR\x05state\x12\x16\n" +
+	"\x06cursor\x18\x03 \x01(\fR\x06cursor\x12)\n" +
+	"\afailure\x18\x04 \x01(\x0e2\x0f.trivet.v1.CodeR\afailure\x12\x18\n" +
+	"\aentries\x18\x05 \x01(\x04R\aentries\x12\x18\n" +
+	"\askipped\x18\x06 \x01(\x04R\askipped\x12\x14\n" +
+	"\x05bytes\x18\a \x01(\x04R\x05bytes\x12\x1a\n" +
+	"\bchecksum\x18\b \x01(\x04R\bchecksum\",\n" +
+	"\x05State\x12\f\n" +
+	"\bBUILDING\x10\x00\x12\t\n" +
+	"\x05READY\x10\x01\x12\n" +
+	"\n" +
+	"\x06FAILED\x10\x02\"\x82\x01\n" +
 	"\fSnapshotLock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12-\n" +
 	"\x06holder\x18\x02 \x01(\v2\x15.trivet.v1.LockHolderR\x06holder\x12/\n" +
@@ -10004,7 +11628,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x10ConfiguredMember\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\tR\x04peer\x12\x14\n" +
-	"\x05voter\x18\x03 \x01(\bR\x05voter*\x96\x05\n" +
+	"\x05voter\x18\x03 \x01(\bR\x05voter*\xa3\x06\n" +
 	"\x04Code\x12\x06\n" +
 	"\x02OK\x10\x00\x12\x0f\n" +
 	"\vBAD_REQUEST\x10\x01\x12\v\n" +
@@ -10044,7 +11668,17 @@ const file_trivet_proto_rawDesc = "" +
 	"\tUPGRADING\x10 \x12\x12\n" +
 	"\x0eHTTPS_REQUIRED\x10!\x12\x10\n" +
 	"\fWRONG_MEMBER\x10\"\x12\x10\n" +
-	"\fLEASE_EXISTS\x10#B\x11Z\x0ftrivet/trivetpbb\x06proto3"
+	"\fLEASE_EXISTS\x10#\x12\x11\n" +
+	"\rOUT_OF_BOUNDS\x10$\x12\n" +
+	"\n" +
+	"\x06NO_TTL\x10%\x12\x12\n" +
+	"\x0eNOT_A_DOCUMENT\x10&\x12\f\n" +
+	"\bJOB_LOST\x10'\x12\x12\n" +
+	"\x0eINDEX_CONFLICT\x10(\x12\x13\n" +
+	"\x0fINDEX_NOT_READY\x10)\x12\x0e\n" +
+	"\n" +
+	"NOT_UNIQUE\x10*\x12\x11\n" +
+	"\rNOT_INDEXABLE\x10+B\x11Z\x0ftrivet/trivetpbb\x06proto3"
 
 var (
 	file_trivet_proto_rawDescOnce sync.Once
@@ -10058,272 +11692,315 @@ func file_trivet_proto_rawDescGZIP() []byte {
 	return file_trivet_proto_rawDescData
 }
 
-var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 107)
+var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
-	(Precondition_Kind)(0),        // 2: trivet.v1.Precondition.Kind
-	(Compare_Target)(0),           // 3: trivet.v1.Compare.Target
-	(Compare_Relation)(0),         // 4: trivet.v1.Compare.Relation
-	(WatchFrame_Type)(0),          // 5: trivet.v1.WatchFrame.Type
-	(AccessRule_Kind)(0),          // 6: trivet.v1.AccessRule.Kind
-	(AccessRule_Right)(0),         // 7: trivet.v1.AccessRule.Right
-	(HelloReply_Code)(0),          // 8: trivet.v1.HelloReply.Code
-	(MembershipRequest_Change)(0), // 9: trivet.v1.MembershipRequest.Change
-	(*Item)(nil),                  // 10: trivet.v1.Item
-	(*KeyRange)(nil),              // 11: trivet.v1.KeyRange
-	(*Op)(nil),                    // 12: trivet.v1.Op
-	(*PutOp)(nil),                 // 13: trivet.v1.PutOp
-	(*DeleteOp)(nil),              // 14: trivet.v1.DeleteOp
-	(*GetOp)(nil),                 // 15: trivet.v1.GetOp
-	(*RangeOp)(nil),               // 16: trivet.v1.RangeOp
-	(*AddOp)(nil),                 // 17: trivet.v1.AddOp
-	(*TxnOp)(nil),                 // 18: trivet.v1.TxnOp
-	(*Precondition)(nil),          // 19: trivet.v1.Precondition
-	(*Compare)(nil),               // 20: trivet.v1.Compare
-	(*Problem)(nil),               // 21: trivet.v1.Problem
-	(*LockHolder)(nil),            // 22: trivet.v1.LockHolder
-	(*Result)(nil),                // 23: trivet.v1.Result
-	(*PutResult)(nil),             // 24: trivet.v1.PutResult
-	(*DeleteResult)(nil),          // 25: trivet.v1.DeleteResult
-	(*GetResult)(nil),             // 26: trivet.v1.GetResult
-	(*RangeResult)(nil),           // 27: trivet.v1.RangeResult
-	(*AddResult)(nil),             // 28: trivet.v1.AddResult
-	(*TxnResult)(nil),             // 29: trivet.v1.TxnResult
-	(*LeaseResult)(nil),           // 30: trivet.v1.LeaseResult
-	(*LockResult)(nil),            // 31: trivet.v1.LockResult
-	(*SessionResult)(nil),         // 32: trivet.v1.SessionResult
-	(*PoolResult)(nil),            // 33: trivet.v1.PoolResult
-	(*TokenResult)(nil),           // 34: trivet.v1.TokenResult
-	(*BatchRequest)(nil),          // 35: trivet.v1.BatchRequest
-	(*BatchOp)(nil),               // 36: trivet.v1.BatchOp
-	(*BatchResponse)(nil),         // 37: trivet.v1.BatchResponse
-	(*WatchFrame)(nil),            // 38: trivet.v1.WatchFrame
-	(*WatchEvent)(nil),            // 39: trivet.v1.WatchEvent
-	(*RangePage)(nil),             // 40: trivet.v1.RangePage
-	(*Entry)(nil),                 // 41: trivet.v1.Entry
-	(*Command)(nil),               // 42: trivet.v1.Command
-	(*Guard)(nil),                 // 43: trivet.v1.Guard
-	(*LeaseGrant)(nil),            // 44: trivet.v1.LeaseGrant
-	(*LeaseKeepAlive)(nil),        // 45: trivet.v1.LeaseKeepAlive
-	(*LeaseRevoke)(nil),           // 46: trivet.v1.LeaseRevoke
-	(*LockAcquire)(nil),           // 47: trivet.v1.LockAcquire
-	(*LockKeepAlive)(nil),         // 48: trivet.v1.LockKeepAlive
-	(*LockRelease)(nil),           // 49: trivet.v1.LockRelease
-	(*LockCancel)(nil),            // 50: trivet.v1.LockCancel
-	(*SessionOpen)(nil),           // 51: trivet.v1.SessionOpen
-	(*SessionKeepAlive)(nil),      // 52: trivet.v1.SessionKeepAlive
-	(*SessionClose)(nil),          // 53: trivet.v1.SessionClose
-	(*PoolPut)(nil),               // 54: trivet.v1.PoolPut
-	(*PoolDelete)(nil),            // 55: trivet.v1.PoolDelete
-	(*PoolJoin)(nil),              // 56: trivet.v1.PoolJoin
-	(*PoolDrain)(nil),             // 57: trivet.v1.PoolDrain
-	(*PoolLeave)(nil),             // 58: trivet.v1.PoolLeave
-	(*PoolRelease)(nil),           // 59: trivet.v1.PoolRelease
-	(*APIToken)(nil),              // 60: trivet.v1.APIToken
-	(*AccessRule)(nil),            // 61: trivet.v1.AccessRule
-	(*TokenCreate)(nil),           // 62: trivet.v1.TokenCreate
-	(*TokenRevoke)(nil),           // 63: trivet.v1.TokenRevoke
-	(*TokenUse)(nil),              // 64: trivet.v1.TokenUse
-	(*Compact)(nil),               // 65: trivet.v1.Compact
-	(*Advance)(nil),               // 66: trivet.v1.Advance
-	(*Expire)(nil),                // 67: trivet.v1.Expire
-	(*RestoreChunk)(nil),          // 68: trivet.v1.RestoreChunk
-	(*RestoreCommit)(nil),         // 69: trivet.v1.RestoreCommit
-	(*RestoreAbort)(nil),          // 70: trivet.v1.RestoreAbort
-	(*Marker)(nil),                // 71: trivet.v1.Marker
-	(*Settings)(nil),              // 72: trivet.v1.Settings
-	(*SnapshotRecord)(nil),        // 73: trivet.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 74: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 75: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 76: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 77: trivet.v1.SnapshotLease
-	(*SnapshotLock)(nil),          // 78: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 79: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 80: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 81: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 82: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 83: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 84: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 85: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 86: trivet.v1.Hello
-	(*HelloReply)(nil),            // 87: trivet.v1.HelloReply
-	(*Progress)(nil),              // 88: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 89: trivet.v1.ProgressRecord
-	(*AppendRequest)(nil),         // 90: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 91: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 92: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 93: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 94: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 95: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 96: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 97: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 98: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 99: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 100: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 101: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 102: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 103: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 104: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 105: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 106: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 107: trivet.v1.MemberReply
-	(*CertifyRequest)(nil),        // 108: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 109: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 110: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 111: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 112: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 113: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 114: trivet.v1.ConfiguredMember
-	nil,                           // 115: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 116: trivet.v1.ProgressRecord.PeersEntry
+	(JobOp_Action)(0),             // 2: trivet.v1.JobOp.Action
+	(Precondition_Kind)(0),        // 3: trivet.v1.Precondition.Kind
+	(Compare_Target)(0),           // 4: trivet.v1.Compare.Target
+	(Compare_Relation)(0),         // 5: trivet.v1.Compare.Relation
+	(WatchFrame_Type)(0),          // 6: trivet.v1.WatchFrame.Type
+	(AccessRule_Kind)(0),          // 7: trivet.v1.AccessRule.Kind
+	(AccessRule_Right)(0),         // 8: trivet.v1.AccessRule.Right
+	(IndexField_Type)(0),          // 9: trivet.v1.IndexField.Type
+	(SnapshotIndex_State)(0),      // 10: trivet.v1.SnapshotIndex.State
+	(HelloReply_Code)(0),          // 11: trivet.v1.HelloReply.Code
+	(MembershipRequest_Change)(0), // 12: trivet.v1.MembershipRequest.Change
+	(*Item)(nil),                  // 13: trivet.v1.Item
+	(*KeyRange)(nil),              // 14: trivet.v1.KeyRange
+	(*Op)(nil),                    // 15: trivet.v1.Op
+	(*PutOp)(nil),                 // 16: trivet.v1.PutOp
+	(*DeleteOp)(nil),              // 17: trivet.v1.DeleteOp
+	(*GetOp)(nil),                 // 18: trivet.v1.GetOp
+	(*RangeOp)(nil),               // 19: trivet.v1.RangeOp
+	(*AddOp)(nil),                 // 20: trivet.v1.AddOp
+	(*TouchOp)(nil),               // 21: trivet.v1.TouchOp
+	(*PatchOp)(nil),               // 22: trivet.v1.PatchOp
+	(*Increment)(nil),             // 23: trivet.v1.Increment
+	(*EnqueueOp)(nil),             // 24: trivet.v1.EnqueueOp
+	(*JobOp)(nil),                 // 25: trivet.v1.JobOp
+	(*ReceiveOp)(nil),             // 26: trivet.v1.ReceiveOp
+	(*TxnOp)(nil),                 // 27: trivet.v1.TxnOp
+	(*Precondition)(nil),          // 28: trivet.v1.Precondition
+	(*Compare)(nil),               // 29: trivet.v1.Compare
+	(*Problem)(nil),               // 30: trivet.v1.Problem
+	(*LockHolder)(nil),            // 31: trivet.v1.LockHolder
+	(*Result)(nil),                // 32: trivet.v1.Result
+	(*PutResult)(nil),             // 33: trivet.v1.PutResult
+	(*DeleteResult)(nil),          // 34: trivet.v1.DeleteResult
+	(*GetResult)(nil),             // 35: trivet.v1.GetResult
+	(*RangeResult)(nil),           // 36: trivet.v1.RangeResult
+	(*AddResult)(nil),             // 37: trivet.v1.AddResult
+	(*TouchResult)(nil),           // 38: trivet.v1.TouchResult
+	(*PatchResult)(nil),           // 39: trivet.v1.PatchResult
+	(*JobResult)(nil),             // 40: trivet.v1.JobResult
+	(*ReceiveResult)(nil),         // 41: trivet.v1.ReceiveResult
+	(*Job)(nil),                   // 42: trivet.v1.Job
+	(*IndexResult)(nil),           // 43: trivet.v1.IndexResult
+	(*TxnResult)(nil),             // 44: trivet.v1.TxnResult
+	(*LeaseResult)(nil),           // 45: trivet.v1.LeaseResult
+	(*LockResult)(nil),            // 46: trivet.v1.LockResult
+	(*SessionResult)(nil),         // 47: trivet.v1.SessionResult
+	(*PoolResult)(nil),            // 48: trivet.v1.PoolResult
+	(*TokenResult)(nil),           // 49: trivet.v1.TokenResult
+	(*BatchRequest)(nil),          // 50: trivet.v1.BatchRequest
+	(*BatchOp)(nil),               // 51: trivet.v1.BatchOp
+	(*BatchResponse)(nil),         // 52: trivet.v1.BatchResponse
+	(*WatchFrame)(nil),            // 53: trivet.v1.WatchFrame
+	(*WatchEvent)(nil),            // 54: trivet.v1.WatchEvent
+	(*RangePage)(nil),             // 55: trivet.v1.RangePage
+	(*Entry)(nil),                 // 56: trivet.v1.Entry
+	(*Command)(nil),               // 57: trivet.v1.Command
+	(*Guard)(nil),                 // 58: trivet.v1.Guard
+	(*LeaseGrant)(nil),            // 59: trivet.v1.LeaseGrant
+	(*LeaseKeepAlive)(nil),        // 60: trivet.v1.LeaseKeepAlive
+	(*LeaseRevoke)(nil),           // 61: trivet.v1.LeaseRevoke
+	(*LockAcquire)(nil),           // 62: trivet.v1.LockAcquire
+	(*LockKeepAlive)(nil),         // 63: trivet.v1.LockKeepAlive
+	(*LockRelease)(nil),           // 64: trivet.v1.LockRelease
+	(*LockCancel)(nil),            // 65: trivet.v1.LockCancel
+	(*SessionOpen)(nil),           // 66: trivet.v1.SessionOpen
+	(*SessionKeepAlive)(nil),      // 67: trivet.v1.SessionKeepAlive
+	(*SessionClose)(nil),          // 68: trivet.v1.SessionClose
+	(*PoolPut)(nil),               // 69: trivet.v1.PoolPut
+	(*PoolDelete)(nil),            // 70: trivet.v1.PoolDelete
+	(*PoolJoin)(nil),              // 71: trivet.v1.PoolJoin
+	(*PoolDrain)(nil),             // 72: trivet.v1.PoolDrain
+	(*PoolLeave)(nil),             // 73: trivet.v1.PoolLeave
+	(*PoolRelease)(nil),           // 74: trivet.v1.PoolRelease
+	(*APIToken)(nil),              // 75: trivet.v1.APIToken
+	(*AccessRule)(nil),            // 76: trivet.v1.AccessRule
+	(*TokenCreate)(nil),           // 77: trivet.v1.TokenCreate
+	(*TokenRevoke)(nil),           // 78: trivet.v1.TokenRevoke
+	(*TokenUse)(nil),              // 79: trivet.v1.TokenUse
+	(*Compact)(nil),               // 80: trivet.v1.Compact
+	(*Advance)(nil),               // 81: trivet.v1.Advance
+	(*IndexSpec)(nil),             // 82: trivet.v1.IndexSpec
+	(*IndexField)(nil),            // 83: trivet.v1.IndexField
+	(*IndexDrop)(nil),             // 84: trivet.v1.IndexDrop
+	(*Expire)(nil),                // 85: trivet.v1.Expire
+	(*RestoreChunk)(nil),          // 86: trivet.v1.RestoreChunk
+	(*RestoreCommit)(nil),         // 87: trivet.v1.RestoreCommit
+	(*RestoreAbort)(nil),          // 88: trivet.v1.RestoreAbort
+	(*Marker)(nil),                // 89: trivet.v1.Marker
+	(*Settings)(nil),              // 90: trivet.v1.Settings
+	(*SnapshotRecord)(nil),        // 91: trivet.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 92: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 93: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 94: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 95: trivet.v1.SnapshotLease
+	(*SnapshotIndex)(nil),         // 96: trivet.v1.SnapshotIndex
+	(*SnapshotLock)(nil),          // 97: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 98: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 99: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 100: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 101: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 102: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 103: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 104: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 105: trivet.v1.Hello
+	(*HelloReply)(nil),            // 106: trivet.v1.HelloReply
+	(*Progress)(nil),              // 107: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 108: trivet.v1.ProgressRecord
+	(*AppendRequest)(nil),         // 109: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 110: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 111: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 112: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 113: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 114: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 115: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 116: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 117: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 118: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 119: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 120: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 121: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 122: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 123: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 124: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 125: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 126: trivet.v1.MemberReply
+	(*CertifyRequest)(nil),        // 127: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 128: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 129: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 130: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 131: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 132: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 133: trivet.v1.ConfiguredMember
+	nil,                           // 134: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 135: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
-	13,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
-	14,  // 1: trivet.v1.Op.delete:type_name -> trivet.v1.DeleteOp
-	15,  // 2: trivet.v1.Op.get:type_name -> trivet.v1.GetOp
-	16,  // 3: trivet.v1.Op.range:type_name -> trivet.v1.RangeOp
-	17,  // 4: trivet.v1.Op.add:type_name -> trivet.v1.AddOp
-	18,  // 5: trivet.v1.Op.txn:type_name -> trivet.v1.TxnOp
-	19,  // 6: trivet.v1.PutOp.precondition:type_name -> trivet.v1.Precondition
-	11,  // 7: trivet.v1.DeleteOp.range:type_name -> trivet.v1.KeyRange
-	19,  // 8: trivet.v1.DeleteOp.precondition:type_name -> trivet.v1.Precondition
-	11,  // 9: trivet.v1.RangeOp.range:type_name -> trivet.v1.KeyRange
-	1,   // 10: trivet.v1.RangeOp.sort:type_name -> trivet.v1.RangeOp.Sort
-	20,  // 11: trivet.v1.TxnOp.if:type_name -> trivet.v1.Compare
-	12,  // 12: trivet.v1.TxnOp.then:type_name -> trivet.v1.Op
-	12,  // 13: trivet.v1.TxnOp.else:type_name -> trivet.v1.Op
-	2,   // 14: trivet.v1.Precondition.kind:type_name -> trivet.v1.Precondition.Kind
-	11,  // 15: trivet.v1.Compare.range:type_name -> trivet.v1.KeyRange
-	3,   // 16: trivet.v1.Compare.target:type_name -> trivet.v1.Compare.Target
-	4,   // 17: trivet.v1.Compare.relation:type_name -> trivet.v1.Compare.Relation
-	0,   // 18: trivet.v1.Problem.code:type_name -> trivet.v1.Code
-	22,  // 19: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
-	21,  // 20: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
-	24,  // 21: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
-	25,  // 22: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
-	26,  // 23: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
-	27,  // 24: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
-	28,  // 25: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
-	29,  // 26: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
-	30,  // 27: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
-	31,  // 28: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
-	32,  // 29: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
-	33,  // 30: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
-	34,  // 31: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
-	10,  // 32: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
-	10,  // 33: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
-	10,  // 34: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
-	10,  // 35: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
-	23,  // 36: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
-	22,  // 37: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
-	60,  // 38: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
-	36,  // 39: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
-	12,  // 40: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
-	43,  // 41: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
-	23,  // 42: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
-	5,   // 43: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
-	39,  // 44: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
-	10,  // 45: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
-	21,  // 46: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
-	10,  // 47: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
-	10,  // 48: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
-	10,  // 49: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
-	42,  // 50: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
-	12,  // 51: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	71,  // 52: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
-	44,  // 53: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
-	45,  // 54: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
-	46,  // 55: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
-	47,  // 56: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
-	48,  // 57: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
-	49,  // 58: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
-	50,  // 59: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
-	51,  // 60: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
-	52,  // 61: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
-	53,  // 62: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	67,  // 63: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	68,  // 64: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	69,  // 65: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	70,  // 66: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
-	54,  // 67: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
-	55,  // 68: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
-	56,  // 69: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
-	57,  // 70: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
-	58,  // 71: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
-	59,  // 72: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
-	62,  // 73: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
-	63,  // 74: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
-	64,  // 75: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
-	65,  // 76: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
-	66,  // 77: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
-	43,  // 78: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	61,  // 79: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	6,   // 80: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	7,   // 81: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	60,  // 82: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	72,  // 83: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	74,  // 84: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	75,  // 85: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	76,  // 86: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	85,  // 87: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	77,  // 88: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	78,  // 89: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	80,  // 90: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	81,  // 91: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	82,  // 92: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	83,  // 93: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	84,  // 94: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	60,  // 95: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	72,  // 96: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	22,  // 97: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	79,  // 98: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	22,  // 99: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	23,  // 100: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	54,  // 101: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	88,  // 102: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	88,  // 103: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	8,   // 104: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	115, // 105: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	88,  // 106: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	88,  // 107: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	116, // 108: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	88,  // 109: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	88,  // 110: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	91,  // 111: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	95,  // 112: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	97,  // 113: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	99,  // 114: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	101, // 115: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	105, // 116: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	103, // 117: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	110, // 118: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	112, // 119: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	108, // 120: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	96,  // 121: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	98,  // 122: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	100, // 123: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	102, // 124: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	107, // 125: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	104, // 126: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	111, // 127: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	113, // 128: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	109, // 129: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	23,  // 130: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	21,  // 131: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	21,  // 132: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	106, // 133: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	88,  // 134: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	9,   // 135: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	21,  // 136: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	114, // 137: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	88,  // 138: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	139, // [139:139] is the sub-list for method output_type
-	139, // [139:139] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
+	17,  // 1: trivet.v1.Op.delete:type_name -> trivet.v1.DeleteOp
+	18,  // 2: trivet.v1.Op.get:type_name -> trivet.v1.GetOp
+	19,  // 3: trivet.v1.Op.range:type_name -> trivet.v1.RangeOp
+	20,  // 4: trivet.v1.Op.add:type_name -> trivet.v1.AddOp
+	27,  // 5: trivet.v1.Op.txn:type_name -> trivet.v1.TxnOp
+	21,  // 6: trivet.v1.Op.touch:type_name -> trivet.v1.TouchOp
+	22,  // 7: trivet.v1.Op.patch:type_name -> trivet.v1.PatchOp
+	24,  // 8: trivet.v1.Op.enqueue:type_name -> trivet.v1.EnqueueOp
+	25,  // 9: trivet.v1.Op.job:type_name -> trivet.v1.JobOp
+	26,  // 10: trivet.v1.Op.receive:type_name -> trivet.v1.ReceiveOp
+	28,  // 11: trivet.v1.PutOp.precondition:type_name -> trivet.v1.Precondition
+	14,  // 12: trivet.v1.DeleteOp.range:type_name -> trivet.v1.KeyRange
+	28,  // 13: trivet.v1.DeleteOp.precondition:type_name -> trivet.v1.Precondition
+	14,  // 14: trivet.v1.RangeOp.range:type_name -> trivet.v1.KeyRange
+	1,   // 15: trivet.v1.RangeOp.sort:type_name -> trivet.v1.RangeOp.Sort
+	23,  // 16: trivet.v1.PatchOp.add:type_name -> trivet.v1.Increment
+	28,  // 17: trivet.v1.PatchOp.precondition:type_name -> trivet.v1.Precondition
+	2,   // 18: trivet.v1.JobOp.action:type_name -> trivet.v1.JobOp.Action
+	29,  // 19: trivet.v1.TxnOp.if:type_name -> trivet.v1.Compare
+	15,  // 20: trivet.v1.TxnOp.then:type_name -> trivet.v1.Op
+	15,  // 21: trivet.v1.TxnOp.else:type_name -> trivet.v1.Op
+	3,   // 22: trivet.v1.Precondition.kind:type_name -> trivet.v1.Precondition.Kind
+	14,  // 23: trivet.v1.Compare.range:type_name -> trivet.v1.KeyRange
+	4,   // 24: trivet.v1.Compare.target:type_name -> trivet.v1.Compare.Target
+	5,   // 25: trivet.v1.Compare.relation:type_name -> trivet.v1.Compare.Relation
+	0,   // 26: trivet.v1.Problem.code:type_name -> trivet.v1.Code
+	31,  // 27: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
+	0,   // 28: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
+	30,  // 29: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
+	33,  // 30: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
+	34,  // 31: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
+	35,  // 32: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
+	36,  // 33: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
+	37,  // 34: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
+	44,  // 35: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
+	45,  // 36: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
+	46,  // 37: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
+	47,  // 38: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
+	48,  // 39: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
+	49,  // 40: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
+	38,  // 41: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
+	39,  // 42: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
+	40,  // 43: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
+	41,  // 44: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
+	43,  // 45: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
+	13,  // 46: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
+	13,  // 47: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
+	13,  // 48: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
+	13,  // 49: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
+	13,  // 50: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
+	42,  // 51: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
+	32,  // 52: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
+	31,  // 53: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
+	75,  // 54: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
+	51,  // 55: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
+	15,  // 56: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
+	58,  // 57: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
+	32,  // 58: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
+	6,   // 59: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
+	54,  // 60: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
+	13,  // 61: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
+	30,  // 62: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
+	13,  // 63: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
+	13,  // 64: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
+	13,  // 65: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
+	57,  // 66: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
+	15,  // 67: trivet.v1.Command.op:type_name -> trivet.v1.Op
+	89,  // 68: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	59,  // 69: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
+	60,  // 70: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
+	61,  // 71: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
+	62,  // 72: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
+	63,  // 73: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
+	64,  // 74: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
+	65,  // 75: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
+	66,  // 76: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
+	67,  // 77: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
+	68,  // 78: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
+	85,  // 79: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	86,  // 80: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	87,  // 81: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	88,  // 82: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	69,  // 83: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
+	70,  // 84: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
+	71,  // 85: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
+	72,  // 86: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
+	73,  // 87: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
+	74,  // 88: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
+	77,  // 89: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
+	78,  // 90: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
+	79,  // 91: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
+	80,  // 92: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
+	81,  // 93: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
+	82,  // 94: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
+	84,  // 95: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
+	58,  // 96: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	76,  // 97: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	7,   // 98: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	8,   // 99: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	75,  // 100: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	83,  // 101: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
+	9,   // 102: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
+	90,  // 103: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	92,  // 104: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	93,  // 105: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	94,  // 106: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	104, // 107: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	95,  // 108: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	97,  // 109: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	99,  // 110: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	100, // 111: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	101, // 112: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	102, // 113: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	103, // 114: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	75,  // 115: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	96,  // 116: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	90,  // 117: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	82,  // 118: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 119: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 120: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	31,  // 121: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	98,  // 122: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	31,  // 123: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	32,  // 124: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	69,  // 125: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	107, // 126: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	107, // 127: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	11,  // 128: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	134, // 129: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	107, // 130: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	107, // 131: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	135, // 132: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	107, // 133: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	107, // 134: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	110, // 135: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	114, // 136: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	116, // 137: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	118, // 138: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	120, // 139: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	124, // 140: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	122, // 141: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	129, // 142: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	131, // 143: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	127, // 144: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	115, // 145: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	117, // 146: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	119, // 147: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	121, // 148: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	126, // 149: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	123, // 150: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	130, // 151: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	132, // 152: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	128, // 153: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	32,  // 154: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 155: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 156: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	125, // 157: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	107, // 158: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	12,  // 159: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 160: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	133, // 161: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	107, // 162: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	163, // [163:163] is the sub-list for method output_type
+	163, // [163:163] is the sub-list for method input_type
+	163, // [163:163] is the sub-list for extension type_name
+	163, // [163:163] is the sub-list for extension extendee
+	0,   // [0:163] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -10338,8 +12015,15 @@ func file_trivet_proto_init() {
 		(*Op_Range)(nil),
 		(*Op_Add)(nil),
 		(*Op_Txn)(nil),
+		(*Op_Touch)(nil),
+		(*Op_Patch)(nil),
+		(*Op_Enqueue)(nil),
+		(*Op_Job)(nil),
+		(*Op_Receive)(nil),
 	}
-	file_trivet_proto_msgTypes[13].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[7].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[10].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[19].OneofWrappers = []any{
 		(*Result_Put)(nil),
 		(*Result_Delete)(nil),
 		(*Result_Get)(nil),
@@ -10351,8 +12035,13 @@ func file_trivet_proto_init() {
 		(*Result_Session)(nil),
 		(*Result_Pool)(nil),
 		(*Result_Token)(nil),
+		(*Result_Touch)(nil),
+		(*Result_Patch)(nil),
+		(*Result_Job)(nil),
+		(*Result_Receive)(nil),
+		(*Result_Index)(nil),
 	}
-	file_trivet_proto_msgTypes[32].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[44].OneofWrappers = []any{
 		(*Command_Op)(nil),
 		(*Command_Marker)(nil),
 		(*Command_LeaseGrant)(nil),
@@ -10380,9 +12069,11 @@ func file_trivet_proto_init() {
 		(*Command_TokenUse)(nil),
 		(*Command_Compact)(nil),
 		(*Command_Advance)(nil),
+		(*Command_IndexCreate)(nil),
+		(*Command_IndexDrop)(nil),
 	}
-	file_trivet_proto_msgTypes[44].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[63].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[56].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[78].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
 		(*SnapshotRecord_Clock)(nil),
@@ -10395,8 +12086,9 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Pool)(nil),
 		(*SnapshotRecord_Instance)(nil),
 		(*SnapshotRecord_Token)(nil),
+		(*SnapshotRecord_Index)(nil),
 	}
-	file_trivet_proto_msgTypes[83].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[99].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -10407,7 +12099,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Membership)(nil),
 		(*PeerRequest_Certify)(nil),
 	}
-	file_trivet_proto_msgTypes[84].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[100].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -10423,8 +12115,8 @@ func file_trivet_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
-			NumEnums:      10,
-			NumMessages:   107,
+			NumEnums:      13,
+			NumMessages:   123,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
