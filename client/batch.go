@@ -440,6 +440,16 @@ func (a *call) fits(res *trivetpb.Result) bool {
 		return res.GetDelete() != nil && res.Revision != 0
 	case addCall:
 		return res.GetAdd() != nil
+	case touchCall:
+		return res.GetTouch().GetItem() != nil
+	case patchCall:
+		return res.GetPatch() != nil && res.Revision != 0
+	case enqueueCall:
+		return len(res.GetJob().GetId()) > 0
+	case jobCall:
+		return res.GetJob() != nil
+	case receiveCall:
+		return res.GetReceive() != nil
 	case countCall:
 		return res.GetRange() != nil
 	case listCall:

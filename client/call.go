@@ -81,6 +81,12 @@ const (
 	countCall
 	listCall
 	txnCall
+	touchCall
+	patchCall
+	// The key of a queue call is the queue's prefix.
+	enqueueCall
+	jobCall
+	receiveCall
 	// otherCall is a write that is not an operation on keys, such as granting a lease; key is its
 	// name.
 	otherCall
@@ -159,6 +165,12 @@ func (a *call) name() string {
 		return "delete " + a.keys.String()
 	case addCall:
 		return "add to " + shown(a.key)
+	case touchCall:
+		return "touch " + shown(a.key)
+	case patchCall:
+		return "patch " + shown(a.key)
+	case enqueueCall, jobCall, receiveCall:
+		return "write to " + shown(a.key)
 	case countCall:
 		return "count " + a.keys.String()
 	case listCall:

@@ -1,5 +1,11 @@
 package client
 
+import (
+	"encoding/json"
+
+	"trivet/trivetpb"
+)
+
 // Compare is a condition of a transaction. A missing key has no value, and its version, revisions
 // and lease compare as 0.
 type Compare struct {
@@ -9,6 +15,9 @@ type Compare struct {
 	op     string
 	number uint64
 	value  []byte
+	field  string
+	// invalid is the error of a comparison that could not be built.
+	invalid *Error
 }
 
 // NumberTarget selects a numeric attribute of a key for comparison. See VersionOf, ModRevisionOf,
@@ -84,4 +93,32 @@ func (t ValueTarget) GreaterOrEqual(v []byte) Compare { return t.compare(">=", v
 
 func (t ValueTarget) compare(op string, v []byte) Compare {
 	return Compare{key: t.key, prefix: t.prefix, target: "value", op: op, value: v}
+}
+
+// FieldTarget selects a field of a JSON document for comparison. See FieldOf.
+type FieldTarget struct{ key, field string }
+
+// FieldOf selects a field of the JSON document at key. The field is a JSON Pointer through objects,
+// such as "/address/city", or "" for the whole value. Numbers compare as exact decimals and strings
+// bytewise. If the key or field is missing, the types differ or the document is invalid, only
+// NotEqual is true.
+func FieldOf(key, field string) FieldTarget { return FieldTarget{key, field} }
+
+// Equal returns a comparison that is true if the field equals v, which encoding/json must encode as
+// a string, number, boolean or null. Use json.Number for exact decimals. The other relational methods
+// are analogous.
+func (t FieldTarget) Equal(v any) Compare          { return t.compare("==", v) }
+func (t FieldTarget) NotEqual(v any) Compare       { return t.compare("!=", v) }
+func (t FieldTarget) Less(v any) Compare           { return t.compare("<", v) }
+func (t FieldTarget) LessOrEqual(v any) Compare    { return t.compare("<=", v) }
+func (t FieldTarget) Greater(v any) Compare        { return t.compare(">", v) }
+func (t FieldTarget) GreaterOrEqual(v any) Compare { return t.compare(">=", v) }
+
+func (t FieldTarget) compare(op string, v any) Compare {
+	cmp := Compare{key: t.key, target: "field", field: t.field, op: op, invalid: checkField("txn", t.field)}
+	var err error
+	if cmp.value, err = json.Marshal(v); err != nil {
+		cmp.invalid = refusal("txn", trivetpb.Code_BAD_REQUEST, "cannot compare field %s: %v", shown(t.field), err)
+	}
+	return cmp
 }

@@ -14,6 +14,17 @@
 // MiB. The client does not retain the values passed to or returned from a call. The exception is
 // [Client.Watch], whose data may be shared with other watches and must not be modified.
 //
+// # Documents, counters and queues
+//
+// [JSON] returns a typed view of the documents under a prefix. [Client.Increment], [Client.Patch] and
+// [Client.Touch] change a counter, fields or a TTL in one request, without conflicts. For other
+// read-modify-write logic, use [Client.Update]. [Client.CreateIndex] declares an index, which the
+// cluster maintains and [Client.Query] searches. A [Queue] delivers jobs that can be enqueued and
+// completed atomically with other writes.
+//
+// Increment, Patch, Touch, [FieldOf], indexes and server-side queues need feature level 7. They fail
+// with [ErrUnavailable] during an upgrade to it, and with [ErrBadRequest] on older members.
+//
 // # Batching
 //
 // Concurrent calls are combined into batch requests, separately for reads and writes. A call is
@@ -22,8 +33,9 @@
 // writes) or if a read batch is overdue. Each call keeps its own context, options, result and
 // error. Once 65,536 calls or 64 MiB are queued, further calls fail with [ErrOverloaded].
 //
-// Get, Put, Delete, DeleteRange, Add, Count, Txn and the first page of a List are batched, unless
-// they use an idempotency key, AtRevision or a value larger than a megabyte.
+// Get, Put, Delete, DeleteRange, Add, Increment, Touch, Patch, Count, Txn, changes to queues and the
+// first page of a List are batched, unless they use an idempotency key or AtRevision, or put a value
+// larger than a megabyte.
 //
 // # Retries
 //
@@ -34,7 +46,7 @@
 //
 //   - Reads, and renewals of leases and locks, are retried after any failure unless the request is
 //     invalid.
-//   - Put, Delete, DeleteRange, Add, Txn, Update, LeaseGrant, LeaseRevoke and Compact carry a
+//   - Writes to keys and queues, LeaseGrant, LeaseRevoke and Compact carry a
 //     sequence number in a session, which the client opens on its first write. The cluster applies
 //     each number once and returns the stored result for duplicates, so a failover or a lost
 //     response only delays the write.

@@ -20,6 +20,7 @@ const (
 
 	getKey                                                       = 1
 	putKey, putValue, putLease, putPrev, putPrecondition, putTTL = 1, 2, 3, 4, 5, 6
+	putKeepLease                                                 = 8
 	preconditionKind, preconditionRevision                       = 1, 2
 )
 
@@ -48,7 +49,7 @@ func appendGet(b []byte, key string) []byte {
 
 // appendPut appends a field with an Op that is a put.
 func appendPut(b []byte, key string, value []byte, p *params) []byte {
-	const longestOptions = 39
+	const longestOptions = 41
 	var options []byte
 	if p != &noParams {
 		options = protoout.Bool(protoout.Uint(make([]byte, 0, longestOptions), putLease, p.lease), putPrev, p.prev)
@@ -56,7 +57,7 @@ func appendPut(b []byte, key string, value []byte, p *params) []byte {
 			inner, start := protoout.Open(options, putPrecondition, 0)
 			options = protoout.Close(protoout.Uint(protoout.Uint(inner, preconditionKind, uint64(c.Kind)), preconditionRevision, c.ModRevision), start)
 		}
-		options = protoout.Uint(options, putTTL, uint64(p.ttl.Milliseconds()))
+		options = protoout.Bool(protoout.Uint(options, putTTL, uint64(p.ttl.Milliseconds())), putKeepLease, p.keepLease)
 	}
 	b = appendOpHead(b, opPutField, protoout.SizeContent(len(key))+protoout.SizeContent(len(value))+len(options))
 	return append(protoout.Content(protoout.Content(b, putKey, key), putValue, value), options...)
@@ -122,7 +123,7 @@ func protos[T, M any](list []T, proto func(*T) M) []M {
 
 var compareTargets = map[string]trivetpb.Compare_Target{
 	"value": trivetpb.Compare_VALUE, "version": trivetpb.Compare_VERSION, "create_revision": trivetpb.Compare_CREATE_REVISION,
-	"mod_revision": trivetpb.Compare_MOD_REVISION, "lease": trivetpb.Compare_LEASE,
+	"mod_revision": trivetpb.Compare_MOD_REVISION, "lease": trivetpb.Compare_LEASE, "field": trivetpb.Compare_FIELD,
 }
 
 var compareRelations = map[string]trivetpb.Compare_Relation{
@@ -131,7 +132,7 @@ var compareRelations = map[string]trivetpb.Compare_Relation{
 }
 
 func (cmp *Compare) proto() *trivetpb.Compare {
-	m := &trivetpb.Compare{Target: compareTargets[cmp.target], Relation: compareRelations[cmp.op], Number: cmp.number, Value: cmp.value}
+	m := &trivetpb.Compare{Target: compareTargets[cmp.target], Relation: compareRelations[cmp.op], Number: cmp.number, Value: cmp.value, Field: cmp.field}
 	if cmp.prefix {
 		m.Range = Prefix(cmp.key).proto()
 	} else {
@@ -145,7 +146,7 @@ func (op *Op) proto() *trivetpb.Op {
 	case opPut:
 		p := op.params
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
-			Key: []byte(op.key), Value: op.value, Lease: p.lease, Prev: p.prev, TtlMs: uint64(p.ttl.Milliseconds()),
+			Key: []byte(op.key), Value: op.value, Lease: p.lease, Prev: p.prev, TtlMs: uint64(p.ttl.Milliseconds()), KeepLease: p.keepLease,
 		}}}
 	case opGet:
 		return &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: []byte(op.key)}}}
@@ -156,9 +157,9 @@ func (op *Op) proto() *trivetpb.Op {
 	case opDeleteRange:
 		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: op.keys.proto(), Prev: op.prev}}}
 	case opAdd:
-		return &trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: []byte(op.key), Delta: op.delta}}}
+		return &trivetpb.Op{Op: &trivetpb.Op_Add{Add: op.addProto()}}
 	case opRange, opCount:
 		return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: op.rangeProto()}}
 	}
-	return nil // an empty Op, which servers refuse
+	return op.message
 }

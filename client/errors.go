@@ -52,6 +52,8 @@ var (
 	ErrLockLost  = errors.New("trivet: lock lost")
 	// ErrJobLost means that this worker no longer owns the job.
 	ErrJobLost = errors.New("trivet: job lost")
+	// ErrJobNotFound means that the queue has no such job.
+	ErrJobNotFound = errors.New("trivet: job not found")
 	// ErrPoolNotFound means that the pool or instance does not exist, or that the partition has no
 	// owner.
 	ErrPoolNotFound = errors.New("trivet: pool or instance not found")
@@ -65,10 +67,30 @@ var (
 	// of contact for a minute or the cluster was restored from a snapshot. The error also matches
 	// ErrUnknown and cannot be resolved. Later writes use a new session.
 	ErrSessionExpired = errors.New("trivet: the session has expired")
-	// ErrNotANumber means that Add found a value that is not a decimal integer.
+	// ErrNotANumber means that Add, Increment or AddField found a value that is not a decimal
+	// integer.
 	ErrNotANumber = errors.New("trivet: not a number")
-	// ErrOverflow means that the result of Add does not fit in an int64.
+	// ErrOverflow means that a sum does not fit in an int64.
 	ErrOverflow = errors.New("trivet: overflow")
+	// ErrOutOfBounds means that a sum would pass its Min or Max. Error.Value is the unchanged value.
+	ErrOutOfBounds = errors.New("trivet: out of bounds")
+	// ErrNoTTL means that Touch found a key without a TTL of its own.
+	ErrNoTTL = errors.New("trivet: the key has no TTL")
+	// ErrNotUnique means that another document has the same values in the unique index Error.Index.
+	ErrNotUnique = errors.New("trivet: unique index violated")
+	// ErrNotIndexable means that the unique index Error.Index rejects a document that is invalid or
+	// has a field of the wrong type or size.
+	ErrNotIndexable = errors.New("trivet: the document cannot be indexed")
+	// ErrIndexNotFound means that the index does not exist.
+	ErrIndexNotFound = errors.New("trivet: index not found")
+	// ErrIndexConflict means that the index exists with another definition, or that there are too
+	// many indexes.
+	ErrIndexConflict = errors.New("trivet: conflict with existing indexes")
+	// ErrIndexNotReady means that the index is still building or has failed.
+	ErrIndexNotReady = errors.New("trivet: the index is not ready")
+	// ErrIndexFailed means that the build that a call waited for has failed. Error.Detail gives the
+	// reason. The error also matches ErrIndexNotReady.
+	ErrIndexFailed = errors.New("trivet: the index build failed")
 	// ErrCompacted means that the revision has been compacted. Error.CompactRevision is the oldest
 	// available revision and Error.Revision is the current one.
 	ErrCompacted = errors.New("trivet: revision has been compacted")
@@ -105,7 +127,8 @@ var (
 	// ErrNotFresh means that no member reached the required minimum revision in time.
 	ErrNotFresh = errors.New("trivet: required revision not reached")
 
-	// ErrDocument means that a View could not decode or encode a value as JSON.
+	// ErrDocument means that a View could not decode or encode a value as JSON, or that Patch
+	// found a value that is not valid JSON.
 	ErrDocument = errors.New("trivet: invalid document")
 
 	// ErrClosed means that the client was closed before or during the call.
@@ -133,8 +156,12 @@ const (
 	codeLocal = "local_failure"
 	// codeClosed: the client was closed.
 	codeClosed = "closed"
-	// codeTokenNotFound: the API has not_found for this, as for paths that it does not know.
+	// The API reports these as not_found, like an unknown path.
 	codeTokenNotFound = "token_not_found"
+	codeJobNotFound   = "job_not_found"
+	codeIndexNotFound = "index_not_found"
+	// codeIndexFailed: the build that AwaitIndex waited for has failed.
+	codeIndexFailed = "index_failed"
 	// codeUnauthenticated and codeHTTPSRequired are codes of the API. The client does something about
 	// both: see credentials.go, and members.useHTTPS.
 	codeUnauthenticated = "unauthenticated"
@@ -162,6 +189,16 @@ var sentinels = map[string][]error{
 	"member_conflict":        {ErrMemberConflict},
 	"pool_not_found":         {ErrPoolNotFound},
 	"pool_conflict":          {ErrPoolConflict},
+
+	"out_of_bounds":   {ErrOutOfBounds},
+	"no_ttl":          {ErrNoTTL},
+	"not_unique":      {ErrNotUnique},
+	"not_indexable":   {ErrNotIndexable},
+	"index_conflict":  {ErrIndexConflict},
+	"index_not_ready": {ErrIndexNotReady},
+	codeIndexFailed:   {ErrIndexFailed, ErrIndexNotReady},
+	codeIndexNotFound: {ErrIndexNotFound},
+	codeJobNotFound:   {ErrJobNotFound},
 
 	"bad_request":   {ErrBadRequest},
 	"bad_key":       {ErrBadRequest},
@@ -203,7 +240,8 @@ type Error struct {
 	// Code is an error code of the HTTP API or one of these client codes: unavailable (no
 	// response), bad_response (invalid response), wrong_cluster (response from another cluster),
 	// lease_lost, lock_lost, not_a_document (from a View), local_failure (the caller's reader or
-	// writer failed), token_not_found, canceled, closed or timeout.
+	// writer failed), token_not_found, job_not_found, index_not_found, index_failed, canceled, closed
+	// or timeout.
 	Code string
 	// Status is the HTTP status code, or 0 if there was no response.
 	Status int
@@ -217,6 +255,9 @@ type Error struct {
 	// ModRevision is set for ErrConflict, CompactRevision for ErrCompacted, Revision for
 	// ErrCompacted and ErrFutureRevision, and Limit for ErrTooLarge.
 	ModRevision, CompactRevision, Revision, Limit uint64
+	// Value is set for ErrOutOfBounds, and Index for ErrNotUnique and ErrNotIndexable.
+	Value int64
+	Index string
 	// Holder is set for ErrLocked if the response identified the holder.
 	Holder *LockHolder
 	// Node is the ID of the member that responded, or the URL of the member that did not. It is
@@ -286,6 +327,14 @@ type attemptError struct{ e *Error }
 func (a attemptError) Error() string        { return a.e.Error() }
 func (a attemptError) Is(target error) bool { return target != ErrUnknown && a.e.Is(target) }
 func (a attemptError) Unwrap() []error      { return a.e.causes }
+
+// notFoundAs gives a not_found error a specific code, unless the member does not know the route.
+func notFoundAs(code string, err error) error {
+	if e, ok := err.(*Error); ok && e.Code == "not_found" && !strings.HasPrefix(e.Detail, "no such path") {
+		e.Code = code
+	}
+	return err
+}
 
 // refusal is the error of a call that the client refuses before anything is sent.
 func refusal(op string, code trivetpb.Code, format string, args ...any) *Error {

@@ -145,5 +145,6 @@ func (t *Txn) commitAlone(ctx context.Context, write bool, p *params) (TxnResult
 		return TxnResult{}, err
 	}
 	t.c.caches.wroteOps(t.branch(result.Succeeded), r.timeline, result.Revision)
+	t.finishJobs(&result)
 	return result, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 	"unicode/utf8"
 )
 
@@ -39,15 +40,17 @@ func (t *Txn) json() (j txnJSON) {
 }
 
 type compareJSON struct {
-	Key      *string `json:"key,omitempty"`
-	Key64    []byte  `json:"key64,omitempty"`
-	Prefix   *string `json:"prefix,omitempty"`
-	Prefix64 []byte  `json:"prefix64,omitempty"`
-	Target   string  `json:"target"`
-	Op       string  `json:"op"`
-	Number   any     `json:"number,omitempty"`
-	Value    *string `json:"value,omitempty"`
-	Value64  []byte  `json:"value64,omitempty"`
+	Key      *string         `json:"key,omitempty"`
+	Key64    []byte          `json:"key64,omitempty"`
+	Prefix   *string         `json:"prefix,omitempty"`
+	Prefix64 []byte          `json:"prefix64,omitempty"`
+	Target   string          `json:"target"`
+	Op       string          `json:"op"`
+	Number   any             `json:"number,omitempty"`
+	Value    *string         `json:"value,omitempty"`
+	Value64  []byte          `json:"value64,omitempty"`
+	Field    *string         `json:"field,omitempty"`
+	JSON     json.RawMessage `json:"json,omitempty"`
 }
 
 func (cmp Compare) json() compareJSON {
@@ -60,6 +63,8 @@ func (cmp Compare) json() compareJSON {
 	switch cmp.target {
 	case "value":
 		j.Value, j.Value64 = bytesJSON(cmp.value)
+	case "field":
+		j.Field, j.JSON = &cmp.field, cmp.value
 	case "lease":
 		j.Number = leaseInJSON(cmp.number)
 	default:
@@ -86,13 +91,40 @@ type opJSON struct {
 	Prev     bool    `json:"prev,omitempty"`
 	rangeOptionsJSON
 	txnJSON
+
+	KeepLease bool            `json:"keep_lease,omitempty"`
+	Min       *int64          `json:"min,omitempty"`
+	Max       *int64          `json:"max,omitempty"`
+	JSON      json.RawMessage `json:"json,omitempty"`
+	Add       []incrementJSON `json:"add,omitempty"`
+	Queue     *string         `json:"queue,omitempty"`
+	Queue64   []byte          `json:"queue64,omitempty"`
+	Delay     string          `json:"delay,omitempty"`
+	ID        string          `json:"id,omitempty"`
+	Receipt   string          `json:"receipt,omitempty"`
+}
+
+type incrementJSON struct {
+	Field string `json:"field"`
+	Delta int64  `json:"delta"`
+	Min   *int64 `json:"min,omitempty"`
+	Max   *int64 `json:"max,omitempty"`
 }
 
 func (op *Op) json() opJSON {
 	j := opJSON{Op: string(op.kind), Prev: op.prev}
 	switch op.kind {
-	case opPut, opDelete, opAdd, opGet:
+	case opPut, opDelete, opAdd, opGet, opTouch, opPatch:
 		j.Key, j.Key64 = bytesJSON(op.key)
+	case opEnqueue:
+		m := op.message.GetEnqueue()
+		j.Queue, j.Queue64 = bytesJSON(m.Queue)
+		j.Value, j.Value64 = bytesJSON(m.Value)
+		j.Delay = durationText(m.DelayMs)
+	case opJob: // only Job.OpDone can be in a transaction
+		m := op.message.GetJob()
+		j.Queue, j.Queue64 = bytesJSON(m.Queue)
+		j.Op, j.ID, j.Receipt = "ack", string(m.Id), string(m.Receipt)
 	case opTxn:
 		j.txnJSON = op.txn.json()
 	default:
@@ -104,11 +136,15 @@ func (op *Op) json() opJSON {
 		if op.lease != 0 {
 			j.Lease = leaseInJSON(op.lease)
 		}
-		if op.hasTTL {
-			j.TTL = op.ttl.String()
-		}
+		j.TTL, j.KeepLease = durationText(uint64(op.ttl.Milliseconds())), op.keepLease
 	case opAdd:
-		j.Delta = &op.delta
+		j.Delta, j.Min, j.Max, j.TTL = &op.delta, op.min, op.max, durationText(uint64(op.ttl.Milliseconds()))
+	case opPatch:
+		m := op.message.GetPatch()
+		j.JSON = m.Merge
+		for _, add := range m.Add {
+			j.Add = append(j.Add, incrementJSON{add.Field, add.Delta, add.Min, add.Max})
+		}
 	case opDeleteRange:
 		j.Op = "delete"
 	case opRange, opCount:
@@ -228,6 +264,30 @@ func (op *Op) result(data json.RawMessage, revision uint64) (res OpResult, err e
 			res.Txn = &TxnResult{}
 			*res.Txn, err = j.result(op.txn, revision)
 		}
+	case opTouch:
+		var j struct {
+			Item itemJSON
+			TTL  durationJSON
+		}
+		if err = json.Unmarshal(data, &j); err == nil {
+			res.Touch = &TouchResult{TTL: time.Duration(j.TTL)}
+			res.Touch.Item, err = j.Item.item(false)
+		}
+	case opPatch:
+		var j struct {
+			Version uint64
+			Sums    []int64
+		}
+		if err = json.Unmarshal(data, &j); err == nil && j.Version == 0 {
+			err = missing("version")
+		}
+		res.Patch = &PatchResult{Revision: revision, Version: j.Version, Sums: j.Sums}
+	case opEnqueue:
+		var j struct{ ID string }
+		if err = json.Unmarshal(data, &j); err == nil && j.ID == "" {
+			err = missing("id")
+		}
+		res.Enqueue = &EnqueueResult{ID: j.ID}
 	}
 	return res, err
 }

@@ -40,6 +40,14 @@ func (d *durationJSON) UnmarshalText(text []byte) error {
 	return err
 }
 
+// durationText formats milliseconds for a field that is omitted if it is 0.
+func durationText(ms uint64) string {
+	if ms == 0 {
+		return ""
+	}
+	return (time.Duration(ms) * time.Millisecond).String()
+}
+
 // mergeKeys merges the keys of a list that came as text with those that came as base64. Each list
 // is in byte order, and so is the result.
 func mergeKeys(text []string, coded [][]byte) []string {
@@ -63,6 +71,8 @@ type problemJSON struct {
 	CompactRevision uint64 `json:"compact_revision"`
 	Revision        uint64 `json:"revision"`
 	Limit           uint64 `json:"limit"`
+	Value           int64  `json:"value"`
+	Index           string `json:"index"`
 
 	Holder *holderJSON `json:"holder"`
 }
@@ -78,6 +88,7 @@ func (r *request) problem(n *node, a *answer) *Error {
 	e.Status, e.retryAfter = a.status, retryAfter(a.header)
 	e.Code, e.Detail, e.Retryable = p.Code, p.Detail, p.Retryable
 	e.ModRevision, e.CompactRevision, e.Revision, e.Limit = p.ModRevision, p.CompactRevision, p.Revision, p.Limit
+	e.Value, e.Index = p.Value, p.Index
 	if p.Holder != nil {
 		holder := p.Holder.holder()
 		e.Holder = &holder

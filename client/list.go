@@ -29,7 +29,8 @@ const (
 // The caller owns the items. Items may share memory, so retaining one can keep up to 32 KiB alive.
 //
 // On failure, the iterator yields a zero Item with the error and stops. This can happen after some
-// items, for example with [ErrCompacted] if the revision is compacted during the iteration.
+// items, for example with [ErrCompacted] if the revision is compacted during the iteration. Use
+// [After] for a list that may outlast the history, or to resume one.
 //
 //	for item, err := range c.List(ctx, client.Prefix("carts/")) {
 //		if err != nil {
@@ -57,6 +58,9 @@ func (c *Client) list(ctx context.Context, keys KeyRange, p *params, visit func(
 		return e
 	}
 	l := &listing{c: c, keys: keys, params: p, left: p.limit}
+	if p.afterKey != "" {
+		l.skip(p.afterKey)
+	}
 	var page *listPage
 	var err error
 	if !p.reverse && !p.hasRevision {
@@ -68,7 +72,7 @@ func (c *Client) list(ctx context.Context, keys KeyRange, p *params, visit func(
 				break
 			}
 		}
-		if p.revisionTo != nil {
+		if p.revisionTo != nil && !l.continued {
 			*p.revisionTo = page.revision
 		}
 		if !page.each(visit) {
@@ -90,6 +94,8 @@ type listing struct {
 	keys KeyRange
 	*params
 	left int // of the limit
+	// continued is set after the first page.
+	continued bool
 	// To continue, the next page needs cursor, if the last one had it. Otherwise that was the first
 	// part, and after is its last key, revision its revision.
 	cursor   string
@@ -99,8 +105,27 @@ type listing struct {
 
 // continueAfter makes the next page begin after this one.
 func (l *listing) continueAfter(p *listPage) {
-	if l.cursor = p.next; l.cursor == "" {
+	l.continued = true
+	if l.hasAfter {
+		l.skip(p.last)
+	} else if l.cursor = p.next; l.cursor == "" {
 		l.after, l.revision = p.last, p.revision
+	}
+}
+
+// skip narrows the range to the keys that follow key in the list's order.
+func (l *listing) skip(key string) {
+	start, end := l.keys.bounds()
+	switch {
+	case !l.reverse:
+		start = max(start, key+"\x00")
+	case end == "" || key < end:
+		end = key
+	}
+	if end == "" {
+		l.keys = From(start)
+	} else {
+		l.keys = Between(min(start, end), end)
 	}
 }
 
@@ -167,7 +192,9 @@ func (l *listing) page(ctx context.Context) (*listPage, error) {
 		}
 		l.revision = 0
 	default:
-		want = l.want(firstPartItems)
+		if !l.continued {
+			want = l.want(firstPartItems)
+		}
 		l.keys.addTo(&r.query)
 		if e := l.addRead(op, l.c.Revision(), &r.query); e != nil {
 			return nil, e

@@ -4,8 +4,9 @@ import (
 	"trivet/trivetpb"
 )
 
-// Op is an operation in a transaction. See OpPut, OpDelete, OpDeleteRange, OpAdd, OpGet, OpRange,
-// OpCount and OpTxn. The zero value is invalid.
+// Op is an operation in a transaction. See OpPut, OpDelete, OpDeleteRange, OpAdd, OpIncrement,
+// OpTouch, OpPatch, OpGet, OpRange, OpCount, OpTxn, Queue.OpEnqueue and Job.OpDone. The zero value is
+// invalid.
 type Op struct {
 	kind  opKind
 	key   string
@@ -13,6 +14,10 @@ type Op struct {
 	delta int64
 	keys  KeyRange
 	txn   *Txn
+	// message is the complete operation, for touches, patches and queue operations. It is never
+	// modified. job is the job that it acknowledges, if any.
+	message *trivetpb.Op
+	job     *Job
 	// invalid is the error of an operation that could not be built. Its other fields are zero.
 	invalid *Error
 	// params never change, and are nil in the zero Op alone. They are twice as large as the rest, and mostly noParams.
@@ -30,6 +35,11 @@ const (
 	opRange       opKind = "range"
 	opCount       opKind = "count"
 	opTxn         opKind = "txn"
+	opTouch       opKind = "touch"
+	opPatch       opKind = "patch"
+	opEnqueue     opKind = "enqueue"
+	opJob         opKind = "job"
+	opReceive     opKind = "receive"
 )
 
 // OpPut sets the value of a key. The caller must not modify value until the transaction is
@@ -100,13 +110,29 @@ func (op *Op) reads() bool {
 	return false
 }
 
+// writtenKey returns a key that the caller must have permission to write, or "" if the operation
+// writes nothing or only ranges.
+func (op *Op) writtenKey() string {
+	switch {
+	case op.kind == opTxn:
+		return op.txn.writtenKey()
+	case op.kind == opEnqueue, op.kind == opJob, op.kind == opReceive:
+		return op.keys.start
+	case op.reads():
+		return ""
+	}
+	return op.key
+}
+
 // check refuses what no server accepts. The operation is in so many transactions.
 func (op *Op) check(call string, txns int) *Error {
 	switch op.kind {
-	case opPut:
+	case opPut, opAdd:
 		return firstOf(checkKey(call, op.key), op.checkLease(call))
-	case opDelete, opAdd, opGet:
+	case opDelete, opGet, opTouch, opPatch:
 		return checkKey(call, op.key)
+	case opEnqueue, opJob, opReceive:
+		return nil // see Queue.op
 	case opDeleteRange:
 		return op.keys.check(call, true)
 	case opRange, opCount:
@@ -121,17 +147,20 @@ func (op *Op) check(call string, txns int) *Error {
 }
 
 // OpResult is the result of an operation in a transaction. Only the field that corresponds to the
-// operation is non-nil.
+// operation is non-nil. Job.OpDone has no result.
 type OpResult struct {
-	Put    *PutResult    // OpPut
-	Delete *DeleteResult // OpDelete, OpDeleteRange
-	Add    *AddResult    // OpAdd
-	Get    *GetResult    // OpGet
-	Range  *RangeResult  // OpRange, OpCount
-	Txn    *TxnResult    // OpTxn
+	Put     *PutResult     // OpPut
+	Delete  *DeleteResult  // OpDelete, OpDeleteRange
+	Add     *AddResult     // OpAdd, OpIncrement
+	Get     *GetResult     // OpGet
+	Range   *RangeResult   // OpRange, OpCount
+	Txn     *TxnResult     // OpTxn
+	Touch   *TouchResult   // OpTouch
+	Patch   *PatchResult   // OpPatch
+	Enqueue *EnqueueResult // Queue.OpEnqueue
 }
 
-// AddResult is the result of OpAdd.
+// AddResult is the result of OpAdd or OpIncrement.
 type AddResult struct {
 	// Value is the new value.
 	Value int64

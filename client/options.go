@@ -13,29 +13,29 @@ import (
 type (
 	// GetOption is an option for Get: a Freshness or AtRevision.
 	GetOption interface{ toGet(*params) }
-	// ListOption is an option for List: a Freshness, AtRevision, Limit, KeysOnly, Reverse or
-	// RevisionTo.
+	// ListOption is an option for List: a Freshness, AtRevision, Limit, KeysOnly, Reverse, After
+	// or RevisionTo.
 	ListOption interface{ toList(*params) }
 	// CountOption is an option for Count: a Freshness or AtRevision.
 	CountOption interface{ toCount(*params) }
 	// TxnOption is an option for Txn.Commit: WithGuard, WithOwnership or WithIdempotencyKey or, for
 	// a Txn that only reads, a Freshness.
 	TxnOption interface{ toTxn(*params) }
-	// PutOption is an option for Put: IfRevision, IfAbsent, IfExists, WithLease, WithTTL, WithPrev,
-	// WithGuard, WithOwnership or WithIdempotencyKey.
+	// PutOption is an option for Put: IfRevision, IfAbsent, IfExists, WithLease, WithTTL, KeepLease,
+	// WithPrev, WithGuard, WithOwnership or WithIdempotencyKey.
 	PutOption interface{ toPut(*params) }
 	// DeleteOption is an option for Delete: IfRevision, IfExists, WithPrev, WithGuard,
 	// WithOwnership or WithIdempotencyKey.
 	DeleteOption interface{ toDelete(*params) }
-	// WriteOption is an option for DeleteRange, Add and Update: WithGuard, WithOwnership or
-	// WithIdempotencyKey.
+	// WriteOption is an option for DeleteRange, Add, Touch, Update and changes to jobs: WithGuard,
+	// WithOwnership or WithIdempotencyKey.
 	WriteOption interface{ toWrite(*params) }
 	// WatchOption is an option for Watch: FromRevision, Initial, WithProgress, WithResync or
 	// WithPrev.
 	WatchOption interface{ toWatch(*params) }
 	// LockOption is an option for Lock: WithTTL, WithWait, WithOwner or LeaveWithConnection.
 	LockOption interface{ toLock(*params) }
-	// OpPutOption is an option for OpPut: WithLease, WithTTL or WithPrev.
+	// OpPutOption is an option for OpPut: WithLease, WithTTL, KeepLease or WithPrev.
 	OpPutOption interface{ toOpPut(*params) }
 	// OpWriteOption is an option for OpDelete and OpDeleteRange: WithPrev.
 	OpWriteOption interface{ toOpWrite(*params) }
@@ -58,7 +58,7 @@ type (
 	ResultOption struct{ set func(*params) }
 	// SelectOption is accepted by OpRange.
 	SelectOption struct{ set func(*params) }
-	// ConditionOption is accepted by Put and Delete.
+	// ConditionOption is accepted by Put, Patch and Delete.
 	ConditionOption struct{ set func(*params) }
 	// CreateOption is accepted by Put.
 	CreateOption struct{ set func(*params) }
@@ -66,13 +66,13 @@ type (
 	PrevOption struct{ set func(*params) }
 	// LeaseOption is accepted by Put and OpPut.
 	LeaseOption struct{ set func(*params) }
-	// TTLOption is accepted by Put, OpPut and Lock.
+	// TTLOption is accepted by Put, OpPut, Increment, OpIncrement and Lock.
 	TTLOption struct{ set func(*params) }
 	// FollowOption is accepted by Watch.
 	FollowOption struct{ set func(*params) }
 	// QueueOption is accepted by Lock.
 	QueueOption struct{ set func(*params) }
-	// GuardOption is accepted by Put, Delete, DeleteRange, Add and Txn. The zero value is invalid.
+	// GuardOption is accepted by every write to keys or queues. The zero value is invalid.
 	GuardOption struct{ guard guard }
 	// IdempotencyOption is accepted by every write.
 	IdempotencyOption struct{ set func(*params) }
@@ -177,6 +177,13 @@ func Reverse() OrderOption {
 	return OrderOption{func(p *params) { p.reverse = true }}
 }
 
+// After makes a list continue behind the given key, or before it with Reverse. An empty key starts
+// at the beginning. Each page then reads the current state instead of the first page's revision, so
+// the list never fails with [ErrCompacted]. A key that exists throughout is yielded exactly once.
+func After(key string) ResultOption {
+	return ResultOption{func(p *params) { p.afterKey, p.hasAfter = key, true }}
+}
+
 // RevisionTo stores the revision of a list before the first item is yielded, even if the list is
 // empty. A Watch with FromRevision(revision + 1) then delivers every later change. Concurrent lists
 // must not share the option.
@@ -241,7 +248,14 @@ func WithResync() FollowOption {
 // revoked. Writing the key without this option detaches it. The write fails with [ErrLeaseNotFound]
 // if the lease does not exist. If both WithLease and WithTTL are given, the last one wins.
 func WithLease(id uint64) LeaseOption {
-	return LeaseOption{func(p *params) { p.lease, p.hasLease, p.ttl, p.hasTTL = id, true, 0, false }}
+	return LeaseOption{func(p *params) { p.lease, p.hasLease, p.ttl, p.hasTTL, p.keepLease = id, true, 0, false, false }}
+}
+
+// KeepLease makes a put preserve the key's lease and remaining TTL. The write fails with
+// [ErrNotFound] if the key does not exist, so it cannot revive an expired key. Of KeepLease,
+// WithLease and WithTTL, the last one wins.
+func KeepLease() LeaseOption {
+	return LeaseOption{func(p *params) { p.lease, p.hasLease, p.ttl, p.hasTTL, p.keepLease = 0, false, 0, false, true }}
 }
 
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after
@@ -251,7 +265,7 @@ func WithLease(id uint64) LeaseOption {
 // For Lock, it sets how long the lock remains held after its last renewal. The default is 10
 // seconds.
 func WithTTL(ttl time.Duration) TTLOption {
-	return TTLOption{func(p *params) { p.ttl, p.hasTTL, p.lease, p.hasLease = ttl, true, 0, false }}
+	return TTLOption{func(p *params) { p.ttl, p.hasTTL, p.lease, p.hasLease, p.keepLease = ttl, true, 0, false, false }}
 }
 
 // WithWait limits the wait for a lock to d. If d is 0, the lock is acquired only if it is free.
@@ -323,7 +337,15 @@ type params struct {
 	condition condition
 	prev      bool
 
+	hasAfter bool
+	afterKey string
+
+	min, max   *int64
+	increments []*trivetpb.Increment
+	delay      time.Duration
+
 	hasLease, hasTTL bool
+	keepLease        bool
 	lease            uint64
 	ttl              time.Duration
 

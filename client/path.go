@@ -15,6 +15,8 @@ const (
 	leasesPath   = "/v1/leases"
 	locksPrefix  = "/v1/locks/"
 	poolsPath    = "/v1/pools"
+	queuesPath   = "/v1/queues"
+	indexesPath  = "/v1/indexes"
 	tokensPath   = "/v1/tokens"
 	snapshotPath = "/v1/snapshot"
 	logPath      = "/v1/log"

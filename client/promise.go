@@ -109,6 +109,8 @@ func (p *params) addLease(op string, q *queryOf) *Error {
 		q.add("lease", leaseText(p.lease))
 	case p.hasTTL:
 		q.add("ttl", p.ttl.String())
+	case p.keepLease:
+		q.add("keep_lease", "true")
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (t *ticket) recordIn(l *caches) {
 	defer t.mu.Unlock()
 	switch {
 	case !t.known || t.result == nil:
-	case t.kind == putCall, t.kind == deleteCall, t.kind == addCall:
+	case t.kind == putCall, t.kind == deleteCall, t.kind == addCall, t.kind == patchCall, t.kind == touchCall:
 		l.wroteKey(t.key, t.timeline, t.result.Revision)
 	case t.kind == deleteRangeCall:
 		l.wroteKeys(t.keys, t.timeline, t.result.Revision)
@@ -106,13 +106,15 @@ type Resolution struct {
 	// Applied reports whether the write was applied. If it is false, the write never will be.
 	Applied bool
 	// If the write was applied, the corresponding field is set: Put, Delete (also for DeleteRange),
-	// Add, Txn, or Lease (for LeaseGrant and LeaseRevoke).
+	// Add (also for Increment), Touch, Patch, Enqueue, Txn, or Lease (for LeaseGrant and LeaseRevoke).
 	OpResult
 	Txn   *TxnResult
 	Lease *Lease
 	// Err is the error with which the cluster rejected the write, such as ErrConflict. It is nil if
 	// the write was applied or never arrived.
 	Err error
+
+	received *trivetpb.ReceiveResult
 }
 
 // Resolve determines the outcome of a write that failed with [ErrUnknown]. The argument must be or

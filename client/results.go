@@ -287,6 +287,14 @@ func txnResultAt(p *trivetpb.TxnResult, revision uint64, t *Txn) TxnResult {
 		case *trivetpb.Result_Txn:
 			did := txnResultAt(o.Txn, revision, inner)
 			out.Txn = &did
+		case *trivetpb.Result_Touch:
+			out.Touch = touchResultOf(o.Touch)
+		case *trivetpb.Result_Patch:
+			out.Patch = patchResultOf(r, revision)
+		case *trivetpb.Result_Job:
+			if len(o.Job.Id) > 0 {
+				out.Enqueue = &EnqueueResult{ID: string(o.Job.Id)}
+			}
 		}
 		txn.Results[i] = out
 	}
@@ -308,6 +316,14 @@ func resolutionOf(kind callKind, res *trivetpb.Result) *Resolution {
 	case txnCall:
 		txn := txnResultOf(res, nil)
 		r.Txn, r.OpResult.Txn = &txn, &txn
+	case touchCall:
+		r.Touch = touchResultOf(res.GetTouch())
+	case patchCall:
+		r.Patch = patchResultOf(res, res.Revision)
+	case enqueueCall:
+		r.Enqueue = &EnqueueResult{ID: string(res.GetJob().GetId())}
+	case receiveCall:
+		r.received = res.GetReceive()
 	case otherCall:
 		if l := res.GetLease(); l != nil {
 			r.Lease = &Lease{ID: l.Lease, TTL: time.Duration(l.TtlMs) * time.Millisecond}
@@ -318,13 +334,14 @@ func resolutionOf(kind callKind, res *trivetpb.Result) *Resolution {
 
 // errorOfProblem returns the Error for a problem in a batch.
 func (r *request) errorOfProblem(p *trivetpb.Problem, node string) *Error {
-	info := p.Code.Info()
+	info := p.Cause().Info()
 	e := r.newError(!p.Unknown)
 	e.Code, e.Status, e.Detail, e.Retryable, e.Node = info.Name, info.Status, p.Detail, info.Retryable, node
 	if e.Detail == "" && p.Code != trivetpb.Code_PRECONDITION_FAILED {
 		e.Detail = info.Title
 	}
 	e.ModRevision, e.CompactRevision, e.Revision, e.Limit = p.ModRevision, p.CompactRevision, p.Revision, p.Limit
+	e.Value, e.Index = p.Value, p.Index
 	if h := p.Holder; h != nil {
 		e.Holder = &LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TTL: time.Duration(h.TtlMs) * time.Millisecond}
 	}

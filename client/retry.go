@@ -258,6 +258,13 @@ var finalProblems = map[string]bool{
 	"idempotency_key_reused": true,
 	"pool_not_found":         true,
 	"pool_conflict":          true,
+	"key_not_found":          true,
+	"out_of_bounds":          true,
+	"no_ttl":                 true,
+	"not_a_document":         true,
+	"job_lost":               true,
+	"not_unique":             true,
+	"not_indexable":          true,
 	// Of a Compact, or of a Txn that reads an earlier revision.
 	"compacted":       true,
 	"future_revision": true,

@@ -65,8 +65,8 @@ type TxnResult struct {
 //
 // A read-only transaction accepts a [Freshness] and is retried like a read. Any other transaction
 // is retried like a write and accepts guards and an idempotency key. Nothing is applied if an
-// operation fails (ErrNotANumber, ErrOverflow, ErrLeaseNotFound, ErrQuota) or a guard fails
-// (ErrGuardFailed).
+// operation fails (for example with ErrOutOfBounds, ErrNotUnique, ErrLeaseNotFound or ErrQuota) or a
+// guard fails (ErrGuardFailed).
 func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) {
 	p := paramsOf(opts, TxnOption.toTxn)
 	// Guards are checked when writes are applied, so a txn with guards is sent as a write even if
@@ -103,6 +103,7 @@ func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) 
 	t.c.caches.wroteOps(ops, a.timeline, a.result.Revision)
 	result := txnResultOf(a.result, t)
 	a.free()
+	t.finishJobs(&result)
 	return result, nil
 }
 
@@ -117,14 +118,7 @@ func (t *Txn) writes() bool {
 func (t *Txn) writtenKey() string {
 	for _, ops := range [][]Op{t.then, t.elseOps} {
 		for i := range ops {
-			key := ""
-			switch {
-			case ops[i].kind == opTxn:
-				key = ops[i].txn.writtenKey()
-			case !ops[i].reads():
-				key = ops[i].key
-			}
-			if key != "" {
+			if key := ops[i].writtenKey(); key != "" {
 				return key
 			}
 		}
@@ -149,6 +143,9 @@ func (t *Txn) check(call string, depth int) *Error {
 		return refusal(call, trivetpb.Code_BAD_REQUEST, "transactions cannot be nested more than %d deep", maxTxnDepth)
 	}
 	for _, cmp := range t.compares {
+		if cmp.invalid != nil {
+			return cmp.invalid
+		}
 		if cmp.op == "" {
 			return refusal(call, trivetpb.Code_BAD_REQUEST, "the zero Compare is invalid")
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 	"strings"
 )
 
@@ -74,6 +75,15 @@ func (v View[T]) Delete(ctx context.Context, key string, opts ...DeleteOption) (
 	return v.c.Delete(ctx, v.prefix+key, opts...)
 }
 
+// Touch restarts a document's TTL and returns the document. It fails like [Client.Touch] and Get.
+func (v View[T]) Touch(ctx context.Context, key string, opts ...WriteOption) (Document[T], error) {
+	res, err := v.c.Touch(ctx, v.prefix+key, opts...)
+	if err != nil {
+		return Document[T]{Key: key}, err
+	}
+	return v.document(res.Item)
+}
+
 // Update atomically modifies a document and returns the stored result. It calls f with the current
 // value, or with the zero T if the document does not exist. The document keeps its lease and
 // remaining TTL. An error from f aborts the update. See [Client.Update] for the requirements on f
@@ -106,8 +116,11 @@ func (v View[T]) OpPut(key string, value T, opts ...OpPutOption) Op {
 
 // List returns an iterator over the documents in key order, like [Client.List]. For a value that
 // cannot be decoded, it yields the key with [ErrDocument] and continues. Any other error ends the
-// iteration.
+// iteration. The key of [After] is relative to the prefix.
 func (v View[T]) List(ctx context.Context, opts ...ListOption) iter.Seq2[Document[T], error] {
+	if after := paramsOf(opts, ListOption.toList).afterKey; after != "" {
+		opts = append(slices.Clip(opts), After(v.prefix+after))
+	}
 	return func(yield func(Document[T], error) bool) {
 		for it, err := range v.c.List(ctx, Prefix(v.prefix), opts...) {
 			if err != nil {

@@ -45,6 +45,8 @@ type options struct {
 	logger *slog.Logger
 	// history is how many revisions are kept; 0 for raftnode's default.
 	history uint64
+	// quota is the maximum size of live data in bytes; 0 for no limit.
+	quota uint64
 	// inMemory: no sockets.
 	inMemory bool
 }
@@ -61,6 +63,9 @@ func InMemory() Option { return func(o *options) { o.inMemory = true } }
 
 // History sets the number of retained revisions, for tests of client.ErrCompacted. Default 100,000.
 func History(revisions uint64) Option { return func(o *options) { o.history = revisions } }
+
+// Quota sets the maximum size of live data, for tests of client.ErrQuota. By default there is no limit.
+func Quota(bytes uint64) Option { return func(o *options) { o.quota = bytes } }
 
 // WithTiming sets the Raft timeouts. The default is Timing.
 func WithTiming(t raftnode.Timing) Option { return func(o *options) { o.timing = t } }

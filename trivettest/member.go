@@ -56,7 +56,7 @@ func (m *member) start() (err error) {
 		return errors.Join(err, api.Close())
 	}
 	m.node, err = raftnode.Open(raftnode.Config{
-		ID: m.id, DataDir: m.dir, PeerListener: peer, AdvertisePeer: peerName(m.i),
+		ID: m.id, DataDir: m.dir, Quota: m.quota, PeerListener: peer, AdvertisePeer: peerName(m.i),
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return m.net.dial(ctx, m.i, address)
 		},

@@ -1,0 +1,255 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// IndexSpec defines an index on the JSON documents under a key prefix. The cluster maintains it on
+// every write. A document whose indexed field is missing or null has no entry.
+type IndexSpec struct {
+	// Prefix selects the keys. It must not overlap pools/ or queues/.
+	Prefix string
+	// Unique makes a write fail with [ErrNotUnique] if another document has the same values, and
+	// with [ErrNotIndexable] if the document is invalid or a field has the wrong type.
+	Unique bool
+	// Fields holds one to four fields, in sort order.
+	Fields []IndexField
+}
+
+// IndexField is one field of an index.
+type IndexField struct {
+	// Field is a JSON Pointer through objects, such as "/email".
+	Field string
+	// Type defaults to IndexText.
+	Type IndexType
+	// FoldASCII makes a text field ignore the case of A to Z.
+	FoldASCII bool
+}
+
+// IndexType determines which values a field accepts and how they sort.
+type IndexType string
+
+const (
+	// IndexText accepts strings, sorted bytewise.
+	IndexText IndexType = "text"
+	// IndexDecimal accepts numbers and numeric strings, sorted by exact value.
+	IndexDecimal IndexType = "decimal"
+	// IndexBoolean accepts false and true.
+	IndexBoolean IndexType = "boolean"
+	// IndexTime accepts RFC 3339 strings, sorted by instant.
+	IndexTime IndexType = "time"
+)
+
+// IndexState is the build state of an index.
+type IndexState string
+
+const (
+	// IndexBuilding means that existing documents are being indexed.
+	IndexBuilding IndexState = "building"
+	// IndexReady means that the index can be queried.
+	IndexReady IndexState = "ready"
+	// IndexFailed means that the build has failed. Drop the index and create it again.
+	IndexFailed IndexState = "failed"
+)
+
+// IndexInfo describes an index at the time it was read.
+type IndexInfo struct {
+	Name string
+	IndexSpec
+	State IndexState
+	// Failure is the reason why the build failed, or empty.
+	Failure string
+	// Entries counts the indexed documents, and Skipped those that are invalid, oversized or have a
+	// field of the wrong type. Bytes is the index's share of the quota.
+	Entries, Skipped, Bytes uint64
+}
+
+// CreateIndex is [Client.DeclareIndex] followed by [Client.AwaitIndex]. It is idempotent, so a
+// program can call it at every start.
+func (c *Client) CreateIndex(ctx context.Context, name string, spec IndexSpec) (IndexInfo, error) {
+	if err := c.DeclareIndex(ctx, name, spec); err != nil {
+		return IndexInfo{}, err
+	}
+	return c.AwaitIndex(ctx, name, nil)
+}
+
+// DeclareIndex creates an index, which the cluster builds in the background. It succeeds if an
+// identical index exists, and returns [ErrIndexConflict] if the name has another definition or there
+// are too many indexes. On a secured cluster it requires an admin token.
+func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) error {
+	r, e := indexRequest("create", http.MethodPut, name)
+	if e != nil {
+		return e
+	}
+	doc := indexSpecJSON{Unique: spec.Unique, Fields: []indexFieldJSON{}}
+	doc.Prefix, doc.Prefix64 = bytesJSON(spec.Prefix)
+	for _, f := range spec.Fields {
+		if e := checkField(r.op, f.Field); e != nil {
+			return e
+		}
+		field := indexFieldJSON{Field: f.Field, Type: f.Type}
+		if f.Type == "" {
+			field.Type = IndexText
+		}
+		if f.FoldASCII {
+			field.Fold = "ascii"
+		}
+		doc.Fields = append(doc.Fields, field)
+	}
+	r.write, r.idempotent, r.contentType = true, true, jsonType
+	r.body, _ = json.Marshal(doc) // cannot fail
+	r.decode = func(a *answer) error { return decodeIndex(a, new(IndexInfo)) }
+	return c.do(ctx, r)
+}
+
+// maxIndexPause is the longest time between two checks of a build.
+const maxIndexPause = 250 * time.Millisecond
+
+// AwaitIndex waits until an index is ready or ctx is done. It returns [ErrIndexFailed] with the
+// reason if the build fails. If progress is not nil, it is called several times per second while the
+// index is building.
+func (c *Client) AwaitIndex(ctx context.Context, name string, progress func(IndexInfo)) (IndexInfo, error) {
+	op := "build index " + shown(name)
+	ctx, detach, err := c.attach(ctx)
+	if err != nil {
+		return IndexInfo{}, (&request{op: op}).contextError(err, &attemptLog{})
+	}
+	defer detach()
+	for pause := minRetryPause; ; pause = min(2*pause, maxIndexPause) {
+		info, err := c.Index(ctx, name)
+		switch {
+		case err != nil, info.State == IndexReady:
+			return info, err
+		case info.State == IndexFailed:
+			return info, &Error{op: op, Code: codeIndexFailed, Detail: info.Failure, Outcome: NotApplied}
+		case progress != nil:
+			progress(info)
+		}
+		if !sleep(ctx, pause) {
+			return info, (&request{op: op}).contextError(context.Cause(ctx), &attemptLog{})
+		}
+	}
+}
+
+// Index describes an index, or returns [ErrIndexNotFound].
+func (c *Client) Index(ctx context.Context, name string, opts ...Freshness) (IndexInfo, error) {
+	r, e := indexRequest("describe", http.MethodGet, name)
+	p := freshnessParams(opts)
+	if e = firstOf(e, p.addFreshness(r.op, c.Revision(), &r.query)); e != nil {
+		return IndexInfo{}, e
+	}
+	var info IndexInfo
+	r.decode = func(a *answer) error { return decodeIndex(a, &info) }
+	if err := c.do(ctx, r); err != nil {
+		return IndexInfo{}, notFoundAs(codeIndexNotFound, err)
+	}
+	info.Name = name
+	return info, nil
+}
+
+// Indexes describes all indexes, sorted by name. On a secured cluster it requires an admin token.
+func (c *Client) Indexes(ctx context.Context, opts ...Freshness) ([]IndexInfo, error) {
+	r := &request{op: "list indexes", method: http.MethodGet, path: indexesPath}
+	p := freshnessParams(opts)
+	if e := p.addFreshness(r.op, c.Revision(), &r.query); e != nil {
+		return nil, e
+	}
+	var list []IndexInfo
+	r.decode = func(a *answer) error {
+		var doc struct{ Indexes *[]indexJSON }
+		if err := decodeJSON(a, &doc); err != nil {
+			return err
+		}
+		if doc.Indexes == nil {
+			return missing("indexes")
+		}
+		for _, j := range *doc.Indexes {
+			list = append(list, j.info())
+		}
+		return nil
+	}
+	err := c.do(ctx, r)
+	return list, err
+}
+
+// DropIndex deletes an index, but no documents, and reports whether it existed. On a secured cluster
+// it requires an admin token.
+func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err error) {
+	r, e := indexRequest("drop", http.MethodDelete, name)
+	// The key keeps a delayed retry from dropping a newer index of the same name.
+	if e = firstOf(e, r.identify([]IdempotencyOption{WithIdempotencyKey(randomKey())})); e != nil {
+		return false, e
+	}
+	r.write = true
+	r.decode = func(a *answer) error {
+		var doc struct{ Deleted *bool }
+		if err := decodeJSON(a, &doc); err != nil {
+			return err
+		}
+		if doc.Deleted == nil {
+			return missing("deleted")
+		}
+		dropped = *doc.Deleted
+		return nil
+	}
+	err = c.do(ctx, r)
+	return dropped, err
+}
+
+// indexRequest returns a request for an index, even if its name is invalid.
+func indexRequest(verb, method, name string) (*request, *Error) {
+	r := &request{op: verb + " index " + shown(name), method: method, path: indexesPath + "/" + escaped(name)}
+	if name == "" {
+		return r, refusal(r.op, trivetpb.Code_BAD_REQUEST, "the index name is empty")
+	}
+	return r, nil
+}
+
+type indexSpecJSON struct {
+	Prefix   *string          `json:"prefix,omitempty"`
+	Prefix64 []byte           `json:"prefix64,omitempty"`
+	Unique   bool             `json:"unique"`
+	Fields   []indexFieldJSON `json:"fields"`
+}
+
+type indexFieldJSON struct {
+	Field string    `json:"field"`
+	Type  IndexType `json:"type"`
+	Fold  string    `json:"fold,omitempty"`
+}
+
+type indexJSON struct {
+	indexSpecJSON
+	Name, Error             string
+	State                   IndexState
+	Entries, Skipped, Bytes uint64
+}
+
+func decodeIndex(a *answer, info *IndexInfo) error {
+	var doc indexJSON
+	if err := decodeJSON(a, &doc); err != nil {
+		return err
+	}
+	if doc.State == "" {
+		return missing("state")
+	}
+	*info = doc.info()
+	return nil
+}
+
+func (j *indexJSON) info() IndexInfo {
+	info := IndexInfo{Name: j.Name, State: j.State, Failure: j.Error, Entries: j.Entries, Skipped: j.Skipped, Bytes: j.Bytes}
+	info.Prefix, info.Unique = string(j.Prefix64), j.Unique
+	if j.Prefix != nil {
+		info.Prefix = *j.Prefix
+	}
+	for _, f := range j.Fields {
+		info.Fields = append(info.Fields, IndexField{f.Field, f.Type, f.Fold == "ascii"})
+	}
+	return info
+}

@@ -1,0 +1,44 @@
+package jsonmerge
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestMergeRewritesOnlyWhatChanged(t *testing.T) {
+	for name, c := range map[string]struct{ stored, before, after, want string }{
+		"nothing changed":   {` { "a" : 1.50, "x": 2 } `, `{"a":1.5}`, `{"a":1.5}`, `{ "a" : 1.50, "x": 2 }`},
+		"unknown members":   {`{"x":[ 1 ], "\u0061":1,"b":{"y":2,"c":3}}`, `{"a":1,"b":{"c":3}}`, `{"a":2,"b":{"c":4}}`, `{"x":[ 1 ],"\u0061":2,"b":{"y":2,"c":4}}`},
+		"rounded number":    {`{"id":9007199254740993,"n":1}`, `{"id":9007199254740992,"n":1}`, `{"id":9007199254740992,"n":2}`, `{"id":9007199254740993,"n":2}`},
+		"removed and added": {`{"a":1,"x":2}`, `{"a":1}`, `{"b":1}`, `{"x":2,"b":1}`},
+		"omitted zero":      {`{"a":0,"b":0}`, `{}`, `{"a":1}`, `{"a":1,"b":0}`},
+		"other case":        {`{"Name":"a","Tag":"t"}`, `{"name":"a","tag":"t"}`, `{"name":"b"}`, `{"Name":"b"}`},
+		"case in a map":     {`{"A":1}`, `{"A":1}`, `{"A":1,"a":2}`, `{"A":1,"a":2}`},
+		"other type":        {`null`, `{"a":0}`, `{"a":1}`, `{"a":1}`},
+		"element changed":   {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":1},{"a":3},{"a":4}]`, `[{"a":1,"x":1},{"a":3,"x":2},{"a":4}]`},
+		"elements moved":    {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":2},{"a":3}]`, `[{"a":2,"x":2},{"a":3}]`},
+		"removed, changed":  {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":3}]`, `[{"a":3}]`},
+		"fixed-size array":  {`[1,2,3]`, `[1,2]`, `[1,5]`, `[1,5]`},
+	} {
+		require.Equal(t, c.want, string(Merge([]byte(c.stored), []byte(c.before), []byte(c.after))), name)
+	}
+}
+
+// For a type that represents every member, the merged document decodes to the modified value.
+func FuzzMerge(f *testing.F) {
+	f.Add(`{"a":[1,{"b":2}], "A":null}`, `{"a":[{"b":2},3],"c":{}}`)
+	f.Add(` [1, 1, "é"]`, `[1,"\u00e9",1]`)
+	f.Add(`{"a":1,"a":{"b":1}}`, `{"a":{"b":2}}`)
+	f.Fuzz(func(t *testing.T, stored, modified string) {
+		var was, want, got any
+		if json.Unmarshal([]byte(stored), &was) != nil || json.Unmarshal([]byte(modified), &want) != nil {
+			return
+		}
+		before, _ := json.Marshal(was)
+		after, _ := json.Marshal(want)
+		require.NoError(t, json.Unmarshal(Merge([]byte(stored), before, after), &got))
+		require.Equal(t, want, got)
+	})
+}

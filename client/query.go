@@ -1,0 +1,174 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"iter"
+	"net/http"
+	"strings"
+
+	"trivet/trivetpb"
+)
+
+// Query selects documents by an index. Results are sorted by the indexed fields, then by key. The
+// zero value selects all entries.
+//
+// Values are encoded by encoding/json and must suit their field's type: a string, a number or
+// json.Number, a bool, or a time.Time.
+type Query struct {
+	// Equal fixes the leading fields of the index.
+	Equal []any
+	// Start (inclusive) and End (exclusive) bound the next field. Nil is no bound.
+	Start, End any
+	// Reverse returns the results in descending order.
+	Reverse bool
+	// Limit is the maximum number of results. If it is 0, an iterator yields all of them, and a page
+	// has up to 1,000.
+	Limit int
+	// After continues behind an earlier page of the same query. It is that page's Next, and never
+	// expires.
+	After string
+}
+
+// Page is one page of the results of a query.
+type Page[T any] struct {
+	Items []T
+	// Next is the value of Query.After for the next page, or empty on the last one.
+	Next string
+	// Revision is the revision that the page reflects.
+	Revision uint64
+}
+
+// QueryPage returns one page of a query, which ends early after 4 MiB. It returns
+// [ErrIndexNotFound] if the index does not exist, and [ErrIndexNotReady] if it is building or has
+// failed.
+func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...Freshness) (Page[Item], error) {
+	r, e := indexRequest("query", http.MethodPost, index)
+	p := freshnessParams(opts)
+	if e = firstOf(e, p.addFreshness(r.op, c.Revision(), &r.query)); e != nil {
+		return Page[Item]{}, e
+	}
+	if q.Limit < 0 {
+		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "Limit must not be negative")
+	}
+	var err error
+	r.body, err = json.Marshal(struct {
+		Equal   []any  `json:"equal,omitempty"`
+		Start   any    `json:"start,omitempty"`
+		End     any    `json:"end,omitempty"`
+		Reverse bool   `json:"reverse,omitempty"`
+		Limit   int    `json:"limit,omitempty"`
+		After   string `json:"after,omitempty"`
+	}{q.Equal, q.Start, q.End, q.Reverse, min(q.Limit, pageItems), q.After})
+	if err != nil {
+		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the query: %v", err)
+	}
+	r.path, r.contentType, r.reusesBody = r.path+"/query", jsonType, true
+	r.addHeader("Accept", protobufType+", "+jsonType+";q=0.5")
+	var page Page[Item]
+	r.decode = func(a *answer) (err error) {
+		if page, err = queryPageOf(a); err == nil && page.Next != "" && len(page.Items) == 0 {
+			return errors.New("empty page before the end of the results")
+		}
+		return err
+	}
+	if err := c.do(ctx, r); err != nil {
+		return Page[Item]{}, notFoundAs(codeIndexNotFound, err)
+	}
+	return page, nil
+}
+
+func queryPageOf(a *answer) (Page[Item], error) {
+	if a.mediaType == protobufType {
+		p, err := protoPage(a.body, false)
+		if err != nil {
+			return Page[Item]{}, err
+		}
+		page := Page[Item]{Items: make([]Item, 0, p.n), Next: p.next, Revision: p.revision}
+		p.each(func(it Item) bool {
+			page.Items = append(page.Items, it)
+			return true
+		})
+		return page, nil
+	}
+	var doc struct {
+		Revision uint64
+		Items    []itemJSON
+		Next     string
+	}
+	if err := decodeJSON(a, &doc); err != nil {
+		return Page[Item]{}, err
+	}
+	if doc.Revision == 0 {
+		return Page[Item]{}, missing("revision")
+	}
+	items, err := itemsJSON(doc.Items).items(false)
+	return Page[Item]{items, doc.Next, doc.Revision}, err
+}
+
+// Query returns an iterator over the results of a query. Pages are fetched on demand, and each reads
+// the current state, so a document that is modified meanwhile may be repeated or missed. On failure,
+// the iterator yields an error of [Client.QueryPage] and stops.
+func (c *Client) Query(ctx context.Context, index string, q Query, opts ...Freshness) iter.Seq2[Item, error] {
+	return func(yield func(Item, error) bool) {
+		for q := q; ; {
+			page, err := c.QueryPage(ctx, index, q, opts...)
+			if err != nil {
+				yield(Item{}, err)
+				return
+			}
+			for _, it := range page.Items {
+				if !yield(it, nil) {
+					return
+				}
+			}
+			if page.Next == "" || q.Limit > 0 && len(page.Items) >= q.Limit {
+				return
+			}
+			q.After, q.Limit = page.Next, max(q.Limit-len(page.Items), 0)
+		}
+	}
+}
+
+// Query is [Client.Query] with decoded documents. The index must lie within the view's prefix. For a
+// value that cannot be decoded, it yields the key with [ErrDocument] and continues.
+func (v View[T]) Query(ctx context.Context, index string, q Query, opts ...Freshness) iter.Seq2[Document[T], error] {
+	return func(yield func(Document[T], error) bool) {
+		for it, err := range v.c.Query(ctx, index, q, opts...) {
+			if err == nil {
+				err = v.checkWithin(index, it.Key)
+			}
+			if err != nil {
+				yield(Document[T]{}, err)
+				return
+			}
+			if !yield(v.document(it)) {
+				return
+			}
+		}
+	}
+}
+
+// QueryPage is [Client.QueryPage] with decoded documents. It fails with [ErrDocument] if any value
+// cannot be decoded.
+func (v View[T]) QueryPage(ctx context.Context, index string, q Query, opts ...Freshness) (Page[Document[T]], error) {
+	raw, err := v.c.QueryPage(ctx, index, q, opts...)
+	docs := make([]Document[T], len(raw.Items))
+	for i := 0; i < len(docs) && err == nil; i++ {
+		if err = v.checkWithin(index, raw.Items[i].Key); err == nil {
+			docs[i], err = v.document(raw.Items[i])
+		}
+	}
+	if err != nil {
+		return Page[Document[T]]{}, err
+	}
+	return Page[Document[T]]{docs, raw.Next, raw.Revision}, nil
+}
+
+func (v View[T]) checkWithin(index, key string) error {
+	if strings.HasPrefix(key, v.prefix) {
+		return nil
+	}
+	return refusal("query index "+shown(index), trivetpb.Code_BAD_REQUEST, "the index returned %s, which is outside the view's prefix %s", shown(key), shown(v.prefix))
+}

@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// QueueStats counts the jobs of a queue by state, at one revision.
+type QueueStats struct {
+	Revision                       uint64
+	Ready, InFlight, Delayed, Dead uint64
+}
+
+// Stats returns the number of jobs in each state. An unused queue has none.
+func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error) {
+	p := freshnessParams(opts)
+	r := &request{op: "status of queue " + shown(q.name), method: http.MethodGet, path: q.path()}
+	if e := firstOf(q.check(r.op), p.addFreshness(r.op, q.c.Revision(), &r.query)); e != nil {
+		return QueueStats{}, e
+	}
+	var stats QueueStats
+	r.decode = func(a *answer) error {
+		var doc struct {
+			Revision, Ready, Delayed, Dead uint64
+			InFlight                       uint64 `json:"in_flight"`
+		}
+		if err := decodeJSON(a, &doc); err != nil {
+			return err
+		}
+		if doc.Revision == 0 {
+			return missing("revision")
+		}
+		stats = QueueStats{doc.Revision, doc.Ready, doc.InFlight, doc.Delayed, doc.Dead}
+		return nil
+	}
+	err := q.c.do(ctx, r)
+	return stats, err
+}
+
+// Len returns the number of jobs that are ready or in flight, and how many of them are in flight. It
+// excludes delayed and dead jobs; see [Queue.Stats].
+func (q *Queue) Len(ctx context.Context) (jobs, taken uint64, err error) {
+	if e := q.check("length of queue " + shown(q.name)); e != nil {
+		return 0, 0, e
+	}
+	r, err := q.c.Txn().Then(OpCount(Prefix(q.jobs())), OpCount(Prefix(q.taken()))).Commit(ctx)
+	if err != nil {
+		return 0, 0, err
+	}
+	return r.Results[0].Range.Count, r.Results[1].Range.Count, nil
+}
+
+// DeadLetter is a job that has used up its attempts. See [MaxAttempts].
+type DeadLetter struct {
+	ID       string
+	Value    []byte
+	Attempts int
+}
+
+// DeadLetters returns an iterator over the dead jobs, oldest first. The caller may retry or delete
+// them during the iteration. An error ends it, as with [Client.List].
+func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
+	return func(yield func(DeadLetter, error) bool) {
+		if e := q.check("dead letters of queue " + shown(q.name)); e != nil {
+			yield(DeadLetter{}, e)
+			return
+		}
+		for it, err := range q.c.List(ctx, Prefix(q.dead()), KeysOnly(), After("")) {
+			id := strings.TrimPrefix(it.Key, q.dead())
+			var r TxnResult
+			if err == nil {
+				r, err = q.c.Txn().If(Exists(it.Key)).Then(OpGet(q.data()+id), OpGet(q.tries()+id)).Commit(ctx)
+			}
+			if err != nil {
+				yield(DeadLetter{}, err)
+				return
+			}
+			if !r.Succeeded {
+				continue
+			}
+			attempts, _ := strconv.Atoi(string(r.Results[1].Get.Item.Value)) // 0 if the key is missing
+			if !yield(DeadLetter{id, r.Results[0].Get.Item.Value, attempts}, nil) {
+				return
+			}
+		}
+	}
+}
+
+// Retry makes a dead or delayed job ready and resets its attempts. It returns [ErrJobNotFound] if the
+// queue has no such job.
+func (q *Queue) Retry(ctx context.Context, id string, opts ...WriteOption) error {
+	return q.change(ctx, trivetpb.JobOp_RETRY, id, "", 0, opts)
+}
+
+// Delete deletes a job in any state. It returns [ErrJobNotFound] if the job does not exist.
+func (q *Queue) Delete(ctx context.Context, id string, opts ...WriteOption) error {
+	return q.change(ctx, trivetpb.JobOp_DELETE, id, "", 0, opts)
+}
+
+// Ack deletes a job that was received elsewhere, identified by its [Job.ID] and [Job.Receipt]. It
+// returns [ErrJobLost] if the receipt is no longer valid. The receiver itself uses [Job.Done].
+func (q *Queue) Ack(ctx context.Context, id, receipt string, opts ...WriteOption) error {
+	return q.change(ctx, trivetpb.JobOp_ACK, id, receipt, 0, opts)
+}
+
+// Nack is like Ack, but returns the job to the queue after a [Delay], which may be 0.
+func (q *Queue) Nack(ctx context.Context, id, receipt string, delay time.Duration, opts ...WriteOption) error {
+	return q.change(ctx, trivetpb.JobOp_NACK, id, receipt, delay, opts)
+}
+
+// Extend is like Ack, but restarts the job's visibility timeout.
+func (q *Queue) Extend(ctx context.Context, id, receipt string, opts ...WriteOption) error {
+	return q.change(ctx, trivetpb.JobOp_EXTEND, id, receipt, 0, opts)
+}
+
+func (q *Queue) change(ctx context.Context, action trivetpb.JobOp_Action, id, receipt string, delay time.Duration, opts []WriteOption) error {
+	name := strings.ToLower(action.String()) + " " + q.jobName(id)
+	_, err := q.c.write(ctx, jobCall, name, q.jobOp(action, id, receipt, delay), paramsOf(opts, WriteOption.toWrite))
+	return notFoundAs(codeJobNotFound, err)
+}
+
+func (q *Queue) jobOp(action trivetpb.JobOp_Action, id, receipt string, delay time.Duration) Op {
+	m := &trivetpb.JobOp{Action: action, Queue: []byte(q.name), Id: []byte(id), Receipt: []byte(receipt), DelayMs: delayMS(delay)}
+	return q.op(opJob, &trivetpb.Op{Op: &trivetpb.Op_Job{Job: m}})
+}
+
+func (q *Queue) jobName(id string) string { return "job " + shown(id) + " of queue " + shown(q.name) }

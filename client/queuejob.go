@@ -1,0 +1,197 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// Job is a job received from a Queue. Every job must be ended with Done, OpDone, Release or
+// ReleaseAfter; until then the client keeps it in flight. It is safe for concurrent use.
+type Job struct {
+	q           *Queue
+	id, receipt string
+	value       []byte
+	attempt     int
+	// byTxn is set if the job was claimed without server-side queues.
+	byTxn bool
+
+	// keeper extends the job. lost ends with it, unless unhook was called first.
+	keeper *keeper
+	lost   context.Context
+	unhook func() bool
+	// abandoned stops the extensions, so that the job expires. ended: it is done or released.
+	abandoned, ended, done atomic.Bool
+
+	mu sync.Mutex
+	// unresolved is the error of a Done whose outcome is unknown.
+	unresolved error
+}
+
+var errAbandoned = errors.New("the job is no longer extended")
+
+// newJob starts extending a job that has just been claimed.
+func (r *receiver) newJob(p *trivetpb.Job) (*Job, error) {
+	c := r.q.c
+	j := &Job{q: r.q, id: string(p.Id), receipt: string(p.Receipt), value: p.Value, attempt: int(p.Attempt), byTxn: r.fellBack}
+	if j.value == nil {
+		j.value = []byte{}
+	}
+	lease, timeout, credential := p.Lease, renewTimeout(r.visibility), c.credentials.keep()
+	j.keeper = &keeper{op: "keep alive " + shownLease(lease), lost: codeLeaseLost, ttl: r.visibility, renew: func(ctx context.Context) error {
+		if j.abandoned.Load() {
+			return errAbandoned
+		}
+		_, err := c.leaseKeepAlive(ctx, lease, timeout, credential)
+		return err
+	}}
+	// A long poll does not reveal when the job was claimed. The keeper's margin covers the response.
+	if err := j.keeper.start(c, context.Background(), time.Now()); err != nil {
+		return nil, err
+	}
+	lost, lose := context.WithCancel(context.Background())
+	j.lost, j.unhook = lost, context.AfterFunc(j.keeper.life, lose)
+	return j, nil
+}
+
+// ID returns the job's ID, as returned by Enqueue.
+func (j *Job) ID() string { return j.id }
+
+// Value returns the job's payload. The caller owns the slice.
+func (j *Job) Value() []byte { return j.value }
+
+// Attempt returns the number of times the job has been delivered, including this one.
+func (j *Job) Attempt() int { return j.attempt }
+
+// Receipt identifies this delivery. With it, another process can call [Queue.Ack], [Queue.Nack] or
+// [Queue.Extend].
+func (j *Job) Receipt() string { return j.receipt }
+
+// Lost returns a channel that is closed when the client is closed, or could not extend the job in
+// time, so that another worker may own it. Err returns the reason. Ending the job does not close the
+// channel.
+func (j *Job) Lost() <-chan struct{} { return j.lost.Done() }
+
+// Err returns nil unless the job is lost, and then [ErrJobLost] or [ErrClosed]. It does not contact
+// the cluster; only Done verifies ownership.
+func (j *Job) Err() error {
+	if j.ended.Load() && j.lost.Err() == nil {
+		return nil
+	}
+	err := j.keeper.err()
+	if !errors.Is(err, ErrLeaseLost) {
+		return err
+	}
+	e := j.lostError("job was not extended in time, or was deleted")
+	e.causes = []error{err}
+	return e
+}
+
+// Done removes the job from the queue and atomically applies the given operations, such as storing
+// a result, so that they take effect exactly once.
+//
+// If this worker no longer owns the job, Done writes nothing and returns [ErrJobLost]. If the cluster
+// rejects an operation, the worker still owns the job and must end it in another way. If the cluster
+// is unavailable or ctx is done, the client stops extending the job. Done may then be called again
+// with the same operations, and first resolves an attempt that failed with [ErrUnknown].
+func (j *Job) Done(ctx context.Context, ops ...Op) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.done.Load() {
+		return nil
+	}
+	err := j.commit(ctx, ops)
+	switch {
+	case err == nil:
+		j.finish()
+	case ctx.Err() != nil, errors.Is(err, ErrUnavailable), errors.Is(err, ErrUnknown), errors.Is(err, ErrJobLost):
+		j.abandoned.Store(true)
+	}
+	return err
+}
+
+func (j *Job) commit(ctx context.Context, ops []Op) (err error) {
+	if j.unresolved != nil {
+		r, err := j.q.c.Resolve(ctx, j.unresolved)
+		if err != nil {
+			return err
+		}
+		j.unresolved = nil
+		if r.Applied && r.Txn.Succeeded {
+			return nil
+		}
+	}
+	if j.byTxn {
+		err = j.doneByTxn(ctx, ops)
+	} else {
+		_, err = j.q.c.Txn().Then(j.OpDone()).Then(ops...).Commit(ctx)
+	}
+	if errors.Is(err, ErrUnknown) {
+		j.unresolved = err
+	}
+	return err
+}
+
+// OpDone returns an operation that removes the job from the queue, for use in a [Txn] or with
+// [Tx.Do]. The transaction fails with [ErrJobLost] if this worker no longer owns the job. If it does
+// not commit the operation, the worker must still end the job, for example with Release.
+func (j *Job) OpDone() Op {
+	op := j.q.jobOp(trivetpb.JobOp_ACK, j.id, j.receipt, 0)
+	op.job = j
+	return op
+}
+
+// finishJobs stops extending the jobs that a committed transaction has acknowledged.
+func (t *Txn) finishJobs(result *TxnResult) {
+	ops := t.branch(result.Succeeded)
+	for i := range min(len(ops), len(result.Results)) {
+		if ops[i].job != nil {
+			ops[i].job.finish()
+		} else if inner := result.Results[i].Txn; inner != nil && ops[i].txn != nil {
+			ops[i].txn.finishJobs(inner)
+		}
+	}
+}
+
+func (j *Job) finish() {
+	j.done.Store(true)
+	j.end()
+}
+
+func (j *Job) end() {
+	j.unhook()
+	j.ended.Store(true)
+	j.keeper.end(context.Canceled)
+}
+
+// Release returns the job to the queue, where it is ready immediately. It returns [ErrJobLost] if
+// this worker no longer owns the job. If Release fails for another reason, the job is redelivered
+// after its visibility timeout.
+func (j *Job) Release(ctx context.Context) error { return j.ReleaseAfter(ctx, 0) }
+
+// ReleaseAfter is like Release, but the job becomes ready only after a [Delay].
+func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) (err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.done.Load() {
+		return j.lostError("job is already done")
+	}
+	j.abandoned.Store(true)
+	if j.byTxn && delay <= 0 {
+		err = j.releaseByTxn(ctx)
+	} else {
+		err = j.q.Nack(ctx, j.id, j.receipt, delay)
+	}
+	if err == nil {
+		j.end()
+	}
+	return err
+}
+
+func (j *Job) lostError(why string) *Error {
+	return &Error{op: j.q.jobName(j.id), Code: codeJobLost, Detail: why, Outcome: NotApplied}
+}

@@ -1,0 +1,347 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"math"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// A receive first claims jobs with a batched write, which is cheap for busy workers and survives a
+// lost response. If the queue is empty, it waits in a long poll, which proposes nothing.
+const (
+	defaultVisibility = 30 * time.Second
+	takeVisibility    = 10 * time.Second
+	maxReceiveJobs    = 100
+
+	// pollWait is the longest wait of one poll, and pollGrace the time for its response.
+	pollWait  = 20 * time.Second
+	pollGrace = 5 * time.Second
+	// maxQueueWaiters is how many of a client's calls wait at the cluster for one queue. Others wait
+	// for their turn.
+	maxQueueWaiters = 8
+	// Each poll occupies a connection, so polls may use only one in pollConnShare. Further waiters
+	// use watches, which share a connection.
+	pollConnShare = 4
+)
+
+// ReceiveOption is an option for Receive and ReceiveBatch: Visibility, MaxAttempts, Ordered or
+// MaxWait.
+type ReceiveOption struct{ set func(*receiver) }
+
+// Visibility sets how long a job stays in flight after its worker was last heard from. It must be a
+// whole number of milliseconds between one second and ten years. The default is 30 seconds.
+func Visibility(d time.Duration) ReceiveOption {
+	return ReceiveOption{func(r *receiver) { r.visibility = d }}
+}
+
+// MaxAttempts marks jobs dead instead of delivering them more than n times. The default, 0, is
+// unlimited. See [Queue.DeadLetters].
+func MaxAttempts(n int) ReceiveOption { return ReceiveOption{func(r *receiver) { r.maxAttempts = n }} }
+
+// Ordered receives nothing while any job of the queue is in flight or delayed. If all workers use
+// it, jobs are processed in commit order, even across crashes and retries.
+func Ordered() ReceiveOption { return ReceiveOption{func(r *receiver) { r.ordered = true }} }
+
+// MaxWait makes a receive return [ErrNotFound] if no job becomes ready within d, which may be 0.
+func MaxWait(d time.Duration) ReceiveOption { return ReceiveOption{func(r *receiver) { r.wait = d }} }
+
+// Receive claims the oldest ready job, blocking until there is one or ctx is done. Once it is
+// waiting, it outlasts outages of the cluster. The client extends the job in the background until it
+// is done or released. If the client is closed or its process exits first, the job is redelivered
+// after the [Visibility] timeout.
+//
+// If the outcome of a claim is unknown, Receive returns [ErrUnknown] and releases the job in the
+// background. A job that arrives just as a wait is canceled or disconnected is redelivered after the
+// timeout. Both count as an attempt.
+func (q *Queue) Receive(ctx context.Context, opts ...ReceiveOption) (*Job, error) {
+	return onlyJob(q.ReceiveBatch(ctx, 1, opts...))
+}
+
+// ReceiveBatch is like Receive, but claims up to limit jobs that are ready, at most 100 and 4 MiB.
+// Each must be done or released separately.
+func (q *Queue) ReceiveBatch(ctx context.Context, limit int, opts ...ReceiveOption) ([]*Job, error) {
+	r := &receiver{q: q, op: "receive from queue " + shown(q.name), limit: limit, visibility: defaultVisibility, wait: forever}
+	for _, o := range opts {
+		o.set(r)
+	}
+	return r.run(ctx)
+}
+
+// Take is Receive with a visibility timeout of ten seconds. Unlike Receive, it also works on
+// clusters that have no server-side queues yet.
+func (q *Queue) Take(ctx context.Context) (*Job, error) { return q.take(ctx, forever) }
+
+// TryTake is like Take, but returns [ErrNotFound] if no job is ready.
+func (q *Queue) TryTake(ctx context.Context) (*Job, error) { return q.take(ctx, 0) }
+
+func (q *Queue) take(ctx context.Context, wait time.Duration) (*Job, error) {
+	r := &receiver{q: q, op: "take from queue " + shown(q.name), limit: 1, visibility: takeVisibility, wait: wait, fallback: true}
+	return onlyJob(r.run(ctx))
+}
+
+func onlyJob(jobs []*Job, err error) (*Job, error) {
+	if err != nil {
+		return nil, err
+	}
+	return jobs[0], nil
+}
+
+// queues is a client's state for receiving.
+type queues struct {
+	// polls counts the long polls in flight.
+	polls atomic.Int64
+	// fallbackUntil is when to check again for server-side queues, by Client.now.
+	fallbackUntil atomic.Int64
+
+	mu     sync.Mutex
+	byName map[string]*queueState
+}
+
+type queueState struct {
+	// waiters is a semaphore of maxQueueWaiters.
+	waiters chan struct{}
+	// idle is set while the last receive found no job.
+	idle atomic.Bool
+}
+
+func (qs *queues) of(name string) *queueState {
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	s := qs.byName[name]
+	if s == nil {
+		s = &queueState{waiters: make(chan struct{}, maxQueueWaiters)}
+		if qs.byName == nil {
+			qs.byName = map[string]*queueState{}
+		}
+		qs.byName[name] = s
+	}
+	return s
+}
+
+// receiver is one call of Receive or Take.
+type receiver struct {
+	q                  *Queue
+	op                 string
+	limit, maxAttempts int
+	visibility, wait   time.Duration
+	ordered            bool
+	// fallback permits claims without server-side queues, and fellBack reports that the last claim
+	// was one.
+	fallback, fellBack bool
+	// revision is that of the last claim that found no job.
+	revision uint64
+}
+
+func (r *receiver) check() *Error {
+	switch {
+	case r.limit < 1 || r.limit > maxReceiveJobs:
+		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the limit must be between 1 and %d jobs", maxReceiveJobs)
+	case r.maxAttempts < 0 || r.maxAttempts > math.MaxInt32:
+		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the maximum number of attempts must be between 0 and %d", math.MaxInt32)
+	case r.wait < 0:
+		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the wait must not be negative")
+	case checkTTL(r.op, r.visibility) != nil:
+		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "invalid visibility timeout %v: must be whole milliseconds between one second and ten years", r.visibility)
+	}
+	return r.q.check(r.op)
+}
+
+// run returns at least one job, or an error.
+func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
+	if e := r.check(); e != nil {
+		return nil, e
+	}
+	ctx, detach, err := r.q.c.attach(ctx)
+	if err != nil {
+		return nil, (&request{op: r.op}).contextError(err, &attemptLog{})
+	}
+	defer detach()
+	// The last poll ends before the context does, so that no job is sent to a caller that has left.
+	left := timeLeft(ctx)
+	patience := left - min(left/10, 100*time.Millisecond)
+	until := time.Now().Add(min(r.wait, patience, forever))
+	if r.wait == 0 && r.q.state.idle.Load() {
+		jobs, err = r.poll(ctx, 0)
+	} else {
+		jobs, err = r.claim(ctx)
+	}
+	if len(jobs) == 0 && err == nil && r.wait > 0 {
+		jobs, err = r.await(ctx, until)
+	}
+	if len(jobs) > 0 || err != nil {
+		return jobs, err
+	}
+	if r.wait > patience {
+		<-ctx.Done()
+	}
+	if ctx.Err() != nil {
+		return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
+	}
+	return nil, (&request{op: r.op}).errorOfProblem(&trivetpb.Problem{Code: trivetpb.Code_KEY_NOT_FOUND, Detail: "no job is available"}, "")
+}
+
+// await waits for jobs. It returns none when the time is over.
+func (r *receiver) await(ctx context.Context, until time.Time) (jobs []*Job, err error) {
+	c := r.q.c
+	over := time.NewTimer(time.Until(until))
+	defer over.Stop()
+	select {
+	case r.q.state.waiters <- struct{}{}:
+		defer func() { <-r.q.state.waiters }()
+	case <-over.C:
+		return nil, nil
+	case <-ctx.Done():
+		return nil, nil
+	}
+	for failures := 0; ; {
+		wait := min(time.Until(until), pollWait).Truncate(time.Millisecond)
+		if wait <= 0 {
+			return nil, err
+		}
+		jobs, err = r.awaitOnce(ctx, wait)
+		switch {
+		case len(jobs) > 0, ctx.Err() != nil:
+			return jobs, err
+		case err == nil:
+			failures = 0
+		case errors.Is(err, ErrUnavailable) && c.retryPause(ctx, failures, 0):
+			failures++
+		default:
+			return nil, err
+		}
+	}
+}
+
+func (r *receiver) awaitOnce(ctx context.Context, wait time.Duration) ([]*Job, error) {
+	c := r.q.c
+	if !r.fellBack {
+		if c.queues.polls.Add(1) <= int64(c.cfg.MaxConnsPerNode/pollConnShare) {
+			defer c.queues.polls.Add(-1)
+			return r.poll(ctx, wait)
+		}
+		c.queues.polls.Add(-1)
+	}
+	if err := r.watch(ctx, wait); err != nil {
+		return nil, err
+	}
+	return r.claim(ctx)
+}
+
+// claim takes jobs without waiting.
+func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
+	q, c := r.q, r.q.c
+	if r.fellBack = r.fallback && c.now() < time.Duration(c.queues.fallbackUntil.Load()); r.fellBack {
+		return r.claimByTxn(ctx)
+	}
+	op := q.op(opReceive, &trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{
+		Queue: []byte(q.name), Limit: uint32(r.limit), VisibilityMs: uint64(r.visibility.Milliseconds()),
+		MaxAttempts: uint32(r.maxAttempts), Ordered: r.ordered,
+	}}})
+	for {
+		res, err := c.write(ctx, receiveCall, r.op, op, &noParams)
+		switch got := res.GetReceive(); {
+		case errors.Is(err, ErrUnknown):
+			q.releaseUnknown(err, nil)
+			return nil, err
+		case r.fallback && unsupported(err):
+			c.queues.fallbackUntil.Store(int64(c.now() + fallbackPeriod))
+			r.fellBack = true
+			return r.claimByTxn(ctx)
+		case err != nil:
+			return nil, err
+		case len(got.Jobs) > 0 || got.Dead == 0: // otherwise more jobs may follow the dead ones
+			r.revision = res.Revision
+			return r.received(got.Jobs)
+		}
+	}
+}
+
+// releaseUnknown releases, in the background, whatever a claim of unknown outcome has taken. If that
+// fails, the visibility timeout does it. byTxn is the job of a claimByTxn, or nil.
+func (q *Queue) releaseUnknown(claim error, byTxn *Job) {
+	_ = q.c.background(func() {
+		ctx, cancel := context.WithTimeout(q.c.ctx, max(takeVisibility, q.c.cfg.Timeout))
+		defer cancel()
+		res, _ := q.c.Resolve(ctx, claim)
+		if byTxn != nil && res.Applied {
+			_ = byTxn.releaseByTxn(ctx)
+		}
+		for _, job := range res.received.GetJobs() {
+			_ = q.Nack(ctx, string(job.Id), string(job.Receipt), 0)
+		}
+	})
+}
+
+// poll takes jobs with a request that waits at the member.
+func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error) {
+	// A repeated poll can only cost a job one attempt, which is better than failing the worker.
+	req := &request{
+		op: r.op, method: http.MethodPost, path: r.q.path() + "/receive", contentType: jsonType, write: true, idempotent: true,
+		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkEvery: maxCheckPause,
+	}
+	body := struct {
+		Limit       int    `json:"limit"`
+		Visibility  string `json:"visibility"`
+		Wait        string `json:"wait,omitempty"`
+		MaxAttempts int    `json:"max_attempts,omitempty"`
+		Ordered     bool   `json:"ordered,omitempty"`
+	}{r.limit, r.visibility.String(), durationText(uint64(wait.Milliseconds())), r.maxAttempts, r.ordered}
+	req.body, _ = json.Marshal(body) // cannot fail
+	var jobs []*trivetpb.Job
+	req.decode = func(a *answer) (err error) {
+		jobs, err = jobsOf(a)
+		return err
+	}
+	if err := r.q.c.do(ctx, req); err != nil {
+		err.(*Error).Outcome = NotApplied // the caller owns no job, and has nothing to resolve
+		return nil, err
+	}
+	if len(jobs) > 0 {
+		r.q.c.caches.wroteKeys(Prefix(r.q.prefix()), req.timeline, req.revision)
+	}
+	return r.received(jobs)
+}
+
+func jobsOf(a *answer) (jobs []*trivetpb.Job, _ error) {
+	var doc struct {
+		Jobs *[]struct {
+			ID, Receipt, Value string
+			ID64, Value64      []byte
+			Attempt, Lease     uint64
+		}
+	}
+	if err := decodeJSON(a, &doc); err != nil {
+		return nil, err
+	}
+	if doc.Jobs == nil {
+		return nil, missing("jobs")
+	}
+	for _, j := range *doc.Jobs {
+		if j.Receipt == "" || j.Lease == 0 {
+			return nil, missing("receipt or lease")
+		}
+		jobs = append(jobs, &trivetpb.Job{
+			Id: append(j.ID64, j.ID...), Value: append(j.Value64, j.Value...), Receipt: []byte(j.Receipt), Attempt: j.Attempt, Lease: j.Lease,
+		})
+	}
+	return jobs, nil
+}
+
+func (r *receiver) received(list []*trivetpb.Job) (jobs []*Job, _ error) {
+	r.q.state.idle.Store(len(list) == 0)
+	for _, p := range list {
+		job, err := r.newJob(p)
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, job)
+	}
+	return jobs, nil
+}
