@@ -16,8 +16,10 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/dev"
+	"trivet/cmd/trivet/internal/indexcmd"
 	"trivet/cmd/trivet/internal/kvcmd"
 	"trivet/cmd/trivet/internal/poolcmd"
+	"trivet/cmd/trivet/internal/queuecmd"
 	"trivet/cmd/trivet/internal/serve"
 )
 
@@ -98,7 +100,8 @@ This binary is both the server and the client. To get started:
 		root.AddCommand(cmd)
 	}
 	for _, cmd := range []*cobra.Command{
-		kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(), kvcmd.NewTxn(), kvcmd.NewWatch(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New(), backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), kvcmd.NewCompact(),
+		kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(), kvcmd.NewTouch(), kvcmd.NewPatch(), kvcmd.NewTxn(), queuecmd.New(), indexcmd.New(),
+		kvcmd.NewWatch(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New(), backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), kvcmd.NewCompact(),
 		admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), admincmd.NewCluster(), admincmd.NewToken(), backupcmd.NewLoad(), benchcmd.New(),
 	} {
 		cmd.GroupID = groupTalk
@@ -117,12 +120,12 @@ func negativeDelta(root *cobra.Command, args []string) []string {
 	if cmd, _, err := root.Find(args); err != nil || cmd.Name() != "add" || slices.Contains(args, "--") {
 		return args
 	}
-	i := slices.IndexFunc(args, negativeNumber.MatchString)
-	if i < 0 {
-		return args
+	for i, arg := range args {
+		if negativeNumber.MatchString(arg) && (i == 0 || args[i-1] != "--min" && args[i-1] != "--max") {
+			return append(slices.Delete(slices.Clone(args), i, i+1), "--", arg)
+		}
 	}
-	moved := slices.Delete(slices.Clone(args), i, i+1)
-	return append(moved, "--", args[i])
+	return args
 }
 
 // usageTemplate is cobra's template plus a note about environment variables.

@@ -25,7 +25,7 @@ var connectionFlags = []string{"endpoints", "certs", "ca", "token", "token-file"
 // writingCommands are the commands that write what their flags say. They print each flag that comes
 // from the environment, because a variable may have been set for another command, and the command
 // line does not show it.
-var writingCommands = []string{"put", "add", "delete", "txn", "create", "save", "restore", "load"}
+var writingCommands = []string{"put", "add", "touch", "patch", "enqueue", "nack", "delete", "txn", "create", "save", "restore", "load"}
 
 // typedOnly marks flags without an environment variable.
 const typedOnly = "trivet_typed_only"

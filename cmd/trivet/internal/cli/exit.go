@@ -94,6 +94,8 @@ func clientStatus(err *client.Error) int {
 		{ExitNo, []error{
 			client.ErrNotFound, client.ErrConflict, client.ErrNotANumber, client.ErrOverflow,
 			client.ErrLeaseNotFound, client.ErrGuardFailed, client.ErrPoolNotFound, client.ErrPoolConflict,
+			client.ErrOutOfBounds, client.ErrNoTTL, client.ErrDocument, client.ErrJobLost, client.ErrJobNotFound,
+			client.ErrNotUnique, client.ErrNotIndexable, client.ErrIndexNotFound, client.ErrIndexConflict, client.ErrIndexNotReady,
 		}},
 		{ExitUsage, []error{client.ErrBadRequest, client.ErrFutureRevision, client.ErrTooLarge}},
 	} {

@@ -17,7 +17,7 @@ import (
 
 // typedByType normalizes the values of flags, by the name of their type. Other types than these and string are only trimmed.
 var typedByType = map[string]func(string) (string, error){
-	"duration": typedDuration, "bool": typedBool, "int": typedInt, "uint64": typedUint, "stringSlice": onePerLine, "stringArray": typedElement,
+	"duration": typedDuration, "bool": typedBool, "int": typedInt, "int64": typedInt, "uint64": typedUint, "stringSlice": onePerLine, "stringArray": typedElement,
 }
 
 // NormalizeFlags makes the flags of a command and its subcommands accept informally written values.

@@ -11,14 +11,15 @@ import (
 // patient lists the commands that are long-running or report their own progress.
 var patient = []string{
 	"dev", "serve", "watch", "lock", "run", "haproxy", "keepalive", "bench", "load", "list", "save", "restore", "backup", "ready", "drain", "status", "doctor",
+	"receive", "dead", "retry", "query",
 }
 
 // ReportWaiting prints a notice on the terminal if the command takes more than a second. The returned
 // function cancels it.
 func ReportWaiting(cmd *cobra.Command) (end func()) {
 	tty, timeout := TerminalOf(cmd.ErrOrStderr()), cmd.Flags().Lookup("timeout")
-	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "txn"}, cmd.Name()) // a person may be typing the value
-	if tty == nil || timeout == nil || typed || slices.Contains(patient, cmd.Name()) {
+	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "patch", "enqueue", "txn"}, cmd.Name()) // a person may be typing the value
+	if tty == nil || timeout == nil || typed || slices.Contains(patient, cmd.Name()) || cmd.CommandPath() == "trivet index create" {
 		return func() {}
 	}
 	timer := time.AfterFunc(time.Second, func() {

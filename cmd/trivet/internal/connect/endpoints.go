@@ -126,7 +126,7 @@ func ParseEndpoints(flag string, typed []string) ([]string, error) {
 }
 
 // apiCallPath matches the URL of an API call.
-var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|snapshot|compact|cluster|status)(/|$)`)
+var apiCallPath = regexp.MustCompile(`/v1/(kv|batch|txn|watch|leases|locks|sessions|pools|queues|indexes|snapshot|compact|cluster|status)(/|$)`)
 
 // WarnOfPaths warns if an endpoint is the URL of an API call, because the member would take each
 // request for another one, and could write to a wrong key. It is only a warning, because a proxy

@@ -74,3 +74,16 @@ func PrintItem(out io.Writer, it client.Item) error {
 	}
 	return table.Flush()
 }
+
+// PrintListed prints one line of a list. An item without a value is printed as its key.
+func PrintListed(out io.Writer, it client.Item, asJSON bool) (err error) {
+	switch {
+	case asJSON:
+		err = NewJSON(out).Encode(JSONOf(it))
+	case it.Value == nil:
+		_, err = fmt.Fprintln(out, Printable(it.Key))
+	default:
+		_, err = fmt.Fprintf(out, "%s\t%s\n", Printable(it.Key), Printable(it.Value))
+	}
+	return err
+}

@@ -23,12 +23,20 @@ func NewAdd() *cobra.Command {
 		Long: `Atomically add N (default 1, may be negative) to the integer stored at KEY and
 print the sum. A missing key counts as 0. The value is stored as decimal text.
 
-The exit status is 1 if the value is not an integer or the sum overflows 64
-bits, and 4 if the outcome is unknown.`,
+--min rejects a negative N that would take the sum below the bound, and --max a
+positive N that would take it above. --ttl applies only if the key is created.
+
+The exit status is 1 if the value is not an integer or the sum would pass a
+bound or overflow 64 bits, and 4 if the outcome is unknown.`,
 		Example: `  trivet add visits
-  trivet add stock/42 -3`,
+  trivet add stock/42 -3 --min 0
+  trivet add rate/ann --max 100 --ttl 1m`,
 		Args: cli.Takes(1, 2),
 	}
+	least := cmd.Flags().Int64("min", 0, "fail if a negative N takes the sum below this")
+	most := cmd.Flags().Int64("max", 0, "fail if a positive N takes the sum above this")
+	ttl := cmd.Flags().Duration("ttl", 0, "delete a new key after this time")
+	cli.NotFromEnv(cmd, "ttl") // existing scripts may set TRIVET_TTL for put or lock
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -43,7 +51,16 @@ bits, and 4 if the outcome is unknown.`,
 		if err != nil {
 			return err
 		}
-		options := []client.WriteOption{connect.WithNewIdentity()}
+		options := []client.IncrementOption{connect.WithNewIdentity()}
+		if cmd.Flags().Changed("min") {
+			options = append(options, client.Min(*least))
+		}
+		if cmd.Flags().Changed("max") {
+			options = append(options, client.Max(*most))
+		}
+		if cmd.Flags().Changed("ttl") {
+			options = append(options, client.WithTTL(*ttl))
+		}
 		for _, g := range guards {
 			options = append(options, g)
 		}
@@ -52,7 +69,7 @@ bits, and 4 if the outcome is unknown.`,
 			return err
 		}
 		defer end()
-		sum, err := c.Add(ctx, args[0], delta, options...)
+		sum, err := c.Increment(ctx, args[0], delta, options...)
 		if err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ func NewList() *cobra.Command {
 	var limit int
 	var keysOnly, count bool
 	var revision uint64
-	var prefix string
+	var prefix, after string
 	cmd := &cobra.Command{
 		Use:   "list [PREFIX]",
 		Short: "List keys and values",
@@ -25,21 +25,29 @@ func NewList() *cobra.Command {
 line has a key and its value, separated by a tab. Unprintable text is quoted as
 a Go string. --json prints one item per line, with metadata.
 
-Results are streamed, so there is no limit on their size.`,
+Results are streamed, so there is no limit on their size.
+
+--after continues behind a key, and reads each page at the current revision. Use
+it to page through a list or resume one. --after "" lists everything that way,
+for lists that take longer than the history is retained.`,
 		Example: `  trivet list carts/
   trivet list --keys-only --limit 10
+  trivet list carts/ --after carts/7 --limit 50
   trivet list carts/ --count
   trivet list --json | jq -r .key`,
 		Args: cli.Takes(0, 1),
 	}
 	cmd.Flags().StringVar(&prefix, "prefix", "", "alternative to the PREFIX argument")
 	cli.NotFromEnv(cmd, "prefix") // TRIVET_PREFIX may be set for another command, and would hide keys here
+	cmd.Flags().StringVar(&after, "after", "", "list only the keys after this one")
+	cli.NotFromEnv(cmd, "after")
 	cmd.Flags().IntVar(&limit, "limit", 0, "maximum number of keys (default: all)")
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "omit values")
 	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "list the state as of this revision")
 	cmd.MarkFlagsMutuallyExclusive("count", "limit")
 	cmd.MarkFlagsMutuallyExclusive("count", "keys-only")
+	cmd.MarkFlagsMutuallyExclusive("count", "after")
 	read := connect.AddReadFlags(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -64,6 +72,9 @@ Results are streamed, so there is no limit on their size.`,
 				return cli.Failf(cli.ExitUsage, "--limit must be at least 1")
 			}
 			listing = append(listing, client.Limit(limit))
+		}
+		if cmd.Flags().Changed("after") {
+			listing = append(listing, client.After(after))
 		}
 		if keysOnly {
 			listing = append(listing, client.KeysOnly())
@@ -97,7 +108,6 @@ Results are streamed, so there is no limit on their size.`,
 			}
 			return out.Flush()
 		}
-		encoder := connect.NewJSON(out)
 		shown := cli.NewProgress(cmd.ErrOrStderr(), "")
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
 			shown = cli.NewProgress(io.Discard, "") // the list itself shows how far it is
@@ -109,14 +119,7 @@ Results are streamed, so there is no limit on their size.`,
 				shown.Show("listed %d keys", listed)
 			}
 			if err == nil {
-				switch {
-				case f.JSON:
-					err = encoder.Encode(connect.JSONOf(item))
-				case keysOnly:
-					_, err = fmt.Fprintln(out, connect.Printable(item.Key))
-				default:
-					_, err = fmt.Fprintf(out, "%s\t%s\n", connect.Printable(item.Key), connect.Printable(item.Value))
-				}
+				err = connect.PrintListed(out, item, f.JSON)
 			}
 			if err != nil {
 				out.Flush() // the items before the error are valid

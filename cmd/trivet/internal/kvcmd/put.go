@@ -2,7 +2,6 @@ package kvcmd
 
 import (
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,13 +9,11 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/internal/units"
-	"trivet/store"
 )
 
 // NewPut returns the put command.
 func NewPut() *cobra.Command {
-	var ifAbsent bool
+	var ifAbsent, keepLease bool
 	var ifRevision, lease uint64
 	var ttl time.Duration
 	cmd := &cobra.Command{
@@ -29,10 +26,12 @@ means that the key must not exist, like --if-absent. --guard writes only while a
 lock is held (see trivet lock).
 
 --ttl deletes the key after 1s to ten years unless it is overwritten first.
---lease deletes it when the lease expires (see trivet lease).
+--lease deletes it when the lease expires (see trivet lease). --keep-lease
+preserves the TTL or lease of an existing key, which a put otherwise removes.
 
-The exit status is 1 if a condition fails or the lease does not exist, 3 if the
-write was not applied, and 4 if its outcome is unknown.`,
+The exit status is 1 if a condition fails, a unique index rejects the value, or
+the lease does not exist; 3 if the write was not applied for another reason; and
+4 if its outcome is unknown.`,
 		Example: `  trivet put greeting hello
   trivet put config/app.json < app.json
   trivet put leader "$HOSTNAME" --if-absent
@@ -46,6 +45,10 @@ write was not applied, and 4 if its outcome is unknown.`,
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this time")
 	cmd.Flags().Uint64Var(&lease, "lease", 0, "attach the key to this lease")
 	cmd.MarkFlagsMutuallyExclusive("ttl", "lease")
+	cmd.Flags().BoolVar(&keepLease, "keep-lease", false, "preserve the TTL or lease of the key, which must exist")
+	for _, other := range []string{"ttl", "lease", "if-absent"} {
+		cmd.MarkFlagsMutuallyExclusive("keep-lease", other)
+	}
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -62,6 +65,9 @@ write was not applied, and 4 if its outcome is unknown.`,
 		if cmd.Flags().Changed("lease") {
 			options = append(options, client.WithLease(lease))
 		}
+		if keepLease {
+			options = append(options, client.KeepLease())
+		}
 		guards, err := guard.Options()
 		if err != nil {
 			return err
@@ -69,7 +75,7 @@ write was not applied, and 4 if its outcome is unknown.`,
 		for _, g := range guards {
 			options = append(options, g)
 		}
-		value, err := valueOf(cmd, args)
+		value, err := cli.Value(cmd, args)
 		if err != nil {
 			return err
 		}
@@ -98,20 +104,4 @@ write was not applied, and 4 if its outcome is unknown.`,
 		return cli.AfterWrite(err)
 	})
 	return cmd
-}
-
-// valueOf returns the value to put, from the argument or from standard input.
-func valueOf(cmd *cobra.Command, args []string) ([]byte, error) {
-	if len(args) > 1 && args[1] != "-" {
-		return []byte(args[1]), nil
-	}
-	// The limit of the member is usually lower. The member reports it.
-	value, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), store.HardMaxValueBytes+1))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("reading standard input: %w", err)
-	case len(value) > store.HardMaxValueBytes:
-		return nil, cli.Failf(cli.ExitUsage, "too_large: the value on standard input is longer than %v", units.Size(store.HardMaxValueBytes))
-	}
-	return value, nil
 }

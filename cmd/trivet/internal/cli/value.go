@@ -1,0 +1,33 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"trivet/internal/units"
+	"trivet/store"
+)
+
+// Value returns args[1], or standard input if that argument is missing or "-".
+func Value(cmd *cobra.Command, args []string) ([]byte, error) {
+	if len(args) > 1 && args[1] != "-" {
+		return []byte(args[1]), nil
+	}
+	// The member's limit is usually lower, and it reports that itself.
+	value, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), store.HardMaxValueBytes+1))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("reading standard input: %w", err)
+	case len(value) > store.HardMaxValueBytes:
+		return nil, Failf(ExitUsage, "too_large: the value on standard input is longer than %v", units.Size(store.HardMaxValueBytes))
+	}
+	return value, nil
+}
+
+// Pointer returns the JSON Pointer of a field, whose leading slash may be omitted.
+func Pointer(field string) string {
+	return "/" + strings.TrimPrefix(strings.TrimSpace(field), "/")
+}

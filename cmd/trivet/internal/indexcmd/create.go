@@ -1,0 +1,103 @@
+package indexcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func newCreate() *cobra.Command {
+	var spec client.IndexSpec
+	cmd := &cobra.Command{
+		Use:   "create NAME --prefix PREFIX --field FIELD[:TYPE]...",
+		Short: "Create an index and wait until it is built",
+		Long: `Create an index on the JSON documents under a prefix, and wait until the existing
+ones are indexed. Writes continue during the build. Repeating the command with
+the same definition has no effect.
+
+FIELD is a JSON Pointer such as /address/city. TYPE is text (the default),
+text-fold (ignores the case of A to Z), decimal, boolean or time (RFC 3339).
+A document whose field is missing or null has no entry.
+
+The exit status is 1 if the name has another definition or the build fails, for
+example on duplicates in a unique index. Drop a failed index before retrying.`,
+		Example: `  trivet index create email --prefix users/ --field /email:text-fold --unique
+  trivet index create price --prefix items/ --field /category --field /price:decimal`,
+		Args: cli.TakesNames(1, 1),
+	}
+	cmd.Flags().StringVar(&spec.Prefix, "prefix", "", "key prefix of the documents")
+	fields := cmd.Flags().StringArray("field", nil, "indexed field, given as FIELD[:TYPE] (up to four, in sort order)")
+	cmd.Flags().BoolVar(&spec.Unique, "unique", false, "reject documents that have the same values as another")
+	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the build")
+	for _, name := range []string{"prefix", "field"} {
+		_ = cmd.MarkFlagRequired(name) // fails only if there is no such flag
+		cli.NotFromEnv(cmd, name)
+		cli.NeedValues(cmd, name)
+	}
+	return action(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
+		for _, text := range *fields {
+			field, err := parseField(text)
+			if err != nil {
+				return err
+			}
+			spec.Fields = append(spec.Fields, field)
+		}
+		name := args[0]
+		if err := c.DeclareIndex(ctx, name, spec); err != nil {
+			return err
+		}
+		info, err := c.Index(ctx, name)
+		if err == nil && (!*noWait || info.State == client.IndexFailed) {
+			info, err = await(ctx, cmd, c, info)
+		}
+		switch {
+		case errors.Is(err, client.ErrIndexFailed):
+			return cli.PartlyDone{Err: err, Done: "remove it with trivet index drop"}
+		case err != nil:
+			return cli.Failf(cli.ExitUnknown, "%w; the index was created and its build continues: see trivet index status", cli.InnerError{Err: err})
+		case asJSON:
+			err = printJSON(cmd.OutOrStdout(), info)
+		default:
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "index %s is %s: %d entries, %d skipped\n", connect.Printable(name), info.State, info.Entries, info.Skipped)
+		}
+		return cli.AfterWrite(err)
+	})
+}
+
+// await waits for the build and shows its progress.
+func await(ctx context.Context, cmd *cobra.Command, c *client.Client, index client.IndexInfo) (client.IndexInfo, error) {
+	shown := cli.NewProgress(cmd.ErrOrStderr(), "")
+	defer shown.End()
+	countKeys := sync.OnceValues(func() (uint64, error) { return c.Count(ctx, client.Prefix(index.Prefix)) })
+	return c.AwaitIndex(ctx, index.Name, func(i client.IndexInfo) {
+		done := i.Entries + i.Skipped
+		total, _ := countKeys() // an estimate, which the build does not depend on
+		shown.Show("building: indexed %d of %d documents", done, max(done, total))
+	})
+}
+
+const textFold = "text-fold"
+
+func parseField(text string) (client.IndexField, error) {
+	at := strings.LastIndexByte(text, ':')
+	if at < 0 {
+		return client.IndexField{Field: cli.Pointer(text)}, nil
+	}
+	f := client.IndexField{Field: cli.Pointer(text[:at]), Type: client.IndexType(strings.ToLower(strings.TrimSpace(text[at+1:])))}
+	switch f.Type {
+	case textFold:
+		f.Type, f.FoldASCII = client.IndexText, true
+	case client.IndexText, client.IndexDecimal, client.IndexBoolean, client.IndexTime:
+	default:
+		return f, cli.Failf(cli.ExitUsage, "--field: unknown type %q: use text, text-fold, decimal, boolean or time; a name with a colon needs a type too", f.Type)
+	}
+	return f, nil
+}

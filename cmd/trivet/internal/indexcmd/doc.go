@@ -1,0 +1,2 @@
+// Package indexcmd implements the trivet index commands.
+package indexcmd

@@ -1,0 +1,177 @@
+package indexcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/units"
+)
+
+// New returns the index command.
+func New() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "index COMMAND",
+		Short: "Create, query and drop indexes on JSON documents",
+		Long: `An index sorts the JSON documents under a key prefix by up to four fields, and
+can require their values to be unique. The cluster maintains it on every write.`,
+		Example: `  trivet index create email --prefix users/ --field /email:text-fold --unique
+  trivet index query email ann@example.com`,
+		Args: cli.Takes(0, 0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, list, status, query or drop", cmd.CommandPath())
+		},
+	}
+	cmd.AddCommand(newCreate(), newList(), newStatus(), newQuery(), newDrop())
+	return cmd
+}
+
+// action adds the cluster flags, and makes cmd call run with a client.
+func action(cmd *cobra.Command, run func(ctx context.Context, c *client.Client, args []string, asJSON bool) error) *cobra.Command {
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		return run(ctx, c, args, f.JSON)
+	})
+	return cmd
+}
+
+func newList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List the indexes",
+		Long:    "List the indexes. --json prints one object per line.",
+		Example: "  trivet index list",
+		Args:    cli.Takes(0, 0),
+	}
+	return action(cmd, func(ctx context.Context, c *client.Client, _ []string, asJSON bool) error {
+		indexes, err := c.Indexes(ctx)
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			for _, info := range indexes {
+				if err := printJSON(cmd.OutOrStdout(), info); err != nil {
+					return err
+				}
+			}
+			return nil
+		}
+		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+		fmt.Fprintln(table, "NAME\tPREFIX\tFIELDS\tUNIQUE\tSTATE\tENTRIES\tSKIPPED\tSIZE")
+		for _, i := range indexes {
+			fmt.Fprintf(table, "%s\t%s\t%s\t%t\t%s\t%d\t%d\t%v\n",
+				connect.Printable(i.Name), connect.Printable(i.Prefix), fieldsText(i.Fields), i.Unique, i.State, i.Entries, i.Skipped, units.Size(i.Bytes))
+		}
+		return table.Flush()
+	})
+}
+
+func newStatus() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status NAME",
+		Short: "Show an index's definition and state",
+		Long: `Show an index's definition, build state and size. Skipped documents are invalid,
+oversized, or have a field of the wrong type.
+
+The exit status is 1 if the index does not exist.`,
+		Example: "  trivet index status email",
+		Args:    cli.TakesNames(1, 1),
+	}
+	return action(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
+		i, err := c.Index(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			return printJSON(cmd.OutOrStdout(), i)
+		}
+		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+		fmt.Fprintf(table, "prefix:\t%s\nfields:\t%s\nunique:\t%t\nstate:\t%s\n", connect.Printable(i.Prefix), fieldsText(i.Fields), i.Unique, i.State)
+		if i.Failure != "" {
+			fmt.Fprintf(table, "error:\t%s\n", connect.Printable(i.Failure))
+		}
+		fmt.Fprintf(table, "entries:\t%d\nskipped:\t%d\nsize:\t%v\n", i.Entries, i.Skipped, units.Size(i.Bytes))
+		return table.Flush()
+	})
+}
+
+func newDrop() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "drop NAME",
+		Short: "Delete an index",
+		Long: `Delete an index. Its documents are not changed.
+
+The exit status is 1 if the index does not exist.`,
+		Example: "  trivet index drop email",
+		Args:    cli.TakesNames(1, 1),
+	}
+	return action(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
+		dropped, err := c.DropIndex(ctx, args[0])
+		switch {
+		case err != nil:
+			return err
+		case !dropped:
+			return cli.Failf(cli.ExitNo, "index_not_found: index %q does not exist", args[0])
+		case asJSON:
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), `{"deleted":true}`)
+		default:
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "dropped", connect.Printable(args[0]))
+		}
+		return cli.AfterWrite(err)
+	})
+}
+
+// fieldsText formats fields in the syntax of --field.
+func fieldsText(fields []client.IndexField) string {
+	var texts []string
+	for _, f := range fields {
+		text := f.Field + ":" + string(f.Type)
+		if f.FoldASCII {
+			text = f.Field + ":" + textFold
+		}
+		texts = append(texts, connect.Printable(text))
+	}
+	return strings.Join(texts, " ")
+}
+
+// printJSON prints an index in the format of the HTTP API.
+func printJSON(out io.Writer, i client.IndexInfo) error {
+	type fieldJSON struct {
+		Field string           `json:"field"`
+		Type  client.IndexType `json:"type"`
+		Fold  string           `json:"fold,omitempty"`
+	}
+	var fields []fieldJSON
+	for _, f := range i.Fields {
+		field := fieldJSON{Field: f.Field, Type: f.Type}
+		if f.FoldASCII {
+			field.Fold = "ascii"
+		}
+		fields = append(fields, field)
+	}
+	prefix, prefix64 := connect.TextOrBytes([]byte(i.Prefix))
+	return connect.NewJSON(out).Encode(struct {
+		Name     string            `json:"name"`
+		Prefix   *string           `json:"prefix,omitempty"`
+		Prefix64 []byte            `json:"prefix64,omitempty"`
+		Unique   bool              `json:"unique"`
+		Fields   []fieldJSON       `json:"fields"`
+		State    client.IndexState `json:"state"`
+		Error    string            `json:"error,omitempty"`
+		Entries  uint64            `json:"entries"`
+		Skipped  uint64            `json:"skipped"`
+		Bytes    uint64            `json:"bytes"`
+	}{i.Name, prefix, prefix64, i.Unique, fields, i.State, i.Failure, i.Entries, i.Skipped, i.Bytes})
+}

@@ -1,0 +1,111 @@
+package indexcmd
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func newQuery() *cobra.Command {
+	var q client.Query
+	cmd := &cobra.Command{
+		Use:   "query NAME [VALUE...]",
+		Short: "List documents by their indexed fields",
+		Long: `List the documents whose leading indexed fields equal the VALUEs, in index order.
+--start and --end bound the next field. The output is that of trivet list.
+
+If --limit cuts the results short, the --after token for the next page is
+printed to standard error. It never expires.
+
+The exit status is 1 if the index does not exist or is not ready.`,
+		Example: `  trivet index query email ann@example.com
+  trivet index query price books --start 9.99 --end 20 --limit 50`,
+		Args: cli.Takes(1, 5),
+	}
+	start := cmd.Flags().String("start", "", "lowest value of the next field, inclusive")
+	end := cmd.Flags().String("end", "", "highest value of the next field, exclusive")
+	cmd.Flags().BoolVar(&q.Reverse, "reverse", false, "list in descending order")
+	cmd.Flags().IntVar(&q.Limit, "limit", 0, "maximum number of documents (default: all)")
+	cmd.Flags().StringVar(&q.After, "after", "", "continue with the token of an earlier page")
+	keysOnly := cmd.Flags().Bool("keys-only", false, "omit values")
+	for _, name := range []string{"start", "end", "after"} {
+		cli.NotFromEnv(cmd, name)
+	}
+	read := connect.AddReadFlags(cmd)
+	return action(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
+		freshness, err := read.Freshness(cmd)
+		if err != nil {
+			return err
+		}
+		if cmd.Flags().Changed("limit") && q.Limit < 1 {
+			return cli.Failf(cli.ExitUsage, "--limit must be at least 1")
+		}
+		index, err := c.Index(ctx, args[0], freshness...)
+		if err != nil {
+			return err
+		}
+		for _, text := range args[1:] {
+			value, err := valueOf(index, len(q.Equal), text)
+			if err != nil {
+				return err
+			}
+			q.Equal = append(q.Equal, value)
+		}
+		if cmd.Flags().Changed("start") {
+			q.Start, err = valueOf(index, len(q.Equal), *start)
+		}
+		if cmd.Flags().Changed("end") && err == nil {
+			q.End, err = valueOf(index, len(q.Equal), *end)
+		}
+		if err != nil {
+			return err
+		}
+		out := bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10) // Flush reports any error
+		for {
+			page, err := c.QueryPage(ctx, index.Name, q, freshness...)
+			if err != nil {
+				return err
+			}
+			for _, it := range page.Items {
+				if *keysOnly {
+					it.Value = nil
+				}
+				_ = connect.PrintListed(out, it, asJSON)
+			}
+			if err := out.Flush(); err != nil || page.Next == "" {
+				return err
+			}
+			if q.Limit > 0 && len(page.Items) >= q.Limit {
+				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: more results follow: continue with --after", page.Next)
+				return nil
+			}
+			q.After, q.Limit = page.Next, max(q.Limit-len(page.Items), 0)
+		}
+	})
+}
+
+// valueOf converts an argument to the JSON value for a field. The member validates decimals and times.
+func valueOf(index client.IndexInfo, field int, text string) (any, error) {
+	if field >= len(index.Fields) {
+		return nil, cli.Failf(cli.ExitUsage, "no field is left for the value %q: the index has %s", text, fieldsText(index.Fields))
+	}
+	switch f := index.Fields[field]; f.Type {
+	case client.IndexText:
+		return text, nil
+	case client.IndexBoolean:
+		b, err := strconv.ParseBool(strings.TrimSpace(text))
+		if err != nil {
+			return nil, cli.Failf(cli.ExitUsage, "field %s is a boolean, but %q is not true or false", f.Field, text)
+		}
+		return b, nil
+	}
+	return strings.TrimSpace(text), nil
+}

@@ -1,0 +1,142 @@
+package kvcmd
+
+import (
+	"bytes"
+	"fmt"
+	"regexp"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/textfile"
+)
+
+// NewPatch returns the patch command.
+func NewPatch() *cobra.Command {
+	var adds []string
+	var ifRevision uint64
+	cmd := &cobra.Command{
+		Use:   "patch KEY [JSON]",
+		Short: "Change fields of a JSON document",
+		Long: `Atomically apply a JSON merge patch (RFC 7396) to the document at KEY. Members of
+the patch replace those of the document, and null deletes a member. Other
+members and the key's TTL are preserved. If JSON is "-", or is omitted without
+--add, it is read from standard input.
+
+--add FIELD=N adds N to an integer field and prints the sum. FIELD is a JSON
+Pointer. Append ,min=N or ,max=N to bound the sum as in trivet add.
+
+The exit status is 1 if the key does not exist or is not a JSON document, or if
+a bound, condition or unique index rejects the change.`,
+		Example: `  trivet patch users/1 '{"name":"Ann","phone":null}'
+  trivet patch items/7 --add /stock=-3,min=0 --add /sold=3`,
+		Args: cli.Takes(1, 2),
+	}
+	cmd.Flags().StringArrayVar(&adds, "add", nil, "add to an integer field, given as FIELD=N[,min=N][,max=N] (repeatable)")
+	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "write only if this is still the key's mod_revision")
+	cli.NotFromEnv(cmd, "add")
+	guard := connect.AddGuardFlag(cmd)
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		options := []client.PatchOption{connect.WithNewIdentity()}
+		if cmd.Flags().Changed("if-revision") {
+			options = append(options, client.IfRevision(ifRevision))
+		}
+		guards, err := guard.Options()
+		if err != nil {
+			return err
+		}
+		for _, g := range guards {
+			options = append(options, g)
+		}
+		var fields []string
+		for _, text := range adds {
+			field, add, err := parseAdd(text)
+			if err != nil {
+				return err
+			}
+			fields, options = append(fields, field), append(options, add)
+		}
+		var patch []byte
+		if len(args) == 2 || len(adds) == 0 {
+			if patch, err = patchOf(cmd, args); err != nil {
+				return err
+			}
+		}
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		r, err := c.Patch(ctx, args[0], patch, options...)
+		if err != nil {
+			return err
+		}
+		if f.JSON {
+			return cli.AfterWrite(connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
+				Revision uint64  `json:"revision"`
+				Version  uint64  `json:"version"`
+				Sums     []int64 `json:"sums,omitempty"`
+			}{r.Revision, r.Version, r.Sums}))
+		}
+		out := fmt.Appendf(nil, "patched at revision %d, version %d\n", r.Revision, r.Version)
+		for i := range min(len(fields), len(r.Sums)) {
+			out = fmt.Appendf(out, "%s\t%d\n", connect.Printable(fields[i]), r.Sums[i])
+		}
+		_, err = cmd.OutOrStdout().Write(out)
+		return cli.AfterWrite(err)
+	})
+	return cmd
+}
+
+// patchOf returns the merge patch. It must be an object: any other patch would replace the whole
+// document, which is more likely a quoting mistake than intended.
+func patchOf(cmd *cobra.Command, args []string) ([]byte, error) {
+	patch, err := cli.Value(cmd, args)
+	if err != nil {
+		return nil, err
+	}
+	if patch, err = textfile.Decode(patch); err != nil {
+		return nil, cli.Failf(cli.ExitUsage, "bad_request: the patch: %v", err)
+	}
+	if patch = bytes.TrimSpace(patch); !bytes.HasPrefix(patch, []byte("{")) {
+		return nil, cli.Failf(cli.ExitUsage, `bad_request: the patch must be a JSON object such as '{"name":"Ann"}'; use trivet put to replace the document`)
+	}
+	return patch, nil
+}
+
+var (
+	addPattern   = regexp.MustCompile(`^([^=]+)=\s*([-+]?\d+)((?:\s*,\s*(?:min|max)\s*=\s*[-+]?\d+)*)$`)
+	boundPattern = regexp.MustCompile(`(min|max)\s*=\s*([-+]?\d+)`)
+)
+
+// parseAdd parses the value of --add. A field may not contain "=", so that a misspelled bound is an
+// error rather than part of its name.
+func parseAdd(text string) (field string, _ client.FieldOption, _ error) {
+	invalid := cli.Failf(cli.ExitUsage, "--add: %q is not FIELD=N[,min=N][,max=N] with 64-bit integers, such as /stock=-3,min=0", text)
+	m := addPattern.FindStringSubmatch(text)
+	if m == nil {
+		return "", client.FieldOption{}, invalid
+	}
+	delta, err := strconv.ParseInt(m[2], 10, 64)
+	if err != nil {
+		return "", client.FieldOption{}, invalid
+	}
+	var bounds []client.BoundOption
+	for _, b := range boundPattern.FindAllStringSubmatch(m[3], -1) {
+		n, err := strconv.ParseInt(b[2], 10, 64)
+		switch {
+		case err != nil:
+			return "", client.FieldOption{}, invalid
+		case b[1] == "min":
+			bounds = append(bounds, client.Min(n))
+		default:
+			bounds = append(bounds, client.Max(n))
+		}
+	}
+	field = cli.Pointer(m[1])
+	return field, client.AddField(field, delta, bounds...), nil
+}

@@ -1,0 +1,2 @@
+// Package queuecmd implements the trivet queue commands.
+package queuecmd

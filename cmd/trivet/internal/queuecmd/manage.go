@@ -1,0 +1,124 @@
+package queuecmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func newStatus() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "status NAME",
+		Short:   "Count the jobs in each state",
+		Long:    "Count the jobs that are ready, in flight, delayed and dead.",
+		Example: "  trivet queue status mail",
+		Args:    cli.Takes(1, 1),
+	}
+	return action(cmd, func(ctx context.Context, q *client.Queue, _ []string, asJSON bool) error {
+		s, err := q.Stats(ctx)
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			return connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
+				Revision uint64 `json:"revision"`
+				Ready    uint64 `json:"ready"`
+				InFlight uint64 `json:"in_flight"`
+				Delayed  uint64 `json:"delayed"`
+				Dead     uint64 `json:"dead"`
+			}(s))
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "ready:      %d\nin flight:  %d\ndelayed:    %d\ndead:       %d\n", s.Ready, s.InFlight, s.Delayed, s.Dead)
+		return err
+	})
+}
+
+func newDead() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "dead NAME",
+		Short: "List the jobs that have used up their attempts",
+		Long: `List the dead jobs, oldest first. Each line has a job's ID, attempts and value,
+separated by tabs. Jobs become dead through receive --max-attempts, and stay
+until they are retried or deleted.`,
+		Example: "  trivet queue dead mail",
+		Args:    cli.Takes(1, 1),
+	}
+	return action(cmd, func(ctx context.Context, q *client.Queue, _ []string, asJSON bool) error {
+		for job, err := range q.DeadLetters(ctx) {
+			if err == nil && asJSON {
+				j := jobJSON{ID: job.ID, Attempt: job.Attempts}
+				j.Value, j.Value64 = connect.TextOrBytes(job.Value)
+				err = connect.NewJSON(cmd.OutOrStdout()).Encode(j)
+			} else if err == nil {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\t%d\t%s\n", connect.Printable(job.ID), job.Attempts, connect.Printable(job.Value))
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func newRetry() *cobra.Command {
+	return manage(&cobra.Command{
+		Use:   "retry NAME [ID]",
+		Short: "Make a dead or delayed job ready",
+		Long: `Make a dead or delayed job ready, and reset its attempts.
+
+The exit status is 1 if the queue has no such job.`,
+		Example: `  trivet queue retry mail "$id"
+  trivet queue retry mail --all-dead`,
+	}, "requeued ", (*client.Queue).Retry)
+}
+
+func newDelete() *cobra.Command {
+	return manage(&cobra.Command{
+		Use:   "delete NAME [ID]",
+		Short: "Delete a job",
+		Long: `Delete a job in any state. A worker that has received it can no longer
+acknowledge it.
+
+The exit status is 1 if the job does not exist.`,
+		Example: `  trivet queue delete mail "$id"
+  trivet queue delete mail --all-dead`,
+	}, "deleted ", (*client.Queue).Delete)
+}
+
+// manage makes cmd apply a change to one job or to all dead jobs.
+func manage(cmd *cobra.Command, verb string, change func(*client.Queue, context.Context, string, ...client.WriteOption) error) *cobra.Command {
+	allDead := cmd.Flags().Bool("all-dead", false, cmd.Name()+" every dead job")
+	cli.NotFromEnv(cmd, "all-dead")
+	cmd.Args = cobra.MatchAll(cli.TakesNames(1, 2), func(_ *cobra.Command, args []string) error {
+		if *allDead == (len(args) == 2) {
+			return errors.New("expected either a job ID or --all-dead")
+		}
+		return nil
+	})
+	return action(cmd, func(ctx context.Context, q *client.Queue, args []string, asJSON bool) error {
+		apply := func(id string) error {
+			if err := change(q, ctx, id, connect.WithNewIdentity()); err != nil {
+				return err
+			}
+			return report(cmd, asJSON, verb, id)
+		}
+		if !*allDead {
+			return apply(args[1])
+		}
+		for job, err := range q.DeadLetters(ctx) {
+			if err == nil {
+				err = apply(job.ID)
+			}
+			if err != nil && !errors.Is(err, client.ErrJobNotFound) {
+				return err
+			}
+		}
+		return nil
+	})
+}
