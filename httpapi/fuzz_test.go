@@ -300,10 +300,10 @@ func FuzzPoolDocuments(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		var revision, ttlMS uint64
+		var ttlMS uint64
 		release := new(trivetpb.PoolRelease)
 		for _, form := range []form{
-			poolForm(new(trivetpb.PoolPut)), instanceForm(new(trivetpb.PoolJoin)), releaseForm(release), followerForm(&revision, &ttlMS),
+			poolForm(new(trivetpb.PoolPut)), instanceForm(new(trivetpb.PoolJoin)), releaseForm(release), followerForm(new(followerReport), &ttlMS),
 		} {
 			if _, p := form.decode(data); p != nil {
 				require.Equal(t, trivetpb.Code_BAD_REQUEST, p.Code)

@@ -70,7 +70,7 @@ func followersBehind(v *store.View, pool string) (all, behind int) {
 		last = max(last, it.ModRevision)
 	}
 	for _, f := range followers {
-		if f.revision < last {
+		if f.applied() < last {
 			behind++
 		}
 	}

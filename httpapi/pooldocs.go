@@ -62,10 +62,12 @@ const (
 	instanceZone
 	instanceToken
 	instanceReplace
+	instanceDrained
 )
 
 var instanceFields = []string{
 	instanceAddress: "address", instanceWeight: "weight", instanceZone: "zone", instanceToken: "token", instanceReplace: "replace",
+	instanceDrained: "drained",
 }
 
 // instanceForm describes what an instance says about itself, which is stored in join.
@@ -82,6 +84,8 @@ func instanceForm(join *trivetpb.PoolJoin) form {
 			join.Token, err = d.token()
 		case instanceReplace:
 			join.Replace, err = d.Bool()
+		case instanceDrained:
+			join.Drained, err = d.Bool()
 		}
 		return err
 	}}
@@ -128,17 +132,52 @@ func releaseForm(release *trivetpb.PoolRelease) form {
 const (
 	followerRevision = iota
 	followerTTL
+	followerApplied
+	followerBusy
+	followerMoving
+	followerDown
 )
 
-var followerFields = []string{followerRevision: "revision", followerTTL: "ttl"}
+var (
+	followerFields = []string{
+		followerRevision: "revision", followerTTL: "ttl", followerApplied: "applied", followerBusy: "busy", followerMoving: "moving", followerDown: "down",
+	}
+	downFields = []string{"instance", "reason"}
+)
 
-// followerForm describes the revision that a follower has reached, and the ttl of that statement.
-func followerForm(revision, ttlMS *uint64) form {
+// followerForm describes a follower's report and its TTL.
+func followerForm(f *followerReport, ttlMS *uint64) form {
 	return form{followerFields, strictjson.Fields(followerRevision), func(d *decoder, place int) (err *strictjson.Error) {
-		if place == followerRevision {
-			*revision, err = d.Uint(maxNumber)
-		} else {
+		switch place {
+		case followerRevision:
+			f.Revision, err = d.Uint(maxNumber)
+		case followerTTL:
 			*ttlMS, err = d.duration(minTTL, maxTTL)
+		case followerApplied:
+			f.Applied, err = d.Uint(maxNumber)
+		case followerBusy:
+			err = d.Array(func() *strictjson.Error {
+				id, err := d.Text()
+				f.Busy = append(f.Busy, id)
+				return err
+			})
+		case followerMoving:
+			f.Moving = []uint32{}
+			err = d.Array(func() *strictjson.Error {
+				n, err := d.partition()
+				f.Moving = append(f.Moving, n)
+				return err
+			})
+		case followerDown:
+			err = d.Array(func() *strictjson.Error {
+				var values [2]string
+				_, err := d.Object(downFields, func(place int) (err *strictjson.Error) {
+					values[place], err = d.Text()
+					return err
+				})
+				f.Down = append(f.Down, downInstance{values[0], values[1]})
+				return err
+			})
 		}
 		return err
 	}}

@@ -43,6 +43,10 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	hold, p := c.query.bool("hold")
+	if p != nil {
+		return p
+	}
 	wait := time.Duration(0)
 	if text, ok := c.query.get("wait"); ok {
 		ms, wrong := parseDuration(text, 0, maxLockWait)
@@ -60,7 +64,7 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		c.releaseSlot()
 	}
 	_, p = c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{
-		PoolDrain: &trivetpb.PoolDrain{Pool: []byte(pool), Id: []byte(id), Token: token},
+		PoolDrain: &trivetpb.PoolDrain{Pool: []byte(pool), Id: []byte(id), Token: token, Hold: hold},
 	}}))
 	d := &drain{c: c, pool: pool, id: id, startedAt: c.revision, changedAt: c.revision}
 	if p == nil {
@@ -90,6 +94,28 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 		b = strictjson.AppendString(b, follower)
 	}
 	c.answer(http.StatusOK, jsonType, append(b, ']', '}', '\n'))
+	return nil
+}
+
+// undrainInstance serves DELETE /v1/pools/{pool}/instances/{id}/drain.
+func (s *Server) undrainInstance(c *call) *trivetpb.Problem {
+	pool, id, p := c.poolMember("instance")
+	if p != nil {
+		return p
+	}
+	if p := c.noBody(); p != nil {
+		return p
+	}
+	token, _, p := c.query.uint("token", 1, maxNumber)
+	if p != nil {
+		return p
+	}
+	undo := &trivetpb.PoolDrain{Pool: []byte(pool), Id: []byte(id), Token: token, Undo: true}
+	if _, p := c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{PoolDrain: undo}})); p != nil {
+		return p
+	}
+	b := appendNumber(nil, `{"undrained":true,"revision":`, c.revision)
+	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
 }
 
@@ -124,12 +150,15 @@ func (d *drain) follow(changes *drainChanges, over <-chan time.Time) (done bool,
 		if err := d.refresh(); err != nil {
 			return true, s.problemOf(err, true)
 		}
-		ready := changes.instance.Ready()
+		if d.state == store.InstanceReady { // it was undrained
+			return true, nil
+		}
+		var followers <-chan struct{}
 		if d.drained() {
 			if len(d.waitingFor) == 0 {
 				return true, nil
 			}
-			ready = changes.followers.Ready()
+			followers = changes.followers.Ready()
 		}
 		select {
 		case <-over: // fires at once if there is no wait
@@ -137,7 +166,8 @@ func (d *drain) follow(changes *drainChanges, over <-chan time.Time) (done bool,
 		default:
 		}
 		select {
-		case <-ready:
+		case <-changes.instance.Ready():
+		case <-followers:
 		case <-over:
 			return true, nil
 		case <-d.c.r.Context().Done():
@@ -167,7 +197,7 @@ func (d *drain) refresh() (err error) {
 	followers, err := followersOf(data, d.pool)
 	d.waitingFor = d.waitingFor[:0]
 	for _, f := range followers {
-		if f.revision < d.changedAt {
+		if !f.finished(d.id, d.changedAt) {
 			d.waitingFor = append(d.waitingFor, f.id)
 		}
 	}

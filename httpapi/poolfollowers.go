@@ -3,6 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
 	"time"
 
 	"trivet/store"
@@ -21,10 +22,52 @@ func poolKey(pool, part string) string   { return "pools/" + pool + "/" + part }
 func instanceKey(pool, id string) string { return poolKey(pool, "instances/"+id) }
 func followerKey(pool, id string) string { return poolKey(pool, "followers/"+id) }
 
+// followerBytes is the maximum size of a follower's report.
+const followerBytes = 512 << 10
+
+// followerReport is the value of a follower's key.
+type followerReport struct {
+	// Revision is complete: no instance that was drained by then has requests in flight. Released
+	// versions read only this field.
+	Revision uint64 `json:"revision"`
+	// Applied is a later revision that is complete except for the instances in Busy.
+	Applied uint64   `json:"applied,omitzero"`
+	Busy    []string `json:"busy,omitzero"`
+	// Moving lists the releasing partitions that have requests in flight at Applied. It is nil unless
+	// the follower holds new requests for releasing partitions.
+	Moving []uint32       `json:"moving,omitzero"`
+	Down   []downInstance `json:"down,omitzero"`
+}
+
+// downInstance is a ready instance to which a follower sends no requests.
+type downInstance struct {
+	Instance string `json:"instance"`
+	Reason   string `json:"reason"`
+}
+
 // follower is a follower as its key describes it.
 type follower struct {
-	id       string
-	revision uint64
+	id string
+	followerReport
+}
+
+// applied returns the latest revision that the follower routes by.
+func (f *follower) applied() uint64 { return max(f.Revision, f.Applied) }
+
+// finished reports whether the follower is done with an instance that was drained at the revision.
+func (f *follower) finished(instance string, revision uint64) bool {
+	return f.Revision >= revision || f.Applied >= revision && !slices.Contains(f.Busy, instance)
+}
+
+// appendFollower appends a follower as an element of its pool's list.
+func appendFollower(b []byte, f *follower) []byte {
+	b = appendText(append(b, '{'), "id", f.id)
+	b = appendNumber(b, `,"revision":`, f.applied())
+	if len(f.Down) > 0 {
+		down, _ := json.Marshal(f.Down) // strings always encode
+		b = append(append(b, `,"down":`...), down...)
+	}
+	return append(b, '}')
 }
 
 // followersOf returns the pool's followers, ordered by id.
@@ -40,12 +83,10 @@ func followersOf(data *store.Store, pool string) ([]follower, error) {
 func followersIn(v *store.View, pool string) (all []follower) {
 	prefix := followerKey(pool, "")
 	for it := range v.Range(store.PrefixRange([]byte(prefix)), store.RangeOptions{}) {
-		var said struct {
-			Revision uint64 `json:"revision"`
-		}
-		// If the value is something else, the follower counts as one that has applied nothing.
-		_ = json.Unmarshal(it.Value, &said)
-		all = append(all, follower{it.Key[len(prefix):], said.Revision})
+		f := follower{id: it.Key[len(prefix):]}
+		// A follower with an invalid value has applied nothing.
+		_ = json.Unmarshal(it.Value, &f.followerReport)
+		all = append(all, f)
 	}
 	return all
 }
@@ -56,10 +97,12 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	revision, ttlMS := uint64(0), uint64(defaultFollowerTTL/time.Millisecond)
-	if _, p := c.readForm(smallDocumentBytes, followerForm(&revision, &ttlMS)); p != nil {
+	var report followerReport
+	ttlMS := uint64(defaultFollowerTTL / time.Millisecond)
+	if _, p := c.readForm(followerBytes, followerForm(&report, &ttlMS)); p != nil {
 		return p
 	}
+	value, _ := json.Marshal(report) // numbers and strings always encode
 	if p := s.gate.AwaitLevel(c.begin(), store.LevelPools, "pools"); p != nil {
 		return p
 	}
@@ -68,7 +111,7 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 			Key: []byte(poolKey(pool, "settings")), Target: trivetpb.Compare_VERSION, Relation: trivetpb.Compare_NOT_EQUAL,
 		}},
 		Then: []*trivetpb.Op{{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
-			Key: []byte(followerKey(pool, id)), Value: append(appendNumber(nil, `{"revision":`, revision), '}'), TtlMs: ttlMS,
+			Key: []byte(followerKey(pool, id)), Value: value, TtlMs: ttlMS,
 		}}}},
 	}}}
 	result, p := c.proposeOp(op)
@@ -79,7 +122,7 @@ func (s *Server) putFollower(c *call) *trivetpb.Problem {
 		return noPool(pool)
 	}
 	b := appendText([]byte{'{'}, "id", id)
-	b = appendNumber(b, `,"revision":`, revision)
+	b = appendNumber(b, `,"revision":`, report.Revision)
 	b = appendDuration(b, `,"ttl":`, ttlMS)
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"hash/crc32"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"trivet/httpapi/internal/strictjson"
@@ -145,7 +146,11 @@ func (s *Server) getPool(c *call) *trivetpb.Problem {
 	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
-	pool, missing := c.readWholePool(name)
+	read := c.readWholePool
+	if c.query.has("instance", "address") {
+		read = c.readSelectedInstances
+	}
+	pool, missing := read(name)
 	if p := firstProblem(c.mayReadPool(name), missing); p != nil {
 		return p
 	}
@@ -161,10 +166,7 @@ func (s *Server) getPool(c *call) *trivetpb.Problem {
 		return append(appendOwnership(append(b, ','), o), '}')
 	})
 	doc.buf.b = append(doc.buf.b, `,"followers":`...)
-	doc.appendArray(len(pool.followers), func(b []byte, i int) []byte {
-		b = appendText(append(b, '{'), "id", pool.followers[i].id)
-		return append(appendNumber(b, `,"revision":`, pool.followers[i].revision), '}')
-	})
+	doc.appendArray(len(pool.followers), func(b []byte, i int) []byte { return appendFollower(b, &pool.followers[i]) })
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil
@@ -199,6 +201,25 @@ func (c *call) readWholePool(name string) (pool wholePool, _ *trivetpb.Problem) 
 		}
 		if data.Revision() == c.revision {
 			break
+		}
+	}
+	return pool, nil
+}
+
+// readSelectedInstances reads a pool with only the instances that have the ID or address in the
+// query, and without owners or followers.
+func (c *call) readSelectedInstances(name string) (pool wholePool, _ *trivetpb.Problem) {
+	data := c.srv.node.Store()
+	var ok bool
+	if pool.info, ok = data.Pool(name); !ok {
+		return pool, noPool(name)
+	}
+	byID, _ := c.query.get("instance")
+	address, _ := c.query.get("address")
+	byAddress, _ := data.PoolInstanceAt(name, address)
+	for _, id := range slices.Compact([]string{min(byID, byAddress), max(byID, byAddress)}) {
+		if in, _, ok := data.PoolInstance(name, id); ok {
+			pool.instances = append(pool.instances, in)
 		}
 	}
 	return pool, nil

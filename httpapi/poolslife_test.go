@@ -375,3 +375,38 @@ func TestAnswersAboutPoolsComeAfterTheirWrites(t *testing.T) {
 	require.Equal(t, "unknown", p.Outcome)
 	require.Contains(t, p.Detail, "the request was applied")
 }
+
+func TestOneDrainDoesNotWaitForAnother(t *testing.T) {
+	d := openPool(t, `{"partitions":1,"settle":"1m"}`)
+	for i, id := range []string{"owner", "slow", "fast"} {
+		d.join(id, fmt.Sprintf(`{"address":"h:%d"}`, i+1), 201)
+	}
+	d.drain("slow", "")
+	d.drain("fast", "")
+	report := fmt.Sprintf(`{"revision":1,"applied":%d,"busy":["slow"],"down":[{"instance":"owner","reason":"L4CON"}]}`, d.node.data.Revision())
+	require.Equal(t, 200, d.do("PUT", "/v1/pools/b/followers/f", report).status)
+	require.Equal(t, []string{"f"}, d.drain("slow", "").WaitingFor)
+	require.Empty(t, d.drain("fast", "").WaitingFor)
+	require.Contains(t, d.do("GET", "/v1/pools/b", "").body, `"down":[{"instance":"owner","reason":"L4CON"}]`)
+}
+
+func TestHoldAndUndrain(t *testing.T) {
+	d := openPool(t, `{"partitions":1}`)
+	require.Equal(t, "drained", d.join("a", `{"address":"h:1","drained":true}`, 201).State)
+	d.drain("a", "?hold=true")
+	require.Equal(t, "drained", d.join("a", `{"address":"h:1"}`, 201).State)
+	require.Equal(t, 200, d.do("DELETE", "/v1/pools/b/instances/a/drain", "").status)
+	require.Contains(t, d.do("GET", "/v1/pools/b/instances/a", "").body, `"state":"ready"`)
+	require.Equal(t, 404, d.do("DELETE", "/v1/pools/b/instances/x/drain", "").status)
+}
+
+func TestSelectingInstancesOfAPool(t *testing.T) {
+	d := openPool(t, "")
+	d.join("a", `{"address":"h:1"}`, 201)
+	d.join("b", `{"address":"h:2"}`, 201)
+	for query, want := range map[string]int{"instance=a": 1, "address=h:2": 1, "instance=a&address=h:1": 1, "instance=b&address=h:1": 2, "instance=x&address=h:3": 0} {
+		body := d.do("GET", "/v1/pools/b?"+query, "").body
+		require.Equal(t, want, strings.Count(body, `"address"`), query)
+		require.Contains(t, body, `"owners":[]`)
+	}
+}

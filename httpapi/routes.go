@@ -88,7 +88,7 @@ func (s *Server) resources() []*resource {
 			http.MethodGet: {s.listPools, readParams, needsRule},
 		}},
 		{path: "/v1/pools/{pool}", methods: map[string]method{
-			http.MethodGet:    {s.getPool, readParams, needsRule},
+			http.MethodGet:    {s.getPool, with(readParams, "instance", "address"), needsRule},
 			http.MethodPut:    {s.putPool, nil, needsRule},
 			http.MethodDelete: {s.deletePool, []string{"force"}, needsRule},
 		}},
@@ -98,7 +98,8 @@ func (s *Server) resources() []*resource {
 			http.MethodDelete: {s.removeInstance, []string{"token"}, needsRule},
 		}},
 		{path: "/v1/pools/{pool}/instances/{id}/drain", methods: map[string]method{
-			http.MethodPost: {s.drainInstance, []string{"token", "wait"}, needsRule},
+			http.MethodPost:   {s.drainInstance, []string{"token", "wait", "hold"}, needsRule},
+			http.MethodDelete: {s.undrainInstance, []string{"token"}, needsRule},
 		}},
 		{path: "/v1/pools/{pool}/release", methods: map[string]method{
 			http.MethodPost: {s.releasePartitions, nil, needsRule},

@@ -244,6 +244,9 @@ func (a *applier) poolCommand(c *trivetpb.Command, result *trivetpb.Result) *tri
 	if a.settings.Level < LevelPools {
 		return problemf(trivetpb.Code_BAD_REQUEST, "the cluster knows no pools before all members are of a version that does")
 	}
+	if a.settings.Level < levelUndrain && needsUndrain(c) {
+		return unknownBefore(undrainFeature)
+	}
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_PoolPut:
 		return a.poolPut(c.PoolPut, result)

@@ -40,7 +40,8 @@ import (
 //	6  what etcd's API needs: txns in txns, ranges that are sorted, filtered or of an
 //	   earlier revision (ranges.go), compaction on demand (history.go), leases whose id
 //	   the caller chooses, and puts that keep the value or the lease
-//	7  the lineage of the state, and revision jumps (lineage.go)
+//	7  the lineage of the state, and revision jumps (lineage.go); undrain and holds
+//	   (poolholds.go)
 
 // Level is the highest feature level that this version supports.
 const Level = 7
@@ -96,6 +97,9 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if jumps(c) {
 		return LevelLineage, revisionJumps
+	}
+	if needsUndrain(c) {
+		return levelUndrain, undrainFeature
 	}
 	if what := etcdsIn(c); what != "" {
 		return LevelEtcd, what

@@ -322,6 +322,9 @@ func (a *applier) poolDelete(c *trivetpb.PoolDelete, result *trivetpb.Result) *t
 	if key := a.table.Find(settingsKey(p.name)); key.Newest().Live() {
 		a.erase(key, key.Newest())
 	}
+	for _, key := range a.holdKeys(p.name) {
+		a.publishKey(key, nil, 0)
+	}
 	if p.run.scheduled {
 		a.dues.remove(&p.run.due)
 	}

@@ -42,6 +42,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	in := instance{
 		id: string(c.Id), address: string(c.Address), zone: string(c.Zone), weight: c.Weight,
 		token: a.nextToken, lease: a.drawID(), handoverMS: p.settings.HandoverMS,
+		draining: c.Drained || a.held(p.name, keyString(c.Id)),
 	}
 	ttl := p.settings.TTLMS
 	a.addLease(in.lease, lease{ttlMS: ttl, deadlineMS: after(a.clockMS, ttl), pool: p.name, instance: in.token})
@@ -144,7 +145,13 @@ func (a *applier) poolDrain(c *trivetpb.PoolDrain, result *trivetpb.Result) *tri
 	if problem != nil {
 		return problem
 	}
+	if c.Undo {
+		return a.undrain(p, c, result)
+	}
 	in, problem := p.find(c.Id, c.Token)
+	if problem == nil && c.Hold {
+		problem = a.addHold(p.name, in.id)
+	}
 	if problem != nil {
 		return problem
 	}

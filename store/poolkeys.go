@@ -16,6 +16,7 @@ import (
 //	pools/NAME/settings         its settings
 //	pools/NAME/instances/ID     an instance; attached to its lease
 //	pools/NAME/partitions/N     the owner; attached to the owner's lease; missing if there is none
+//	pools/NAME/holds/ID         an ID that stays drained across restarts
 //	pools/NAME/followers/ID     a load balancer, and the revision that it has reached
 //
 // The state machine writes all but the last, in reconcilePools and when a lease ends, and nobody

@@ -255,3 +255,16 @@ func (s *Store) PoolOwner(pool string, partition int) (owner OwnershipInfo, inst
 	}
 	return s.state.ownership(partition, x, in.id), s.state.instanceInfo(in), true
 }
+
+// PoolInstanceAt returns the ID of the pool's instance at an address, and whether there is one.
+func (s *Store) PoolInstanceAt(pool, address string) (id string, ok bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	p, ok := s.state.pools.get(pool)
+	if !ok {
+		return "", false
+	}
+	token, _ := p.run.address.Get(address)
+	in, ok := p.instances.Get(token)
+	return in.id, ok
+}

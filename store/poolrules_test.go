@@ -53,7 +53,7 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 		return first
 	}
 	for _, s := range stores {
-		apply(t, s, levelEntry(LevelPools))
+		apply(t, s, levelEntry(levelUndrain))
 	}
 	require.Nil(t, do(0, put).Problem)
 
@@ -84,6 +84,11 @@ func checkPoolHistory(t *testing.T, seed uint64, steps int) {
 			}
 		case k < 20:
 			do(clock, drainInstance("b", any().ID, 0))
+		case k < 22:
+			// Undraining an instance that is still releasing may exceed the limit on moves.
+			if in := any(); in.Releasing == 0 {
+				do(clock, undrainInstance("b", in.ID))
+			}
 		case k < 24:
 			do(clock, leavePool("b", any().ID, 0))
 		case k < 27:

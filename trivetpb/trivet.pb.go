@@ -5624,7 +5624,9 @@ type PoolJoin struct {
 	// token is that of the instance to renew; 0 to join.
 	Token uint64 `protobuf:"varint,6,opt,name=token,proto3" json:"token,omitempty"`
 	// replace takes the place of an instance with the same id at another address.
-	Replace       bool `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`
+	Replace bool `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`
+	// drained makes a new instance start drained. It requires level 7.
+	Drained       bool `protobuf:"varint,8,opt,name=drained,proto3" json:"drained,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5708,13 +5710,24 @@ func (x *PoolJoin) GetReplace() bool {
 	return false
 }
 
+func (x *PoolJoin) GetDrained() bool {
+	if x != nil {
+		return x.Drained
+	}
+	return false
+}
+
 // PoolDrain asks an instance to release all of its partitions, and gives it no more.
 type PoolDrain struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  []byte                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Id    []byte                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// token is the instance's; 0 for whichever has the id.
-	Token         uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	Token uint64 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	// undo makes the instance ready again and removes its hold. It requires level 7.
+	Undo bool `protobuf:"varint,4,opt,name=undo,proto3" json:"undo,omitempty"`
+	// hold also drains later instances with this id, until undo. It requires level 7.
+	Hold          bool `protobuf:"varint,5,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5768,6 +5781,20 @@ func (x *PoolDrain) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+func (x *PoolDrain) GetUndo() bool {
+	if x != nil {
+		return x.Undo
+	}
+	return false
+}
+
+func (x *PoolDrain) GetHold() bool {
+	if x != nil {
+		return x.Hold
+	}
+	return false
 }
 
 // PoolLeave takes an instance out of the pool, and ends its lease.
@@ -11169,7 +11196,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"PoolDelete\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\xa4\x01\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"\xbe\x01\n" +
 	"\bPoolJoin\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\fR\x04pool\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x18\n" +
@@ -11177,11 +11204,14 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06weight\x18\x04 \x01(\rR\x06weight\x12\x12\n" +
 	"\x04zone\x18\x05 \x01(\fR\x04zone\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\x04R\x05token\x12\x18\n" +
-	"\areplace\x18\a \x01(\bR\areplace\"E\n" +
+	"\areplace\x18\a \x01(\bR\areplace\x12\x18\n" +
+	"\adrained\x18\b \x01(\bR\adrained\"m\n" +
 	"\tPoolDrain\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\fR\x04pool\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\x04R\x05token\"E\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x12\n" +
+	"\x04undo\x18\x04 \x01(\bR\x04undo\x12\x12\n" +
+	"\x04hold\x18\x05 \x01(\bR\x04hold\"E\n" +
 	"\tPoolLeave\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\fR\x04pool\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x14\n" +
