@@ -33,13 +33,11 @@ func Serve(ctx context.Context, c *client.Client, l net.Listener, in client.Inst
 	server := &http.Server{Handler: mux}
 	go server.Serve(l)
 
-	select {
-	case <-ctx.Done():
-	case <-member.Leaving(): // drained remotely
-	}
-	leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
+	<-ctx.Done()
+	ctx = context.WithoutCancel(ctx)
+	_ = member.Drain(ctx) // keep serving until traffic has moved away
+	leaving, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
-	_ = member.Drain(leaving)    // keep serving until traffic has moved away
 	_ = server.Shutdown(leaving) // finish in-flight requests
 	return member.Leave(leaving)
 }
@@ -56,6 +54,15 @@ func PutCart(c *client.Client) http.Handler {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
+}
+
+// CallCarts returns an HTTP client for the pool carts. Close it before the Trivet client.
+func CallCarts(c *client.Client, zone string) (*http.Client, io.Closer) {
+	transport := c.Pool("carts").Transport(client.TransportOptions{
+		Zone: zone,
+		Key:  func(r *http.Request) string { return path.Base(r.URL.Path) }, // optional
+	})
+	return &http.Client{Transport: transport}, transport
 }
 
 // Two instances; a request may come to either.
@@ -91,6 +98,12 @@ func Example_pool() {
 		resp.Body.Close()
 		fmt.Println(name, resp.Status)
 	}
+	carts, transport := CallCarts(c, "")
+	if resp, err := carts.Post("http://carts/carts/eve", "text/plain", strings.NewReader("pear")); err == nil {
+		resp.Body.Close()
+		fmt.Println("eve", resp.Status)
+	}
+	transport.Close()
 	http.DefaultClient.CloseIdleConnections()
 	stop()
 	wg.Wait()
@@ -99,4 +112,5 @@ func Example_pool() {
 	// bob 200 OK
 	// cat 200 OK
 	// dan 200 OK
+	// eve 200 OK
 }

@@ -67,6 +67,8 @@ type PoolStatus struct {
 	Instances []PoolInstance
 	Owners    []PartitionOwner
 	Followers []PoolFollower
+	// Down maps a follower's ID to the ready instances to which it sends no requests.
+	Down map[string][]DownInstance
 }
 
 // InstanceState is the lifecycle state of an instance.
@@ -141,6 +143,9 @@ func (c *Client) Pool(name string) *Pool { return &Pool{c: c, name: name} }
 // Name returns the pool's name.
 func (p *Pool) Name() string { return p.name }
 
+// key returns the key under which the pool publishes a part of its state.
+func (p *Pool) key(name string) string { return "pools/" + p.name + "/" + name }
+
 // Pools returns all pools, sorted by name.
 func (c *Client) Pools(ctx context.Context) ([]PoolInfo, error) {
 	var doc struct {
@@ -198,13 +203,32 @@ func (p *Pool) Create(ctx context.Context, s PoolSettings) (PoolInfo, error) {
 
 // Describe returns the pool with its instances, owners and followers.
 func (p *Pool) Describe(ctx context.Context) (PoolStatus, error) {
+	return p.describe(ctx, p.request("describe", http.MethodGet, ""))
+}
+
+// describeAt is like Describe, but may omit everything except the instances with the ID or address.
+func (p *Pool) describeAt(ctx context.Context, id, address string) (PoolStatus, error) {
+	r := p.request("describe", http.MethodGet, "")
+	r.query.add("instance", id)
+	r.query.add("address", address)
+	status, err := p.describe(ctx, r)
+	if errors.Is(err, ErrBadRequest) { // the member is too old to select instances
+		return p.Describe(ctx)
+	}
+	return status, err
+}
+
+func (p *Pool) describe(ctx context.Context, r *request) (PoolStatus, error) {
 	var doc struct {
 		poolJSON
 		Instances *[]instanceJSON `json:"instances"`
 		Owners    []ownerJSON     `json:"owners"`
-		Followers []PoolFollower  `json:"followers"`
+		Followers []struct {
+			PoolFollower
+			Down []DownInstance `json:"down"`
+		} `json:"followers"`
 	}
-	err := p.do(ctx, p.request("describe", http.MethodGet, ""), &doc, func() error {
+	err := p.do(ctx, r, &doc, func() error {
 		if doc.Instances == nil {
 			return missing("instances")
 		}
@@ -213,7 +237,16 @@ func (p *Pool) Describe(ctx context.Context) (PoolStatus, error) {
 	if err != nil {
 		return PoolStatus{}, err
 	}
-	status := PoolStatus{PoolInfo: doc.info(), Followers: doc.Followers}
+	status := PoolStatus{PoolInfo: doc.info(), Followers: make([]PoolFollower, 0, len(doc.Followers))}
+	for _, f := range doc.Followers {
+		status.Followers = append(status.Followers, f.PoolFollower)
+		if len(f.Down) > 0 {
+			if status.Down == nil {
+				status.Down = map[string][]DownInstance{}
+			}
+			status.Down[f.ID] = f.Down
+		}
+	}
 	for i := range *doc.Instances {
 		status.Instances = append(status.Instances, (*doc.Instances)[i].instance())
 	}
@@ -243,9 +276,41 @@ func (p *Pool) Delete(ctx context.Context, force bool) error {
 
 // Drain asks an instance to release its partitions and stops assigning it partitions and requests.
 // It waits up to wait for completion and returns the progress; see [DrainStatus.Done]. An
-// unfinished drain continues after the call returns.
+// unfinished drain continues after the call returns. It lasts until Undrain, or until the instance's
+// process is restarted.
 func (p *Pool) Drain(ctx context.Context, id string, wait time.Duration) (DrainStatus, error) {
 	return p.drain(ctx, id, 0, wait)
+}
+
+// Hold drains an instance without waiting, and keeps its ID drained across restarts until Undrain. A
+// pool can have 1,000 holds.
+func (p *Pool) Hold(ctx context.Context, id string) error {
+	r := p.write("hold "+shown(id)+" of", http.MethodPost, "/instances/"+escaped(id)+"/drain")
+	r.query.add("hold", "true")
+	var doc struct {
+		State InstanceState `json:"state"`
+	}
+	return p.do(ctx, r, &doc, func() error {
+		if doc.State == "" {
+			return missing("state")
+		}
+		return nil
+	})
+}
+
+// Undrain makes a drained instance ready again, and removes the hold on its ID. An instance that is
+// shutting down drains itself again.
+func (p *Pool) Undrain(ctx context.Context, id string) error {
+	r := p.write("undrain "+shown(id)+" of", http.MethodDelete, "/instances/"+escaped(id)+"/drain")
+	var doc struct {
+		Undrained bool `json:"undrained"`
+	}
+	return p.do(ctx, r, &doc, func() error {
+		if !doc.Undrained {
+			return missing("undrained")
+		}
+		return nil
+	})
 }
 
 // drain is Drain for the instance with this token; 0 is for any instance with the id.
@@ -257,7 +322,7 @@ func (p *Pool) drain(ctx context.Context, id string, token uint64, wait time.Dur
 		switch {
 		case err != nil && !first && errors.Is(err, ErrPoolNotFound) && !errors.Is(err, ErrUnknown):
 			return DrainStatus{ID: id, State: InstanceLeft}, nil // it has left since the last request
-		case err != nil, status.Done(), time.Until(until) < time.Millisecond:
+		case err != nil, status.Done(), status.State == InstanceReady, time.Until(until) < time.Millisecond:
 			return status, err
 		}
 	}
@@ -334,42 +399,4 @@ func (p *Pool) owner(ctx context.Context, r *request) (PartitionOwner, error) {
 	})
 	doc.Owner = doc.Instance
 	return doc.owner(), err
-}
-
-// Follow records that a follower has applied all changes up to a revision. A drain completes only
-// when all followers have applied it. The follower expires unless Follow is called again within
-// ttl, which ranges from one second to ten years.
-func (p *Pool) Follow(ctx context.Context, id string, revision uint64, ttl time.Duration) error {
-	r := p.request("follow "+shown(id)+" of", http.MethodPut, "/followers/"+escaped(id))
-	// A repeat that arrives after a later call does no harm: it names an older revision, and so
-	// claims nothing that was not applied.
-	r.write, r.idempotent = true, true
-	if e := checkTTL(r.op, ttl); e != nil {
-		return e
-	}
-	r.setJSON(map[string]any{"revision": revision, "ttl": ttl.String()})
-	var doc struct {
-		ID string `json:"id"`
-	}
-	return p.do(ctx, r, &doc, func() error {
-		if doc.ID != id {
-			return missing("id")
-		}
-		return nil
-	})
-}
-
-// Unfollow removes a follower, so that drains no longer wait for it.
-func (p *Pool) Unfollow(ctx context.Context, id string) error {
-	r := p.request("unfollow "+shown(id)+" of", http.MethodDelete, "/followers/"+escaped(id))
-	r.write, r.idempotent = true, true
-	var doc struct {
-		Deleted *uint64 `json:"deleted"`
-	}
-	return p.do(ctx, r, &doc, func() error {
-		if doc.Deleted == nil {
-			return missing("deleted")
-		}
-		return nil
-	})
 }

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
@@ -81,18 +80,12 @@ func (f *forwarding) exchange() (failed error) {
 	case !f.body.Buffered():
 		request, f.streamed = routebody.StartStream(request)
 		proxy.FlushInterval = -1 // the caller may wait for the answer before it sends the rest
-	case f.idempotent():
+	case isIdempotent(f.r):
 		// If the owner hangs, the request waits only as long as that instance owns the partition.
-		replaced := f.m.replaced(f.key, f.owner.token)
-		go func() {
-			select {
-			case <-replaced:
-				if f.decided.CompareAndSwap(false, true) {
-					cancel(errNotOwner)
-				}
-			case <-ctx.Done():
-			}
-		}()
+		f.m.mu.Lock()
+		replaced := f.m.routes.replaced(f.owner.partition, f.owner.token)
+		f.m.mu.Unlock()
+		go abandonOn(ctx, replaced, &f.decided, func() { cancel(errNotOwner) })
 	}
 	proxy.ServeHTTP(f.w, request)
 	return failed
@@ -113,6 +106,9 @@ func (f *forwarding) rewrite(p *httputil.ProxyRequest) {
 		}
 	}
 	p.Out.Header.Set(routeHeader, strconv.FormatUint(f.owner.token, 10))
+	if p.Out.Header.Get(ownerHeader) != "" { // the load balancer's token may be another instance's
+		p.Out.Header.Set(ownerHeader, ownerHeaderValue(f.m.p.name, f.owner.partition, f.owner.token))
+	}
 	if len(p.Out.Trailer) > 0 && p.Out.Body != nil {
 		// HTTP/1 has trailers only behind chunks; a caller over HTTP/2 may have given a length too.
 		p.Out.ContentLength, p.Out.TransferEncoding = -1, []string{"chunked"}
@@ -177,16 +173,25 @@ func (f *forwarding) accept(a *http.Response) error {
 
 // mayRepeat reports whether the request can be sent again after this failure.
 func (t *routing) mayRepeat(failed error) bool {
-	var dial *net.OpError
-	unsent := errors.As(failed, &dial) && dial.Op == "dial" // and nothing of the body was read
-	harmless := errors.Is(failed, errNotOwner) || t.idempotent()
-	return t.r.Context().Err() == nil && (unsent || harmless && t.body.Buffered())
+	harmless := errors.Is(failed, errNotOwner) || isIdempotent(t.r)
+	return t.r.Context().Err() == nil && (isDialError(failed) || harmless && t.body.Buffered())
 }
 
-func (t *routing) idempotent() bool {
-	switch t.r.Method {
-	case http.MethodGet, http.MethodHead, http.MethodOptions:
+func isIdempotent(r *http.Request) bool {
+	switch r.Method {
+	case "", http.MethodGet, http.MethodHead, http.MethodOptions:
 		return true
 	}
-	return t.r.Header.Get("Idempotency-Key") != ""
+	return r.Header.Get("Idempotency-Key") != ""
+}
+
+// abandonOn calls abandon if replaced is closed before ctx is done and before decided is set.
+func abandonOn(ctx context.Context, replaced <-chan struct{}, decided *atomic.Bool, abandon func()) {
+	select {
+	case <-replaced:
+		if decided.CompareAndSwap(false, true) {
+			abandon()
+		}
+	case <-ctx.Done():
+	}
 }

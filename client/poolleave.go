@@ -9,8 +9,68 @@ import (
 	"time"
 )
 
-// markLeaving records that the instance will leave the pool.
-func (m *PoolMember) markLeaving() { m.leaveOnce.Do(func() { close(m.leaving) }) }
+// Leaving returns a channel that is closed when the instance starts to drain, whether through
+// Drain, Leave, [Pool.Drain] or trivet pool drain. The instance must keep serving until Drain
+// returns. After [Pool.Undrain], Leaving returns a new channel.
+func (m *PoolMember) Leaving() <-chan struct{} {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.leaving
+}
+
+// Drained reports whether the instance is draining or drained. It stays so even if it expires and
+// rejoins, until [Pool.Undrain].
+func (m *PoolMember) Drained() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.drained || m.stopping
+}
+
+// Handover returns how long the instance may take to release a partition.
+func (m *PoolMember) Handover() time.Duration {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.handover
+}
+
+// recordDrained records the instance's state in the pool. The caller must hold mu.
+func (m *PoolMember) recordDrained(drained bool) {
+	switch {
+	case drained == m.drained:
+	case drained:
+		m.closeLeaving()
+	case m.stopping:
+		m.drainAgain = true
+	default:
+		select {
+		case <-m.leaving:
+			m.leaving = make(chan struct{})
+		default:
+		}
+	}
+	m.drained = drained
+}
+
+// closeLeaving closes the leaving channel unless it is closed. The caller must hold mu.
+func (m *PoolMember) closeLeaving() {
+	select {
+	case <-m.leaving:
+	default:
+		close(m.leaving)
+	}
+}
+
+// resumeDrain drains an instance again that was undrained while shutting down.
+func (m *PoolMember) resumeDrain() {
+	m.mu.Lock()
+	again, token := m.drainAgain && !m.drained, m.token
+	m.mu.Unlock()
+	if again && token != 0 {
+		ctx, cancel := context.WithTimeout(m.life, m.interval())
+		defer cancel()
+		_, _ = m.p.drain(ctx, m.in.ID, token, 0) // retried after the next renewal
+	}
+}
 
 // Drain starts a graceful shutdown. The instance receives no new partitions and releases each one
 // as soon as it is unused, and load balancers stop sending it requests. It must keep serving,
@@ -23,13 +83,16 @@ func (m *PoolMember) markLeaving() { m.leaveOnce.Do(func() { close(m.leaving) })
 //	m.Leave(ctx)
 //
 // Drain waits until all of the pool's followers, such as trivet pool haproxy, have acknowledged it,
-// or for Instance.Linger if there are none. It returns a context error if ctx is done first, or
-// after 30 seconds if ctx has no deadline.
+// or for Instance.Linger if there are none. It returns a context error if ctx is done first. If ctx
+// has no deadline, the limit is the pool's handover time plus 20 seconds, and at least 30 seconds.
 func (m *PoolMember) Drain(ctx context.Context) error {
-	m.markLeaving()
+	m.mu.Lock()
+	m.stopping = true
+	m.closeLeaving()
+	m.mu.Unlock()
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, defaultDrain)
+		ctx, cancel = context.WithTimeout(ctx, max(m.Handover()+drainSlack, minDrain))
 		defer cancel()
 	}
 	ended := func() error {
@@ -94,9 +157,14 @@ func (m *PoolMember) awaitQuiet(ctx context.Context) {
 }
 
 // followed reports whether a load balancer follows the pool. If so, it has acknowledged the drain.
+// Transports do not count, because they say nothing about how outside requests arrive.
 func (m *PoolMember) followed(ctx context.Context) bool {
-	status, err := m.p.Describe(ctx)
-	return err == nil && len(status.Followers) > 0
+	all, err := m.p.c.Count(ctx, Prefix(m.p.key("followers/")))
+	if err != nil || all == 0 {
+		return false
+	}
+	transports, err := m.p.c.Count(ctx, Prefix(m.p.key("followers/"+transportPrefix)))
+	return err == nil && all > transports
 }
 
 // Leave removes the instance from the pool, draining it first if necessary. If the drain fails or
@@ -135,17 +203,16 @@ func (m *PoolMember) Leave(ctx context.Context) error {
 }
 
 // Healthz serves load balancer health checks. It responds with 200 while the instance should
-// receive requests and with 404 once it is leaving, which signals a drain to balancers that do not
+// receive requests and with 404 while it is drained, which signals a drain to balancers that do not
 // follow the pool.
 func (m *PoolMember) Healthz() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
-		select {
-		case <-m.leaving:
+		if m.Drained() {
 			w.WriteHeader(http.StatusNotFound)
 			_, _ = io.WriteString(w, "leaving\n")
-		default:
-			_, _ = io.WriteString(w, "ok\n")
+			return
 		}
+		_, _ = io.WriteString(w, "ok\n")
 	})
 }

@@ -24,7 +24,7 @@ type Instance struct {
 	// Weight is the instance's relative share of requests and partitions, from 1 to 256. The
 	// default is 1.
 	Weight int
-	// Zone is an informational label, such as a rack name.
+	// Zone is a label such as a rack name. A PoolTransport prefers instances in its own zone.
 	Zone string
 	// Replace allows replacing an instance with the same ID at a different address. That instance
 	// must be known to be dead.
@@ -32,12 +32,19 @@ type Instance struct {
 	// Linger is how long Drain waits if the pool has no followers, which gives load balancers time
 	// to poll Healthz. The default is 5 seconds. A negative value disables the wait.
 	Linger time.Duration
+	// Drained joins without receiving requests or partitions until Pool.Undrain.
+	Drained bool
+	// AwaitFollowers delays the release of a partition until followers have no requests in flight for
+	// it. Set it if the service passes on Trivet-Owner headers instead of calling Owner or Route.
+	AwaitFollowers bool
 }
 
 const (
 	defaultLinger = 5 * time.Second
-	// defaultDrain is how long Drain waits if its context has no deadline.
-	defaultDrain = 30 * time.Second
+	// drainSlack is how much longer than a handover Drain waits if its context has no deadline.
+	drainSlack = 20 * time.Second
+	// minDrain is the lower bound of that wait.
+	minDrain = 30 * time.Second
 )
 
 // PoolMember represents this process's membership in a pool, from [Pool.Join] until Leave. It is
@@ -53,9 +60,6 @@ type PoolMember struct {
 	life    context.Context
 	end     context.CancelCauseFunc
 	running sync.WaitGroup
-	// leaving is closed once the instance must leave: see Leaving.
-	leaving   chan struct{}
-	leaveOnce sync.Once
 	// draining has room for one: the goroutine that fills it may drain, and use isDrained.
 	draining   chan struct{}
 	isDrained  bool
@@ -71,8 +75,14 @@ type PoolMember struct {
 
 	mu           sync.Mutex
 	token, lease uint64
-	ttl          time.Duration
-	handover     time.Duration
+	// drained is the state that the pool last reported. stopping is set by Drain, and never cleared.
+	drained, stopping bool
+	// leaving is the channel that Leaving returns. An undrain replaces it.
+	leaving chan struct{}
+	// renewNow and drainAgain are requests to keepAlive.
+	renewNow, drainAgain bool
+	ttl                  time.Duration
+	handover             time.Duration
 	// confirmed is when the last successful renewal was sent. lastAsked is when the last answered
 	// request that asks what the instance owns was sent. expiryTimer ends ownerships that may have
 	// ended in the cluster.
@@ -98,7 +108,7 @@ func (p *Pool) Join(ctx context.Context, in Instance) (*PoolMember, error) {
 	if e := in.fill("join pool " + shown(p.name)); e != nil {
 		return nil, e
 	}
-	m := &PoolMember{p: p, in: in, leaving: make(chan struct{}), releaseReady: make(chan struct{}, 1), instanceChanged: make(chan struct{}, 1), draining: make(chan struct{}, 1), changed: make(chan struct{})}
+	m := &PoolMember{p: p, in: in, drained: in.Drained, leaving: make(chan struct{}), releaseReady: make(chan struct{}, 1), instanceChanged: make(chan struct{}, 1), draining: make(chan struct{}, 1), changed: make(chan struct{})}
 	m.expiryTimer = time.AfterFunc(time.Hour, m.expire)
 	if err := m.join(ctx); err != nil {
 		m.expiryTimer.Stop()
@@ -168,11 +178,6 @@ func (m *PoolMember) Lease() uint64 {
 // context.Cause matches [ErrPoolConflict].
 func (m *PoolMember) Context() context.Context { return m.life }
 
-// Leaving returns a channel that is closed when the instance starts to drain, whether through
-// Drain, Leave, [Pool.Drain] or trivet pool drain. The instance must keep serving until Drain
-// returns.
-func (m *PoolMember) Leaving() <-chan struct{} { return m.leaving }
-
 type joinedJSON struct {
 	Token    uint64       `json:"token"`
 	Lease    uint64       `json:"lease"`
@@ -180,12 +185,15 @@ type joinedJSON struct {
 	Handover durationJSON `json:"handover"`
 	State    string       `json:"state"`
 	revision uint64
+	// written is set in the response to a join or renewal.
+	written bool
 	// Count is the number of partitions in the pool.
 	Count      int `json:"partition_count"`
 	Partitions []struct {
-		Partition int    `json:"partition"`
-		Token     uint64 `json:"token"`
-		State     string `json:"state"`
+		Partition int          `json:"partition"`
+		Token     uint64       `json:"token"`
+		State     string       `json:"state"`
+		Remaining durationJSON `json:"remaining"`
 	} `json:"partitions"`
 }
 
@@ -207,9 +215,12 @@ func (m *PoolMember) putInstance(ctx context.Context, token uint64) (doc joinedJ
 	} else if m.in.Replace {
 		fields["replace"] = true
 	}
+	if token == 0 && m.Drained() {
+		fields["drained"] = true
+	}
 	r.setJSON(fields)
 	err = m.p.do(ctx, r, &doc, func() error { return doc.check() })
-	doc.revision = r.revision
+	doc.revision, doc.written = r.revision, true
 	return doc, err
 }
 
@@ -237,7 +248,8 @@ func (m *PoolMember) join(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.token, m.lease = doc.Token, doc.Lease
-	m.lastAsked = m.joinSent // before that, the instance did not exist and could not be asked for anything
+	m.drained = m.drained || doc.State != string(InstanceReady) // joining under a hold does not close leaving
+	m.lastAsked = m.joinSent                                    // before that, the instance did not exist and could not be asked for anything
 	m.renewed(m.joinSent, &doc)
 	return nil
 }
@@ -260,7 +272,7 @@ func (m *PoolMember) renewed(sent time.Time, doc *joinedJSON) {
 // pool, whose value has the number of its partitions and their greatest token.
 func (m *PoolMember) watchInstance() {
 	missing := true
-	for f := range m.p.c.followKeys(m.life, Key("pools/"+m.p.name+"/instances/"+m.in.ID)) {
+	for f := range m.p.c.followKeys(m.life, Key(m.p.key("instances/"+m.in.ID))) {
 		changed := false
 		m.mu.Lock()
 		switch f.Kind {
@@ -275,17 +287,14 @@ func (m *PoolMember) watchInstance() {
 		}
 		m.mu.Unlock()
 		if changed {
-			select {
-			case m.instanceChanged <- struct{}{}:
-			default:
-			}
+			notify(m.instanceChanged)
 		}
 	}
 }
 
-// refresh asks what the instance owns. It returns true if the pool no longer knows the instance. If
-// there is no answer, the next renewal will tell.
-func (m *PoolMember) refresh() (gone bool) {
+// refresh reads what the instance owns. It returns true if a renewal is needed now: the pool no longer
+// knows the instance, or a partition in use has a new deadline. After a failure, the next renewal tells.
+func (m *PoolMember) refresh() (renew bool) {
 	ctx, cancel := context.WithTimeout(m.life, m.interval())
 	defer cancel()
 	var doc joinedJSON
@@ -300,8 +309,9 @@ func (m *PoolMember) refresh() (gone bool) {
 	if doc.Token != m.token {
 		return true
 	}
+	m.renewNow = false
 	m.recordAnswer(asked, &doc)
-	return false
+	return m.renewNow
 }
 
 // keepAlive renews the instance, and joins again if the pool has forgotten it.
@@ -309,6 +319,7 @@ func (m *PoolMember) keepAlive() {
 	timer := time.NewTimer(m.interval())
 	defer timer.Stop()
 	for {
+		m.resumeDrain()
 		select {
 		case <-timer.C:
 		case <-m.instanceChanged:
@@ -356,16 +367,17 @@ func (m *PoolMember) renew() (again bool) {
 // rejoin joins again, unless another process has taken the instance's ID or address meanwhile: the
 // two would replace each other forever. If the pool does not exist, a later call tries again.
 func (m *PoolMember) rejoin(ctx context.Context) {
-	select {
-	case <-m.leaving:
-		return // it has left the pool already, only not in order
-	default:
+	m.mu.Lock()
+	stopping := m.stopping
+	m.mu.Unlock()
+	if stopping {
+		return
 	}
 	if m.joinKey != "" {
 		_ = m.join(ctx) // it may already be in the pool
 		return
 	}
-	status, err := m.p.Describe(ctx)
+	status, err := m.p.describeAt(ctx, m.in.ID, m.in.Address)
 	if err != nil {
 		return
 	}

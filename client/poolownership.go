@@ -5,7 +5,6 @@ import (
 	"errors"
 	"hash/crc32"
 	"iter"
-	"net/http"
 	"sync"
 	"time"
 )
@@ -75,7 +74,8 @@ func (m *PoolMember) Owner(ctx context.Context, key string) (*Ownership, bool) {
 		return nil, false
 	}
 	o := m.use(ctx, t, t.owned)
-	context.AfterFunc(ctx, o.Done)
+	// Registering with ctx would keep the ownership in memory for as long as ctx lives.
+	context.AfterFunc(o.ctx, o.Done)
 	return o, true
 }
 
@@ -152,7 +152,11 @@ type tenure struct {
 	confirmed time.Time
 	// releasing: the pool has asked the member to release the partition.
 	releasing bool
-	users     int // how many Ownerships are not Done
+	// requestedBy is a revision at which the pool had asked for it, or 0. unusedAt is when it was queued
+	// for release. Both belong to releasePartitions once it is queued.
+	requestedBy uint64
+	unusedAt    time.Time
+	users       int // how many Ownerships are not Done
 	// assigned ends when the pool asks for the partition, owned when another instance may own it.
 	assigned, owned       context.Context
 	endAssigned, endOwned context.CancelCauseFunc
@@ -218,13 +222,10 @@ func (m *PoolMember) releaseIfUnused(t *tenure) {
 	if !t.releasing || t.users > 0 || part.own != t {
 		return
 	}
-	part.released = true
+	part.released, t.unusedAt = true, time.Now()
 	m.lose(t, errOwnershipAsked)
 	m.toRelease = append(m.toRelease, t)
-	select {
-	case m.releaseReady <- struct{}{}:
-	default:
-	}
+	notify(m.releaseReady)
 }
 
 // recordAnswer records what the pool says about this instance. asked is when the request was sent:
@@ -248,11 +249,21 @@ func (m *PoolMember) recordAnswer(asked time.Time, doc *joinedJSON) {
 		case part.own == nil || p.Token != part.token:
 			m.addTenure(p.Partition, p.Token, m.lastAsked)
 		}
-		if p.State == releasing {
-			m.startRelease(part.own)
-		} else {
-			part.own.confirmed = asked
+		t := part.own
+		if p.State != releasing {
+			t.confirmed = asked
+			continue
 		}
+		// A read reports the time that remained at the last log entry, which may be long ago. Only a
+		// write's response is no older than its request.
+		if doc.written {
+			if requested := asked.Add(time.Duration(p.Remaining) - m.handover); requested.After(t.confirmed) {
+				t.confirmed = requested
+			}
+		} else if !t.releasing && t.users > 0 {
+			m.renewNow = true
+		}
+		m.startRelease(t)
 	}
 	for i := range m.parts {
 		if t := m.parts[i].own; t != nil && !listed[i] {
@@ -260,9 +271,7 @@ func (m *PoolMember) recordAnswer(asked time.Time, doc *joinedJSON) {
 		}
 	}
 	m.lastAsked = asked
-	if doc.State != string(InstanceReady) {
-		m.markLeaving()
-	}
+	m.recordDrained(doc.State != string(InstanceReady))
 	m.notifyChanged()
 	m.resetExpiryTimer()
 }
@@ -293,51 +302,4 @@ func (m *PoolMember) expire() {
 		}
 	}
 	m.resetExpiryTimer()
-}
-
-// releasePartitions releases the partitions in toRelease, all in one request.
-func (m *PoolMember) releasePartitions() {
-	for {
-		select {
-		case <-m.releaseReady:
-		case <-m.life.Done():
-			return
-		}
-		m.mu.Lock()
-		batch := m.toRelease
-		m.toRelease = nil
-		m.mu.Unlock()
-		if len(batch) == 0 {
-			continue
-		}
-		type one struct {
-			Partition int    `json:"partition"`
-			Token     uint64 `json:"token"`
-		}
-		var all []one
-		for _, t := range batch {
-			all = append(all, one{t.partition, t.token})
-		}
-		r := m.p.request("release partitions of", http.MethodPost, "/release")
-		r.write, r.idempotent = true, true // the tokens make that safe
-		r.setJSON(map[string]any{"partitions": all})
-		var doc struct {
-			Released *int `json:"released"`
-		}
-		err := m.p.do(m.life, r, &doc, func() error {
-			if doc.Released == nil {
-				return missing("released")
-			}
-			return nil
-		})
-		if errors.Is(err, ErrUnavailable) {
-			m.mu.Lock()
-			m.toRelease = append(batch, m.toRelease...)
-			m.mu.Unlock()
-			select {
-			case m.releaseReady <- struct{}{}:
-			default:
-			}
-		} // else it is done, or there is nothing left to release
-	}
 }

@@ -17,8 +17,8 @@ const (
 	// notOwnerHeader is in the answer of an instance that does not own the partition (any more) and
 	// has done nothing.
 	notOwnerHeader = "Trivet-Not-Owner"
-	// routeTimeout is how long a request waits for an owner: a little longer than a handover.
-	routeTimeout = 15 * time.Second
+	// ownerHeader gives an owner the guard for its writes.
+	ownerHeader = "Trivet-Owner"
 	// routeRetry is how soon an owner that does not answer is tried again if no other is known.
 	routeRetry = 50 * time.Millisecond
 	// routeQuiet: if no request was forwarded to a leaving instance for this long, the others know
@@ -52,15 +52,11 @@ func OwnershipOf(ctx context.Context) *Ownership {
 // If the owner fails, a request is retried if none of it was sent, or if it is idempotent and its
 // body is buffered. Idempotent requests are GET, HEAD, OPTIONS and those with an Idempotency-Key
 // header, which the service must pass on to its writes. They are also retried if an unresponsive
-// owner loses the partition. Other failures result in status 502. If the partition has no owner for
-// 15 seconds, the status is 503.
+// owner loses the partition. Other failures result in status 502. A request waits for an owner
+// five seconds longer than the pool's TTL or handover time, and at least 15 seconds. It then gets 503.
 func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) http.Handler {
-	transport := &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
-		MaxIdleConnsPerHost: 64,
-		IdleConnTimeout:     time.Minute,
-		DisableCompression:  true, // only the caller asks for an encoding
-	}
+	transport := newInstanceTransport()
+	transport.DisableCompression = true // only the caller asks for an encoding
 	// A leaving instance may close its connections at any moment, so each request to it gets a new
 	// one.
 	fresh := transport.Clone()
@@ -83,12 +79,23 @@ func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) ht
 	})
 }
 
+// newInstanceTransport returns a transport for requests to a pool's instances.
+func newInstanceTransport() *http.Transport {
+	return &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
+		MaxIdleConnsPerHost: 64,
+		IdleConnTimeout:     time.Minute,
+	}
+}
+
+func ownerHeaderValue(pool string, partition int, token uint64) string {
+	return pool + "/" + strconv.Itoa(partition) + "=" + strconv.FormatUint(token, 10)
+}
+
 // closeIfLeaving has the connection closed after the answer if this instance is leaving.
 func (m *PoolMember) closeIfLeaving(w http.ResponseWriter) {
-	select {
-	case <-m.leaving:
+	if m.Drained() {
 		w.Header().Set("Connection", "close")
-	default:
 	}
 }
 
@@ -106,9 +113,7 @@ type routing struct {
 }
 
 func (t *routing) serve() {
-	ctx, cancel := context.WithTimeout(t.r.Context(), routeTimeout)
-	defer cancel()
-	for {
+	for began := time.Now(); ; {
 		if own, ok := t.m.Owner(t.r.Context(), t.key); ok {
 			defer own.Done()
 			t.serveAs(own)
@@ -118,17 +123,19 @@ func (t *routing) serve() {
 		if t.handOn(owner) {
 			return
 		}
-		retry := time.NewTimer(routeRetry)
 		select {
 		case <-changed:
-		case <-retry.C:
-		case <-ctx.Done():
-			retry.Stop()
+		case <-time.After(routeRetry):
+		case <-t.r.Context().Done():
+		}
+		t.m.mu.Lock()
+		maxWait := t.m.routes.maxWait()
+		t.m.mu.Unlock()
+		if t.r.Context().Err() != nil || time.Since(began) >= maxWait {
 			t.w.Header().Set("Retry-After", "1")
 			http.Error(t.w, "the partition for this request currently has no owner", http.StatusServiceUnavailable)
 			return
 		}
-		retry.Stop()
 	}
 }
 

@@ -43,9 +43,14 @@ type routed struct {
 	delay atomic.Pointer[func()]
 }
 
+var lastRoutedHost atomic.Uint32
+
 func startRouted(t *testing.T, p *client.Pool) *routed {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", 2+lastRoutedHost.Add(1)%250))
+	if err != nil { // the system has no other loopback address
+		l, err = net.Listen("tcp", "127.0.0.1:0")
+	}
 	require.NoError(t, err)
 	in := &routed{url: "http://" + l.Addr().String()}
 	in.PoolMember, err = p.Join(t.Context(), client.Instance{Address: l.Addr().String(), Linger: -1})

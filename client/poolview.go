@@ -1,36 +1,60 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 const releasing = "releasing"
 
-// poolRoutes is what Route needs to know: the owners of the partitions, and the addresses of the
-// instances. A watch of the pool's keys keeps it up to date, once Route is used. It is guarded by
-// the member's mu. It may be out of date, so the instance that gets a request checks whether it
-// owns the partition.
+// poolRoutes is the view by which Route and PoolTransport route requests. A watch keeps it up to
+// date, but it may lag, so only the receiving instance and Trivet can confirm an ownership. It is
+// guarded by its user's mutex.
 type poolRoutes struct {
-	parts     []routeView
-	instances map[string]instanceView
+	// partitions is 0 if the pool does not exist.
+	partitions    int
+	ttl, handover time.Duration
+	parts         []routeView
+	instances     map[string]instanceView
 }
 
 type instanceView struct {
-	Address string        `json:"address"`
-	State   InstanceState `json:"state"`
+	Address   string        `json:"address"`
+	State     InstanceState `json:"state"`
+	Zone      string        `json:"zone"`
+	Weight    int           `json:"weight"`
+	Releasing int           `json:"releasing"`
 }
 
 // routeView is the owner of a partition; the zero value is for none.
 type routeView struct {
-	owner string
-	token uint64
+	owner          string
+	token          uint64
+	releasing      bool
+	releasingSince time.Time
 	// replaced is closed when another ownership replaces this one; nil if nobody waits for that.
 	replaced chan struct{}
+}
+
+// part returns the owner of a partition.
+func (v *poolRoutes) part(i int) routeView {
+	if i < len(v.parts) {
+		return v.parts[i]
+	}
+	return routeView{}
+}
+
+// maxWait returns how long a request waits for an owner: a little longer than it can take to replace
+// one, and no less than with the default settings.
+func (v *poolRoutes) maxWait() time.Duration {
+	return max(v.ttl, v.handover, 10*time.Second) + 5*time.Second
 }
 
 // notifyChanged wakes the goroutines that wait for another owner. The caller must hold mu.
@@ -58,35 +82,96 @@ func (c *Client) followKeys(ctx context.Context, keys KeyRange) iter.Seq[WatchFr
 	}
 }
 
+// poolChange is an update of a pool's keys.
+type poolChange struct {
+	revision uint64
+	// complete means that keys that are not listed do not exist.
+	complete bool
+	// values is indexed by names such as instances/ID. A deleted key has an empty value.
+	values map[string][]byte
+}
+
+// changes yields the pool's routing state and then its changes, until ctx is done. After a resync,
+// it yields the new state all at once, so that users keep their view in the meantime.
+func (p *Pool) changes(ctx context.Context) iter.Seq[poolChange] {
+	return func(yield func(poolChange) bool) {
+		prefix := p.key("")
+		next := poolChange{complete: true, values: map[string][]byte{}}
+		// The range omits followers/, whose reports would otherwise reach every other follower.
+		for f := range p.c.followKeys(ctx, Between(p.key("instances/"), p.key("settings0"))) {
+			for _, item := range f.Items {
+				next.values[item.Key[len(prefix):]] = item.Value
+			}
+			for _, e := range f.Events {
+				next.values[e.Item.Key[len(prefix):]] = e.Item.Value
+			}
+			switch f.Kind {
+			case FrameReset:
+				next = poolChange{complete: true, values: map[string][]byte{}}
+			case FrameSynced, FrameChange:
+				if next.revision = f.Revision; !yield(next) {
+					return
+				}
+				next = poolChange{values: map[string][]byte{}}
+			}
+		}
+	}
+}
+
 // followPool keeps the routes up to date.
 func (m *PoolMember) followPool() {
-	prefix := "pools/" + m.p.name + "/"
-	for f := range m.p.c.followKeys(m.life, Prefix(prefix)) {
+	for change := range m.p.changes(m.life) {
 		m.mu.Lock()
-		if f.Kind == FrameReset {
-			for i := range m.routes.parts {
-				m.routes.update("partitions/"+strconv.Itoa(i), nil)
-			}
-			m.routes = poolRoutes{}
-		}
-		for i := range f.Items {
-			m.routes.update(strings.TrimPrefix(f.Items[i].Key, prefix), f.Items[i].Value)
-		}
-		for i := range f.Events {
-			m.routes.update(strings.TrimPrefix(f.Events[i].Item.Key, prefix), f.Events[i].Item.Value)
-		}
+		m.routes.apply(change)
 		m.notifyChanged()
 		m.mu.Unlock()
 	}
+}
+
+// apply updates the view, and returns the IDs of the instances whose keys have changed.
+func (v *poolRoutes) apply(c poolChange) (instances []string) {
+	if c.complete {
+		deleteIfMissing := func(name string) {
+			if _, ok := c.values[name]; !ok {
+				c.values[name] = nil
+			}
+		}
+		deleteIfMissing("settings")
+		for id := range v.instances {
+			deleteIfMissing("instances/" + id)
+		}
+		for i := range v.parts {
+			deleteIfMissing("partitions/" + strconv.Itoa(i))
+		}
+	}
+	for name, value := range c.values {
+		v.update(name, value)
+		if id, ok := strings.CutPrefix(name, "instances/"); ok {
+			instances = append(instances, id)
+		}
+	}
+	// Departures come first, because an instance may take over the address of another.
+	slices.SortFunc(instances, func(a, b string) int { return cmp.Compare(v.instances[a].Address, v.instances[b].Address) })
+	return instances
 }
 
 // update records the value of one of the pool's keys; a deleted one has an empty value.
 func (v *poolRoutes) update(name string, value []byte) {
 	kind, id, _ := strings.Cut(name, "/")
 	switch kind {
+	case "settings":
+		var s struct {
+			Partitions int   `json:"partitions"`
+			TTLMS      int64 `json:"ttl_ms"`
+			HandoverMS int64 `json:"handover_ms"`
+		}
+		_ = json.Unmarshal(value, &s)
+		v.partitions = max(s.Partitions, 0)
+		v.ttl, v.handover = time.Duration(s.TTLMS)*time.Millisecond, time.Duration(s.HandoverMS)*time.Millisecond
 	case "instances":
 		var in instanceView
 		_ = json.Unmarshal(value, &in)
+		in.Weight = max(in.Weight, 1)
 		if v.instances == nil {
 			v.instances = map[string]instanceView{}
 		}
@@ -104,9 +189,13 @@ func (v *poolRoutes) update(name string, value []byte) {
 		var p struct {
 			Owner string `json:"owner"`
 			Token uint64 `json:"token"`
+			State string `json:"state"`
 		}
 		_ = json.Unmarshal(value, &p)
-		now := routeView{owner: p.Owner, token: p.Token}
+		now := routeView{owner: p.Owner, token: p.Token, releasing: p.State == releasing}
+		if now.releasing {
+			now.releasingSince = time.Now()
+		}
 		if old := v.parts[i]; old.token == now.token {
 			now.replaced = old.replaced
 		} else if old.replaced != nil {
@@ -116,18 +205,14 @@ func (v *poolRoutes) update(name string, value []byte) {
 	}
 }
 
-// replaced returns a channel that is closed when the key's partition is no longer owned with this
-// token.
-func (m *PoolMember) replaced(key string, token uint64) <-chan struct{} {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	i := PartitionOf(key, len(m.parts))
-	if i >= len(m.routes.parts) || m.routes.parts[i].token != token {
+// replaced returns a channel that is closed when the partition is no longer owned with this token.
+func (v *poolRoutes) replaced(i int, token uint64) <-chan struct{} {
+	if i >= len(v.parts) || v.parts[i].token != token {
 		closed := make(chan struct{})
 		close(closed)
 		return closed
 	}
-	part := &m.routes.parts[i]
+	part := &v.parts[i]
 	if part.replaced == nil {
 		part.replaced = make(chan struct{})
 	}
@@ -136,9 +221,10 @@ func (m *PoolMember) replaced(key string, token uint64) <-chan struct{} {
 
 // poolOwner is the owner of a partition, as far as this member knows.
 type poolOwner struct {
-	address string // of another instance; empty if none is known
-	leaving bool
-	token   uint64
+	address   string // of another instance; empty if none is known
+	leaving   bool
+	partition int
+	token     uint64
 	// mine: this member owns the partition and was not asked to release it.
 	mine bool
 }
@@ -162,5 +248,6 @@ func (m *PoolMember) ownerOf(key string) (poolOwner, <-chan struct{}) {
 		// What the member knows about itself is newer.
 		o = poolOwner{token: part.token, mine: part.own != nil && !part.own.releasing}
 	}
+	o.partition = i
 	return o, m.changed
 }

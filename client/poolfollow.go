@@ -1,0 +1,84 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+)
+
+// FollowerReport is the progress of a follower, such as a load balancer. See [Pool.Report].
+type FollowerReport struct {
+	// Revision is the latest revision that the follower has applied with no requests in flight at any
+	// drained instance.
+	Revision uint64 `json:"revision"`
+	// Applied is the latest revision that the follower has applied. Drains up to it wait only for the
+	// instance IDs in Busy.
+	Applied uint64   `json:"applied,omitzero"`
+	Busy    []string `json:"busy,omitzero"`
+	// Moving lists the releasing partitions that have requests in flight. It must be nil unless the
+	// follower holds new requests for releasing partitions. See Instance.AwaitFollowers.
+	Moving []int `json:"moving,omitzero"`
+	// Down lists the ready instances to which the follower sends no requests.
+	Down []DownInstance `json:"down,omitzero"`
+}
+
+// DownInstance is a ready instance to which a follower sends no requests.
+type DownInstance struct {
+	Instance string `json:"instance"`
+	Reason   string `json:"reason"`
+}
+
+// Follow records that a follower has applied all changes up to a revision. A drain completes only
+// when all followers have applied it. The follower expires unless Follow is called again within
+// ttl, which ranges from one second to ten years.
+func (p *Pool) Follow(ctx context.Context, id string, revision uint64, ttl time.Duration) error {
+	return p.putFollower(ctx, id, FollowerReport{Revision: revision}, ttl)
+}
+
+// Report is like Follow, but with details that keep one drain from delaying another. If the member
+// rejects them, as older versions do, only the revision is recorded.
+func (p *Pool) Report(ctx context.Context, id string, report FollowerReport, ttl time.Duration) error {
+	err := p.putFollower(ctx, id, report, ttl)
+	if errors.Is(err, ErrBadRequest) || errors.Is(err, ErrTooLarge) {
+		return p.Follow(ctx, id, report.Revision, ttl)
+	}
+	return err
+}
+
+func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport, ttl time.Duration) error {
+	r := p.request("follow "+shown(id)+" of", http.MethodPut, "/followers/"+escaped(id))
+	// A retry that arrives after a later call is harmless, because it claims an older revision.
+	r.write, r.idempotent = true, true
+	if e := checkTTL(r.op, ttl); e != nil {
+		return e
+	}
+	r.setJSON(struct {
+		FollowerReport
+		TTL string `json:"ttl"`
+	}{report, ttl.String()})
+	var doc struct {
+		ID string `json:"id"`
+	}
+	return p.do(ctx, r, &doc, func() error {
+		if doc.ID != id {
+			return missing("id")
+		}
+		return nil
+	})
+}
+
+// Unfollow removes a follower, so that drains no longer wait for it.
+func (p *Pool) Unfollow(ctx context.Context, id string) error {
+	r := p.request("unfollow "+shown(id)+" of", http.MethodDelete, "/followers/"+escaped(id))
+	r.write, r.idempotent = true, true
+	var doc struct {
+		Deleted *uint64 `json:"deleted"`
+	}
+	return p.do(ctx, r, &doc, func() error {
+		if doc.Deleted == nil {
+			return missing("deleted")
+		}
+		return nil
+	})
+}

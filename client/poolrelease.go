@@ -1,0 +1,108 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+)
+
+// maxReleasePause is the longest interval at which a pending release is retried.
+const maxReleasePause = 50 * time.Millisecond
+
+// releasePartitions releases the ownerships in toRelease, in batches.
+func (m *PoolMember) releasePartitions() {
+	var pending []*tenure
+	var retry <-chan time.Time
+	for pause := time.Millisecond; ; pause = min(2*pause, maxReleasePause) {
+		select {
+		case <-m.releaseReady:
+			pause = time.Millisecond
+		case <-retry:
+		case <-m.life.Done():
+			return
+		}
+		m.mu.Lock()
+		pending = append(pending, m.toRelease...)
+		m.toRelease = nil
+		m.mu.Unlock()
+		batch := pending
+		if pending = nil; m.in.AwaitFollowers && len(batch) > 0 {
+			batch, pending = m.splitUnused(batch)
+		}
+		// Any other error means that there is nothing left to release.
+		if len(batch) > 0 && errors.Is(m.release(batch), ErrUnavailable) {
+			pending = append(pending, batch...)
+		}
+		if retry = nil; len(pending) > 0 {
+			retry = time.After(pause)
+		}
+	}
+}
+
+// splitUnused separates the ownerships that no follower uses any more from the others.
+func (m *PoolMember) splitUnused(all []*tenure) (unused, used []*tenure) {
+	ctx, cancel := context.WithTimeout(m.life, m.interval())
+	defer cancel()
+	followers, err := m.holdingFollowers(ctx)
+	var instance Item
+	if err == nil && len(followers) > 0 && slices.ContainsFunc(all, func(t *tenure) bool { return t.requestedBy == 0 }) {
+		instance, err = m.p.c.Get(ctx, m.p.key("instances/"+m.in.ID))
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, t := range all {
+		if t.requestedBy == 0 {
+			t.requestedBy = instance.ModRevision
+		}
+		inUse := err != nil || slices.ContainsFunc(followers, func(f FollowerReport) bool {
+			return f.Applied < t.requestedBy || slices.Contains(f.Moving, t.partition)
+		})
+		if inUse && time.Since(t.unusedAt) < m.handover {
+			used = append(used, t)
+		} else {
+			unused = append(unused, t)
+		}
+	}
+	return unused, used
+}
+
+// holdingFollowers returns the reports of the followers that hold requests for releasing partitions.
+// Waiting for any other follower would be useless, because it keeps sending requests.
+func (m *PoolMember) holdingFollowers(ctx context.Context) (reports []FollowerReport, _ error) {
+	for item, err := range m.p.c.List(ctx, Prefix(m.p.key("followers/"))) {
+		if err != nil {
+			return nil, err
+		}
+		var f FollowerReport
+		if json.Unmarshal(item.Value, &f) == nil && f.Moving != nil {
+			reports = append(reports, f)
+		}
+	}
+	return reports, nil
+}
+
+func (m *PoolMember) release(batch []*tenure) error {
+	type ownership struct {
+		Partition int    `json:"partition"`
+		Token     uint64 `json:"token"`
+	}
+	var all []ownership
+	for _, t := range batch {
+		all = append(all, ownership{t.partition, t.token})
+	}
+	r := m.p.request("release partitions of", http.MethodPost, "/release")
+	r.write, r.idempotent = true, true // the tokens make that safe
+	r.setJSON(map[string]any{"partitions": all})
+	var doc struct {
+		Released *int `json:"released"`
+	}
+	return m.p.do(m.life, r, &doc, func() error {
+		if doc.Released == nil {
+			return missing("released")
+		}
+		return nil
+	})
+}

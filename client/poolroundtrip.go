@@ -1,0 +1,229 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"trivet/client/internal/routebody"
+)
+
+// maxResends is how often an idempotent request is sent again after it may have been received. It
+// keeps a request that crashes its instance from crashing all of them.
+const maxResends = 2
+
+var errInstanceReplaced = errors.New("the instance was replaced before it responded")
+
+// destination is where one attempt goes. It counts as in flight until done is called.
+type destination struct {
+	target *target
+	// instanceView is the target's state when it was chosen.
+	instanceView
+	// owner is the Trivet-Owner header, or empty if the request has no key.
+	owner string
+	// replaced is closed when another instance should serve the request.
+	replaced <-chan struct{}
+	done     func()
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	var key string
+	if t.key != nil {
+		key = t.key(r)
+	}
+	body := routebody.NewOutgoing(r)
+	defer body.Finish()
+	began := time.Now()
+	var failure error
+	for resends := 0; ; {
+		to, err := t.await(r, key, began, failure)
+		if err != nil {
+			return nil, err
+		}
+		resp, err := t.send(r, body, to)
+		if err == nil {
+			return resp, nil
+		}
+		failure = fmt.Errorf("instance %s of pool %s: %w", to.Address, t.p.name, err)
+		if r.Context().Err() != nil {
+			return nil, failure
+		}
+		t.mu.Lock()
+		t.targets.failed(to.target, isDialError(err))
+		t.mu.Unlock()
+		if !isDialError(err) {
+			if resends++; resends > maxResends || !isIdempotent(r) || !body.Replayable() {
+				return nil, failure
+			}
+			began = time.Now() // the attempt may have taken long
+		}
+		if !body.Rewind() {
+			return nil, failure
+		}
+	}
+}
+
+// await waits for a destination. failure is the error of the previous attempt, if any.
+func (t *PoolTransport) await(r *http.Request, key string, began time.Time, failure error) (*destination, error) {
+	for {
+		if t.life.Err() != nil {
+			return nil, context.Cause(t.life)
+		}
+		t.mu.Lock()
+		left := t.routes.maxWait() - time.Since(began)
+		var to *destination
+		if left > 0 || failure == nil {
+			to = t.choose(r, key)
+		}
+		changed, cause := t.changed, cmp.Or(failure, t.reportErr)
+		t.mu.Unlock()
+		if to != nil {
+			return to, nil
+		}
+		if left > 0 && r.Context().Err() == nil {
+			select {
+			case <-changed:
+			case <-time.After(min(left, routeRetry)):
+			case <-r.Context().Done():
+			}
+			continue
+		}
+		err := fmt.Errorf("%w in pool %s", ErrNoInstance, t.p.name)
+		if cause != nil {
+			// The cause is text only: its outcome, such as ErrUnknown, is not that of this request.
+			err = fmt.Errorf("%w (%v)", err, cause)
+		}
+		if r.Context().Err() != nil {
+			err = fmt.Errorf("%w: %w", err, context.Cause(r.Context()))
+		}
+		return nil, err
+	}
+}
+
+// choose returns a destination, or nil if the request must wait. The caller must hold mu, so that a
+// report counts every request that was routed by an earlier view.
+func (t *PoolTransport) choose(r *http.Request, key string) *destination {
+	if t.targets.stale {
+		t.targets.rebuild(t.routes.ttl)
+	}
+	var to destination
+	var partition int
+	var token uint64
+	if key == "" {
+		if to.target = t.targets.pick(); to.target == nil {
+			return nil
+		}
+		to.replaced = to.target.removed.Done()
+	} else {
+		if t.routes.partitions == 0 {
+			return nil
+		}
+		partition = PartitionOf(key, t.routes.partitions)
+		part := t.routes.part(partition)
+		// If the release is overdue, this view is stale, and the last known owner is the best guess.
+		moving := part.releasing && time.Since(part.releasingSince) < t.routes.handover+time.Second
+		if to.target = t.targets.byID[part.owner]; to.target == nil || moving || time.Since(to.target.failedAt) < routeRetry {
+			return nil
+		}
+		to.owner, to.replaced = ownerHeaderValue(t.p.name, partition, part.token), t.routes.replaced(partition, part.token)
+		if r.Header.Get("Upgrade") == "" { // a handover does not wait for the end of a WebSocket
+			token = part.token
+			t.inFlight[token]++
+		}
+	}
+	to.instanceView = to.target.instanceView
+	to.target.inFlight++
+	to.done = sync.OnceFunc(func() {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		if to.target.inFlight--; to.target.inFlight == 0 && to.target.State != InstanceReady {
+			notify(t.reportDue)
+		}
+		if token == 0 {
+			return
+		}
+		if t.inFlight[token]--; t.inFlight[token] == 0 {
+			delete(t.inFlight, token)
+			if t.routes.part(partition).releasing {
+				notify(t.reportDue)
+			}
+		}
+	})
+	return &to
+}
+
+// send makes one attempt.
+func (t *PoolTransport) send(r *http.Request, body *routebody.Outgoing, to *destination) (*http.Response, error) {
+	ctx, cancel := context.WithCancelCause(r.Context())
+	done := func() {
+		cancel(nil)
+		to.done()
+	}
+	out := r.Clone(ctx)
+	out.Body, out.Trailer = body.Next(), r.Trailer // the caller fills in trailers while the body is read
+	out.Host, out.URL.Host = cmp.Or(r.Host, r.URL.Host), to.Address
+	out.Close = out.Close || to.State != InstanceReady
+	if out.Header == nil {
+		out.Header = http.Header{}
+	}
+	out.Header.Del(routeHeader)
+	if out.Header.Del(ownerHeader); to.owner != "" {
+		out.Header.Set(ownerHeader, to.owner)
+	}
+	// Either the response arrives or the attempt is abandoned, whichever sets decided first.
+	var decided atomic.Bool
+	if isIdempotent(r) && body.Replayable() {
+		go abandonOn(ctx, to.replaced, &decided, func() { cancel(errInstanceReplaced) })
+	}
+	resp, err := t.base.RoundTrip(out)
+	if !decided.CompareAndSwap(false, true) {
+		if err == nil {
+			_ = resp.Body.Close()
+		}
+		err = errInstanceReplaced
+	}
+	if err != nil {
+		done()
+		return nil, err
+	}
+	resp.Request = r
+	tracked := &trackedBody{resp.Body, done}
+	if conn, ok := resp.Body.(io.Writer); ok { // the connection was upgraded
+		resp.Body = struct {
+			io.ReadCloser
+			io.Writer
+		}{tracked, conn}
+	} else if resp.Body == http.NoBody {
+		done()
+	} else {
+		resp.Body = tracked
+	}
+	context.AfterFunc(ctx, to.done) // a canceled request is over even if its body is never closed
+	return resp, nil
+}
+
+// trackedBody calls done when a response body ends or is closed.
+type trackedBody struct {
+	io.ReadCloser
+	done func()
+}
+
+func (b *trackedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err != nil {
+		b.done()
+	}
+	return n, err
+}
+
+func (b *trackedBody) Close() error {
+	defer b.done()
+	return b.ReadCloser.Close()
+}

@@ -1,0 +1,142 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+const (
+	// targetBackoff is how long an instance is avoided after a connection to it has failed.
+	targetBackoff = time.Second
+	// maxCompared bounds the number of instances that are compared for one request.
+	maxCompared = 16
+)
+
+// target is an instance as a PoolTransport sees it.
+type target struct {
+	instanceView
+	inFlight int
+	failedAt time.Time
+	// removed is canceled once the instance is no longer used, which retries requests that hang there.
+	removed context.Context
+	remove  context.CancelFunc
+	// lostAt is when it vanished from the pool without a drain.
+	lostAt time.Time
+}
+
+// targets balances requests over a pool's instances. It is guarded by the transport's mutex.
+type targets struct {
+	zone string
+	byID map[string]*target
+	// lost has, by address, the instances that vanished without a drain. While they outnumber the ready
+	// ones, they have more likely lost contact with Trivet than died, and keep receiving requests.
+	lost map[string]*target
+	// local and all are the candidates. They must be rebuilt if stale is set.
+	local, all []*target
+	stale      bool
+}
+
+// update records an instance's new state, which is the zero value if it has left.
+func (ts *targets) update(id string, in instanceView) {
+	ts.stale = true
+	t := ts.byID[id]
+	if t != nil && t.Address != in.Address {
+		delete(ts.byID, id)
+		if t.State == InstanceReady {
+			t.lostAt = time.Now()
+			ts.lost[t.Address] = t
+		}
+		t = nil
+	}
+	if in.Address == "" {
+		return
+	}
+	if t == nil {
+		t = ts.lost[in.Address]
+		delete(ts.lost, in.Address)
+	}
+	if t == nil {
+		t = new(target)
+	}
+	if t.removed == nil || t.removed.Err() != nil {
+		t.removed, t.remove = context.WithCancel(context.Background())
+	}
+	t.instanceView, t.lostAt = in, time.Time{}
+	ts.byID[id] = t
+}
+
+// rebuild selects the candidates. Leases that end for one reason end within one ttl, so a lost
+// instance that is not needed by then is forgotten.
+func (ts *targets) rebuild(ttl time.Duration) {
+	ts.stale, ts.local, ts.all = false, ts.local[:0], ts.all[:0]
+	for _, t := range ts.byID {
+		if t.State == InstanceReady {
+			ts.all = append(ts.all, t)
+		}
+	}
+	for address, t := range ts.lost {
+		if t.removed.Err() != nil && time.Since(t.lostAt) > 2*ttl {
+			delete(ts.lost, address)
+		}
+	}
+	keep := len(ts.lost) > len(ts.all)
+	for _, t := range ts.lost {
+		if !keep {
+			t.remove()
+			continue
+		}
+		if t.removed.Err() != nil {
+			t.removed, t.remove = context.WithCancel(context.Background())
+		}
+		ts.all = append(ts.all, t)
+	}
+	for _, t := range ts.all {
+		if ts.zone != "" && t.Zone == ts.zone {
+			ts.local = append(ts.local, t)
+		}
+	}
+}
+
+// failed records a failed connection. A lost instance that refuses connections has died.
+func (ts *targets) failed(t *target, unreachable bool) {
+	t.failedAt = time.Now()
+	if unreachable && ts.lost[t.Address] == t && len(ts.all) > 1 {
+		delete(ts.lost, t.Address)
+		ts.stale = true
+	}
+}
+
+// pick returns the best instance for a request without a key, or nil if there is none.
+func (ts *targets) pick() *target {
+	healthy := func(t *target) bool { return time.Since(t.failedAt) >= targetBackoff }
+	if t := leastLoaded(ts.local, healthy); t != nil {
+		return t
+	}
+	if t := leastLoaded(ts.all, healthy); t != nil {
+		return t
+	}
+	return leastLoaded(ts.all, func(t *target) bool { return time.Since(t.failedAt) >= routeRetry })
+}
+
+// leastLoaded returns the usable instance with the fewest requests in flight for its weight. Ties
+// are broken at random, in proportion to weight.
+func leastLoaded(all []*target, usable func(*target) bool) (best *target) {
+	start, compared, tied := rand.IntN(max(len(all), 1)), 0, 0
+	for i := 0; i < len(all) && compared < maxCompared; i++ {
+		t := all[(start+i)%len(all)]
+		if !usable(t) {
+			continue
+		}
+		compared++
+		switch {
+		case best == nil || t.inFlight*best.Weight < best.inFlight*t.Weight:
+			best, tied = t, t.Weight
+		case t.inFlight*best.Weight == best.inFlight*t.Weight:
+			if tied += t.Weight; rand.IntN(tied) < t.Weight {
+				best = t
+			}
+		}
+	}
+	return best
+}

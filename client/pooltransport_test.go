@@ -1,0 +1,269 @@
+package client_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/trivettest"
+)
+
+// pipeNetwork connects a PoolTransport to HTTP servers in memory, so that tests run in virtual time.
+type pipeNetwork struct {
+	t        *testing.T
+	services sync.Map // of *pipeService, by address
+}
+
+// pipeService is an instance. It responds with its ID, the Trivet-Owner header and the body.
+type pipeService struct {
+	*client.PoolMember
+	server   *http.Server
+	conns    chan net.Conn
+	closed   chan struct{}
+	received atomic.Int64
+	// proceed ends one request to /slow.
+	proceed chan struct{}
+}
+
+func (s *pipeService) Addr() net.Addr { return &net.TCPAddr{} }
+func (s *pipeService) Close() error   { close(s.closed); return nil }
+
+func (s *pipeService) Accept() (net.Conn, error) {
+	select {
+	case conn := <-s.conns:
+		return conn, nil
+	case <-s.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (s *pipeService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	s.received.Add(1)
+	switch r.URL.Path {
+	case "/abort":
+		panic(http.ErrAbortHandler)
+	case "/slow":
+		select {
+		case <-s.proceed:
+		case <-r.Context().Done():
+		}
+	}
+	fmt.Fprintf(w, "%s %s %s", s.ID(), r.Header.Get("Trivet-Owner"), body)
+}
+
+func (n *pipeNetwork) start(p *client.Pool, number int, in client.Instance) *pipeService {
+	s := &pipeService{conns: make(chan net.Conn), closed: make(chan struct{}), proceed: make(chan struct{})}
+	in.ID, in.Address, in.Linger = fmt.Sprint("i", number), fmt.Sprintf("127.0.0.%d:80", number+1), -1
+	var err error
+	s.PoolMember, err = p.Join(n.t.Context(), in)
+	require.NoError(n.t, err)
+	s.server = &http.Server{Handler: s}
+	go s.server.Serve(s)
+	n.t.Cleanup(func() { s.server.Close() })
+	n.services.Store(in.Address, s)
+	time.Sleep(2 * time.Second) // virtual: the pool settles
+	return s
+}
+
+func (n *pipeNetwork) dial(_ context.Context, _, address string) (net.Conn, error) {
+	found, _ := n.services.Load(address)
+	s := found.(*pipeService)
+	near, far := net.Pipe()
+	select {
+	case s.conns <- far:
+		return near, nil
+	case <-s.closed:
+		return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+	}
+}
+
+type poolCaller struct{ *http.Client }
+
+func (n *pipeNetwork) caller(p *client.Pool, zone string) poolCaller {
+	base := &http.Transport{DialContext: n.dial}
+	transport := p.Transport(client.TransportOptions{Zone: zone, Base: base, Key: func(r *http.Request) string { return r.URL.Query().Get("key") }})
+	n.t.Cleanup(func() {
+		_ = transport.Close()
+		base.CloseIdleConnections()
+	})
+	return poolCaller{&http.Client{Transport: transport}}
+}
+
+// call returns the response body, or the error's text.
+func (c poolCaller) call(method, path string, body io.Reader) string {
+	r, _ := http.NewRequest(method, "http://b"+path, body)
+	r.Header.Set("Trivet-Owner", "forged")
+	resp, err := c.Do(r)
+	if err != nil {
+		return err.Error()
+	}
+	defer resp.Body.Close()
+	text, _ := io.ReadAll(resp.Body)
+	return strings.TrimSpace(string(text))
+}
+
+// begin sends a GET request in the background, and returns once it blocks.
+func (c poolCaller) begin(path string) <-chan string {
+	result := make(chan string, 1)
+	go func() { result <- c.call("GET", path, nil) }()
+	time.Sleep(100 * time.Millisecond) // virtual
+	return result
+}
+
+// spread counts the responses to 200 requests.
+func (c poolCaller) spread() map[string]int {
+	counts := map[string]int{}
+	for range 200 {
+		counts[c.call("GET", "/", nil)]++
+	}
+	return counts
+}
+
+func withNetwork(t *testing.T, s client.PoolSettings, f func(*testing.T, *trivettest.Cluster, *client.Pool, *pipeNetwork)) {
+	t.Parallel()
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		f(t, cluster, pool(t, open(t, cluster.Config()), s), &pipeNetwork{t: t})
+	}, trivettest.Nodes(1))
+}
+
+func TestTransportPrefersIdleInstancesInItsZone(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		anywhere, west := n.caller(p, ""), n.caller(p, "west")
+		early := anywhere.begin("/slow") // it waits for the first instance
+		one := n.start(p, 1, client.Instance{Zone: "east"})
+		two := n.start(p, 2, client.Instance{Zone: "west", Weight: 9})
+		require.Equal(t, map[string]int{"i2": 200}, anywhere.spread(), "i1 has a request in flight")
+		one.proceed <- struct{}{}
+		require.Equal(t, "i1", <-early)
+		counts := anywhere.spread()
+		require.Len(t, counts, 2)
+		require.Greater(t, counts["i2"], 2*counts["i1"])
+
+		require.Equal(t, map[string]int{"i2": 200}, west.spread())
+		two.server.Close()
+		synctest.Wait()
+		require.Equal(t, "i1  once", west.call("POST", "/", io.MultiReader(strings.NewReader("once"))), "an unsent body is retried")
+		require.Equal(t, map[string]int{"i1": 200}, west.spread())
+	})
+}
+
+func TestTransportRetriesOnlyIdempotentRequests(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		one, c := n.start(p, 1, client.Instance{}), n.caller(p, "")
+		for _, tt := range []struct {
+			method, key string
+			body        io.Reader
+			attempts    int64
+		}{
+			{"POST", "", strings.NewReader("x"), 1},
+			{"POST", "k", strings.NewReader("x"), 3},
+			{"POST", "k", io.MultiReader(strings.NewReader("x")), 1},
+			{"GET", "", nil, 3},
+		} {
+			r, _ := http.NewRequest(tt.method, "http://b/abort", tt.body)
+			if tt.key != "" {
+				r.Header.Set("Idempotency-Key", tt.key)
+			}
+			_, err := c.Do(r)
+			require.ErrorContains(t, err, "instance 127.0.0.2:80 of pool b")
+			require.Equal(t, tt.attempts, one.received.Swap(0), "%+v", tt)
+		}
+	})
+}
+
+// The write of a request in flight must still pass its guard, so the partition waits for it, and new
+// requests wait for the partition.
+func TestTransportLosesNoRequestInAHandover(t *testing.T) {
+	withNetwork(t, client.PoolSettings{Partitions: 1}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		one, two := n.start(p, 1, client.Instance{AwaitFollowers: true}), n.start(p, 2, client.Instance{})
+		c := n.caller(p, "")
+		owner := func() string {
+			o, err := p.Owner(t.Context(), "k")
+			require.NoError(t, err)
+			return fmt.Sprintf("%s b/0=%d", o.Instance, o.Token)
+		}
+		first, slow := owner(), c.begin("/slow?key=k")
+		drained := make(chan error, 1)
+		go func() { drained <- one.Drain(t.Context()) }()
+		time.Sleep(time.Second) // virtual
+		held := c.begin("/?key=k")
+		time.Sleep(6 * time.Second) // virtual
+		require.Equal(t, first, owner())
+		require.Empty(t, held)
+		one.proceed <- struct{}{}
+		require.Equal(t, first, <-slow)
+		require.NoError(t, <-drained)
+		require.Equal(t, owner(), <-held)
+
+		// An unreachable owner's token goes to no other instance.
+		n.start(p, 3, client.Instance{})
+		two.server.Close()
+		require.Contains(t, c.call("GET", "/?key=k", nil), client.ErrNoInstance.Error())
+	})
+}
+
+func TestADrainWaitsOnlyForItsOwnRequests(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		one, c := n.start(p, 1, client.Instance{}), n.caller(p, "")
+		slow := c.begin("/slow")
+		n.start(p, 2, client.Instance{})
+		n.start(p, 3, client.Instance{})
+		done := func(id string) bool {
+			status, err := p.Drain(t.Context(), id, time.Second)
+			require.NoError(t, err)
+			return status.Done()
+		}
+		require.False(t, done("i1"))
+		require.True(t, done("i2"))
+		require.Equal(t, map[string]int{"i3": 200}, c.spread())
+		one.proceed <- struct{}{}
+		require.Equal(t, "i1", <-slow)
+		require.True(t, done("i1"))
+	})
+}
+
+func TestTransportSurvivesLossOfContact(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, cluster *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		instances, instanceGate := gated(t, cluster)
+		callers, callerGate := gated(t, cluster)
+		for i := range 3 {
+			n.start(instances.Pool("b"), i+1, client.Instance{})
+		}
+		c := n.caller(callers.Pool("b"), "")
+		keyed := c.call("GET", "/?key=k", nil)
+		callerGate.close()
+		time.Sleep(time.Minute) // virtual
+		require.Len(t, c.spread(), 3)
+		require.Equal(t, keyed, c.call("GET", "/?key=k", nil))
+
+		callerGate.open()
+		time.Sleep(10 * time.Second) // virtual
+		instanceGate.close()
+		time.Sleep(time.Minute) // virtual: the leases expire one by one
+		require.Len(t, c.spread(), 3)
+	})
+}
+
+func TestTransportAbandonsAHungOwner(t *testing.T) {
+	withNetwork(t, client.PoolSettings{Partitions: 1}, func(t *testing.T, cluster *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		paused, g := gated(t, cluster)
+		n.start(paused.Pool("b"), 1, client.Instance{})
+		close(n.start(p, 2, client.Instance{}).proceed)
+		hung := n.caller(p, "").begin("/slow?key=k")
+		g.close()
+		require.Regexp(t, `^i2 b/0=\d+$`, <-hung)
+	})
+}
