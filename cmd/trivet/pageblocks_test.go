@@ -53,7 +53,7 @@ func (b pageBlock) prompts() (list []prompted) {
 // pagePorts are those that the pages name. A test's cluster has others, for tests run beside each
 // other, and beside a cluster of the developer's.
 var pagePorts = []string{
-	"7071", "7072", "7073", "7074", "8080", "8081", "8082", "9001", "9002", "9003",
+	"7071", "7072", "7073", "7074", "8080", "8081", "8082", "9001", "9002", "9003", "9004",
 	"7171", "7172", "7173", "7174", "2379", "2380", "2381",
 }
 

@@ -61,11 +61,14 @@ var pages = []page{
 		"age-keygen ": {needs: "age-keygen"},
 	}},
 	{file: "docs/pools.md", begins: "make cluster", scenes: map[string]scene{
-		"PATH=":               {needs: "haproxy", without: "PATH=$PWD/bin:$PATH; trivet pool create carts"},
-		"$ curl -X PUT":       {needs: "haproxy"},
-		"trivet pool haproxy": {needs: "haproxy", after: `kill -0 $balancer && [ "$(jobs -r | grep -c 'haproxy -f')" = 1 ]`},
-		"backend carts":       {needs: "haproxy"},
-		"$ bash keep.sh":      {after: "! trivet pool describe carts | grep 127.0.0.1:9003"},
+		"PATH=":                 {needs: "haproxy", without: "PATH=$PWD/bin:$PATH; trivet pool create carts"},
+		"$ curl -X PUT":         {needs: "haproxy"},
+		"trivet pool haproxy":   {needs: "haproxy", after: `kill -0 $balancer && [ "$(jobs -r | grep -c 'haproxy -f')" = 1 ]`},
+		"$ trivet pool drain":   {needs: "haproxy"},
+		"cat > nginx.conf":      {needs: "nginx", before: nginxInstances},
+		"$ curl 127.0.0.1:8081": {needs: "nginx", after: nginxFollows},
+		"backend carts":         {needs: "haproxy"},
+		"$ bash keep.sh":        {after: "! trivet pool describe carts | grep 127.0.0.1:9003"},
 	}},
 	{file: "docs/security.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"trivet token join > t\n": {after: "trivet status | grep 'n4 *follower *ok'"},
@@ -85,6 +88,13 @@ var pages = []page{
 	{file: "tools/etcdsuites/README.md", begins: dry},
 	{file: "jepsen-lite/README.md", begins: dry},
 }
+
+// The nginx recipe gets its own instance, so that it does not need HAProxy. A drain must then reach nginx.
+const (
+	nginxInstances = `trivet pool run carts --address 127.0.0.1:9004 --id extra --linger 0s -- serviceb --listen 127.0.0.1:9004 &
+soon trivet get pools/carts/instances/extra; soon curl -f -X PUT '127.0.0.1:9004/carts/ann/items/apple?quantity=2'`
+	nginxFollows = `trivet pool drain carts extra && { ! grep 127.0.0.1:9004 carts.servers || [ "$(wc -l < carts.servers)" = 1 ]; }`
+)
 
 // dry has make say what it would do, for a page whose commands take hours.
 const dry = `make() { command make -n "$@"; }`

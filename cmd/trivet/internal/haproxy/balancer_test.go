@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -28,7 +29,6 @@ type balancer struct {
 	t        *testing.T
 	dir      string
 	settings Settings
-	balance  string // another way than the usual one
 	process  *exec.Cmd
 	exited   chan struct{}
 	http     *http.Client
@@ -45,7 +45,7 @@ func startBalancer(t *testing.T, change func(*Settings)) *balancer {
 	b := &balancer{t: t, dir: dir, settings: Settings{
 		Socket: filepath.Join(dir, "admin.sock"), StateFile: filepath.Join(dir, "state"), MapDir: dir,
 		Backends: []Backend{{Pool: "p", Name: "back", Prefix: "s"}},
-		Slots:    4, Bind: "127.0.0.1:1", Health: "/healthz",
+		Slots:    4, Bind: "127.0.0.1:1", Health: "/healthz", HealthTimeout: 5 * time.Second,
 	}}
 	if change != nil {
 		change(&b.settings)
@@ -66,9 +66,6 @@ func (b *balancer) configure() {
 	var text strings.Builder
 	require.NoError(b.t, b.settings.Write(&text))
 	config := strings.Replace(text.String(), "bind "+b.settings.Bind, "bind "+filepath.Join(b.dir, "front.sock"), 1)
-	if b.balance != "" {
-		config = strings.Replace(config, "balance roundrobin", "balance "+b.balance, 1)
-	}
 	require.NoError(b.t, os.WriteFile(filepath.Join(b.dir, "cfg"), []byte(config), 0o600))
 	for _, p := range b.settings.Backends { // as Open does
 		f, err := os.OpenFile(filepath.Join(b.dir, p.Pool+".map"), os.O_CREATE, 0o600)
@@ -109,12 +106,25 @@ func (b *balancer) start(program string, args ...string) {
 	}
 }
 
-// reload starts another HAProxy, which takes over from the present one.
-func (b *balancer) reload() {
-	old := b.exited
-	b.start(b.process.Path, "-x", b.settings.Socket, "-sf", fmt.Sprint(b.process.Process.Pid))
+// replace starts another HAProxy, which takes over. The channel is closed when the old one exits.
+func (b *balancer) replace() <-chan struct{} {
+	old, exited := b.process.Process, b.exited
+	b.t.Cleanup(func() { old.Kill() })
+	b.start(b.process.Path, "-x", b.settings.Socket, "-sf", fmt.Sprint(old.Pid))
 	b.http.CloseIdleConnections() // for which the old one would wait
-	await(b.t, old)
+	return exited
+}
+
+func (b *balancer) reload() { await(b.t, b.replace()) }
+
+// edit changes the configuration and reloads.
+func (b *balancer) edit(old, new string) {
+	path := filepath.Join(b.dir, "cfg")
+	config, err := os.ReadFile(path)
+	require.NoError(b.t, err)
+	require.Contains(b.t, string(config), old)
+	require.NoError(b.t, os.WriteFile(path, []byte(strings.Replace(string(config), old, new, 1)), 0o600))
+	b.reload()
 }
 
 func (b *balancer) stop() {
@@ -152,6 +162,16 @@ func (b *balancer) get(path string, header ...string) (instance, said string) {
 	return resp.Header.Get("Instance"), string(body)
 }
 
+// begin sends a request in the background, on its own connection. The result is "INSTANCE: RESPONSE".
+func (b *balancer) begin(path string, header ...string) <-chan string {
+	result := make(chan string, 1)
+	go func() {
+		name, said := b.get(path, append(header, "Connection", "close")...)
+		result <- strings.TrimSpace(name + ": " + said)
+	}()
+	return result
+}
+
 // answering returns which instances answer so many requests.
 func (b *balancer) answering(requests int) map[string]int {
 	b.t.Helper()
@@ -169,11 +189,29 @@ type backend struct {
 	*httptest.Server
 	// began gets one for each request to /slow; it goes on when finish has one.
 	began, finish chan struct{}
+	// health is the status of /healthz, or 0 for 200.
+	health atomic.Int32
+}
+
+var lastHost atomic.Uint32
+
+// listenAtOwnHost listens at a loopback address other than 127.0.0.1, if the system has any.
+func listenAtOwnHost(t *testing.T) net.Listener {
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", 2+lastHost.Add(1)%250))
+	if err != nil {
+		l, err = net.Listen("tcp", "127.0.0.1:0")
+	}
+	require.NoError(t, err)
+	return l
 }
 
 func startBackend(t *testing.T, name string) *backend {
 	in := &backend{name: name, began: make(chan struct{}, 16), finish: make(chan struct{}, 16)}
-	in.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	in.Server = &httptest.Server{Listener: listenAtOwnHost(t), Config: new(http.Server)}
+	in.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if status := in.health.Load(); status != 0 && r.URL.Path == "/healthz" {
+			w.WriteHeader(int(status))
+		}
 		body, _ := io.ReadAll(r.Body)
 		if r.URL.Path == "/slow" {
 			in.began <- struct{}{}
@@ -184,7 +222,8 @@ func startBackend(t *testing.T, name string) *backend {
 		}
 		w.Header().Set("Instance", name)
 		fmt.Fprintf(w, "%s %s %s", body, r.Header.Get("Trivet-Owner"), r.Header.Get("Idempotency-Key"))
-	}))
+	})
+	in.Start()
 	t.Cleanup(func() {
 		in.CloseClientConnections()
 		in.Close()
@@ -201,25 +240,26 @@ func (in *backend) key(state string) Key {
 
 func (in *backend) gone() Key { return Key{Name: "instances/" + in.name} }
 
-var exists = Key{"settings", []byte(`{"partitions":256}`)}
+var exists = Key{"settings", []byte(`{"partitions":256,"ttl_ms":60000}`)}
 
 // following is a Follower at work.
 type following struct {
 	t        *testing.T
 	changes  chan Change
-	applied  chan uint64
+	reports  chan Report
+	last     Report // the one that until has accepted
 	revision uint64
 	log      *strings.Builder
 	stop     func()
 }
 
 func (b *balancer) follow() *following {
-	f := &following{t: b.t, changes: make(chan Change), applied: make(chan uint64, 1024), log: new(strings.Builder)}
+	f := &following{t: b.t, changes: make(chan Change), reports: make(chan Report, 1024), log: new(strings.Builder)}
 	follower := New(Config{
 		Socket: b.settings.Socket, Backends: b.settings.Backends, StateFile: b.settings.StateFile, MapDir: b.settings.MapDir,
-		Applied: func(_ string, revision uint64) {
+		Report: func(_ string, r Report) {
 			select {
-			case f.applied <- revision:
+			case f.reports <- r:
 			default: // nobody looks
 			}
 		},
@@ -261,7 +301,17 @@ func (f *following) say(keys ...Key) {
 // await waits until HAProxy is as it was last told.
 func (f *following) await() {
 	f.t.Helper()
-	for await(f.t, f.applied) != f.revision {
+	f.until(func(r Report) bool { return r.Settled == f.revision })
+}
+
+// until waits for a report that meets the condition.
+func (f *following) until(ok func(Report) bool) {
+	f.t.Helper()
+	for end := time.Now().Add(timeout); ; {
+		if f.last = await(f.t, f.reports); ok(f.last) {
+			return
+		}
+		require.True(f.t, time.Now().Before(end), "the last report is %+v", f.last)
 	}
 }
 
@@ -270,7 +320,7 @@ func (f *following) again() {
 	f.t.Helper()
 	for {
 		select {
-		case <-f.applied:
+		case <-f.reports:
 			continue
 		default:
 		}
@@ -296,7 +346,7 @@ func TestADrainWaitsForTheRequestsUnderWay(t *testing.T) {
 	f.say(one.key("drained"))
 	require.Eventually(t, func() bool { return b.answering(4)["other"] == 4 }, timeout, time.Millisecond)
 	for range 3 { // looked after, and not applied
-		require.Less(t, await(t, f.applied), f.revision)
+		require.Less(t, await(t, f.reports).Settled, f.revision)
 	}
 	one.finish <- struct{}{}
 	require.Equal(t, "one", await(t, answered))

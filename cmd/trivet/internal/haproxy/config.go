@@ -3,12 +3,15 @@ package haproxy
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"text/template"
+	"time"
 	"unicode"
 )
 
@@ -24,11 +27,15 @@ type Settings struct {
 	Bind string
 	// Health is the health check path.
 	Health string
+	// HealthTimeout is how long a health check may take.
+	HealthTimeout time.Duration
 	// Key is the HAProxy expression for the routing key, such as req.hdr(X-Key). If it is empty, requests
 	// go to any instance.
 	Key string
 	// RetryBroken retries aborted requests. The service must deduplicate them by Idempotency-Key.
 	RetryBroken bool
+	// Wait holds a request with a key while its partition moves or its owner is down. RetryBroken implies it.
+	Wait bool
 }
 
 // check refuses the usual mistakes that HAProxy would read as something else. Whether Key is a valid expression is for HAProxy to say.
@@ -47,6 +54,10 @@ func (s Settings) check() error {
 		return errors.New("the path of HAProxy's socket is empty")
 	case !strings.HasPrefix(s.Health, "/") || strings.ContainsFunc(s.Health, endsWord):
 		return fmt.Errorf("%q is not a path for health checks, such as /healthz", s.Health)
+	case s.HealthTimeout < time.Millisecond || s.HealthTimeout > time.Hour:
+		return fmt.Errorf("the health check timeout %v is not between 1ms and 1h", s.HealthTimeout)
+	case s.Wait && s.Key == "":
+		return errors.New("waiting for an owner requires a routing key")
 	case s.Key != "" && s.MapDir == "":
 		return errors.New("routing by key requires a map directory")
 	case strings.ContainsFunc(s.Key, unicode.IsControl):
@@ -70,19 +81,46 @@ func (s Settings) Write(w io.Writer) error {
 	if err != nil || perr != nil {
 		return fmt.Errorf("%q is not HOST:PORT", s.Bind)
 	}
+	s.Key, s.Wait = canonicalKey(s.Key), s.Key != "" && (s.Wait || s.RetryBroken)
+	type section struct {
+		Backend
+		Bind, Map, Route, Slots string
+	}
+	var sections []section
+	for i, b := range s.Backends {
+		bind := net.JoinHostPort(host, strconv.Itoa(first+i))
+		sections = append(sections, section{b, bind, filepath.Join(s.MapDir, b.Pool+".map"), s.routeAddress(b), slotsLine(b.Prefix, strconv.Itoa(s.Slots))})
+	}
 	return configuration.Execute(w, struct {
 		Settings
-		BindAt func(i int) string
-		MapOf  func(pool string) string
-	}{s,
-		func(i int) string { return net.JoinHostPort(host, strconv.Itoa(first+i)) },
-		func(pool string) string { return filepath.Join(s.MapDir, pool+".map") },
-	})
+		Sections []section
+	}{s, sections})
 }
 
+// routeAddress is where HAProxy connects to itself. An abstract socket also works after chroot.
+func (s Settings) routeAddress(b Backend) string {
+	if runtime.GOOS != "linux" {
+		return "unix@" + s.Socket + "." + b.Name
+	}
+	return fmt.Sprintf("abns@trivet-%08x", crc32.ChecksumIEEE([]byte(s.Socket+" "+b.Name)))
+}
+
+const (
+	// slotHost is never resolved. HAProxy restores a server's address only if it has a host name.
+	slotHost = "slot.invalid"
+)
+
+func slotsLine(prefix, count string) string {
+	return "server-template " + prefix + " " + count + " " + slotHost + ":1 init-addr last,127.0.0.1 disabled"
+}
+
+// HAProxy evaluates rules once per request, not per retry. To wait for an owner, a request therefore
+// passes through HAProxy twice: the second pass responds with 425 until there is an owner, and the first
+// retries. Only a request that fits HAProxy's buffer can be retried.
 var configuration = template.Must(template.New("").Parse(`# HAProxy ` + oldest + ` or later, with "trivet pool haproxy" beside it, which fills the slots.
 global
     # Keep the user, group, chroot and log that your system's configuration has.
+    # For trivet-haproxy.service, add "group haproxy" to the socket.
     stats socket {{.Socket}} mode 660 level admin expose-fd listeners
 {{- if .StateFile}}
     # Written by "trivet pool haproxy": a reload, or a start without Trivet, finds the instances here.
@@ -94,48 +132,103 @@ defaults
     timeout connect 1s
     timeout client 30s
     timeout server 30s
+    # WebSockets may be idle for this long.
+    timeout tunnel 1h
     # A reload closes no connection that a caller is about to use.
     option idle-close-on-response
-{{- if .StateFile}}
+{{range .Sections}}
+frontend {{.Name}}:in
+    bind {{.Bind}}
+    option forwardfor
+    # Only HAProxy and the instances may set these headers.
+    http-request del-header Trivet-Routed
+{{- if $.RetryBroken}}
+    http-request set-header Idempotency-Key %[uuid] unless { req.hdr(Idempotency-Key) -m found }
+{{- end}}
+{{- if or $.RetryBroken $.Wait}}
+    # A request can be retried only if all of it is in the buffer.
+    http-request wait-for-body time 10s if { req.hdr_val(content-length) 1:8192 }
+{{- end}}
+{{- if $.Wait}}
+    use_backend {{.Name}}:wait if { {{$.Key}} -m len gt 0 }
+{{- end}}
+    default_backend {{.Name}}
+{{if $.Wait}}
+# Retries a request with a key until its partition has an owner.
+backend {{.Name}}:wait
+    # Counts requests in flight by partition, so that a handover can wait for them.
+    stick-table type integer size 8k expire 1m store conn_cur
+    retries 20000
+    retry-on 425{{if $.RetryBroken}} empty-response{{end}}
+    timeout server 1h
+    http-request set-var(txn.hash) {{$.Key}},crc32
+    http-request set-var(txn.wait) str(` + waitKey + `),map({{.Map}},15)
+    http-request set-header Trivet-Route %[var(txn.hash)]:%[date,add(txn.wait)]
+    http-response set-status 503 if { status 425 }
+    server route {{.Route}}
+
+frontend {{.Name}}:route
+    bind {{.Route}}
+    http-request set-var(txn.hash) req.hdr(Trivet-Route),field(1,:)
+    http-request set-var(txn.deadline) req.hdr(Trivet-Route),field(2,:)
+    http-request del-header Trivet-Route
+    acl large req.hdr_val(content-length) gt 8192
+    acl large req.hdr(transfer-encoding) -m found
+    http-request set-var(txn.may_wait) bool(1) if !large { date,sub(txn.deadline) lt 0 }
+    default_backend {{.Name}}
+{{end}}
+backend {{.Name}}
+    balance roundrobin
+{{- if $.StateFile}}
     load-server-state-from-file global
 {{- end}}
-    # A request that did not get through goes to another instance.
-    retries 10
+    # A request that did not get through is retried, on another instance unless it has a token.
+    retries {{if $.Wait}}3{{else}}10{{end}}
     option redispatch 1
-{{- if .RetryBroken}}
-    # So does one that was broken off, whether or not it was applied before. This is right only where
-    # the service passes the header Idempotency-Key on to Trivet with its writes, which are applied once
-    # then. The body must fit tune.bufsize (16 KiB, the headers included).
+{{- if $.RetryBroken}}
+    # So is one that was aborted, even if it was applied. This is safe only if the service passes
+    # the Idempotency-Key header on to Trivet with its writes.
     retry-on conn-failure empty-response
 {{- else}}
     retry-on conn-failure
 {{- end}}
-{{range $i, $b := .Backends}}
-frontend {{$b.Name}}
-    bind {{call $.BindAt $i}}
-{{- if $.RetryBroken}}
-    http-request set-header Idempotency-Key %[uuid] unless { req.hdr(Idempotency-Key) -m found }
-{{- end}}
-    # This header is reserved for requests forwarded between instances.
-    http-request del-header Trivet-Routed
-    default_backend {{$b.Name}}
-
-backend {{$b.Name}}
-    balance roundrobin
     # A draining instance returns 404 and finishes its requests in flight.
     option httpchk GET {{$.Health}}
     http-check disable-on-404
-    timeout check 500ms
-    default-server check inter 500ms fastinter 200ms fall 3{{if $.RetryBroken}} on-marked-down shutdown-sessions{{end}}
+    timeout check {{$.HealthTimeout.Milliseconds}}ms
+    default-server check inter 1s fastinter 500ms downinter 500ms fall 2 rise 1{{if $.RetryBroken}} on-marked-down shutdown-sessions{{end}}
 {{- if $.Key}}
-    # The requests of a key go to the instance that owns its partition, with the guard by which
-    # Trivet refuses the writes of one that owned it before.
+    # A request with a key goes to the owner of its partition, with the token that guards its writes.
+    # It goes to no other instance, even on a retry or if the owner is down.
+{{- if $.Wait}}
+    acl keyed var(txn.hash) -m found
+{{- else}}
+    acl keyed {{$.Key}} -m len gt 0
+    http-request set-var(txn.hash) {{$.Key}},crc32 if keyed
+{{- end}}
+    force-persist if keyed
     http-request del-header Trivet-Owner
-    http-request set-var(txn.partitions) str(` + countKey + `),map({{call $.MapOf $b.Pool}})
-    http-request set-var(txn.partition) {{$.Key}},crc32,mod(txn.partitions)
-    http-request set-var(txn.owner) var(txn.partition),concat(/,txn.partitions),map({{call $.MapOf $b.Pool}})
-    http-request set-header Trivet-Owner {{$b.Pool}}/%[var(txn.partition)]=%[var(txn.owner),field(2,:)] if { var(txn.owner) -m found }
+    http-request set-var(txn.partitions) str(` + countKey + `),map({{.Map}})
+    http-request set-var(txn.partition) var(txn.hash),mod(txn.partitions)
+    http-request set-var(txn.owner) var(txn.partition),concat(/,txn.partitions),map({{.Map}})
+{{- if $.Wait}}
+    acl may_wait var(txn.may_wait) -m found
+    acl owned var(txn.owner) -m found
+    acl moving var(txn.owner) -m end :wait
+    acl upgrade req.hdr(upgrade) -m found
+    http-request track-sc2 var(txn.partition) table {{.Name}}:wait if owned !upgrade !moving || owned !upgrade !may_wait
+    # A handover may have begun just before the request was counted.
+    http-request set-var(txn.owner) var(txn.partition),concat(/,txn.partitions),map({{.Map}})
+    timeout tarpit 50ms
+    http-request tarpit deny_status 425 if may_wait !owned || may_wait moving
+    # Status 425 is reserved for retries. It replaces the 503 for an owner that refuses connections.
+    http-response set-var(txn.responded) bool(1)
+    http-response set-status 503 if keyed { status 425 }
+    http-after-response set-status 425 if may_wait owned { status 503 } !{ var(txn.responded) -m found }
+{{- end}}
+    http-request set-header Trivet-Owner {{.Pool}}/%[var(txn.partition)]=%[var(txn.owner),field(2,:)] if { var(txn.owner) -m found }
     use-server %[var(txn.owner),field(1,:)] if { var(txn.owner) -m found }
 {{- end}}
-    server-template {{$b.Prefix}} {{$.Slots}} 127.0.0.1:1 disabled
+    # HAProxy restores a slot's address only if the slot has a host name. This one is never resolved.
+    {{.Slots}}
 {{end}}`))

@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -22,6 +23,7 @@ func TestConfigurations(t *testing.T) {
 		"no file":  func(s *Settings) { s.StateFile = "" },
 		"by key":   func(s *Settings) { s.Key = "path,field(3,/)" },
 		"repeated": func(s *Settings) { s.RetryBroken, s.Key = true, "req.hdr(X-Key)" },
+		"waiting":  func(s *Settings) { s.Wait, s.Key = true, "src" },
 		"several": func(s *Settings) {
 			s.Backends = append(s.Backends[:1:1], Backend{Pool: "q.1-x", Name: "q.1-x", Prefix: "q"})
 			s.Key = "req.hdr(X-Key)"
@@ -38,14 +40,15 @@ func TestConfigurations(t *testing.T) {
 
 func TestSettingsThatCannotWork(t *testing.T) {
 	for says, change := range map[string]func(*Settings){
-		"not HOST:PORT":    func(s *Settings) { s.Bind = "nowhere" },
-		"such as /healthz": func(s *Settings) { s.Health = "" },
-		"without spaces":   func(s *Settings) { s.Socket = "/my files/a.sock" },
-		"map directory":    func(s *Settings) { s.MapDir = "" },
-		"begin a comment":  func(s *Settings) { s.Key += "#x" },
-		"line end":         func(s *Settings) { s.Key += "\r" },
+		"not HOST:PORT":          func(s *Settings) { s.Bind = "nowhere" },
+		"such as /healthz":       func(s *Settings) { s.Health = "" },
+		"without spaces":         func(s *Settings) { s.Socket = "/my files/a.sock" },
+		"requires a routing key": func(s *Settings) { s.Key, s.Wait = "", true },
+		"map directory":          func(s *Settings) { s.MapDir = "" },
+		"begin a comment":        func(s *Settings) { s.Key += "#x" },
+		"control character":      func(s *Settings) { s.Key += "\r" },
 	} {
-		s := Settings{Socket: "/a.sock", MapDir: "/maps", Bind: "127.0.0.1:80", Health: "/healthz", Key: "path"}
+		s := Settings{Socket: "/a.sock", MapDir: "/maps", Bind: "127.0.0.1:80", Health: "/healthz", Key: "path", HealthTimeout: time.Second}
 		require.NoError(t, s.Write(io.Discard))
 		change(&s)
 		require.ErrorContains(t, s.Write(io.Discard), says)

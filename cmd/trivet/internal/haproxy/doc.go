@@ -9,9 +9,13 @@
 //
 //   - Slot assignments are read from HAProxy and matched by address. A restarted Follower changes
 //     only what differs, and external changes are reverted within a second.
-//   - Every response includes HAProxy's process ID. If it changes, all state is read again.
+//   - A map entry never pairs a valid token with another instance's slot: entries are removed before
+//     their slot changes, and the state file is written before the maps.
+//   - Every response identifies HAProxy's process. If it changes, all state is read again, and the
+//     former process is tracked until its requests finish.
 //   - A removed instance gets no new requests, and keeps its slot until those in flight finish.
-//     If no other instance is ready, it stays enabled and is left to the health checks.
+//     If most instances vanish without a drain, they are left to the health checks.
+//   - A failure in one pool never delays another.
 //
 // Start with follower.go (the main loop), followed.go (one pool) and slots.go (slot assignment).
 package haproxy

@@ -13,11 +13,11 @@ import (
 )
 
 const (
-	// checkEvery is the polling interval, and awayEvery the retry interval after a failure.
+	// probeEvery is how often HAProxy is checked for a reload, and checkEvery for any other change.
+	probeEvery = 100 * time.Millisecond
 	checkEvery = time.Second
-	awayEvery  = 100 * time.Millisecond
-	// finishEvery is how often it is asked whether the requests of a drained instance are over.
-	finishEvery = 20 * time.Millisecond
+	// pollEvery is the shortest interval at which requests are counted for a drain or handover.
+	pollEvery = 10 * time.Millisecond
 )
 
 // Config configures a Follower.
@@ -30,10 +30,10 @@ type Config struct {
 	StateFile string
 	// MapDir is the directory for the partition maps, named POOL.map, or empty.
 	MapDir string
-	// Applied is called when HAProxy reflects a revision and the instances drained by then have no
-	// requests in flight, and every second while HAProxy responds. It must not block.
-	Applied func(pool string, revision uint64)
-	Log     *slog.Logger
+	// Report is called after each change of a pool, and every second while HAProxy responds. It must
+	// not block.
+	Report func(pool string, r Report)
+	Log    *slog.Logger
 }
 
 // Backend associates a pool with an HAProxy backend.
@@ -46,13 +46,14 @@ type Backend struct {
 // Follower keeps HAProxy in sync with pools.
 type Follower struct {
 	Config
-	socket   socket
-	followed []*followed
-	process  process // the one whose slots are known; the zero value: none
-	logged   int     // the pid of the one that was last logged
+	socket    socket
+	followed  []*followed
+	processes processes
+	checked   time.Time // when all pools were last verified
 	// states is what HAProxy last said of its servers, and saved what of it is in the state file.
-	states, saved string
-	complaint     string // the last that was logged, which is not repeated
+	states  states
+	saved   string
+	failure string // the last one logged
 }
 
 // New returns a Follower. It does not contact HAProxy.
@@ -68,13 +69,35 @@ func New(c Config) *Follower {
 	return f
 }
 
-// Open creates missing maps and checks that HAProxy is reachable and has slots, without modifying it.
-// Use errors.Is to match this package's errors.
+// Open creates missing maps and checks that HAProxy is reachable and has slots for at least one pool,
+// without modifying it. Use errors.Is to match this package's errors.
 func (f *Follower) Open(ctx context.Context) error {
 	if err := f.MakeMaps(); err != nil {
 		return err
 	}
-	return f.read(ctx)
+	if f.processes.current == nil {
+		f.processes.former = nil
+		for _, identity := range savedProcesses(f.StateFile) {
+			f.processes.former = append(f.processes.former, &tracked{identity: identity})
+		}
+	}
+	if err := f.observe(ctx); err != nil {
+		return err
+	}
+	var failures []error
+	for _, p := range f.followed {
+		if err := f.load(ctx, p); err != nil {
+			failures = append(failures, err)
+		}
+	}
+	if len(failures) == len(f.followed) {
+		return errors.Join(failures...)
+	}
+	f.processes.prune()
+	if len(f.processes.former) > 0 {
+		f.Log.Warn("HAProxy was reloaded while this command was not running: drains wait for the former process to exit")
+	}
+	return nil
 }
 
 // MakeMaps creates missing map files, which HAProxy needs in order to start.
@@ -92,59 +115,47 @@ func (f *Follower) MakeMaps() error {
 	return nil
 }
 
-// Run applies changes until ctx is done. Each pool's changes must arrive in revision order. Failures
-// are logged once and retried.
+// Run applies changes until ctx is done. Each pool's changes must arrive in revision order. Changes
+// that are waiting in the channel's buffer are applied together. Failures are logged once and retried.
 func (f *Follower) Run(ctx context.Context, changes <-chan Change) {
+	defer f.close()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
-		check := false
 		select {
 		case <-ctx.Done():
 			return
 		case c := <-changes:
 			f.take(c)
-			for more := true; more; { // those that came meanwhile go together
-				select {
-				case c := <-changes:
-					f.take(c)
-				default:
-					more = false
-				}
-			}
 		case <-timer.C:
-			check = true
 		}
-		err := f.settle(ctx, check)
+		for range len(changes) {
+			f.take(<-changes)
+		}
+		began := time.Now()
+		err := f.round(ctx)
+		for retry := 0; errors.Is(err, errRestarted) && retry < 3; retry++ {
+			f.checked = time.Time{}
+			err = f.round(ctx)
+		}
 		if ctx.Err() != nil {
 			return
 		}
-		f.complain(err)
-		switch {
-		case err != nil:
-			timer.Reset(awayEvery)
-		case f.finishing():
-			timer.Reset(finishEvery)
-		case check:
-			timer.Reset(checkEvery)
+		if f.logFailure(&f.failure, err); err != nil {
+			f.checked = time.Time{}
 		}
+		pause := probeEvery
+		if err == nil && slices.ContainsFunc(f.followed, func(p *followed) bool { return p.polling }) {
+			pause = min(max(pollEvery, 4*time.Since(began)), checkEvery) // counting costs more in a large pool
+		}
+		timer.Reset(pause)
 	}
 }
 
-// finishing says whether somebody waits for the requests of a drained instance.
-func (f *Follower) finishing() bool {
-	return slices.ContainsFunc(f.followed, func(p *followed) bool { return p.settled != p.revision })
-}
-
-// complain logs new errors, and recovery from them.
-func (f *Follower) complain(err error) {
-	switch {
-	case err == nil && f.complaint != "":
-		f.complaint = ""
-		f.Log.Info("HAProxy is in sync again")
-	case err != nil && err.Error() != f.complaint:
-		f.complaint = err.Error()
-		f.Log.Error("cannot update HAProxy; retrying", "err", err)
+func (f *Follower) close() {
+	f.processes.close()
+	for _, p := range f.followed {
+		p.names.running.Wait()
 	}
 }
 
@@ -158,6 +169,7 @@ func (f *Follower) take(c Change) {
 		f.Log.Error("skipping an invalid pool key", "pool", p.Pool, "err", err)
 	}
 	if existed && !p.pool.exists {
+		p.deleted = true
 		f.Log.Warn("the pool was deleted: its instances stay in HAProxy until there are others", "pool", p.Pool)
 	}
 	if matters {
@@ -165,94 +177,136 @@ func (f *Follower) take(c Change) {
 	}
 }
 
-// settle applies pending changes. If check is set, it also verifies unchanged pools.
-func (f *Follower) settle(ctx context.Context, check bool) (err error) {
-	for range 3 { // while it is reloaded, the old one and the new one may answer in turn
-		if err = f.settleOnce(ctx, check); !errors.Is(err, errRestarted) {
-			return err
-		}
+// round updates HAProxy, saves the files and reports. It returns only failures that affect all pools.
+func (f *Follower) round(ctx context.Context) error {
+	check := time.Since(f.checked) >= checkEvery
+	if check {
+		f.checked = time.Now()
 	}
-	return err
-}
-
-func (f *Follower) settleOnce(ctx context.Context, check bool) error {
-	if f.process.pid == 0 {
-		if err := f.read(ctx); err != nil {
-			return err
-		}
-	}
-	var failed error
+	pending := check
 	for _, p := range f.followed {
-		if p.revision == 0 || !p.pending && !check {
-			continue
-		}
-		if err := f.apply(ctx, p); err != nil {
-			f.process = process{} // force the state to be read again
-			failed = errors.Join(failed, err)
-			continue
-		}
-		err := f.save(p)
-		f.Applied(p.Pool, p.settled) // the change is live even if saving failed
-		failed = errors.Join(failed, err)
+		p.pending = p.pending || check || p.names.hasNews()
+		pending = pending || p.pending
 	}
-	return failed
-}
-
-// read loads HAProxy's slots and maps.
-func (f *Follower) read(ctx context.Context) error {
-	commands := []string{"show servers state"}
-	for _, p := range f.followed {
-		if p.mapFile != "" {
-			commands = append(commands, "show map "+p.mapFile)
-		}
+	var updated []*followed
+	var err error
+	if pending {
+		updated, err = f.update(ctx, check)
+	} else {
+		_, err = f.run(ctx)
 	}
-	from, replies, err := f.socket.run(ctx, commands...)
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case replies[0].refused:
-		return replies[0].err()
 	}
-	maps := replies[1:]
+	f.processes.prune()
+	// The changes are live even if saving fails.
+	var unsaved error
+	if len(updated) > 0 {
+		unsaved = f.saveState()
+	}
+	counts := &usage{f, map[*tracked]map[string]serverStat{}}
 	for _, p := range f.followed {
-		if p.slots, err = serversOf(replies[0].text, p.Name, p.Prefix); err != nil {
+		fresh := slices.Contains(updated, p)
+		if !fresh && !p.polling {
+			continue
+		}
+		var failure error
+		if fresh {
+			// A map must not be newer than the slots that it names.
+			if failure = unsaved; failure == nil {
+				failure = p.saveMap()
+			}
+		}
+		report, err := counts.report(ctx, p)
+		if isGlobal(err) {
 			return err
 		}
-		if len(p.slots) == 0 {
-			return fmt.Errorf(`%w in HAProxy for the pool %s: its configuration needs "server-template %s 64 127.0.0.1:1 disabled" in a backend %s`,
-				ErrNoSlots, p.Pool, p.Prefix, p.Name)
+		if err == nil {
+			f.logDown(p, report.Down)
+			f.Report(p.Pool, report)
 		}
-		p.owners, p.pending = nil, true
-		if p.mapFile != "" {
-			if !maps[0].refused {
-				p.owners = readOwners(maps[0].text)
-			}
-			maps = maps[1:]
+		if fresh {
+			f.logFailure(&p.logged.failure, errors.Join(failure, err), "pool", p.Pool)
 		}
 	}
-	if f.logged != from.pid {
-		f.Log.Info("connected to HAProxy", "pid", from.pid, "version", from.version)
-		f.logged = from.pid
-		f.warnOfMaps(ctx)
-	}
-	f.process = from
 	return nil
 }
 
-// warnOfMaps logs the maps that look like those of pools, and that nobody keeps up to date. That is no error, since a
-// map of the user's may have such a name.
-func (f *Follower) warnOfMaps(ctx context.Context) {
-	_, replies, err := f.socket.run(ctx, "show map")
-	if err != nil {
-		return // the next command reports it
+// update applies the pending pools, and returns those that are now in sync.
+func (f *Follower) update(ctx context.Context, check bool) (updated []*followed, _ error) {
+	if err := f.observe(ctx); err != nil {
+		return nil, err
 	}
-	loaded := loadedMaps(replies[0].text)
+	if check || f.processes.current.session == nil {
+		f.processes.keepAttached(ctx, f.socket)
+	}
+	anyChanged := false
 	for _, p := range f.followed {
-		for _, path := range loaded {
-			if p.owners == nil && filepath.Base(path) == p.Pool+".map" {
-				f.Log.Warn("HAProxy uses a map that is not being updated, so keys go to former owners: set --map-dir to its directory",
-					"pool", p.Pool, "map", path)
+		if !p.pending {
+			continue
+		}
+		err := f.load(ctx, p)
+		if err == nil && p.revision != 0 {
+			var changed bool
+			changed, err = f.apply(ctx, p)
+			anyChanged = anyChanged || changed
+		}
+		if p.pending = false; err != nil {
+			p.loaded, p.polling = false, false // the next check reads its map again
+			if isGlobal(err) {
+				return nil, err
 			}
+			f.logFailure(&p.logged.failure, err, "pool", p.Pool)
+		} else if p.applied != 0 {
+			updated = append(updated, p)
 		}
 	}
+	if !anyChanged {
+		return updated, nil
+	}
+	before := f.processes.current
+	if err := f.observe(ctx); err != nil {
+		return nil, err
+	}
+	if f.processes.current != before {
+		return nil, fmt.Errorf("%s: %w", f.Socket, errRestarted)
+	}
+	return updated, nil
+}
+
+// isGlobal reports whether an error affects all pools.
+func isGlobal(err error) bool {
+	return errors.Is(err, errRestarted) || errors.Is(err, ErrNoSocket) || errors.Is(err, ErrSilent)
+}
+
+// observe reads the slots of all pools, and notices a new process.
+func (f *Follower) observe(ctx context.Context) error {
+	from, replies, err := f.socket.run(ctx, "show servers state")
+	if err == nil {
+		err = replies[0].err()
+	}
+	if err != nil {
+		return err
+	}
+	if current := f.processes.current; current == nil || current.process != from {
+		f.Log.Info("connected to HAProxy", "pid", from.pid, "version", from.version)
+		f.processes.replace(from, f.followed)
+		for _, p := range f.followed {
+			p.loaded, p.pending = false, true
+		}
+	}
+	f.states = parseStates(replies[0].text)
+	for _, p := range f.followed {
+		p.slots = f.states.slots(p.Name, p.Prefix)
+	}
+	return nil
+}
+
+// run runs commands in the current process. It returns errRestarted if another one has responded.
+func (f *Follower) run(ctx context.Context, commands ...string) ([]reply, error) {
+	from, replies, err := f.socket.run(ctx, commands...)
+	if err == nil && from != f.processes.current.process {
+		err = fmt.Errorf("%s: %w", f.Socket, errRestarted)
+	}
+	return replies, err
 }

@@ -50,9 +50,7 @@ func TestInstancesComeAndGo(t *testing.T) {
 func (b *balancer) slot(name string) server {
 	_, replies, err := socket{b.settings.Socket}.run(b.t.Context(), "show servers state")
 	require.NoError(b.t, err)
-	slots, err := serversOf(replies[0].text, "back", "s")
-	require.NoError(b.t, err)
-	for _, s := range slots {
+	for _, s := range parseStates(replies[0].text).slots("back", "s") {
 		if s.name == name {
 			return s
 		}
@@ -112,9 +110,7 @@ func TestBeginningAnewChangesNothing(t *testing.T) {
 func TestWhatOthersDoToHAProxy(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, nil)
-	b.balance = "static-rr"
-	b.configure()
-	b.reload()
+	b.edit("balance roundrobin", "balance static-rr")
 	x := startBackend(t, "x")
 	f := b.follow()
 	heavy := x.key("ready")

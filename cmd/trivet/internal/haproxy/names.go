@@ -7,60 +7,164 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"strconv"
+	"sync"
 	"time"
 )
 
 const (
-	// lookUpWithin limits name resolution for a whole pool. lookUpEvery is the retry interval.
-	lookUpWithin = time.Second
-	lookUpEvery  = 10 * time.Second
+	// lookUpEvery is the interval at which a host name is resolved again, and lookUpWithin the timeout.
+	lookUpEvery  = 5 * time.Second
+	lookUpWithin = 5 * time.Second
+	// lookUpWait is how long lookUp waits for new names before it continues without them.
+	lookUpWait = 100 * time.Millisecond
+	// maxLookUps bounds the concurrent lookups of one pool.
+	maxLookUps = 64
 )
 
-// names caches resolved instance addresses, because HAProxy requires IP addresses.
+// names resolves instance addresses in the background, because HAProxy requires IP addresses. The
+// zero value is ready for use.
 type names struct {
-	known map[string]string // IP:PORT by HOST:PORT
-	again time.Time         // when to retry failed lookups
+	// lookUpIP replaces the default resolver in tests.
+	lookUpIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	running  sync.WaitGroup
+	turns    chan struct{}
+
+	mu    sync.Mutex
+	known map[nameKey]*name
+	// changed and failed are news since the last call of lookUp.
+	changed bool
+	failed  error
 }
 
-// lookUp returns each instance's IP:PORT by ID. The error covers lookups that failed in this call.
+// nameKey includes the token, because a new instance with an old name may have another IP address.
+type nameKey struct {
+	address string
+	token   uint64
+}
+
+type name struct {
+	// resolved is the last IP:PORT found. It is kept if a later lookup fails.
+	resolved string
+	// at is when the last lookup ended, or zero during the first.
+	at              time.Time
+	running, failed bool
+}
+
+// lookUp returns the IP:PORT of each instance that has one, by ID. The error covers lookups that have
+// started to fail since the last call.
 func (n *names) lookUp(ctx context.Context, instances map[string]instance) (map[string]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookUpWithin)
-	defer cancel()
-	known := make(map[string]string, len(instances))
 	addresses := make(map[string]string, len(instances))
-	now := time.Now()
-	var failed error
+	hosts := map[string]nameKey{}
 	for id, in := range instances {
-		a, ok := n.known[in.Address]
-		if !ok || a == "" && now.After(n.again) {
-			var err error
-			if a, err = lookUp(ctx, in.Address); err != nil {
-				failed = errors.Join(failed, fmt.Errorf("%s at %s: %w", id, in.Address, err))
-				n.again = now.Add(lookUpEvery)
-			}
+		if a, err := netip.ParseAddrPort(in.Address); err == nil && a.Port() != 0 {
+			addresses[id] = netip.AddrPortFrom(a.Addr().Unmap(), a.Port()).String()
+		} else {
+			hosts[id] = nameKey{in.Address, in.Token}
 		}
-		if known[in.Address] = a; a != "" {
+	}
+	timeout := time.After(lookUpWait)
+wait:
+	for _, done := range n.start(ctx, hosts) {
+		select {
+		case <-done:
+		case <-timeout:
+			break wait
+		}
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for id, key := range hosts {
+		if a := n.known[key].resolved; a != "" {
 			addresses[id] = a
 		}
 	}
-	n.known = known
+	failed := n.failed
+	n.changed, n.failed = false, nil
 	return addresses, failed
 }
 
-func lookUp(ctx context.Context, address string) (string, error) {
+// start starts the lookups that are due. It returns a channel for each new name, closed when that is done.
+func (n *names) start(ctx context.Context, hosts map[string]nameKey) (first []chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.turns == nil {
+		n.turns = make(chan struct{}, maxLookUps)
+	}
+	known := make(map[nameKey]*name, len(hosts))
+	for id, key := range hosts {
+		done := make(chan struct{})
+		entry := n.known[key]
+		if entry == nil {
+			entry, first = new(name), append(first, done)
+		}
+		if known[key] = entry; entry.running || time.Since(entry.at) < lookUpEvery {
+			continue
+		}
+		entry.running = true
+		previous := entry.resolved
+		n.running.Go(func() {
+			defer close(done)
+			n.turns <- struct{}{}
+			resolved, err := n.resolve(ctx, key.address, previous)
+			<-n.turns
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			if err == nil {
+				entry.resolved = resolved
+			} else if !entry.failed {
+				n.failed = errors.Join(n.failed, fmt.Errorf("%s at %s: %w", id, key.address, err))
+			}
+			n.changed = n.changed || entry.at.IsZero() || entry.resolved != previous
+			entry.at, entry.running, entry.failed = time.Now(), false, err != nil
+		})
+	}
+	n.known = known
+	return first
+}
+
+// hasNews reports whether lookUp would return other addresses than last time.
+func (n *names) hasNews() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.changed
+}
+
+// resolving reports whether the last lookUp lacked the first result for any name.
+func (n *names) resolving() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, entry := range n.known {
+		if entry.at.IsZero() {
+			return true
+		}
+	}
+	return n.changed
+}
+
+// resolve returns an IP:PORT for HOST:PORT. It prefers previous, so that a name with several addresses
+// stays in its slot.
+func (n *names) resolve(ctx context.Context, address, previous string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", err
 	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
+	if a, err := netip.ParseAddrPort("0.0.0.0:" + port); err != nil || a.Port() == 0 {
 		return "", fmt.Errorf("%q is not a port", port)
 	}
-	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	ctx, cancel := context.WithTimeout(ctx, lookUpWithin)
+	defer cancel()
+	lookUpIP := n.lookUpIP
+	if lookUpIP == nil {
+		lookUpIP = net.DefaultResolver.LookupNetIP
+	}
+	ips, err := lookUpIP(ctx, "ip", host)
 	if err != nil {
 		return "", err
 	}
+	join := func(ip netip.Addr) string { return net.JoinHostPort(ip.Unmap().String(), port) }
+	if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return join(ip) == previous }) {
+		return previous, nil
+	}
 	// Prefer IPv4, because services often listen only on that.
-	i := max(slices.IndexFunc(ips, func(ip netip.Addr) bool { return ip.Unmap().Is4() }), 0)
-	return net.JoinHostPort(ips[i].Unmap().String(), port), nil
+	return join(ips[max(slices.IndexFunc(ips, func(ip netip.Addr) bool { return ip.Unmap().Is4() }), 0)]), nil
 }

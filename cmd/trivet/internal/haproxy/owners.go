@@ -12,13 +12,14 @@ import (
 )
 
 // owners is an HAProxy map. countKey maps to the partition count, and PARTITION/COUNT to SLOT:TOKEN,
-// so that a request reads the owner and its token atomically.
+// so that a request reads the owner and its token atomically. If the configuration holds requests, the
+// suffix :wait makes them wait, and waitKey maps to the limit in seconds.
 //
 // A stale count would route a key to the wrong owner with a valid guard. It is therefore kept in the
 // map, and repeated in each key in case the pool is recreated between a request's two lookups.
 type owners map[string]string
 
-const countKey = "partitions"
+const countKey, waitKey = "partitions", "wait"
 
 // foreignKey stands for all entries that do not belong into the map.
 const foreignKey = ""
@@ -30,18 +31,43 @@ const replaceFrom = 64
 
 // ownersOf is the map of a pool whose instances are in these slots. A partition is left out
 // whose owner has none: any instance may get its requests, and pass them on.
-func ownersOf(p *pool, to plan) owners {
+func ownersOf(p *pool, to plan, holds bool) owners {
 	m := make(owners, len(p.owners)+1)
+	if holds {
+		m[waitKey] = strconv.Itoa(int(p.maxWait().Seconds()))
+	}
 	if p.partitions == 0 {
 		return m
 	}
 	count := strconv.Itoa(p.partitions)
 	m[countKey] = count
 	for n, o := range p.owners {
-		if i, ok := to.place[o.Owner]; ok {
-			m[strconv.Itoa(n)+"/"+count] = to.slots[i].name + ":" + strconv.FormatUint(o.Token, 10)
+		i, ok := to.place[o.Owner]
+		if !ok {
+			continue
 		}
+		slot, suffix := to.slots[i], ""
+		switch {
+		case holds && (o.State == releasing || slot.health == down):
+			suffix = ":wait"
+		case slot.legacy && slot.health == down:
+			o.Token = revokedToken
+		}
+		m[strconv.Itoa(n)+"/"+count] = slot.name + ":" + strconv.FormatUint(o.Token, 10) + suffix
 	}
+	return m
+}
+
+// without returns the map without the entries that name these slots.
+func (m owners) without(slots map[string]bool) owners {
+	if len(slots) == 0 {
+		return m
+	}
+	m = maps.Clone(m)
+	maps.DeleteFunc(m, func(_, value string) bool {
+		slot, _, _ := strings.Cut(value, ":")
+		return slots[slot]
+	})
 	return m
 }
 
@@ -55,7 +81,7 @@ func readOwners(text string) owners {
 			continue
 		}
 		key := words[1]
-		if _, twice := m[key]; twice || key != countKey && !ownerKey.MatchString(key) {
+		if _, twice := m[key]; twice || key != countKey && key != waitKey && !ownerKey.MatchString(key) {
 			key = foreignKey
 		}
 		m[key] = words[2]
@@ -83,14 +109,10 @@ func (m owners) file() []byte {
 	return b.Bytes()
 }
 
-// commandsTo turns the map of that name into another one; whole says that it is to be replaced
-// instead.
-func (m owners) commandsTo(to owners, name string) (commands []string, whole bool) {
-	if _, foreign := m[foreignKey]; foreign {
-		return nil, true
-	}
+// commandsTo returns the commands that turn the map of that name into another one.
+func (m owners) commandsTo(to owners, name string) (commands []string) {
 	for key := range m {
-		if _, stays := to[key]; !stays {
+		if _, stays := to[key]; !stays && key != foreignKey {
 			commands = append(commands, fmt.Sprintf("del map %s %s", name, key))
 		}
 	}
@@ -102,10 +124,7 @@ func (m owners) commandsTo(to owners, name string) (commands []string, whole boo
 			commands = append(commands, fmt.Sprintf("set map %s %s %s", name, key, value))
 		}
 	}
-	if len(commands) >= replaceFrom {
-		return nil, true
-	}
-	return commands, false
+	return commands
 }
 
 // replaceMap gives HAProxy a whole new map, which takes effect at once.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Change is an update to a pool's published keys.
@@ -30,9 +31,10 @@ type pool struct {
 	// exists: the pool was made, and not deleted since.
 	exists bool
 	// partitions is how many it has, 0 if it does not exist.
-	partitions int
-	instances  map[string]instance // by ID
-	owners     map[int]ownership   // by partition
+	partitions    int
+	ttl, handover time.Duration
+	instances     map[string]instance // by ID
+	owners        map[int]ownership   // by partition
 }
 
 type instance struct {
@@ -45,6 +47,27 @@ type instance struct {
 type ownership struct {
 	Owner string `json:"owner"`
 	Token uint64 `json:"token"`
+	State string `json:"state"`
+}
+
+const releasing = "releasing"
+
+// releasing reports whether any owner has been asked to release a partition.
+func (p *pool) releasing() bool {
+	for _, o := range p.owners {
+		if o.State == releasing {
+			return true
+		}
+	}
+	return false
+}
+
+// maxWait is how long a request waits for an owner: a little longer than it can take to replace one.
+func (p *pool) maxWait() time.Duration {
+	if len(p.instances) == 0 {
+		return 0 // the instances may be cut off from Trivet, and then no owner will come
+	}
+	return min(max(p.ttl, p.handover, 10*time.Second), 10*time.Minute) + 5*time.Second
 }
 
 // apply applies a change and reports whether it affects routing.
@@ -58,12 +81,15 @@ func (p *pool) apply(c Change) (matters bool, err error) {
 		switch kind {
 		case "settings":
 			var settings struct {
-				Partitions int `json:"partitions"`
+				Partitions int   `json:"partitions"`
+				TTLMS      int64 `json:"ttl_ms"`
+				HandoverMS int64 `json:"handover_ms"`
 			}
 			if p.exists = k.Value != nil; p.exists {
 				err = json.Unmarshal(k.Value, &settings)
 			}
 			p.partitions = settings.Partitions
+			p.ttl, p.handover = time.Duration(settings.TTLMS)*time.Millisecond, time.Duration(settings.HandoverMS)*time.Millisecond
 		case "instances":
 			err = set(p.instances, id, k.Value)
 		case "partitions":

@@ -1,7 +1,7 @@
 package haproxy
 
 import (
-	"fmt"
+	"cmp"
 	"net"
 	"slices"
 	"strconv"
@@ -15,8 +15,18 @@ const (
 	ready mode = "ready"
 	// draining servers receive only requests routed to them by name.
 	draining mode = "drain"
-	// off: it gets nothing.
+	// off servers receive nothing.
 	off mode = "maint"
+)
+
+// health is the result of a server's health checks.
+type health int
+
+const (
+	up health = iota
+	// declining servers respond to health checks with 404. They receive only requests routed by name.
+	declining
+	down
 )
 
 // server is a slot, as HAProxy has it.
@@ -25,58 +35,93 @@ type server struct {
 	address string // IP:PORT
 	weight  int
 	mode    mode
+	health  health
+	// legacy is set if the slot has no host name. See legacy.go.
+	legacy bool
 }
 
-// Bits of srv_admin_state. That a server is disabled in the configuration stays visible when it
-// was enabled since, so that one is not looked at.
+// Bits of srv_admin_state.
 const (
-	adminMaint = 0x01 | 0x02 | 0x20 | 0x40 // forced, inherited, no address
-	adminDrain = 0x08 | 0x10
+	adminForcedMaint = 0x01
+	// adminConfigured means "disabled" in the configuration. It stays set after the server is enabled.
+	adminConfigured = 0x04
+	adminMaint      = adminForcedMaint | 0x02 | 0x20 // forced, inherited, no address
+	adminDrain      = 0x08 | 0x10
 )
 
-// serversOf reads the servers of a backend out of "show servers state": those whose names are
-// the prefix and a number, in the order of these.
-func serversOf(states, backend, prefix string) ([]server, error) {
-	var columns []string
-	numbers := map[string]int{}
-	var servers []server
-	for line := range strings.Lines(states) {
-		words := strings.Fields(line)
-		switch {
-		case len(words) > 0 && words[0] == "#":
-			columns = words[1:]
-			continue
-		case len(words) < 2 || len(words) != len(columns):
-			continue // the version
-		}
-		value := func(name string) string {
-			if i := slices.Index(columns, name); i >= 0 {
-				return words[i]
-			}
-			return ""
-		}
-		name := value("srv_name")
-		number, isSlot := slotNumber(name, prefix)
-		if value("be_name") != backend || !isSlot {
-			continue
-		}
-		admin, err1 := strconv.Atoi(value("srv_admin_state"))
-		weight, err2 := strconv.Atoi(value("srv_uweight"))
-		if err1 != nil || err2 != nil {
-			return nil, fmt.Errorf("unrecognized HAProxy server state: %q", line)
-		}
-		s := server{name: name, address: net.JoinHostPort(value("srv_addr"), value("srv_port")), weight: weight, mode: ready}
-		switch {
-		case admin&adminMaint != 0:
-			s.mode = off
-		case admin&adminDrain != 0:
-			s.mode = draining
-		}
-		numbers[name] = number
-		servers = append(servers, s)
+// states is a response to "show servers state".
+type states struct {
+	columns   []string
+	rows      []stateRow
+	byBackend map[string][]stateRow
+}
+
+// stateRow is one server's line in states.
+type stateRow struct{ columns, words []string }
+
+func (r stateRow) get(column string) string {
+	if i := slices.Index(r.columns, column); i >= 0 {
+		return r.words[i]
 	}
-	slices.SortFunc(servers, func(a, b server) int { return numbers[a.name] - numbers[b.name] })
-	return servers, nil
+	return ""
+}
+
+func (r stateRow) set(column, value string) {
+	if i := slices.Index(r.columns, column); i >= 0 {
+		r.words[i] = value
+	}
+}
+
+func (r stateRow) number(column string) int {
+	n, _ := strconv.Atoi(r.get(column))
+	return n
+}
+
+func (r stateRow) admin() int { return r.number("srv_admin_state") }
+
+func parseStates(text string) states {
+	s := states{byBackend: map[string][]stateRow{}}
+	for line := range strings.Lines(text) {
+		switch words := strings.Fields(line); {
+		case len(words) > 0 && words[0] == "#":
+			s.columns = words[1:]
+		case len(words) > 1 && len(words) == len(s.columns):
+			row := stateRow{s.columns, words}
+			s.rows = append(s.rows, row)
+			s.byBackend[row.get("be_name")] = append(s.byBackend[row.get("be_name")], row)
+		}
+	}
+	return s
+}
+
+// slots returns the servers of a backend whose names are the prefix and a number, in numeric order.
+func (s states) slots(backend, prefix string) (slots []server) {
+	for _, row := range s.byBackend[backend] {
+		if _, ok := slotNumber(row.get("srv_name"), prefix); !ok {
+			continue
+		}
+		slot := server{
+			name: row.get("srv_name"), address: net.JoinHostPort(row.get("srv_addr"), row.get("srv_port")),
+			weight: row.number("srv_uweight"), mode: ready, legacy: row.get("srv_fqdn") == "-",
+		}
+		switch {
+		case row.admin()&adminMaint != 0:
+			slot.mode = off
+		case row.admin()&adminDrain != 0:
+			slot.mode = draining
+		}
+		switch row.get("srv_op_state") {
+		case "0":
+			slot.health = down
+		case "3":
+			slot.health = declining
+		}
+		slots = append(slots, slot)
+	}
+	slices.SortFunc(slots, func(a, b server) int {
+		return cmp.Or(cmp.Compare(len(a.name), len(b.name)), cmp.Compare(a.name, b.name))
+	})
+	return slots
 }
 
 // slotNumber is N of a server that server-template has named: the prefix and N.
@@ -86,31 +131,39 @@ func slotNumber(name, prefix string) (int, bool) {
 	return n, ok && err == nil && n > 0 && digits[0] != '+'
 }
 
-// sessionsOf reads how many requests each server of a backend has in flight out of "show stat".
-func sessionsOf(stat, backend string) map[string]int {
-	sessions := map[string]int{}
-	for line := range strings.Lines(stat) {
-		// The names before the fifth column have no commas in them.
-		if words := strings.SplitN(line, ",", 6); len(words) == 6 && words[0] == backend {
-			n, _ := strconv.Atoi(words[4])
-			sessions[words[1]] = n
-		}
-	}
-	return sessions
+// serverStat is a server's line of "show stat".
+type serverStat struct {
+	// requests counts those queued and in flight.
+	requests int
+	// check is the result of the last health check, such as L4CON or L7STS 500.
+	check string
 }
 
-// withoutAges strips the age column from "show servers state", to avoid needless file writes.
-func withoutAges(states string) string {
-	var b strings.Builder
-	for line := range strings.Lines(states) {
-		if words := strings.Fields(line); len(words) > ageColumn && words[0] != "#" {
-			words[ageColumn] = ""
-			line = strings.Join(words, " ")
+// The columns of "show stat" that are used. Their positions are fixed, and none before them is quoted.
+const statQueued, statSessions, statCheckStatus, statCheckCode = 2, 4, 36, 37
+
+// parseStats returns a response to "show stat", indexed by BACKEND/SERVER.
+func parseStats(text string) map[string]serverStat {
+	stats := map[string]serverStat{}
+	for line := range strings.Lines(text) {
+		if words := strings.SplitN(line, ",", statCheckCode+2); len(words) > statCheckCode {
+			queued, _ := strconv.Atoi(words[statQueued])
+			sessions, _ := strconv.Atoi(words[statSessions])
+			check := strings.Trim(words[statCheckStatus]+" "+words[statCheckCode], "* ") // * marks a check in progress
+			stats[words[0]+"/"+words[1]] = serverStat{queued + sessions, check}
 		}
-		b.WriteString(line)
 	}
-	return b.String()
+	return stats
 }
 
-// ageColumn is that of srv_time_since_last_change, in the one version of the format that there is.
-const ageColumn = 9
+// tableKeys returns the integer keys in a response to "show table".
+func tableKeys(text string) (keys []int) {
+	for word := range strings.FieldsSeq(text) {
+		if digits, ok := strings.CutPrefix(word, "key="); ok {
+			if n, err := strconv.Atoi(digits); err == nil {
+				keys = append(keys, n)
+			}
+		}
+	}
+	return keys
+}

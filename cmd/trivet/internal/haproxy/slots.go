@@ -16,23 +16,36 @@ type plan struct {
 	place map[string]int
 	// waiting counts the instances that are ready and have none, as there are too few.
 	waiting int
-	// lingering are slots whose instance is gone, while requests may be in flight.
+	// serving counts the ready instances that have a slot.
+	serving int
+	// lost are the healthy slots whose instances vanished without a drain.
+	lost []int
+	// lingering are the addresses of instances that are gone, but may have requests in flight.
 	lingering []string
 }
 
-// planSlots assigns instances to slots. Instances missing from addresses are skipped. idle reports
-// whether a draining slot has no requests left.
+// cutOff reports whether most instances have vanished while healthy. They have then more likely lost
+// contact with Trivet than died, and the remaining ones could not take their load.
+func (p plan) cutOff() bool { return len(p.lost) > p.serving }
+
+// planSlots assigns instances to slots. Instances missing from addresses are skipped. For a slot
+// without an instance, idle reports whether it has no requests left, and lost whether the instance
+// vanished without a drain.
 //
 // An instance keeps the slot with its address. A new one takes a free slot or, failing that, the slot
 // of a removed instance.
-func planSlots(p *pool, addresses map[string]string, now []server, idle func(name string) bool) plan {
+func planSlots(p *pool, addresses map[string]string, now []server, idle, lost func(server) bool) plan {
 	to := plan{slots: slices.Clone(now), place: map[string]int{}}
-	byAddress := map[string]string{}
-	for id := range p.instances {
+	eldest := slices.SortedFunc(maps.Keys(p.instances), func(a, b string) int {
+		return cmp.Compare(p.instances[a].Token, p.instances[b].Token)
+	})
+	byAddress := map[string][]string{} // several names can resolve to one address
+	for _, id := range eldest {
 		if a := addresses[id]; a != "" {
-			byAddress[a] = id
+			byAddress[a] = append(byAddress[a], id)
 		}
 	}
+	reserve := func(s server) bool { return s.health == up && lost(s) }
 	// Those in use come first: a free slot may still have an address that has moved on.
 	var free, gone []int
 	for _, inUse := range []bool{true, false} {
@@ -40,13 +53,12 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle func(nam
 			if (s.mode != off) != inUse {
 				continue
 			}
-			id, there := byAddress[s.address]
-			switch _, placed := to.place[id]; {
-			case there && !placed:
-				to.place[id] = i
+			switch ids := byAddress[s.address]; {
+			case len(ids) > 0:
+				to.place[ids[0]], byAddress[s.address] = i, ids[1:]
 			case s.mode == off:
 				free = append(free, i)
-			case s.mode == draining && idle(s.name):
+			case s.mode == draining && idle(s) && !reserve(s):
 				to.slots[i].mode = off
 				free = append(free, i)
 			default:
@@ -60,10 +72,6 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle func(nam
 		return cmp.Compare(bit(now[a].mode == draining), bit(now[b].mode == draining))
 	})
 
-	serving := false
-	eldest := slices.SortedFunc(maps.Keys(p.instances), func(a, b string) int {
-		return cmp.Compare(p.instances[a].Token, p.instances[b].Token)
-	})
 	for _, id := range eldest {
 		in := p.instances[id]
 		i, placed := to.place[id]
@@ -84,19 +92,35 @@ func planSlots(p *pool, addresses map[string]string, now []server, idle func(nam
 		s := &to.slots[i]
 		s.address, s.weight, s.mode = addresses[id], max(in.Weight, 1), draining
 		if in.State == "ready" {
-			s.mode, serving = ready, true
+			s.mode = ready
+			to.serving++
+		}
+		if s.mode == ready && now[i].mode != ready || now[i].mode == off || s.address != now[i].address {
+			s.health = up // the instance has reported itself ready, so do not wait for a health check
 		}
 	}
+	to.lost = slices.DeleteFunc(slices.Clone(gone), func(i int) bool { return !reserve(now[i]) })
 	for _, i := range gone {
-		if now[i].mode == ready && serving {
-			// Disabling the slot would abort requests that HAProxy is about to retry.
-			to.slots[i].mode = draining
+		if to.cutOff() && reserve(now[i]) || now[i].mode == ready && to.serving == 0 {
+			to.slots[i].mode = ready
+			continue
 		}
-		if to.slots[i].mode == draining {
-			to.lingering = append(to.lingering, now[i].name)
-		}
+		// Disabling the slot would abort requests that HAProxy is about to retry.
+		to.slots[i].mode = draining
+		to.lingering = append(to.lingering, now[i].address)
 	}
 	return to
+}
+
+// reassigned returns the names of the slots that start to serve another address.
+func reassigned(now, to []server) map[string]bool {
+	names := map[string]bool{}
+	for i, s := range to {
+		if s.address != now[i].address || now[i].mode == off && s.mode != off {
+			names[s.name] = true
+		}
+	}
+	return names
 }
 
 func bit(b bool) int {
@@ -125,10 +149,9 @@ func commandsFor(backend string, now, to []server) []string {
 		}
 		if s.mode != now[i].mode {
 			change = append(change, set+"state "+string(s.mode))
-			if s.mode == ready {
-				// The instance has reported itself ready, so do not wait for a health check.
-				change = append(change, set+"health up")
-			}
+		}
+		if s.health != now[i].health {
+			change = append(change, set+"health up")
 		}
 		if s.mode == ready {
 			in = append(in, change...)

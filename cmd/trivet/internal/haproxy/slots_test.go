@@ -20,6 +20,8 @@ func slotsOf(texts ...string) []server {
 	return slots
 }
 
+func never(server) bool { return false }
+
 func TestPlanSlots(t *testing.T) {
 	const a, b, c = "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"
 	for _, tt := range []struct {
@@ -44,13 +46,13 @@ func TestPlanSlots(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p, addresses := poolOf(tt.instances)
-			to := planSlots(p, addresses, tt.now, func(string) bool { return false })
+			to := planSlots(p, addresses, tt.now, func(server) bool { return false }, never)
 			require.Equal(t, tt.to, to.slots)
 			require.Equal(t, tt.waiting, to.waiting)
 		})
 	}
 	p, addresses := poolOf(b + " ready")
-	to := planSlots(p, addresses, slotsOf(a+" drain", b+" ready"), func(string) bool { return true })
+	to := planSlots(p, addresses, slotsOf(a+" drain", b+" ready"), func(server) bool { return true }, never)
 	require.Equal(t, slotsOf(a+" maint", b+" ready"), to.slots, "it lingers no longer")
 }
 
@@ -70,14 +72,15 @@ func poolOf(instances string) (*pool, map[string]string) {
 // A slot whose drained instance is gone is free once nothing is under way there, or it took too long.
 func TestLinger(t *testing.T) {
 	p := &followed{}
-	require.False(t, p.idle("s1"), "nobody has looked yet")
-	p.linger([]string{"s1", "s2"}, map[string]int{"s1": 2})
-	require.False(t, p.idle("s1"))
-	require.True(t, p.idle("s2"))
-	require.WithinDuration(t, time.Now().Add(lingerFor), p.lingering["s1"], lingerFor/2)
-	p.lingering["s1"] = time.Now().Add(-time.Second)
-	p.linger([]string{"s1"}, map[string]int{"s1": 2})
-	require.True(t, p.idle("s1"))
+	busy, quiet := server{address: "a"}, server{address: "b"}
+	require.False(t, p.idle(quiet), "its requests were not counted yet")
+	p.examined = []string{"a", "b"}
+	p.lingering.update([]string{"a"})
+	require.False(t, p.idle(busy))
+	require.True(t, p.idle(quiet))
+	p.lingering["a"] = time.Now().Add(-finishWithin)
+	p.lingering.update([]string{"a"})
+	require.True(t, p.idle(busy))
 }
 
 // Whatever happened before, each instance that is ready has one slot of its own, or there is none
@@ -110,7 +113,7 @@ func TestPlansOfRandomPools(t *testing.T) {
 				delete(addresses, id)
 			}
 			idle := r.IntN(2) == 0
-			to := planSlots(p, addresses, slots, func(string) bool { return idle })
+			to := planSlots(p, addresses, slots, func(server) bool { return idle }, never)
 			readyOnes, placed, used := 0, 0, map[int]bool{}
 			for id, in := range p.instances {
 				i, ok := to.place[id]
@@ -137,7 +140,7 @@ func TestPlansOfRandomPools(t *testing.T) {
 					require.Equal(t, s.address, to.slots[i].address, "seed %d, step %d: it had to move", seed, step)
 				}
 			}
-			again := planSlots(p, addresses, to.slots, func(string) bool { return false })
+			again := planSlots(p, addresses, to.slots, func(server) bool { return false }, never)
 			require.Equal(t, to.slots, again.slots, "seed %d, step %d", seed, step)
 			slots = to.slots
 		}

@@ -48,8 +48,15 @@ type socket struct{ path string }
 
 // process is the HAProxy that answered. A reload starts another one.
 type process struct {
-	pid     int
-	version string
+	pid int
+	// started tells processes apart that have the same ID, as in a restarted container.
+	started, version string
+}
+
+// processOf returns the process that a response to "show info" describes. Its pid is 0 if there is none.
+func processOf(info string) process {
+	pid, _ := strconv.Atoi(field(info, "Pid"))
+	return process{pid, field(info, "Start_time_sec"), field(info, "Version")}
 }
 
 // reply is what a command printed, without the last line break.
@@ -88,7 +95,7 @@ func (s socket) run(ctx context.Context, commands ...string) (process, []reply, 
 		if err != nil {
 			return from, replies, err
 		}
-		if from.pid != 0 && p.pid != from.pid {
+		if from.pid != 0 && p != from {
 			return from, replies, fmt.Errorf("%s: %w", s.path, errRestarted)
 		}
 		from, replies, commands = p, append(replies, some...), commands[n:]
@@ -113,8 +120,8 @@ func (s socket) runLine(ctx context.Context, commands []string) (process, []repl
 	if err := info.err(); err != nil {
 		return process{}, nil, fmt.Errorf("%s: %w", s.path, err)
 	}
-	p := process{version: field(info.text, "Version")}
-	if p.pid, err = strconv.Atoi(field(info.text, "Pid")); err != nil {
+	p := processOf(info.text)
+	if p.pid == 0 {
 		return process{}, nil, fmt.Errorf("%s: not an HAProxy socket: no Pid in %.60q", s.path, info.text)
 	}
 	return p, replies[2:], nil

@@ -58,12 +58,12 @@ func TestSocketsThatAreNoUse(t *testing.T) {
 		{"nobody listens", left + "2", ErrNoSocket, "HAProxy is not running"},
 		{"old", fakeSocket(t, func(string) string {
 			return info + "Unknown command. Please enter one of the following commands only :\n  help\n\n"
-		}), ErrUnsupported, `does not know "show servers state"`},
+		}), ErrUnsupported, `"show servers state" is not supported`},
 		{"no right to", fakeSocket(t, func(string) string { return info + "[3]: Permission denied\n\n" }), ErrPermission, "level admin"},
 		{"breaks off", fakeSocket(t, func(string) string { return "\nName: HA" }), ErrSilent, ""},
 		{"says nothing", fakeSocket(t, func(string) string { return "" }), ErrSilent, ""},
 		{"another program", fakeSocket(t, func(string) string { return "\nHTTP/1.1 400\n\n\n" }), nil, "not an HAProxy socket"},
-		{"no such backend", fakeSocket(t, func(string) string { return info + "1\n# be_id\n\n" }), ErrNoSlots, `server-template s 64 127.0.0.1:1 disabled`},
+		{"no such backend", fakeSocket(t, func(string) string { return info + "1\n# be_id\n\n" }), ErrNoSlots, `server-template s 64 slot.invalid:1 init-addr last,127.0.0.1 disabled`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := New(Config{Socket: tt.path, Backends: []Backend{{Pool: "p", Name: "back", Prefix: "s"}}, Log: slog.New(slog.DiscardHandler)})
@@ -113,7 +113,7 @@ func TestManyCommands(t *testing.T) {
 	}
 	from, replies, err := socket{path}.run(t.Context(), commands...)
 	require.NoError(t, err)
-	require.Equal(t, process{7, "1.5.8"}, from)
+	require.Equal(t, process{pid: 7, version: "1.5.8"}, from)
 	require.Len(t, replies, len(commands))
 	require.Equal(t, commands, got)
 }

@@ -2,9 +2,7 @@ package poolcmd
 
 import (
 	"fmt"
-	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -31,10 +29,10 @@ with the pool.`,
   trivet pool describe carts`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, ls, describe, owner, drain, delete, run or haproxy", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, ls, describe, owner, drain, undrain, delete, run or haproxy", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newPoolCreate(), newPoolList(), newPoolDescribe(), newPoolOwner(), newPoolDrain(), newPoolDelete(), newPoolRun(), newPoolHAProxy())
+	cmd.AddCommand(newPoolCreate(), newPoolList(), newPoolDescribe(), newPoolOwner(), newPoolDrain(), newPoolUndrain(), newPoolDelete(), newPoolRun(), newPoolHAProxy())
 	return cmd
 }
 
@@ -196,69 +194,6 @@ func ownershipState(o client.PartitionOwner) string {
 		return "releasing"
 	}
 	return "owned"
-}
-
-func newPoolDrain() *cobra.Command {
-	var wait time.Duration
-	cmd := &cobra.Command{
-		Use:   "drain NAME ID",
-		Short: "Drain an instance without dropping requests",
-		Long: `Ask an instance to release its partitions and the load balancers to stop routing
-to it, then wait for both. The instance can then be stopped safely. The drain
-continues if this command exits.
-
-The exit status is 1 if the drain does not finish within --wait. The pending
-steps are printed to standard error.`,
-		Example: `  trivet pool drain carts 10.0.0.1:8080
-  trivet pool drain carts 10.0.0.1:8080 --wait 0s`,
-		Args: cli.TakesNames(2, 2),
-	}
-	cmd.Flags().DurationVar(&wait, "wait", 30*time.Second, "maximum time to wait; 0s returns immediately")
-	f := connect.AddClusterFlags(cmd)
-	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
-		if wait < 0 {
-			return cli.Failf(cli.ExitUsage, "--wait must not be negative")
-		}
-		c, ctx, end, err := f.Open(cmd, false)
-		if err != nil {
-			return err
-		}
-		defer end()
-		s, err := c.Pool(args[0]).Drain(ctx, args[1], wait)
-		if err != nil {
-			return err
-		}
-		if f.JSON {
-			err = connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
-				ID         string               `json:"id"`
-				State      client.InstanceState `json:"state"`
-				Partitions int                  `json:"partitions"`
-				WaitingFor []string             `json:"waiting_for"`
-			}{s.ID, s.State, s.Partitions, append([]string{}, s.WaitingFor...)})
-		} else if s.Done() {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is %s: it gets nothing more\n", connect.Printable(s.ID), s.State)
-		}
-		switch {
-		case err != nil:
-			return cli.AfterWrite(err)
-		case s.Done() || wait == 0:
-			return nil
-		}
-		return cli.Failf(cli.ExitNo, "%s is still draining: %s", connect.Printable(s.ID), waitingFor(s))
-	})
-	return cmd
-}
-
-// waitingFor returns what a drain still waits for.
-func waitingFor(s client.DrainStatus) string {
-	var missing []string
-	if s.Partitions > 0 {
-		missing = append(missing, fmt.Sprintf("it has %d partitions to release", s.Partitions))
-	}
-	if len(s.WaitingFor) > 0 {
-		missing = append(missing, "waiting for removal by "+strings.Join(s.WaitingFor, ", "))
-	}
-	return strings.Join(missing, "; ")
 }
 
 func newPoolDelete() *cobra.Command {

@@ -20,7 +20,8 @@ func newPoolDescribe() *cobra.Command {
 		Short: "Show a pool's instances, partitions and load balancers",
 		Long: `Show each instance's share of the partitions as a bar, with partitions being
 released drawn hollow. Also list the load balancers that follow the pool and the
-revision that each has applied.
+revision that each has applied. A ready instance that a load balancer does not
+use, for example because it fails health checks there, is shown as down.
 
 --json prints one document that includes the owner of every partition.`,
 		Example: `  trivet pool describe carts
@@ -54,12 +55,21 @@ func printPool(out io.Writer, p client.PoolStatus) error {
 		for _, in := range p.Instances {
 			most = max(most, in.Owned)
 		}
+		down := map[string]bool{}
+		for _, all := range p.Down {
+			for _, d := range all {
+				down[d.Instance] = true
+			}
+		}
 		table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, "\nINSTANCE\tADDRESS\tZONE\tSTATE\tWEIGHT\tALIVE FOR\tPARTITIONS")
 		for _, in := range p.Instances {
 			zone := in.Zone
 			if zone == "" {
 				zone = "-"
+			}
+			if down[in.ID] && in.State == client.InstanceReady {
+				in.State += ", down"
 			}
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%d\t%v\t%s\n", in.ID, in.Address, zone, in.State, in.Weight, in.Remaining.Truncate(time.Second/10), share(in, most))
 		}
@@ -75,6 +85,14 @@ func printPool(out io.Writer, p client.PoolStatus) error {
 	fmt.Fprintln(table, "\nFOLLOWER\tREVISION")
 	for _, f := range p.Followers {
 		fmt.Fprintf(table, "%s\t%d\n", f.ID, f.Revision)
+	}
+	if len(p.Down) > 0 {
+		fmt.Fprintln(table, "\nDOWN\tAT FOLLOWER\tREASON")
+	}
+	for _, f := range p.Followers {
+		for _, d := range p.Down[f.ID] {
+			fmt.Fprintf(table, "%s\t%s\t%s\n", connect.Printable(d.Instance), f.ID, connect.Printable(d.Reason))
+		}
 	}
 	return table.Flush()
 }
@@ -139,8 +157,9 @@ type ownerJSON struct {
 }
 
 type followerJSON struct {
-	ID       string `json:"id"`
-	Revision uint64 `json:"revision"`
+	ID       string                `json:"id"`
+	Revision uint64                `json:"revision"`
+	Down     []client.DownInstance `json:"down,omitempty"`
 }
 
 func poolStatusJSONOf(p client.PoolStatus) poolStatusJSON {
@@ -160,7 +179,7 @@ func poolStatusJSONOf(p client.PoolStatus) poolStatusJSON {
 		j.Owners = append(j.Owners, owner)
 	}
 	for _, f := range p.Followers {
-		j.Followers = append(j.Followers, followerJSON(f))
+		j.Followers = append(j.Followers, followerJSON{f.ID, f.Revision, p.Down[f.ID]})
 	}
 	return j
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -38,8 +39,8 @@ them on startup and reload. --map-dir has one NAME.map per pool, which maps
 partitions to owners.
 
 Routing stays unchanged while Trivet is unreachable or this command is stopped,
-so it is safe to restart. Drains wait up to 10s for it. The last instance is
-kept even if it expires, and is left to HAProxy's health checks.
+so it is safe to restart. Drains wait up to 10s for it. If most instances
+expire at once, they are kept and left to HAProxy's health checks.
 
 The exit status is 2 if HAProxy denies access or has no slots, and 3 if it is
 not running.`,
@@ -59,8 +60,10 @@ not running.`,
 	flags.StringVar(&h.bind, "bind", "127.0.0.1:8080", "with --print-config: listen address; further pools use consecutive ports")
 	flags.IntVar(&h.slots, "slots", 64, "with --print-config: maximum number of instances per pool")
 	flags.StringVar(&h.health, "health", "/healthz", "with --print-config: health check path")
+	flags.DurationVar(&h.healthTimeout, "health-timeout", defaultHealthTimeout, "with --print-config: time limit for one health check")
 	flags.StringVar(&h.keyHeader, "key-header", "", "with --print-config: request header that contains the routing key")
 	flags.StringVar(&h.key, "key", "", "with --print-config: HAProxy expression for the routing key, such as path,field(3,/)")
+	flags.BoolVar(&h.wait, "wait-for-owner", false, "with --print-config and a key: hold requests while their partition moves or its owner is down; implied by --retry-broken")
 	flags.BoolVar(&h.retryBroken, "retry-broken", false, "with --print-config: retry aborted requests; safe only if the service forwards Idempotency-Key to Trivet")
 	cmd.MarkFlagsMutuallyExclusive("key-header", "key")
 	cli.NeedValues(cmd, "key-header", "key")
@@ -90,8 +93,9 @@ not running.`,
 type haproxyFlags struct {
 	pools                         []string
 	socket, stateFile, mapDir, id string
-	print, retryBroken            bool
+	print, retryBroken, wait      bool
 	bind, health, keyHeader, key  string
+	healthTimeout                 time.Duration
 	slots                         int
 }
 
@@ -145,6 +149,7 @@ func (h *haproxyFlags) printConfig(cmd *cobra.Command, backends []haproxy.Backen
 	err := haproxy.Settings{
 		Socket: h.socket, StateFile: h.stateFile, MapDir: h.mapDir, Backends: backends, Slots: h.slots,
 		Bind: h.bind, Health: strings.TrimSpace(h.health), Key: key, RetryBroken: h.retryBroken,
+		HealthTimeout: h.healthTimeout, Wait: h.wait,
 	}.Write(cmd.OutOrStdout())
 	if err != nil {
 		return &cli.ExitError{Status: cli.ExitUsage, Err: err}
@@ -159,8 +164,8 @@ func (h *haproxyFlags) printConfig(cmd *cobra.Command, backends []haproxy.Backen
 	return nil
 }
 
-// followTTL is how long drains wait for a HAProxy that no longer reports what it has applied.
-const followTTL = 10 * time.Second
+// changeBuffer is how many changes can wait while HAProxy is updated. They are then applied together.
+const changeBuffer = 4096
 
 // follow updates HAProxy from the pools until a signal arrives.
 func (h *haproxyFlags) follow(cmd *cobra.Command, f *connect.Flags, backends []haproxy.Backend, log *slog.Logger) error {
@@ -174,13 +179,13 @@ func (h *haproxyFlags) follow(cmd *cobra.Command, f *connect.Flags, backends []h
 		host, _ := os.Hostname()
 		id = followerID(host, h.socket)
 	}
-	acknowledge := map[string]*acknowledger{}
+	reporters := map[string]*reporter{}
 	for _, b := range backends {
-		acknowledge[b.Pool] = &acknowledger{pool: c.Pool(b.Pool), id: id, latest: make(chan uint64, 1), log: log.With("pool", b.Pool)}
+		reporters[b.Pool] = &reporter{pool: c.Pool(b.Pool), id: id, latest: make(chan haproxy.Report, 1), log: log.With("pool", b.Pool)}
 	}
 	follower := haproxy.New(haproxy.Config{
 		Socket: h.socket, Backends: backends, StateFile: h.stateFile, MapDir: h.mapDir, Log: log,
-		Applied: func(pool string, revision uint64) { acknowledge[pool].tell(revision) },
+		Report: func(pool string, r haproxy.Report) { reporters[pool].submit(r) },
 	})
 	if err := openHAProxy(ctx, follower, f.Timeout); err != nil || ctx.Err() != nil {
 		return err
@@ -189,12 +194,27 @@ func (h *haproxyFlags) follow(cmd *cobra.Command, f *connect.Flags, backends []h
 	defer parts.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	changes := make(chan haproxy.Change)
+	changes := make(chan haproxy.Change, changeBuffer)
+	var failing atomic.Int64 // the number of pools that cannot be watched
 	for _, b := range backends {
-		parts.Go(func() { acknowledge[b.Pool].run(ctx) })
+		parts.Go(func() { reporters[b.Pool].run(ctx) })
 		parts.Go(func() {
-			if err := watchPool(ctx, c, b.Pool, changes); err != nil && ctx.Err() == nil {
-				cancel(err)
+			for logged := ""; ; failing.Add(-1) {
+				err := watchPool(ctx, c, b.Pool, changes)
+				if err == nil || ctx.Err() != nil {
+					return
+				}
+				if failing.Add(1) == int64(len(backends)) {
+					cancel(err)
+				} else if err.Error() != logged {
+					logged = err.Error()
+					log.Error("cannot watch the pool; retrying", "pool", b.Pool, "err", logged)
+				}
+				select {
+				case <-time.After(followTTL):
+				case <-ctx.Done():
+					return
+				}
 			}
 		})
 	}
@@ -240,7 +260,8 @@ func followerID(host, socket string) string {
 func watchPool(ctx context.Context, c *client.Client, pool string, changes chan<- haproxy.Change) error {
 	prefix := "pools/" + pool + "/"
 	change := haproxy.Change{Pool: pool, Anew: true}
-	for frame, err := range c.Watch(ctx, client.Prefix(prefix), client.Initial(), client.WithResync()) {
+	// The range omits followers/, which routing does not depend on.
+	for frame, err := range c.Watch(ctx, client.Between(prefix+"instances/", prefix+"settings0"), client.Initial(), client.WithResync()) {
 		if err != nil {
 			return err
 		}
@@ -264,58 +285,4 @@ func watchPool(ctx context.Context, c *client.Client, pool string, changes chan<
 		}
 	}
 	return nil
-}
-
-// acknowledger reports to a pool up to which revision HAProxy has applied its state. Drains wait
-// for that.
-type acknowledger struct {
-	pool   *client.Pool
-	id     string
-	latest chan uint64 // the next revision to report
-	log    *slog.Logger
-}
-
-// tell reports the revision up to which HAProxy has applied the pool's state. It repeats the report
-// while HAProxy answers. After that, drains wait for this HAProxy no longer than followTTL.
-func (a *acknowledger) tell(revision uint64) {
-	select {
-	case <-a.latest:
-	default:
-	}
-	a.latest <- revision
-}
-
-func (a *acknowledger) run(ctx context.Context) {
-	var told uint64
-	var at time.Time
-	away := false
-	for {
-		var revision uint64
-		select {
-		case <-ctx.Done():
-			return
-		case revision = <-a.latest:
-		}
-		if revision == told && time.Since(at) < followTTL/3 {
-			continue
-		}
-		began := time.Now()
-		err := a.pool.Follow(ctx, a.id, revision, followTTL)
-		switch {
-		case ctx.Err() != nil:
-			return
-		case err == nil:
-			if away {
-				a.log.Info("registered HAProxy with the pool")
-			}
-			told, at, away = revision, began, false
-		case away:
-		case errors.Is(err, client.ErrPoolNotFound):
-			away = true
-			a.log.Warn("the pool does not exist yet: create it with trivet pool create")
-		default:
-			away = true
-			a.log.Warn("Trivet is unreachable; leaving HAProxy unchanged", "err", fmt.Sprint(err))
-		}
-	}
 }

@@ -58,11 +58,11 @@ func (l *poolLife) live(running context.Context) error {
 		case <-joining.Done():
 		}
 	}()
-	for hung := false; ; {
+	for hung, drained := false, false; ; {
 		if err := l.awaitAnswer(joining); err != nil {
 			return err
 		}
-		m, err := l.enter(joining)
+		m, err := l.enter(joining, drained)
 		if joining.Err() != nil && m == nil {
 			close(l.left)
 			<-running.Done()
@@ -77,17 +77,24 @@ func (l *poolLife) live(running context.Context) error {
 		if hung {
 			l.run.say("the command has recovered and is back in the pool")
 		}
+		if m.Drained() {
+			l.run.say("the instance is drained: run \"trivet pool undrain %s %s\" to return it to service", l.run.pool, l.run.id)
+		}
 		hangs := l.awaitHang(joining)
 		select {
 		case <-hangs:
 			l.run.say("the command has not responded for %v: removed from the pool until it recovers", l.run.hung)
+			hung, drained = true, m.Drained()
 			l.run.leave(m)
-			hung = true
 			continue
 		case <-m.Context().Done():
 			return &cli.ExitError{Status: cli.ExitNo, Err: context.Cause(m.Context())}
 		case <-l.leaving:
-			ctx, cancel := context.WithTimeout(running, l.run.drain)
+			limit := l.run.drain
+			if !l.run.drainGiven {
+				limit = drainTime(m.Handover())
+			}
+			ctx, cancel := context.WithTimeout(running, limit)
 			err := m.Drain(ctx)
 			cancel()
 			if err != nil && running.Err() == nil {
@@ -96,10 +103,34 @@ func (l *poolLife) live(running context.Context) error {
 			close(l.left)
 			<-running.Done()
 		case <-running.Done():
+			if m.Drained() && !l.stopping() {
+				l.run.hold()
+			}
 		}
 		l.run.leave(m)
 		return nil
 	}
+}
+
+// stopping reports whether this process has been asked to stop.
+func (l *poolLife) stopping() bool {
+	select {
+	case <-l.leaving:
+		return true
+	default:
+		return false
+	}
+}
+
+// hold keeps an instance drained whose command has crashed, because a supervisor will restart it.
+func (r *poolRun) hold() {
+	ctx, cancel := context.WithTimeout(context.Background(), r.timeout)
+	defer cancel()
+	if err := r.client.Pool(r.pool).Hold(ctx, r.id); err != nil {
+		r.say("the command exited while drained, and will be ready after a restart: %s", cli.OneLine(err))
+		return
+	}
+	r.say("the command exited while drained, and stays drained after a restart")
 }
 
 // watch is live for a command that joins the pool by itself. If the command ends without leaving
@@ -201,9 +232,11 @@ func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 			case <-ctx.Done():
 				return
 			}
-			asked := time.Now()
-			if l.run.answers(ctx) == nil {
-				last = asked
+			check, cancel := context.WithTimeout(ctx, max(l.run.hung-time.Since(last), connect.ResponseTimeout))
+			err := l.run.answers(check)
+			cancel()
+			if err == nil {
+				last = time.Now()
 			} else if time.Since(last) >= l.run.hung {
 				close(hangs)
 				return
@@ -215,11 +248,15 @@ func (l *poolLife) awaitHang(ctx context.Context) <-chan struct{} {
 
 // enter joins the pool. It keeps trying while the cluster cannot serve it, because the command runs
 // and may be reachable in other ways.
-func (l *poolLife) enter(ctx context.Context) (*client.PoolMember, error) {
+func (l *poolLife) enter(ctx context.Context, drained bool) (*client.PoolMember, error) {
 	r := l.run
+	in := r.instance()
+	in.Drained = drained
 	for away := false; ; {
-		m, err := r.client.Pool(r.pool).Join(ctx, r.instance())
-		if err == nil || ctx.Err() != nil || !errors.Is(err, client.ErrUnavailable) {
+		m, err := r.client.Pool(r.pool).Join(ctx, in)
+		// An older cluster rejects a drained join. Staying out of the pool has the same effect.
+		retry := errors.Is(err, client.ErrUnavailable) || drained && errors.Is(err, client.ErrBadRequest)
+		if ctx.Err() != nil || !retry {
 			return m, err
 		}
 		if !away {

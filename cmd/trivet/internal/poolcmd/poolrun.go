@@ -22,6 +22,9 @@ import (
 	"trivet/store"
 )
 
+// defaultHealthTimeout is shared by run and the HAProxy configuration, so that they agree on what is healthy.
+const defaultHealthTimeout = 5 * time.Second
+
 func newPoolRun() *cobra.Command {
 	var r poolRun
 	cmd := &cobra.Command{
@@ -39,32 +42,34 @@ CMD is healthy when --health returns 2xx or, without that flag, when it accepts
 connections. Prefer --health, because a hung process still accepts connections.
 
 CMD receives TRIVET_POOL, TRIVET_POOL_INSTANCE (its ID) and TRIVET_ENDPOINTS in
-its environment. If this process is killed, so is CMD (on Linux), and the
-instance expires after the pool's TTL.
+its environment. If this process is killed, so are CMD and the processes that it
+started, and the instance expires after the pool's TTL.
 
 If the pool does not exist, or another instance has the same ID or has replaced
 this one, CMD is terminated and the exit status is 1.`,
 		Example: `  trivet pool run carts --address 10.0.0.1:8080 --health /healthz -- ./carts
-  trivet pool run carts --address 127.0.0.1:9001 -- python3 -m http.server 9001`,
+  trivet pool run carts --address 127.0.0.1:9001 --health /healthz -- npm start`,
 		Args: cli.TakesCommand,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&r.address, "address", "", "address at which load balancers reach CMD")
 	flags.StringVar(&r.id, "id", "", "instance ID (default: its address)")
 	flags.StringVar(&r.health, "health", "", "health check path, which must return 2xx")
+	flags.DurationVar(&r.healthTimeout, "health-timeout", defaultHealthTimeout, "time limit for one health check")
 	flags.IntVar(&r.weight, "weight", 1, "relative share of requests and partitions, 1 to 256")
-	flags.StringVar(&r.zone, "zone", "", "informational zone label")
+	flags.StringVar(&r.zone, "zone", "", "zone label; Go transports prefer instances in their own zone")
 	flags.DurationVar(&r.start, "start", time.Minute, "time limit for CMD to become healthy")
 	flags.DurationVar(&r.hung, "hung", 10*time.Second, "remove CMD from the pool after it is unhealthy for this long; 0s disables this")
 	flags.DurationVar(&r.linger, "linger", 5*time.Second, "time to keep serving during a drain if no load balancer follows the pool")
 	flags.BoolVar(&r.joins, "joins", false, "CMD joins and leaves the pool itself (Pool.Join); only remove it when it dies")
-	flags.DurationVar(&r.drain, "drain", 30*time.Second, "time limit for draining before CMD receives the signal")
+	flags.DurationVar(&r.drain, "drain", defaultDrain, "time limit for draining before CMD receives the signal, by default at least the pool's handover time plus 20s")
 	flags.DurationVar(&r.Grace, "grace", 30*time.Second, "time limit for CMD to exit after the signal")
 	f := connect.AddConnectionFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		if err := r.check(args[0]); err != nil {
 			return err
 		}
+		r.drainGiven = flags.Changed("drain")
 		program, err := exec.LookPath(args[1])
 		if err != nil {
 			return cli.Failf(cli.ExitUsage, "%v", err)
@@ -95,14 +100,14 @@ type poolRun struct {
 	client                          *client.Client
 	pool, id, address, zone, health string
 	weight                          int
-	joins                           bool
+	joins, drainGiven               bool
 	start, hung, linger             time.Duration
-	drain, timeout                  time.Duration
+	drain, timeout, healthTimeout   time.Duration
 }
 
 func (r *poolRun) instance() client.Instance {
 	// The client would take 0 for its default.
-	return client.Instance{Address: r.address, ID: r.id, Weight: r.weight, Zone: r.zone, Linger: max(r.linger, time.Nanosecond)}
+	return client.Instance{Address: r.address, ID: r.id, Weight: r.weight, Zone: r.zone, Linger: max(r.linger, time.Nanosecond), AwaitFollowers: true}
 }
 
 func (r *poolRun) check(pool string) error {
@@ -121,6 +126,9 @@ func (r *poolRun) check(pool string) error {
 		if d < 0 {
 			return cli.Failf(cli.ExitUsage, "--%s must not be negative", name)
 		}
+	}
+	if r.healthTimeout <= 0 {
+		return cli.Failf(cli.ExitUsage, "--health-timeout must be positive")
 	}
 	if r.health != "" && !strings.HasPrefix(r.health, "/") {
 		return cli.Failf(cli.ExitUsage, "--health: %q is not a path such as /healthz", r.health)
@@ -144,7 +152,9 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	// From here on, signals are for the command.
 	running, ended := context.WithCancel(context.WithoutCancel(ctx))
 	defer ended()
-	if r.answers(running) == nil {
+	probe, cancel := context.WithTimeout(running, connect.ResponseTimeout)
+	defer cancel()
+	if r.answers(probe) == nil {
 		return 0, cli.Failf(cli.ExitUsage, "another process is already serving at %s: stop it or choose another address", r.address)
 	}
 	// The thread that starts the command must live as long as the command, see ChildStarter.
@@ -153,33 +163,40 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 	if err := starter.Start(r.Cmd); err != nil {
 		return 0, cli.Failf(cli.ExitUsage, "%v", err)
 	}
+	defer r.StartWatchdog()()
 	exit := make(chan error, 1)
 	go func() { exit <- r.Cmd.Wait() }()
 
 	membership := r.join(running)
 	var drained <-chan struct{}
 	var kill <-chan time.Time
+	var killAt time.Time
+	refused := membership.refused
 	last := syscall.SIGTERM // the signal that ends the command
 	end := func() {
-		drained = nil
+		drained, refused = nil, nil
 		r.Signal(last)
 		r.Signal(syscall.SIGCONT) // a stopped process would not handle the signal
 		if kill == nil {
-			kill = time.After(r.Grace)
+			kill, killAt = time.After(r.Grace), time.Now().Add(r.Grace)
 		}
 	}
 	for {
 		select {
 		case err := <-exit:
 			ended()
-			refused := <-membership.over
-			r.EndRest(kill == nil)
+			refusal := <-membership.over
+			if kill != nil && last == syscall.SIGTERM {
+				r.AwaitRest(killAt)
+			} else {
+				r.EndRest(kill == nil)
+			}
 			status, err := r.Status(err)
 			switch {
 			case err != nil:
 				return 0, err
-			case refused != nil:
-				return 0, refused
+			case refusal != nil:
+				return 0, refusal
 			case kill == nil && !membership.answered.Load():
 				return 0, cli.Failf(max(status, cli.ExitNo), "pool %s: the command exited before responding at %s, with exit status %d", r.pool, r.address, status)
 			}
@@ -196,7 +213,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 			}
 		case <-drained:
 			end()
-		case <-membership.refused:
+		case <-refused:
 			end()
 		case <-kill:
 			r.Signal(syscall.SIGKILL)
@@ -206,7 +223,7 @@ func (r *poolRun) run(ctx context.Context) (int, error) {
 
 // answers returns nil if the instance's address answers, otherwise what happened instead.
 func (r *poolRun) answers(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, connect.ResponseTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.healthTimeout)
 	defer cancel()
 	if r.health == "" {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.address)

@@ -36,6 +36,16 @@ func (c *GroupCommand) EndRest(finish bool) {
 	endGroup(id, c.Grace)
 }
 
+// AwaitRest is EndRest for a group that has already received SIGTERM. It sends no second one, which
+// many services take as an order to abort their shutdown, and kills the group at the deadline.
+func (c *GroupCommand) AwaitRest(deadline time.Time) {
+	run := func() bool { return groupRuns(c.Cmd.Process.Pid) }
+	if !awaitEnd(run, time.Until(deadline)) {
+		c.Signal(syscall.SIGKILL)
+		awaitEnd(run, killTime)
+	}
+}
+
 // Signal sends a signal to the command and the processes that it started.
 func (c *GroupCommand) Signal(s syscall.Signal) {
 	// It fails if they have ended, which Wait reports.

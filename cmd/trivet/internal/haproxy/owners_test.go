@@ -1,0 +1,127 @@
+package haproxy
+
+import (
+	"fmt"
+	"hash/crc32"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func partitionOf(key string) int { return int(crc32.ChecksumIEEE([]byte(key)) % 256) }
+
+// owning is the pool's key that makes the instance the owner of a routing key.
+func (in *backend) owning(key string, token int, state string) Key {
+	return Key{fmt.Sprint("partitions/", partitionOf(key)), fmt.Appendf(nil, `{"owner":%q,"token":%d,"state":%q}`, in.name, token, state)}
+}
+
+func byHeader(s *Settings) { s.Key = "req.hdr(X-Key)" }
+
+func TestATokenReachesOnlyItsOwner(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, byHeader)
+	b.edit("retries 10", "retries 1")
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	x.health.Store(http.StatusInternalServerError)
+	f.until(func(r Report) bool { return r.Down["x"] == "health check failed: L7STS 500" })
+	require.Equal(t, "x: a body p/67=7", await(t, b.begin("/", "X-Key", "a")))
+	require.Equal(t, map[string]int{"yy": 2}, b.answering(2))
+
+	x.Close()
+	require.Contains(t, await(t, b.begin("/", "X-Key", "a")), "503", "it must not be redispatched")
+	f.stop()
+	require.Contains(t, f.log.String(), "a ready instance receives no requests")
+}
+
+func TestAKeyHasOnePartition(t *testing.T) {
+	t.Parallel()
+	for expression, spellings := range map[string][][]string{
+		"path,field(3,/)": {{"/c/a@b,+c%2Fd/x"}, {"/c/a%40b%2C%2Bc%2fd"}},
+		"urlp(k)":         {{"/?k=a%40b,%2Bc/d"}},
+		"req.hdr(X-Key)":  {{"/", "X-Key", "a@b,+c/d"}},
+	} {
+		for _, wait := range []bool{false, true} {
+			b := startBalancer(t, func(s *Settings) { s.Key, s.Wait = expression, wait })
+			x := startBackend(t, "x")
+			b.follow().tell(exists, x.key("ready"), x.owning("a@b,+c/d", 7, "owned"))
+			for _, request := range spellings {
+				require.Equal(t, fmt.Sprintf("x: a body p/%d=7", partitionOf("a@b,+c/d")), await(t, b.begin(request[0], request[1:]...)), request)
+			}
+			require.Equal(t, "x: a body", await(t, b.begin("/", "Trivet-Owner", "p/0=1", "Trivet-Route", "0:0")))
+		}
+	}
+}
+
+// A partition is reported as in use until its requests finish, also across a reload, and new requests
+// wait for the next owner.
+func TestRequestsWaitForAHandover(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, func(s *Settings) { s.Key, s.Wait = "req.hdr(X-Key)", true })
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"), x.owning("b", 8, "owned"))
+	slow := b.begin("/slow", "X-Key", "a")
+	await(t, x.began)
+	f.tell(x.owning("a", 7, releasing), x.owning("b", 8, releasing))
+	require.Equal(t, []int{67}, f.last.Moving)
+	held := b.begin("/", "X-Key", "a")
+	f.again()
+	b.replace()
+	f.again()
+	f.again()
+	require.Equal(t, []int{67}, f.last.Moving)
+	require.Empty(t, held)
+	x.finish <- struct{}{}
+	require.Equal(t, "x: a body p/67=7", await(t, slow))
+	f.until(func(r Report) bool { return len(r.Moving) == 0 })
+	f.tell(y.owning("a", 9, "owned"))
+	require.Equal(t, "yy: a body p/67=9", await(t, held))
+}
+
+func TestRequestsOfADeadOwnerReachTheNextWithItsToken(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, func(s *Settings) { s.Key, s.RetryBroken = "req.hdr(X-Key)", true })
+	b.edit("retries 3", "retries 1")
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	broken := b.begin("/slow", "X-Key", "a", "Idempotency-Key", "k")
+	await(t, x.began)
+	x.Config.Close()
+	f.say(x.gone(), y.owning("a", 8, "owned"))
+	y.finish <- struct{}{}
+	require.Equal(t, "yy: a body p/67=8 k", await(t, broken))
+}
+
+func TestTheReleasedConfigurationKeepsWorking(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, byHeader)
+	old, err := os.ReadFile("testdata/b60dee51.cfg")
+	require.NoError(t, err)
+	config := strings.ReplaceAll(string(old), "DIR", b.dir)
+	if from, _, _ := (socket{b.settings.Socket}).run(t.Context()); from.version >= "3.3" {
+		config = strings.Replace(config, "frontend back", "frontend back:in", 1)
+	}
+	require.NoError(t, os.WriteFile(b.dir+"/cfg", []byte(config), 0o600))
+	require.NoError(t, os.WriteFile(b.dir+"/p.map", []byte("67/256 s2:7\npartitions 256\n"), 0o600))
+	b.reload()
+	x, y := startBackend(t, "x"), startBackend(t, "yy")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), y.key("ready"), x.owning("a", 7, "owned"))
+	require.Equal(t, "x: a body p/67=7", await(t, b.begin("/", "X-Key", "a")))
+	b.reload()
+	f.again()
+	f.again()
+	require.Equal(t, "x: a body p/67=7", await(t, b.begin("/", "X-Key", "a")))
+
+	x.health.Store(http.StatusInternalServerError)
+	f.until(func(r Report) bool { return r.Down["x"] != "" })
+	require.Equal(t, "yy: a body p/67=1", await(t, b.begin("/", "X-Key", "a")), "the token is revoked")
+	f.stop()
+	require.Contains(t, f.log.String(), `replace \"server-template s 4 127.0.0.1:1 disabled\" with`)
+}
