@@ -18,7 +18,7 @@ import (
 //   - only an instance that is in the pool owns a partition, and a new ownership's token is greater
 //     than all before it;
 //   - a partition passes to another instance only after its owner was asked for it, or is gone;
-//   - each cart was written under the ownership that stood at that revision.
+//   - each cart was written by the instance that owned it at that revision, with its token.
 type history struct {
 	mu      sync.Mutex
 	changed chan struct{} // closed when something has
@@ -191,7 +191,10 @@ func (h *history) own(n int, e client.Event, at time.Time, fail func(string, ...
 
 // wrote takes in that a cart was written: by whom, is in it.
 func (h *history) wrote(cart string, value []byte, fail func(string, ...any)) {
-	var by struct{ Token uint64 }
+	var by struct {
+		Writer string
+		Token  uint64
+	}
 	if err := json.Unmarshal(value, &by); err != nil || by.Token == 0 {
 		fail("the cart %s does not say by whom it was written", cart)
 		return
@@ -200,6 +203,8 @@ func (h *history) wrote(cart string, value []byte, fail func(string, ...any)) {
 	n := client.PartitionOf(cart, len(h.partitions))
 	if p := h.partitions[n]; p.Token != by.Token {
 		fail("the cart %s was written with token %d, and partition %d is owned with token %d", cart, by.Token, n, p.Token)
+	} else if p.Owner != by.Writer {
+		fail("the cart %s was written by %q, with the token of %s", cart, by.Writer, p.Owner)
 	}
 }
 

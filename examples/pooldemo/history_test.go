@@ -26,7 +26,8 @@ func TestHistory(t *testing.T) {
 		name, want string
 		revisions  []string // of changes with ";" between them; a key alone is deleted
 	}{
-		{"a handover", "", []string{x, owned("x", 5), "cart ann 5", y, asked, "cart ann 5", owned("y", 6), "cart ann 6"}},
+		{"a handover", "", []string{x, owned("x", 5), "cart ann 5 x", y, asked, "cart ann 5 x", owned("y", 6), "cart ann 6 y"}},
+		{"another instance has the token", `was written by "y"`, []string{x + ";" + y, owned("x", 5), "cart ann 5 y"}},
 		{"an owner that dies", "", []string{x + ";" + y, owned("x", 5), "instances/x;partitions/3", owned("y", 6)}},
 		{"many at once", "", []string{x, `partitions/1 {"owner":"x","token":9,"state":"owned"};` + owned("x", 8)}},
 		{"a former owner writes", "the cart ann was written with token 5", []string{x + ";" + y, owned("x", 5), asked, owned("y", 6), "cart ann 5"}},
@@ -49,7 +50,8 @@ func TestHistory(t *testing.T) {
 					}
 					if key == "cart" {
 						name, token, _ := strings.Cut(value, " ")
-						e.Item.Key, e.Item.Value = "carts/"+name, fmt.Appendf(nil, `{"token":%s}`, token)
+						token, writer, _ := strings.Cut(token, " ")
+						e.Item.Key, e.Item.Value = "carts/"+name, fmt.Appendf(nil, `{"token":%s,"writer":%q}`, token, writer)
 					}
 					events = append(events, e)
 				}

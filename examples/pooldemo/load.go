@@ -20,7 +20,8 @@ const (
 
 // load is callers that add one apple after the other to carts, each of them once.
 type load struct {
-	url  string
+	// urls are the entry points, which the requests use in turn.
+	urls []string
 	http *http.Client
 	stop chan struct{}
 	done sync.WaitGroup
@@ -32,8 +33,8 @@ type load struct {
 	failures []string
 }
 
-func startLoad(url string, callers int) *load {
-	l := &load{url: url, stop: make(chan struct{}), http: &http.Client{
+func startLoad(urls []string, callers int) *load {
+	l := &load{urls: urls, stop: make(chan struct{}), http: &http.Client{
 		Timeout: timeout, Transport: &http.Transport{MaxIdleConnsPerHost: callers},
 	}}
 	for range callers {
@@ -50,11 +51,12 @@ func (l *load) call() {
 		case <-time.After(pace):
 		}
 		l.mu.Lock()
-		cart := l.sent % carts
+		// A cart is reached through each entry point in turn.
+		cart, url := l.sent%carts, l.urls[(l.sent+l.sent/carts)%len(l.urls)]
 		l.sent++
 		l.mu.Unlock()
 		began := time.Now()
-		err := l.add(cart)
+		err := l.add(url, cart)
 		took := time.Since(began)
 		l.mu.Lock()
 		l.took = append(l.took, took)
@@ -67,8 +69,8 @@ func (l *load) call() {
 	}
 }
 
-func (l *load) add(cart int) error {
-	resp, err := l.http.Post(fmt.Sprintf("%s/carts/c%d/items/apple?add=1", l.url, cart), "", nil)
+func (l *load) add(url string, cart int) error {
+	resp, err := l.http.Post(fmt.Sprintf("%s/carts/c%d/items/apple?add=1", url, cart), "", nil)
 	if err != nil {
 		return err
 	}

@@ -1,10 +1,10 @@
-// Pooldemo shows a pool at work, all on this machine: three nodes of Trivet, a real HAProxy, and
-// the example service under steady load, while its instances come, leave, die and hang, and the
-// leader of the cluster is killed. At the end it says what that cost the callers, and whether the
-// history of the pool was as promised. `make demo-pool` runs it.
+// Pooldemo runs a pool on this machine: three Trivet members, a real HAProxy, instances of the example
+// service at their own addresses, and a service A that calls them directly. Under steady load,
+// instances join, drain, crash and hang, HAProxy is reloaded, and the cluster's leader is killed. The
+// demo then reports failed requests and checks the pool's history. `make demo-pool` runs it.
 //
-// Read story.go for what happens, load.go for the callers, history.go for what is checked, and
-// processes.go for what runs.
+// Read story.go for what happens, load.go and servicea.go for the callers, history.go for what is
+// checked, and processes.go for what runs.
 package main
 
 import (

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -99,10 +100,22 @@ type instance struct {
 	service int // its process id
 }
 
-// start starts an instance, which is in the pool a moment later.
+// address returns the nth instance's address. As on real hosts, all have the same port, unless this
+// system has only one loopback address.
+func (s *story) address(n int) string {
+	own := fmt.Sprintf("127.0.%d.%d:%d", n/250, 2+n%250, s.port+20)
+	l, err := net.Listen("tcp", own)
+	if err != nil {
+		return fmt.Sprintf("127.0.0.1:%d", s.port+20+n)
+	}
+	l.Close()
+	return own
+}
+
+// instance starts an instance, which is in the pool a moment later.
 func (s *story) instance(ctx context.Context) (*instance, error) {
 	s.started++
-	in := &instance{address: fmt.Sprintf("127.0.0.1:%d", s.port+20+s.started)}
+	in := &instance{address: s.address(s.started)}
 	var err error
 	// The shell says which process the service is, and becomes it.
 	in.process, err = s.processes.start(fmt.Sprint("instance-", s.started), filepath.Join(s.bin, "trivet"),
@@ -118,6 +131,15 @@ func (s *story) instance(ctx context.Context) (*instance, error) {
 	}
 	in.service, err = strconv.Atoi(pid[1])
 	return in, err
+}
+
+// suspended stops the service's process while f runs.
+func (in *instance) suspended(f func() error) error {
+	if err := syscall.Kill(in.service, syscall.SIGSTOP); err != nil {
+		return err
+	}
+	defer syscall.Kill(in.service, syscall.SIGCONT)
+	return f()
 }
 
 // haproxy finds HAProxy, which is often where only root looks.

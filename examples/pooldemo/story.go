@@ -20,7 +20,7 @@ const (
 	poolName   = "carts"
 	partitions = 256
 	// ttl is short, so that the demo has not to wait long for what hangs.
-	ttl = 3 * time.Second
+	ttl = 6 * time.Second
 	few = 2
 )
 
@@ -76,7 +76,12 @@ func (s *story) run(ctx context.Context) (err error) {
 	if err := s.grow(ctx, few); err != nil {
 		return err
 	}
-	s.load = startLoad(fmt.Sprintf("http://127.0.0.1:%d", s.port), s.callers)
+	serviceA, stopA, err := startServiceA(ctx, strings.Split(s.endpoints, ","))
+	if err != nil {
+		return err
+	}
+	defer stopA()
+	s.load = startLoad([]string{fmt.Sprintf("http://127.0.0.1:%d", s.port), serviceA}, s.callers)
 	err = s.tell(ctx)
 	s.load.end()
 	if err != nil {
@@ -126,7 +131,7 @@ func (s *story) begin(ctx context.Context) error {
 	s.follow = []string{"pool", "haproxy", "--pool", poolName, "--endpoints", s.endpoints, "--timeout", "30s",
 		"--socket", filepath.Join(dir, "admin.sock"), "--state-file", filepath.Join(dir, "state"), "--map-dir", dir}
 	config, err := s.processes.start("haproxy.cfg", trivet, append(slices.Clone(s.follow), "--print-config",
-		"--bind", fmt.Sprintf("127.0.0.1:%d", s.port), "--key", "path,field(3,/)", "--retry-broken")...)
+		"--bind", fmt.Sprintf("127.0.0.1:%d", s.port), "--key", "path,field(3,/)", "--retry-broken", "--health-timeout", "500ms")...)
 	if err != nil {
 		return err
 	}
@@ -148,7 +153,8 @@ func (s *story) begin(ctx context.Context) error {
 	}
 	version, err := s.follower.said(ctx, `connected to HAProxy.* version=(\S+)`)
 	if err == nil {
-		fmt.Printf("three nodes of Trivet, HAProxy %s, the pool %q with %d partitions and a ttl of %v\n\n", version[1], poolName, partitions, ttl)
+		fmt.Printf("three nodes of Trivet, HAProxy %s, the pool %q with %d partitions and a ttl of %v\n", version[1], poolName, partitions, ttl)
+		fmt.Print("half of the requests go through HAProxy, and half through service A, which calls the pool directly\n\n")
 	}
 	return err
 }
@@ -164,7 +170,9 @@ func (s *story) tell(ctx context.Context) error {
 		{fmt.Sprintf("%d → %d", few, s.most), func() error { return s.grow(ctx, s.most) }},
 		{fmt.Sprintf("%d × SIGTERM", gone), func() error { return s.shrink(ctx, gone, syscall.SIGTERM) }},
 		{fmt.Sprintf("%d × kill -9", gone), func() error { return s.shrink(ctx, gone, syscall.SIGKILL) }},
-		{"one hangs for 6 s", func() error { return s.hang(ctx, 6*time.Second) }},
+		{"HAProxy reloaded during a drain, then undrain", func() error { return s.reloadDuringDrain(ctx) }},
+		{"an owner paused for 3 s, less than its ttl", func() error { return s.pauseOwner(ctx, 3*time.Second) }},
+		{"one hangs for 8 s", func() error { return s.hang(ctx, 8*time.Second) }},
 		{"HAProxy reloaded, its follower killed, one joins", func() error { return s.reload(ctx) }},
 		{"Trivet's leader killed, one joins, one leaves", func() error { return s.killLeader(ctx) }},
 		{fmt.Sprintf("%d → %d", s.most-2*gone+1, few), func() error { return s.shrink(ctx, len(s.instances)-few, syscall.SIGTERM) }},
@@ -234,15 +242,68 @@ func (s *story) shrink(ctx context.Context, by int, signal syscall.Signal) error
 func (s *story) hang(ctx context.Context, d time.Duration) error {
 	in := s.instances[0]
 	s.history.lost(in.address, hung)
-	if err := syscall.Kill(in.service, syscall.SIGSTOP); err != nil {
-		return err
-	}
-	err := pause(ctx, d)
-	syscall.Kill(in.service, syscall.SIGCONT)
-	if err != nil {
+	if err := in.suspended(func() error { return pause(ctx, d) }); err != nil {
 		return err
 	}
 	return s.history.await(ctx, len(s.instances))
+}
+
+// pauseOwner stops an instance for long enough to fail HAProxy's health checks. It must keep its partitions.
+func (s *story) pauseOwner(ctx context.Context, d time.Duration) error {
+	in := s.instances[0]
+	key := "pools/" + poolName + "/instances/" + in.address
+	before, err := s.client.Get(ctx, key)
+	if err != nil {
+		return err
+	}
+	if err := in.suspended(func() error { return pause(ctx, d) }); err != nil {
+		return err
+	}
+	after, err := s.client.Get(ctx, key)
+	if err == nil && after.ModRevision != before.ModRevision {
+		err = fmt.Errorf("the instance changed from %s to %s", before.Value, after.Value)
+	}
+	return err
+}
+
+// reloadDuringDrain reloads HAProxy while a draining instance has requests in flight. The instance is
+// paused so that they last.
+func (s *story) reloadDuringDrain(ctx context.Context) error {
+	in, pool := s.instances[0], s.client.Pool(poolName)
+	err := in.suspended(func() error {
+		if err := pause(ctx, 200*time.Millisecond); err != nil {
+			return err
+		}
+		if _, err := pool.Drain(ctx, in.address, 0); err != nil {
+			return err
+		}
+		if err := s.replaceBalancer(); err != nil {
+			return err
+		}
+		return pause(ctx, 500*time.Millisecond)
+	})
+	if err != nil {
+		return err
+	}
+	status, err := pool.Drain(ctx, in.address, 30*time.Second)
+	if err == nil && !status.Done() {
+		err = fmt.Errorf("the drain did not finish: %+v", status)
+	}
+	if err != nil {
+		return err
+	}
+	if err := pool.Undrain(ctx, in.address); err != nil {
+		return err
+	}
+	return s.history.await(ctx, len(s.instances))
+}
+
+// replaceBalancer reloads HAProxy.
+func (s *story) replaceBalancer() (err error) {
+	old := s.balancer.cmd
+	args := append(slices.Clone(old.Args[1:4]), "-x", filepath.Join(s.processes.dir, "admin.sock"), "-sf", strconv.Itoa(old.Process.Pid))
+	s.balancer, err = s.processes.start("haproxy", old.Path, args...)
+	return err
 }
 
 func (s *story) killLeader(ctx context.Context) error {
@@ -277,9 +338,7 @@ func (s *story) reload(ctx context.Context) error {
 		return err
 	}
 	s.instances = append(s.instances, in)
-	old := s.balancer.cmd
-	s.balancer, err = s.processes.start("haproxy", old.Path, append(old.Args[1:], "-x", filepath.Join(s.processes.dir, "admin.sock"), "-sf", strconv.Itoa(old.Process.Pid))...)
-	if err != nil {
+	if err := s.replaceBalancer(); err != nil {
 		return err
 	}
 	if s.follower, err = s.processes.start("pool-haproxy", filepath.Join(s.bin, "trivet"), s.follow...); err != nil {
@@ -312,7 +371,7 @@ func (s *story) verdict(apples int) error {
 	fmt.Printf("partitions moved, the least possible  %d, %d\n", h.moves, h.least)
 	fmt.Printf("longest time without an owner         %v, after kill -9 %v, after a hang %v (the ttl is %v)\n",
 		h.longest[handedOver].Round(10*time.Microsecond), h.longest[killed].Round(time.Millisecond/10), h.longest[hung].Round(time.Millisecond), ttl)
-	fmt.Printf("history: %d writes, each by the owner; never two owners; tokens only grew: %v\n", h.writes, len(h.broken) == 0)
+	fmt.Printf("history: %d writes, each by the owning instance; never two owners; tokens only grew: %v\n", h.writes, len(h.broken) == 0)
 	for _, list := range [][]string{l.failures, h.broken} {
 		for _, text := range list[:min(len(list), 10)] {
 			fmt.Println("  " + text)

@@ -29,8 +29,9 @@ type Cart struct {
 	Items map[string]int `json:"items"`
 	// Recent is the idempotency keys of the last changes, where the cart has an owner.
 	Recent []string `json:"recent,omitempty"`
-	// Token is that of the ownership it was last written under, for who reads the history.
-	Token uint64 `json:"token,omitempty"`
+	// Writer and Token identify the instance and ownership of the last write, for checking the history.
+	Writer string `json:"writer,omitempty"`
+	Token  uint64 `json:"token,omitempty"`
 }
 
 // shown is the cart as callers see it.

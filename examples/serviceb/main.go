@@ -83,14 +83,12 @@ func run(ctx context.Context, args []string, getenv func(string) string, logTo i
 	log.Info("listening", "url", "http://"+l.Addr().String())
 	s := newService(store, ctx.Done())
 	handler := s.handler()
-	leaving := ctx.Done()
 	if p.name != "" {
 		p.address = cmp.Or(p.address, l.Addr().String())
 		if handler, err = p.join(ctx, store, s, log); err != nil {
 			l.Close()
 			return err
 		}
-		leaving = p.member.Leaving()
 	}
 	srv := &http.Server{
 		Handler:           handler,
@@ -103,19 +101,18 @@ func run(ctx context.Context, args []string, getenv func(string) string, logTo i
 	select {
 	case err := <-served:
 		return err
-	case <-ctx.Done():
-	case <-leaving: // somebody else drains it
+	case <-ctx.Done(): // an instance that is drained remotely keeps running, so that it can be undrained
 	}
 	log.Info("stopping")
-	drained, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
-	defer cancel()
 	if p.member != nil {
 		// It serves on until nobody sends it anything any more.
-		if err := p.member.Drain(drained); err != nil {
+		if err := p.member.Drain(context.WithoutCancel(ctx)); err != nil {
 			log.Warn("the pool was not left in time", "error", err)
 		}
 		defer p.leave(ctx, log)
 	}
+	drained, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainTime)
+	defer cancel()
 	if err := srv.Shutdown(drained); err != nil {
 		return fmt.Errorf("not every request finished within %v: %w", drainTime, err)
 	}

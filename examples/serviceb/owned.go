@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -17,6 +18,8 @@ import (
 // them in that time, so a change of a cart is one write, and a look at it none at all.
 type owned struct {
 	store *client.Client
+	// instance is this instance's ID in the pool.
+	instance string
 
 	mu    sync.Mutex
 	parts map[int]*part
@@ -93,7 +96,7 @@ func (o *owned) change(ctx context.Context, own *client.Ownership, name, key str
 	if key != "" && slices.Contains(c.cart.Recent, key) {
 		return c.cart.shown(), nil
 	}
-	next := Cart{Items: maps.Clone(c.cart.Items), Recent: slices.Clone(c.cart.Recent), Token: own.Token()}
+	next := Cart{Items: maps.Clone(c.cart.Items), Recent: slices.Clone(c.cart.Recent), Writer: o.instance, Token: own.Token()}
 	if err := change(&next, true); err != nil {
 		return Cart{}, err
 	}
@@ -141,10 +144,11 @@ func (o *owned) keep(member *client.PoolMember) {
 
 // cartOf is what a request finds its owner by: the name of the cart.
 func cartOf(r *http.Request) string {
-	path, ok := strings.CutPrefix(r.URL.Path, "/carts/")
+	path, ok := strings.CutPrefix(r.URL.EscapedPath(), "/carts/")
 	if !ok {
 		return ""
 	}
 	name, _, _ := strings.Cut(path, "/")
+	name, _ = url.PathUnescape(name) // after the split, because a name may contain a slash
 	return name
 }

@@ -41,6 +41,7 @@ func (p *pooled) join(ctx context.Context, store *client.Client, s *service, log
 		}
 	}
 	log.Info("joined", "pool", p.name, "instance", p.member.ID())
+	s.owned.instance = p.member.ID()
 	go s.owned.keep(p.member)
 	mux := http.NewServeMux()
 	mux.Handle("GET /healthz", p.member.Healthz())

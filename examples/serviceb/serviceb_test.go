@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -33,8 +35,16 @@ type instance struct {
 func start(t testing.TB, endpoints []string) *instance { return startWith(t, endpoints) }
 
 func startPooled(t testing.TB, endpoints []string) *instance {
-	return startWith(t, endpoints, "--pool", "carts", "--linger", "0s")
+	address := fmt.Sprintf("127.0.0.%d:0", 2+lastHost.Add(1)%250)
+	if l, err := net.Listen("tcp", address); err == nil {
+		l.Close()
+	} else {
+		address = "127.0.0.1:0" // the system has no other loopback address
+	}
+	return startWith(t, endpoints, "--listen", address, "--pool", "carts", "--linger", "0s")
 }
+
+var lastHost atomic.Uint32
 
 func startWith(t testing.TB, endpoints []string, args ...string) *instance {
 	t.Helper()
