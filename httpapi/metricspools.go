@@ -16,7 +16,7 @@ const (
 // poolFigures holds the figures of one pool.
 type poolFigures struct {
 	store.PoolInfo
-	followers, behind int
+	followers, behind, down int
 }
 
 // poolsNow reads the figures of all pools.
@@ -33,7 +33,7 @@ func poolsNow(data *store.Store) []poolFigures {
 	all := make([]poolFigures, 0, min(len(infos), labelledPools+1))
 	for i := range infos {
 		f := poolFigures{PoolInfo: infos[i]}
-		f.followers, f.behind = followersBehind(v, f.Name)
+		f.followers, f.behind, f.down = followersBehind(v, f.Name)
 		if i < labelledPools {
 			all = append(all, f)
 			continue
@@ -56,25 +56,30 @@ func (f *poolFigures) add(o *poolFigures) {
 	f.Granted += o.Granted
 	f.followers += o.followers
 	f.behind += o.behind
+	f.down += o.down
 }
 
-// followersBehind returns the number of the pool's followers, and how many of them have not applied
-// the last change of an instance.
-func followersBehind(v *store.View, pool string) (all, behind int) {
+// followersBehind returns the number of the pool's followers, how many of them have not applied
+// the last change of an instance, and how many instances any of them reports as down.
+func followersBehind(v *store.View, pool string) (all, behind, down int) {
 	followers := followersIn(v, pool)
 	if len(followers) == 0 {
-		return 0, 0
+		return 0, 0, 0
 	}
 	last := uint64(0)
 	for it := range v.Range(store.PrefixRange([]byte(instanceKey(pool, ""))), store.RangeOptions{}) {
 		last = max(last, it.ModRevision)
 	}
+	instances := map[string]bool{}
 	for _, f := range followers {
+		for _, d := range f.Down {
+			instances[d.Instance] = true
+		}
 		if f.applied() < last {
 			behind++
 		}
 	}
-	return len(followers), behind
+	return len(followers), behind, len(instances)
 }
 
 // poolRows defines the metrics of pools.
@@ -107,6 +112,8 @@ func poolRows(row func(kind prometheus.ValueType, name, help string, collect fun
 		func(p *poolFigures) []int { return []int{p.Late} })
 	perPool(prometheus.CounterValue, "trivet_pool_ownerships_total", "Partition assignments since the member started or loaded a snapshot.",
 		func(p *poolFigures) []int { return []int{int(p.Granted)} })
+	perPool(prometheus.GaugeValue, "trivet_pool_instances_down", "Ready instances to which a load balancer sends no requests.",
+		func(p *poolFigures) []int { return []int{p.down} })
 	perPool(prometheus.GaugeValue, "trivet_pool_followers", "Load balancers and other followers of the pool.",
 		func(p *poolFigures) []int { return []int{p.followers} })
 	perPool(prometheus.GaugeValue, "trivet_pool_followers_behind", "Followers that have not applied the latest instance change.",

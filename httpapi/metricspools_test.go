@@ -14,7 +14,7 @@ func TestFiguresOfPools(t *testing.T) {
 	defer http.DefaultClient.CloseIdleConnections()
 	d.join("a", `{"address":"h:1"}`, 201)
 	d.join("b", `{"address":"h:2"}`, 201)
-	require.Equal(t, 200, d.do("PUT", "/v1/pools/b/followers/slow", `{"revision":1}`).status)
+	require.Equal(t, 200, d.do("PUT", "/v1/pools/b/followers/slow", `{"revision":1,"down":[{"instance":"a"}]}`).status)
 	it, _, _ := d.node.data.Get([]byte("pools/b/instances/b"))
 	require.Equal(t, 200, d.do("PUT", "/v1/pools/b/followers/f", `{"revision":`+itoa(int(it.ModRevision))+`}`).status)
 	figures := func() map[string]float64 {
@@ -34,6 +34,7 @@ func TestFiguresOfPools(t *testing.T) {
 		"trivet_pool_partitions{pool=b,state=free}":      0,
 		"trivet_pool_late_releases{pool=b}":              0,
 		"trivet_pool_ownerships_total{pool=b}":           4,
+		"trivet_pool_instances_down{pool=b}":             1,
 		"trivet_pool_followers{pool=b}":                  2,
 		"trivet_pool_followers_behind{pool=b}":           1,
 	}
@@ -46,6 +47,7 @@ func TestFiguresOfPools(t *testing.T) {
 	want["trivet_pool_partitions{pool=b,state=owned}"], want["trivet_pool_partitions{pool=b,state=releasing}"] = 4, 0
 	want["trivet_pool_ownerships_total{pool=b}"] = 6
 	want["trivet_pool_followers{pool=b}"], want["trivet_pool_followers_behind{pool=b}"] = 0, 0 // their ttl is over
+	want["trivet_pool_instances_down{pool=b}"] = 0
 	require.Equal(t, want, figures())
 }
 

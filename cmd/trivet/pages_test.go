@@ -92,7 +92,7 @@ var pages = []page{
 // The nginx recipe gets its own instance, so that it does not need HAProxy. A drain must then reach nginx.
 const (
 	nginxInstances = `trivet pool run carts --address 127.0.0.1:9004 --id extra --linger 0s -- serviceb --listen 127.0.0.1:9004 &
-soon trivet get pools/carts/instances/extra; soon curl -f -X PUT '127.0.0.1:9004/carts/ann/items/apple?quantity=2'`
+soon trivet get pools/carts/instances/extra; soon command curl -f -X PUT '127.0.0.1:9004/carts/ann/items/apple?quantity=2'`
 	nginxFollows = `trivet pool drain carts extra && { ! grep 127.0.0.1:9004 carts.servers || [ "$(wc -l < carts.servers)" = 1 ]; }`
 )
 
