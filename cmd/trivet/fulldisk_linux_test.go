@@ -84,7 +84,7 @@ func (c *benchCluster) wasFull(t *testing.T, i int) {
 	status, err := c.nodes[i].ended()
 	require.NoError(t, err)
 	require.Equal(t, 1, status, c.nodes[i].output())
-	require.Regexp(t, `(?m)^trivet: node n`+strconv.Itoa(i+1)+` took itself out of service: .*`+c.data(i)+`/raft/.*: no space left on device$`,
+	require.Regexp(t, `(?m)^trivet: member n`+strconv.Itoa(i+1)+` took itself out of service: .*`+c.data(i)+`/raft/.*: no space left on device$`,
 		c.nodes[i].output())
 }
 
