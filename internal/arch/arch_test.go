@@ -20,6 +20,7 @@ var may = map[string][]string{
 	"trivet/tools/mutants":             {},
 	"trivet/tools/mutants/mutant":      {},
 	"trivet/internal/textfile":         {},
+	"trivet/internal/jsondoc":          {},
 	"trivet/internal/units":            {},
 	"trivet/internal/arch":             {},
 	"trivet/internal/histogram":        {},
@@ -29,7 +30,7 @@ var may = map[string][]string{
 	"trivet/internal/access":           {"trivet/trivetpb"},
 	"trivet/internal/atomicfile":       {},
 	"trivet/internal/certs":            {"trivet/internal/textfile", "trivet/internal/access", "trivet/internal/atomicfile"},
-	"trivet/store":                     {"trivet/trivetpb", "trivet/internal/access", "trivet/store/internal/keyindex", "trivet/store/internal/partitions"},
+	"trivet/store":                     {"trivet/trivetpb", "trivet/internal/access", "trivet/internal/jsondoc", "trivet/store/internal/keyindex", "trivet/store/internal/partitions"},
 	"trivet/store/internal/keyindex":   {"trivet/trivetpb"},
 	"trivet/store/internal/partitions": {},
 	"trivet/raftnode": {"trivet/internal/atomicfile", "trivet/store", "trivet/trivetpb", "trivet/internal/certs", "trivet/internal/bufpool",
@@ -110,6 +111,7 @@ var never = map[string][]string{
 	"trivet/store":                     {"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand", "github.com/hashicorp/raft"},
 	"trivet/store/internal/keyindex":   {"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand"},
 	"trivet/store/internal/partitions": {"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand"},
+	"trivet/internal/jsondoc":          {"encoding/json", "time", "unicode"},
 	// A service that uses the client gets nothing of the server.
 	"trivet/client": {"github.com/hashicorp/raft", "github.com/gorilla/mux", "go.etcd.io/bbolt"},
 }

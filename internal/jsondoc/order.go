@@ -1,0 +1,114 @@
+package jsondoc
+
+import (
+	"bytes"
+	"encoding/binary"
+)
+
+// The Append functions encode a value of a valid document, and report whether it has their type. For
+// one type, encodings sort bytewise as the values do, equal values have equal encodings, and no
+// encoding is a prefix of another. Concatenated encodings therefore sort as tuples.
+
+// Limits of decimals.
+const (
+	MaxDigits   = 38
+	MaxExponent = 308
+)
+
+// AppendText encodes a string, in the order of its bytes. With fold, A to Z equal a to z.
+func AppendText(out, value []byte, fold bool) ([]byte, bool) {
+	if value[0] != '"' {
+		return out, false
+	}
+	for _, c := range unquote(value) {
+		switch {
+		case c == 0:
+			out = append(out, 0, 0xff)
+		case fold && 'A' <= c && c <= 'Z':
+			out = append(out, c|0x20)
+		default:
+			out = append(out, c)
+		}
+	}
+	return append(out, 0, 1), true
+}
+
+// AppendBoolean encodes false before true.
+func AppendBoolean(out, value []byte) ([]byte, bool) {
+	switch value[0] {
+	case 'f':
+		return append(out, 0), true
+	case 't':
+		return append(out, 1), true
+	}
+	return out, false
+}
+
+// AppendDecimal encodes a number, or a string that holds one, exactly. It must have at most MaxDigits
+// significant digits, and in scientific notation an exponent within ±MaxExponent.
+func AppendDecimal(out, value []byte) ([]byte, bool) {
+	const negative, zero, positive = 1, 2, 3
+	if value[0] == '"' {
+		value = unquote(value)
+	}
+	if scanNumber(value, 0) != len(value) {
+		return out, false
+	}
+	mantissa, minus := bytes.CutPrefix(value, []byte("-"))
+	var exponent int64
+	if e := bytes.IndexAny(mantissa, "eE"); e >= 0 {
+		mantissa, exponent = mantissa[:e], parseExponent(mantissa[e+1:])
+	}
+	first := bytes.IndexAny(mantissa, "123456789")
+	if first < 0 {
+		return append(out, zero), true
+	}
+	point := bytes.IndexByte(mantissa, '.')
+	if point < 0 {
+		point = len(mantissa)
+	}
+	if exponent += int64(point - first); first < point {
+		exponent--
+	}
+	before, after, _ := bytes.Cut(bytes.TrimRight(mantissa[first:], "0."), []byte("."))
+	if len(before)+len(after) > MaxDigits || exponent < -MaxExponent || exponent > MaxExponent {
+		return out, false
+	}
+	start := len(out)
+	out = binary.BigEndian.AppendUint16(append(out, positive), uint16(exponent+MaxExponent))
+	out = append(append(append(out, before...), after...), 0)
+	if minus {
+		for i := start; i < len(out); i++ {
+			out[i] = ^out[i]
+		}
+		out[start] = negative
+	}
+	return out, true
+}
+
+// parseExponent saturates at a value that no mantissa's length can compensate.
+func parseExponent(b []byte) (n int64) {
+	for _, c := range bytes.TrimLeft(b, "+-") {
+		n = min(n*10+int64(c-'0'), 1<<40)
+	}
+	if b[0] == '-' {
+		return -n
+	}
+	return n
+}
+
+// AppendScalar encodes a string, number, boolean or null for comparisons. The first byte identifies
+// the JSON type, and only encodings of one type have a meaningful order.
+func AppendScalar(out, value []byte) ([]byte, bool) {
+	switch value[0] {
+	case '{', '[':
+		return out, false
+	case 'n':
+		return append(out, 'n'), true
+	case '"':
+		return AppendText(append(out, 's'), value, false)
+	case 't', 'f':
+		return AppendBoolean(append(out, 'b'), value)
+	}
+	return AppendDecimal(append(out, 'd'), value)
+}

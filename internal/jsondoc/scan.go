@@ -1,0 +1,194 @@
+package jsondoc
+
+import (
+	"bytes"
+	"math"
+	"slices"
+)
+
+// MaxDepth is the maximum nesting of objects and arrays.
+const MaxDepth = 32
+
+// Document is a parsed JSON text. The zero value is ready for Parse, and reuses its memory. A
+// Document is not safe for concurrent use.
+type Document struct {
+	text []byte
+	// nodes holds the root, then the members that are reachable through objects, in document order.
+	nodes []node
+	// names is scratch space for finding duplicates.
+	names [][]byte
+}
+
+// node is the root or an object's member. Its fields are offsets into the text, except next.
+type node struct {
+	// lead is where the whitespace before the name starts. name and nameEnd include the quotes.
+	lead, name, nameEnd int32
+	start, end          int32
+	// next is the index of the first node after this one's descendants.
+	next int32
+}
+
+// Valid reports whether text is a valid document.
+func Valid(text []byte) bool { return new(Document).Parse(text) }
+
+// Parse reports whether text is a valid document. If so, d refers to text until the next call.
+func (d *Document) Parse(text []byte) bool {
+	if len(text) > math.MaxInt32 {
+		return false
+	}
+	d.text, d.nodes = text, append(d.nodes[:0], node{})
+	start := d.skipSpace(0)
+	end := d.value(start, 0)
+	d.nodes[0] = node{start: int32(start), end: int32(end), next: int32(len(d.nodes))}
+	return end != invalid && d.skipSpace(end) == len(text)
+}
+
+// invalid is returned instead of the offset after a token.
+const invalid = -1
+
+// at returns the byte at i, or 0 at the end, which no token starts with.
+func at(text []byte, i int) byte {
+	if i < len(text) {
+		return text[i]
+	}
+	return 0
+}
+
+func (d *Document) skipSpace(i int) int {
+	for {
+		switch at(d.text, i) {
+		case ' ', '\t', '\n', '\r':
+			i++
+		default:
+			return i
+		}
+	}
+}
+
+// value scans the value at i, which is inside depth containers.
+func (d *Document) value(i, depth int) int {
+	switch c := at(d.text, i); {
+	case c == '"':
+		return scanString(d.text, i)
+	case c == '{' && depth < MaxDepth:
+		return d.object(i+1, depth+1)
+	case c == '[' && depth < MaxDepth:
+		return d.array(i+1, depth+1)
+	case c == '-' || isDigit(c):
+		return scanNumber(d.text, i)
+	}
+	for _, word := range [...]string{"true", "false", "null"} {
+		if bytes.HasPrefix(d.text[i:], []byte(word)) {
+			return i + len(word)
+		}
+	}
+	return invalid
+}
+
+func (d *Document) array(i, depth int) int {
+	if i = d.skipSpace(i); at(d.text, i) == ']' {
+		return i + 1
+	}
+	for outside := len(d.nodes); ; i = d.skipSpace(i + 1) {
+		if i = d.value(i, depth); i == invalid {
+			return invalid
+		}
+		d.nodes = d.nodes[:outside]
+		if i = d.skipSpace(i); at(d.text, i) == ']' {
+			return i + 1
+		}
+		if at(d.text, i) != ',' {
+			return invalid
+		}
+	}
+}
+
+func (d *Document) object(i, depth int) int {
+	if end := d.skipSpace(i); at(d.text, end) == '}' {
+		return end + 1
+	}
+	for first := len(d.nodes); ; i++ {
+		name := d.skipSpace(i)
+		nameEnd := scanString(d.text, name)
+		if nameEnd == invalid {
+			return invalid
+		}
+		colon := d.skipSpace(nameEnd)
+		if at(d.text, colon) != ':' {
+			return invalid
+		}
+		n, start := len(d.nodes), d.skipSpace(colon+1)
+		d.nodes = append(d.nodes, node{})
+		end := d.value(start, depth)
+		if end == invalid {
+			return invalid
+		}
+		d.nodes[n] = node{int32(i), int32(name), int32(nameEnd), int32(start), int32(end), int32(len(d.nodes))}
+		if i = d.skipSpace(end); at(d.text, i) == '}' && !d.duplicates(first) {
+			return i + 1
+		}
+		if at(d.text, i) != ',' {
+			return invalid
+		}
+	}
+}
+
+// duplicates reports whether two of the members from first on have the same name.
+func (d *Document) duplicates(first int) bool {
+	names := d.names[:0]
+	for n := first; n < len(d.nodes); n = int(d.nodes[n].next) {
+		names = append(names, d.name(n))
+	}
+	d.names = names
+	defer clear(names)
+	slices.SortFunc(names, bytes.Compare)
+	for i := 1; i < len(names); i++ {
+		if bytes.Equal(names[i-1], names[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// name returns the unescaped name of a member.
+func (d *Document) name(n int) []byte { return unquote(d.text[d.nodes[n].name:d.nodes[n].nameEnd]) }
+
+func (d *Document) raw(n int) []byte { return d.text[d.nodes[n].start:d.nodes[n].end] }
+
+func (d *Document) isObject(n int) bool { return d.text[d.nodes[n].start] == '{' }
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
+
+// scanDigits scans one or more digits.
+func scanDigits(text []byte, i int) int {
+	if !isDigit(at(text, i)) {
+		return invalid
+	}
+	for isDigit(at(text, i)) {
+		i++
+	}
+	return i
+}
+
+func scanNumber(text []byte, i int) int {
+	if at(text, i) == '-' {
+		i++
+	}
+	if at(text, i) == '0' {
+		i++
+	} else if i = scanDigits(text, i); i == invalid {
+		return invalid
+	}
+	if at(text, i) == '.' {
+		if i = scanDigits(text, i+1); i == invalid {
+			return invalid
+		}
+	}
+	if at(text, i)|0x20 != 'e' {
+		return i
+	}
+	if i++; at(text, i) == '+' || at(text, i) == '-' {
+		i++
+	}
+	return scanDigits(text, i)
+}

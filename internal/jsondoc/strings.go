@@ -1,0 +1,95 @@
+package jsondoc
+
+import (
+	"bytes"
+	"strconv"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// scanString returns the offset after the string at i.
+func scanString(text []byte, i int) int {
+	if at(text, i) != '"' {
+		return invalid
+	}
+	for i++; i < len(text); {
+		size := 1
+		switch c := text[i]; {
+		case c == '"':
+			return i + 1
+		case c < ' ':
+			return invalid
+		case c == '\\':
+			if _, size = unescape(text[i:]); size == 0 {
+				return invalid
+			}
+		case c >= utf8.RuneSelf:
+			if _, size = utf8.DecodeRune(text[i:]); size == 1 {
+				return invalid
+			}
+		}
+		i += size
+	}
+	return invalid
+}
+
+// unescape decodes the escape sequence at the start of b. The size is 0 if it is invalid.
+func unescape(b []byte) (r rune, size int) {
+	if i := strings.IndexByte(`"\/bfnrt`, at(b, 1)); i >= 0 {
+		return rune("\"\\/\b\f\n\r\t"[i]), 2
+	}
+	r, ok := codeUnit(b)
+	if !ok {
+		return 0, 0
+	}
+	if !utf16.IsSurrogate(r) {
+		return r, 6
+	}
+	low, _ := codeUnit(b[6:])
+	if r = utf16.DecodeRune(r, low); r == utf8.RuneError {
+		return 0, 0
+	}
+	return r, 12
+}
+
+// codeUnit decodes \uXXXX.
+func codeUnit(b []byte) (rune, bool) {
+	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(string(b[2:6]), 16, 16)
+	return rune(n), err == nil
+}
+
+// unquote returns the content of a valid string. It copies only if there are escapes.
+func unquote(quoted []byte) []byte {
+	b := quoted[1 : len(quoted)-1]
+	i := bytes.IndexByte(b, '\\')
+	if i < 0 {
+		return b
+	}
+	out := make([]byte, 0, len(b))
+	for ; i >= 0; i = bytes.IndexByte(b, '\\') {
+		r, size := unescape(b[i:])
+		out, b = utf8.AppendRune(append(out, b[:i]...), r), b[i+size:]
+	}
+	return append(out, b...)
+}
+
+// appendQuoted appends s, which must be valid UTF-8, as a string.
+func appendQuoted(out []byte, s string) []byte {
+	const hex = "0123456789abcdef"
+	out = append(out, '"')
+	for _, c := range []byte(s) {
+		switch {
+		case c == '"' || c == '\\':
+			out = append(out, '\\', c)
+		case c < ' ':
+			out = append(out, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
+		default:
+			out = append(out, c)
+		}
+	}
+	return append(out, '"')
+}
