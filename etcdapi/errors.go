@@ -34,6 +34,9 @@ var otherCodes = map[trivetpb.Code]codes.Code{
 	trivetpb.Code_TOO_LARGE: codes.InvalidArgument,
 	trivetpb.Code_UPGRADING: codes.Unavailable,
 	trivetpb.Code_INTERNAL:  codes.Internal,
+
+	trivetpb.Code_NOT_UNIQUE:    codes.FailedPrecondition,
+	trivetpb.Code_NOT_INDEXABLE: codes.FailedPrecondition,
 }
 
 // errorOf converts a problem to a gRPC error. A timeout caused by the client's own deadline or cancellation is
@@ -45,7 +48,7 @@ func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	if err, ok := etcdErrors[p.Code]; ok {
 		return err
 	}
-	code, ok := otherCodes[p.Code]
+	code, ok := otherCodes[p.Cause()]
 	if !ok {
 		code = codes.InvalidArgument
 	}

@@ -63,7 +63,7 @@ func (n *Node) WatchPauses(left time.Duration) {
 
 // newsWanted says whether anybody waits for changes of the state here.
 func (n *Node) newsWanted() bool {
-	return n.news.waiting.Load() > 0 || n.store.Watchers() > 0 && time.Since(n.started) >= time.Duration(n.news.paused.Load())
+	return n.news.waiting.Load() > 0 || n.store.JobWaiters() > 0 || n.store.Watchers() > 0 && time.Since(n.started) >= time.Duration(n.news.paused.Load())
 }
 
 // storedNews notes that entries were stored which are not committed yet, for all that is known.

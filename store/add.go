@@ -7,17 +7,16 @@ import (
 	"trivet/trivetpb"
 )
 
-// add adds to the number at a key; if the key does not exist, it counts from 0. The value is kept
-// as decimal text. The key keeps its lease: unlike a put, an add changes only the value.
+// add adds to the decimal number at a key, which counts from 0 if it is missing. An existing key keeps
+// its lease.
 func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := keyString(op.Key)
-	if p := a.reserved(key); p != nil {
+	c := a.table.Find(key)
+	if p := a.writable(key, c); p != nil {
 		return p
 	}
-	c := a.table.Find(key)
 	old := c.Newest()
 	var n int64
-	var lease uint64
 	if old.Live() {
 		var ok bool
 		if n, ok = parseNumber(old.Bytes()); !ok {
@@ -26,17 +25,57 @@ func (a *applier) add(op *trivetpb.AddOp, result *trivetpb.Result) *trivetpb.Pro
 			}
 			return problemf(trivetpb.Code_NOT_A_NUMBER, "the key's value is not the decimal text of a 64-bit integer")
 		}
-		lease = old.Lease()
 	}
-	sum := n + op.Delta
-	if (op.Delta > 0 && sum < n) || (op.Delta < 0 && sum > n) {
-		return problemf(trivetpb.Code_OVERFLOW, "%d%+d is out of the range of a 64-bit integer", n, op.Delta)
+	sum, p := boundedSum(n, op.Delta, op.Min, op.Max)
+	if p != nil {
+		return p
+	}
+	lease := leaseOf(old)
+	if !old.Live() && op.TtlMs != 0 {
+		lease = a.grantTTL(op.TtlMs, false)
 	}
 	a.write(key, c, strconv.AppendInt(nil, sum, 10), lease)
 	answer := a.memory.adds.next(a.left)
 	answer.add.Value = sum
 	answer.oneof.Add = &answer.add
 	result.Result = &answer.oneof
+	return nil
+}
+
+// boundedSum returns n+delta. A bound restricts only a move towards it, so that a counter outside its
+// bounds can return.
+func boundedSum(n, delta int64, least, most *int64) (int64, *trivetpb.Problem) {
+	var p *trivetpb.Problem
+	switch sum := n + delta; {
+	case delta > 0 && sum < n, delta < 0 && sum > n:
+		return 0, problemf(trivetpb.Code_OVERFLOW, "%d%+d is out of the range of a 64-bit integer", n, delta)
+	case delta < 0 && least != nil && sum < *least:
+		p = problemf(trivetpb.Code_OUT_OF_BOUNDS, "%d%+d is below the minimum of %d", n, delta, *least)
+	case delta > 0 && most != nil && sum > *most:
+		p = problemf(trivetpb.Code_OUT_OF_BOUNDS, "%d%+d is above the maximum of %d", n, delta, *most)
+	default:
+		return sum, nil
+	}
+	p.Value = n
+	return 0, p
+}
+
+func checkAdd(op *trivetpb.AddOp, l bounds) *trivetpb.Problem {
+	if op.TtlMs != 0 {
+		if p := checkTTL(op.TtlMs, l.longestTTL); p != nil {
+			return p
+		}
+	}
+	if p := checkBounds(op.Min, op.Max); p != nil {
+		return p
+	}
+	return checkKey(op.Key)
+}
+
+func checkBounds(least, most *int64) *trivetpb.Problem {
+	if least != nil && most != nil && *least > *most {
+		return problemf(trivetpb.Code_BAD_REQUEST, "min (%d) is greater than max (%d)", *least, *most)
+	}
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 
 	"trivet/internal/access"
@@ -51,6 +52,13 @@ type applier struct {
 	// nextIDBefore, granted and orphans are for the leases of single puts: see attach.go.
 	nextIDBefore     uint64
 	granted, orphans []uint64
+	// renewals are the leases that the current command renews if it succeeds.
+	renewals []uint64
+	// enqueued counts the job IDs that the current command has drawn.
+	enqueued uint64
+	// indexChanges are the current command's; changedQueues names the queues that the entry changed.
+	indexChanges  []indexChange
+	changedQueues []string
 	// expiring: keys that are deleted now are marked as expired. expires: the entry has an Expire
 	// command.
 	expiring, expires bool
@@ -92,9 +100,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	a.begin()
 	if problem = a.try(c, result); problem == nil && (c.GetOp() != nil || a.settings.Level < LevelPools) {
 		// Other commands that change keys have checked the room before, and cannot be undone.
-		if problem = a.overQuota(); problem == nil {
-			problem = a.overLeases()
-		}
+		problem = cmp.Or(a.violatesIndex(), a.overQuota(c.GetOp()), a.overLeases())
 	}
 	if problem != nil {
 		a.fail(result, problem)
@@ -108,6 +114,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 		result.Revision = a.seen()
 	}
 	a.endOrphans()
+	a.commitRenewals()
 	a.commitChanges()
 }
 
@@ -116,7 +123,7 @@ func (a *applier) begin() {
 	a.walked += a.budget.walked
 	*a.budget = newBudget(a.settings.Level, a.walked)
 	a.nextIDBefore = a.nextID
-	a.granted = a.granted[:0]
+	a.granted, a.indexChanges, a.enqueued = a.granted[:0], a.indexChanges[:0], 0
 }
 
 // fail undoes the current command.
@@ -160,6 +167,9 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 	if a.settings.Level < LevelLineage && jumps(c) {
 		return unknownBefore(revisionJumps)
 	}
+	if a.settings.Level < LevelData && ofIndexes(c) {
+		return unknownBefore("indexes")
+	}
 	if p := checkPlain(c, longestTTL(a.settings.Level)); p != nil {
 		return p
 	}
@@ -192,6 +202,10 @@ func (a *applier) plain(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.
 		return a.compactTo(c.Compact.Revision)
 	case *trivetpb.Command_Advance:
 		a.advance(c.Advance.AtLeast)
+	case *trivetpb.Command_IndexCreate:
+		return a.createIndex(c.IndexCreate, result)
+	case *trivetpb.Command_IndexDrop:
+		a.dropIndex(c.IndexDrop.Name, result)
 	case *trivetpb.Command_LeaseGrant:
 		return a.leaseGrant(c.LeaseGrant, result)
 	case *trivetpb.Command_LeaseKeepAlive:
@@ -273,6 +287,16 @@ func (a *applier) op(op *trivetpb.Op, result *trivetpb.Result) (problem *trivetp
 		problem = a.delete(op.Delete, result)
 	case *trivetpb.Op_Add:
 		problem = a.add(op.Add, result)
+	case *trivetpb.Op_Touch:
+		problem = a.touch(op.Touch, result)
+	case *trivetpb.Op_Patch:
+		problem = a.patch(op.Patch, result)
+	case *trivetpb.Op_Enqueue:
+		problem = a.enqueue(op.Enqueue, result)
+	case *trivetpb.Op_Job:
+		problem = a.changeJob(op.Job, result)
+	case *trivetpb.Op_Receive:
+		problem = a.receive(op.Receive, result)
 	case *trivetpb.Op_Txn:
 		problem = a.txn(op.Txn, result)
 	default:
@@ -297,85 +321,6 @@ func (a *applier) reading() reading {
 		tree: a.tree, table: &a.table, writer: a.state, tombstones: &a.tombstones,
 		revision: a.revision + 1, present: a.revision, oldest: a.compactRevision, budget: a.budget,
 	}
-}
-
-// write gives the key a new value. It keeps the value if it does not copy it (keyindex.NewVersion).
-// c is the key's chain, nil if there is none. The previous version is the result's Prev. A command
-// may write a key only once.
-func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint64) *keyindex.Version {
-	old := c.Newest()
-	mod := a.revision + 1
-	n := keyindex.Numbers{Create: mod, Number: 1, Lease: lease}
-	if old.Live() {
-		n.Create, n.Number = old.Create(), old.Number()+1
-		a.totals.bytes -= itemBytes(key, old)
-		a.totals.sum -= hashOf(key, old)
-	} else {
-		a.totals.keys++
-		if c == nil {
-			c = keyindex.NewChain(key)
-			a.addChain(c)
-		} else {
-			a.removeTombstone(c)
-		}
-	}
-	if was := leaseOf(old); was|lease != 0 {
-		a.moveLease(c.Key(), was, lease)
-	}
-	v := keyindex.NewVersion(old, mod, uint32(a.history.changes.n-a.mark), n, value)
-	a.totals.bytes += itemBytes(key, v)
-	a.totals.sum += keepHash(key, v)
-	a.history.changes.push(c, v) // Only now, because Views may read v from here on.
-	return v
-}
-
-// erase writes a tombstone after old, the live head of the chain.
-func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
-	v := keyindex.NewTombstone(old, a.revision+1, uint32(a.history.changes.n-a.mark), a.expiring)
-	if lease := old.Lease(); lease != 0 {
-		a.moveLease(c.Key(), lease, 0)
-	}
-	a.totals.keys--
-	a.totals.bytes -= itemBytes(c.Key(), old)
-	a.totals.sum -= hashOf(c.Key(), old)
-	a.history.changes.push(c, v)
-	a.addTombstone(c)
-}
-
-// undo undoes all changes of the current command, the last one first.
-func (a *applier) undo() {
-	changes := &a.history.changes
-	for i := changes.n - 1; i >= a.mark; i-- {
-		undone := changes.at(i)
-		c, v := undone.chain, undone.v
-		if is, was := leaseOf(v), leaseOf(v.Prev()); is|was != 0 {
-			a.moveLease(c.Key(), is, was)
-		}
-		switch {
-		case v.Prev() == nil:
-			a.removeChain(c)
-			continue
-		case !v.Live():
-			a.removeTombstone(c)
-		case !v.Prev().Live():
-			a.addTombstone(c)
-		}
-		c.Head.Store(v.Prev())
-	}
-	changes.truncate(a.mark)
-	a.ungrant()
-	a.totals, a.nextID = a.before, a.nextIDBefore
-}
-
-// overQuota refuses a command if there is more live data after it than before, and more than the
-// quota. So deleting and shrinking is always possible, and a txn is judged as a whole.
-func (a *applier) overQuota() *trivetpb.Problem {
-	quota := a.settings.QuotaBytes
-	if quota == 0 || a.totals.bytes <= quota || a.totals.bytes <= a.before.bytes {
-		return nil
-	}
-	return problemf(trivetpb.Code_QUOTA_EXCEEDED,
-		"the store would hold %d bytes, and its quota is %d", a.totals.bytes, quota)
 }
 
 // checkPrecondition returns nil if the precondition holds for a key with this newest version, else
@@ -408,4 +353,11 @@ func checkPrecondition(p *trivetpb.Precondition, head *keyindex.Version) *trivet
 
 func problemf(code trivetpb.Code, format string, args ...any) *trivetpb.Problem {
 	return &trivetpb.Problem{Code: code, Detail: fmt.Sprintf(format, args...)}
+}
+
+// tooLarge returns a TOO_LARGE problem. format takes the size, then the limit.
+func tooLarge(limit int, format string, size int) *trivetpb.Problem {
+	p := problemf(trivetpb.Code_TOO_LARGE, format, size, limit)
+	p.Limit = uint64(limit)
+	return p
 }

@@ -1,8 +1,6 @@
 package store
 
 import (
-	"slices"
-
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -21,9 +19,7 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 				return 0, p
 			}
 		}
-		id := a.grant(op.TtlMs, true, "")
-		a.granted = append(a.granted, id)
-		return id, nil
+		return a.grantTTL(op.TtlMs, false), nil
 	case op.Lease != 0:
 		l, p := a.findLease(op.Lease)
 		if p != nil {
@@ -42,25 +38,22 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 	return 0, nil
 }
 
+// grantTTL creates the lease of a key with a TTL, which ends with its last key or an undo.
+func (a *applier) grantTTL(ttlMS uint64, delay bool) uint64 {
+	id := a.drawID()
+	a.addLease(id, lease{ttlMS: ttlMS, deadlineMS: after(a.clockMS, ttlMS), own: true, delay: delay})
+	a.granted = append(a.granted, id)
+	return id
+}
+
 // overLeases refuses a command whose puts with a ttl leave too many leases. That is known only at
 // the end of the command, because writing a key again may end its old lease. So keys with a ttl can
-// be renewed even when the limit is reached.
+// be renewed even when the limit is reached. From LevelData on, the quota limits them instead.
 func (a *applier) overLeases() *trivetpb.Problem {
-	if len(a.granted) == 0 || a.settings.Level < levelShares {
+	if len(a.granted) == 0 || a.settings.Level < levelShares || a.settings.Level >= LevelData {
 		return nil
 	}
-	n := a.leasesLike(false)
-	if n <= MaxLeases {
-		return nil
-	}
-	ending := slices.Clone(a.orphans)
-	slices.Sort(ending)
-	for _, id := range slices.Compact(ending) {
-		if l, ok := a.leases.get(id); ok && l.run.keys.Len() == 0 {
-			n--
-		}
-	}
-	if n <= MaxLeases {
+	if n := a.leasesLike(false); n <= MaxLeases || n-a.endingOrphans() <= MaxLeases {
 		return nil
 	}
 	return tooManyLeases(MaxLeases)

@@ -121,6 +121,8 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	}
 	finishKey()
 	st.table.Fill(st.tree)
+	in.loadIndexes(st)
+	st.loadQueues()
 	st.revision = in.header.Revision
 	st.nextID, st.nextToken = in.header.NextId, in.header.NextToken
 	st.seed, st.lineage = in.rest.seed, in.rest.lineage
@@ -147,4 +149,10 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		return true
 	})
 	return st, nil
+}
+
+// checkBounds checks what was read so far. Until the end of the file, the usage of in.rest is that of
+// its TTLs.
+func (in *snapshotReader) checkBounds() error {
+	return in.bounds.check(in.backup + in.rest.totals.usage())
 }

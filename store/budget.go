@@ -64,10 +64,10 @@ func (b *budget) walkedTooFar() *trivetpb.Problem {
 		return nil
 	}
 	if b.most < MaxWalkedKeys {
-		return problemf(trivetpb.Code_OVERLOADED, "other requests go through large ranges at the same time: try again")
+		return problemf(trivetpb.Code_OVERLOADED, "other requests are reading large ranges or documents: retry")
 	}
 	p := problemf(trivetpb.Code_TOO_LARGE,
-		"the ranges hold too much to be gone through at once, which is %d keys, those deleted in the last minutes included: use smaller ranges, or fewer in a request", MaxWalkedKeys)
+		"the request visits more than %d keys, counting recently deleted keys and every 16 bytes of parsed JSON: use smaller ranges or documents, or split the request", MaxWalkedKeys)
 	p.Limit = MaxWalkedKeys
 	return p
 }

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -48,13 +50,16 @@ type bounds struct {
 	Limits
 	longestTTL uint64 // in ms
 	etcd       bool   // what came with LevelEtcd
+	data       bool   // what came with LevelData
 }
 
 // bounds returns the limits of a server, whose state may have any level.
-func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true} }
+func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true, true} }
 
 // boundsAt returns the hard limits at a level.
-func boundsAt(level uint64) bounds { return bounds{hardLimits, longestTTL(level), level >= LevelEtcd} }
+func boundsAt(level uint64) bounds {
+	return bounds{hardLimits, longestTTL(level), level >= LevelEtcd, level >= LevelData}
+}
 
 func (l Limits) withDefaults() Limits {
 	if l.MaxValueBytes <= 0 {
@@ -87,15 +92,18 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 			return unknownBefore(what)
 		}
 	}
+	if !l.data && txns == 0 {
+		if what := dataIn(op); what != "" {
+			return unknownBefore(what)
+		}
+	}
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
 		if p := checkKept(op.Put); p != nil {
 			return p
 		}
 		if n := len(op.Put.Value); n > l.MaxValueBytes {
-			p := problemf(trivetpb.Code_TOO_LARGE, "the value has %d bytes, and may have %d", n, l.MaxValueBytes)
-			p.Limit = uint64(l.MaxValueBytes)
-			return p
+			return tooLarge(l.MaxValueBytes, "the value has %d bytes, and may have %d", n)
 		}
 		if op.Put.TtlMs != 0 {
 			if op.Put.Lease != 0 {
@@ -128,7 +136,17 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 		}
 		return checkRange(op.Range.Range)
 	case *trivetpb.Op_Add:
-		return checkKey(op.Add.Key)
+		return checkAdd(op.Add, l)
+	case *trivetpb.Op_Touch:
+		return checkKey(op.Touch.Key)
+	case *trivetpb.Op_Patch:
+		return checkPatch(op.Patch, l)
+	case *trivetpb.Op_Enqueue:
+		return checkEnqueue(op.Enqueue, l)
+	case *trivetpb.Op_Job:
+		return checkJob(op.Job)
+	case *trivetpb.Op_Receive:
+		return checkReceive(op.Receive, txns)
 	case *trivetpb.Op_Txn:
 		return checkTxn(op.Txn, l, txns+1)
 	}
@@ -180,15 +198,15 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "txns may be %d deep in each other, and these are deeper", MaxTxnDepth)
 	}
 	if n := max(len(t.If), len(t.Then), len(t.Else)); n > l.MaxTxnOps {
-		return tooManyOps("the txn has %d compares or ops in one list, and may have %d", n, l)
+		return tooLarge(l.MaxTxnOps, "the txn has %d compares or ops in one list, and may have %d", n)
 	}
 	if depth == 1 && l.etcd {
 		if n := innerOps(t); n > l.MaxTxnOps {
-			return tooManyOps("the txns in the txn have %d compares and ops, and may have %d", n, l)
+			return tooLarge(l.MaxTxnOps, "the txns in the txn have %d compares and ops, and may have %d", n)
 		}
 	}
 	for i, c := range t.If {
-		if p := checkKeyOrRange(c.Key, c.Range); p != nil {
+		if p := cmp.Or(checkKeyOrRange(c.Key, c.Range), checkFieldCompare(c)); p != nil {
 			return problemf(p.Code, "if[%d]: %s", i, p.Detail)
 		}
 	}
@@ -207,12 +225,6 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 		}
 	}
 	return nil
-}
-
-func tooManyOps(format string, n int, l bounds) *trivetpb.Problem {
-	p := problemf(trivetpb.Code_TOO_LARGE, format, n, l.MaxTxnOps)
-	p.Limit = uint64(l.MaxTxnOps)
-	return p
 }
 
 // innerOps returns how many comparisons and operations the txns in the txn have.

@@ -45,6 +45,10 @@ func checkPlain(c *trivetpb.Command, longestTTL uint64) *trivetpb.Problem {
 		if invalidClusterID(c.RestoreCommit.Source) {
 			return problemf(trivetpb.Code_BAD_REQUEST, "the source is not a cluster ID")
 		}
+	case *trivetpb.Command_IndexCreate:
+		return checkIndexSpec(c.IndexCreate)
+	case *trivetpb.Command_IndexDrop:
+		return checkIndexName(c.IndexDrop.Name)
 	case *trivetpb.Command_Advance:
 		if n := c.Advance.AtLeast; n > MaxBackupRevision {
 			return problemf(trivetpb.Code_BAD_REQUEST, "cannot advance to revision %d: the maximum is %d", n, uint64(MaxBackupRevision))

@@ -8,7 +8,7 @@ import (
 
 // NextDeadline returns the replicated clock value at which the leader should propose Expire, or
 // false if nothing is scheduled. It covers leases, lock waits, sessions, idempotency keys, uploads,
-// pools and compaction. The deadline can be in the past. It does not lock.
+// pools, index builds and compaction. The deadline can be in the past. It does not lock.
 func (s *Store) NextDeadline() (clockMS uint64, ok bool) {
 	next := s.next.Load()
 	return next, next != never
@@ -146,6 +146,9 @@ const cutPauseMS = 10
 
 // nextDeadline returns what NextDeadline does.
 func (st *state) nextDeadline() uint64 {
+	if st.building() != nil {
+		return 0 // the steps follow each other without a pause
+	}
 	next, _, _ := st.earliest()
 	if st.canCut() {
 		next = min(next, after(st.clockMS, cutPauseMS))

@@ -25,7 +25,7 @@ func (a *applier) delete(op *trivetpb.DeleteOp, result *trivetpb.Result) *trivet
 }
 
 func (a *applier) deleteOne(op *trivetpb.DeleteOp, answer *trivetpb.DeleteResult, c *keyindex.Chain, old *keyindex.Version) *trivetpb.Problem {
-	if p := a.reserved(c.Key()); p != nil {
+	if p := a.writable(c.Key(), c); p != nil {
 		return p
 	}
 	a.erase(c, old)

@@ -1,5 +1,5 @@
 // Package store is Trivet's state machine: keys with revisions and history, transactions, leases,
-// locks, pools, sessions, watches, snapshots and the state hash.
+// locks, pools, queues, indexes, sessions, watches, snapshots and the state hash.
 //
 // # Invariants
 //
@@ -18,9 +18,11 @@
 //
 // # Where to read
 //
-//   - State and commands: store.go, apply.go, then put.go, delete.go, add.go, txn.go and marker.go.
-//     Package keyindex stores the keys.
-//   - Reads and history: read.go, view.go, history.go and budget.go.
+//   - State and commands: store.go, apply.go, write.go, then put.go, delete.go, add.go, touch.go,
+//     patch.go, txn.go and marker.go. Package keyindex stores the keys, and jsondoc parses documents.
+//   - Queues: queue.go, queueops.go and queuewait.go.
+//   - Indexes: index.go, indexbuild.go, indexread.go and indexsnapshot.go.
+//   - Reads and history: read.go, view.go, history.go, budget.go and quota.go.
 //   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and expire.go.
 //   - Exactly-once writes: session.go, answers.go and identity.go.
 //   - API tokens: apitoken.go.

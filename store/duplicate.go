@@ -97,6 +97,8 @@ func appendWritten(writes []written, op *trivetpb.Op, i int) []written {
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
 		return append(writes, written{keyString(op.Put.Key), i})
+	case *trivetpb.Op_Patch:
+		return append(writes, written{keyString(op.Patch.Key), i})
 	case *trivetpb.Op_Add:
 		return append(writes, written{keyString(op.Add.Key), i})
 	case *trivetpb.Op_Txn:

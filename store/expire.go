@@ -7,14 +7,17 @@ const (
 	MaxExpiredKeys = 4096
 )
 
-// expire ends everything that is due by the replicated clock, the earliest first. If nothing is due
-// it changes nothing. So it does no harm if a leader proposes it twice, or loses leadership
+// expire ends everything that is due by the replicated clock, the earliest first, and continues the
+// build of an index. Otherwise it changes nothing. So it does no harm if a leader proposes it twice, or loses leadership
 // meanwhile.
 //
 // Each lease with keys ends at a revision of its own. So a watcher sees the keys of one lease
 // deleted together, whatever else was due.
 func (a *applier) expire() {
 	a.expires = true
+	if x := a.building(); x != nil {
+		a.buildStep(x)
+	}
 	due := a.clockMS
 	deleted := 0
 	for ended := range MaxExpired {

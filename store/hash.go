@@ -40,6 +40,9 @@ const (
 	hashAPIToken  = 'T'
 	hashHadTokens = 't'
 
+	hashIndex      = 'X'
+	hashIndexEntry = 'x'
+
 	hashPool      = 'P'
 	hashPartition = 'p'
 	hashInstance  = 'i'
@@ -107,6 +110,9 @@ func stateHash(sum, rest uint64, stats Stats) uint64 {
 // then the same as in versions that did not have them.
 func (st *state) restHash() uint64 {
 	rest := st.totals.rest + st.lineage.hash()
+	for _, x := range st.indexes {
+		rest += x.hash()
+	}
 	if st.upload != nil {
 		rest += st.upload.hash()
 	}

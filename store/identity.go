@@ -234,6 +234,8 @@ func checkIdentity(c *trivetpb.Command) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "a seq and an ack need a session")
 	case n == 0 && len(c.Fingerprint) == 0:
 		return nil
+	case c.GetOp().GetReceive() != nil:
+		return problemf(trivetpb.Code_BAD_REQUEST, "receive takes no idempotency key, which would retain its payloads for ten minutes")
 	case n == 0 || n > MaxIdempotencyKeyBytes:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the idempotency key has %d bytes, and may have 1 to %d", n, MaxIdempotencyKeyBytes)
 	case len(c.Fingerprint) != FingerprintBytes:

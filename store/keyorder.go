@@ -110,12 +110,13 @@ func (k *keyOrder) finishKey() error {
 		}
 		ends = l.holds()
 	}
+	indexed := k.in.indexKey(k.chain, k.last, ends)
 	k.in.totals.keys++
 	k.in.totals.bytes += bytes
 	k.in.totals.sum += keepHash(k.chain.Key(), k.last)
 	k.last = nil
 	if !ends {
-		k.in.backup += bytes
+		k.in.backup += bytes + indexed
 	}
-	return k.in.bounds.check(k.in.backup)
+	return k.in.checkBounds()
 }

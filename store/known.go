@@ -115,6 +115,10 @@ func knownCommand(c *trivetpb.Command) error {
 		return knownPlain(c.TokenUse)
 	case *trivetpb.Command_Compact:
 		return knownPlain(c.Compact)
+	case *trivetpb.Command_IndexCreate:
+		return knownIndexSpec(c.IndexCreate)
+	case *trivetpb.Command_IndexDrop:
+		return knownPlain(c.IndexDrop)
 	case *trivetpb.Command_Advance:
 		return knownPlain(c.Advance)
 	case *trivetpb.Command_RestoreChunk:
@@ -137,6 +141,18 @@ func knownPlain(m proto.Message) error {
 		return errField
 	}
 	return nil
+}
+
+func knownIndexSpec(spec *trivetpb.IndexSpec) error {
+	for _, f := range spec.GetFields() {
+		if err := knownPlain(f); err != nil {
+			return err
+		}
+		if f.Type < 0 || f.Type > trivetpb.IndexField_TIME {
+			return errSetting
+		}
+	}
+	return knownPlain(spec)
 }
 
 func knownOp(op *trivetpb.Op) error { return knownOpIn(op, 0) }
@@ -173,6 +189,25 @@ func knownOpIn(op *trivetpb.Op, txns int) error {
 	case *trivetpb.Op_Add:
 		empty = op.Add == nil
 		of = op.Add
+	case *trivetpb.Op_Touch:
+		return knownPlain(op.Touch)
+	case *trivetpb.Op_Patch:
+		for _, inc := range op.Patch.GetAdd() {
+			if err := knownPlain(inc); err != nil {
+				return err
+			}
+		}
+		empty = op.Patch == nil
+		of, precondition = op.Patch, op.Patch.GetPrecondition()
+	case *trivetpb.Op_Enqueue:
+		return knownPlain(op.Enqueue)
+	case *trivetpb.Op_Job:
+		if action := op.Job.GetAction(); action < 0 || action > trivetpb.JobOp_DELETE {
+			return errSetting
+		}
+		return knownPlain(op.Job)
+	case *trivetpb.Op_Receive:
+		return knownPlain(op.Receive)
 	case *trivetpb.Op_Txn:
 		if op.Txn == nil {
 			return errEmpty
@@ -222,7 +257,7 @@ func knownCompare(c *trivetpb.Compare) error {
 		return errEmpty
 	case c.HasUnknown(), c.Range != nil && hasUnknown(c.Range):
 		return errField
-	case c.Target < 0 || c.Target > trivetpb.Compare_LEASE,
+	case c.Target < 0 || c.Target > trivetpb.Compare_FIELD,
 		c.Relation < 0 || c.Relation > trivetpb.Compare_GREATER_OR_EQUAL:
 		return errSetting
 	}

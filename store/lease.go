@@ -4,8 +4,8 @@ import "trivet/trivetpb"
 
 // Limits of leases. Apply enforces them, so they must never change.
 const (
-	// MaxLeases is the maximum number of leases, including those of keys with a TTL. From level 2, the
-	// leases of locks have a separate limit of the same size.
+	// MaxLeases is the maximum number of leases. From level 2, the leases of locks have a separate
+	// limit of the same size. From level 7, those of keys with a TTL count toward the quota instead.
 	MaxLeases = 1_000_000
 	// MaxLeaseKeys is the maximum number of keys attached to a lease, all of which are deleted in one
 	// step.
@@ -26,6 +26,8 @@ type lease struct {
 	instance uint64
 	// own: it is the lease of a put's ttl_ms, and ends with its last key.
 	own bool
+	// delay marks the own lease of a delayed job, which becomes ready when the lease ends.
+	delay bool
 	// run belongs to the writer, and stays the same while the lease lives.
 	run *leaseRun
 	// owner is the name of the API token that made the lease; empty if there was none, or if the
@@ -44,7 +46,7 @@ func (l *lease) hash(id uint64) uint64 {
 	if l.pool != "" {
 		return mix(hashLease, id, l.ttlMS<<1, l.deadlineMS, textHash(l.pool), l.instance)
 	}
-	return mix(hashLease, id, l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
+	return mix(hashLease, id, bit(l.delay)<<63|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
 }
 
 // holds reports whether a lock or an instance depends on the lease. A restored backup has neither.
@@ -114,6 +116,8 @@ func (st *state) leasesLike(ofLock bool) int {
 		return st.leases.len()
 	case ofLock:
 		return st.locks.len() // each lock has one lease
+	case st.settings.Level >= LevelData:
+		return st.leases.len() - st.locks.len() - st.totals.ttls
 	}
 	return st.leases.len() - st.locks.len() // including those of instances
 }
@@ -134,6 +138,7 @@ func (st *state) addLease(id uint64, l lease) {
 	l.run = &leaseRun{due: due{deadlineMS: l.deadlineMS, kind: dueLease, id: id}}
 	st.leases.set(id, l)
 	st.dues.push(&l.run.due)
+	st.totals.ttls += int(bit(l.own))
 	st.totals.rest += l.hash(id)
 }
 
@@ -149,6 +154,7 @@ func (st *state) renew(id uint64, l lease) {
 func (st *state) dropLease(id uint64, l lease) {
 	st.totals.rest -= l.hash(id)
 	st.dues.remove(&l.run.due)
+	st.totals.ttls -= int(bit(l.own))
 	st.leases.remove(id)
 }
 
@@ -162,6 +168,11 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 	}
 	a.orphans = a.orphans[:0] // dropLease ends the lease already
 	a.dropLease(id, l)
+	if l.delay {
+		for _, key := range keys {
+			a.endDelay(key)
+		}
+	}
 	if l.lock != "" {
 		a.lockEnded(l.lock)
 	}

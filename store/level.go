@@ -40,8 +40,9 @@ import (
 //	6  what etcd's API needs: txns in txns, ranges that are sorted, filtered or of an
 //	   earlier revision (ranges.go), compaction on demand (history.go), leases whose id
 //	   the caller chooses, and puts that keep the value or the lease
-//	7  the lineage of the state, and revision jumps (lineage.go); undrain and holds
-//	   (poolholds.go)
+//	7  the lineage of the state, and revision jumps (lineage.go); bounded counters, touch,
+//	   patches (patch.go), queues (queue.go) and indexes (index.go); TTLs count toward the
+//	   quota instead of MaxLeases (quota.go); undrain and holds (poolholds.go)
 
 // Level is the highest feature level that this version supports.
 const Level = 7
@@ -66,6 +67,9 @@ const LevelEtcd = 6
 // LevelLineage is the first level at which the state records its cluster and revisions can jump.
 const LevelLineage = 7
 
+// LevelData is the first level that supports bounded counters, patches, queues and indexes.
+const LevelData = 7
+
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a
 // version can read if it knows no higher level.
 func formatOf(level uint64) uint32 {
@@ -79,7 +83,7 @@ func formatOf(level uint64) uint32 {
 	case level < LevelLineage:
 		return 5 // 5 added API tokens
 	}
-	return 6 // 6 added the lineage
+	return 6 // 6 added the lineage, indexes and delayed jobs
 }
 
 // Level returns the state's level.
@@ -100,6 +104,12 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	}
 	if needsUndrain(c) {
 		return levelUndrain, undrainFeature
+	}
+	if ofIndexes(c) {
+		return LevelData, "indexes"
+	}
+	if what := dataIn(c.GetOp()); what != "" {
+		return LevelData, what
 	}
 	if what := etcdsIn(c); what != "" {
 		return LevelEtcd, what
@@ -122,6 +132,38 @@ const revisionJumps = "revision jumps"
 func jumps(c *trivetpb.Command) bool {
 	r := c.GetRestoreCommit()
 	return c.GetAdvance() != nil || r.GetUnixMicros() != 0 || r.GetSource() != ""
+}
+
+func ofIndexes(c *trivetpb.Command) bool { return c.GetIndexCreate() != nil || c.GetIndexDrop() != nil }
+
+// dataIn returns what in the operation needs LevelData; "" if nothing does.
+func dataIn(op *trivetpb.Op) string {
+	switch op := op.GetOp().(type) {
+	case *trivetpb.Op_Add:
+		if add := op.Add; add != nil && (add.Min != nil || add.Max != nil || add.TtlMs != 0) {
+			return "counters with bounds or a ttl"
+		}
+	case *trivetpb.Op_Touch:
+		return "touch"
+	case *trivetpb.Op_Patch:
+		return "patches"
+	case *trivetpb.Op_Enqueue, *trivetpb.Op_Job, *trivetpb.Op_Receive:
+		return "queues"
+	case *trivetpb.Op_Txn:
+		for _, c := range op.Txn.GetIf() {
+			if c.GetTarget() == trivetpb.Compare_FIELD || c.GetField() != "" {
+				return "field comparisons"
+			}
+		}
+		for _, ops := range [...][]*trivetpb.Op{op.Txn.GetThen(), op.Txn.GetElse()} {
+			for _, inner := range ops {
+				if what := dataIn(inner); what != "" {
+					return what
+				}
+			}
+		}
+	}
+	return ""
 }
 
 func unknownBefore(what string) *trivetpb.Problem {

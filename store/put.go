@@ -1,20 +1,15 @@
 package store
 
-import (
-	"bytes"
-
-	"trivet/store/internal/keyindex"
-	"trivet/trivetpb"
-)
+import "trivet/trivetpb"
 
 // put gives a key a value. The key's lease becomes the one that the op names, a new one of its own,
 // none, or stays.
 func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Problem {
 	key := keyString(op.Key)
-	if p := a.reserved(key); p != nil {
+	c := a.table.Find(key)
+	if p := a.writable(key, c); p != nil {
 		return p
 	}
-	c := a.table.Find(key)
 	if op.Precondition != nil {
 		if p := checkPrecondition(op.Precondition, c.Newest()); p != nil {
 			return p
@@ -33,8 +28,8 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 		return problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist, so there is nothing to keep")
 	case op.KeepValue:
 		value = old.Bytes() // which never changes
-	case len(value) > keyindex.LongestCopied:
-		value = bytes.Clone(value)
+	default:
+		value = owned(value)
 	}
 	if op.KeepLease {
 		lease = c.Newest().Lease()

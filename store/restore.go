@@ -65,7 +65,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Header:    in.header,
 		Format:    in.format,
 		Keys:      in.totals.keys,
-		Bytes:     in.totals.bytes,
+		Bytes:     in.totals.bytes + in.rest.totals.usage(), // the latter has no keys
 		Versions:  in.versions,
 		Leases:    uint64(in.rest.leases.len()),
 		Answers:   in.rest.answerCount,
@@ -116,6 +116,8 @@ func readState(r io.Reader, level uint64) (*state, error) {
 	st.totals.keys, st.totals.bytes, st.totals.sum = in.totals.keys, in.totals.bytes, in.totals.sum
 	st.index, st.revision = in.header.Index, in.header.Revision
 	st.compactRevision, st.settings = in.header.CompactRevision, in.settings
+	in.loadIndexes(st)
+	st.loadQueues()
 	return st, nil
 }
 
@@ -160,8 +162,8 @@ type snapshotReader struct {
 	format uint32
 	level  uint64 // the highest that it accepts
 	bounds backupBounds
-	// backup is the size of the keys that a RestoreCommit takes over: all but those that end with a
-	// lock.
+	// backup is the size of the keys that a RestoreCommit takes over, with their index entries: all but
+	// those that end with a lock.
 	backup uint64
 	restReader
 }

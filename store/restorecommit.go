@@ -80,8 +80,8 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 		return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: %v", ready.err)
 	}
 	st := ready.state
-	if quota := a.settings.QuotaBytes; quota != 0 && st.totals.bytes > quota {
-		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds %d bytes, and the store's quota is %d", st.totals.bytes, quota)
+	if quota := a.settings.QuotaBytes; quota != 0 && st.totals.usage() > quota {
+		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds %d bytes, and the store's quota is %d", st.totals.usage(), quota)
 	}
 	// This cluster knows every number issued since the file was written only if it wrote the file
 	// itself and has not been rolled back.
@@ -112,6 +112,6 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 func (a *applier) replace(st *state) {
 	a.state = st
 	a.replaced = true
-	a.session, a.named, a.changedPools = nil, nil, nil
+	a.session, a.named, a.changedPools, a.indexChanges = nil, nil, nil, nil
 	a.first, a.mark, a.before = 0, 0, st.totals
 }

@@ -15,6 +15,7 @@ type section int
 
 const (
 	sectionHeader section = iota
+	sectionIndexes
 	sectionLeases
 	sectionVersions
 	sectionClocks
@@ -35,9 +36,11 @@ type restReader struct {
 	section section
 	// attached counts the keys of each lease, if the keys are not kept.
 	attached btree.Map[uint64, int]
-	leases   [2]int // without a lock, and with one
-	locks    int
-	waiters  int
+	leases   [2]int // that count toward MaxLeases: without a lock, and with one
+	// indexLoads is parallel to rest.indexes.
+	indexLoads []indexLoad
+	locks      int
+	waiters    int
 
 	lastLease, lastSession uint64
 	lastLock               string
@@ -97,6 +100,11 @@ func (in *snapshotReader) addRest(m *trivetpb.SnapshotRecord) error {
 	switch r := m.Record.(type) {
 	case *trivetpb.SnapshotRecord_Lease:
 		bad = in.addLease(r.Lease)
+		if err := in.checkBounds(); err != nil {
+			return err
+		}
+	case *trivetpb.SnapshotRecord_Index:
+		at, bad = sectionIndexes, in.addIndex(r.Index)
 	case *trivetpb.SnapshotRecord_Lock:
 		at, bad = sectionLocks, in.addLock(r.Lock)
 	case *trivetpb.SnapshotRecord_Pool:
@@ -152,8 +160,9 @@ func (in *restReader) ownerFine(owner string) bool {
 }
 
 func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
+	limited := !m.GetOwn() || in.rest.settings.Level < LevelData
 	switch {
-	case m == nil || hasUnknown(m):
+	case m == nil || hasUnknown(m), m.Delay && limited:
 		return "a lease has a field that is not known"
 	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // callers may choose it
 		return "a lease's id is not after the one before"
@@ -165,12 +174,12 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 		return "a lease's pool"
 	case !in.ownerFine(m.Owner) || (m.Owner != "" && (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0)):
 		return "a lease's owner"
-	case in.leases[bit(len(m.Lock) > 0)] >= MaxLeases, in.rest.settings.Level < levelShares && in.rest.leases.len() >= MaxLeases:
+	case limited && in.leases[bit(len(m.Lock) > 0)] >= MaxLeases, in.rest.settings.Level < levelShares && in.rest.leases.len() >= MaxLeases:
 		return "there are too many leases"
 	}
 	in.lastLease = m.Id
-	in.leases[bit(len(m.Lock) > 0)]++
-	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, owner: m.Owner}
+	in.leases[bit(len(m.Lock) > 0)] += int(bit(limited))
+	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, delay: m.Delay, owner: m.Owner}
 	in.rest.addLease(m.Id, l)
 	if in.keep != keepAll && l.lock != "" {
 		l, _ = in.rest.leases.get(m.Id)
@@ -378,7 +387,7 @@ func (in *restReader) finishRest() error {
 	case empty != 0:
 		return corruptf("lease %d is of a single put, and has no key", empty)
 	}
-	return nil
+	return in.verifyIndexes()
 }
 
 // anyUnknown reports whether m, or a message in it, has a field that is not in the schema.

@@ -32,6 +32,7 @@ import (
 // is:
 //
 //   - one SnapshotHeader;
+//   - the SnapshotIndexes, by name;
 //   - the SnapshotLeases, by id;
 //   - the SnapshotVersions: keys in byte order, and the versions of a key oldest first. Each key
 //     has its versions of revisions after the compact revision C, and before them the one that
@@ -130,6 +131,7 @@ func (v *View) writeRecords(w io.Writer) error {
 // writeAround writes all records, and has versions write those of the keys.
 func (v *View) writeAround(out *recordWriter, versions func()) error {
 	out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Header{Header: v.snapshotHeader()}})
+	v.writeIndexes(out)
 	v.writeLeases(out)
 	versions()
 	first := v.stats.CompactRevision + 1

@@ -128,6 +128,12 @@ func inBranch(p *trivetpb.Problem, succeeded bool, i int) *trivetpb.Problem {
 // nothing, and the caller must check for that.
 func (r *reading) compare(all []*trivetpb.Compare) bool {
 	for _, c := range all {
+		if c.Target == trivetpb.Compare_FIELD {
+			if !r.compareField(c) {
+				return false
+			}
+			continue
+		}
 		if c.Range == nil {
 			if !compareOne(c, r.get(keyString(c.Key))) {
 				return false
@@ -169,7 +175,12 @@ func compareOne(c *trivetpb.Compare, v *keyindex.Version) bool {
 	} else {
 		order = cmp.Compare(numberOf(c.Target, v), c.Number)
 	}
-	switch c.Relation {
+	return holds(c.Relation, order)
+}
+
+// holds reports whether the result of a three-way comparison satisfies a relation.
+func holds(relation trivetpb.Compare_Relation, order int) bool {
+	switch relation {
 	case trivetpb.Compare_EQUAL:
 		return order == 0
 	case trivetpb.Compare_NOT_EQUAL:

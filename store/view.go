@@ -42,6 +42,7 @@ type frozenRest struct {
 	apiTokens               *btree.Map[uint64, apiToken]
 	hadAPITokens            bool
 	keyed                   *btree.Map[string, *keyed]
+	indexes                 []*index
 	upload                  *upload // a copy; nil if there is none
 }
 
@@ -66,7 +67,7 @@ func (s *Store) View(revision uint64) (*View, error) {
 func (st *state) frozen() bool {
 	return st.frozenTombstones != nil && st.sessions.frozen != nil && st.leases.frozen != nil &&
 		st.locks.frozen != nil && st.waiters.frozen != nil && st.keyed.frozen != nil &&
-		st.pools.frozen != nil && st.apiTokens.frozen != nil
+		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil
 }
 
 // freeze makes the missing ones.
@@ -84,6 +85,7 @@ func (st *state) freeze() {
 	st.waiters.freeze()
 	st.keyed.freeze()
 	st.apiTokens.freeze()
+	st.freezeIndexes()
 	if st.pools.frozen == nil {
 		st.pools.freeze()
 		st.poolGeneration++ // from here on, Views may have all pools
@@ -116,6 +118,7 @@ func (st *state) view(revision uint64) (*View, error) {
 			sessions:  st.sessions.frozen,
 			pools:     st.pools.frozen,
 			apiTokens: st.apiTokens.frozen,
+			indexes:   st.frozenIndexes,
 
 			hadAPITokens: st.hadAPITokens,
 			keyed:        st.keyed.frozen,

@@ -82,6 +82,16 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 		return t.One(Keys, op.Put.GetKey(), Write)
 	case *trivetpb.Op_Add:
 		return t.One(Keys, op.Add.GetKey(), Write)
+	case *trivetpb.Op_Touch:
+		return t.One(Keys, op.Touch.GetKey(), Write)
+	case *trivetpb.Op_Patch:
+		return t.One(Keys, op.Patch.GetKey(), Write)
+	case *trivetpb.Op_Enqueue:
+		return t.Queue(op.Enqueue.GetQueue(), Write)
+	case *trivetpb.Op_Job:
+		return t.Queue(op.Job.GetQueue(), Write)
+	case *trivetpb.Op_Receive:
+		return t.Queue(op.Receive.GetQueue(), Write)
 	case *trivetpb.Op_Delete:
 		if op.Delete.GetRange() != nil {
 			return t.Range(op.Delete.Range, Write)
@@ -189,6 +199,11 @@ func (t *Token) Prefix(kind Kind, prefix []byte, needed Right) *trivetpb.Problem
 		return t.All(kind, needed)
 	}
 	return t.lacks(words[needed] + " for all " + nouns[kind] + "s that begin with " + shown(prefix))
+}
+
+// Queue checks the permission for all keys of a queue.
+func (t *Token) Queue(name []byte, needed Right) *trivetpb.Problem {
+	return t.Prefix(Keys, []byte("queues/"+string(name)+"/"), needed)
 }
 
 // some refuses a token that has the right for nothing at all.

@@ -1,0 +1,73 @@
+package gate
+
+import (
+	"context"
+	"errors"
+
+	"trivet/internal/access"
+	"trivet/raftnode"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// Receive takes jobs from a queue. If none is ready, it waits until waiting is done, and then returns
+// a result without jobs. It proposes a command only if there is a job, so idle workers cost no writes.
+// ctx bounds the proposals, and should outlast waiting.
+func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, receive *trivetpb.ReceiveOp) (*trivetpb.Result, *trivetpb.Problem) {
+	op := &trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: receive}}
+	may := func(t *access.Token) *trivetpb.Problem { return t.Op(op) }
+	if p := store.Check(op, store.Limits{}); p != nil {
+		return nil, p
+	}
+	if p := g.May(caller, may); p != nil {
+		return nil, p
+	}
+	if p := g.AwaitLevel(ctx, store.LevelData, "queues"); p != nil {
+		return nil, p
+	}
+	data, queue := g.node.Store(), string(receive.Queue)
+	if !data.HasJob(queue, receive.Ordered) { // this member may not have applied an acknowledged job yet
+		if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
+			return nil, g.Problem(err, false)
+		}
+	}
+	// A caller that does not wait is not queued behind others: it has to see every ready job.
+	for waits := waiting.Err() == nil; ; {
+		release := func(uint64) {}
+		if waits {
+			var err error
+			var refused *trivetpb.Problem
+			if release, err = data.AwaitJob(waiting, queue, receive.Ordered); errors.As(err, &refused) {
+				return nil, refused
+			} else if err != nil {
+				break
+			}
+		} else if !data.HasJob(queue, receive.Ordered) {
+			break
+		}
+		result, p := g.proposeOp(ctx, caller, op)
+		release(result.GetRevision())
+		if p != nil {
+			return nil, p
+		}
+		taken := result.GetReceive()
+		if len(taken.GetJobs()) > 0 || waiting.Err() != nil && taken.GetDead() < store.MaxDeadPerReceive {
+			return result, nil
+		}
+	}
+	none := &trivetpb.Result{Revision: data.Revision(), Result: &trivetpb.Result_Receive{Receive: &trivetpb.ReceiveResult{}}}
+	if p := g.May(caller, may); p != nil {
+		return nil, p
+	}
+	return none, nil
+}
+
+func (g *Gate) proposeOp(ctx context.Context, caller *access.Token, op *trivetpb.Op) (*trivetpb.Result, *trivetpb.Problem) {
+	commands := []*trivetpb.Command{{Command: &trivetpb.Command_Op{Op: op}}}
+	Sign(caller, commands)
+	results, p := g.proposeAll(ctx, commands)
+	if p != nil {
+		return nil, p
+	}
+	return results[0], results[0].Problem
+}

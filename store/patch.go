@@ -1,0 +1,194 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strconv"
+
+	"trivet/internal/jsondoc"
+	"trivet/trivetpb"
+)
+
+// Limits of documents. Apply enforces them, so they must never change.
+const (
+	// MaxIncrements is the maximum number of increments in a patch.
+	MaxIncrements = 16
+	// MaxFieldBytes is the maximum length of a JSON Pointer.
+	MaxFieldBytes = 1024
+	// parsedAsKey is how many parsed bytes cost one key of a command's budget.
+	parsedAsKey = 16
+)
+
+// LimitPatches records the value limit in every patch of an operation. Only the state machine knows
+// how large a patched document becomes, and all members must apply the same limit.
+func LimitPatches(op *trivetpb.Op, l Limits) {
+	if patch := op.GetPatch(); patch != nil {
+		patch.MaxValueBytes = uint32(l.withDefaults().MaxValueBytes)
+	}
+	for _, ops := range [...][]*trivetpb.Op{op.GetTxn().GetThen(), op.GetTxn().GetElse()} {
+		for _, inner := range ops {
+			LimitPatches(inner, l)
+		}
+	}
+}
+
+// patch merges a patch into a document, then applies the increments.
+func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb.Problem {
+	key := keyString(op.Key)
+	c := a.table.Find(key)
+	old := c.Newest()
+	if p := cmp.Or(a.writable(key, c), checkPrecondition(op.Precondition, old)); p != nil {
+		return p
+	}
+	if !old.Live() {
+		return problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist; create the document with a put")
+	}
+	value, patched := old.Bytes(), &trivetpb.PatchResult{}
+	var p *trivetpb.Problem
+	if len(op.Merge) > 0 {
+		var merge jsondoc.Document
+		if p = cmp.Or(a.parse(&a.document, value), a.parse(&merge, op.Merge)); p != nil {
+			return p
+		}
+		value = a.document.Merge(&merge)
+	}
+	if len(op.Add) > 0 {
+		if value, patched.Sums, p = a.increment(value, op.Add); p != nil {
+			return p
+		}
+	}
+	if most := cmp.Or(int(op.MaxValueBytes), DefaultMaxValueBytes); len(value) > max(most, old.ValueLen()) {
+		return tooLarge(most, "the patched document would have %d bytes; the maximum is %d", len(value))
+	}
+	patched.Version = a.write(key, c, owned(value), old.Lease()).Number()
+	result.Result = &trivetpb.Result_Patch{Patch: patched}
+	return nil
+}
+
+// parse parses a document at the expense of the command's budget.
+func (a *applier) parse(d *jsondoc.Document, text []byte) *trivetpb.Problem {
+	if !a.budget.walk(uint64(len(text)) / parsedAsKey) {
+		return a.budget.walkedTooFar()
+	}
+	if !d.Parse(text) {
+		return problemf(trivetpb.Code_NOT_A_DOCUMENT, "the key's value is not %s", validDocument)
+	}
+	return nil
+}
+
+const validDocument = "valid JSON (UTF-8, no duplicate names, at most 32 levels deep)"
+
+func (a *applier) increment(value []byte, add []*trivetpb.Increment) (_ []byte, sums []int64, _ *trivetpb.Problem) {
+	d := &a.document
+	if p := a.parse(d, value); p != nil {
+		return nil, nil, p
+	}
+	assignments := make([]jsondoc.Assignment, len(add))
+	for i, inc := range add {
+		field, _ := jsondoc.ParsePointer(inc.Field)
+		if !d.CanSet(field) {
+			return nil, nil, problemf(trivetpb.Code_NOT_A_NUMBER, "the parent of field %q is missing or is not an object", inc.Field)
+		}
+		var n int64
+		if text := d.Get(field); text != nil {
+			var err error
+			if n, err = strconv.ParseInt(keyString(text), 10, 64); err != nil {
+				return nil, nil, problemf(trivetpb.Code_NOT_A_NUMBER, "field %q is not a 64-bit integer", inc.Field)
+			}
+		}
+		sum, p := boundedSum(n, inc.Delta, inc.Min, inc.Max)
+		if p != nil {
+			p.Detail = "field " + strconv.Quote(inc.Field) + ": " + p.Detail
+			return nil, nil, p
+		}
+		sums = append(sums, sum)
+		assignments[i] = jsondoc.Assignment{Field: field, Value: strconv.AppendInt(nil, sum, 10)}
+	}
+	return d.Set(assignments), sums, nil
+}
+
+func checkPatch(op *trivetpb.PatchOp, l bounds) *trivetpb.Problem {
+	switch {
+	case len(op.Merge) == 0 && len(op.Add) == 0:
+		return problemf(trivetpb.Code_BAD_REQUEST, "a patch needs a merge patch or increments")
+	case len(op.Merge) > l.MaxValueBytes:
+		return tooLarge(l.MaxValueBytes, "the merge patch has %d bytes; the maximum is %d", len(op.Merge))
+	case len(op.Add) > MaxIncrements:
+		return tooLarge(MaxIncrements, "the patch has %d increments; the maximum is %d", len(op.Add))
+	case uint64(op.MaxValueBytes) > uint64(l.MaxValueBytes):
+		return problemf(trivetpb.Code_BAD_REQUEST, "max_value_bytes exceeds the limit of %d", l.MaxValueBytes)
+	case len(op.Merge) > 0 && !jsondoc.Valid(op.Merge):
+		return problemf(trivetpb.Code_BAD_REQUEST, "the merge patch is not %s", validDocument)
+	}
+	for i, inc := range op.Add {
+		if p := cmp.Or(checkMember(inc.Field), checkBounds(inc.Min, inc.Max)); p != nil {
+			return p
+		}
+		if slices.ContainsFunc(op.Add[:i], func(other *trivetpb.Increment) bool { return other.Field == inc.Field }) {
+			return problemf(trivetpb.Code_BAD_REQUEST, "field %q is incremented twice", inc.Field)
+		}
+	}
+	return checkKey(op.Key)
+}
+
+// checkMember checks a pointer to a part of a document.
+func checkMember(field string) *trivetpb.Problem {
+	if field == "" {
+		return problemf(trivetpb.Code_BAD_REQUEST, `the field is empty; use a JSON Pointer such as "/price"`)
+	}
+	return checkField(field)
+}
+
+func checkField(field string) *trivetpb.Problem {
+	if len(field) > MaxFieldBytes {
+		return tooLarge(MaxFieldBytes, "the field has %d bytes; the maximum is %d", len(field))
+	}
+	if _, ok := jsondoc.ParsePointer(field); !ok {
+		return problemf(trivetpb.Code_BAD_REQUEST, `field %q is not a JSON Pointer such as "/price" or "/address/city"`, field)
+	}
+	return nil
+}
+
+// checkFieldCompare checks what a comparison says about a field.
+func checkFieldCompare(c *trivetpb.Compare) *trivetpb.Problem {
+	switch {
+	case c.Target != trivetpb.Compare_FIELD && c.Field == "":
+		return nil
+	case c.Target != trivetpb.Compare_FIELD:
+		return problemf(trivetpb.Code_BAD_REQUEST, `a field requires the target "field"`)
+	case c.Range != nil:
+		return problemf(trivetpb.Code_BAD_REQUEST, "a field comparison takes one key, not a range")
+	case scalar(new(jsondoc.Document), c.Value, nil) == nil:
+		return problemf(trivetpb.Code_BAD_REQUEST, "a field is compared with a JSON string, boolean, null, or number of at most %d digits and an exponent within ±%d",
+			jsondoc.MaxDigits, jsondoc.MaxExponent)
+	}
+	return checkField(c.Field)
+}
+
+// compareField reports whether a field comparison holds. A missing key or field, a value of another
+// type and an invalid document satisfy only NOT_EQUAL.
+func (r *reading) compareField(c *trivetpb.Compare) bool {
+	var found, operand []byte
+	if v := r.get(keyString(c.Key)); v != nil && r.budget.walk(uint64(v.ValueLen())/parsedAsKey) {
+		var d jsondoc.Document
+		field, _ := jsondoc.ParsePointer(c.Field)
+		found, operand = scalar(&d, v.Bytes(), field), scalar(&d, c.Value, nil)
+	}
+	if found == nil || found[0] != operand[0] {
+		return c.Relation == trivetpb.Compare_NOT_EQUAL
+	}
+	return holds(c.Relation, bytes.Compare(found, operand))
+}
+
+// scalar returns a field of a document as jsondoc.AppendScalar encodes it, or nil if it is no scalar.
+func scalar(d *jsondoc.Document, text []byte, field jsondoc.Pointer) []byte {
+	if d.Parse(text) {
+		if value := d.Get(field); value != nil {
+			if encoded, ok := jsondoc.AppendScalar(nil, value); ok {
+				return encoded
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package store
+
+import (
+	"container/list"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"trivet/trivetpb"
+)
+
+// Limits of waiting for jobs. They are local to a member.
+const (
+	MaxQueueWaiters  = 4096
+	MaxReceiveWaitMS = 60_000
+)
+
+// jobWaiters wakes a member's idle workers in FIFO order, at most one per ready job. A woken worker
+// holds a claim until this store has applied its receive. Until then the job still looks ready, and
+// must not wake another worker.
+type jobWaiters struct {
+	// mu is locked before the store's lock.
+	mu sync.Mutex
+	// lines has the queues with waiters or claims, and settling those with claims that wait for a
+	// revision.
+	lines, settling map[string]*waitLine
+	// waiting counts the waiters, and active the lines.
+	waiting, active atomic.Int32
+}
+
+type waitLine struct {
+	waiters list.List // of *jobWaiter
+	claims  int
+	// until has the revisions at which released claims end.
+	until []uint64
+}
+
+type jobWaiter struct {
+	ordered bool
+	woken   chan struct{}
+}
+
+// JobWaiters returns the number of callers blocked in AwaitJob, without locking.
+func (s *Store) JobWaiters() int { return int(s.jobWaiters.waiting.Load()) }
+
+// HasJob reports whether a receive would find a job in the current state.
+func (s *Store) HasJob(queue string, ordered bool) bool {
+	info, _ := s.Queue(queue)
+	return info.Ready > 0 && (!ordered || info.InFlight+info.Delayed == 0)
+}
+
+// AwaitJob blocks until it is the caller's turn to receive a ready job. The caller must then propose a
+// receive, and call release once with the result's revision, or 0 if there is none. Another member
+// may take the job first.
+//
+// The error is the context's, or an OVERLOADED *trivetpb.Problem beyond MaxQueueWaiters.
+func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (release func(revision uint64), _ error) {
+	w, me := &s.jobWaiters, &jobWaiter{ordered, make(chan struct{})}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	line := w.lines[queue]
+	if line == nil {
+		line = new(waitLine)
+		w.lines[queue] = line
+		w.active.Add(1)
+	}
+	place := line.waiters.PushBack(me)
+	w.waiting.Add(1)
+	s.dispatch(queue)
+	full := w.waiting.Load() > MaxQueueWaiters
+	if !full {
+		w.mu.Unlock()
+		select {
+		case <-me.woken:
+		case <-ctx.Done():
+		}
+		w.mu.Lock()
+	}
+	select {
+	case <-me.woken:
+		return func(revision uint64) {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			line.until = append(line.until, revision)
+			s.dispatch(queue)
+		}, nil
+	default:
+	}
+	line.waiters.Remove(place)
+	w.waiting.Add(-1)
+	s.dispatch(queue)
+	if full {
+		return nil, problemf(trivetpb.Code_OVERLOADED, "%d requests already wait for jobs at this member: retry later or at another member", MaxQueueWaiters)
+	}
+	return nil, ctx.Err()
+}
+
+// wakeWorkers follows an entry that changed the given queues, or replaced the whole state.
+func (s *Store) wakeWorkers(changed []string, replaced bool) {
+	w := &s.jobWaiters
+	if w.active.Load() == 0 {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	others := w.settling
+	if replaced {
+		others = w.lines
+	}
+	for queue := range others {
+		s.dispatch(queue)
+	}
+	for _, queue := range changed {
+		s.dispatch(queue)
+	}
+}
+
+// dispatch ends a queue's settled claims and wakes as many waiters as there are unclaimed jobs. The
+// caller holds jobWaiters.mu.
+func (s *Store) dispatch(queue string) {
+	w := &s.jobWaiters
+	line := w.lines[queue]
+	if line == nil {
+		return
+	}
+	info, revision := s.Queue(queue)
+	line.claims -= len(line.until)
+	line.until = slices.DeleteFunc(line.until, func(until uint64) bool { return until <= revision })
+	line.claims += len(line.until)
+	for next := line.waiters.Front(); next != nil && uint64(line.claims) < info.Ready; {
+		place, waiter := next, next.Value.(*jobWaiter)
+		next = next.Next()
+		if !waiter.ordered || line.claims == 0 && info.InFlight+info.Delayed == 0 {
+			line.waiters.Remove(place)
+			w.waiting.Add(-1)
+			line.claims++
+			close(waiter.woken)
+		}
+	}
+	if len(line.until) > 0 {
+		w.settling[queue] = line
+	} else {
+		delete(w.settling, queue)
+	}
+	if line.claims == 0 && line.waiters.Len() == 0 {
+		delete(w.lines, queue)
+		w.active.Add(-1)
+	}
+}

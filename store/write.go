@@ -1,0 +1,108 @@
+package store
+
+import (
+	"bytes"
+
+	"trivet/store/internal/keyindex"
+	"trivet/trivetpb"
+)
+
+// Every change of a key goes through write, erase or undo, which maintain all that is derived from
+// keys: totals, leases, queues and indexes.
+
+// writable rejects a write to a pool's key, or to a key that the command has already written. Check
+// finds the latter in advance, except for the keys of jobs. c is the key's chain, or nil.
+func (a *applier) writable(key string, c *keyindex.Chain) *trivetpb.Problem {
+	if v := c.Newest(); v != nil && v.Mod > a.revision {
+		return problemf(trivetpb.Code_DUPLICATE_KEY, "another operation of the transaction also writes or deletes key %q", key)
+	}
+	return a.reserved(key)
+}
+
+// owned returns a value that write may keep.
+func owned(value []byte) []byte {
+	if len(value) > keyindex.LongestCopied {
+		return bytes.Clone(value)
+	}
+	return value
+}
+
+// write gives the key a new value. It keeps the value if it does not copy it (keyindex.NewVersion).
+// c is the key's chain, nil if there is none. The previous version is the result's Prev. A command
+// may write a key only once.
+func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint64) *keyindex.Version {
+	old := c.Newest()
+	mod := a.revision + 1
+	n := keyindex.Numbers{Create: mod, Number: 1, Lease: lease}
+	if old.Live() {
+		n.Create, n.Number = old.Create(), old.Number()+1
+		a.totals.bytes -= itemBytes(key, old)
+		a.totals.sum -= hashOf(key, old)
+	} else {
+		a.totals.keys++
+		if c == nil {
+			c = keyindex.NewChain(key)
+			a.addChain(c)
+		} else {
+			a.removeTombstone(c)
+		}
+	}
+	if was := leaseOf(old); was|lease != 0 {
+		a.moveLease(c.Key(), was, lease)
+	}
+	v := keyindex.NewVersion(old, mod, uint32(a.history.changes.n-a.mark), n, value)
+	a.totals.bytes += itemBytes(key, v)
+	a.totals.sum += keepHash(key, v)
+	a.history.changes.push(c, v) // Only now, because Views may read v from here on.
+	a.reindex(c, v)
+	if !old.Live() {
+		a.jobKeyChanged(c, +1)
+	}
+	return v
+}
+
+// erase writes a tombstone after old, the live head of the chain.
+func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
+	v := keyindex.NewTombstone(old, a.revision+1, uint32(a.history.changes.n-a.mark), a.expiring)
+	if lease := old.Lease(); lease != 0 {
+		a.moveLease(c.Key(), lease, 0)
+	}
+	a.totals.keys--
+	a.totals.bytes -= itemBytes(c.Key(), old)
+	a.totals.sum -= hashOf(c.Key(), old)
+	a.history.changes.push(c, v)
+	a.addTombstone(c)
+	a.reindex(c, v)
+	a.jobKeyChanged(c, -1)
+}
+
+// undo undoes all changes of the current command, the last one first.
+func (a *applier) undo() {
+	changes := &a.history.changes
+	for i := changes.n - 1; i >= a.mark; i-- {
+		undone := changes.at(i)
+		c, v := undone.chain, undone.v
+		if is, was := leaseOf(v), leaseOf(v.Prev()); is|was != 0 {
+			a.moveLease(c.Key(), is, was)
+		}
+		switch {
+		case v.Prev() == nil:
+			a.removeChain(c)
+		case !v.Live():
+			a.removeTombstone(c)
+		case !v.Prev().Live():
+			a.addTombstone(c)
+		}
+		if v.Prev() != nil {
+			c.Head.Store(v.Prev())
+		}
+		if change := int(bit(v.Prev().Live())) - int(bit(v.Live())); change != 0 {
+			a.jobKeyChanged(c, change)
+		}
+	}
+	changes.truncate(a.mark)
+	a.undoIndexChanges()
+	a.ungrant()
+	a.renewals = a.renewals[:0]
+	a.totals, a.nextID = a.before, a.nextIDBefore
+}
