@@ -106,7 +106,7 @@ func (t *PoolTransport) follow() {
 	for change := range t.p.changes(t.life) {
 		t.mu.Lock()
 		// Only drains and handovers wait for a report, so joins cost no write.
-		due := change.complete
+		due := change.complete || t.reportErr != nil
 		for _, id := range t.routes.apply(change) {
 			in := t.routes.instances[id]
 			t.targets.update(id, in)

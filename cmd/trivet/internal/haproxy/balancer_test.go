@@ -212,6 +212,13 @@ func startBackend(t *testing.T, name string) *backend {
 		if status := in.health.Load(); status != 0 && r.URL.Path == "/healthz" {
 			w.WriteHeader(int(status))
 		}
+		if r.Header.Get("Upgrade") != "" {
+			conn, _, _ := http.NewResponseController(w).Hijack()
+			defer conn.Close()
+			fmt.Fprintf(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: echo\r\nCaller: %v\r\n\r\n", r.Header["X-Forwarded-For"])
+			io.Copy(conn, conn)
+			return
+		}
 		body, _ := io.ReadAll(r.Body)
 		if r.URL.Path == "/slow" {
 			in.began <- struct{}{}

@@ -3,6 +3,8 @@ package haproxy
 import (
 	"fmt"
 	"hash/crc32"
+	"io"
+	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -96,6 +98,34 @@ func TestRequestsOfADeadOwnerReachTheNextWithItsToken(t *testing.T) {
 	f.say(x.gone(), y.owning("a", 8, "owned"))
 	y.finish <- struct{}{}
 	require.Equal(t, "yy: a body p/67=8 k", await(t, broken))
+}
+
+// A WebSocket reaches the owner with the caller's address, and does not delay a handover.
+func TestUpgradedConnections(t *testing.T) {
+	t.Parallel()
+	b := startBalancer(t, func(s *Settings) { s.Key, s.Wait = "req.hdr(X-Key)", true })
+	front, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	front.Close()
+	b.edit("option forwardfor", "option forwardfor\n    bind "+front.Addr().String())
+	x := startBackend(t, "x")
+	f := b.follow()
+	f.tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
+
+	r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+front.Addr().String(), nil)
+	require.NoError(t, err)
+	r.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"echo"}, "X-Key": {"a"}}
+	resp, err := new(http.Transport).RoundTrip(r)
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	require.Equal(t, "[127.0.0.1]", resp.Header.Get("Caller"))
+	f.tell(x.owning("a", 7, releasing))
+	require.Empty(t, f.last.Moving)
+	echo := []byte("ping")
+	_, err = resp.Body.(io.Writer).Write(echo)
+	require.NoError(t, err)
+	_, err = io.ReadFull(resp.Body, echo)
+	require.NoError(t, err)
 }
 
 func TestTheReleasedConfigurationKeepsWorking(t *testing.T) {
