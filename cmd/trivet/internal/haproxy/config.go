@@ -203,6 +203,7 @@ backend {{.Name}}
 {{- if $.Wait}}
     acl keyed var(txn.hash) -m found
 {{- else}}
+    # Writes in flight when a partition moves get 412. To avoid that, generate this with --wait-for-owner.
     acl keyed {{$.Key}} -m len gt 0
     http-request set-var(txn.hash) {{$.Key}},crc32 if keyed
 {{- end}}

@@ -45,6 +45,7 @@ expire at once, they are kept and left to HAProxy's health checks.
 The exit status is 2 if HAProxy denies access or has no slots, and 3 if it is
 not running.`,
 		Example: `  trivet pool haproxy --pool carts --print-config > /etc/haproxy/haproxy.cfg
+  trivet pool haproxy --pool carts --print-config --key path --wait-for-owner
   trivet pool haproxy --pool carts
   trivet pool haproxy --pool carts --pool orders=shop/order`,
 		Args: cli.Takes(0, 0),
