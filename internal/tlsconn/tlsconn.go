@@ -55,6 +55,9 @@ func (c *Conn) Write(message []byte) (int, error) {
 
 // WriteParts writes a message that is in several parts.
 func (c *Conn) WriteParts(parts ...[]byte) (written int, err error) {
+	if err := c.Handshake(); err != nil { // its records must not be held
+		return 0, err
+	}
 	size := 0
 	for _, part := range parts {
 		size += len(part)

@@ -178,3 +178,14 @@ func BenchmarkRoundTrip(b *testing.B) {
 		}
 	}
 }
+
+func TestALongFirstWriteCompletesTheHandshake(t *testing.T) {
+	server := httptest.NewTLSServer(nil)
+	defer server.Close()
+	socket, err := net.Dial("tcp", server.Listener.Addr().String())
+	require.NoError(t, err)
+	c := Client(socket, &tls.Config{InsecureSkipVerify: true})
+	defer c.Close()
+	_, err = c.Write(bytes.Repeat([]byte("x"), maxRecord+1))
+	require.NoError(t, err)
+}
