@@ -152,8 +152,8 @@ left out 2 that are invalid or duplicate
 func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
 	var stderr strings.Builder
 	l := &fileLoad{rows: &rowfile.Options{}, ifAbsent: true, log: loadLog{name: "f", out: &stderr, progress: cli.NewProgress(io.Discard, "")}}
-	require.NoError(t, l.record(kvfile.Pair{Line: 7}, &client.Error{Code: "bad_request", Detail: "not_unique", Outcome: client.NotApplied}))
-	require.Equal(t, "trivet: f: line 7: bad_request: not_unique\n", stderr.String())
+	require.NoError(t, l.record(kvfile.Pair{Line: 7}, &client.Error{Code: "not_unique", Outcome: client.NotApplied}))
+	require.Equal(t, "trivet: f: line 7: not_unique\n", stderr.String())
 	require.Error(t, l.record(kvfile.Pair{Line: 8}, &client.Error{Code: "quota_exceeded", Outcome: client.NotApplied}))
 	require.EqualValues(t, 1, l.count.rejected.Load())
 }

@@ -175,5 +175,8 @@ func (l *fileLoad) record(p kvfile.Pair, err error) error {
 
 // rejectsRow reports whether err is specific to one row, as a violation of a unique index is.
 func rejectsRow(err error) bool {
+	if e, ok := errors.AsType[*client.Error](err); ok && (e.Code == "not_unique" || e.Code == "not_indexable") {
+		return true
+	}
 	return errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrPoolConflict)
 }
