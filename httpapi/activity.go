@@ -57,7 +57,7 @@ func (a *activity) count(c *call) {
 		if c.query.has("wait_revision") {
 			return
 		}
-	case "/v1/txn", "/v1/batch":
+	case "/v1/txn", "/v1/batch", "/v1/indexes/{index}/query", "/v1/queues/{queue}/jobs":
 	default:
 		return
 	}

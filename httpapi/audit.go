@@ -17,7 +17,7 @@ func (c *call) audit(p *trivetpb.Problem) {
 		}
 	}
 	if p != nil {
-		result = append(result, slog.Int("status", p.Code.Info().Status), slog.String("problem", p.Code.Info().Name), slog.String("detail", p.Detail))
+		result = append(result, slog.Int("status", p.Cause().Info().Status), slog.String("problem", p.Cause().Info().Name), slog.String("detail", p.Detail))
 	} else {
 		result = append(result, slog.Int("status", int(c.status)))
 	}

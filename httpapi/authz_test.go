@@ -16,7 +16,7 @@ import (
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
-// hiddenState is a server with random keys, locks and pools that its token may not read.
+// hiddenState is a server with random keys, locks, pools, queues and indexes that its token may not read.
 type hiddenState struct {
 	*door
 	token string
@@ -47,8 +47,11 @@ func newHiddenState(t *testing.T, r *rand.Rand) hiddenState {
 		h.leases = append(h.leases, l.ID)
 	}
 	for range 3 { // the revision is public, so it must not differ
-		write("PUT", "/v1/kv/"+hiddenName(r), oneOf(r, "1", "2", "x"))
+		write("PUT", "/v1/kv/"+hiddenName(r), oneOf(r, "1", "2", "x", `{"n":1}`))
+		write("POST", "/v1/queues/"+hiddenName(r)+"/jobs", `{"json":1}`)
 	}
+	write("PUT", "/v1/indexes/i", fmt.Sprintf(`{"prefix":%q,"unique":%t,"fields":[{"field":"/n","type":%q}]}`,
+		hiddenName(r), r.IntN(2) == 0, oneOf(r, "text", "decimal")))
 	return h
 }
 
@@ -60,7 +63,9 @@ func forbiddenOp(r *rand.Rand, depth int) string {
 		return `{"op":"txn",` + forbiddenTxn(r, depth-1) + `}`
 	}
 	return fmt.Sprintf(oneOf(r, `{"op":"get","key":%q}`, `{"op":"range","prefix":%q}`, `{"op":"delete","key":%q}`,
-		`{"op":"put","key":%q,"value":"v"}`, `{"op":"add","key":%q,"delta":1}`), hiddenName(r))
+		`{"op":"put","key":%q,"value":"v"}`, `{"op":"add","key":%q,"delta":1}`, `{"op":"touch","key":%q}`,
+		`{"op":"patch","key":%q,"add":[{"field":"/n","delta":-2,"min":0}]}`, `{"op":"enqueue","queue":%q,"json":1}`,
+		`{"op":"ack","queue":%q,"id":"i","receipt":"r"}`, `{"op":"delete_job","queue":%q,"id":"i"}`), hiddenName(r))
 }
 
 // forbiddenTxn returns the fields of a transaction that names a hidden key in its comparison or in one branch.
@@ -70,7 +75,7 @@ func forbiddenTxn(r *rand.Rand, depth int) string {
 		key, op = hiddenName(r), oneOf(r, `{"op":"get","key":"own"}`, `{"op":"add","key":"own","delta":1}`)
 	}
 	return fmt.Sprintf(`"if":[{"key":%q,"op":%q,%s}],%q:[%s]`, key, oneOf(r, "==", "<", ">"),
-		oneOf(r, `"target":"value","value":"1"`, `"target":"version","number":1`), oneOf(r, "then", "else"), op)
+		oneOf(r, `"target":"value","value":"1"`, `"target":"version","number":1`, `"target":"field","field":"/n","json":1`), oneOf(r, "then", "else"), op)
 }
 
 // forbiddenRequest returns the method, target, body and headers of a request that a hiddenState's token may not make.
@@ -78,11 +83,21 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 	name, n, lease := hiddenName(r), fmt.Sprint(1+r.IntN(4)), fmt.Sprint(oneOf(r, leases...))
 	revision := fmt.Sprint(1 + r.IntN(12))
 	key, lock, pool := "/v1/kv/"+name, "/v1/locks/"+name, "/v1/pools/"+name
+	queue := "/v1/queues/" + name
+	job := fmt.Sprintf("%s/jobs/%016x-%016x", queue, 1+r.IntN(12), 0)
 	condition := oneOf(r, "X-None: 1", "If-Match: *", `If-Match: "`+revision+`"`)
 	return oneOf(r, [][]string{
 		{oneOf(r, "GET", "HEAD"), key + oneOf(r, "", "?consistency=stale", "?revision="+revision, "?wait_revision="+revision), "", condition},
 		{oneOf(r, "PUT", "DELETE"), key + "?prev=true", "", condition},
-		{"POST", key + "?add=1", "", "Idempotency-Key: " + n},
+		{"POST", key + oneOf(r, "?add=1", "?add=-2&min=0", "?touch=true"), "", "Idempotency-Key: " + n},
+		{"PATCH", key, `{"n":2}`, condition},
+		{"GET", oneOf(r, queue, "/v1/indexes", "/v1/indexes/i"), ""},
+		{"POST", queue + "/jobs", `{"json":1}`},
+		{"POST", queue + "/receive", oneOf(r, "", `{"wait":"1s"}`)},
+		{"POST", job + oneOf(r, "/ack", "/nack", "/extend"), `{"receipt":"` + n + `"}`},
+		oneOf(r, []string{"POST", job + "/retry", ""}, []string{"DELETE", job, ""}),
+		{"POST", "/v1/indexes/i/query", oneOf(r, "", `{"equal":[1]}`, `{"start":"a"}`)},
+		oneOf(r, []string{"PUT", "/v1/indexes/i", priceIndex}, []string{"DELETE", "/v1/indexes/i", ""}),
 		{"GET", "/v1/kv?prefix=" + oneOf(r, "", name) + oneOf(r, "", "&count_only=true", "&delimiter=1", "&revision="+revision), ""},
 		{"GET", "/v1/kv?start=own", "", "Accept: " + oneOf(r, ndjsonType, protobuf)},
 		{"DELETE", "/v1/kv?prefix=" + name, ""},
@@ -116,7 +131,7 @@ func TestForbiddenRequestsRevealNothing(t *testing.T) {
 			other = http2Client(t, 0)
 			fast = other
 		}
-		for range 200 {
+		for range 300 {
 			req := forbiddenRequest(r, a.leases)
 			send := func(h hiddenState) response {
 				if h.client = other; h.srv.simpleResource(req[1]) != nil {
@@ -125,7 +140,8 @@ func TestForbiddenRequestsRevealNothing(t *testing.T) {
 				reads := h.node.reads()
 				got := h.do(req[0], req[1], req[2], append(req[3:], h.token)...)
 				got.header.Del("Date")
-				if !strings.HasPrefix(req[1], leasePrefix) { // a lease's permissions are part of the state
+				// The permissions that a lease or an index requires are part of the state.
+				if !strings.HasPrefix(req[1], leasePrefix) && !strings.HasPrefix(req[1], "/v1/indexes/i") {
 					require.Equal(t, reads, h.node.reads(), "seed %d: %q started a read", seed, req)
 				}
 				return got

@@ -152,6 +152,11 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 			}
 			continue
 		}
+		if op.Op.GetReceive() != nil && print != nil {
+			b.results[i] = &trivetpb.Result{Problem: badRequest("Idempotency-Key cannot be used with a receive")}
+			continue
+		}
+		store.LimitPatches(op.Op, c.srv.limits) // after the fingerprint, as in stamp
 		guards, p := mergeGuards(c.guards, op.Guards)
 		if p != nil {
 			return nil, badRequest("ops[%d]: %s", i, p.Detail)

@@ -40,6 +40,8 @@ type call struct {
 	cacheable bool
 	// started is set once the status line is sent.
 	started bool
+	// valueForm is how a JSON response represents values, as selected by ?values=.
+	valueForm valueForm
 	// status is the status code of the answer, 0 until there is one.
 	status int32
 	// id and guards come from the headers of a write; see identity.go and guard.go.
@@ -95,6 +97,11 @@ func (c *call) end() {
 	if c.deadline != nil {
 		c.cancel()
 	}
+	c.releaseBody()
+}
+
+// releaseBody returns the body's share of Server.held.
+func (c *call) releaseBody() {
 	if c.held != 0 {
 		c.srv.held.release(c.held)
 		c.held = 0

@@ -23,3 +23,15 @@ func (d *decoder) countElement() *strictjson.Error {
 	}
 	return nil
 }
+
+// objectWith is Object for an object that must have the required fields.
+func (d *decoder) objectWith(fields []string, required strictjson.FieldSet, read func(place int) *strictjson.Error) *strictjson.Error {
+	d.SkipSpace()
+	at := d.Pos
+	seen, err := d.Object(fields, read)
+	if missing := required &^ seen; err == nil && missing != 0 {
+		d.Pos = at
+		return d.Fail("field %q is missing", missing.First(fields))
+	}
+	return err
+}

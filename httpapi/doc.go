@@ -26,8 +26,8 @@
 // Node.Propose. A read blocks in Node.AwaitRead (read.go) and is then served from one view of the
 // store, so the whole response reflects one revision.
 //
-// Lock waits (lockwait.go), drains (pooldrain.go) and watches (watchstream.go) are long-running and
-// have their own limits. A watch has no overall deadline; only each write does.
+// Lock waits (lockwait.go), drains (pooldrain.go), receives (receive.go) and watches (watchstream.go)
+// are long-running and have their own limits. A watch has no overall deadline; only each write does.
 //
 // # Reading order
 //
@@ -39,6 +39,8 @@
 //     and guard.go for writes.
 //   - Keys: kv.go, range.go, cursor.go, stream.go.
 //   - Transactions and batches: ops.go (operations as JSON), txn.go, batchdoc.go, batch.go, batchgets.go, wire.go.
+//   - Documents, queues and indexes: values.go, patchop.go, queueop.go, queues.go, receive.go, indexes.go,
+//     indexquery.go.
 //   - Leases, locks and sessions: documents.go, durations.go, leases.go, leaseid.go, locks.go,
 //     lockwait.go, sessions.go.
 //   - Pools: pools.go, poolinstances.go, pooldrain.go, poolfollowers.go, pooldocs.go, poolnames.go.
@@ -48,5 +50,5 @@
 //   - Connections: conn.go and linger.go; framing.go (what net/http hides about a request);
 //     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); streamlimits.go
 //     (deadlines and unread bodies over HTTP/2).
-//   - Metrics: metrics.go, metricshttp.go, metricsnode.go, metricspools.go.
+//   - Metrics: metrics.go, metricshttp.go, metricsnode.go, metricspools.go, metricsdata.go.
 package httpapi

@@ -64,7 +64,7 @@ func TestBatchesMeanTheSameInBothForms(t *testing.T) {
 		items := through.Results[0].GetRange().Items
 		require.Len(t, read.Results[0].Items, len(items))
 		for i, it := range items {
-			require.Equal(t, string(read.Results[0].Items[i]), string(appendProtoItem(nil, it, false)))
+			require.Equal(t, string(read.Results[0].Items[i]), string(appendProtoItem(nil, it, textValues)))
 		}
 	})
 }

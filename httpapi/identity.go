@@ -137,7 +137,7 @@ func (c *call) refuseIdentityAndGuards() *trivetpb.Problem {
 	return c.refuseGuards()
 }
 
-// stamp adds the guards and the identity of the request to its command, and returns the command.
+// stamp adds the request's guards and identity, and the member's value limit, to a command, and returns it.
 func (c *call) stamp(command *trivetpb.Command) *trivetpb.Command {
 	command.Guards = c.guards
 	switch {
@@ -146,6 +146,10 @@ func (c *call) stamp(command *trivetpb.Command) *trivetpb.Command {
 		command.IdempotencyKey = []byte(c.id.key)
 	case c.id.session != 0:
 		command.Session, command.Seq, command.Ack = c.id.session, c.id.seq, c.id.ack
+	}
+	if op := command.GetOp(); op != nil {
+		// The limit is not part of the fingerprint: a retry may reach a member with another one.
+		store.LimitPatches(op, c.srv.limits)
 	}
 	return command
 }

@@ -363,8 +363,8 @@ func TestLeasesAndTTLsOfAPut(t *testing.T) {
 		"?ttl=d": "no duration", "?ttl=-1d": "from 1s", "?ttl=1d-1h": "no duration", "?ttl=1d24h": "", "?ttl=1h2d": "",
 		"?ttl=1.5d": "", "?ttl=99999999999d": "no duration", "?ttl=65535d": "from 1s",
 		"?ttl=1e9s": "no duration", "?ttl=30": "no duration", "?ttl=": "no duration", "?ttl=99999999999h": "no duration",
-		"?ttl=1000.5ms": "whole milliseconds", "?ttl=30s&lease=7": "are mutually exclusive", "?lease=x": "not an integer",
-		"?lease=9007199254740992": "not an integer",
+		"?ttl=1000.5ms": "whole milliseconds", "?ttl=30s&lease=7": "are mutually exclusive", "?lease=x": "a whole number",
+		"?lease=9007199254740992": "a whole number",
 	} {
 		r := d.do("PUT", "/v1/kv/a"+target, "1")
 		if says != "" {

@@ -20,28 +20,27 @@ func appendNumber(b []byte, before string, n uint64) []byte {
 	return strconv.AppendUint(b, n, 10)
 }
 
-// appendItem appends an item of the store as JSON. keysOnly has the size of its value instead of that.
-func appendItem(b []byte, it store.Item, keysOnly bool) []byte {
+// appendItem appends an item of the store as JSON. With noValues, it has the value's size instead.
+func appendItem(b []byte, it store.Item, form valueForm) []byte {
 	b = append(b, '{')
-	b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, keysOnly)
-	if keysOnly {
+	b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
+	if form == noValues {
 		b = appendNumber(b, `,"size":`, uint64(len(it.Value)))
 	}
 	return append(b, '}')
 }
 
 // appendProtoItem is appendItem for an item of a result.
-func appendProtoItem(b []byte, it *trivetpb.Item, keysOnly bool) []byte {
+func appendProtoItem(b []byte, it *trivetpb.Item, form valueForm) []byte {
 	b = append(b, '{')
-	b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, keysOnly)
+	b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
 	return append(b, '}')
 }
 
-func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create, mod, version, lease uint64, keysOnly bool) []byte {
+func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create, mod, version, lease uint64, form valueForm) []byte {
 	b = strictjson.AppendBytes(b, "key", key)
-	if !keysOnly {
-		b = append(b, ',')
-		b = strictjson.AppendBytes(b, "value", value)
+	if form != noValues {
+		b = appendValue(append(b, ','), value, form)
 	}
 	b = appendNumber(b, `,"create_revision":`, create)
 	b = appendNumber(b, `,"mod_revision":`, mod)
@@ -91,7 +90,7 @@ func (d *document) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn boo
 	case problem != nil:
 		b = append(b, `,"problem":`...)
 		b = appendProblem(b, problem)
-	default:
+	case hasFields(res):
 		d.buf.b = append(b, ',')
 		d.appendResultFields(op, res)
 		b = d.buf.b
@@ -104,11 +103,16 @@ func (d *document) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn boo
 func resultStatus(res *trivetpb.Result, problem *trivetpb.Problem) int {
 	switch {
 	case problem != nil:
-		return problem.Code.Info().Status
-	case res.GetPut().GetCreated():
+		return problem.Cause().Info().Status
+	case res.GetPut().GetCreated(), len(res.GetJob().GetId()) > 0:
 		return 201
 	}
 	return 200
+}
+
+// hasFields reports whether appendResultFields appends anything for a successful result.
+func hasFields(res *trivetpb.Result) bool {
+	return res.Result != nil && (res.GetJob() == nil || len(res.GetJob().Id) > 0)
 }
 
 // appendResultFields appends the fields of a successful result, without braces and without the
@@ -116,40 +120,72 @@ func resultStatus(res *trivetpb.Result, problem *trivetpb.Problem) int {
 func (d *document) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 	switch r := res.Result.(type) {
 	case *trivetpb.Result_Put:
-		d.buf.b = appendPut(d.buf.b, r.Put)
+		d.buf.b = appendPut(d.buf.b, r.Put, d.c.valueForm)
 	case *trivetpb.Result_Delete:
 		d.appendDelete(op.GetDelete(), r.Delete)
 	case *trivetpb.Result_Get:
 		it := r.Get.Item
-		d.buf.b = appendItemFields(d.buf.b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, false)
+		d.buf.b = appendItemFields(d.buf.b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, d.c.valueForm)
 	case *trivetpb.Result_Range:
 		d.appendRange(op.GetRange(), r.Range)
 	case *trivetpb.Result_Add:
 		d.buf.b = appendCounter(d.buf.b, r.Add.GetValue())
 	case *trivetpb.Result_Txn:
 		d.appendTxn(op.GetTxn(), r.Txn)
+	case *trivetpb.Result_Touch:
+		d.buf.b = appendProtoItem(append(d.buf.b, `"item":`...), r.Touch.Item, d.c.valueForm)
+		d.buf.b = appendDuration(d.buf.b, `,"ttl":`, r.Touch.TtlMs)
+	case *trivetpb.Result_Patch:
+		d.buf.b = appendPatch(d.buf.b, r.Patch)
+	case *trivetpb.Result_Job:
+		d.buf.b = strictjson.AppendBytes(d.buf.b, "id", r.Job.Id)
+	case *trivetpb.Result_Receive:
+		d.appendJobs(r.Receive.Jobs)
 	}
 }
+
+// appendPatch appends the result of a patch. Large sums are repeated as text, as in appendCounter.
+func appendPatch(b []byte, r *trivetpb.PatchResult) []byte {
+	b = appendNumber(b, `"version":`, r.Version)
+	list := func(name, quote string) {
+		b = append(b, name...)
+		for _, sum := range r.Sums {
+			b = strconv.AppendInt(append(b, quote...), sum, 10)
+			b = append(append(b, quote...), ',')
+		}
+		b[len(b)-1] = ']'
+	}
+	if len(r.Sums) > 0 {
+		list(`,"sums":[`, "")
+	}
+	if slices.ContainsFunc(r.Sums, exceedsFloat) {
+		list(`,"sums_text":[`, `"`)
+	}
+	return b
+}
+
+// exceedsFloat reports whether a float64 may round n.
+func exceedsFloat(n int64) bool { return n < -maxNumber || n > maxNumber }
 
 // appendCounter appends a counter's value. If it is too large for readers that store numbers as
 // floating point (JavaScript, jq), it is appended as text too.
 func appendCounter(b []byte, value int64) []byte {
 	b = append(b, `"value":`...)
 	b = strconv.AppendInt(b, value, 10)
-	if value < -maxNumber || value > maxNumber {
+	if exceedsFloat(value) {
 		b = append(b, `,"value_text":"`...)
 		b = append(strconv.AppendInt(b, value, 10), '"')
 	}
 	return b
 }
 
-func appendPut(b []byte, r *trivetpb.PutResult) []byte {
+func appendPut(b []byte, r *trivetpb.PutResult, form valueForm) []byte {
 	b = appendNumber(b, `"version":`, r.GetVersion())
 	b = append(b, `,"created":`...)
 	b = strconv.AppendBool(b, r.GetCreated())
 	if r.GetPrev() != nil {
 		b = append(b, `,"prev":`...)
-		b = appendProtoItem(b, r.Prev, false)
+		b = appendProtoItem(b, r.Prev, form)
 	}
 	return b
 }
@@ -161,28 +197,28 @@ func (d *document) appendDelete(op *trivetpb.DeleteOp, r *trivetpb.DeleteResult)
 	switch {
 	case op.GetRange() != nil && op.GetPrev():
 		d.buf.b = append(d.buf.b, `,"prev":`...)
-		d.appendItems(r.GetPrev(), false)
+		d.appendItems(r.GetPrev(), d.c.valueForm)
 	case len(r.GetPrev()) == 1:
 		d.buf.b = append(d.buf.b, `,"prev":`...)
-		d.buf.b = appendProtoItem(d.buf.b, r.Prev[0], false)
+		d.buf.b = appendProtoItem(d.buf.b, r.Prev[0], d.c.valueForm)
 	}
 }
 
 func (d *document) appendRange(op *trivetpb.RangeOp, r *trivetpb.RangeResult) {
 	d.buf.b = append(d.buf.b, `"items":`...)
-	d.appendItems(r.GetItems(), op.GetKeysOnly())
+	d.appendItems(r.GetItems(), d.c.valueForm.unless(op.GetKeysOnly()))
 	d.buf.b = appendNumber(d.buf.b, `,"count":`, r.GetCount())
 	d.buf.b = append(d.buf.b, `,"more":`...)
 	d.buf.b = strconv.AppendBool(d.buf.b, r.GetMore())
 }
 
-func (d *document) appendItems(items []*trivetpb.Item, keysOnly bool) {
+func (d *document) appendItems(items []*trivetpb.Item, form valueForm) {
 	d.buf.b = append(d.buf.b, '[')
 	for i, it := range items {
 		if i > 0 {
 			d.buf.b = append(d.buf.b, ',')
 		}
-		d.buf.b = appendProtoItem(d.buf.b, it, keysOnly)
+		d.buf.b = appendProtoItem(d.buf.b, it, form)
 		if !d.spill() {
 			return
 		}

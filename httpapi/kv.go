@@ -1,9 +1,7 @@
 package httpapi
 
 import (
-	"math"
 	"net/http"
-	"strconv"
 	"sync"
 
 	"trivet/internal/access"
@@ -27,6 +25,10 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	revision, p := parseRevision(&c.query)
+	if p != nil {
+		return p
+	}
+	mediaType, p := c.keyMediaType()
 	if p != nil {
 		return p
 	}
@@ -74,7 +76,6 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	case ifMatch.given && !ifMatch.matchesRevision(it.ModRevision):
 		return &trivetpb.Problem{Code: trivetpb.Code_PRECONDITION_FAILED, ModRevision: it.ModRevision}
 	}
-	mediaType := negotiate(c.r.Header, octetStream, jsonType)
 	tag := entityTag(it.ModRevision, mediaType)
 	if s.node.Store().Level() < store.LevelPools {
 		// Members of the first release may still be in the cluster, and they refuse requests with
@@ -95,12 +96,27 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	if mediaType == jsonType {
 		buf := takeBuffer()
 		defer buf.release()
-		buf.b = append(appendItem(buf.b, it, false), '\n')
+		buf.b = append(appendItem(buf.b, it, c.valueForm), '\n')
 		c.answer(http.StatusOK, jsonType, buf.b)
 		return nil
 	}
 	c.answer(http.StatusOK, octetStream, it.Value)
 	return nil
+}
+
+// keyMediaType selects between the raw value and the item. The parameters override Accept, because
+// some libraries, such as axios, ask for JSON in every request.
+func (c *call) keyMediaType() (string, *trivetpb.Problem) {
+	raw, p := c.query.bool("raw")
+	switch {
+	case raw && c.valueForm == jsonValues:
+		return "", badRequest("raw and values are mutually exclusive")
+	case raw:
+		return octetStream, nil
+	case c.valueForm == jsonValues:
+		return jsonType, p
+	}
+	return negotiate(c.r.Header, octetStream, jsonType), p
 }
 
 // putCommand is the messages of a put's command, in memory that is used again.
@@ -149,6 +165,12 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if put.TtlMs != 0 && c.query.has("lease") {
 		return badRequest("lease and ttl are mutually exclusive")
 	}
+	if put.KeepLease, p = c.query.bool("keep_lease"); p != nil {
+		return p
+	}
+	if put.KeepLease && c.query.has("lease", "ttl") {
+		return badRequest("keep_lease cannot be used with lease or ttl")
+	}
 	if put.Prev, p = c.query.bool("prev"); p != nil {
 		return p
 	}
@@ -175,7 +197,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	defer buf.release()
 	buf.b = appendNumber(buf.b, `{"revision":`, result.Revision)
 	buf.b = append(buf.b, ',')
-	buf.b = append(appendPut(buf.b, result.GetPut()), '}', '\n')
+	buf.b = append(appendPut(buf.b, result.GetPut(), c.valueForm), '}', '\n')
 	c.answer(status, jsonType, buf.b)
 	return nil
 }
@@ -200,8 +222,8 @@ func (s *Server) deleteKey(c *call) *trivetpb.Problem {
 	return c.writeOp(&trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: del}})
 }
 
-// addKey serves POST /v1/kv/{key}?add=<int64>.
-func (s *Server) addKey(c *call) *trivetpb.Problem {
+// postKey serves POST /v1/kv/{key}, which adds to a counter or restarts a TTL.
+func (s *Server) postKey(c *call) *trivetpb.Problem {
 	key, p := pathKey(c.r)
 	if p != nil {
 		return p
@@ -209,30 +231,103 @@ func (s *Server) addKey(c *call) *trivetpb.Problem {
 	if p := noPrecondition(c.r.Header); p != nil {
 		return p
 	}
-	text, ok := c.query.get("add")
-	if !ok {
-		return badRequest("parameter add is missing (a value is written with PUT)")
+	touch, p := c.query.bool("touch")
+	if p != nil {
+		return p
 	}
-	delta, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		return badRequest("parameter add must be a whole number from %d to %d", math.MinInt64, math.MaxInt64)
+	op := &trivetpb.Op{}
+	if touch {
+		if c.query.has("add", "min", "max", "ttl") {
+			return badRequest("touch cannot be used with add, min, max or ttl: it restarts the TTL that the key has")
+		}
+		op.Op = &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: []byte(key)}}
+	} else {
+		add, p := parseAdd(&c.query, key)
+		if p != nil {
+			return p
+		}
+		op.Op = &trivetpb.Op_Add{Add: add}
 	}
 	if c.hasBody() {
 		return badRequest("this call takes no body (a value is written with PUT)")
 	}
-	return c.writeOp(&trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: []byte(key), Delta: delta}}})
+	return c.checkAndWriteOp(op)
 }
 
-// writeOp proposes an operation, and answers with its result and the revision.
+func parseAdd(q *query, key string) (*trivetpb.AddOp, *trivetpb.Problem) {
+	delta, p := q.int64("add")
+	if p != nil {
+		return nil, p
+	}
+	if delta == nil {
+		return nil, badRequest("parameter add is missing (a value is written with PUT)")
+	}
+	add := &trivetpb.AddOp{Key: []byte(key), Delta: *delta}
+	if add.Min, p = q.int64("min"); p != nil {
+		return nil, p
+	}
+	if add.Max, p = q.int64("max"); p != nil {
+		return nil, p
+	}
+	add.TtlMs, p = q.ttl("ttl")
+	return add, p
+}
+
+// patchKey serves PATCH /v1/kv/{key}: the body is a JSON merge patch.
+func (s *Server) patchKey(c *call) *trivetpb.Problem {
+	key, p := pathKey(c.r)
+	if p != nil {
+		return p
+	}
+	if _, p := documentType(c.r.Header, mergePatch, jsonType); p != nil {
+		c.set("Accept-Patch", mergePatch)
+		return p
+	}
+	patch := &trivetpb.PatchOp{Key: []byte(key)}
+	if patch.Precondition, p = writePrecondition(c.r.Header); p != nil {
+		return p
+	}
+	if patch.Precondition.GetKind() == trivetpb.Precondition_ABSENT {
+		return badRequest("If-None-Match cannot be used with PATCH")
+	}
+	body, p := c.readBody(s.cfg.MaxValueBytes, "the patch")
+	if p != nil {
+		return p
+	}
+	d := newDecoder(body)
+	merge, err := d.document()
+	if err == nil {
+		err = d.End()
+	}
+	if err != nil {
+		return err.Problem()
+	}
+	patch.Merge = merge
+	return c.checkAndWriteOp(&trivetpb.Op{Op: &trivetpb.Op_Patch{Patch: patch}})
+}
+
+// checkAndWriteOp is writeOp for an operation that may be invalid, which then stays out of the log.
+func (c *call) checkAndWriteOp(op *trivetpb.Op) *trivetpb.Problem {
+	if p := store.Check(op, c.srv.limits); p != nil {
+		return p
+	}
+	return c.writeOp(op)
+}
+
+// writeOp proposes an operation, and responds with its result and the revision.
 func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
 	result, p := c.proposeOp(op)
 	if p != nil {
 		return p
 	}
 	doc := c.newDocument(jsonType)
+	doc.status = resultStatus(result, nil)
 	doc.buf.b = append(doc.buf.b, '{')
-	doc.appendResultFields(op, result)
-	doc.buf.b = appendNumber(doc.buf.b, `,"revision":`, result.Revision)
+	if hasFields(result) {
+		doc.appendResultFields(op, result)
+		doc.buf.b = append(doc.buf.b, ',')
+	}
+	doc.buf.b = appendNumber(doc.buf.b, `"revision":`, result.Revision)
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil

@@ -297,7 +297,7 @@ func TestUnknownPaths(t *testing.T) {
 func TestMethodsThatAreNotAllowed(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for _, row := range []struct{ method, path, allow string }{
-		{"PATCH", "/v1/kv/a", "DELETE, GET, HEAD, OPTIONS, POST, PUT"},
+		{"TRACE", "/v1/kv/a", "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT"},
 		{"PUT", "/v1/kv", "DELETE, GET, HEAD, OPTIONS"},
 		{"POST", "/v1/kv", "DELETE, GET, HEAD, OPTIONS"},
 		{"GET", "/v1/txn", "OPTIONS, POST"},
@@ -315,7 +315,7 @@ func TestMethodsThatAreNotAllowed(t *testing.T) {
 func TestOptions(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{})
 	for target, allow := range map[string]string{
-		"/": "OPTIONS", "*": "OPTIONS", "/v1/kv/a": "DELETE, GET, HEAD, OPTIONS, POST, PUT", "/readyz": "GET, HEAD, OPTIONS", "/v1/txn?x=1": "OPTIONS, POST",
+		"/": "OPTIONS", "*": "OPTIONS", "/v1/kv/a": "DELETE, GET, HEAD, OPTIONS, PATCH, POST, PUT", "/readyz": "GET, HEAD, OPTIONS", "/v1/txn?x=1": "OPTIONS, POST",
 	} {
 		r := d.raw("OPTIONS", target, "")
 		require.Equal(t, 204, r.status, target)
@@ -385,11 +385,11 @@ func TestLargeCounters(t *testing.T) {
 // The parts of an item are those of the store, whatever its bytes are.
 func TestItemJSON(t *testing.T) {
 	it := store.Item{Key: "k\x7f\u2028", Value: []byte{0, '\\', '/'}, CreateRevision: 1, ModRevision: 2, Version: 3, Lease: 4}
-	require.Equal(t, `{"key":"k`+"\x7f\u2028"+`","value":"\u0000\\/","create_revision":1,"mod_revision":2,"version":3,"lease":4}`, string(appendItem(nil, it, false)))
-	require.Equal(t, string(appendItem(nil, it, false)), string(appendProtoItem(nil, it.Proto(), false)))
+	require.Equal(t, `{"key":"k`+"\x7f\u2028"+`","value":"\u0000\\/","create_revision":1,"mod_revision":2,"version":3,"lease":4}`, string(appendItem(nil, it, textValues)))
+	require.Equal(t, string(appendItem(nil, it, textValues)), string(appendProtoItem(nil, it.Proto(), textValues)))
 	keyOnly := `{"key":"k` + "\x7f\u2028" + `","create_revision":1,"mod_revision":2,"version":3,"lease":4`
-	require.Equal(t, keyOnly+`,"size":3}`, string(appendItem(nil, it, true)))
-	require.Equal(t, keyOnly+`}`, string(appendProtoItem(nil, it.Proto(), true)))
+	require.Equal(t, keyOnly+`,"size":3}`, string(appendItem(nil, it, noValues)))
+	require.Equal(t, keyOnly+`}`, string(appendProtoItem(nil, it.Proto(), noValues)))
 }
 
 // Puts use the same memory one after the other, and none has anything of the one before.

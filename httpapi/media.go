@@ -13,6 +13,7 @@ import (
 const (
 	octetStream = "application/octet-stream"
 	jsonType    = "application/json"
+	mergePatch  = "application/merge-patch+json"
 	ndjsonType  = "application/x-ndjson"
 	eventStream = "text/event-stream"
 	protobuf    = "application/x-protobuf"

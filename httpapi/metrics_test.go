@@ -147,6 +147,8 @@ func TestMetricsAreClean(t *testing.T) {
 	d := openDoor(t, node, Config{Certificate: fixedCertificate{&tls.Certificate{Leaf: &x509.Certificate{}}}})
 	d.do("PUT", "/v1/kv/a", "1")
 	d.do("PUT", "/v1/pools/b", "")
+	d.do("POST", "/v1/queues/q/jobs", `{"json":1}`)
+	d.do("PUT", "/v1/indexes/price", priceIndex)
 	// A second server in the process has figures of its own.
 	other := openDoor(t, newSoloNode(), Config{})
 	body := d.do("GET", "/metrics", "").body

@@ -65,7 +65,7 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 		}, []string{"route", "method", "status"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "trivet_http_request_duration_seconds",
-			Help:    "Time from receiving the request headers to finishing the response, excluding watches and log streams.",
+			Help:    "Time from receiving the request headers to finishing the response, excluding watches, log streams and queue receives.",
 			Buckets: []float64{.00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10, 60},
 		}, []string{"route", "method"}),
 		in: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -92,9 +92,10 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 	}
 	m.all = []prometheus.Collector{
 		m.requests, m.seconds, m.in, m.out, m.refused, m.frames, m.writes,
-		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches and lock waits.", s.underWay.used.Load),
+		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches, lock waits and queue waits.", s.underWay.used.Load),
 		gauge("trivet_http_watches", "Open HTTP watches.", s.watching.used.Load),
 		gauge("trivet_http_lock_waits", "Requests waiting for a lock or for a drain to finish.", s.lockWaits.used.Load),
+		gauge("trivet_http_queue_waits", "Receive requests that are waiting for a job.", s.receiving.Load),
 		gauge("trivet_http_connections", "Open connections.", s.conns.Load),
 		gauge("trivet_http_held_bytes", "Bytes of request bodies held in memory.", s.held.used.Load),
 	}

@@ -31,6 +31,8 @@ type nodeFigures struct {
 	uptime   float64
 	draining bool
 	pools    []poolFigures
+	queues   []store.QueueInfo
+	indexes  []store.IndexInfo
 }
 
 func newNodeCollector(s *Server) *nodeCollector {
@@ -182,6 +184,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	state("trivet_remembered_answer_bytes", "Size of the responses remembered for retries.", func(s *store.Stats) uint64 { return s.AnswerBytes })
 	gauge("trivet_replicated_clock_seconds", "The replicated clock, which drives expiry.", func(f *nodeFigures) float64 { return float64(f.state.ClockMS) / 1000 })
 	poolRows(row)
+	dataRows(row)
 	gauge("trivet_watchers", "Open watchers on this member.", func(f *nodeFigures) float64 { return float64(f.watchers) })
 	return c
 }
@@ -208,6 +211,8 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 		uptime:   node.Status().Uptime.Seconds(),
 		draining: c.s.leaving.Load() || c.s.draining.Load(),
 		pools:    poolsNow(node.Store()),
+		queues:   queuesNow(node.Store()),
+		indexes:  indexesNow(node.Store()),
 	}
 	for i := range c.rows {
 		r := &c.rows[i]

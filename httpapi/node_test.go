@@ -425,6 +425,8 @@ type problemJSON struct {
 	Revision                           *uint64 `json:"revision"`
 	Limit                              *uint64 `json:"limit"`
 	Holder                             *holderJSON
+	Value                              *int64
+	Index                              string
 }
 
 type holderJSON struct {

@@ -44,6 +44,15 @@ const (
 	fieldMaxModRevision
 	fieldMinCreateRevision
 	fieldMaxCreateRevision
+	fieldJSON
+	fieldKeepLease
+	fieldMin
+	fieldMax
+	fieldAdd
+	fieldQueue
+	fieldID
+	fieldReceipt
+	fieldDelay
 )
 
 var opFields = []string{
@@ -57,11 +66,14 @@ var opFields = []string{
 	fieldAll: "all", fieldSort: "sort", fieldOrder: "order", fieldRevision: "revision",
 	fieldMinModRevision: "min_mod_revision", fieldMaxModRevision: "max_mod_revision",
 	fieldMinCreateRevision: "min_create_revision", fieldMaxCreateRevision: "max_create_revision",
+	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
+	fieldQueue: "queue", fieldID: "id", fieldReceipt: "receipt", fieldDelay: "delay",
 }
 
 var (
 	keyFields   = strictjson.Fields(fieldKey, fieldKey64)
-	valueFields = strictjson.Fields(fieldValue, fieldValue64)
+	valueFields = strictjson.Fields(fieldValue, fieldValue64, fieldJSON)
+	jobFields   = strictjson.Fields(fieldOp, fieldQueue, fieldID)
 	rangeFields = strictjson.Fields(fieldPrefix, fieldPrefix64, fieldStart, fieldStart64, fieldEnd, fieldEnd64)
 	// batchOnly are the fields that an operation in a batch may have and one in a txn may not: the
 	// txn itself has conditions, guards and an identity.
@@ -72,22 +84,36 @@ var (
 
 // opForms has the fields of each kind of operation.
 var opForms = map[string]strictjson.FieldSet{
-	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldPrev) | keyFields | valueFields | batchOnly,
+	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldKeepLease, fieldPrev) | keyFields | valueFields | batchOnly,
 	"delete": strictjson.Fields(fieldOp, fieldPrev) | keyFields | rangeFields | batchOnly,
 	"get":    strictjson.Fields(fieldOp) | keyFields,
 	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | ofItems,
-	"add":    strictjson.Fields(fieldOp, fieldDelta) | keyFields | ofWrites,
+	"add":    strictjson.Fields(fieldOp, fieldDelta, fieldMin, fieldMax, fieldTTL) | keyFields | ofWrites,
 	"txn":    strictjson.Fields(fieldOp, fieldIf, fieldThen, fieldElse) | ofWrites,
+	"touch":  strictjson.Fields(fieldOp) | keyFields | ofWrites,
+	"patch":  strictjson.Fields(fieldOp, fieldJSON, fieldAdd, fieldIfMatch) | keyFields | ofWrites,
+
+	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay) | valueFields | ofWrites,
+	"ack":        jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
+	"nack":       jobFields | strictjson.Fields(fieldReceipt, fieldDelay) | ofWrites,
+	"extend":     jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
+	"retry":      jobFields | ofWrites,
+	"delete_job": jobFields | ofWrites,
 }
 
 // opValues holds the decoded fields of an operation, which may come in any order.
 type opValues struct {
-	op                string
-	bytes             [fieldEnd64 + 1][]byte
-	lease, ttlMS      uint64
-	delta             int64
-	ifMatch           uint64
-	prev, ifNoneMatch bool
+	op                           string
+	bytes                        [fieldEnd64 + 1][]byte
+	lease, ttlMS                 uint64
+	delta                        int64
+	ifMatch                      uint64
+	prev, ifNoneMatch, keepLease bool
+	json                         []byte
+	min, max                     *int64
+	increments                   []*trivetpb.Increment
+	queue, id, receipt           []byte
+	delayMS                      uint64
 	// ranged and txn are pointers, so that other operations do not allocate room for them.
 	ranged *trivetpb.RangeOp
 	txn    *trivetpb.TxnOp
@@ -104,41 +130,7 @@ func (d *decoder) decodeOp(into *trivetpb.BatchOp) (*trivetpb.Op, *strictjson.Er
 	}
 	at := d.Pos
 	var v opValues
-	seen, err := d.Object(opFields, func(place int) (err *strictjson.Error) {
-		switch place {
-		case fieldOp:
-			v.op, err = d.kind()
-		case fieldLease:
-			v.lease, err = d.leaseID()
-		case fieldDelta:
-			v.delta, err = d.Int64()
-		case fieldIfMatch:
-			v.ifMatch, err = d.revision()
-		case fieldTTL:
-			v.ttlMS, err = d.duration(minTTL, maxTTL)
-		case fieldSeq:
-			if v.seq, err = d.Uint(maxNumber); err == nil && v.seq == 0 {
-				err = d.Fail("must be at least 1")
-			}
-		case fieldGuard:
-			v.guards, err = d.decodeGuards()
-		case fieldPrev:
-			v.prev, err = d.Bool()
-		case fieldIfNoneMatch:
-			v.ifNoneMatch, err = d.Bool()
-		case fieldLimit, fieldKeysOnly, fieldCountOnly, fieldAll, fieldSort, fieldOrder, fieldRevision,
-			fieldMinModRevision, fieldMaxModRevision, fieldMinCreateRevision, fieldMaxCreateRevision:
-			err = d.decodeRangeField(place, v.rangeOp())
-		case fieldIf, fieldThen, fieldElse:
-			if v.txn == nil {
-				v.txn = &trivetpb.TxnOp{}
-			}
-			err = d.decodeTxnField(place, v.txn)
-		default:
-			v.bytes[place], err = d.bytes(place)
-		}
-		return err
-	})
+	seen, err := d.Object(opFields, func(place int) *strictjson.Error { return d.decodeOpField(place, &v) })
 	if err != nil {
 		return nil, err
 	}
@@ -152,6 +144,61 @@ func (d *decoder) decodeOp(into *trivetpb.BatchOp) (*trivetpb.Op, *strictjson.Er
 		into.Guards, into.Seq = v.guards, v.seq
 	}
 	return op, nil
+}
+
+// decodeOpField decodes one field of an operation into v.
+func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) {
+	switch place {
+	case fieldOp:
+		v.op, err = d.kind()
+	case fieldLease:
+		v.lease, err = d.leaseID()
+	case fieldDelta:
+		v.delta, err = d.Int64()
+	case fieldIfMatch:
+		v.ifMatch, err = d.revision()
+	case fieldTTL:
+		v.ttlMS, err = d.duration(minTTL, maxTTL)
+	case fieldSeq:
+		if v.seq, err = d.Uint(maxNumber); err == nil && v.seq == 0 {
+			err = d.Fail("must be at least 1")
+		}
+	case fieldGuard:
+		v.guards, err = d.decodeGuards()
+	case fieldPrev:
+		v.prev, err = d.Bool()
+	case fieldIfNoneMatch:
+		v.ifNoneMatch, err = d.Bool()
+	case fieldLimit, fieldKeysOnly, fieldCountOnly, fieldAll, fieldSort, fieldOrder, fieldRevision,
+		fieldMinModRevision, fieldMaxModRevision, fieldMinCreateRevision, fieldMaxCreateRevision:
+		err = d.decodeRangeField(place, v.rangeOp())
+	case fieldIf, fieldThen, fieldElse:
+		if v.txn == nil {
+			v.txn = &trivetpb.TxnOp{}
+		}
+		err = d.decodeTxnField(place, v.txn)
+	case fieldJSON:
+		v.json, err = d.document()
+	case fieldKeepLease:
+		v.keepLease, err = d.Bool()
+	case fieldMin:
+		v.min, err = d.bound()
+	case fieldMax:
+		v.max, err = d.bound()
+	case fieldAdd:
+		v.increments, err = d.decodeIncrements()
+	case fieldQueue:
+		v.queue, err = d.Raw()
+	case fieldID:
+		v.id, err = d.Raw()
+	case fieldReceipt:
+		v.receipt, err = d.Raw()
+	case fieldDelay:
+		v.delayMS, err = d.delay()
+	default:
+		v.bytes[place], err = d.bytes(place)
+	}
+	return err
 }
 
 // kind decodes the kind of the operation. It does not allocate if the kind is known.
@@ -189,6 +236,9 @@ func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op
 		return nil, "field op is missing"
 	}
 	form, ok := opForms[v.op]
+	if v.op == "receive" {
+		return nil, "op receive is not available here: use POST /v1/queues/{queue}/receive"
+	}
 	if !ok {
 		return nil, "unknown op " + strictjson.Shown(v.op)
 	}
@@ -218,22 +268,43 @@ func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op
 		if !seen.Has(fieldDelta) {
 			return nil, "field delta is missing"
 		}
-		return &trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: key, Delta: v.delta}}}, ""
-	default:
+		return &trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: key, Delta: v.delta, Min: v.min, Max: v.max, TtlMs: v.ttlMS}}}, ""
+	case "touch":
+		return &trivetpb.Op{Op: &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: key}}}, ""
+	case "patch":
+		return v.buildPatch(seen, key)
+	case "txn":
 		if v.txn == nil {
 			v.txn = &trivetpb.TxnOp{}
 		}
 		return &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: v.txn}}, ""
 	}
+	return v.buildQueueOp(seen)
+}
+
+// value returns the value that is given as value, value64 or json.
+func (v *opValues) value(seen strictjson.FieldSet) ([]byte, string) {
+	value, wrong := v.bytesField(seen, fieldValue)
+	switch {
+	case wrong != "":
+		return nil, wrong
+	case value != nil && v.json != nil:
+		return nil, "fields value, value64 and json are mutually exclusive"
+	case v.json != nil:
+		return v.json, ""
+	case value == nil:
+		return nil, "field value is missing"
+	}
+	return value, ""
 }
 
 func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op, string) {
-	value, wrong := v.bytesField(seen, fieldValue)
+	value, wrong := v.value(seen)
 	if wrong != "" {
 		return nil, wrong
 	}
-	if value == nil {
-		return nil, "field value is missing"
+	if v.keepLease && seen&strictjson.Fields(fieldLease, fieldTTL) != 0 {
+		return nil, "field keep_lease cannot be used with lease or ttl"
 	}
 	if seen.Has(fieldLease) && seen.Has(fieldTTL) {
 		return nil, "fields lease and ttl are mutually exclusive"
@@ -245,6 +316,7 @@ func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op,
 		put   trivetpb.PutOp
 	}{}
 	m.put.Key, m.put.Value, m.put.Lease, m.put.TtlMs, m.put.Prev, m.put.Precondition = key, value, v.lease, v.ttlMS, v.prev, pre
+	m.put.KeepLease = v.keepLease
 	m.opPut.Put, m.op.Op = &m.put, &m.opPut
 	return &m.op, wrong
 }

@@ -18,7 +18,7 @@ const problemType = "application/problem+json"
 // writeProblem sends every error of the API. Headers that the handler has set are kept (Allow,
 // Trivet-Consistency). HEAD gets no body.
 func (c *call) writeProblem(p *trivetpb.Problem) {
-	status := p.Code.Info().Status
+	status := p.Cause().Info().Status
 	c.cacheable = false
 	c.header()
 	switch status {
@@ -41,12 +41,12 @@ func (c *call) writeProblem(p *trivetpb.Problem) {
 // appendProblem appends the problem as JSON of RFC 9457. docs/http-api.md lists the members that a
 // code has besides the standard ones.
 func appendProblem(b []byte, p *trivetpb.Problem) []byte {
-	return appendProblemAs(b, p, p.Code.Info().Status)
+	return appendProblemAs(b, p, p.Cause().Info().Status)
 }
 
 // appendProblemAs is appendProblem with another status than that of the problem's code.
 func appendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
-	info := p.Code.Info()
+	info := p.Cause().Info()
 	b = append(b, `{"type":"urn:trivet:problem:`...)
 	b = append(b, info.Name...)
 	b = append(b, `","title":`...)
@@ -67,7 +67,7 @@ func appendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
 	}
 	b = append(b, `","retryable":`...)
 	b = strconv.AppendBool(b, info.Retryable)
-	switch p.Code {
+	switch p.Cause() {
 	case trivetpb.Code_PRECONDITION_FAILED:
 		b = appendNumber(b, `,"mod_revision":`, p.ModRevision)
 	case trivetpb.Code_COMPACTED:
@@ -77,6 +77,10 @@ func appendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
 		b = appendNumber(b, `,"revision":`, p.Revision)
 	case trivetpb.Code_TOO_LARGE, trivetpb.Code_HEADERS_TOO_LARGE:
 		b = appendNumber(b, `,"limit":`, p.Limit)
+	case trivetpb.Code_OUT_OF_BOUNDS:
+		b = appendCounter(append(b, ','), p.Value)
+	case trivetpb.Code_NOT_UNIQUE, trivetpb.Code_NOT_INDEXABLE:
+		b = appendText(append(b, ','), "index", p.Index)
 	case trivetpb.Code_LOCKED:
 		if p.Holder != nil {
 			b = append(b, `,"holder":`...)

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/base64"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -111,6 +112,19 @@ func (q *query) uint(name string, least, most uint64) (uint64, bool, *trivetpb.P
 		return 0, false, badRequest("parameter %s must be a whole number from %d to %d", name, least, most)
 	}
 	return n, true, nil
+}
+
+// int64 returns a parameter that is a signed integer, or nil if it is not given.
+func (q *query) int64(name string) (*int64, *trivetpb.Problem) {
+	text, ok := q.get(name)
+	if !ok {
+		return nil, nil
+	}
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil {
+		return nil, badRequest("parameter %s must be a whole number from %d to %d", name, math.MinInt64, math.MaxInt64)
+	}
+	return &n, nil
 }
 
 // bool returns a parameter that is true or false, false if it is not given.

@@ -13,7 +13,7 @@ import (
 // rangeQuery holds the parameters of GET /v1/kv.
 type rangeQuery struct {
 	freshness raftnode.ReadOptions
-	// keys is the whole range; from is the part that follows the cursor.
+	// keys is the whole range; from is the part that follows the cursor or ?after=.
 	keys, from *trivetpb.KeyRange
 	// prefix is the parameter of that name. The delimiter is only searched for after it.
 	prefix    []byte
@@ -67,7 +67,7 @@ func parseRange(q *query, stream bool) (rq rangeQuery, p *trivetpb.Problem) {
 		rq.delimiter = []byte(delimiter)
 	}
 	if rq.countOnly {
-		for _, name := range []string{"delimiter", "cursor", "limit"} {
+		for _, name := range []string{"delimiter", "cursor", "after", "after64", "limit"} {
 			if q.has(name) {
 				return rq, badRequest("%s cannot be used with count_only", name)
 			}
@@ -79,12 +79,47 @@ func parseRange(q *query, stream bool) (rq rangeQuery, p *trivetpb.Problem) {
 	if stream && rq.countOnly {
 		return rq, badRequest("count_only cannot be used with a stream")
 	}
+	if p := rq.parseAfter(q); p != nil {
+		return rq, p
+	}
 	return rq, rq.parseCursor(q)
+}
+
+// parseAfter restricts the range to what follows a key in the order of the listing. Unlike a cursor,
+// a key names no revision, so it never expires. An empty key selects the first page.
+func (rq *rangeQuery) parseAfter(q *query) *trivetpb.Problem {
+	rq.from = rq.keys
+	after, _, p := q.bytes("after")
+	if p != nil || len(after) == 0 {
+		return p
+	}
+	if p := checkKey(string(after)); p != nil {
+		return p
+	}
+	if rq.reverse {
+		if len(rq.keys.End) == 0 || bytes.Compare(after, rq.keys.End) < 0 {
+			rq.from = &trivetpb.KeyRange{Start: rq.keys.Start, End: after}
+		}
+		return nil
+	}
+	start := append(after, 0)
+	if bytes.HasPrefix(after, rq.prefix) {
+		// A common prefix sorts before its keys, so it belongs to an earlier page.
+		if group := rq.commonPrefix(string(after)); group != nil {
+			if start = store.PrefixRange(group).End; len(start) == 0 { // no key follows the group
+				rq.from = &trivetpb.KeyRange{Start: group, End: group}
+				return nil
+			}
+		}
+	}
+	if bytes.Compare(start, rq.keys.Start) > 0 {
+		rq.from = &trivetpb.KeyRange{Start: start, End: rq.keys.End}
+	}
+	return nil
 }
 
 // parseCursor restricts the range to what follows the cursor.
 func (rq *rangeQuery) parseCursor(q *query) *trivetpb.Problem {
-	rq.from = rq.keys
 	text, ok := q.get("cursor")
 	if !ok {
 		return nil
@@ -211,7 +246,7 @@ func (c *call) pageRange(v *store.View, rq *rangeQuery) {
 			if items++; items > 1 {
 				doc.buf.b = append(doc.buf.b, ',')
 			}
-			doc.buf.b = appendItem(doc.buf.b, it, rq.keysOnly)
+			doc.buf.b = appendItem(doc.buf.b, it, c.valueForm.unless(rq.keysOnly))
 			if size += len(it.Key); !rq.keysOnly {
 				size += len(it.Value)
 			}
@@ -241,7 +276,7 @@ func (rq *rangeQuery) count(v *store.View, items int, next []byte) uint64 {
 	switch {
 	case rq.cursor != nil:
 		return rq.cursor.count
-	case next == nil && rq.delimiter == nil && !rq.countOnly:
+	case next == nil && rq.from == rq.keys && rq.delimiter == nil && !rq.countOnly:
 		return uint64(items) // this page is the whole range
 	}
 	return v.Count(rq.keys)

@@ -142,6 +142,7 @@ func (c *call) answer(status int, mediaType string, body []byte) {
 type document struct {
 	c         *call
 	mediaType string
+	status    int
 	buf       *buffer
 	most      int
 	// err is the first write error. Everything after it is skipped.
@@ -149,12 +150,12 @@ type document struct {
 }
 
 func (c *call) newDocument(mediaType string) *document {
-	return &document{c: c, mediaType: mediaType, buf: takeBuffer(), most: spillBytes}
+	return &document{c: c, mediaType: mediaType, status: http.StatusOK, buf: takeBuffer(), most: spillBytes}
 }
 
 // newRangesDocument returns a document for ranges that are read in parts.
 func (c *call) newRangesDocument(mediaType string) *document {
-	return &document{c: c, mediaType: mediaType, buf: takeLongBuffer(), most: rangesBytes}
+	return &document{c: c, mediaType: mediaType, status: http.StatusOK, buf: takeLongBuffer(), most: rangesBytes}
 }
 
 // spill sends what has been written if that is enough for a chunk. It must be called between
@@ -173,7 +174,7 @@ func (d *document) flush() {
 	if !d.c.started {
 		d.c.header()
 		d.c.set("Content-Type", d.mediaType)
-		d.c.writeHead(http.StatusOK)
+		d.c.writeHead(d.status)
 	}
 	// The deadline grows with the size of the chunk, so that a slow caller is not cut off because
 	// its chunks are larger.
@@ -188,7 +189,7 @@ func (d *document) end() {
 	if d.c.started {
 		d.flush()
 	} else {
-		d.c.answer(http.StatusOK, d.mediaType, d.buf.b)
+		d.c.answer(d.status, d.mediaType, d.buf.b)
 	}
 	d.buf.release()
 	d.buf = nil

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -19,8 +20,8 @@ type handler func(*call) *trivetpb.Problem
 
 // resource is what a path names, with its methods.
 type resource struct {
-	// path is the pattern of the path. {key} and {name} stand for everything up to the end,
-	// including slashes. {id} and {pool} stand for one part of the path.
+	// path is the pattern of the path. {key}, {name} and {file} match the rest of the path, including
+	// slashes. Other variables match one segment.
 	path string
 	// methods has the resource's own methods. HEAD is added if there is GET, and OPTIONS is always
 	// added.
@@ -50,21 +51,60 @@ type method struct {
 func (s *Server) resources() []*resource {
 	return []*resource{
 		{path: "/v1/kv/{key}", methods: map[string]method{
-			http.MethodGet:    {s.getKey, with(readParams, "revision", "wait_revision"), needsRule},
-			http.MethodPut:    {s.putKey, []string{"lease", "ttl", "prev"}, needsRule},
-			http.MethodDelete: {s.deleteKey, []string{"prev"}, needsRule},
-			http.MethodPost:   {s.addKey, []string{"add"}, needsRule},
+			http.MethodGet:    {s.getKey, with(readParams, "revision", "wait_revision", "values", "raw"), needsRule},
+			http.MethodPut:    {s.putKey, []string{"lease", "ttl", "keep_lease", "prev", "values"}, needsRule},
+			http.MethodPatch:  {s.patchKey, nil, needsRule},
+			http.MethodDelete: {s.deleteKey, []string{"prev", "values"}, needsRule},
+			http.MethodPost:   {s.postKey, []string{"add", "min", "max", "ttl", "touch", "values"}, needsRule},
 		}},
 		{path: "/v1/batch", methods: map[string]method{
-			http.MethodPost: {s.batch, readParams, needsRule},
+			http.MethodPost: {s.batch, with(readParams, "values"), needsRule},
 		}},
 		{path: "/v1/txn", methods: map[string]method{
-			http.MethodPost: {s.txn, readParams, needsRule},
+			http.MethodPost: {s.txn, with(readParams, "values"), needsRule},
 		}},
 		{path: "/v1/kv", methods: map[string]method{
 			http.MethodGet: {s.getRange, with(readParams, "revision", "prefix", "prefix64", "start", "start64", "end", "end64",
-				"limit", "cursor", "keys_only", "count_only", "reverse", "delimiter"), needsRule},
+				"limit", "cursor", "after", "after64", "keys_only", "count_only", "reverse", "delimiter", "values"), needsRule},
 			http.MethodDelete: {s.deleteRange, []string{"prefix", "prefix64", "start", "start64", "end", "end64", "all"}, needsRule},
+		}},
+		{path: "/v1/queues", methods: map[string]method{
+			http.MethodGet: {s.listQueues, with(readParams, "limit", "cursor"), needsRule},
+		}},
+		{path: "/v1/queues/{queue}", methods: map[string]method{
+			http.MethodGet: {s.getQueue, readParams, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/receive", lasting: true, methods: map[string]method{
+			http.MethodPost: {s.receive, []string{"values"}, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/jobs", methods: map[string]method{
+			http.MethodPost: {queueWrite("enqueue"), nil, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/jobs/{id}", methods: map[string]method{
+			http.MethodDelete: {queueWrite("delete_job"), nil, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/jobs/{id}/ack", methods: map[string]method{
+			http.MethodPost: {queueWrite("ack"), nil, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/jobs/{id}/nack", methods: map[string]method{
+			http.MethodPost: {queueWrite("nack"), nil, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/jobs/{id}/extend", methods: map[string]method{
+			http.MethodPost: {queueWrite("extend"), nil, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/jobs/{id}/retry", methods: map[string]method{
+			http.MethodPost: {queueWrite("retry"), nil, needsRule},
+		}},
+		{path: "/v1/indexes", methods: map[string]method{
+			http.MethodGet: {s.listIndexes, readParams, needsAdmin},
+		}},
+		{path: "/v1/indexes/{index}", methods: map[string]method{
+			http.MethodGet:    {s.getIndex, readParams, needsRule},
+			http.MethodPut:    {s.createIndex, nil, needsAdmin},
+			http.MethodDelete: {s.dropIndex, nil, needsAdmin},
+		}},
+		{path: "/v1/indexes/{index}/query", methods: map[string]method{
+			http.MethodPost: {s.queryIndex, with(readParams, "values"), needsRule},
 		}},
 		{path: "/v1/leases", methods: map[string]method{
 			http.MethodPost: {s.grantLease, nil, needsRule},
@@ -153,7 +193,7 @@ func (s *Server) resources() []*resource {
 		}},
 		{path: "/v1/watch", watch: true, methods: map[string]method{
 			http.MethodGet: {s.watch, []string{"key", "key64", "prefix", "prefix64", "start", "start64", "end", "end64",
-				"from_revision", "oldest", "initial", "prev", "follow"}, needsRule},
+				"from_revision", "oldest", "initial", "prev", "follow", "values"}, needsRule},
 		}},
 		{path: "/v1/cluster", methods: map[string]method{
 			http.MethodGet: {s.cluster, nil, needsToken},
@@ -186,7 +226,7 @@ func (s *Server) resources() []*resource {
 			http.MethodGet: {s.page, nil, needsNothing},
 		}},
 		{path: "/ui/{file}", always: true, methods: map[string]method{
-			http.MethodGet: {s.page, []string{"in", "key", "key64", "pool", "make"}, needsNothing}, // for the page itself
+			http.MethodGet: {s.page, []string{"in", "key", "key64", "pool", "queue", "index", "make"}, needsNothing}, // for the page itself
 		}},
 		{path: "/livez", always: true, anyHost: true, methods: map[string]method{
 			http.MethodGet: {s.livez, nil, needsNothing},
@@ -248,11 +288,11 @@ func (rs *resource) ServeHTTP(http.ResponseWriter, *http.Request) {
 func newRouter(resources []*resource) *mux.Router {
 	r := mux.NewRouter().UseEncodedPath().SkipClean(true)
 	for _, rs := range resources {
-		switch at := strings.IndexByte(rs.path, '{'); {
-		case at < 0, strings.HasPrefix(rs.path[at:], "{id}"), strings.HasPrefix(rs.path[at:], "{pool}"):
-			r.Path(rs.path).Handler(rs)
+		switch prefix, variable, _ := strings.Cut(rs.path, "{"); variable {
+		case "key}", "name}", "file}":
+			r.PathPrefix(prefix).Handler(rs)
 		default:
-			r.PathPrefix(rs.path[:at]).Handler(rs)
+			r.Path(rs.path).Handler(rs)
 		}
 	}
 	return r
@@ -277,4 +317,36 @@ func (s *Server) find(r *http.Request) (*resource, *trivetpb.Problem) {
 func pathKey(r *http.Request) (string, *trivetpb.Problem) {
 	key := r.URL.Path[len(kvPrefix):]
 	return key, checkKey(key)
+}
+
+// pathVariable returns the decoded segment of the path that matched a variable such as {id}, or "" if
+// the resource has no such variable.
+func (c *call) pathVariable(variable string) string {
+	pattern, path := c.resource.path, c.r.URL.EscapedPath()
+	for pattern != "" {
+		var want, segment string
+		want, pattern, _ = strings.Cut(pattern, "/")
+		segment, path, _ = strings.Cut(path, "/")
+		if want == variable {
+			text, _ := url.PathUnescape(segment) // EscapedPath is always well formed
+			return text
+		}
+	}
+	return ""
+}
+
+// matches reports whether a path matches the resource, whose variables must each be one segment.
+func (rs *resource) matches(path string) bool {
+	for pattern := rs.path; ; {
+		want, patternRest, patternContinues := strings.Cut(pattern, "/")
+		segment, pathRest, pathContinues := strings.Cut(path, "/")
+		variable := strings.HasPrefix(want, "{")
+		if patternContinues != pathContinues || variable && segment == "" || !variable && segment != want {
+			return false
+		}
+		if !patternContinues {
+			return true
+		}
+		pattern, path = patternRest, pathRest
+	}
 }

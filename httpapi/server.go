@@ -67,6 +67,8 @@ type Server struct {
 	underWay  quota
 	watching  quota
 	lockWaits quota
+	// receiving counts the long polls for jobs. The gate limits them.
+	receiving atomic.Int64
 	slowLog   slowLog
 	// refusedTLS keeps the lines of refuseTLS and refuseCertificate few.
 	refusedTLS rate.Sometimes
@@ -336,6 +338,9 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 		return p
 	}
 	if c.query, p = parseQuery(c.r.URL.RawQuery, m.params); p != nil {
+		return p
+	}
+	if c.valueForm, p = parseValueForm(&c.query); p != nil {
 		return p
 	}
 	if !rs.always {

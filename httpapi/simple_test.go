@@ -95,7 +95,7 @@ func TestSimpleAsNetHTTP(t *testing.T) {
 		"another path":           {false, []string{head("GET", "/v1/kv/a"), head("GET", "/v1/leases"), head("GET", "/v1/kv/a")}},
 		"no path":                {false, []string{head("GET", "/v1/kvs"), head("GET", "/v1/kv/a")}},
 		"an escaped slash":       {false, []string{head("GET", "/v1/kv%2Fa")}},
-		"another method":         {false, []string{head("PATCH", "/v1/kv/a"), head("GET", "/v1/kv/a")}},
+		"another method":         {false, []string{head("TRACE", "/v1/kv/a"), head("GET", "/v1/kv/a")}},
 		"http 1.0":               {false, []string{"GET /v1/kv/a HTTP/1.0\r\n\r\n"}},
 		"the connection closes":  {false, []string{head("GET", "/v1/kv/a"), head("GET", "/v1/kv/a", "Connection: close")}},
 		"chunks":                 {false, []string{head("PUT", "/v1/kv/a", "Transfer-Encoding: chunked") + "2\r\nab\r\n0\r\n\r\n", head("GET", "/v1/kv/a")}},

@@ -19,7 +19,7 @@ const (
 )
 
 // simpleMethods are the methods of simple requests.
-var simpleMethods = []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete}
+var simpleMethods = []string{http.MethodGet, http.MethodPut, http.MethodPost, http.MethodDelete, http.MethodPatch}
 
 // simpleFields has the header fields that a simple request may have: their canonical names by their
 // names in lower case. Fields that begin with X- are allowed too, because no standard gives them a
@@ -124,6 +124,13 @@ func (s *Server) simpleResource(target string) *resource {
 		return s.simple.txn
 	case path == "/v1/kv":
 		return s.simple.keys
+	case strings.Contains(path, "%"):
+		return nil // parseLine does not keep the escaped path, which pathVariable needs
+	}
+	for _, rs := range s.simple.data {
+		if rs.matches(path) {
+			return rs
+		}
 	}
 	return nil
 }

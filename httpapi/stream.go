@@ -40,7 +40,7 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 		}
 		lines++
 		if prefix == nil {
-			doc.buf.b = appendItem(doc.buf.b, it, rq.keysOnly)
+			doc.buf.b = appendItem(doc.buf.b, it, c.valueForm.unless(rq.keysOnly))
 		} else {
 			doc.buf.b = append(doc.buf.b, '{')
 			doc.buf.b = strictjson.AppendBytes(doc.buf.b, "prefix", prefix)

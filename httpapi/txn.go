@@ -82,11 +82,14 @@ const (
 	cmpNumber
 	cmpValue
 	cmpValue64
+	cmpJSON
+	cmpField
 )
 
 var cmpFields = []string{
 	cmpKey: "key", cmpKey64: "key64", cmpPrefix: "prefix", cmpPrefix64: "prefix64",
 	cmpTarget: "target", cmpOp: "op", cmpNumber: "number", cmpValue: "value", cmpValue64: "value64",
+	cmpJSON: "json", cmpField: "field",
 }
 
 var cmpTargets = map[string]trivetpb.Compare_Target{
@@ -95,6 +98,7 @@ var cmpTargets = map[string]trivetpb.Compare_Target{
 	"create_revision": trivetpb.Compare_CREATE_REVISION,
 	"mod_revision":    trivetpb.Compare_MOD_REVISION,
 	"lease":           trivetpb.Compare_LEASE,
+	"field":           trivetpb.Compare_FIELD,
 }
 
 var cmpRelations = map[string]trivetpb.Compare_Relation{
@@ -126,7 +130,7 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 				cmp.Range = store.PrefixRange(prefix)
 			}
 		case cmpTarget:
-			cmp.Target, err = named(d, cmpTargets, "value, version, create_revision, mod_revision or lease")
+			cmp.Target, err = named(d, cmpTargets, "value, version, create_revision, mod_revision, lease or field")
 		case cmpOp:
 			cmp.Relation, err = named(d, cmpRelations, "==, !=, <, <=, > or >=")
 		case cmpNumber:
@@ -139,6 +143,10 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 			cmp.Value, err = d.bytes(fieldValue)
 		case cmpValue64:
 			cmp.Value, err = d.bytes(fieldValue64)
+		case cmpJSON:
+			cmp.Value, err = d.document()
+		case cmpField:
+			cmp.Field, err = d.Text()
 		}
 		return err
 	})
@@ -169,7 +177,7 @@ func named[T any](d *decoder, names map[string]T, list string) (T, *strictjson.E
 
 // compareFault says what is wrong with the combination of fields, "" if nothing is.
 func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
-	number, value := seen&strictjson.Fields(cmpNumber), seen&strictjson.Fields(cmpValue, cmpValue64)
+	number, value := seen&strictjson.Fields(cmpNumber), seen&strictjson.Fields(cmpValue, cmpValue64, cmpJSON)
 	ofValue := cmp.Target == trivetpb.Compare_VALUE
 	switch which := seen & strictjson.Fields(cmpKey, cmpKey64, cmpPrefix, cmpPrefix64); {
 	case which == 0:
@@ -180,16 +188,35 @@ func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 		return "field target is missing"
 	case !seen.Has(cmpOp):
 		return "field op is missing"
+	case cmp.Target == trivetpb.Compare_FIELD:
+		return fieldCompareFault(seen)
+	case seen.Has(cmpField):
+		return `field "field" requires target field`
 	case ofValue && number != 0:
 		return "field number cannot be used with target value"
 	case !ofValue && value != 0:
 		return "field value cannot be used with a target that is a number"
 	case ofValue && value == 0:
 		return "field value is missing"
+	case ofValue && value&(value-1) != 0 && seen.Has(cmpJSON):
+		return "fields value, value64 and json are mutually exclusive"
 	case ofValue && value&(value-1) != 0:
 		return "fields value and value64 are mutually exclusive"
 	case !ofValue && number == 0:
 		return "field number is missing"
+	}
+	return ""
+}
+
+// fieldCompareFault is compareFault for the target field.
+func fieldCompareFault(seen strictjson.FieldSet) string {
+	switch stray := seen & strictjson.Fields(cmpNumber, cmpValue, cmpValue64); {
+	case stray != 0:
+		return "field " + stray.First(cmpFields) + " cannot be used with target field: give the operand as json"
+	case !seen.Has(cmpField):
+		return `field "field" is missing: give a JSON Pointer such as "/price", or "" for the whole value`
+	case !seen.Has(cmpJSON):
+		return "field json is missing"
 	}
 	return ""
 }

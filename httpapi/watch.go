@@ -59,6 +59,9 @@ func parseWatch(c *call) (wq watchQuery, p *trivetpb.Problem) {
 		return wq, p
 	}
 	wq.form = formOf(negotiate(c.r.Header, ndjsonType, eventStream, protobuf), prev)
+	if c.valueForm == jsonValues && wq.form&formProto == 0 {
+		wq.form |= formJSONValues
+	}
 	// Last-Event-ID overrides the query: when a browser's EventSource reconnects, it sends the same
 	// URL again, and in this header how far it got.
 	if last := c.r.Header.Get("Last-Event-ID"); last != "" {

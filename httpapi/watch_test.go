@@ -183,6 +183,8 @@ func TestWatchGivesFrames(t *testing.T) {
 	require.Equal(t, synced, prefix.next().line)
 	require.Equal(t, synced, plain.next().line)
 	require.Equal(t, synced, key.next().line)
+	require.Equal(t, []string{`{"type":"change","revision":2,"events":[{"type":"put","key":"a/1","value":"old","create_revision":2,"mod_revision":2,"version":1,"lease":0}]}`,
+		synced}, backlog.lines(2))
 	require.Contains(t, d.do("GET", "/v1/status", "").body, `"watchers":4`)
 	require.EqualValues(t, 0, d.srv.underWay.used.Load())
 
@@ -202,8 +204,7 @@ func TestWatchGivesFrames(t *testing.T) {
 		`{"type":"change","revision":5,"events":[` + gone + `}]}`,
 	}
 	require.Equal(t, changes, plain.lines(2))
-	require.Equal(t, append([]string{`{"type":"change","revision":2,"events":[{"type":"put","key":"a/1","value":"old","create_revision":2,"mod_revision":2,"version":1,"lease":0}]}`,
-		synced}, changes...), backlog.lines(4))
+	require.Equal(t, changes, backlog.lines(2))
 	require.Equal(t, []string{`{"type":"change","revision":4,"events":[` + two + `]}`, changes[1]}, key.lines(2))
 
 	for _, w := range []*watchReader{prefix, plain, key, backlog} {

@@ -17,7 +17,9 @@ const (
 	formPrev watchForm = 1 << iota
 	formSSE
 	formProto
-	// watchForms is the number of forms. No form has both format bits.
+	// formJSONValues is for ?values=json. A store.Frame does not cache these encodings.
+	formJSONValues
+	// watchForms is the number of cached forms. No form has both format bits.
 	watchForms = formProto + formPrev + 1
 )
 
@@ -35,6 +37,13 @@ func formOf(mediaType string, prev bool) (f watchForm) {
 		f |= formProto
 	}
 	return f
+}
+
+func (f watchForm) values() valueForm {
+	if f&formJSONValues != 0 {
+		return jsonValues
+	}
+	return textValues
 }
 
 func (f watchForm) mediaType() string {
@@ -137,7 +146,7 @@ func (f watchForm) appendItem(b []byte, it store.Item, first bool) []byte {
 	if !first {
 		b = append(b, ',')
 	}
-	return appendItem(b, it, false)
+	return appendItem(b, it, f.values())
 }
 
 func (f watchForm) endItems(b []byte, at int) []byte {
@@ -161,8 +170,11 @@ var watchEncoders = func() (encoders [watchForms]func(*store.Frame) []byte) {
 	return encoders
 }()
 
-// encode returns the encoded frame. It is encoded only once for all watches with the same form.
+// encode returns the encoded frame. A cached form is encoded once for all watches.
 func (f watchForm) encode(frame *store.Frame) []byte {
+	if f&formJSONValues != 0 {
+		return f.appendChange(nil, frame)
+	}
 	return frame.Encoded(int(f), watchEncoders[f])
 }
 
@@ -178,12 +190,12 @@ func (f watchForm) appendChange(b []byte, frame *store.Frame) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendEvent(b, &frame.Events[i], f&formPrev != 0)
+		b = appendEvent(b, &frame.Events[i], f&formPrev != 0, f.values())
 	}
 	return f.appendEnd(append(b, ']', '}'))
 }
 
-func appendEvent(b []byte, e *store.Event, prev bool) []byte {
+func appendEvent(b []byte, e *store.Event, prev bool, form valueForm) []byte {
 	it := e.Item()
 	if e.Deleted() {
 		b = append(b, `{"type":"delete",`...)
@@ -196,12 +208,12 @@ func appendEvent(b []byte, e *store.Event, prev bool) []byte {
 		}
 	} else {
 		b = append(b, `{"type":"put",`...)
-		b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, false)
+		b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
 	}
 	if prev {
 		if it, ok := e.Prev(); ok {
 			b = append(b, `,"prev":`...)
-			b = appendItem(b, it, false)
+			b = appendItem(b, it, form)
 		}
 	}
 	return append(b, '}')

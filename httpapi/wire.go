@@ -35,7 +35,10 @@ const (
 	asDepth
 )
 
-var wireLimits = map[protoreflect.Name]wireLimit{"BatchOp": asOperation, "Op": asElement, "Compare": asElement, "Guard": asElement, "TxnOp": asDepth}
+var wireLimits = map[protoreflect.Name]wireLimit{
+	"BatchOp": asOperation, "Op": asElement, "Compare": asElement, "Guard": asElement,
+	"Increment": asElement, "TxnOp": asDepth,
+}
 
 type wireField struct {
 	name protoreflect.Name
@@ -154,5 +157,5 @@ func tooManyOps() *trivetpb.Problem {
 }
 
 func tooManyElements() *trivetpb.Problem {
-	return tooLarge(maxElements, "the document has more than %d operations, comparisons and guards together", maxElements)
+	return tooLarge(maxElements, "the document has more than %d operations, comparisons, increments and guards together", maxElements)
 }

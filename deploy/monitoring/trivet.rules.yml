@@ -65,6 +65,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "More than 80 % of the quota is used. Beyond it, writes fail."}
+      - alert: TrivetDeadLetters
+        expr: max by (job, queue) (trivet_queue_jobs{state="dead"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Queue {{ $labels.queue }} has {{ $value }} jobs that exhausted their attempts."}
+      - alert: TrivetIndexFailed
+        expr: max by (job, index) (trivet_index_state{state="failed"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Index {{ $labels.index }} failed to build. It serves no queries and enforces no uniqueness."}
       - alert: TrivetOpenFiles
         expr: process_open_fds{job="trivet"} / process_max_fds{job="trivet"} > 0.8
         for: 5m

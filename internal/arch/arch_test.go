@@ -55,7 +55,7 @@ var may = map[string][]string{
 	"trivet/internal/gate":                     {"trivet/raftnode", "trivet/store", "trivet/trivetpb", "trivet/internal/access"},
 	"trivet/etcdapi":                           {"trivet/internal/protoout", "trivet/internal/tlsconn", "trivet/internal/gate", "trivet/raftnode", "trivet/internal/access", "trivet/store", "trivet/trivetpb"},
 	"trivet/ui":                                {},
-	"trivet/httpapi":                           {"trivet/internal/units", "trivet/ui", "trivet/internal/protoout", "trivet/internal/logstream", "trivet/internal/gate", "trivet/internal/tlsconn", "trivet/raftnode", "trivet/httpapi/internal/strictjson", "trivet/internal/access", "trivet/store", "trivet/trivetpb", "trivet/internal/bufpool"},
+	"trivet/httpapi":                           {"trivet/internal/units", "trivet/internal/jsondoc", "trivet/ui", "trivet/internal/protoout", "trivet/internal/logstream", "trivet/internal/gate", "trivet/internal/tlsconn", "trivet/raftnode", "trivet/httpapi/internal/strictjson", "trivet/internal/access", "trivet/store", "trivet/trivetpb", "trivet/internal/bufpool"},
 	"trivet/client":                            {"trivet/internal/tlsconn", "trivet/internal/protoout", "trivet/trivetpb", "trivet/client/internal/h1", "trivet/client/internal/apitoken", "trivet/client/internal/jsonmerge", "trivet/client/internal/routebody"},
 	"trivet/client/internal/routebody":         {},
 	"trivet/client/internal/apitoken":          {"trivet/internal/textfile"},

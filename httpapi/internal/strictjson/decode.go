@@ -393,3 +393,45 @@ func Shown(text string) string {
 	}
 	return strconv.Quote(text)
 }
+
+// Value reads a value of any type, and returns its text, which aliases the document. It checks only
+// strings and where the value ends, so the caller must validate the result.
+func (d *Decoder) Value() ([]byte, *Error) {
+	d.SkipSpace()
+	from := d.Pos
+	for depth := 0; ; {
+		switch d.SkipSpace() {
+		case '{', '[':
+			depth++
+			d.Pos++
+		case '"':
+			if _, err := d.Raw(); err != nil {
+				return nil, err
+			}
+		case '}', ']':
+			depth--
+			fallthrough
+		case ',', ':':
+			if d.Pos == from {
+				return nil, d.unexpected("a value")
+			}
+			d.Pos++
+		default:
+			start := d.Pos
+			for d.Pos < len(d.Data) && isLiteralByte(d.Data[d.Pos]) {
+				d.Pos++
+			}
+			if d.Pos == start {
+				return nil, d.unexpected("a value")
+			}
+		}
+		if depth == 0 {
+			return d.Data[from:d.Pos:d.Pos], nil
+		}
+	}
+}
+
+// isLiteralByte reports whether a number, true, false or null may contain ch.
+func isLiteralByte(ch byte) bool {
+	return 'a' <= ch && ch <= 'z' || '0' <= ch && ch <= '9' || ch == '-' || ch == '+' || ch == '.' || ch == 'E'
+}

@@ -1,0 +1,235 @@
+package httpapi
+
+import (
+	"net/http"
+	"strconv"
+	"strings"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/access"
+	"trivet/raftnode"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// indexDocumentBytes limits an index definition or query. The longest prefix or position fits.
+const indexDocumentBytes = 64 << 10
+
+// The indexes in specFields.
+const (
+	specPrefix = iota
+	specPrefix64
+	specUnique
+	specColumns
+)
+
+var specFields = []string{specPrefix: "prefix", specPrefix64: "prefix64", specUnique: "unique", specColumns: "fields"}
+
+// The indexes in columnFields, which describes one indexed field.
+const (
+	columnField = iota
+	columnType
+	columnFold
+)
+
+var columnFields = []string{columnField: "field", columnType: "type", columnFold: "fold"}
+
+var columnTypes = map[string]trivetpb.IndexField_Type{
+	"text":    trivetpb.IndexField_TEXT,
+	"decimal": trivetpb.IndexField_DECIMAL,
+	"boolean": trivetpb.IndexField_BOOLEAN,
+	"time":    trivetpb.IndexField_TIME,
+}
+
+var columnFolds = map[string]bool{"none": false, "ascii": true}
+
+// createIndex serves PUT /v1/indexes/{index}.
+func (s *Server) createIndex(c *call) *trivetpb.Problem {
+	spec, p := c.readIndexSpec()
+	if p != nil {
+		return p
+	}
+	created, p := c.proposeIndex(&trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: spec}})
+	if p != nil {
+		return p
+	}
+	v, p := c.view(raftnode.ReadOptions{}, 0)
+	if p != nil {
+		// The index exists, so the outcome must not be not_applied. A retry is harmless.
+		return &trivetpb.Problem{Code: p.Code, Unknown: true, Detail: "the index was created, but its state could not be read: repeat the request"}
+	}
+	defer v.Close()
+	c.fresh = false // the response is that of a write
+	info, ok := v.Index(spec.Name)
+	if !ok {
+		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Unknown: true, Detail: "the index was created, and has been dropped since"}
+	}
+	status := http.StatusOK
+	if created {
+		status = http.StatusAccepted
+	}
+	c.answer(status, jsonType, append(appendIndex(nil, info), '\n'))
+	return nil
+}
+
+func (c *call) readIndexSpec() (*trivetpb.IndexSpec, *trivetpb.Problem) {
+	spec := &trivetpb.IndexSpec{Name: c.pathVariable("{index}")}
+	read := func(d *decoder, place int) (err *strictjson.Error) {
+		switch place {
+		case specPrefix:
+			spec.Prefix, err = d.bytes(fieldPrefix)
+		case specPrefix64:
+			spec.Prefix, err = d.bytes(fieldPrefix64)
+		case specUnique:
+			spec.Unique, err = d.Bool()
+		case specColumns:
+			err = d.Array(func() *strictjson.Error {
+				column := &trivetpb.IndexField{}
+				spec.Fields = append(spec.Fields, column)
+				return d.decodeColumn(column)
+			})
+		}
+		return err
+	}
+	seen, p := c.readForm(indexDocumentBytes, form{fields: specFields, needed: strictjson.Fields(specColumns), read: read})
+	if p == nil && seen.Has(specPrefix) == seen.Has(specPrefix64) {
+		p = badRequest("exactly one of the fields prefix and prefix64 is required")
+	}
+	return spec, p
+}
+
+func (d *decoder) decodeColumn(column *trivetpb.IndexField) *strictjson.Error {
+	return d.objectWith(columnFields, strictjson.Fields(columnField, columnType), func(place int) (err *strictjson.Error) {
+		switch place {
+		case columnField:
+			column.Field, err = d.Text()
+		case columnType:
+			column.Type, err = named(d, columnTypes, "text, decimal, boolean or time")
+		case columnFold:
+			column.FoldAscii, err = named(d, columnFolds, "ascii or none")
+		}
+		return err
+	})
+}
+
+// dropIndex serves DELETE /v1/indexes/{index}. A missing index is not an error.
+func (s *Server) dropIndex(c *call) *trivetpb.Problem {
+	if p := c.noBody(); p != nil {
+		return p
+	}
+	drop := &trivetpb.IndexDrop{Name: c.pathVariable("{index}")}
+	deleted, p := c.proposeIndex(&trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: drop}})
+	if p != nil {
+		return p
+	}
+	b := strconv.AppendBool([]byte(`{"deleted":`), deleted)
+	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	return nil
+}
+
+// proposeIndex proposes a command that creates or drops an index, and reports whether it changed anything.
+func (c *call) proposeIndex(command *trivetpb.Command) (bool, *trivetpb.Problem) {
+	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
+		return false, p
+	}
+	result, p := c.proposeOne(command)
+	return result.GetIndex().GetChanged(), p
+}
+
+// getIndex serves GET /v1/indexes/{index}.
+func (s *Server) getIndex(c *call) *trivetpb.Problem {
+	v, p := c.indexView()
+	if p != nil {
+		return p
+	}
+	defer v.Close()
+	name, p := c.readableIndex(v)
+	if p != nil {
+		return p
+	}
+	info, _ := v.Index(name)
+	c.answer(http.StatusOK, jsonType, append(appendIndex(nil, info), '\n'))
+	return nil
+}
+
+// listIndexes serves GET /v1/indexes.
+func (s *Server) listIndexes(c *call) *trivetpb.Problem {
+	v, p := c.indexView()
+	if p != nil {
+		return p
+	}
+	defer v.Close()
+	infos := v.Indexes()
+	if p := c.may((*access.Token).ForAdmin); p != nil {
+		return p
+	}
+	doc := c.newDocument(jsonType)
+	doc.buf.b = append(doc.buf.b, `{"indexes":`...)
+	doc.appendArray(len(infos), func(b []byte, i int) []byte { return appendIndex(b, infos[i]) })
+	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.end()
+	return nil
+}
+
+// indexView returns a view that is as fresh as requested. The caller must close it.
+func (c *call) indexView() (*store.View, *trivetpb.Problem) {
+	freshness, p := parseRead(&c.query)
+	if p := firstProblem(p, noPrecondition(c.r.Header)); p != nil {
+		return nil, p
+	}
+	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelData, "indexes"); p != nil {
+		return nil, p
+	}
+	return c.view(freshness, 0)
+}
+
+// readableIndex returns the index name in the path, if the caller may read its whole prefix. The
+// prefix is part of the state, so any valid token can learn that an index exists, but nothing else.
+func (c *call) readableIndex(v *store.View) (string, *trivetpb.Problem) {
+	name := c.pathVariable("{index}")
+	spec := v.IndexSpec(name)
+	p := c.may(func(t *access.Token) *trivetpb.Problem {
+		if spec != nil && t.Prefix(access.Keys, spec.Prefix, access.Read) != nil {
+			return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED,
+				Detail: "the token lacks: read on the whole prefix of index " + strictjson.Shown(name)}
+		}
+		return nil
+	})
+	if p == nil && spec == nil {
+		p = &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "index " + strictjson.Shown(name) + " does not exist"}
+	}
+	return name, p
+}
+
+// appendIndex appends an index's definition and state.
+func appendIndex(b []byte, info store.IndexInfo) []byte {
+	b = appendText(append(b, '{'), "name", info.Spec.Name)
+	b = strictjson.AppendBytes(append(b, ','), "prefix", info.Spec.Prefix)
+	b = strconv.AppendBool(append(b, `,"unique":`...), info.Spec.Unique)
+	b = append(b, `,"fields":[`...)
+	for i, column := range info.Spec.Fields {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendText(append(b, '{'), "field", column.Field)
+		b = appendText(append(b, ','), "type", strings.ToLower(column.Type.String()))
+		if column.FoldAscii {
+			b = append(b, `,"fold":"ascii"`...)
+		}
+		b = append(b, '}')
+	}
+	b = appendText(append(b, "],"...), "state", indexState(info.State))
+	switch info.State {
+	case trivetpb.SnapshotIndex_BUILDING:
+		b = appendNumber(b, `,"scanned":`, info.Scanned)
+		b = appendNumber(b, `,"total":`, info.Total)
+	case trivetpb.SnapshotIndex_FAILED:
+		b = appendText(append(b, ','), "error", info.Error)
+	}
+	b = appendNumber(b, `,"entries":`, info.Entries)
+	b = appendNumber(b, `,"skipped":`, info.Skipped)
+	return append(appendNumber(b, `,"bytes":`, info.Bytes), '}')
+}
+
+// indexState returns the name of a state in responses and metrics.
+func indexState(state trivetpb.SnapshotIndex_State) string { return strings.ToLower(state.String()) }

@@ -1,0 +1,99 @@
+package httpapi
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/internal/access"
+	"trivet/trivetpb"
+)
+
+const (
+	priceIndex = `{"prefix":"items/","unique":false,"fields":[{"field":"/kind","type":"text"},{"field":"/price","type":"decimal"}]}`
+	emailIndex = `{"prefix":"users/","unique":true,"fields":[{"field":"/email","type":"text","fold":"ascii"}]}`
+)
+
+func TestIndexLifecycle(t *testing.T) {
+	d := newDataServer(t, Config{})
+	for i := range 1500 {
+		d.node.put(t, fmt.Sprintf("items/%04d", i), fmt.Sprintf(`{"kind":"book","price":%d}`, i))
+	}
+	d.expect("GET /v1/indexes", "", 200, `{"indexes":[]}`)
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, strings.Trim(priceIndex, "{}")+`,"state":"building","scanned":1000,"total":1500`)
+	d.expect("GET /metrics", "", 200, `trivet_index_build_remaining_keys{index="price"} 500`)
+	d.expect("POST /v1/indexes/price/query", "", 409, "index_not_ready")
+	d.node.advance(t, time.Second)
+	d.expect("PUT /v1/indexes/price", priceIndex, 200, `"state":"ready","entries":1500,"skipped":0`)
+	d.expect("PUT /v1/indexes/price", emailIndex, 409, "index_conflict")
+	d.expect("GET /v1/indexes", "", 200, `{"indexes":[{"name":"price",`)
+
+	const query = `{"equal":["book"],"start":9.5,"end":"13","reverse":true,"limit":2,"after":%q}`
+	var page struct{ Next string }
+	d.expect("POST /v1/indexes/price/query?values=json", fmt.Sprintf(query, ""), 200, `"items":[{"key":"items/0012","json":{…items/0011`).loosely(t, &page)
+	last := d.expect("POST /v1/indexes/price/query?consistency=stale", fmt.Sprintf(query, page.Next), 200, `"items":[{"key":"items/0010","value":`)
+	require.NotContains(t, last.body, "next")
+	require.Equal(t, "stale", last.header.Get("Trivet-Consistency"))
+
+	var binary trivetpb.RangePage
+	require.NoError(t, binary.UnmarshalVT([]byte(d.expect("POST /v1/indexes/price/query", fmt.Sprintf(query, ""), 200, "", "Accept: "+protobuf).body)))
+	require.Equal(t, page.Next, binary.Next)
+	require.Len(t, binary.Items, 2)
+	require.Equal(t, `{"kind":"book","price":11}`, string(binary.Items[1].Value))
+
+	for _, body := range []string{`{"equal":[1]}`, `{"equal":["a",1,2]}`, `{"after":"!"}`, `{"after":"AAAA"}`, `{"limit":10001}`} {
+		d.expect("POST /v1/indexes/price/query", body, 400, "")
+	}
+	d.expect("DELETE /v1/indexes/price", "", 200, `{"deleted":true}`)
+	d.expect("DELETE /v1/indexes/price", "", 200, `{"deleted":false}`)
+	d.expect("GET /v1/indexes/price", "", 404, "not_found")
+	d.expect("POST /v1/indexes/price/query", "", 404, "not_found")
+}
+
+func TestInvalidIndexDefinitions(t *testing.T) {
+	d := newDataServer(t, Config{})
+	for body, want := range map[string]string{
+		`{"prefix":"a/"}`: "fields is missing",
+		`{"fields":[]}`:   "prefix",
+		`{"prefix":"a/","fields":[{"field":"/a"}]}`:                    `\"type\" is missing`,
+		`{"prefix":"a/","fields":[{"field":"/a","type":"int"}]}`:       "text, decimal",
+		`{"prefix":"queues/","fields":[{"field":"/a","type":"text"}]}`: "overlaps",
+	} {
+		d.expect("PUT /v1/indexes/i", body, 400, want)
+	}
+}
+
+func TestUniqueViolations(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.node.put(t, "users/1", `{"email":"a@x"}`, "users/2", `{"email":"A@x"}`)
+	d.expect("PUT /v1/indexes/email", emailIndex, 202, `"state":"failed","error":"`)
+	d.expect("GET /metrics", "", 200, `trivet_index_state{index="email",state="failed"} 1`)
+	d.expect("DELETE /v1/kv/users/2", "", 200, "")
+	d.expect("DELETE /v1/indexes/email", "", 200, "")
+	d.expect("PUT /v1/indexes/email", emailIndex, 202, `"fold":"ascii"}],"state":"ready"`)
+
+	d.expect("PUT /v1/kv/users/2", `{"email":"A@x"}`, 409, `"code":"not_unique"…"index":"email"`)
+	d.expect("PUT /v1/kv/users/2", `text`, 409, `"code":"not_indexable"…"index":"email"`)
+	d.expect("POST /v1/batch", `{"ops":[{"op":"put","key":"users/2","json":{"email":"a@x"}}]}`, 200, `[{"status":409,…"code":"not_unique"`)
+	// Released Go clients retry codes that they do not know.
+	p := d.protoBatch([]*trivetpb.Op{putOp("users/2", `{"email":"a@x"}`)})[0].Problem
+	require.Equal(t, trivetpb.Code_BAD_REQUEST, p.GetCode())
+	require.Equal(t, trivetpb.Code_NOT_UNIQUE, p.GetReason())
+}
+
+func TestIndexRequiresReadOnItsWholePrefix(t *testing.T) {
+	d := newDataServer(t, Config{})
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, "")
+	d.expect("PUT /v1/indexes/email", emailIndex, 202, "")
+	token := d.node.withToken(t, 0, &trivetpb.APIToken{Name: "app", Rules: []*trivetpb.AccessRule{
+		rule(access.Keys, "", access.Read), rule(access.Keys, "users/root", access.None),
+	}})
+	d.expect("GET /v1/indexes/price", "", 200, "", token)
+	d.expect("POST /v1/indexes/price/query", "", 200, "", token)
+	for _, request := range []string{"GET /v1/indexes/email", "POST /v1/indexes/email/query"} {
+		require.NotContains(t, d.expect(request, "", 403, "", token).body, "users/")
+	}
+}

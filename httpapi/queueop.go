@@ -1,0 +1,62 @@
+package httpapi
+
+import (
+	"trivet/httpapi/internal/strictjson"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+var jobActions = map[string]trivetpb.JobOp_Action{
+	"ack":        trivetpb.JobOp_ACK,
+	"nack":       trivetpb.JobOp_NACK,
+	"extend":     trivetpb.JobOp_EXTEND,
+	"retry":      trivetpb.JobOp_RETRY,
+	"delete_job": trivetpb.JobOp_DELETE,
+}
+
+// buildQueueOp returns an enqueue or one of jobActions, or says which field is missing.
+func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string) {
+	required := opForms[v.op] & strictjson.Fields(fieldQueue, fieldID, fieldReceipt)
+	if missing := required &^ seen; missing != 0 {
+		return nil, "field " + missing.First(opFields) + " is missing"
+	}
+	if action, ok := jobActions[v.op]; ok {
+		job := &trivetpb.JobOp{Action: action, Queue: v.queue, Id: v.id, Receipt: v.receipt, DelayMs: v.delayMS}
+		return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: job}}, ""
+	}
+	value, wrong := v.value(seen)
+	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS}}}, wrong
+}
+
+// delay decodes the delay of a job, in milliseconds.
+func (d *decoder) delay() (uint64, *strictjson.Error) {
+	ms, err := d.duration(0, maxTTL)
+	if err == nil && ms != 0 && ms < store.MinTTLMS {
+		err = d.Fail("must be 0s, or from %s to %s", inWords(minTTL), inWords(maxTTL))
+	}
+	return ms, err
+}
+
+// queueWrite returns the handler for a kind of queue operation. The path names the queue and the job,
+// and the body has the other fields that the operation takes in a transaction.
+func queueWrite(kind string) handler {
+	inPath := opForms[kind] & jobFields
+	inBody := opForms[kind] &^ inPath &^ batchOnly
+	return func(c *call) *trivetpb.Problem {
+		v := opValues{op: kind, queue: []byte(c.pathVariable("{queue}")), id: []byte(c.pathVariable("{id}"))}
+		maxBytes := smallDocumentBytes
+		if inBody&valueFields != 0 {
+			maxBytes = c.srv.cfg.MaxDocumentBytes
+		}
+		f := form{fields: opFields, read: func(d *decoder, place int) *strictjson.Error { return d.decodeOpField(place, &v) }}
+		seen, p := c.readForm(maxBytes, f.only(inBody, 0))
+		if p != nil {
+			return p
+		}
+		op, wrong := v.buildQueueOp(seen | inPath)
+		if wrong != "" {
+			return badRequest("%s", wrong)
+		}
+		return c.checkAndWriteOp(op)
+	}
+}

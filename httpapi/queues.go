@@ -1,0 +1,117 @@
+package httpapi
+
+import (
+	"encoding/base64"
+	"iter"
+	"net/http"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/access"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// getQueue serves GET /v1/queues/{queue}. An unused queue is empty, not missing.
+func (s *Server) getQueue(c *call) *trivetpb.Problem {
+	name := c.pathVariable("{queue}")
+	if p := store.CheckQueueName([]byte(name)); p != nil {
+		return p
+	}
+	if p := c.mayReadQueue(name); p != nil {
+		return p
+	}
+	if p := c.awaitQueues(); p != nil {
+		return p
+	}
+	var info store.QueueInfo
+	info, c.revision = s.node.Store().Queue(name)
+	if p := c.mayReadQueue(name); p != nil {
+		return p
+	}
+	b := appendQueueCounts(appendNumber(nil, `{"revision":`, c.revision), info)
+	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	return nil
+}
+
+// listQueues serves GET /v1/queues: one page of the queues that have jobs and that the caller may read,
+// by name. The cursor names only such queues, so it reveals no others.
+func (s *Server) listQueues(c *call) *trivetpb.Problem {
+	limit, p := c.listLimit()
+	if p != nil {
+		return p
+	}
+	after, p := c.afterName()
+	if p != nil {
+		return p
+	}
+	if p := c.awaitQueues(); p != nil {
+		return p
+	}
+	var page []store.QueueInfo
+	more := false
+	for info := range queuesAfter(s.node.Store(), after) {
+		if p := c.mayReadQueue(info.Name); p.GetCode() == trivetpb.Code_PERMISSION_DENIED {
+			continue
+		} else if p != nil {
+			return p
+		}
+		if more = len(page) == limit; more {
+			break
+		}
+		page = append(page, info)
+	}
+	doc := c.newDocument(jsonType)
+	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, c.revision), `,"queues":`...)
+	doc.appendArray(len(page), func(b []byte, i int) []byte {
+		b = strictjson.AppendBytes(append(b, '{'), "name", page[i].Name)
+		return append(appendQueueCounts(b, page[i]), '}')
+	})
+	if more {
+		doc.buf.b = appendNext(doc.buf.b, []byte(page[len(page)-1].Name))
+	}
+	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.end()
+	return nil
+}
+
+// appendNext appends a position as the field next.
+func appendNext(b, position []byte) []byte {
+	return append(base64.RawURLEncoding.AppendEncode(append(b, `,"next":"`...), position), '"')
+}
+
+// queuesAfter yields the queues whose names follow after. It reads them in small groups, so that it
+// does not delay writes.
+func queuesAfter(data *store.Store, after string) iter.Seq[store.QueueInfo] {
+	const group = 256
+	return func(yield func(store.QueueInfo) bool) {
+		for after, more := after, true; more; {
+			var infos []store.QueueInfo
+			infos, more = data.Queues(after, group)
+			for _, info := range infos {
+				if after = info.Name; !yield(info) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// awaitQueues waits until the queue statistics are as fresh as requested. Lower feature levels do not
+// maintain them.
+func (c *call) awaitQueues() *trivetpb.Problem {
+	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelData, "queues"); p != nil {
+		return p
+	}
+	return c.awaitFreshness()
+}
+
+func (c *call) mayReadQueue(name string) *trivetpb.Problem {
+	return c.may(func(t *access.Token) *trivetpb.Problem { return t.Queue([]byte(name), access.Read) })
+}
+
+func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
+	b = appendNumber(b, `,"ready":`, info.Ready)
+	b = appendNumber(b, `,"in_flight":`, info.InFlight)
+	b = appendNumber(b, `,"delayed":`, info.Delayed)
+	return appendNumber(b, `,"dead":`, info.Dead)
+}

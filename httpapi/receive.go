@@ -1,0 +1,116 @@
+package httpapi
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+const maxReceiveWait = store.MaxReceiveWaitMS * time.Millisecond
+
+// The indexes in receiveFields.
+const (
+	receiveLimit = iota
+	receiveVisibility
+	receiveWait
+	receiveMaxAttempts
+	receiveOrdered
+)
+
+var receiveFields = []string{
+	receiveLimit: "limit", receiveVisibility: "visibility", receiveWait: "wait", receiveMaxAttempts: "max_attempts", receiveOrdered: "ordered",
+}
+
+// receive serves POST /v1/queues/{queue}/receive. The request's timeout is in addition to its wait.
+func (s *Server) receive(c *call) *trivetpb.Problem {
+	if p := c.refuseIdentityAndGuards(); p != nil {
+		return p
+	}
+	op, wait, p := c.readReceive()
+	if p != nil {
+		return p
+	}
+	ctx, cancel := context.WithTimeout(c.r.Context(), wait+c.query.timeout)
+	defer cancel()
+	waiting, stopWaiting := context.WithTimeout(ctx, wait)
+	defer stopWaiting()
+	if wait > 0 {
+		// The gate limits waiters, so they need not take resources from short requests.
+		c.releaseSlot()
+		c.releaseBody()
+		s.receiving.Add(1)
+		defer s.receiving.Add(-1)
+		go func() { // ends with the request
+			select {
+			case <-waiting.Done():
+			case <-s.stopping:
+			case <-s.node.Done():
+			}
+			stopWaiting()
+		}()
+	}
+	result, p := s.gate.Receive(ctx, waiting, c.caller, op)
+	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) // the earlier one did not allow for the wait
+	if p != nil {
+		return p
+	}
+	if p := c.useResult(result); p != nil {
+		return p
+	}
+	jobs := result.GetReceive().GetJobs()
+	if len(jobs) == 0 && wait > 0 {
+		// An empty list would invite the worker to poll this member again.
+		if s.life.Err() != nil {
+			return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
+		}
+		if p := s.nodeStopped(); p != nil {
+			return p
+		}
+	}
+	doc := c.newDocument(jsonType)
+	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, c.shownRevision()), ',')
+	doc.appendJobs(jobs)
+	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.end()
+	return nil
+}
+
+// readReceive reads the body of a receive.
+func (c *call) readReceive() (op *trivetpb.ReceiveOp, wait time.Duration, p *trivetpb.Problem) {
+	op = &trivetpb.ReceiveOp{Queue: []byte(c.pathVariable("{queue}"))}
+	var limit, maxAttempts, waitMS uint64
+	_, p = c.readForm(smallDocumentBytes, form{fields: receiveFields, read: func(d *decoder, place int) (err *strictjson.Error) {
+		switch place {
+		case receiveLimit:
+			limit, err = d.Uint(store.MaxReceiveJobs)
+		case receiveVisibility:
+			op.VisibilityMs, err = d.duration(minTTL, maxTTL)
+		case receiveWait:
+			waitMS, err = d.duration(0, maxReceiveWait)
+		case receiveMaxAttempts:
+			maxAttempts, err = d.Uint(math.MaxUint32)
+		case receiveOrdered:
+			op.Ordered, err = d.Bool()
+		}
+		return err
+	}})
+	op.Limit, op.MaxAttempts = uint32(limit), uint32(maxAttempts)
+	return op, time.Duration(waitMS) * time.Millisecond, p
+}
+
+// appendJobs appends the field jobs.
+func (d *document) appendJobs(jobs []*trivetpb.Job) {
+	d.buf.b = append(d.buf.b, `"jobs":`...)
+	d.appendArray(len(jobs), func(b []byte, i int) []byte {
+		job := jobs[i]
+		b = strictjson.AppendBytes(append(b, '{'), "id", job.Id)
+		b = appendValue(append(b, ','), job.Value, d.c.valueForm)
+		b = appendNumber(b, `,"attempt":`, job.Attempt)
+		b = strictjson.AppendBytes(append(b, ','), "receipt", job.Receipt)
+		return append(appendNumber(b, `,"lease":`, job.Lease), '}')
+	})
+}
