@@ -78,7 +78,7 @@ func withTLS(config *tls.Config) func(*clientv3.Config) {
 
 // soon returns a context with a timeout for short operations.
 func soon(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -130,8 +130,9 @@ type Server struct {
 	// external serves clients, and internal the in-process connection. They are separate so that calls
 	// in flight can still use internal during a shutdown.
 	external, internal *grpc.Server
-	methods            map[string]grpc.MethodInfo
-	http               *http.Server
+	// methods is a pointer because Server was released as a comparable type.
+	methods *map[string]grpc.MethodInfo
+	http    *http.Server
 	// inside accepts the in-process connection used by the JSON gateway and the Lock and Election services.
 	inside   *bufconn.Listener
 	own      *grpc.ClientConn
@@ -172,7 +173,7 @@ func New(node Node, cfg Config) (*Server, error) {
 	}
 	s.client = addCoordination(s.own, s.external, s.internal)
 	reflection.Register(s.external)
-	s.methods = methodsOf(s.external)
+	s.methods = new(methodsOf(s.external))
 	gateway, err := s.newGateway(context.Background(), s.own)
 	if err != nil {
 		return nil, errors.Join(err, s.own.Close())
