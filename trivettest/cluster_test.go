@@ -133,7 +133,7 @@ func TestOneNodeAndTooMany(t *testing.T) {
 	require.Equal(t, 0, cluster.Leader())
 	for _, n := range []int{-1, 0, 10} {
 		_, err := trivettest.Open(trivettest.Nodes(n))
-		require.ErrorContains(t, err, "it may be 1 to 9")
+		require.ErrorContains(t, err, "must be 1 to 9")
 	}
 }
 
