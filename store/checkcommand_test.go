@@ -18,6 +18,8 @@ func everyCommand() map[string]*trivetpb.Command {
 		"op":                 opCommand(putOp("a", "")),
 		"marker":             seedMarker(1),
 		"advance":            advanceTo(1),
+		"index_create":       createIndex(indexSpec("x", "k", false, "/a")),
+		"index_drop":         dropIndex("x"),
 		"compact":            compactTo(1),
 		"lease_grant":        grant(1000),
 		"lease_keep_alive":   keepAlive(1),

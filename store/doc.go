@@ -34,7 +34,8 @@
 // # Tests
 //
 // TestStoreIsTheModel runs random entries, views, snapshots and restores against a naive model, and
-// recomputes all derived data after each step. TestEveryCommand and TestSnapshotHoldsEveryField
+// recomputes all derived data after each step. TestDataOperationsMatchTheModel does the same for
+// counters, documents, queues and indexes. TestEveryCommand and TestSnapshotHoldsEveryField
 // fail until a new command or field is handled everywhere. TestWatchersAreGivenTheLog compares
 // watchers with a complete log. TestReadersWhileApplying checks lock-free reads under the race
 // detector.

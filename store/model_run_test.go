@@ -365,6 +365,7 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 	require.Equal(t, st.history.done, done)
 	require.Equal(t, retainedBytes, st.history.bytes)
 	requireRestSound(t, st)
+	requireDerivedSound(t, st)
 }
 
 // recomputedHash computes the state hash only from what readers can see.

@@ -29,6 +29,10 @@ type jobWaiters struct {
 	waiting, active atomic.Int32
 }
 
+func newJobWaiters() *jobWaiters {
+	return &jobWaiters{lines: map[string]*waitLine{}, settling: map[string]*waitLine{}}
+}
+
 type waitLine struct {
 	waiters list.List // of *jobWaiter
 	claims  int
@@ -56,7 +60,7 @@ func (s *Store) HasJob(queue string, ordered bool) bool {
 //
 // The error is the context's, or an OVERLOADED *trivetpb.Problem beyond MaxQueueWaiters.
 func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (release func(revision uint64), _ error) {
-	w, me := &s.jobWaiters, &jobWaiter{ordered, make(chan struct{})}
+	w, me := s.jobWaiters, &jobWaiter{ordered, make(chan struct{})}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	line := w.lines[queue]
@@ -98,7 +102,7 @@ func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (relea
 
 // wakeWorkers follows an entry that changed the given queues, or replaced the whole state.
 func (s *Store) wakeWorkers(changed []string, replaced bool) {
-	w := &s.jobWaiters
+	w := s.jobWaiters
 	if w.active.Load() == 0 {
 		return
 	}
@@ -119,7 +123,7 @@ func (s *Store) wakeWorkers(changed []string, replaced bool) {
 // dispatch ends a queue's settled claims and wakes as many waiters as there are unclaimed jobs. The
 // caller holds jobWaiters.mu.
 func (s *Store) dispatch(queue string) {
-	w := &s.jobWaiters
+	w := s.jobWaiters
 	line := w.lines[queue]
 	if line == nil {
 		return

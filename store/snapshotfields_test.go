@@ -24,7 +24,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		derived map[string]string // the others
 	}{
 		{reflect.TypeFor[state](), "index revision compactRevision clockMS settings tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens lineage", map[string]string{
+			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens lineage indexes", map[string]string{
 			"sweptTo":    "compactRevision, between entries",
 			"table":      "the chains of tree, by hash",
 			"tombstones": "keys whose head is a tombstone",
@@ -47,6 +47,10 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"namedBefore":      "as freePages",
 			"frozenTree":       "a copy of tree",
 			"frozenTombstones": "a copy of tombstones",
+			"frozenIndexes":    "a copy of indexes",
+			"queues":           "the keys under queues/",
+			"document":         "scratch space",
+			"jobKey":           "scratch space",
 			"pins":             "open Views, no state",
 			"watches":          "who watches, no state",
 		}},
@@ -63,9 +67,13 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"hash":      "of the item",
 		}},
 		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease", nil},
+		{reflect.TypeFor[index](), "indexDefinition indexStatus", map[string]string{"entries": "the documents", "values": "as entries", "frozen": "a copy"}},
+		{reflect.TypeFor[indexDefinition](), "spec", map[string]string{"prefix": "spec", "fields": "spec", "digest": "spec"}},
+		{reflect.TypeFor[indexStatus](), "state cursor failure indexTotals", nil},
+		{reflect.TypeFor[indexTotals](), "count skipped bytes checksum", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level", nil},
-		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own owner", map[string]string{
+		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay owner", map[string]string{
 			"run": "see leaseRun", "instance": "of the instance that has the lease",
 		}},
 		{reflect.TypeFor[pool](), "name id settings balanceMS balancing parts instances", map[string]string{
@@ -116,7 +124,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), leveled(t), fullPools(t), fullTokens(t), recoveredStore(t)} {
+	for _, s := range []*Store{fullStore(t), leveled(t), fullPools(t), fullTokens(t), fullData(t), recoveredStore(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)
 		}
@@ -126,7 +134,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		&trivetpb.SnapshotLease{}, &trivetpb.SnapshotLock{}, &trivetpb.LockHolder{}, &trivetpb.SnapshotWaiter{},
 		&trivetpb.SnapshotSession{}, &trivetpb.SnapshotAnswer{}, &trivetpb.SnapshotUpload{}, &trivetpb.SnapshotFooter{},
 		&trivetpb.SnapshotPool{}, &trivetpb.SnapshotInstance{}, &trivetpb.PoolPut{},
-		&trivetpb.APIToken{}, &trivetpb.AccessRule{},
+		&trivetpb.APIToken{}, &trivetpb.AccessRule{}, &trivetpb.SnapshotIndex{}, &trivetpb.IndexSpec{}, &trivetpb.IndexField{},
 	} {
 		fields := m.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {

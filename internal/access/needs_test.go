@@ -39,6 +39,7 @@ func txn(t *trivetpb.TxnOp) *trivetpb.Op { return &trivetpb.Op{Op: &trivetpb.Op_
 func rows() []row {
 	readKeys, writeKeys := needs(Keys, "k", Read), needs(Keys, "k", Write)
 	lock, pool := needs(Locks, "k", Write), needs(Pools, "k", Write)
+	queue := needs(Keys, "queues/k/", Write)
 	guarded := op(get)
 	guarded.Guards = []*trivetpb.Guard{{Lock: []byte("l"), Token: 1}}
 	owned := op(get)
@@ -58,6 +59,13 @@ func rows() []row {
 		{name: "op: txn, the last of several", c: op(txn(&trivetpb.TxnOp{Then: []*trivetpb.Op{get, get, putK2}})),
 			needs: append(needs(Keys, "k2", Write), needs(Keys, "k", Read)...)},
 		{name: "op: a txn in a txn", c: op(txn(&trivetpb.TxnOp{Then: []*trivetpb.Op{txn(&trivetpb.TxnOp{Else: []*trivetpb.Op{put}})}})), needs: writeKeys},
+		{name: "op: touch", c: op(&trivetpb.Op{Op: &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: k}}}), needs: writeKeys},
+		{name: "op: patch", c: op(&trivetpb.Op{Op: &trivetpb.Op_Patch{Patch: &trivetpb.PatchOp{Key: k}}}), needs: writeKeys},
+		{name: "op: enqueue", c: op(&trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: k}}}), needs: queue},
+		{name: "op: job", c: op(&trivetpb.Op{Op: &trivetpb.Op_Job{Job: &trivetpb.JobOp{Queue: k}}}), needs: queue},
+		{name: "op: receive", c: op(&trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{Queue: k}}}), needs: queue},
+		{name: "index_create", c: &trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: &trivetpb.IndexSpec{}}}, admin: true},
+		{name: "index_drop", c: &trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: &trivetpb.IndexDrop{}}}, admin: true},
 		{name: "advance", c: &trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{}}}, admin: true},
 		{name: "compact", c: &trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{}}}, admin: true},
 		{name: "op: a guard by a lock", c: guarded, needs: append(needs(Locks, "l", Read), readKeys...)},
