@@ -67,13 +67,13 @@ func (s *pipeService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (n *pipeNetwork) start(p *client.Pool, number int, in client.Instance) *pipeService {
 	s := &pipeService{conns: make(chan net.Conn), closed: make(chan struct{}), proceed: make(chan struct{})}
 	in.ID, in.Address, in.Linger = fmt.Sprint("i", number), fmt.Sprintf("127.0.0.%d:80", number+1), -1
+	n.services.Store(in.Address, s) // requests can arrive before Join returns
 	var err error
 	s.PoolMember, err = p.Join(n.t.Context(), in)
 	require.NoError(n.t, err)
 	s.server = &http.Server{Handler: s}
 	go s.server.Serve(s)
 	n.t.Cleanup(func() { s.server.Close() })
-	n.services.Store(in.Address, s)
 	time.Sleep(2 * time.Second) // virtual: the pool settles
 	return s
 }
