@@ -67,6 +67,8 @@ type IndexInfo struct {
 	// Entries counts the indexed documents, and Skipped those that are invalid, oversized or have a
 	// field of the wrong type. Bytes is the index's share of the quota.
 	Entries, Skipped, Bytes uint64
+	// While the index is building, it has scanned Scanned of the Total keys under its prefix.
+	Scanned, Total uint64
 }
 
 // CreateIndex is [Client.DeclareIndex] followed by [Client.AwaitIndex]. It is idempotent, so a
@@ -228,6 +230,7 @@ type indexJSON struct {
 	Name, Error             string
 	State                   IndexState
 	Entries, Skipped, Bytes uint64
+	Scanned, Total          uint64
 }
 
 func decodeIndex(a *answer, info *IndexInfo) error {
@@ -244,7 +247,7 @@ func decodeIndex(a *answer, info *IndexInfo) error {
 
 func (j *indexJSON) info() IndexInfo {
 	info := IndexInfo{Name: j.Name, State: j.State, Failure: j.Error, Entries: j.Entries, Skipped: j.Skipped, Bytes: j.Bytes}
-	info.Prefix, info.Unique = string(j.Prefix64), j.Unique
+	info.Prefix, info.Unique, info.Scanned, info.Total = string(j.Prefix64), j.Unique, j.Scanned, j.Total
 	if j.Prefix != nil {
 		info.Prefix = *j.Prefix
 	}

@@ -85,7 +85,7 @@ func TestEachJobIsDoneOnce(t *testing.T) {
 		})
 	}
 	for i := range jobs {
-		_, err := clients[i%len(clients)].Queue(name).Push(ctx, fmt.Append(nil, i))
+		_, err := clients[i%len(clients)].Queue(name).Enqueue(ctx, fmt.Append(nil, i))
 		require.NoError(t, err)
 	}
 	for {
@@ -150,8 +150,7 @@ func TestAJobOutlivesItsWorker(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrNotFound)
 	require.NoError(t, second.Done(ctx, client.OpPut(t.Name()+"/result", nil)))
 
-	// The first client gets a new lease for its next job.
-	_, err = q.Push(ctx, nil)
+	_, err = q.Enqueue(ctx, nil)
 	require.NoError(t, err)
 	job, err = q.Take(ctx)
 	require.NoError(t, err)
@@ -163,11 +162,11 @@ func TestQueuesRefuseWhatCannotBe(t *testing.T) {
 	c := open(t, client.Config{Endpoints: endpoints(t)})
 	for _, name := range []string{"", "a/b"} {
 		q := c.Queue(name)
-		_, err := q.Push(ctx, nil)
+		_, err := q.Enqueue(ctx, nil)
 		require.ErrorIs(t, err, client.ErrBadRequest)
 		_, err = q.Take(ctx)
 		require.ErrorIs(t, err, client.ErrBadRequest)
-		_, err = c.Txn().Then(q.OpPush(nil)).Commit(ctx)
+		_, err = c.Txn().Then(q.OpEnqueue(nil)).Commit(ctx)
 		require.ErrorIs(t, err, client.ErrBadRequest)
 	}
 	short, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
@@ -185,10 +184,10 @@ func TestAJobIsNotLostWithWhoGaveUp(t *testing.T) {
 	c := open(t, client.Config{Endpoints: endpoints(t)})
 	q := c.Queue(t.Name())
 	for i := range 4 {
-		_, err := q.Push(ctx, fmt.Append(nil, i))
+		_, err := q.Enqueue(ctx, fmt.Append(nil, i))
 		require.NoError(t, err)
 	}
-	first, err := q.Take(ctx) // which has found the others too
+	first, err := q.Take(ctx)
 	require.NoError(t, err)
 	gone, cancel := context.WithCancel(ctx)
 	cancel()

@@ -26,21 +26,84 @@ func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error
 	}
 	var stats QueueStats
 	r.decode = func(a *answer) error {
-		var doc struct {
-			Revision, Ready, Delayed, Dead uint64
-			InFlight                       uint64 `json:"in_flight"`
-		}
+		var doc queueJSON
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
 		}
 		if doc.Revision == 0 {
 			return missing("revision")
 		}
-		stats = QueueStats{doc.Revision, doc.Ready, doc.InFlight, doc.Delayed, doc.Dead}
+		stats = doc.stats(doc.Revision)
 		return nil
 	}
 	err := q.c.do(ctx, r)
 	return stats, err
+}
+
+// QueueInfo names a queue that has jobs.
+type QueueInfo struct {
+	Name string
+	QueueStats
+}
+
+// Queues returns an iterator over the queues that have jobs and that the caller may read, by name.
+// Pages may come from different revisions. An error ends the iteration, as with [Client.List].
+func (c *Client) Queues(ctx context.Context, opts ...Freshness) iter.Seq2[QueueInfo, error] {
+	return func(yield func(QueueInfo, error) bool) {
+		for cursor, more := "", true; more; more = cursor != "" {
+			page, err := c.queuePage(ctx, cursor, opts)
+			if err != nil {
+				yield(QueueInfo{}, err)
+				return
+			}
+			for _, q := range page.Queues {
+				if !yield(QueueInfo{q.Name + string(q.Name64), q.stats(page.Revision)}, nil) {
+					return
+				}
+			}
+			cursor = page.Next
+		}
+	}
+}
+
+func (c *Client) queuePage(ctx context.Context, cursor string, opts []Freshness) (page queuesJSON, _ error) {
+	p := freshnessParams(opts)
+	r := &request{op: "list queues", method: http.MethodGet, path: queuesPath}
+	if e := p.addFreshness(r.op, c.Revision(), &r.query); e != nil {
+		return page, e
+	}
+	if cursor != "" {
+		r.query.add("cursor", cursor)
+	}
+	r.decode = func(a *answer) error {
+		page = queuesJSON{}
+		if err := decodeJSON(a, &page); err != nil {
+			return err
+		}
+		if page.Queues == nil {
+			return missing("queues")
+		}
+		return nil
+	}
+	err := c.do(ctx, r)
+	return page, err
+}
+
+type queuesJSON struct {
+	Revision uint64
+	Queues   []queueJSON
+	Next     string
+}
+
+type queueJSON struct {
+	Name                           string
+	Name64                         []byte
+	Revision, Ready, Delayed, Dead uint64
+	InFlight                       uint64 `json:"in_flight"`
+}
+
+func (j *queueJSON) stats(revision uint64) QueueStats {
+	return QueueStats{revision, j.Ready, j.InFlight, j.Delayed, j.Dead}
 }
 
 // Len returns the number of jobs that are ready or in flight, and how many of them are in flight. It

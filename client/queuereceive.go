@@ -211,10 +211,12 @@ func (r *receiver) await(ctx context.Context, until time.Time) (jobs []*Job, err
 			return jobs, err
 		case err == nil:
 			failures = 0
-		case errors.Is(err, ErrUnavailable) && c.retryPause(ctx, failures, 0):
-			failures++
-		default:
+		case !errors.Is(err, ErrUnavailable):
 			return nil, err
+		case !c.retryPause(ctx, failures, 0):
+			return nil, nil
+		default:
+			failures++
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -56,7 +55,7 @@ example on duplicates in a unique index. Drop a failed index before retrying.`,
 		}
 		info, err := c.Index(ctx, name)
 		if err == nil && (!*noWait || info.State == client.IndexFailed) {
-			info, err = await(ctx, cmd, c, info)
+			info, err = await(ctx, cmd, c, name)
 		}
 		switch {
 		case errors.Is(err, client.ErrIndexFailed):
@@ -73,14 +72,11 @@ example on duplicates in a unique index. Drop a failed index before retrying.`,
 }
 
 // await waits for the build and shows its progress.
-func await(ctx context.Context, cmd *cobra.Command, c *client.Client, index client.IndexInfo) (client.IndexInfo, error) {
+func await(ctx context.Context, cmd *cobra.Command, c *client.Client, name string) (client.IndexInfo, error) {
 	shown := cli.NewProgress(cmd.ErrOrStderr(), "")
 	defer shown.End()
-	countKeys := sync.OnceValues(func() (uint64, error) { return c.Count(ctx, client.Prefix(index.Prefix)) })
-	return c.AwaitIndex(ctx, index.Name, func(i client.IndexInfo) {
-		done := i.Entries + i.Skipped
-		total, _ := countKeys() // an estimate, which the build does not depend on
-		shown.Show("building: indexed %d of %d documents", done, max(done, total))
+	return c.AwaitIndex(ctx, name, func(i client.IndexInfo) {
+		shown.Show("building: scanned %d of %d keys (%d%%)", i.Scanned, i.Total, 100*i.Scanned/max(i.Total, 1))
 	})
 }
 

@@ -99,6 +99,9 @@ The exit status is 1 if the index does not exist.`,
 		}
 		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		fmt.Fprintf(table, "prefix:\t%s\nfields:\t%s\nunique:\t%t\nstate:\t%s\n", connect.Printable(i.Prefix), fieldsText(i.Fields), i.Unique, i.State)
+		if i.State == client.IndexBuilding {
+			fmt.Fprintf(table, "scanned:\t%d of %d keys\n", i.Scanned, i.Total)
+		}
 		if i.Failure != "" {
 			fmt.Fprintf(table, "error:\t%s\n", connect.Printable(i.Failure))
 		}
@@ -170,8 +173,10 @@ func printJSON(out io.Writer, i client.IndexInfo) error {
 		Fields   []fieldJSON       `json:"fields"`
 		State    client.IndexState `json:"state"`
 		Error    string            `json:"error,omitempty"`
+		Scanned  uint64            `json:"scanned,omitempty"`
+		Total    uint64            `json:"total,omitempty"`
 		Entries  uint64            `json:"entries"`
 		Skipped  uint64            `json:"skipped"`
 		Bytes    uint64            `json:"bytes"`
-	}{i.Name, prefix, prefix64, i.Unique, fields, i.State, i.Failure, i.Entries, i.Skipped, i.Bytes})
+	}{i.Name, prefix, prefix64, i.Unique, fields, i.State, i.Failure, i.Scanned, i.Total, i.Entries, i.Skipped, i.Bytes})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +12,53 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 )
+
+type statsJSON struct {
+	Revision uint64 `json:"revision"`
+	Ready    uint64 `json:"ready"`
+	InFlight uint64 `json:"in_flight"`
+	Delayed  uint64 `json:"delayed"`
+	Dead     uint64 `json:"dead"`
+}
+
+func newList() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "List the queues that have jobs",
+		Long:    "List the queues that have jobs. --json prints one object per line.",
+		Example: "  trivet queue list",
+		Args:    cli.Takes(0, 0),
+	}
+	f := connect.AddClusterFlags(cmd)
+	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
+		c, ctx, end, err := f.Open(cmd, false)
+		if err != nil {
+			return err
+		}
+		defer end()
+		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
+		if !f.JSON {
+			fmt.Fprintln(table, "NAME\tREADY\tIN FLIGHT\tDELAYED\tDEAD")
+		}
+		for q, err := range c.Queues(ctx) {
+			if err == nil && f.JSON {
+				name, name64 := connect.TextOrBytes([]byte(q.Name))
+				err = connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
+					Name   *string `json:"name,omitempty"`
+					Name64 []byte  `json:"name64,omitempty"`
+					statsJSON
+				}{name, name64, statsJSON(q.QueueStats)})
+			} else if err == nil {
+				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return table.Flush()
+	})
+	return cmd
+}
 
 func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
@@ -26,13 +74,7 @@ func newStatus() *cobra.Command {
 			return err
 		}
 		if asJSON {
-			return connect.NewJSON(cmd.OutOrStdout()).Encode(struct {
-				Revision uint64 `json:"revision"`
-				Ready    uint64 `json:"ready"`
-				InFlight uint64 `json:"in_flight"`
-				Delayed  uint64 `json:"delayed"`
-				Dead     uint64 `json:"dead"`
-			}(s))
+			return connect.NewJSON(cmd.OutOrStdout()).Encode(statsJSON(s))
 		}
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "ready:      %d\nin flight:  %d\ndelayed:    %d\ndead:       %d\n", s.Ready, s.InFlight, s.Delayed, s.Dead)
 		return err

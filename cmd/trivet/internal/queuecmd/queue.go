@@ -25,10 +25,10 @@ Queues need not be created.`,
   trivet queue status mail`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s enqueue, receive, ack, nack, extend, status, dead, retry or delete", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s enqueue, receive, ack, nack, extend, list, status, dead, retry or delete", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newEnqueue(), newReceive(), newAck(), newNack(), newExtend(), newStatus(), newDead(), newRetry(), newDelete())
+	cmd.AddCommand(newEnqueue(), newReceive(), newAck(), newNack(), newExtend(), newList(), newStatus(), newDead(), newRetry(), newDelete())
 	return cmd
 }
 

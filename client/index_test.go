@@ -1,0 +1,79 @@
+package client_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/trivettest"
+)
+
+func TestAUniqueIndexIsCreatedEnforcedAndDropped(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		ctx := t.Context()
+		spec := client.IndexSpec{Prefix: "users/", Unique: true, Fields: []client.IndexField{{Field: "/email", Type: client.IndexText, FoldASCII: true}}}
+		mustPut(t, c, "users/1", `{"email":"ann@example.com"}`)
+		mustPut(t, c, "users/2", `{"email":"ANN@example.com"}`)
+		info, err := c.CreateIndex(ctx, "email", spec)
+		requireError(t, err, client.NotApplied, client.ErrIndexFailed)
+		require.NotEmpty(t, info.Failure)
+		_, err = c.QueryPage(ctx, "email", client.Query{})
+		requireError(t, err, client.NotApplied, client.ErrIndexNotReady)
+		for _, existed := range []bool{true, false} {
+			dropped, err := c.DropIndex(ctx, "email")
+			require.NoError(t, err)
+			require.Equal(t, existed, dropped)
+		}
+		_, err = c.Index(ctx, "email")
+		requireError(t, err, client.NotApplied, client.ErrIndexNotFound)
+		_, err = c.QueryPage(ctx, "email", client.Query{})
+		requireError(t, err, client.NotApplied, client.ErrIndexNotFound)
+
+		mustPut(t, c, "users/2", `{}`)
+		for range 2 {
+			info, err = c.CreateIndex(ctx, "email", spec)
+			require.NoError(t, err)
+			require.Equal(t, client.IndexInfo{Name: "email", IndexSpec: spec, State: client.IndexReady, Entries: 1, Bytes: info.Bytes}, info)
+		}
+		list, err := c.Indexes(ctx)
+		require.NoError(t, err)
+		require.Equal(t, []client.IndexInfo{info}, list)
+		spec.Unique = false
+		requireError(t, c.DeclareIndex(ctx, "email", spec), client.NotApplied, client.ErrIndexConflict)
+
+		for _, opts := range [][]client.PutOption{nil, {client.WithIdempotencyKey("as-json")}} {
+			_, err = c.Put(ctx, "users/3", []byte(`{"email":"Ann@example.com"}`), opts...)
+			require.Equal(t, "email", requireError(t, err, client.NotApplied, client.ErrNotUnique).Index)
+		}
+		_, err = c.Put(ctx, "users/3", []byte(`{"email":7}`))
+		requireError(t, err, client.NotApplied, client.ErrNotIndexable)
+	})
+}
+
+func TestAQuerySpansPages(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		ctx, keys := t.Context(), fillDocuments(t, c, 1100)
+		_, err := c.CreateIndex(ctx, "n", client.IndexSpec{Prefix: "d/", Fields: []client.IndexField{{Field: "/n", Type: client.IndexDecimal}}})
+		require.NoError(t, err)
+		require.Equal(t, keys, listedKeys(t, c.Query(ctx, "n", client.Query{})))
+		require.Equal(t, keys[:1], listedKeys(t, c.Query(ctx, "n", client.Query{Start: 0, End: 0.5})))
+		require.Equal(t, []string{keys[8], keys[7]}, listedKeys(t, c.Query(ctx, "n", client.Query{End: 9, Reverse: true, Limit: 2})))
+
+		docs, q := client.JSON[struct{ N int }](c, "d/"), client.Query{Start: 1097, Limit: 2}
+		page, err := docs.QueryPage(ctx, "n", q)
+		require.NoError(t, err)
+		require.Len(t, page.Items, 2)
+		q.After = page.Next
+		page, err = docs.QueryPage(ctx, "n", q, client.MaxStaleness(time.Second))
+		require.NoError(t, err)
+		require.Equal(t, []client.Document[struct{ N int }]{{Key: "1099", Value: struct{ N int }{1099}, Item: mustGet(t, c, "d/1099")}}, page.Items)
+		require.Empty(t, page.Next)
+
+		_, err = client.JSON[struct{}](c, "other/").QueryPage(ctx, "n", q)
+		requireError(t, err, client.NotApplied, client.ErrBadRequest)
+		_, err = c.QueryPage(ctx, "n", client.Query{Equal: []any{true}})
+		requireError(t, err, client.NotApplied, client.ErrBadRequest)
+	})
+}

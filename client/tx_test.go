@@ -1,0 +1,172 @@
+package client_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/trivettest"
+)
+
+func mustPut(t *testing.T, c *client.Client, key, value string, opts ...client.PutOption) client.PutResult {
+	t.Helper()
+	res, err := c.Put(t.Context(), key, []byte(value), opts...)
+	require.NoError(t, err)
+	return res
+}
+
+func mustGet(t *testing.T, c *client.Client, key string) client.Item {
+	t.Helper()
+	it, err := c.Get(t.Context(), key)
+	require.NoError(t, err)
+	return it
+}
+
+// alone runs a test in virtual time, with a cluster of one member.
+func alone(t *testing.T, f func(*testing.T, *trivettest.Cluster, *client.Client), opts ...trivettest.Option) {
+	t.Helper()
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) { f(t, cluster, cluster.Client()) }, append(opts, trivettest.Nodes(1))...)
+}
+
+func TestUpdateReturnsOnlyErrorsFromConsistentReads(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		mustPut(t, c, "from", "token")
+		runs := 0
+		_, err := c.Update(t.Context(), func(tx *client.Tx) error {
+			_, noTo := tx.Get("to")
+			if runs++; runs == 1 {
+				_, err := c.Txn().Then(client.OpDelete("from"), client.OpPut("to", nil)).Commit(t.Context())
+				require.NoError(t, err)
+			}
+			if _, noFrom := tx.Get("from"); noTo != nil && noFrom != nil {
+				return errors.New("the token is nowhere")
+			}
+			return errors.New("the token has moved")
+		})
+		require.EqualError(t, err, "the token has moved")
+		require.Equal(t, 2, runs)
+	})
+}
+
+// With equal attempt durations, the client that won last would always win again.
+func TestUpdatesOfSeveralClientsShareAKey(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, _ *client.Client) {
+		const commits = 200
+		var mu sync.Mutex
+		wins, total := make([]int, 5), 0
+		var wg sync.WaitGroup
+		for i := range wins {
+			c := open(t, cluster.Config())
+			wg.Go(func() {
+				for more := true; more; {
+					_, err := c.Update(t.Context(), func(tx *client.Tx) error {
+						defer time.Sleep(10 * time.Millisecond)
+						return count("hot")(tx)
+					})
+					if err != nil {
+						t.Error(err)
+					}
+					mu.Lock()
+					wins[i]++
+					total++
+					more = total < commits
+					mu.Unlock()
+				}
+			})
+		}
+		wg.Wait()
+		for _, n := range wins {
+			require.Greater(t, n, commits/len(wins)/4, "commits per client: %v", wins)
+		}
+	})
+}
+
+// renamed prefers a legacy member, which a merge would preserve.
+type renamed struct {
+	Name string `json:"name"`
+}
+
+func (r *renamed) UnmarshalJSON(data []byte) error {
+	var doc struct{ Name, Legacy string }
+	err := json.Unmarshal(data, &doc)
+	if r.Name = doc.Legacy; r.Name == "" {
+		r.Name = doc.Name
+	}
+	return err
+}
+
+func TestTypedUpdatePreservesWhatItsTypeCannotHold(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		type user struct {
+			Name string `json:"name"`
+		}
+		ctx := t.Context()
+		mustPut(t, c, "u/1", `{"id":9007199254740993,"name":"a","price":1.10}`)
+		_, err := client.JSON[user](c, "u/").Update(ctx, "1", func(u *user, _ bool) error { u.Name = "b"; return nil })
+		require.NoError(t, err)
+		_, err = client.JSON[map[string]any](c, "u/").Update(ctx, "1", func(u *map[string]any, _ bool) error { (*u)["new"] = true; return nil })
+		require.NoError(t, err)
+		require.Equal(t, `{"id":9007199254740993,"name":"b","price":1.10,"new":true}`, string(mustGet(t, c, "u/1").Value))
+
+		mustPut(t, c, "u/2", `{"legacy":"a"}`)
+		_, err = client.JSON[renamed](c, "u/").Update(ctx, "2", func(u *renamed, _ bool) error { u.Name = "b"; return nil })
+		require.NoError(t, err)
+		require.Equal(t, `{"name":"b"}`, string(mustGet(t, c, "u/2").Value))
+	})
+}
+
+func TestViewsAndQueuesJoinATx(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		ctx, numbers, in, out := t.Context(), client.JSON[int](c, "n/"), c.Queue("in"), c.Queue("out")
+		mustPut(t, c, "n/a", "1", client.WithTTL(time.Hour))
+		enqueue(t, in, "x")
+		job := receive(t, in)
+		runs := 0
+		_, err := c.Update(ctx, func(tx *client.Tx) error {
+			for range 2 {
+				_, err := numbers.In(tx).Update("a", func(n *int, _ bool) error { *n *= 2; return nil })
+				require.NoError(t, err)
+			}
+			if runs++; runs == 1 {
+				mustPut(t, c, "n/a", "3", client.KeepLease())
+			}
+			require.NoError(t, tx.Do(client.OpIncrement("total", 1), out.OpEnqueue([]byte("y")), job.OpDone()))
+			_, err := tx.Get("total")
+			require.ErrorIs(t, err, client.ErrBadRequest)
+			require.ErrorIs(t, tx.Put("total", nil), client.ErrBadRequest)
+			require.ErrorIs(t, client.JSON[func()](c, "f/").In(tx).Put("f", func() {}), client.ErrDocument)
+			return numbers.In(tx).Put("b", 7)
+		})
+		require.NoError(t, err)
+		require.Equal(t, "12", string(mustGet(t, c, "n/a").Value))
+		require.NotZero(t, mustGet(t, c, "n/a").Lease)
+		require.Equal(t, "7", string(mustGet(t, c, "n/b").Value))
+		require.Equal(t, "1", string(mustGet(t, c, "total").Value))
+		requireStats(t, in, client.QueueStats{})
+		requireStats(t, out, client.QueueStats{Ready: 1})
+		require.NoError(t, job.Done(ctx), "the job knows that it is done")
+	})
+}
+
+func TestAQuietCacheOutlivesTheHistory(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		mustPut(t, c, "quiet/a", "1")
+		cache, err := open(t, cluster.Config()).Cache(t.Context(), client.Prefix("quiet/"), client.WithMaxAge(time.Second))
+		require.NoError(t, err)
+		for range 100 {
+			mustPut(t, c, "busy", "")
+		}
+		time.Sleep(2 * time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // well before the next progress frame
+		defer cancel()
+		it, err := cache.Get(ctx, "quiet/a")
+		require.NoError(t, err)
+		require.Equal(t, "1", string(it.Value))
+	}, trivettest.History(10))
+}
