@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log"
-	"strconv"
 	"sync/atomic"
 	"time"
 
@@ -14,31 +13,13 @@ import (
 
 // The recipes of docs/client.md. The code there is copied from here; a test compares the two.
 
-// Allow reports whether the caller may do one more thing: limit in a window, which
-// begins with the first and is timed by the cluster.
-func Allow(ctx context.Context, c *client.Client, caller string, limit int, window time.Duration) (bool, error) {
-	key := "rate/" + caller
-	allowed := false
-	_, err := c.Update(ctx, func(tx *client.Tx) error {
-		it, err := tx.Get(key)
-		if errors.Is(err, client.ErrNotFound) {
-			allowed = limit > 0
-			return tx.Put(key, []byte("1"), client.WithTTL(window))
-		}
-		if err != nil {
-			return err
-		}
-		used, err := strconv.Atoi(string(it.Value))
-		if err != nil {
-			return err
-		}
-		if allowed = used < limit; !allowed {
-			return nil // nothing is written
-		}
-		// Keep the lease, so that the key expires at the end of its window.
-		return tx.Put(key, []byte(strconv.Itoa(used+1)), client.WithLease(it.Lease))
-	})
-	return allowed && err == nil, err
+// Allow reports whether the caller is within its limit for the window that began with its first call.
+func Allow(ctx context.Context, c *client.Client, caller string, limit int64, window time.Duration) (bool, error) {
+	_, err := c.Increment(ctx, "rate/"+caller, 1, client.Max(limit), client.WithTTL(window))
+	if errors.Is(err, client.ErrOutOfBounds) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // A rate limiter that all instances of a service share.
@@ -120,28 +101,23 @@ func ExampleOpRange() {
 // Work does the jobs of a queue, one after the other, until ctx ends.
 func Work(ctx context.Context, q *client.Queue, do func(job []byte) (result []byte, err error)) error {
 	for {
-		job, err := q.Take(ctx)
+		job, err := q.Receive(ctx, client.MaxAttempts(5))
 		if err != nil {
 			return err
 		}
 		result, err := do(job.Value())
 		// Finish the job even if ctx is canceled.
 		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		switch {
-		case err == nil:
+		if err == nil {
 			// Write the result and complete the job atomically.
 			err = job.Done(ending, client.OpPut("results/"+job.ID(), result))
-		case job.Attempt() < 5:
-			log.Println("job", job.ID(), "goes to the next worker:", err)
-			err = job.Release(ending)
-		default:
-			log.Println("job", job.ID(), "is put aside:", err)
-			err = job.Done(ending, client.OpPut("failed/"+job.ID(), job.Value()))
+		}
+		if err != nil {
+			log.Println("job", job.ID(), "failed:", err)
+			// If this fails too, the job is redelivered after its visibility timeout.
+			_ = job.ReleaseAfter(ending, time.Second<<job.Attempt())
 		}
 		cancel()
-		if err != nil && !errors.Is(err, client.ErrJobLost) {
-			return err
-		}
 	}
 }
 
@@ -150,7 +126,7 @@ func Example_workQueue() {
 	ctx, c, done := recipe()
 	defer done()
 	q := c.Queue("pictures")
-	id, err := q.Push(ctx, []byte("resize cat.png"))
+	id, err := q.Enqueue(ctx, []byte("resize cat.png"))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -165,30 +141,6 @@ func Example_workQueue() {
 	// Output:
 	// true
 	// resize cat.png: done <nil>
-}
-
-// A job that always fails is put aside.
-func Example_workQueueWithABadJob() {
-	ctx, c, done := recipe()
-	defer done()
-	q := c.Queue("pictures")
-	bad, err := q.Push(ctx, []byte("bad"))
-	if err != nil {
-		log.Fatal(err)
-	}
-	working, stop := context.WithCancel(ctx)
-	defer stop()
-	attempts := 0
-	_ = Work(working, q, func([]byte) ([]byte, error) {
-		if attempts++; attempts == 5 {
-			stop()
-		}
-		return nil, errors.New("it is no picture")
-	})
-	it, err := c.Get(ctx, "failed/"+bad)
-	fmt.Println(string(it.Value), err)
-	// Output:
-	// bad <nil>
 }
 
 // Settings are what can be changed while the service runs.

@@ -1,0 +1,167 @@
+package client_test
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log"
+	"time"
+
+	"trivet/client"
+)
+
+// The recipes of docs/client.md for documents and queues. A test compares the two.
+
+// Buy takes items from the stock, stores the order and enqueues its shipment, or does nothing.
+func Buy(ctx context.Context, c *client.Client, order, item string, n int64) (sold bool, err error) {
+	res, err := c.Txn().
+		If(client.FieldOf("items/"+item, "/status").Equal("listed")).
+		Then(
+			client.OpPatch("items/"+item, nil, client.AddField("/stock", -n, client.Min(0))),
+			client.OpPut("orders/"+order, []byte(item)),
+			c.Queue("shipping").OpEnqueue([]byte(order)),
+		).Commit(ctx, client.WithIdempotencyKey("order-"+order))
+	if errors.Is(err, client.ErrOutOfBounds) {
+		return false, nil // sold out; nothing was written
+	}
+	return res.Succeeded, err
+}
+
+// Relay publishes the events of a queue in commit order.
+func Relay(ctx context.Context, q *client.Queue, publish func(id string, event []byte) error) error {
+	for {
+		job, err := q.Receive(ctx, client.Ordered())
+		if err != nil {
+			return err
+		}
+		if publish(job.ID(), job.Value()) == nil {
+			err = job.Done(ctx)
+		} else {
+			err = job.ReleaseAfter(ctx, 5*time.Second) // later events wait too
+		}
+		if err != nil && !errors.Is(err, client.ErrJobLost) {
+			return err
+		}
+	}
+}
+
+// Stock that is never oversold, with an outbox.
+func Example_stock() {
+	ctx, c, done := recipe()
+	defer done()
+	if _, err := c.Put(ctx, "items/lamp", []byte(`{"status":"listed","stock":3}`)); err != nil {
+		log.Fatal(err)
+	}
+	run := rand.Text() // idempotency keys outlive the example's data
+	for i, n := range []int64{2, 2, 1} {
+		fmt.Println(Buy(ctx, c, fmt.Sprint(i, run), "lamp", n))
+	}
+	relaying, stop := context.WithCancel(ctx)
+	defer stop()
+	_ = Relay(relaying, c.Queue("shipping"), func(_ string, order []byte) error {
+		fmt.Printf("ship order %c\n", order[0])
+		if order[0] == '2' {
+			stop()
+		}
+		return nil
+	})
+	// Output:
+	// true <nil>
+	// false <nil>
+	// true <nil>
+	// ship order 0
+	// ship order 2
+}
+
+// LogIn starts a session that expires after 30 minutes without use.
+func LogIn(ctx context.Context, c *client.Client, user string) (token string, err error) {
+	token = rand.Text()
+	_, err = c.Put(ctx, "logins/"+token, []byte(user), client.WithTTL(30*time.Minute))
+	return token, err
+}
+
+// Authenticate returns the user of a session and renews it.
+func Authenticate(ctx context.Context, c *client.Client, token string) (user string, err error) {
+	res, err := c.Touch(ctx, "logins/"+token) // ErrNotFound once it has expired
+	return string(res.Item.Value), err
+}
+
+// Login sessions with a sliding expiry.
+func Example_loginSessions() {
+	ctx, c, done := recipe()
+	defer done()
+	token, err := LogIn(ctx, c, "ann")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(Authenticate(ctx, c, token))
+	_, err = Authenticate(ctx, c, "guess")
+	fmt.Println(errors.Is(err, client.ErrNotFound))
+	// Output:
+	// ann <nil>
+	// true
+}
+
+// Account is a user of a service.
+type Account struct {
+	Email  string `json:"email"`
+	Credit int64  `json:"credit"`
+}
+
+// Accounts with unique e-mail addresses.
+func Example_uniqueEmail() {
+	ctx, c, done := recipe()
+	defer done()
+	_, err := c.CreateIndex(ctx, "email", client.IndexSpec{
+		Prefix: "accounts/", Unique: true,
+		Fields: []client.IndexField{{Field: "/email", FoldASCII: true}},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.DropIndex(ctx, "email")
+	accounts := client.JSON[Account](c, "accounts/")
+	for id, email := range []string{"ann@example.com", "Ann@Example.com"} {
+		_, err = accounts.Put(ctx, fmt.Sprint(id), Account{Email: email}, client.IfAbsent())
+		if errors.Is(err, client.ErrNotUnique) {
+			fmt.Println(email, "is taken")
+		}
+	}
+	for doc, err := range accounts.Query(ctx, "email", client.Query{Equal: []any{"ANN@example.com"}}) {
+		fmt.Println(doc.Key, doc.Value.Email, err)
+	}
+	// Output:
+	// Ann@Example.com is taken
+	// 0 ann@example.com <nil>
+}
+
+// A typed update and a job in one transaction.
+func ExampleView_In() {
+	ctx, c, done := recipe()
+	defer done()
+	accounts := client.JSON[Account](c, "accounts/")
+	if _, err := accounts.Put(ctx, "7", Account{Email: "ann@example.com", Credit: 200}); err != nil {
+		log.Fatal(err)
+	}
+	_, err := c.Update(ctx, func(tx *client.Tx) error {
+		account, err := accounts.In(tx).Update("7", func(a *Account, exists bool) error {
+			if !exists {
+				return client.ErrNotFound
+			}
+			a.Credit += a.Credit / 10
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		return tx.Do(c.Queue("mail").OpEnqueue([]byte(account.Email)))
+	})
+	fmt.Println(err)
+	doc, _ := accounts.Get(ctx, "7")
+	stats, _ := c.Queue("mail").Stats(ctx)
+	fmt.Println(doc.Value.Credit, stats.Ready)
+	// Output:
+	// <nil>
+	// 220 1
+}
