@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"trivet/internal/prefix"
 	"trivet/internal/protoout"
 	"trivet/trivetpb"
 )
@@ -89,20 +90,11 @@ func (c condition) proto() *trivetpb.Precondition {
 	return nil
 }
 
-// proto returns the range as start and end. A prefix range ends at the first key that is greater
-// than all keys with the prefix. If the prefix has only 0xff bytes there is no such key, and so no
-// end.
+// proto returns the range as start and end.
 func (r KeyRange) proto() *trivetpb.KeyRange {
 	p := &trivetpb.KeyRange{Start: []byte(r.start), End: []byte(r.end)}
 	if r.kind == rangePrefix {
-		end := []byte(r.start)
-		for len(end) > 0 && end[len(end)-1] == 0xff {
-			end = end[:len(end)-1]
-		}
-		if len(end) > 0 {
-			end[len(end)-1]++
-		}
-		p.End = end
+		p.End = prefix.End(r.start)
 	}
 	return p
 }

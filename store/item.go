@@ -3,6 +3,7 @@ package store
 import (
 	"unsafe"
 
+	"trivet/internal/prefix"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -65,16 +66,8 @@ func keyString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(
 // keyBytes returns s as bytes without copying it; they must not be changed.
 func keyBytes(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }
 
-// PrefixRange returns the range of all keys that begin with prefix; an empty prefix is for all
-// keys. The range does not share memory with prefix.
-func PrefixRange(prefix []byte) *trivetpb.KeyRange {
-	r := &trivetpb.KeyRange{Start: append([]byte(nil), prefix...)}
-	for n := len(prefix); n > 0; n-- {
-		if prefix[n-1] != 0xff {
-			r.End = append([]byte(nil), prefix[:n]...)
-			r.End[n-1]++
-			return r
-		}
-	}
-	return r // only 0xff bytes: the range has no end
+// PrefixRange returns the range of all keys that begin with p; an empty prefix is for all keys. The
+// range does not share memory with p.
+func PrefixRange(p []byte) *trivetpb.KeyRange {
+	return &trivetpb.KeyRange{Start: append([]byte(nil), p...), End: prefix.End(keyString(p))}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
+	"trivet/internal/prefix"
 	"trivet/trivetpb"
 )
 
@@ -176,7 +177,7 @@ const poolKeys = "pools/"
 // poolOfRange returns the name of the pool to which all keys of a range belong; nil if there is none.
 func poolOfRange(r *trivetpb.KeyRange) []byte {
 	name := poolOf(r.GetStart())
-	if name == nil || len(r.GetEnd()) == 0 || bytes.Compare(r.End, prefixEnd(poolKeys+string(name)+"/")) > 0 {
+	if name == nil || len(r.GetEnd()) == 0 || bytes.Compare(r.End, prefix.End(poolKeys+string(name)+"/")) > 0 {
 		return nil
 	}
 	return name
@@ -191,14 +192,14 @@ func (t *Token) All(kind Kind, needed Right) *trivetpb.Problem {
 }
 
 // Prefix checks the permission for all keys, locks or pools with a prefix.
-func (t *Token) Prefix(kind Kind, prefix []byte, needed Right) *trivetpb.Problem {
-	if t.Admin || t.of[kind].over(prefix, prefixEnd(string(prefix))) >= needed {
+func (t *Token) Prefix(kind Kind, start []byte, needed Right) *trivetpb.Problem {
+	if t.Admin || t.of[kind].over(start, prefix.End(string(start))) >= needed {
 		return nil
 	}
-	if len(prefix) == 0 {
+	if len(start) == 0 {
 		return t.All(kind, needed)
 	}
-	return t.lacks(words[needed] + " for all " + nouns[kind] + "s that begin with " + shown(prefix))
+	return t.lacks(words[needed] + " for all " + nouns[kind] + "s that begin with " + shown(start))
 }
 
 // Queue checks the permission for all keys of a queue.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"trivet/internal/prefix"
 	"trivet/trivetpb"
 )
 
@@ -72,19 +73,9 @@ func (rs rules) over(start, end []byte) Right {
 	}
 	for _, r := range rs {
 		look([]byte(r.prefix))
-		if after := prefixEnd(r.prefix); after != nil {
+		if after := prefix.End(r.prefix); after != nil {
 			look(after)
 		}
 	}
 	return least
-}
-
-// prefixEnd returns the first name after all that begin with the prefix; nil if there is none.
-func prefixEnd(prefix string) []byte {
-	for n := len(prefix); n > 0; n-- {
-		if last := prefix[n-1]; last != 0xff {
-			return append([]byte(prefix[:n-1]), last+1)
-		}
-	}
-	return nil
 }
