@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
+	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
 
@@ -385,7 +386,7 @@ func (v *View) writeAPITokens(out *recordWriter) {
 // addAPIToken adds a token of a snapshot.
 func (in *restReader) addAPIToken(m *trivetpb.APIToken) string {
 	switch {
-	case m == nil || anyUnknown(m.ProtoReflect()):
+	case m == nil || validate.AnyUnknown(m.ProtoReflect()):
 		return "a token has a field that is not known"
 	case in.rest.settings.Level < LevelTokens || !in.rest.hadAPITokens:
 		return "a token, of which the state knows nothing"

@@ -9,7 +9,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// apply applies an entry that knownEntry has accepted. The caller must hold the store's lock.
+// apply applies an entry that validate.KnownEntry has accepted. The caller must hold the store's lock.
 func (a *applier) apply(index uint64, entry *trivetpb.Entry) []*trivetpb.Result {
 	a.index = index
 	a.clockMS = max(a.clockMS, entry.ClockMs)

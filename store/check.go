@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"trivet/store/internal/keyindex"
+	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
 
@@ -29,7 +30,7 @@ const (
 	HardMaxValueBytes    = 4 << 20
 	HardMaxTxnOps        = 4096
 	// MaxTxnDepth is the maximum nesting depth of transactions. A flat transaction has depth 1.
-	MaxTxnDepth = 16
+	MaxTxnDepth = validate.MaxTxnDepth
 )
 
 const _ = uint(keyindex.LongestValue - HardMaxValueBytes) // a version has room for every value
@@ -76,13 +77,13 @@ func (l Limits) withDefaults() Limits {
 // Check validates an operation without reading the state, and returns nil if it is valid. A valid
 // operation never causes ErrUnknownCommand.
 func Check(op *trivetpb.Op, l Limits) *trivetpb.Problem {
-	if err := knownOp(op); err != nil {
+	if err := validate.KnownOp(op); err != nil {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
 	return check(op, l.bounds(), 0)
 }
 
-// check is Check for an operation that knownOp has accepted, and that is in so many txns.
+// check is Check for an operation that validate.KnownOp has accepted, and that is in so many txns.
 func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	if !l.etcd {
 		if txns > 0 && op.GetTxn() != nil {
@@ -150,7 +151,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	case *trivetpb.Op_Txn:
 		return checkTxn(op.Txn, l, txns+1)
 	}
-	return problemf(trivetpb.Code_BAD_REQUEST, "the op is empty") // not reached: knownOp refuses it
+	return problemf(trivetpb.Code_BAD_REQUEST, "the op is empty") // not reached: validate.KnownOp refuses it
 }
 
 // checkKept refuses a put that says what it also keeps.
@@ -220,7 +221,7 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 				return inBranch(p, succeeded, i)
 			}
 		}
-		if i := duplicateWrite(ops); i >= 0 {
+		if i := validate.DuplicateWrite(ops); i >= 0 {
 			return inBranch(problemf(trivetpb.Code_DUPLICATE_KEY, "another op of the branch writes or deletes this key too"), succeeded, i)
 		}
 	}

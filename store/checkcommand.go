@@ -1,11 +1,14 @@
 package store
 
-import "trivet/trivetpb"
+import (
+	"trivet/store/internal/validate"
+	"trivet/trivetpb"
+)
 
 // CheckCommand is like Check for a whole client command. It rejects Marker and Expire, which only
 // leaders propose. The identity is optional.
 func CheckCommand(c *trivetpb.Command, l Limits) *trivetpb.Problem {
-	if err := knownCommand(c); err != nil {
+	if err := validate.KnownCommand(c); err != nil {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
 	if p := checkIdentity(c); p != nil {

@@ -29,7 +29,7 @@
 //   - Pools: pool.go, poolinstances.go, poolkeys.go and package partitions.
 //   - Watches: watch.go and watchhub.go.
 //   - Snapshots: snapshot.go, restore.go, restorecommit.go, lineage.go and hash.go.
-//   - Validation and upgrades: check.go, checkcommand.go, known.go and level.go.
+//   - Validation and upgrades: check.go, checkcommand.go, level.go and package validate.
 //
 // # Tests
 //

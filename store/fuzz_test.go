@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
 
@@ -94,7 +95,7 @@ func FuzzApply(f *testing.F) {
 			results, err := s.Apply(s.Index()+1, e)
 			if err != nil {
 				require.Equal(t, before, s.Stats())
-				require.False(t, fine && !hasUnknown(e), "Check let it through: %v", err)
+				require.False(t, fine && !validate.HasUnknown(e), "Check let it through: %v", err)
 			} else {
 				require.Len(t, results, len(e.Commands))
 			}
@@ -120,7 +121,7 @@ func FuzzCheckCommand(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		c := &trivetpb.Command{}
 		if c.UnmarshalVT(data) == nil && CheckCommand(c, Limits{}) == nil {
-			require.NoError(t, knownCommand(c))
+			require.NoError(t, validate.KnownCommand(c))
 		}
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"trivet/store/internal/keyindex"
+	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
 
@@ -30,7 +31,7 @@ type indexLoad struct {
 func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 	st := in.rest
 	switch {
-	case m == nil || anyUnknown(m.ProtoReflect()) || knownIndexSpec(m.Spec) != nil || st.settings.Level < LevelData:
+	case m == nil || validate.AnyUnknown(m.ProtoReflect()) || validate.KnownIndexSpec(m.Spec) != nil || st.settings.Level < LevelData:
 		return "an index has an unknown field"
 	case checkIndexSpec(m.Spec) != nil:
 		return "an index has an invalid definition"

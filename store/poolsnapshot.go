@@ -2,6 +2,7 @@ package store
 
 import (
 	"trivet/store/internal/partitions"
+	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
 
@@ -36,7 +37,7 @@ func (v *View) writePools(out *recordWriter) {
 func (in *restReader) addPool(m *trivetpb.SnapshotPool) string {
 	s := m.GetSettings()
 	switch {
-	case m == nil || s == nil || hasUnknown(m) || hasUnknown(s):
+	case m == nil || s == nil || validate.HasUnknown(m) || validate.HasUnknown(s):
 		return "a pool has a field that is not known"
 	case in.rest.settings.Level < LevelPools:
 		return "a pool, of which the state's level knows nothing"
@@ -81,7 +82,7 @@ func (in *restReader) token(token uint64) bool {
 
 func (in *restReader) addInstance(m *trivetpb.SnapshotInstance) string {
 	p := in.pool
-	if p == nil || m == nil || hasUnknown(m) {
+	if p == nil || m == nil || validate.HasUnknown(m) {
 		return "an instance is of no pool, or has a field that is not known"
 	}
 	is := instance{

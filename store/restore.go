@@ -13,6 +13,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"trivet/store/internal/keyindex"
+	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
 
@@ -289,7 +290,7 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("the first record is not the header")
 	case s == nil || s.HistoryMs == 0 || s.HistoryRevisions == 0:
 		return corruptf("the header has no settings")
-	case hasUnknown(h) || hasUnknown(s), s.Level < LevelLineage && (h.Cluster != "" || len(h.Ancestors) > 0):
+	case validate.HasUnknown(h) || validate.HasUnknown(s), s.Level < LevelLineage && (h.Cluster != "" || len(h.Ancestors) > 0):
 		return corruptf("the header has a field that is not known")
 	case h.CompactRevision < 1 || h.CompactRevision > h.Revision:
 		return corruptf("compact revision %d and revision %d", h.CompactRevision, h.Revision)
@@ -375,7 +376,7 @@ func (in *snapshotReader) readAll(visit func(c *keyindex.Chain, v *keyindex.Vers
 
 func (in *snapshotReader) addRun(m *trivetpb.SnapshotClock) error {
 	run := clockRun{m.Revision, m.ClockMs}
-	ok := !hasUnknown(m) && run.revision <= in.header.Revision && run.clockMS <= in.header.ClockMs
+	ok := !validate.HasUnknown(m) && run.revision <= in.header.Revision && run.clockMS <= in.header.ClockMs
 	if n := len(in.runs); n == 0 {
 		ok = ok && run.revision == in.header.CompactRevision+1
 	} else {
@@ -391,7 +392,7 @@ func (in *snapshotReader) addRun(m *trivetpb.SnapshotClock) error {
 // finish checks the footer, everything that can only be checked at the end, and that nothing
 // follows. The checksum comes last, because the whole file must have been read for it.
 func (in *snapshotReader) finish(footer *trivetpb.SnapshotFooter) error {
-	if hasUnknown(footer) || footer.Records != in.records-1 {
+	if validate.HasUnknown(footer) || footer.Records != in.records-1 {
 		return corruptf("the footer counts %d records, and there are %d", footer.Records, in.records-1)
 	}
 	if _, err := in.in.ReadByte(); err != io.EOF {

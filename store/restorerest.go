@@ -5,8 +5,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/tidwall/btree"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"trivet/store/internal/validate"
 	"trivet/trivetpb"
 )
 
@@ -162,7 +162,7 @@ func (in *restReader) ownerFine(owner string) bool {
 func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	limited := !m.GetOwn() || in.rest.settings.Level < LevelData
 	switch {
-	case m == nil || hasUnknown(m), m.Delay && limited:
+	case m == nil || validate.HasUnknown(m), m.Delay && limited:
 		return "a lease has a field that is not known"
 	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // callers may choose it
 		return "a lease's id is not after the one before"
@@ -190,7 +190,7 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 }
 
 func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
-	if m == nil || hasUnknown(m) || (m.Holder != nil && hasUnknown(m.Holder)) {
+	if m == nil || validate.HasUnknown(m) || (m.Holder != nil && validate.HasUnknown(m.Holder)) {
 		return "a lock has a field that is not known"
 	}
 	name := keyString(m.Name)
@@ -221,7 +221,7 @@ func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
 	in.lastLock, in.lastQueue = name, len(m.Queue)
 	for _, w := range m.Queue {
 		switch {
-		case w == nil || w.Waiter == nil || hasUnknown(w) || hasUnknown(w.Waiter):
+		case w == nil || w.Waiter == nil || validate.HasUnknown(w) || validate.HasUnknown(w.Waiter):
 			return "one who waits has a field that is not known"
 		case w.Waiter.Token <= in.lastToken:
 			return "one who waits came before the one before him"
@@ -254,7 +254,7 @@ func (in *restReader) validHolder(h *trivetpb.LockHolder) bool {
 
 func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	switch {
-	case m == nil || hasUnknown(m):
+	case m == nil || validate.HasUnknown(m):
 		return "a session has a field that is not known"
 	case m.Id <= in.lastSession || m.Id >= 1<<idBits:
 		return "a session's id is not after the one before"
@@ -277,7 +277,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 
 func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
 	switch {
-	case m == nil || m.Result == nil || anyUnknown(m.ProtoReflect()):
+	case m == nil || m.Result == nil || validate.AnyUnknown(m.ProtoReflect()):
 		return "an answer has a field that is not known"
 	case m.Result.Replayed:
 		return "an answer is of a repeat"
@@ -342,7 +342,7 @@ func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
 		in.rest.upload = u
 	}
 	switch {
-	case m == nil || hasUnknown(m):
+	case m == nil || validate.HasUnknown(m):
 		return "an upload has a field that is not known"
 	case checkChunk(&trivetpb.RestoreChunk{Data: m.Data}) != nil || u.size+uint64(len(m.Data)) > MaxUploadBytes:
 		return "the size of an upload's chunk"
@@ -388,22 +388,4 @@ func (in *restReader) finishRest() error {
 		return corruptf("lease %d is of a single put, and has no key", empty)
 	}
 	return in.verifyIndexes()
-}
-
-// anyUnknown reports whether m, or a message in it, has a field that is not in the schema.
-func anyUnknown(m protoreflect.Message) bool {
-	found := len(m.GetUnknown()) != 0
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		switch {
-		case f.Message() == nil:
-		case f.IsList():
-			for i := range v.List().Len() {
-				found = found || anyUnknown(v.List().Get(i).Message())
-			}
-		default:
-			found = found || anyUnknown(v.Message())
-		}
-		return !found
-	})
-	return found
 }

@@ -1,8 +1,9 @@
-package store
+package validate
 
 import (
 	"bytes"
 	"slices"
+	"unsafe"
 
 	"trivet/trivetpb"
 )
@@ -17,10 +18,10 @@ type written struct {
 	i   int
 }
 
-// duplicateWrite looks for a put or add whose key another operation of the branch writes or deletes too. It
+// DuplicateWrite looks for a put or add whose key another operation of the branch writes or deletes too. It
 // returns the index of such an operation, -1 if there is none. Deletes may overlap: a key that one has deleted
 // no longer exists for the next, so it is not written twice. What an inner txn does by itself has been checked.
-func duplicateWrite(ops []*trivetpb.Op) int {
+func DuplicateWrite(ops []*trivetpb.Op) int {
 	if len(ops) < 2 || fewDistinctPuts(ops) {
 		return -1
 	}
@@ -157,3 +158,6 @@ func (f *deletedToo) by(op *trivetpb.Op, i int) int {
 	}
 	return -1
 }
+
+// keyString returns b as a string without copying it. The string must not be retained.
+func keyString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -1,10 +1,11 @@
-package store
+package validate
 
 import (
 	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"trivet/trivetpb"
 )
@@ -13,23 +14,26 @@ import (
 // put, for example, it would apply the put, and the others would not. So every message of an entry
 // is searched for commands, enum values and fields that are not in this version's schema.
 
+// MaxTxnDepth is the maximum nesting depth of transactions.
+const MaxTxnDepth = 16
+
 var (
 	errEmpty   = errors.New("a message is missing, or is of a kind that is not known")
 	errField   = errors.New("a message has a field that is not known")
 	errSetting = errors.New("an enum has a value that is not known")
 )
 
-// knownEntry returns what in the entry is unknown to a version that knows the levels up to level;
+// KnownEntry returns what in the entry is unknown to a version that knows the levels up to level;
 // nil if nothing is.
-func knownEntry(entry *trivetpb.Entry, level uint64) error {
+func KnownEntry(entry *trivetpb.Entry, level uint64) error {
 	if entry == nil {
 		return errEmpty
 	}
-	if hasUnknown(entry) {
+	if HasUnknown(entry) {
 		return errField
 	}
 	for i, c := range entry.Commands {
-		if err := knownCommand(c); err != nil {
+		if err := KnownCommand(c); err != nil {
 			return fmt.Errorf("command %d: %w", i, err)
 		}
 		if raised := c.GetMarker().GetSettings().GetLevel(); raised > level {
@@ -39,7 +43,8 @@ func knownEntry(entry *trivetpb.Entry, level uint64) error {
 	return nil
 }
 
-func knownCommand(c *trivetpb.Command) error {
+// KnownCommand is KnownEntry for one command.
+func KnownCommand(c *trivetpb.Command) error {
 	if c == nil {
 		return errEmpty
 	}
@@ -50,15 +55,15 @@ func knownCommand(c *trivetpb.Command) error {
 		if g == nil {
 			return errEmpty
 		}
-		if hasUnknown(g) {
+		if HasUnknown(g) {
 			return errField
 		}
 	}
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_Op:
-		return knownOp(c.Op)
+		return KnownOp(c.Op)
 	case *trivetpb.Command_Marker:
-		if c.Marker.GetSettings() != nil && hasUnknown(c.Marker.Settings) {
+		if c.Marker.GetSettings() != nil && HasUnknown(c.Marker.Settings) {
 			return errField
 		}
 		return knownPlain(c.Marker)
@@ -97,7 +102,7 @@ func knownCommand(c *trivetpb.Command) error {
 	case *trivetpb.Command_PoolRelease:
 		return knownPlain(c.PoolRelease)
 	case *trivetpb.Command_TokenCreate:
-		if t := c.TokenCreate.GetToken(); t != nil && anyUnknown(t.ProtoReflect()) {
+		if t := c.TokenCreate.GetToken(); t != nil && AnyUnknown(t.ProtoReflect()) {
 			return errField
 		}
 		for _, r := range c.TokenCreate.GetToken().GetRules() {
@@ -116,7 +121,7 @@ func knownCommand(c *trivetpb.Command) error {
 	case *trivetpb.Command_Compact:
 		return knownPlain(c.Compact)
 	case *trivetpb.Command_IndexCreate:
-		return knownIndexSpec(c.IndexCreate)
+		return KnownIndexSpec(c.IndexCreate)
 	case *trivetpb.Command_IndexDrop:
 		return knownPlain(c.IndexDrop)
 	case *trivetpb.Command_Advance:
@@ -143,7 +148,8 @@ func knownPlain(m proto.Message) error {
 	return nil
 }
 
-func knownIndexSpec(spec *trivetpb.IndexSpec) error {
+// KnownIndexSpec is KnownEntry for the definition of an index.
+func KnownIndexSpec(spec *trivetpb.IndexSpec) error {
 	for _, f := range spec.GetFields() {
 		if err := knownPlain(f); err != nil {
 			return err
@@ -155,9 +161,10 @@ func knownIndexSpec(spec *trivetpb.IndexSpec) error {
 	return knownPlain(spec)
 }
 
-func knownOp(op *trivetpb.Op) error { return knownOpIn(op, 0) }
+// KnownOp is KnownEntry for one operation.
+func KnownOp(op *trivetpb.Op) error { return knownOpIn(op, 0) }
 
-// knownOpIn is knownOp for an operation that is in so many txns. It does not look into a txn that is too
+// knownOpIn is KnownOp for an operation that is in so many txns. It does not look into a txn that is too
 // deep, because that is refused as a whole.
 func knownOpIn(op *trivetpb.Op, txns int) error {
 	if op == nil {
@@ -217,11 +224,11 @@ func knownOpIn(op *trivetpb.Op, txns int) error {
 	switch {
 	case empty:
 		return errEmpty
-	case hasUnknown(of), keys != nil && hasUnknown(keys):
+	case HasUnknown(of), keys != nil && HasUnknown(keys):
 		return errField
 	case precondition == nil:
 		return nil
-	case hasUnknown(precondition):
+	case HasUnknown(precondition):
 		return errField
 	case precondition.Kind < 0 || precondition.Kind > trivetpb.Precondition_ABSENT:
 		return errSetting
@@ -255,7 +262,7 @@ func knownCompare(c *trivetpb.Compare) error {
 	switch {
 	case c == nil:
 		return errEmpty
-	case c.HasUnknown(), c.Range != nil && hasUnknown(c.Range):
+	case c.HasUnknown(), c.Range != nil && HasUnknown(c.Range):
 		return errField
 	case c.Target < 0 || c.Target > trivetpb.Compare_FIELD,
 		c.Relation < 0 || c.Relation > trivetpb.Compare_GREATER_OR_EQUAL:
@@ -264,11 +271,29 @@ func knownCompare(c *trivetpb.Compare) error {
 	return nil
 }
 
-// hasUnknown reports whether the decoder found fields in m that are not in the schema. m must not
+// HasUnknown reports whether the decoder found fields in m that are not in the schema. m must not
 // be nil.
-func hasUnknown(m proto.Message) bool {
+func HasUnknown(m proto.Message) bool {
 	if m, ok := m.(interface{ HasUnknown() bool }); ok {
 		return m.HasUnknown()
 	}
 	return len(m.ProtoReflect().GetUnknown()) != 0
+}
+
+// AnyUnknown reports whether m, or a message in it, has a field that is not in the schema.
+func AnyUnknown(m protoreflect.Message) bool {
+	found := len(m.GetUnknown()) != 0
+	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
+		switch {
+		case f.Message() == nil:
+		case f.IsList():
+			for i := range v.List().Len() {
+				found = found || AnyUnknown(v.List().Get(i).Message())
+			}
+		default:
+			found = found || AnyUnknown(v.Message())
+		}
+		return !found
+	})
+	return found
 }
