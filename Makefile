@@ -134,6 +134,10 @@ ui-check: trivet ## test the web UI in Chromium
 	cd tools/uitest && $(GO) vet ./... && $(GO) run $(STATICCHECK) ./... && $(GO) mod tidy -diff
 	cd tools/uitest && $(GO) test -count=1 -timeout 15m ./...
 
+.PHONY: openapi-check
+openapi-check: trivet ## generate Go and TypeScript clients from openapi.json and test them against a member
+	tools/scripts/openapi-check
+
 .PHONY: ui-figures
 ui-figures: trivet ## benchmark the web UI: a million keys, scrolling, and the load on the member
 	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
