@@ -79,6 +79,7 @@ var everyCall = []struct {
 	{"PUT", "/v1/pools/{pool}/followers/{id}", "/v1/pools/b/followers/f", `{"revision":1}`, []*trivetpb.AccessRule{rule(access.Pools, "b", access.Read)}, ""},
 	{"DELETE", "/v1/pools/{pool}/followers/{id}", "/v1/pools/b/followers/f", "", []*trivetpb.AccessRule{rule(access.Pools, "b", access.Read)}, ""},
 	{"POST", "/v1/pools/{pool}/instances/{id}/drain", "/v1/pools/b/instances/i/drain", "", []*trivetpb.AccessRule{rule(access.Pools, "b", access.Write)}, ""},
+	{"DELETE", "/v1/pools/{pool}/instances/{id}/drain", "/v1/pools/b/instances/i/drain", "", []*trivetpb.AccessRule{rule(access.Pools, "b", access.Write)}, ""},
 	{"DELETE", "/v1/pools/{pool}/instances/{id}", "/v1/pools/b/instances/i", "", []*trivetpb.AccessRule{rule(access.Pools, "b", access.Write)}, ""},
 	{"POST", "/v1/pools/{pool}/release", "/v1/pools/b/release", `{"partitions":[{"partition":1,"token":1}]}`, []*trivetpb.AccessRule{rule(access.Pools, "b", access.Write)}, ""},
 	{"DELETE", "/v1/pools/{pool}", "/v1/pools/b?force=true", "", []*trivetpb.AccessRule{rule(access.Pools, "b", access.Write)}, ""},
