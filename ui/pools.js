@@ -1,16 +1,17 @@
 import { h, text, num, some } from './dom.js';
 import { call, fresh } from './api.js';
+import { poll } from './poll.js';
 
 // A pool as a grid: a row for each instance, a square for each partition that it owns. What moves is marked.
 export function open(main) {
   const names = h('nav', { class: 'choose', 'aria-label': 'Pools' }), body = h('div'), note = h('p', { class: 'soft', role: 'status' });
   main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Pools'), names, note, body));
-  let timer, ended, shown;
+  let shown;
   const chosen = () => new URLSearchParams(location.search).get('pool');
   const drain = async (pool, id, owned) => {
     if (!confirm(`Drain ${id}? It gives its ${some(owned, 'partition')} to the others, and gets none until it joins again.`)) return;
     await call(`/v1/pools/${encodeURIComponent(pool)}/instances/${encodeURIComponent(id)}/drain`, { method: 'POST' }).catch(e => text(note, e.message));
-    ask();
+    polling.go();
   };
   const draw = p => {
     const owned = Map.groupBy(p.owners, o => o.owner);
@@ -27,19 +28,14 @@ export function open(main) {
     };
     body.replaceChildren(...p.instances.map(row));
   };
-  const ask = async () => {
-    clearTimeout(timer);
+  const polling = poll(async signal => {
     const stale = fresh.stale ? '?consistency=stale' : '';
     try {
-      const { pools } = await call('/v1/pools' + stale), name = chosen() ?? pools[0]?.name;
+      const { pools } = await call('/v1/pools' + stale, { signal }), name = chosen() ?? pools[0]?.name;
       names.replaceChildren(...pools.map(p => h('a', { href: '/ui/pools?' + new URLSearchParams({ pool: p.name }), 'aria-current': p.name === name && 'page' }, p.name)));
       if (!pools.length) { body.replaceChildren(); text(note, 'There are no pools. Create one with trivet pool create NAME.'); }
-      else draw(await call(`/v1/pools/${encodeURIComponent(name)}${stale}`));
-    } catch (e) { text(note, e.message); }
-    if (!ended) timer = setTimeout(() => document.hidden ? 0 : ask(), 1000);
-  };
-  const look = () => { if (!document.hidden) ask(); };
-  document.addEventListener('visibilitychange', look);
-  ask();
-  return { go: ask, end() { ended = true; clearTimeout(timer); document.removeEventListener('visibilitychange', look); } };
+      else draw(await call(`/v1/pools/${encodeURIComponent(name)}${stale}`, { signal }));
+    } catch (e) { if (!signal.aborted) text(note, e.message); }
+  }, 1000);
+  return polling;
 }

@@ -58,11 +58,12 @@ func TestTheClusterSaysHowItIs(t *testing.T) {
 func TestAPageIsReadable(t *testing.T) {
 	c := shared(t)
 	c.do("PUT", "/v1/kv/readable/a", `{"n":12345678901234567890}`)
-	for _, path := range []string{"/ui/", "/ui/keys?key=readable/a", "/ui/watch", "/ui/leases", "/ui/pools"} {
+	for _, path := range append(c.dataPages("readable"), "/ui/", "/ui/keys?key=readable/a", "/ui/watch", "/ui/leases", "/ui/pools") {
 		for _, dark := range []string{"light", "dark"} {
 			p := open(t, c.url(1)+path)
 			p.do(chromedp.EmulateViewport(1280, 900))
 			p.until(`document.querySelector('main h1')?.textContent.length > 3`)
+			p.awaitData()
 			p.until(`(document.documentElement.style.colorScheme = '` + dark + `') && true`)
 			script, err := os.ReadFile("readable.js")
 			require.NoError(t, err)
@@ -92,10 +93,11 @@ func TestOnAPhone(t *testing.T) {
 	c := shared(t)
 	c.do("POST", "/v1/leases", `{"ttl":"1h"}`)
 	c.do("PUT", "/v1/kv/phone/"+strings.Repeat("long", 30), strings.Repeat("word", 200))
-	for _, path := range []string{"/ui/", "/ui/keys", "/ui/keys?key=phone/" + strings.Repeat("long", 30), "/ui/watch", "/ui/leases", "/ui/pools"} {
+	for _, path := range append(c.dataPages("phone"), "/ui/", "/ui/keys", "/ui/keys?key=phone/"+strings.Repeat("long", 30), "/ui/watch", "/ui/leases", "/ui/pools") {
 		p := open(t, "about:blank")
 		p.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile, chromedp.EmulateTouch), chromedp.Navigate(c.url(1)+path))
 		p.until(`document.querySelector('main h1, main .row')?.textContent.length > 3`)
+		p.awaitData()
 		wrong, err := chromedp.Run(p.ctx, chromedp.Evaluate[[]string](`[
 			...(document.documentElement.scrollWidth > 390 ? ['the page is ' + document.documentElement.scrollWidth + ' wide'] : []),
 			...[...document.querySelectorAll('main button, main select, main input, main .row, nav a')].filter(e => e.checkVisibility() && e.getBoundingClientRect().height < 43)

@@ -37,7 +37,7 @@ func TestWhoHoldsWhat(t *testing.T) {
 	c := shared(t)
 	c.do("POST", "/v1/locks/nightly", `{"ttl":"1h","owner":"host-a"}`)
 	c.do("POST", "/v1/leases", `{"ttl":"1h"}`)
-	c.do("PUT", "/v1/pools/carts", `{"partitions":16}`)
+	c.do("PUT", "/v1/pools/carts", `{"partitions":16,"ttl":"1h"}`)
 	c.do("PUT", "/v1/pools/carts/instances/a", `{"address":"127.0.0.1:9001"}`)
 	p := open(t, c.url(1)+"/ui/leases")
 	p.until(`[...document.querySelectorAll('tr')].some(r => r.textContent.includes('nightly') && r.textContent.includes('host-a'))`)

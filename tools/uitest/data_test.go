@@ -1,0 +1,114 @@
+package uitest
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/require"
+)
+
+// deadLetters enqueues the payloads and exhausts their attempts.
+func (c *cluster) deadLetters(queue string, payloads ...string) {
+	path := "/v1/queues/" + queue
+	for _, payload := range payloads {
+		c.do("POST", path+"/jobs", fmt.Sprintf(`{"value":%q}`, payload))
+	}
+	deadline := time.Now().Add(time.Minute)
+	for !strings.Contains(c.do("GET", path, ""), fmt.Sprintf(`"dead":%d}`, len(payloads))) {
+		require.True(c.t, time.Now().Before(deadline), "the jobs did not become dead letters")
+		c.do("POST", path+"/receive", `{"limit":100,"max_attempts":1,"visibility":"1s","wait":"200ms"}`)
+	}
+}
+
+// shoot saves a screenshot for inspection if TRIVET_INSPECT names a directory.
+func (p *tab) shoot(name string) {
+	if dir := os.Getenv("TRIVET_INSPECT"); dir != "" {
+		p.do(chromedp.EmulateViewport(1200, 760))
+		picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
+		require.NoError(p.t, err)
+		require.NoError(p.t, os.WriteFile(dir+"/"+name+".png", picture, 0o644))
+	}
+}
+
+func TestDeadLetters(t *testing.T) {
+	c := shared(t)
+	c.deadLetters("%3Cb%3Email", `<img src=x>`, `{"order":2}`, `{"order":3}`)
+	const rows = `document.querySelectorAll('[aria-label="Dead letters"] tbody tr')`
+	p := open(t, c.url(2)+"/ui/queues?queue=%3Cb%3Email")
+	p.until(rows + `.length === 3 && ` + rows + `[0].cells[1].textContent === '1' && ` + rows + `[0].cells[2].textContent === '<img src=x>'`)
+	p.until(`document.querySelector('h2').textContent === 'Dead letters of <b>mail' && !document.querySelector('main img, main b')`)
+	p.shoot("queues")
+
+	p.until(rows + `[0].querySelector('button').click() ?? true`)
+	p.until(rows + `.length === 2`)
+	require.Contains(t, c.do("GET", "/v1/queues/%3Cb%3Email", ""), `"ready":1,"in_flight":0,"delayed":0,"dead":2`)
+
+	p.yes()
+	p.until(rows + `[0].querySelectorAll('button')[1].click() ?? asked[0].startsWith('Delete job ')`)
+	p.until(rows + `.length === 1 && ` + rows + `[0].textContent.includes('{"order":3}')`)
+
+	// A button that was drawn before somebody else retried the job must not delete it.
+	p.until(`(window.stale = ` + rows + `[0].querySelectorAll('button')[1]) && true`)
+	p.until(rows + `[0].querySelector('button').click() ?? true`)
+	p.until(`document.body.textContent.includes('This queue has no dead letters.')`)
+	p.until(`stale.click() ?? true`)
+	p.until(`document.querySelector('[role=alert]').textContent.includes('no longer a dead letter')`)
+	require.Contains(t, c.do("GET", "/v1/queues/%3Cb%3Email", ""), `"ready":2,"in_flight":0,"delayed":0,"dead":0`)
+}
+
+func TestQueryingAnIndex(t *testing.T) {
+	c := shared(t)
+	var ops []string
+	for i := range 70 {
+		ops = append(ops, fmt.Sprintf(`{"op":"put","key":"items/%02d","json":{"kind":"book","price":%d.50,"sku":12345678901234567890}}`, i, i))
+	}
+	c.do("POST", "/v1/batch", `{"ops":[`+strings.Join(ops, ",")+`]}`)
+	c.do("PUT", "/v1/indexes/price", `{"prefix":"items/","fields":[{"field":"/kind","type":"text"},{"field":"/price","type":"decimal"}]}`)
+	c.do("PUT", "/v1/indexes/kind", `{"prefix":"items/","unique":true,"fields":[{"field":"/kind","type":"text"}]}`)
+
+	const rows = `document.querySelectorAll('[aria-label=Results] tbody tr')`
+	p := open(t, c.url(2)+"/ui/indexes?index=kind")
+	p.until(`document.querySelector('.said')?.textContent.includes('items/01') && !document.querySelector('form')`)
+	p.until(`document.querySelector('a[href$="index=price"]').click() ?? true`)
+	p.until(`document.querySelector('form') !== null`)
+	run := func(kind, equalPrice, start, end string) {
+		p.until(fmt.Sprintf(`(f => { [f.equal0.value, f.equal1.value, f.start.value, f.end.value] = [%q, %q, %q, %q];
+			f.dispatchEvent(new Event('input')); f.requestSubmit(); return true; })(document.querySelector('form'))`, kind, equalPrice, start, end))
+	}
+	run("book", "", "", "")
+	p.until(rows + `.length === 50`)
+	p.until(`document.querySelector('form ~ button').click() ?? true`)
+	p.until(rows + `.length === 70 && document.querySelector('form ~ button').hidden`)
+	run("book", "", "9.5", "12.5")
+	p.until(`[...` + rows + `].map(r => r.cells[0].textContent).join() === 'items/09,items/10,items/11' && ` + rows + `[0].textContent.includes('12345678901234567890')`)
+	run("", "1.5", "", "")
+	p.until(`document.body.textContent.includes('Enter a value for /kind too') && ` + rows + `.length === 0`)
+	run("book", "cheap", "", "")
+	p.until(`document.body.textContent.includes('has the type decimal')`)
+	run("book", "", "60", "")
+	p.until(rows + `.length === 10`)
+
+	// A real build ends too soon to be observed reliably.
+	p.until(`(real => window.fetch = async (url, o) => url !== '/v1/indexes' ? real(url, o) : Response.json({
+		indexes: [...(await (await real(url, o)).json()).indexes, { name: 'slow', prefix: 'orders/', fields: [{ field: '/placed', type: 'time' }],
+			state: 'building', scanned: 3000, total: 12000, entries: 3000, skipped: 0, bytes: 480000 }] }))(window.fetch.bind(window)) && true`)
+	p.until(`document.querySelector('progress')?.position === 0.25 && document.body.textContent.includes('building: 3,000 of 12,000 keys')`)
+	p.until(`document.querySelector('form').start.value === '60'`)
+	p.shoot("indexes")
+}
+
+// dataPages creates a queue with a dead letter and an index, and returns their pages.
+func (c *cluster) dataPages(name string) []string {
+	c.deadLetters(name, strings.Repeat("word", 200))
+	c.do("PUT", "/v1/indexes/"+name, `{"prefix":"`+name+`/","fields":[{"field":"/n","type":"decimal"}]}`)
+	return []string{"/ui/queues?queue=" + name, "/ui/indexes?index=" + name}
+}
+
+// awaitData waits until one of dataPages is complete. It returns at once on other pages.
+func (p *tab) awaitData() {
+	p.until(`!['queues', 'indexes'].includes(document.body.dataset.page) || document.querySelector('main .acts, main form') !== null`)
+}

@@ -1,0 +1,104 @@
+import { h, text, num, size, some } from './dom.js';
+import { call, fresh } from './api.js';
+import { poll } from './poll.js';
+import { table, keyLink, preview } from './table.js';
+
+const pageSize = 50;
+const examples = { text: 'text', decimal: '19.90', boolean: 'true or false', time: '2030-01-31T12:00:00Z' };
+const url = path => '/v1/indexes' + path + (fresh.stale ? '?consistency=stale' : '');
+
+// All indexes with their build progress, and a query form for the selected one.
+export function open(main) {
+  const indexes = table('Indexes', ['Index', 'Prefix', 'Fields', 'State', 'Entries', 'Skipped', 'Size']);
+  const note = h('p', { class: 'soft note', role: 'status' }), failure = h('p', { class: 'said', role: 'status' }), detail = h('div');
+  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
+  let shown;
+  return poll(async signal => {
+    const wanted = new URLSearchParams(location.search).get('index');
+    try {
+      // Only admins may list indexes. Other tokens can open one whose prefix they may read.
+      const all = await call(url(''), { signal }).then(got => got.indexes, async e => {
+        if (e.status !== 403) throw e;
+        if (!wanted) throw new Error('Listing indexes requires an admin token. To open one index, add ?index=NAME to the address.');
+        return [await call(url('/' + encodeURIComponent(wanted)), { signal })];
+      });
+      if (signal.aborted) return;
+      const index = wanted ? all.find(x => x.name === wanted) : all[0];
+      indexes.update(all, x => JSON.stringify([x, x === index]), x => [
+        h('a', { href: '/ui/indexes?' + new URLSearchParams({ index: x.name }), 'aria-current': x === index && 'true' }, x.name),
+        h('span', { class: 'mono' }, x.prefix ?? atob(x.prefix64)),
+        x.fields.map(f => `${f.field} (${f.type}${f.fold ? ', case-insensitive' : ''})`).join(', ') + (x.unique ? ' · unique' : ''),
+        state(x), num(x.entries), h('span', { class: x.skipped > 0 && 'warn' }, num(x.skipped)), size(x.bytes)]);
+      text(note, wanted && !index ? `Index ${wanted} does not exist.` : all.length ? '' : 'There are no indexes. Create one with trivet index create.');
+      text(failure, index?.error ? `${index.name}: ${index.error}` : '');
+      const definition = index?.state === 'ready' && JSON.stringify([index.name, index.fields]);
+      if (definition !== shown) detail.replaceChildren(...(definition ? [queryForm(index)] : []));
+      shown = definition;
+    } catch (e) { if (!signal.aborted) text(note, e.message); }
+  }, 1000);
+}
+
+function state(x) {
+  if (x.state !== 'building') return h('span', { class: x.state === 'failed' && 'warn' }, x.state);
+  return [h('progress', { value: x.scanned, max: x.total || 1, 'aria-label': `Build of ${x.name}` }), ` building: ${num(x.scanned)} of ${some(x.total, 'key')}`];
+}
+
+// scalar converts input to a field's type. Decimals stay strings, which keeps every digit.
+function scalar(field, input) {
+  if (field.type === 'text') return input;
+  const value = input.trim();
+  if (field.type !== 'boolean') return value;
+  if (!/^(true|false)$/i.test(value)) throw new Error(`${field.field} must be true or false.`);
+  return value.toLowerCase() === 'true';
+}
+
+function queryForm({ name, fields }) {
+  const input = (key, placeholder) => h('input', { name: key, placeholder, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' });
+  const equal = fields.map((f, i) => input('equal' + i, examples[f.type])), start = input('start'), end = input('end');
+  const reverse = h('select', { name: 'order' }, h('option', {}, 'Ascending'), h('option', {}, 'Descending'));
+  const startLabel = h('span'), endLabel = h('span'), note = h('p', { class: 'soft note', role: 'status' }), results = table('Results', ['Key', 'Document']);
+  const more = h('button', { hidden: true, onclick: () => fetchPage() }, 'Show more');
+  let query, items, pending;
+
+  // The range applies to the first field without a value.
+  const fixed = () => { const i = equal.findIndex(e => !e.value); return i < 0 ? fields.length : i; };
+  function label() {
+    const field = fields[fixed()];
+    text(startLabel, `${field?.field ?? 'Range'} from`);
+    text(endLabel, `${field?.field ?? 'Range'} before`);
+    for (const bound of [start, end]) { bound.disabled = !field; bound.placeholder = field ? examples[field.type] : ''; }
+  }
+  function read() {
+    const n = fixed(), q = { equal: fields.slice(0, n).map((f, i) => scalar(f, equal[i].value)), reverse: reverse.selectedIndex === 1, limit: pageSize };
+    if (equal.slice(n).some(e => e.value)) throw new Error(`Enter a value for ${fields[n].field} too: an index matches its fields in order.`);
+    for (const bound of [start, end]) if (fields[n] && bound.value) q[bound.name] = scalar(fields[n], bound.value);
+    return q;
+  }
+  async function fetchPage() {
+    pending?.abort();
+    const { signal } = pending = new AbortController();
+    try {
+      const page = await call(url(`/${encodeURIComponent(name)}/query`), { method: 'POST', body: query, signal });
+      if (signal.aborted) return;
+      items.push(...page.items.map(it => ({ key: it.key, key64: it.key64, revision: it.mod_revision, text: preview(it) })));
+      query.after = page.next;
+      results.update(items, JSON.stringify, it => [keyLink(it), h('span', { class: 'mono' }, it.text)]);
+      text(note, items.length ? (page.next ? 'The first ' : '') + some(items.length, 'document') + '.' : 'No document matches.');
+      more.hidden = !page.next;
+    } catch (e) { if (!signal.aborted) text(note, e.message); }
+  }
+  function submit(e) {
+    e.preventDefault();
+    pending?.abort();
+    results.update(items = []);
+    more.hidden = true;
+    try { query = read(); } catch (wrong) { return text(note, wrong.message); }
+    fetchPage();
+  }
+  label();
+  return h('section', {}, h('h2', {}, `Query ${name}`),
+    h('form', { class: 'query', onsubmit: submit, oninput: label },
+      fields.map((f, i) => h('label', {}, `${f.field} equals`, equal[i])),
+      h('label', {}, startLabel, start), h('label', {}, endLabel, end), h('label', {}, 'Order', reverse), h('button', { class: 'go' }, 'Run query')),
+    results.el, note, more);
+}
