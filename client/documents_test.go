@@ -148,7 +148,8 @@ func loseResponse(t *testing.T, cluster *trivettest.Cluster, write func(context.
 	lost := cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"))
 	go func() {
 		<-lost
-		cancel() // during the pause before the retry
+		time.Sleep(time.Millisecond) // virtual: after the write is applied, and before the retry
+		cancel()
 	}()
 	err := write(ctx)
 	require.ErrorIs(t, err, client.ErrUnknown)
