@@ -40,6 +40,12 @@ demo-pool: build ## run a pool behind HAProxy while instances join, leave, crash
 	$(GO) build -o $(BIN)/pooldemo ./examples/pooldemo
 	tools/scripts/demo-pool $(ARGS)
 
+.PHONY: demo-shop
+demo-shop: trivet ## run the example shop, kill an instance and the leader under load, and check the data
+	$(GO) build -o $(BIN)/shop ./examples/shop
+	$(GO) build -o $(BIN)/shop-check ./examples/shop/check
+	tools/scripts/demo-shop
+
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
 .PHONY: test
 test: ## run all tests (`make check` vets them)
@@ -122,6 +128,10 @@ bench-peers: trivet ## run the same workloads against Trivet, etcd, PostgreSQL a
 .PHONY: bench-turns
 bench-turns: trivet ## compare builds or systems in short interleaved runs: tools/bench/README.md (ARGS="redis:go trivet:go")
 	cd tools/bench && $(GO) build -o ../../bin/bench-turns ./turns && exec ../../bin/bench-turns $(ARGS)
+
+.PHONY: bench-shop
+bench-shop: trivet ## compare purchases, jobs and indexes with PostgreSQL: tools/bench/README.md (ARGS="-large 0")
+	cd tools/bench && $(GO) build -o ../../bin/bench-shop ./shop && exec ../../bin/bench-shop $(ARGS)
 
 .PHONY: pgo
 pgo: trivet ## profile the servers under the loads of bench-peers, for the compiler (cmd/trivet/release.pgo); five minutes

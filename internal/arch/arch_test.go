@@ -88,6 +88,8 @@ var may = map[string][]string{
 	"trivet/cmd/trivet/internal/proc":          {"trivet/cmd/trivet/internal/cli"},
 	"trivet/cmd/trivet/internal/serve":         {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/hosttune", "trivet/cmd/trivet/internal/otlp", "trivet/etcdapi", "trivet/httpapi", "trivet/internal/access", "trivet/internal/atomicfile", "trivet/internal/certs", "trivet/internal/textfile", "trivet/internal/units", "trivet/raftnode", "trivet/store", "trivet/trivetpb"},
 	"trivet/examples/serviceb":                 {"trivet/client"},
+	"trivet/examples/shop":                     {"trivet/client"},
+	"trivet/examples/shop/check":               {"trivet/client"},
 	"trivet/examples/pooldemo":                 {"trivet/client"},
 	// It sees the cluster as a user's service does: the API, the client, and of
 	// the schema the Hello by which members' connections are told apart.
