@@ -16,7 +16,7 @@ func TestDocumentedCodeRuns(t *testing.T) {
 	var sources []string
 	for _, file := range []string{
 		"example_start_test.go", "example_recipes_test.go", "example_data_test.go", "example_pools_test.go", "example_closed_test.go",
-		"../trivettest/example_docs_test.go", "../httpapi/example_inside_test.go",
+		"../trivettest/example_docs_test.go", "../httpapi/example_inside_test.go", "../examples/shop/guide_test.go",
 	} {
 		source, err := os.ReadFile(file)
 		require.NoError(t, err)

@@ -33,6 +33,7 @@ var pages = []page{
 	{file: "docs/http-api.md", begins: "make cluster"},
 	{file: "docs/data.md", begins: "make cluster"},
 	{file: "docs/etcd.md", begins: "make cluster"},
+	{file: "docs/sql.md", begins: "make cluster"},
 	{file: "docs/import.md", begins: "make cluster"},
 	{file: "docs/install.md", begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":                 {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},

@@ -1,0 +1,106 @@
+package main
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/trivettest"
+)
+
+// TestGuide runs the Go code of docs/sql.md. The client's TestDocumentedCodeRuns compares the two.
+func TestGuide(t *testing.T) {
+	t.Parallel()
+	type User struct {
+		Email string `json:"email"`
+	}
+	type Order struct {
+		Customer string    `json:"customer"`
+		Status   string    `json:"status"`
+		Created  time.Time `json:"created"`
+	}
+	ctx, c := t.Context(), trivettest.Start(t, trivettest.Nodes(1)).Client()
+	users := client.JSON[User](c, "users/")
+	orders := client.JSON[Order](c, "orders/")
+	stored := func(key string) string {
+		item, err := c.Get(ctx, key)
+		require.NoError(t, err)
+		return string(item.Value)
+	}
+
+	_, err := c.Put(ctx, "items/mug", []byte(`{"stock":5}`))
+	require.NoError(t, err)
+	_, err = c.Txn().If(client.Absent("orders/1")).Then(
+		client.OpPatch("items/mug", nil, client.AddField("/stock", -3, client.Min(0))),
+		orders.OpPut("1", Order{Customer: "ann", Status: "paid", Created: time.Now()}),
+		c.Queue("mail").OpEnqueue([]byte(`{"order":1}`)),
+	).Commit(ctx) // ErrOutOfBounds if fewer than three are left
+	require.NoError(t, err)
+	require.Equal(t, `{"stock":2}`, stored("items/mug"))
+
+	_, err = c.Add(ctx, "rate/ann", 100)
+	require.NoError(t, err)
+	_, err = c.Increment(ctx, "rate/ann", 1, client.Max(100), client.WithTTL(time.Minute))
+	limited := errors.Is(err, client.ErrOutOfBounds)
+	require.True(t, limited)
+
+	_, err = c.Put(ctx, "users/1", []byte(`{"email":"ann@example.com","phone":"555"}`))
+	require.NoError(t, err)
+	_, err = c.CreateIndex(ctx, "email", client.IndexSpec{Prefix: "users/", Unique: true, Fields: []client.IndexField{
+		{Field: "/email", Type: client.IndexText, FoldASCII: true},
+	}})
+	require.NoError(t, err)
+	_, err = users.Put(ctx, "2", User{Email: "Ann@example.com"}) // ErrNotUnique if the address is taken
+	require.ErrorIs(t, err, client.ErrNotUnique)
+
+	_, err = orders.Put(ctx, "2", Order{"ann", "paid", time.Now().Add(time.Second)})
+	require.NoError(t, err)
+	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
+		{Field: "/customer", Type: client.IndexText},
+		{Field: "/status", Type: client.IndexText},
+		{Field: "/created", Type: client.IndexTime},
+	}})
+	require.NoError(t, err)
+	query := client.Query{Equal: []any{"ann", "paid"}, Start: time.Now().AddDate(0, -1, 0), Reverse: true, Limit: 1}
+	page, err := orders.QueryPage(ctx, "orders", query)
+	require.NoError(t, err)
+	require.Equal(t, "2", page.Items[0].Key)
+	query.After = page.Next // empty on the last page
+	page, err = orders.QueryPage(ctx, "orders", query)
+	require.NoError(t, err)
+	require.Equal(t, "1", page.Items[0].Key)
+	var keys []string
+	for order, err := range orders.List(ctx, client.After("1"), client.Limit(50)) {
+		require.NoError(t, err)
+		keys = append(keys, order.Key)
+	}
+	require.Equal(t, []string{"2"}, keys)
+
+	_, err = users.Patch(ctx, "1", map[string]any{"name": "Ann", "phone": nil}, client.AddField("/visits", 1))
+	require.NoError(t, err)
+	require.JSONEq(t, `{"email":"ann@example.com","name":"Ann","visits":1}`, stored("users/1"))
+
+	const token = "f3a9"
+	_, err = c.Put(ctx, "logins/"+token, []byte("ann"), client.WithTTL(30*time.Minute))
+	require.NoError(t, err)
+	session, err := c.Touch(ctx, "logins/"+token) // ErrNotFound once it has expired
+	require.NoError(t, err)
+	require.Equal(t, "ann", string(session.Item.Value))
+
+	send := func([]byte) error { return nil }
+	mail := c.Queue("mail")
+	_, err = mail.Enqueue(ctx, []byte(`{"reminder":1}`), client.Delay(24*time.Hour))
+	require.NoError(t, err)
+	job, err := mail.Receive(ctx, client.MaxAttempts(5))
+	require.NoError(t, err)
+	if err = send(job.Value()); err != nil {
+		err = job.ReleaseAfter(ctx, time.Minute)
+	} else {
+		err = job.Done(ctx, orders.OpPatch("1", map[string]any{"mailed": true}))
+	}
+	require.NoError(t, err)
+	require.Contains(t, stored("orders/1"), `"mailed":true`)
+}
