@@ -1,0 +1,123 @@
+// Command shop compares Trivet with PostgreSQL on a shop's workloads: purchases of one item, jobs,
+// indexed inserts and queries, and an index build. It prints Markdown tables.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"syscall"
+	"time"
+
+	"trivet/bench/internal/systems"
+)
+
+var (
+	binary = flag.String("trivet", "../../bin/trivet", "path of the trivet binary")
+	small  = flag.Int("small", 100_000, "orders and jobs in the first part")
+	large  = flag.Int("large", 1_000_000, "orders and jobs in the second part; 0 skips it")
+	turns  = flag.Int("turns", 6, "turns per system and workload")
+	turn   = flag.Duration("turn", 500*time.Millisecond, "length of a turn")
+	rows   = flag.String("rows", "", "regular expression that selects from query, job, insert, purchase and backfill")
+	pprof  = flag.Bool("pprof", false, "serve /debug/pprof/ on the members, and log the addresses")
+)
+
+func main() {
+	flag.Parse()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := run(ctx)
+	stop()
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context) error {
+	selected, err := regexp.Compile(*rows)
+	if err != nil {
+		return fmt.Errorf("-rows: %w", err)
+	}
+	if *small < ordersPerCustomer || *large != 0 && *large <= *small || *turns < 1 || *turn <= 0 {
+		return errors.New("-small must be at least 100, -large must be 0 or above -small, and -turns and -turn must be positive")
+	}
+	dir, err := os.MkdirTemp("", "trivet-bench")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := os.Chmod(dir, 0o755); err != nil { // PostgreSQL may run as another user
+		return err
+	}
+	trivet := systems.Trivet{Binary: *binary}
+	if *pprof {
+		trivet.Profiled = func(addresses []string) { log.Println("pprof:", addresses) }
+	}
+	var pair []*contestant
+	ports := systems.Ports(0)
+	for _, s := range []struct {
+		systems.System
+		open func(context.Context, []string) (store, error)
+	}{{trivet, openTrivet}, {systems.Postgres{}, openPostgres}} {
+		version, err := s.Version(ctx)
+		if err != nil {
+			return err
+		}
+		log.Println(s.Name(), version)
+		c, env := &contestant{name: s.Name()}, systems.Env{Dir: filepath.Join(dir, s.Name()), Port: ports}
+		if err := os.Mkdir(env.Dir, 0o755); err != nil {
+			return err
+		}
+		if c.cluster, err = s.Start(ctx, env); err != nil {
+			return err
+		}
+		defer c.cluster.Close()
+		if c.store, err = s.open(ctx, systems.Endpoints(c.cluster)); err != nil {
+			return err
+		}
+		defer c.store.close()
+		pair = append(pair, c)
+	}
+	return measure(ctx, pair, selected)
+}
+
+func measure(ctx context.Context, pair []*contestant, selected *regexp.Regexp) error {
+	fmt.Println("| Workload | Size | Callers | Trivet ops/s | PostgreSQL ops/s | Ratio (range of turns) | Trivet CPU µs | PostgreSQL CPU µs |")
+	fmt.Println("| --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: |")
+	for _, size := range []int{*small, *large} {
+		if size == 0 {
+			continue
+		}
+		if err := grow(ctx, pair, size); err != nil {
+			return err
+		}
+		for _, w := range workloads {
+			if selected.MatchString(w.name) && (w.scaled || size == *small) {
+				if err := compare(ctx, pair, w, *turns, *turn); err != nil {
+					return fmt.Errorf("%s: %w", w.name, err)
+				}
+			}
+		}
+	}
+	for _, c := range pair {
+		if err := c.checkStock(ctx); err != nil {
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+	}
+	if !selected.MatchString("backfill") {
+		return nil
+	}
+	fmt.Println("\n| Backfill | Duration | Insert p99 before | Insert p99 during | Slowest insert during |")
+	fmt.Println("| --- | ---: | ---: | ---: | ---: |")
+	for _, c := range pair {
+		if err := c.backfill(ctx, time.Duration(*turns)**turn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
