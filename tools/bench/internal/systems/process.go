@@ -59,8 +59,10 @@ func startProcess(cmd *exec.Cmd, log string) (*process, error) {
 	// The signal comes when the thread ends that started the process. Go's threads
 	// last as long as the process, unless a goroutine locked to one ends: none does.
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
-	// Not of the terminal's group: Ctrl-C is for the harness, which ends the rest.
-	cmd.SysProcAttr.Setpgid = true
+	// A new session keeps Ctrl-C for the harness, which ends the rest. Linux also divides CPU time by
+	// session (autogroup), and each PostgreSQL backend starts one, so servers that shared the
+	// harness's session would be at a disadvantage on a busy machine.
+	cmd.SysProcAttr.Setsid = true
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
