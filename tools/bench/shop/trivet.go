@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log"
 	"sync"
 	"time"
 
@@ -54,6 +55,9 @@ func (s *trivetStore) preload(ctx context.Context, from, to int) error {
 	for i, c := range s.clients {
 		wg.Go(func() {
 			for at := from + i*step; at < to && errs[i] == nil; at += clients * step {
+				if at > from && at%100_000 == 0 {
+					log.Printf("trivet: at %d of %d orders and jobs", at, to)
+				}
 				txn, q := c.Txn(), c.Queue("work")
 				for id := at; id < min(at+step, to); id++ {
 					txn.Then(client.OpPut(preloadedOrder(id).document()), q.OpEnqueue([]byte(jobPayload)))
