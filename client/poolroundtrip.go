@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,9 @@ type destination struct {
 	// replaced is closed when another instance should serve the request.
 	replaced <-chan struct{}
 	done     func()
+	// sent is set once an idempotent request has been written. If a reused connection then breaks,
+	// http.Transport tries a new one, so even a dial error does not prove that nothing was received.
+	sent atomic.Bool
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -58,7 +62,7 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		t.mu.Lock()
 		t.targets.failed(to.target, isDialError(err))
 		t.mu.Unlock()
-		if !isDialError(err) {
+		if !isDialError(err) || to.sent.Load() {
 			if resends++; resends > maxResends || !isIdempotent(r) || !body.Replayable() {
 				return nil, failure
 			}
@@ -166,6 +170,10 @@ func (t *PoolTransport) send(r *http.Request, body *routebody.Outgoing, to *dest
 		cancel(nil)
 		to.done()
 	}
+	repeatable := isIdempotent(r) && body.Replayable()
+	if repeatable {
+		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { to.sent.Store(true) }})
+	}
 	out := r.Clone(ctx)
 	out.Body, out.Trailer = body.Next(), r.Trailer // the caller fills in trailers while the body is read
 	out.Host, out.URL.Host = cmp.Or(r.Host, r.URL.Host), to.Address
@@ -179,7 +187,7 @@ func (t *PoolTransport) send(r *http.Request, body *routebody.Outgoing, to *dest
 	}
 	// Either the response arrives or the attempt is abandoned, whichever sets decided first.
 	var decided atomic.Bool
-	if isIdempotent(r) && body.Replayable() {
+	if repeatable {
 		go abandonOn(ctx, to.replaced, &decided, func() { cancel(errInstanceReplaced) })
 	}
 	resp, err := t.base.RoundTrip(out)

@@ -53,6 +53,8 @@ func (s *pipeService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	s.received.Add(1)
 	switch r.URL.Path {
+	case "/crash":
+		s.server.Close()
 	case "/abort":
 		panic(http.ErrAbortHandler)
 	case "/slow":
@@ -265,5 +267,19 @@ func TestTransportAbandonsAHungOwner(t *testing.T) {
 		hung := n.caller(p, "").begin("/slow?key=k")
 		g.close()
 		require.Regexp(t, `^i2 b/0=\d+$`, <-hung)
+	})
+}
+
+// On a reused connection, http.Transport retries by itself, and reports only that it cannot connect.
+func TestARequestDoesNotCrashAllInstances(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		for i := range 5 {
+			n.start(p, i+1, client.Instance{})
+		}
+		c := n.caller(p, "")
+		require.Len(t, c.spread(), 5)
+		c.call("GET", "/crash", nil)
+		require.NotContains(t, c.call("GET", "/", nil), "no instance")
+		require.Len(t, c.spread(), 2)
 	})
 }
