@@ -46,6 +46,8 @@ func (ts *targets) update(id string, in instanceView) {
 		if t.State == InstanceReady {
 			t.lostAt = time.Now()
 			ts.lost[t.Address] = t
+		} else {
+			t.remove()
 		}
 		t = nil
 	}
@@ -103,6 +105,7 @@ func (ts *targets) failed(t *target, unreachable bool) {
 	t.failedAt = time.Now()
 	if unreachable && ts.lost[t.Address] == t && len(ts.all) > 1 {
 		delete(ts.lost, t.Address)
+		t.remove()
 		ts.stale = true
 	}
 }
