@@ -294,8 +294,14 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 		Wait        string `json:"wait,omitempty"`
 		MaxAttempts int    `json:"max_attempts,omitempty"`
 		Ordered     bool   `json:"ordered,omitempty"`
-	}{r.limit, r.visibility.String(), durationText(uint64(wait.Milliseconds())), r.maxAttempts, r.ordered}
-	req.body, _ = json.Marshal(body) // cannot fail
+	}{Limit: r.limit, Visibility: r.visibility.String(), MaxAttempts: r.maxAttempts, Ordered: r.ordered}
+	until := time.Now().Add(wait)
+	req.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
+		// A retry waits only for the remaining time.
+		body.Wait = durationText(uint64(max(time.Until(until).Round(time.Millisecond), 0).Milliseconds()))
+		req.body, _ = json.Marshal(body) // cannot fail
+		return r.q.c.exchange(ctx, n, req, min(timeLeft(ctx), timeout))
+	}
 	var jobs []*trivetpb.Job
 	req.decode = func(a *answer) (err error) {
 		jobs, err = jobsOf(a)

@@ -263,3 +263,22 @@ func TestQueuesAreListedAcrossPages(t *testing.T) {
 		require.Equal(t, want, got)
 	})
 }
+
+func TestARetriedPollWaitsOnlyForTheRemainingTime(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		time.Sleep(2 * time.Second) // a new cluster delays writes until it has raised its feature level
+		q, began := c.Queue("q"), time.Now()
+		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/queues/q/receive"), trivettest.Times(2))
+		requireNoJob(t, q, 8*time.Second)
+		require.Less(t, time.Since(began), 10*time.Second) // virtual
+	})
+}
+
+func TestAMissingJobIsReportedAfterALostResponse(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		q := c.Queue("q")
+		enqueue(t, q, "")
+		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"))
+		requireError(t, q.Delete(t.Context(), "missing"), client.NotApplied, client.ErrJobNotFound)
+	})
+}

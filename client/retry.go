@@ -263,6 +263,7 @@ var finalProblems = map[string]bool{
 	"no_ttl":                 true,
 	"not_a_document":         true,
 	"job_lost":               true,
+	"not_found":              true,
 	"not_unique":             true,
 	"not_indexable":          true,
 	// Of a Compact, or of a Txn that reads an earlier revision.
