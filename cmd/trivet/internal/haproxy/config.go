@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"text/template"
@@ -78,8 +79,13 @@ func (s Settings) Write(w io.Writer) error {
 	}
 	host, port, err := net.SplitHostPort(s.Bind)
 	first, perr := strconv.Atoi(port)
-	if err != nil || perr != nil {
+	switch {
+	case err != nil || perr != nil:
 		return fmt.Errorf("%q is not HOST:PORT", s.Bind)
+	case strings.ContainsFunc(host, endsWord):
+		return fmt.Errorf("HAProxy cannot parse the host of the address %q", s.Bind)
+	case first < 1 || first > 65536-len(s.Backends):
+		return fmt.Errorf("each pool needs a port between 1 and 65535, counting up from %q", s.Bind)
 	}
 	s.Key, s.Wait = canonicalKey(s.Key), s.Key != "" && (s.Wait || s.RetryBroken)
 	type section struct {
@@ -88,6 +94,9 @@ func (s Settings) Write(w io.Writer) error {
 	}
 	var sections []section
 	for i, b := range s.Backends {
+		if slices.ContainsFunc(s.Backends[:i], func(other Backend) bool { return other.Name == b.Name }) {
+			return fmt.Errorf("in a generated configuration, each pool needs a backend of its own, but two use %s", b.Name)
+		}
 		bind := net.JoinHostPort(host, strconv.Itoa(first+i))
 		sections = append(sections, section{b, bind, filepath.Join(s.MapDir, b.Pool+".map"), s.routeAddress(b), slotsLine(b.Prefix, strconv.Itoa(s.Slots))})
 	}

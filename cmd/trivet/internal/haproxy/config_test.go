@@ -24,6 +24,8 @@ func TestConfigurations(t *testing.T) {
 		"by key":   func(s *Settings) { s.Key = "path,field(3,/)" },
 		"repeated": func(s *Settings) { s.RetryBroken, s.Key = true, "req.hdr(X-Key)" },
 		"waiting":  func(s *Settings) { s.Wait, s.Key = true, "src" },
+		"query":    func(s *Settings) { s.Key = "pathq" },
+		"hashed":   func(s *Settings) { s.Key = "base32" },
 		"several": func(s *Settings) {
 			s.Backends = append(s.Backends[:1:1], Backend{Pool: "q.1-x", Name: "q.1-x", Prefix: "q"})
 			s.Key = "req.hdr(X-Key)"
@@ -41,6 +43,9 @@ func TestConfigurations(t *testing.T) {
 func TestSettingsThatCannotWork(t *testing.T) {
 	for says, change := range map[string]func(*Settings){
 		"not HOST:PORT":          func(s *Settings) { s.Bind = "nowhere" },
+		"host of the address":    func(s *Settings) { s.Bind = "127.0.0.1 #:80" },
+		"between 1 and 65535":    func(s *Settings) { s.Bind, s.Backends = "127.0.0.1:65535", []Backend{{Name: "a"}, {Name: "b"}} },
+		"backend of its own":     func(s *Settings) { s.Backends = []Backend{{"a", "shop", "a"}, {"b", "shop", "b"}} },
 		"such as /healthz":       func(s *Settings) { s.Health = "" },
 		"without spaces":         func(s *Settings) { s.Socket = "/my files/a.sock" },
 		"requires a routing key": func(s *Settings) { s.Key, s.Wait = "", true },
@@ -49,8 +54,10 @@ func TestSettingsThatCannotWork(t *testing.T) {
 		"control character":      func(s *Settings) { s.Key += "\r" },
 	} {
 		s := Settings{Socket: "/a.sock", MapDir: "/maps", Bind: "127.0.0.1:80", Health: "/healthz", Key: "path", HealthTimeout: time.Second}
-		require.NoError(t, s.Write(io.Discard))
-		change(&s)
-		require.ErrorContains(t, s.Write(io.Discard), says)
+		t.Run(says, func(t *testing.T) {
+			require.NoError(t, s.Write(io.Discard))
+			change(&s)
+			require.ErrorContains(t, s.Write(io.Discard), says)
+		})
 	}
 }

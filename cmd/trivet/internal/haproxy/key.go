@@ -6,7 +6,7 @@ var (
 	// headerKey matches req.hdr without an occurrence, which returns only the text after the last comma.
 	headerKey = regexp.MustCompile(`^(?:req\.)?hdr\(([^,()]+)\)`)
 	// pathKey and queryKey match a part of the URL, which HAProxy does not decode.
-	pathKey  = regexp.MustCompile(`^(?:path|base)(?:,(?:field|word)\([^()]*\))*`)
+	pathKey  = regexp.MustCompile(`^(?:path|base)\b(?:,(?:field|word)\([^()]*\))*`)
 	queryKey = regexp.MustCompile(`^(?:urlp|url_param)\([^()]*\)`)
 	decodes  = regexp.MustCompile(`,url_dec\b`)
 )
