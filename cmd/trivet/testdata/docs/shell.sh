@@ -49,8 +49,8 @@ wait() {
   [ $# = 0 ] || builtin wait "$@"
 }
 
-# An answer that is an error fails. The file answers has them too where they go into a variable. A
-# watch (-N) ends once it has begun.
+# An error response fails, unless a comment in the example shows its status and body. Responses are
+# also appended to the file answers, in case they go into a variable. A watch (-N) ends once it has begun.
 curl() {
   if [[ " $* " == *" -N "* ]]; then
     command curl -sS --fail-with-body "$@" >watch.out 2>&1 &
@@ -58,11 +58,17 @@ curl() {
     kill $!
     return
   fi
-  command curl -sS --fail-with-body "$@" | tee -a answers || { echo "failed: curl $*" >&2; exit 1; }
+  command curl -sS --fail-with-body "$@" | tee -a answers || shown_error $? || { echo "failed: curl $*" >&2; exit 1; }
+}
+
+# shown_error takes curl's exit status, which is 22 for an error response.
+shown_error() {
+  [ "$1" = 22 ] && [[ $(tail -n 1 answers) =~ \"status\":(4[0-9][0-9]) ]] && grep -q "# ${BASH_REMATCH[1]} {" "$current_task"
 }
 
 while read -r how file; do
   : >answers
+  current_task=$PWD/$file
   case $how in
     run) . "./$file" >"$file.out" 2>&1 </dev/null ;;
     try) (. "./$file") >"$file.out" 2>&1 </dev/null || : ;;
