@@ -71,8 +71,8 @@ type IndexInfo struct {
 	Scanned, Total uint64
 }
 
-// CreateIndex is [Client.DeclareIndex] followed by [Client.AwaitIndex]. It is idempotent, so a
-// program can call it at every start.
+// CreateIndex is [Client.DeclareIndex] followed by [Client.AwaitIndex]. It is idempotent, so it
+// can run at every deployment. A service without an admin token calls only AwaitIndex.
 func (c *Client) CreateIndex(ctx context.Context, name string, spec IndexSpec) (IndexInfo, error) {
 	if err := c.DeclareIndex(ctx, name, spec); err != nil {
 		return IndexInfo{}, err

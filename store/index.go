@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -246,13 +247,39 @@ func (x *index) violation(values string) trivetpb.Code {
 func (a *applier) violatesIndex() *trivetpb.Problem {
 	for _, change := range a.indexChanges {
 		if reason := change.index.violation(change.new); reason != trivetpb.Code_OK {
-			name := change.index.spec.Name
-			p := problemf(trivetpb.Code_BAD_REQUEST, "unique index %q rejects key %q: %s", name, change.chain.Key(), indexFailures[reason])
+			name, why := change.index.spec.Name, indexFailures[reason]
+			if reason == trivetpb.Code_NOT_INDEXABLE {
+				why = change.index.whyUnindexable(change.chain.Newest().Bytes())
+			}
+			p := problemf(trivetpb.Code_BAD_REQUEST, "unique index %q rejects key %q: %s", name, change.chain.Key(), why)
 			p.Reason, p.Index = reason, name
 			return p
 		}
 	}
 	return nil
+}
+
+// whyUnindexable explains why valuesOf returns unindexable for a document.
+func (def *indexDefinition) whyUnindexable(text []byte) string {
+	var d jsondoc.Document
+	if !d.Parse(text) {
+		return "the value is not " + validDocument
+	}
+	for i, f := range def.spec.Fields {
+		if value := d.Get(def.fields[i]); value != nil && !jsondoc.IsNull(value) {
+			if _, ok := appendValue(nil, f, value); !ok {
+				return fmt.Sprintf("field %q must be %s", f.Field, fieldTypes[f.Type])
+			}
+		}
+	}
+	return fmt.Sprintf("the indexed fields exceed %d bytes", MaxIndexedBytes)
+}
+
+var fieldTypes = [...]string{
+	trivetpb.IndexField_TEXT:    "a string",
+	trivetpb.IndexField_DECIMAL: "a number or numeric string of at most 38 digits",
+	trivetpb.IndexField_BOOLEAN: "true or false",
+	trivetpb.IndexField_TIME:    `an RFC 3339 time such as "2026-01-02T03:04:05Z"`,
 }
 
 var indexFailures = map[trivetpb.Code]string{

@@ -102,7 +102,7 @@ func TestIndexQueries(t *testing.T) {
 	}
 	page, _ := v.Query("price", IndexQuery{Equal: book, Limit: 2})
 	require.Equal(t, []string{"i/c", "i/d"}, queryKeys(t, view(t, restored(t, s), 0), "price", IndexQuery{Equal: book, After: page.Next}), "the position outlives its document")
-	for detail, q := range map[string]IndexQuery{"type text": {Start: []byte("1")}, "restricts 3": {Equal: append(book, book...), End: book[0]}, "after": {After: []byte{9}}} {
+	for detail, q := range map[string]IndexQuery{"must be a string": {Start: []byte("1")}, "restricts 3": {Equal: append(book, book...), End: book[0]}, "after": {After: []byte{9}}} {
 		_, p := v.Query("price", q)
 		require.Contains(t, p.GetDetail(), detail)
 	}
@@ -114,6 +114,9 @@ func TestAUniqueIndexAllowsSwaps(t *testing.T) {
 	p := refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(patchOp("u/2", `{"e":"a"}`)))
 	require.Equal(t, []any{trivetpb.Code_NOT_UNIQUE, "email"}, []any{p.Cause(), p.Index})
 	require.NotContains(t, p.Detail, "secret")
+	for value, why := range map[string]string{"{": "not valid JSON", `{"e":1}`: `"/e" must be a string`, `{"e":"` + strings.Repeat("x", MaxIndexedBytes+1) + `"}`: "exceed 1024 bytes"} {
+		require.Contains(t, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(putOp("u/3", value))).Detail, why)
+	}
 	fine(t, s, 0, opCommand(txnOp(patchOp("u/2", `{"e":"a"}`), patchOp("u/secret", `{"e":"b"}`))))
 }
 

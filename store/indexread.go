@@ -151,7 +151,7 @@ func (x *index) bounds(q IndexQuery) (from, to indexEntry, p *trivetpb.Problem) 
 				return string(encoded)
 			}
 		}
-		p = problemf(trivetpb.Code_BAD_REQUEST, "field %q has the type %s, which the value %.100q does not match", f.Field, strings.ToLower(f.Type.String()), text)
+		p = problemf(trivetpb.Code_BAD_REQUEST, "the value for field %q must be %s", f.Field, fieldTypes[f.Type])
 		return ""
 	}
 	equal := ""

@@ -88,7 +88,7 @@ func TestQueryingAnIndex(t *testing.T) {
 	run("", "1.5", "", "")
 	p.until(`document.body.textContent.includes('Enter a value for /kind too') && ` + rows + `.length === 0`)
 	run("book", "cheap", "", "")
-	p.until(`document.body.textContent.includes('has the type decimal')`)
+	p.until(`document.body.textContent.includes('must be a number')`)
 	run("book", "", "60", "")
 	p.until(rows + `.length === 10`)
 
