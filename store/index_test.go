@@ -108,6 +108,17 @@ func TestIndexQueries(t *testing.T) {
 	}
 }
 
+func TestAnIndexPageIsBounded(t *testing.T) {
+	s := dataStore(t)
+	fine(t, s, 0, createIndex(indexSpec("a", "k", false, "/a")))
+	for _, key := range []string{"k1", "k2"} {
+		do(t, s, putOp(key, `{"a":""}`+strings.Repeat(" ", maxPageBytes/2)))
+	}
+	page, _ := view(t, s, 0).Query("a", IndexQuery{})
+	require.Len(t, page.Items, 1)
+	require.Equal(t, []string{"k2"}, queryKeys(t, view(t, s, 0), "a", IndexQuery{After: page.Next}))
+}
+
 func TestAUniqueIndexAllowsSwaps(t *testing.T) {
 	s := dataStore(t)
 	fine(t, s, 0, createIndex(indexSpec("email", "u/", true, "/e")), opCommand(putOp("u/secret", `{"e":"a"}`)), opCommand(putOp("u/2", `{"e":"b"}`)))

@@ -84,12 +84,14 @@ type IndexQuery struct {
 }
 
 // IndexPage is a page of documents in index order, with ties in key order. It holds at most
-// MaxResultBytes.
+// 4 MiB of keys and values, or one item.
 type IndexPage struct {
 	Items []Item
 	// Next is nil on the last page.
 	Next []byte
 }
+
+const maxPageBytes = 4 << 20
 
 // Query reads a page of an index. The View must be of the revision that was current when it was
 // opened. The items' bytes must not be modified.
@@ -113,7 +115,7 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 	if p != nil {
 		return page, p
 	}
-	var size budget
+	bytes := 0
 	var last indexEntry
 	visit := func(e indexEntry) bool {
 		if compareEntries(e, to) >= 0 {
@@ -123,7 +125,8 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 			return !q.Reverse
 		}
 		found := v.at(e.chain)
-		if len(page.Items) == cmp.Or(q.Limit, DefaultRangeItems) || size.item(e.chain.Key(), found) != nil {
+		bytes += len(e.chain.Key()) + found.ValueLen()
+		if len(page.Items) == cmp.Or(q.Limit, DefaultRangeItems) || len(page.Items) > 0 && bytes > maxPageBytes {
 			page.Next = append(append(binary.AppendUvarint(nil, uint64(len(last.values))), last.values...), last.chain.Key()...)
 			return false
 		}
