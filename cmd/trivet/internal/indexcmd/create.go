@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -67,8 +68,22 @@ example on duplicates in a unique index. Drop a failed index before retrying.`,
 		default:
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "index %s is %s: %d entries, %d skipped\n", connect.Printable(name), info.State, info.Entries, info.Skipped)
 		}
+		warnIfNothingMatches(ctx, cmd.ErrOrStderr(), c, info)
 		return cli.AfterWrite(err)
 	})
+}
+
+// warnIfNothingMatches warns of an index that is empty although its prefix has keys. That is usually
+// a misspelled field, which would leave a unique index enforcing nothing.
+func warnIfNothingMatches(ctx context.Context, stderr io.Writer, c *client.Client, info client.IndexInfo) {
+	if info.State != client.IndexReady || info.Entries > 0 {
+		return
+	}
+	// The index exists, so a failed count must not fail the command.
+	if keys, err := c.Count(ctx, client.Prefix(info.Prefix)); err == nil && keys > 0 {
+		fmt.Fprintf(stderr, "trivet: warning: no document under %q matches %s: check the field names, which are case-sensitive, and their types\n",
+			info.Prefix, fieldsText(info.Fields))
+	}
 }
 
 // await waits for the build and shows its progress.
