@@ -30,7 +30,7 @@ func parseDuration(text string, least, most time.Duration) (ms uint64, wrong str
 	d, err := units.ParseDuration(text)
 	switch {
 	case err != nil:
-		return 0, `is no duration such as "10s", "1.5h" or "30d"`
+		return 0, `is not a duration such as "10s", "1.5h" or "30d"`
 	case d < least || d > most:
 		return 0, "must be from " + inWords(least) + " to " + inWords(most)
 	case d%time.Millisecond != 0:

@@ -126,7 +126,7 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 		{"PUT", in, `{"address":"h:1","id":"x"}`, `unknown field "id"`},
 		{"DELETE", in + "?token=0", "", "parameter token must be"},
 		{"POST", in + "/drain?wait=-1s", "", "parameter wait must be from 0s to 1h"},
-		{"POST", in + "/drain?wait=5", "", "parameter wait is no duration"},
+		{"POST", in + "/drain?wait=5", "", "parameter wait is not a duration"},
 		{"POST", in + "/drain", `{"wait":"1s"}`, "takes no body"},
 		{"POST", "/v1/pools/b/release", ``, "field partitions is missing"},
 		{"POST", "/v1/pools/b/release", `{"partitions":[{"partition":1}]}`, "partitions[0]: field token is missing"},

@@ -93,7 +93,7 @@ func (q *query) duration(name string) (time.Duration, bool, *trivetpb.Problem) {
 	}
 	d, err := units.ParseDuration(text)
 	if err != nil {
-		return 0, false, badRequest(`parameter %s is no duration such as "1.5s" or "200ms"`, name)
+		return 0, false, badRequest(`parameter %s is not a duration such as "1.5s" or "200ms"`, name)
 	}
 	if d <= 0 {
 		return 0, false, badRequest("parameter %s must be more than zero", name)

@@ -102,6 +102,9 @@ func TestIndexQueries(t *testing.T) {
 	}
 	page, _ := v.Query("price", IndexQuery{Equal: book, Limit: 2})
 	require.Equal(t, []string{"i/c", "i/d"}, queryKeys(t, view(t, restored(t, s), 0), "price", IndexQuery{Equal: book, After: page.Next}), "the position outlives its document")
+	fine(t, s, 0, createIndex(indexSpec("kind", "i/", false, "/kind")))
+	_, p := view(t, s, 0).Query("kind", IndexQuery{After: page.Next})
+	require.Contains(t, p.GetDetail(), `a page of index "kind"`)
 	for detail, q := range map[string]IndexQuery{"must be a string": {Start: []byte("1")}, "restricts 3": {Equal: append(book, book...), End: book[0]}, "after": {After: []byte{9}}} {
 		_, p := v.Query("price", q)
 		require.Contains(t, p.GetDetail(), detail)

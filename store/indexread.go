@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"fmt"
@@ -115,7 +116,7 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 	if p != nil {
 		return page, p
 	}
-	bytes := 0
+	size := 0
 	var last indexEntry
 	visit := func(e indexEntry) bool {
 		if compareEntries(e, to) >= 0 {
@@ -125,9 +126,9 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 			return !q.Reverse
 		}
 		found := v.at(e.chain)
-		bytes += len(e.chain.Key()) + found.ValueLen()
-		if len(page.Items) == cmp.Or(q.Limit, DefaultRangeItems) || len(page.Items) > 0 && bytes > maxPageBytes {
-			page.Next = append(append(binary.AppendUvarint(nil, uint64(len(last.values))), last.values...), last.chain.Key()...)
+		size += len(e.chain.Key()) + found.ValueLen()
+		if len(page.Items) == cmp.Or(q.Limit, DefaultRangeItems) || len(page.Items) > 0 && size > maxPageBytes {
+			page.Next = append(append(binary.AppendUvarint(x.positionTag(), uint64(len(last.values))), last.values...), last.chain.Key()...)
 			return false
 		}
 		page.Items, last = append(page.Items, itemOf(e.chain.Key(), found)), e
@@ -140,6 +141,9 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 	}
 	return page, nil
 }
+
+// positionTag starts each Next, so that a position in another index is recognized.
+func (x *index) positionTag() []byte { return binary.BigEndian.AppendUint32(nil, uint32(x.digest)) }
 
 // bounds returns the exclusive bounds of a query's entries.
 func (x *index) bounds(q IndexQuery) (from, to indexEntry, p *trivetpb.Problem) {
@@ -171,11 +175,12 @@ func (x *index) bounds(q IndexQuery) (from, to indexEntry, p *trivetpb.Problem) 
 	if len(q.After) == 0 || p != nil {
 		return from, to, p
 	}
-	size, n := binary.Uvarint(q.After)
-	if n <= 0 || size > uint64(len(q.After)-n) || !strings.HasPrefix(keyString(q.After[n:][size:]), x.prefix) {
+	position, ours := bytes.CutPrefix(q.After, x.positionTag())
+	size, n := binary.Uvarint(position)
+	if !ours || n <= 0 || size > uint64(len(position)-n) {
 		return from, to, problemf(trivetpb.Code_BAD_REQUEST, `"after" is not the "next" of a page of index %q`, x.spec.Name)
 	}
-	after := indexEntry{string(q.After[n:][:size]), keyindex.NewChain(keyString(q.After[n:][size:]))}
+	after := indexEntry{string(position[n:][:size]), keyindex.NewChain(keyString(position[n:][size:]))}
 	if q.Reverse && compareEntries(after, to) < 0 {
 		to = after
 	} else if !q.Reverse && compareEntries(after, from) > 0 {
