@@ -25,7 +25,7 @@ func TestProblemTextsOfTheFirstLevelsStay(t *testing.T) {
 	texts := map[string]bool{}
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
-	for _, name := range files {
+	for _, name := range append(files, "internal/validate/known.go") {
 		if strings.HasSuffix(name, "_test.go") {
 			continue
 		}

@@ -30,7 +30,7 @@ A document whose field is missing or null has no entry.
 The exit status is 1 if the name has another definition or the build fails, for
 example on duplicates in a unique index. Drop a failed index before retrying.`,
 		Example: `  trivet index create email --prefix users/ --field /email:text-fold --unique
-  trivet index create price --prefix items/ --field /category --field /price:decimal`,
+  trivet index create price --prefix items/ --field /kind --field /price:decimal`,
 		Args: cli.TakesNames(1, 1),
 	}
 	cmd.Flags().StringVar(&spec.Prefix, "prefix", "", "key prefix of the documents")
