@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"runtime"
-	"strings"
 
 	"trivet/internal/jsondoc"
 	"trivet/store/internal/keyindex"
