@@ -215,5 +215,5 @@ func TestNamesOfTargets(t *testing.T) {
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", filepath.Join(t.TempDir(), "none"))
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(t.TempDir(), "none"))
 	_, err = Open("s3://b", Options{})
-	require.ErrorContains(t, err, "there are no credentials")
+	require.ErrorContains(t, err, "no S3 credentials")
 }
