@@ -39,7 +39,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 		}
 		defer s.anonymous.release(1)
 	}
-	method := (*s.methods)[r.URL.Path]
+	method := s.methods[r.URL.Path]
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	body := &grpcBody{

@@ -33,7 +33,7 @@ const slowRequest = time.Second
 // limitSlowRequest cancels a call whose request does not arrive in time, or for which there is no
 // memory. grpc-go does not report partial messages, so a slow request counts with the maximum size.
 func (s *Server) limitSlowRequest(ctx context.Context, info *tap.Info) (context.Context, error) {
-	if method, ok := (*s.methods)[info.FullMethodName]; !ok || method.IsClientStream {
+	if method, ok := s.methods[info.FullMethodName]; !ok || method.IsClientStream {
 		return ctx, nil
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -82,3 +82,5 @@ func soon(t testing.TB) context.Context {
 	t.Cleanup(cancel)
 	return ctx
 }
+
+var _ map[Server]bool // Server must stay comparable

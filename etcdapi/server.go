@@ -130,9 +130,7 @@ type Server struct {
 	// external serves clients, and internal the in-process connection. They are separate so that calls
 	// in flight can still use internal during a shutdown.
 	external, internal *grpc.Server
-	// methods is a pointer because Server was released as a comparable type.
-	methods *map[string]grpc.MethodInfo
-	http    *http.Server
+	http               *http.Server
 	// inside accepts the in-process connection used by the JSON gateway and the Lock and Election services.
 	inside   *bufconn.Listener
 	own      *grpc.ClientConn
@@ -140,7 +138,13 @@ type Server struct {
 	stopping chan struct{}
 	stopOnce sync.Once
 	// closeConns cancels open, which closes all client connections.
-	open       context.Context
+	open context.Context
+	*incomparable
+}
+
+// incomparable is behind a pointer because Server was released as a comparable type.
+type incomparable struct {
+	methods    map[string]grpc.MethodInfo
 	closeConns context.CancelFunc
 }
 
@@ -148,7 +152,8 @@ type Server struct {
 func New(node Node, cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
 	s := &Server{
-		node: node, cfg: cfg, gate: gate.New(node, cfg.RequireToken, cfg.Logger),
+		incomparable: new(incomparable),
+		node:         node, cfg: cfg, gate: gate.New(node, cfg.RequireToken, cfg.Logger),
 		// checkTxn enforces etcd's limit on operations. The translated request may have more.
 		limits:    store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
 		member:    idOf(node.ID()),
@@ -173,7 +178,7 @@ func New(node Node, cfg Config) (*Server, error) {
 	}
 	s.client = addCoordination(s.own, s.external, s.internal)
 	reflection.Register(s.external)
-	s.methods = new(methodsOf(s.external))
+	s.methods = methodsOf(s.external)
 	gateway, err := s.newGateway(context.Background(), s.own)
 	if err != nil {
 		return nil, errors.Join(err, s.own.Close())
