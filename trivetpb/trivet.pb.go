@@ -757,7 +757,7 @@ func (x SnapshotIndex_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotIndex_State.Descriptor instead.
 func (SnapshotIndex_State) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{85, 0}
 }
 
 type HelloReply_Code int32
@@ -813,7 +813,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{95, 0}
 }
 
 type MembershipRequest_Change int32
@@ -828,6 +828,8 @@ const (
 	MembershipRequest_MOVE MembershipRequest_Change = 5
 	// TRANSFER transfers leadership to id, or to the best candidate if id is empty.
 	MembershipRequest_TRANSFER MembershipRequest_Change = 6
+	// FINALIZE raises the feature level even if members hold it. id is empty.
+	MembershipRequest_FINALIZE MembershipRequest_Change = 7
 )
 
 // Enum value maps for MembershipRequest_Change.
@@ -840,6 +842,7 @@ var (
 		4: "DEMOTE",
 		5: "MOVE",
 		6: "TRANSFER",
+		7: "FINALIZE",
 	}
 	MembershipRequest_Change_value = map[string]int32{
 		"UNSPECIFIED": 0,
@@ -849,6 +852,7 @@ var (
 		"DEMOTE":      4,
 		"MOVE":        5,
 		"TRANSFER":    6,
+		"FINALIZE":    7,
 	}
 )
 
@@ -876,7 +880,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{120, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -5941,7 +5945,10 @@ type APIToken struct {
 	// join is set if the token lets one new member in, and allows nothing else.
 	Join bool `protobuf:"varint,9,opt,name=join,proto3" json:"join,omitempty"`
 	// used_by is who has used a join token; empty if nobody has.
-	UsedBy        []byte `protobuf:"bytes,10,opt,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
+	UsedBy []byte `protobuf:"bytes,10,opt,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
+	// certificate is the identity of the client certificates that authenticate as this token, such as
+	// "CN=web". Such a token has no secret, and its hash is derived from the identity. Level 7.
+	Certificate   string `protobuf:"bytes,11,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6044,6 +6051,13 @@ func (x *APIToken) GetUsedBy() []byte {
 		return x.UsedBy
 	}
 	return nil
+}
+
+func (x *APIToken) GetCertificate() string {
+	if x != nil {
+		return x.Certificate
+	}
+	return ""
 }
 
 // AccessRule grants a permission on resources of a kind by prefix. The longest matching prefix
@@ -6846,6 +6860,8 @@ type Settings struct {
 	HistoryRevisions uint64 `protobuf:"varint,2,opt,name=history_revisions,json=historyRevisions,proto3" json:"history_revisions,omitempty"`
 	// quota_bytes bounds the live data; 0 for no bound.
 	QuotaBytes uint64 `protobuf:"varint,3,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	// capacity is what the voters can hold. A marker without it leaves it unchanged. From level 7.
+	Capacity *Capacity `protobuf:"bytes,4,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	// level is the feature level (store/level.go). It never decreases.
 	Level         uint64 `protobuf:"varint,20,opt,name=level,proto3" json:"level,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6903,11 +6919,198 @@ func (x *Settings) GetQuotaBytes() uint64 {
 	return 0
 }
 
+func (x *Settings) GetCapacity() *Capacity {
+	if x != nil {
+		return x.Capacity
+	}
+	return nil
+}
+
 func (x *Settings) GetLevel() uint64 {
 	if x != nil {
 		return x.Level
 	}
 	return 0
+}
+
+// Capacity is the encoding of store.Capacity.
+type Capacity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	QuotaBytes    uint64                 `protobuf:"varint,1,opt,name=quota_bytes,json=quotaBytes,proto3" json:"quota_bytes,omitempty"`
+	HistoryBytes  uint64                 `protobuf:"varint,2,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`
+	MemoryBytes   uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	DiskBytes     uint64                 `protobuf:"varint,4,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	Automatic     bool                   `protobuf:"varint,5,opt,name=automatic,proto3" json:"automatic,omitempty"`
+	DiskFull      bool                   `protobuf:"varint,6,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	LimitedBy     string                 `protobuf:"bytes,7,opt,name=limited_by,json=limitedBy,proto3" json:"limited_by,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Capacity) Reset() {
+	*x = Capacity{}
+	mi := &file_trivet_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Capacity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Capacity) ProtoMessage() {}
+
+func (x *Capacity) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
+func (*Capacity) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *Capacity) GetQuotaBytes() uint64 {
+	if x != nil {
+		return x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *Capacity) GetHistoryBytes() uint64 {
+	if x != nil {
+		return x.HistoryBytes
+	}
+	return 0
+}
+
+func (x *Capacity) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *Capacity) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *Capacity) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
+}
+
+func (x *Capacity) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *Capacity) GetLimitedBy() string {
+	if x != nil {
+		return x.LimitedBy
+	}
+	return ""
+}
+
+// Resources describes a member's memory and disk. 0 means unknown.
+type Resources struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	MemoryBytes      uint64                 `protobuf:"varint,1,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	MemoryLimitBytes uint64                 `protobuf:"varint,2,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
+	DiskFreeBytes    uint64                 `protobuf:"varint,3,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	DiskSizeBytes    uint64                 `protobuf:"varint,4,opt,name=disk_size_bytes,json=diskSizeBytes,proto3" json:"disk_size_bytes,omitempty"`
+	// disk_room_bytes is the largest state, with its history, that the member can snapshot.
+	DiskRoomBytes uint64 `protobuf:"varint,5,opt,name=disk_room_bytes,json=diskRoomBytes,proto3" json:"disk_room_bytes,omitempty"`
+	// disk_full is true if the member cannot snapshot its current state.
+	DiskFull      bool `protobuf:"varint,6,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Resources) Reset() {
+	*x = Resources{}
+	mi := &file_trivet_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Resources) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Resources) ProtoMessage() {}
+
+func (x *Resources) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Resources.ProtoReflect.Descriptor instead.
+func (*Resources) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *Resources) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *Resources) GetMemoryLimitBytes() uint64 {
+	if x != nil {
+		return x.MemoryLimitBytes
+	}
+	return 0
+}
+
+func (x *Resources) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *Resources) GetDiskSizeBytes() uint64 {
+	if x != nil {
+		return x.DiskSizeBytes
+	}
+	return 0
+}
+
+func (x *Resources) GetDiskRoomBytes() uint64 {
+	if x != nil {
+		return x.DiskRoomBytes
+	}
+	return 0
+}
+
+func (x *Resources) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
 }
 
 type SnapshotRecord struct {
@@ -6934,7 +7137,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6946,7 +7149,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6959,7 +7162,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -7194,7 +7397,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7206,7 +7409,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7219,7 +7422,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -7328,7 +7531,7 @@ type SnapshotVersion struct {
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7340,7 +7543,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7353,7 +7556,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -7431,7 +7634,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7443,7 +7646,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7456,7 +7659,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -7485,7 +7688,8 @@ type SnapshotLease struct {
 	Lock []byte `protobuf:"bytes,5,opt,name=lock,proto3" json:"lock,omitempty"`
 	// pool is the pool whose instance holds the lease, if any.
 	Pool []byte `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`
-	// owner is the name of the API token that made the lease; empty for none.
+	// owner is the name of the API token that made the lease; empty for none. The leases of locks,
+	// instances and follower entries have one from level 7.
 	Owner string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
 	// delay marks the lease of a delayed job, which becomes ready when the lease ends. From level 7.
 	Delay         bool `protobuf:"varint,8,opt,name=delay,proto3" json:"delay,omitempty"`
@@ -7495,7 +7699,7 @@ type SnapshotLease struct {
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +7711,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +7724,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -7599,7 +7803,7 @@ type SnapshotIndex struct {
 
 func (x *SnapshotIndex) Reset() {
 	*x = SnapshotIndex{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7611,7 +7815,7 @@ func (x *SnapshotIndex) String() string {
 func (*SnapshotIndex) ProtoMessage() {}
 
 func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7624,7 +7828,7 @@ func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotIndex.ProtoReflect.Descriptor instead.
 func (*SnapshotIndex) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SnapshotIndex) GetSpec() *IndexSpec {
@@ -7695,7 +7899,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7707,7 +7911,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7720,7 +7924,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -7745,16 +7949,18 @@ func (x *SnapshotLock) GetQueue() []*SnapshotWaiter {
 }
 
 type SnapshotWaiter struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Waiter        *LockHolder            `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
-	DeadlineMs    uint64                 `protobuf:"varint,2,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Waiter     *LockHolder            `protobuf:"bytes,1,opt,name=waiter,proto3" json:"waiter,omitempty"`
+	DeadlineMs uint64                 `protobuf:"varint,2,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	// account is the token name that the wait is charged to; empty for none. From level 7.
+	Account       string `protobuf:"bytes,3,opt,name=account,proto3" json:"account,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7766,7 +7972,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7779,7 +7985,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -7794,6 +8000,13 @@ func (x *SnapshotWaiter) GetDeadlineMs() uint64 {
 		return x.DeadlineMs
 	}
 	return 0
+}
+
+func (x *SnapshotWaiter) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
 }
 
 // SnapshotSession is an open session; its answers follow.
@@ -7812,7 +8025,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7824,7 +8037,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7837,7 +8050,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -7900,7 +8113,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7912,7 +8125,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7925,7 +8138,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -7990,7 +8203,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8002,7 +8215,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8015,7 +8228,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -8067,7 +8280,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8079,7 +8292,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8092,7 +8305,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -8161,7 +8374,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8173,7 +8386,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8186,7 +8399,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -8255,7 +8468,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8267,7 +8480,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8280,7 +8493,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -8321,7 +8534,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8333,7 +8546,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8346,7 +8559,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -8465,7 +8678,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8477,7 +8690,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8490,7 +8703,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -8593,7 +8806,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8605,7 +8818,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8618,7 +8831,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -8672,7 +8885,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8684,7 +8897,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8697,7 +8910,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -8764,7 +8977,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8776,7 +8989,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8789,7 +9002,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -8843,7 +9056,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8855,7 +9068,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8868,7 +9081,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -8929,7 +9142,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8941,7 +9154,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8954,7 +9167,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -9015,7 +9228,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9027,7 +9240,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9040,7 +9253,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -9217,7 +9430,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9229,7 +9442,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9242,7 +9455,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -9410,7 +9623,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9422,7 +9635,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9435,7 +9648,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -9461,7 +9674,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9473,7 +9686,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9486,7 +9699,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -9529,7 +9742,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9541,7 +9754,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9554,7 +9767,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -9576,7 +9789,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9588,7 +9801,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9601,7 +9814,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -9635,7 +9848,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9647,7 +9860,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9660,7 +9873,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -9680,7 +9893,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9692,7 +9905,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9705,7 +9918,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -9729,7 +9942,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9741,7 +9954,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9754,7 +9967,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -9787,7 +10000,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9799,7 +10012,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9812,7 +10025,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -9840,7 +10053,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9852,7 +10065,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9865,7 +10078,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -9916,7 +10129,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9928,7 +10141,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9941,7 +10154,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -9979,7 +10192,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9991,7 +10204,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10004,7 +10217,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -10053,7 +10266,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10065,7 +10278,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10078,7 +10291,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -10165,8 +10378,12 @@ type MemberReply struct {
 	Leader string `protobuf:"bytes,20,opt,name=leader,proto3" json:"leader,omitempty"`
 	// resigned is true if the member is shutting down and refuses leadership.
 	Resigned bool `protobuf:"varint,10,opt,name=resigned,proto3" json:"resigned,omitempty"`
-	// level is the highest feature level that the member supports.
+	// level is the highest feature level that the leader may enable automatically.
 	Level uint64 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"`
+	// supported_level exceeds level if the member holds an upgrade. Older members omit it.
+	SupportedLevel uint64 `protobuf:"varint,40,opt,name=supported_level,json=supportedLevel,proto3" json:"supported_level,omitempty"`
+	// not_ready lists the reasons why the member cannot serve requests.
+	NotReady []string `protobuf:"bytes,41,rep,name=not_ready,json=notReady,proto3" json:"not_ready,omitempty"`
 	// configuration is the newest one in the member's log, in raft's encoding, and config_index its
 	// entry; only if it was asked for.
 	Configuration []byte `protobuf:"bytes,22,opt,name=configuration,proto3" json:"configuration,omitempty"`
@@ -10176,14 +10393,15 @@ type MemberReply struct {
 	// activity has the last minutes, oldest first; only if it was asked for.
 	Activity []*ActivitySample `protobuf:"bytes,25,rep,name=activity,proto3" json:"activity,omitempty"`
 	// progress is the member's own; absent while it is bootstrapping.
-	Progress      *Progress `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
+	Progress      *Progress  `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
+	Resources     *Resources `protobuf:"bytes,30,opt,name=resources,proto3" json:"resources,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10195,7 +10413,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10208,7 +10426,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -10281,6 +10499,20 @@ func (x *MemberReply) GetLevel() uint64 {
 	return 0
 }
 
+func (x *MemberReply) GetSupportedLevel() uint64 {
+	if x != nil {
+		return x.SupportedLevel
+	}
+	return 0
+}
+
+func (x *MemberReply) GetNotReady() []string {
+	if x != nil {
+		return x.NotReady
+	}
+	return nil
+}
+
 func (x *MemberReply) GetConfiguration() []byte {
 	if x != nil {
 		return x.Configuration
@@ -10316,6 +10548,13 @@ func (x *MemberReply) GetProgress() *Progress {
 	return nil
 }
 
+func (x *MemberReply) GetResources() *Resources {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
 // CertifyRequest requests an API certificate from a member with the CA key.
 type CertifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10328,7 +10567,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10340,7 +10579,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10353,7 +10592,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -10374,7 +10613,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10386,7 +10625,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10399,7 +10638,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -10431,7 +10670,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10443,7 +10682,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10456,7 +10695,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -10491,7 +10730,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10503,7 +10742,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10516,7 +10755,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -10556,7 +10795,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10568,7 +10807,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10581,7 +10820,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -10663,7 +10902,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10675,7 +10914,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10688,7 +10927,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -10752,7 +10991,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10764,7 +11003,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10777,7 +11016,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -11221,7 +11460,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
 	"partitions\x12\x16\n" +
-	"\x06tokens\x18\x03 \x03(\x04R\x06tokens\"\x8c\x02\n" +
+	"\x06tokens\x18\x03 \x03(\x04R\x06tokens\"\xae\x02\n" +
 	"\bAPIToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x12\n" +
@@ -11235,7 +11474,8 @@ const file_trivet_proto_rawDesc = "" +
 	"deadlineMs\x12\x12\n" +
 	"\x04join\x18\t \x01(\bR\x04join\x12\x17\n" +
 	"\aused_by\x18\n" +
-	" \x01(\fR\x06usedBy\"\xd7\x01\n" +
+	" \x01(\fR\x06usedBy\x12 \n" +
+	"\vcertificate\x18\v \x01(\tR\vcertificate\"\xd7\x01\n" +
 	"\n" +
 	"AccessRule\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.trivet.v1.AccessRule.KindR\x04kind\x12\x16\n" +
@@ -11299,14 +11539,33 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04seed\x18\x03 \x01(\x04R\x04seed\x12\x18\n" +
 	"\acluster\x18\x04 \x01(\tR\acluster\x12\x1f\n" +
 	"\vunix_micros\x18\x05 \x01(\x04R\n" +
-	"unixMicros\"\x8d\x01\n" +
+	"unixMicros\"\xbe\x01\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"history_ms\x18\x01 \x01(\x04R\thistoryMs\x12+\n" +
 	"\x11history_revisions\x18\x02 \x01(\x04R\x10historyRevisions\x12\x1f\n" +
 	"\vquota_bytes\x18\x03 \x01(\x04R\n" +
-	"quotaBytes\x12\x14\n" +
-	"\x05level\x18\x14 \x01(\x04R\x05level\"\xba\x05\n" +
+	"quotaBytes\x12/\n" +
+	"\bcapacity\x18\x04 \x01(\v2\x13.trivet.v1.CapacityR\bcapacity\x12\x14\n" +
+	"\x05level\x18\x14 \x01(\x04R\x05level\"\xec\x01\n" +
+	"\bCapacity\x12\x1f\n" +
+	"\vquota_bytes\x18\x01 \x01(\x04R\n" +
+	"quotaBytes\x12#\n" +
+	"\rhistory_bytes\x18\x02 \x01(\x04R\fhistoryBytes\x12!\n" +
+	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x04 \x01(\x04R\tdiskBytes\x12\x1c\n" +
+	"\tautomatic\x18\x05 \x01(\bR\tautomatic\x12\x1b\n" +
+	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\x12\x1d\n" +
+	"\n" +
+	"limited_by\x18\a \x01(\tR\tlimitedBy\"\xf1\x01\n" +
+	"\tResources\x12!\n" +
+	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\x12,\n" +
+	"\x12memory_limit_bytes\x18\x02 \x01(\x04R\x10memoryLimitBytes\x12&\n" +
+	"\x0fdisk_free_bytes\x18\x03 \x01(\x04R\rdiskFreeBytes\x12&\n" +
+	"\x0fdisk_size_bytes\x18\x04 \x01(\x04R\rdiskSizeBytes\x12&\n" +
+	"\x0fdisk_room_bytes\x18\x05 \x01(\x04R\rdiskRoomBytes\x12\x1b\n" +
+	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\"\xba\x05\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.trivet.v1.SnapshotHeaderH\x00R\x06header\x126\n" +
 	"\aversion\x18\x02 \x01(\v2\x1a.trivet.v1.SnapshotVersionH\x00R\aversion\x120\n" +
@@ -11380,11 +11639,12 @@ const file_trivet_proto_rawDesc = "" +
 	"\fSnapshotLock\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12-\n" +
 	"\x06holder\x18\x02 \x01(\v2\x15.trivet.v1.LockHolderR\x06holder\x12/\n" +
-	"\x05queue\x18\x03 \x03(\v2\x19.trivet.v1.SnapshotWaiterR\x05queue\"`\n" +
+	"\x05queue\x18\x03 \x03(\v2\x19.trivet.v1.SnapshotWaiterR\x05queue\"z\n" +
 	"\x0eSnapshotWaiter\x12-\n" +
 	"\x06waiter\x18\x01 \x01(\v2\x15.trivet.v1.LockHolderR\x06waiter\x12\x1f\n" +
 	"\vdeadline_ms\x18\x02 \x01(\x04R\n" +
-	"deadlineMs\"\x95\x01\n" +
+	"deadlineMs\x12\x18\n" +
+	"\aaccount\x18\x03 \x01(\tR\aaccount\"\x95\x01\n" +
 	"\x0fSnapshotSession\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x1f\n" +
@@ -11594,7 +11854,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05leads\x18\b \x01(\bR\x05leads\x12\x12\n" +
 	"\x04term\x18\t \x01(\x04R\x04term\x12\x16\n" +
 	"\x06silent\x18\n" +
-	" \x03(\tR\x06silent\"\xd7\x03\n" +
+	" \x03(\tR\x06silent\"\xd1\x04\n" +
 	"\vMemberReply\x12\x10\n" +
 	"\x03api\x18\x01 \x01(\tR\x03api\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
@@ -11608,12 +11868,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06leader\x18\x14 \x01(\tR\x06leader\x12\x1a\n" +
 	"\bresigned\x18\n" +
 	" \x01(\bR\bresigned\x12\x14\n" +
-	"\x05level\x18\x15 \x01(\x04R\x05level\x12$\n" +
+	"\x05level\x18\x15 \x01(\x04R\x05level\x12'\n" +
+	"\x0fsupported_level\x18( \x01(\x04R\x0esupportedLevel\x12\x1b\n" +
+	"\tnot_ready\x18) \x03(\tR\bnotReady\x12$\n" +
 	"\rconfiguration\x18\x16 \x01(\fR\rconfiguration\x12!\n" +
 	"\fconfig_index\x18\x17 \x01(\x04R\vconfigIndex\x12\x12\n" +
 	"\x04etcd\x18\x18 \x01(\tR\x04etcd\x125\n" +
 	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
-	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\"*\n" +
+	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x122\n" +
+	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\"*\n" +
 	"\x0eCertifyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\"J\n" +
 	"\fCertifyReply\x12 \n" +
@@ -11625,7 +11888,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex\"5\n" +
 	"\tHashReply\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\x04R\x04hash\"\xd7\x02\n" +
+	"\x04hash\x18\x02 \x01(\x04R\x04hash\"\xe5\x02\n" +
 	"\x11MembershipRequest\x12;\n" +
 	"\x06change\x18\x01 \x01(\x0e2#.trivet.v1.MembershipRequest.ChangeR\x06change\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x12\n" +
@@ -11635,7 +11898,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ms\x18\x06 \x01(\x04R\ttimeoutMs\x12\x17\n" +
 	"\apass_on\x18\a \x01(\bR\x06passOn\x12\x10\n" +
-	"\x03key\x18\b \x01(\fR\x03key\"_\n" +
+	"\x03key\x18\b \x01(\fR\x03key\"m\n" +
 	"\x06Change\x12\x0f\n" +
 	"\vUNSPECIFIED\x10\x00\x12\a\n" +
 	"\x03ADD\x10\x01\x12\n" +
@@ -11645,7 +11908,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"\x06DEMOTE\x10\x04\x12\b\n" +
 	"\x04MOVE\x10\x05\x12\f\n" +
-	"\bTRANSFER\x10\x06\"\x86\x02\n" +
+	"\bTRANSFER\x10\x06\x12\f\n" +
+	"\bFINALIZE\x10\a\"\x86\x02\n" +
 	"\x0fMembershipReply\x12,\n" +
 	"\aproblem\x18\x01 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
@@ -11723,7 +11987,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 123)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 125)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -11816,51 +12080,53 @@ var file_trivet_proto_goTypes = []any{
 	(*RestoreAbort)(nil),          // 88: trivet.v1.RestoreAbort
 	(*Marker)(nil),                // 89: trivet.v1.Marker
 	(*Settings)(nil),              // 90: trivet.v1.Settings
-	(*SnapshotRecord)(nil),        // 91: trivet.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 92: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 93: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 94: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 95: trivet.v1.SnapshotLease
-	(*SnapshotIndex)(nil),         // 96: trivet.v1.SnapshotIndex
-	(*SnapshotLock)(nil),          // 97: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 98: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 99: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 100: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 101: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 102: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 103: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 104: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 105: trivet.v1.Hello
-	(*HelloReply)(nil),            // 106: trivet.v1.HelloReply
-	(*Progress)(nil),              // 107: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 108: trivet.v1.ProgressRecord
-	(*AppendRequest)(nil),         // 109: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 110: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 111: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 112: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 113: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 114: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 115: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 116: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 117: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 118: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 119: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 120: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 121: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 122: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 123: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 124: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 125: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 126: trivet.v1.MemberReply
-	(*CertifyRequest)(nil),        // 127: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 128: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 129: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 130: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 131: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 132: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 133: trivet.v1.ConfiguredMember
-	nil,                           // 134: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 135: trivet.v1.ProgressRecord.PeersEntry
+	(*Capacity)(nil),              // 91: trivet.v1.Capacity
+	(*Resources)(nil),             // 92: trivet.v1.Resources
+	(*SnapshotRecord)(nil),        // 93: trivet.v1.SnapshotRecord
+	(*SnapshotHeader)(nil),        // 94: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 95: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 96: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 97: trivet.v1.SnapshotLease
+	(*SnapshotIndex)(nil),         // 98: trivet.v1.SnapshotIndex
+	(*SnapshotLock)(nil),          // 99: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 100: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 101: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 102: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 103: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 104: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 105: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 106: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 107: trivet.v1.Hello
+	(*HelloReply)(nil),            // 108: trivet.v1.HelloReply
+	(*Progress)(nil),              // 109: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 110: trivet.v1.ProgressRecord
+	(*AppendRequest)(nil),         // 111: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 112: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 113: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 114: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 115: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 116: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 117: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 118: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 119: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 120: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 121: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 122: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 123: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 124: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 125: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 126: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 127: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 128: trivet.v1.MemberReply
+	(*CertifyRequest)(nil),        // 129: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 130: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 131: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 132: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 133: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 134: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 135: trivet.v1.ConfiguredMember
+	nil,                           // 136: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 137: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -11967,70 +12233,72 @@ var file_trivet_proto_depIdxs = []int32{
 	83,  // 101: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
 	9,   // 102: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
 	90,  // 103: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	92,  // 104: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	93,  // 105: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	94,  // 106: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	104, // 107: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	95,  // 108: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	97,  // 109: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	99,  // 110: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	100, // 111: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	101, // 112: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	102, // 113: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	103, // 114: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	75,  // 115: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	96,  // 116: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	90,  // 117: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	82,  // 118: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 119: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 120: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	31,  // 121: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	98,  // 122: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	31,  // 123: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	32,  // 124: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	69,  // 125: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	107, // 126: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	107, // 127: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	11,  // 128: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	134, // 129: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	107, // 130: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	107, // 131: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	135, // 132: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	107, // 133: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	107, // 134: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	110, // 135: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	114, // 136: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	116, // 137: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	118, // 138: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	120, // 139: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	124, // 140: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	122, // 141: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	129, // 142: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	131, // 143: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	127, // 144: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	115, // 145: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	117, // 146: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	119, // 147: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	121, // 148: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	126, // 149: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	123, // 150: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	130, // 151: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	132, // 152: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	128, // 153: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	32,  // 154: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 155: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 156: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	125, // 157: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	107, // 158: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	12,  // 159: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 160: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	133, // 161: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	107, // 162: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	163, // [163:163] is the sub-list for method output_type
-	163, // [163:163] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	91,  // 104: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
+	94,  // 105: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	95,  // 106: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	96,  // 107: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	106, // 108: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	97,  // 109: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	99,  // 110: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	101, // 111: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	102, // 112: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	103, // 113: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	104, // 114: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	105, // 115: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	75,  // 116: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	98,  // 117: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	90,  // 118: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	82,  // 119: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 120: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 121: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	31,  // 122: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	100, // 123: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	31,  // 124: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	32,  // 125: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	69,  // 126: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	109, // 127: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	109, // 128: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	11,  // 129: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	136, // 130: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	109, // 131: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	109, // 132: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	137, // 133: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	109, // 134: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	109, // 135: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	112, // 136: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	116, // 137: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	118, // 138: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	120, // 139: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	122, // 140: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	126, // 141: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	124, // 142: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	131, // 143: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	133, // 144: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	129, // 145: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	117, // 146: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	119, // 147: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	121, // 148: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	123, // 149: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	128, // 150: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	125, // 151: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	132, // 152: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	134, // 153: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	130, // 154: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	32,  // 155: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 156: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 157: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	127, // 158: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	109, // 159: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	92,  // 160: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	12,  // 161: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 162: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	135, // 163: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	109, // 164: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	165, // [165:165] is the sub-list for method output_type
+	165, // [165:165] is the sub-list for method input_type
+	165, // [165:165] is the sub-list for extension type_name
+	165, // [165:165] is the sub-list for extension extendee
+	0,   // [0:165] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -12103,7 +12371,7 @@ func file_trivet_proto_init() {
 		(*Command_IndexDrop)(nil),
 	}
 	file_trivet_proto_msgTypes[56].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[78].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[80].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
 		(*SnapshotRecord_Clock)(nil),
@@ -12118,7 +12386,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Token)(nil),
 		(*SnapshotRecord_Index)(nil),
 	}
-	file_trivet_proto_msgTypes[99].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[101].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -12129,7 +12397,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Membership)(nil),
 		(*PeerRequest_Certify)(nil),
 	}
-	file_trivet_proto_msgTypes[100].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[102].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -12146,7 +12414,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   123,
+			NumMessages:   125,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
