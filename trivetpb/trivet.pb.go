@@ -7389,10 +7389,14 @@ type SnapshotHeader struct {
 	HadTokens bool `protobuf:"varint,10,opt,name=had_tokens,json=hadTokens,proto3" json:"had_tokens,omitempty"`
 	// cluster is the ID of the cluster that the state belongs to. ancestors are the clusters that it
 	// was recovered or restored from, oldest first. From format 6.
-	Cluster       string   `protobuf:"bytes,11,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Ancestors     []string `protobuf:"bytes,12,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Cluster   string   `protobuf:"bytes,11,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Ancestors []string `protobuf:"bytes,12,rep,name=ancestors,proto3" json:"ancestors,omitempty"`
+	// compact_deletes are the keys deleted at compact_revision, unless compact_deletes_unknown is set.
+	// From format 6.
+	CompactDeletes        [][]byte `protobuf:"bytes,20,rep,name=compact_deletes,json=compactDeletes,proto3" json:"compact_deletes,omitempty"`
+	CompactDeletesUnknown bool     `protobuf:"varint,21,opt,name=compact_deletes_unknown,json=compactDeletesUnknown,proto3" json:"compact_deletes_unknown,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -7507,6 +7511,20 @@ func (x *SnapshotHeader) GetAncestors() []string {
 		return x.Ancestors
 	}
 	return nil
+}
+
+func (x *SnapshotHeader) GetCompactDeletes() [][]byte {
+	if x != nil {
+		return x.CompactDeletes
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetCompactDeletesUnknown() bool {
+	if x != nil {
+		return x.CompactDeletesUnknown
+	}
+	return false
 }
 
 // SnapshotVersion is one retained version of a key. A key's versions come
@@ -8106,7 +8124,9 @@ type SnapshotAnswer struct {
 	Result         *Result                `protobuf:"bytes,6,opt,name=result,proto3" json:"result,omitempty"`
 	// owner goes with an idempotency key: the name of the API token that it came with; empty for
 	// none.
-	Owner         string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
+	// token is the ID of that API token. From level 7.
+	Token         uint64 `protobuf:"varint,8,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8188,6 +8208,13 @@ func (x *SnapshotAnswer) GetOwner() string {
 		return x.Owner
 	}
 	return ""
+}
+
+func (x *SnapshotAnswer) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
 }
 
 // SnapshotUpload is a part of a snapshot file that is being restored.
@@ -11581,7 +11608,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\binstance\x18\v \x01(\v2\x1b.trivet.v1.SnapshotInstanceH\x00R\binstance\x12+\n" +
 	"\x05token\x18\f \x01(\v2\x13.trivet.v1.APITokenH\x00R\x05token\x120\n" +
 	"\x05index\x18\r \x01(\v2\x18.trivet.v1.SnapshotIndexH\x00R\x05indexB\b\n" +
-	"\x06record\"\xfb\x02\n" +
+	"\x06record\"\xdc\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12)\n" +
@@ -11598,7 +11625,9 @@ const file_trivet_proto_rawDesc = "" +
 	"had_tokens\x18\n" +
 	" \x01(\bR\thadTokens\x12\x18\n" +
 	"\acluster\x18\v \x01(\tR\acluster\x12\x1c\n" +
-	"\tancestors\x18\f \x03(\tR\tancestors\"\xfb\x01\n" +
+	"\tancestors\x18\f \x03(\tR\tancestors\x12'\n" +
+	"\x0fcompact_deletes\x18\x14 \x03(\fR\x0ecompactDeletes\x126\n" +
+	"\x17compact_deletes_unknown\x18\x15 \x01(\bR\x15compactDeletesUnknown\"\xfb\x01\n" +
 	"\x0fSnapshotVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
@@ -11652,7 +11681,7 @@ const file_trivet_proto_rawDesc = "" +
 	"deadlineMs\x12\x10\n" +
 	"\x03ack\x18\x04 \x01(\x04R\x03ack\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\bR\x04node\x12\x14\n" +
-	"\x05owner\x18\x06 \x01(\tR\x05owner\"\xe9\x01\n" +
+	"\x05owner\x18\x06 \x01(\tR\x05owner\"\xff\x01\n" +
 	"\x0eSnapshotAnswer\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12'\n" +
@@ -11661,7 +11690,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\vdeadline_ms\x18\x05 \x01(\x04R\n" +
 	"deadlineMs\x12)\n" +
 	"\x06result\x18\x06 \x01(\v2\x11.trivet.v1.ResultR\x06result\x12\x14\n" +
-	"\x05owner\x18\a \x01(\tR\x05owner\"u\n" +
+	"\x05owner\x18\a \x01(\tR\x05owner\x12\x14\n" +
+	"\x05token\x18\b \x01(\x04R\x05token\"u\n" +
 	"\x0eSnapshotUpload\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
