@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -235,7 +236,8 @@ func (f *Folder) makeAPI(ctx context.Context, names []string, elsewhere Sign) er
 // API returns an API certificate for these names, issuing one if necessary and possible.
 func (f *Folder) API(names []string) (*Server, error) {
 	if f.CA.Key != nil && f.untilRenewal(names, time.Now()) <= 0 {
-		if err := f.makeAPI(context.Background(), names, nil); err != nil {
+		// On a read-only mount the current certificate is better than none. Keep logs the error.
+		if err := f.makeAPI(context.Background(), names, nil); err != nil && !errors.Is(err, syscall.EROFS) {
 			return nil, err
 		}
 	}

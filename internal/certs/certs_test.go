@@ -81,14 +81,14 @@ func TestFoldersThatAreNotRight(t *testing.T) {
 			require.NoError(t, os.Rename(dir+"/other", dir+"/n1/n1"))
 		},
 		"/n1; if it may have been exposed, remove the member and add it again": func(t *testing.T, dir string) {
-			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o640))
+			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o660))
 		},
 		"/n1; if it may have been exposed, the cluster needs a new CA": func(t *testing.T, dir string) {
 			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o644))
 			require.NoError(t, os.Chmod(dir+"/n1/ca.key", 0o644))
 		},
 		"member.key is readable by other users": func(t *testing.T, dir string) {
-			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o640))
+			require.NoError(t, os.Chmod(dir+"/n1/member.key", 0o660))
 		},
 		"do not match": func(t *testing.T, dir string) {
 			require.NoError(t, os.Rename(dir+"/n2/member.key", dir+"/n1/member.key"))
@@ -318,4 +318,16 @@ func TestExistsIfItCannotBeRead(t *testing.T) {
 	file := filepath.Join(dir, "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	require.True(t, Exists(filepath.Join(file, "certs")))
+}
+
+func TestOnlyRootMayShareAKeyWithAGroup(t *testing.T) {
+	path := t.TempDir() + "/tls.key"
+	require.NoError(t, os.WriteFile(path, nil, 0o600))
+	root := os.Geteuid() == 0
+	for mode, accepted := range map[os.FileMode]bool{0o400: true, 0o440: root, 0o640: root, 0o660: false, 0o444: false} {
+		require.NoError(t, os.Chmod(path, mode))
+		_, err := readSecret(path)
+		require.Equal(t, accepted, err == nil, "%v: %v", mode, err)
+	}
+	require.False(t, isPrivate(0o440, false))
 }

@@ -161,13 +161,22 @@ func asPEM(path string, data []byte) ([]byte, error) {
 	return text, nil
 }
 
+// isPrivate reports whether a key file's permissions are strict enough. Root may share a key with a
+// group, which is how Kubernetes mounts a Secret for a process that does not run as root.
+func isPrivate(mode fs.FileMode, ownedByRoot bool) bool {
+	if ownedByRoot {
+		mode &^= 0o040
+	}
+	return mode&0o077 == 0
+}
+
 // readSecret reads a file that nobody else may read.
 func readSecret(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, explainRead(path, err)
 	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
+	if mode := info.Mode().Perm(); !isPrivate(mode, ownedByRoot(info)) {
 		mend := "chmod 600 " + path
 		if dir := filepath.Dir(path); KindOf(dir) == OfMember { // which has more secrets
 			mend = "chmod -R go= " + dir
