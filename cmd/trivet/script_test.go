@@ -318,7 +318,7 @@ func processOf(ts *testscript.TestScript, name string) *process {
 func signalNamed(name string) syscall.Signal {
 	return map[string]syscall.Signal{
 		"INT": syscall.SIGINT, "TERM": syscall.SIGTERM, "KILL": syscall.SIGKILL, "STOP": syscall.SIGSTOP, "CONT": syscall.SIGCONT,
-		"QUIT": syscall.SIGQUIT,
+		"QUIT": syscall.SIGQUIT, "HUP": syscall.SIGHUP,
 	}[name]
 }
 

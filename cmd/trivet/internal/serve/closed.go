@@ -77,7 +77,7 @@ func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func
 		if err != nil {
 			return nil, err
 		}
-		if err := f.fetchCerts(ctx, f.id, f.role.Value, f.hosts(""), endpoints, access, told); err != nil {
+		if err := f.fetchCerts(ctx, f.id, f.role.Value, f.hosts(&raftnode.Config{}), endpoints, access, told); err != nil {
 			return nil, err
 		}
 	}
@@ -92,15 +92,16 @@ func (f *serveFlags) openCerts(ctx context.Context, access joinAccess, told func
 	return folder, nil
 }
 
-// hosts returns the names and addresses under which callers may reach the API.
-func (f *serveFlags) hosts(advertisedAPI string) []string {
+// hosts returns the names and addresses that the API certificate must cover: those in the flags, and
+// those that cfg advertises once the listeners are open.
+func (f *serveFlags) hosts(cfg *raftnode.Config) []string {
 	hosts := append([]string{"localhost", "127.0.0.1", "::1"}, f.allowHost...)
-	for _, text := range []string{advertisedAPI, f.advertiseAPI} {
+	for _, text := range []string{cfg.AdvertiseAPI, cfg.AdvertiseEtcd, f.advertiseAPI, f.advertiseEtcd} {
 		if u, err := url.Parse(text); err == nil && u.Hostname() != "" {
 			hosts = append(hosts, u.Hostname())
 		}
 	}
-	for _, address := range []string{f.api, f.advertisePeer, f.peer} {
+	for _, address := range []string{f.api, f.etcd, f.advertisePeer, f.peer, cfg.AdvertisePeer} {
 		host, _, err := net.SplitHostPort(address)
 		if ip := net.ParseIP(host); err == nil && host != "" && (ip == nil || !ip.IsUnspecified()) {
 			hosts = append(hosts, host)
@@ -129,18 +130,9 @@ func (s security) certificate() httpapi.CertificateSource {
 
 // secure loads the security configuration and sets up peer TLS in cfg.
 func (f *serveFlags) secure(cfg *raftnode.Config, folder *certs.Folder) (s security, err error) {
-	s.hosts = f.hosts(cfg.AdvertiseAPI)
+	s.hosts = f.hosts(cfg)
 	if s.api, s.server, err = f.apiTLS(folder, s.hosts); err != nil {
 		return s, err
-	}
-	if f.auditLog != "" {
-		out := os.Stderr
-		if f.auditLog != "-" {
-			if out, err = os.OpenFile(f.auditLog, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600); err != nil {
-				return s, fmt.Errorf("--audit-log: %w", err)
-			}
-		}
-		s.audit = slog.New(slog.NewJSONHandler(out, nil))
 	}
 	if folder != nil {
 		s.authority = authority{folder}

@@ -117,6 +117,13 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		peer.Close()
 		return err
 	}
+	audit, closeAudit, err := openAuditLog(f.auditLog, f.hangups, log.With("node", f.id))
+	if err != nil {
+		peer.Close()
+		return err
+	}
+	defer closeAudit()
+	security.audit = audit
 	cfg.PeerListener = peer
 	cfg.Logger = log
 	if f.insecure {
@@ -201,7 +208,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	case <-node.Failed():
 		if len(f.join) > 0 && errors.Is(node.Err(), raftnode.ErrFoundCluster) {
 			log.Info("the cluster is already running; joining it", "node", f.id, "why", node.Err())
-			f.stop(log, server, node)
+			f.stop(log, server, node, 0)
 			return errJoinsInstead
 		}
 		if errors.Is(node.Err(), raftnode.ErrRemoved) {
@@ -221,7 +228,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
-		f.stop(log, server, node)
+		f.stop(log, server, node, f.shutdownDelay)
 		<-endSpans()
 	}()
 	select {
@@ -254,14 +261,15 @@ func untilSignal(ctx context.Context, signals <-chan os.Signal, step func(contex
 	}
 }
 
-// stop stops the member gracefully, if its time is enough for that.
-func (f *serveFlags) stop(log *slog.Logger, server *httpapi.Server, node *raftnode.Node) {
+// stop shuts the member down gracefully. It keeps serving, though not ready, for at least delay.
+func (f *serveFlags) stop(log *slog.Logger, server *httpapi.Server, node *raftnode.Node, delay time.Duration) {
 	// The order matters. First the leadership is handed over, while everything is still served:
 	// waiting writes go to the next leader, and none is refused. Meanwhile callers change to other
 	// members, between their requests. Then the API closes. The member closes last, because the
 	// remaining requests need the cluster.
-	ctx, cancel := context.WithTimeout(context.Background(), StopTime)
+	ctx, cancel := context.WithTimeout(context.Background(), delay+StopTime)
 	defer cancel()
+	delayed := time.After(delay)
 	left := make(chan struct{})
 	go func() {
 		defer close(left)
@@ -276,6 +284,7 @@ func (f *serveFlags) stop(log *slog.Logger, server *httpapi.Server, node *raftno
 		log.Warn("leadership transfer failed", "node", f.id, "error", err)
 	}
 	<-left
+	<-delayed
 	f.stopEtcd(ctx, log)
 	if err := server.Shutdown(ctx); err != nil {
 		log.Warn("aborted in-flight requests during shutdown", "node", f.id, "error", err)

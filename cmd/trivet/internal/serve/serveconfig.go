@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -52,12 +53,17 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 		return cfg, errors.New("--allow-host takes host names such as trivet.example, without a scheme or port")
 	case f.maxLockWaits < 1:
 		return cfg, errors.New("--max-lock-waits must be positive")
+	case f.shutdownDelay < 0:
+		return cfg, errors.New("--shutdown-delay must not be negative")
 	case f.logSlow < 0:
 		return cfg, errors.New("--log-slow must not be negative")
 	case f.history <= 0:
 		return cfg, errors.New("--history must be positive")
 	case f.noRestartStatus < 1 || f.noRestartStatus > 255:
 		return cfg, fmt.Errorf("--no-restart-status: %d is not between 1 and 255", f.noRestartStatus)
+	}
+	if err := cmp.Or(checkNewPath("data", f.data), checkNewPath("certs", f.certs), checkNewPath("audit-log", f.auditLog)); err != nil {
+		return cfg, err
 	}
 	if err := f.closedFlags.check(f.insecure, len(f.join) > 0); err != nil {
 		return cfg, err
@@ -87,6 +93,18 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 		}
 	}
 	return cfg, nil
+}
+
+// checkNewPath refuses to create a path with surrounding whitespace. That usually comes from an
+// environment file, and would make the member look as if it had lost its files.
+func checkNewPath(flag, path string) error {
+	if strings.TrimSpace(path) == path {
+		return nil
+	}
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("--%s: %q begins or ends with whitespace and does not exist: remove the whitespace, or create it first", flag, path)
+	}
+	return nil
 }
 
 // allowedHosts returns the names under which browsers may reach the API.

@@ -33,6 +33,7 @@ type serveFlags struct {
 	history                   time.Duration
 	logLevel, logFormat       *cli.Choice
 	logSlow                   time.Duration
+	shutdownDelay             time.Duration
 	otlp, pprof               string
 	insecure                  bool
 	directIO                  bool
@@ -44,6 +45,8 @@ type serveFlags struct {
 	listedAt string
 	// signals are those that the process gets, from its start on.
 	signals <-chan os.Signal
+	// hangups receives SIGHUP.
+	hangups <-chan os.Signal
 	// late is set if this first member has found that the cluster runs already.
 	late bool
 	// version is the version of this binary.
@@ -78,7 +81,9 @@ non-loopback address requires --certs or --insecure.
 
 On SIGTERM or SIGINT, the member reports draining on /readyz, transfers
 leadership, closes each connection after its next response, finishes in-flight
-requests and exits with status 0. A second signal stops it immediately.
+requests and exits with status 0. With --shutdown-delay, it keeps serving until
+load balancers have noticed. A second signal stops it immediately. SIGHUP
+reopens the audit log.
 
 If startup fails, it prints the file, address or flag at fault and exits with
 status 1. If restarting cannot help, because the member was removed or the data
@@ -124,7 +129,8 @@ and notifies systemd (Type=notify).`,
 	flags.Var(&f.maxRestore, "max-restore", "maximum size of a snapshot to restore; every member holds it in memory")
 	flags.IntVar(&f.maxLockWaits, "max-lock-waits", 4096, "maximum number of requests waiting for locks on this member")
 	flags.BoolVar(&f.httpFastPath, "http-fast-path", true, "serve common HTTP/1.1 requests without net/http, which saves CPU; if false, use net/http for all")
-	flags.StringSliceVar(&f.allowHost, "allow-host", nil, "host names that browsers may use, in addition to IP addresses, localhost and --advertise-api")
+	flags.StringSliceVar(&f.allowHost, "allow-host", nil, "additional host names, such as a load balancer's; browsers may use them, and the member's certificate covers them")
+	flags.DurationVar(&f.shutdownDelay, "shutdown-delay", 0, "time to keep serving after SIGTERM while reporting not ready")
 	f.logLevel = cli.ChoiceFlag(cmd, "log-level", "minimum log level", "info", "debug", "warn", "error")
 	f.logFormat = cli.ChoiceFlag(cmd, "log-format", "log format", "text", "json")
 	flags.DurationVar(&f.logSlow, "log-slow", time.Second, "log requests that take at least this long; 0 disables this")
@@ -136,7 +142,7 @@ and notifies systemd (Type=notify).`,
 	flags.StringVar(&f.tlsKey, "tls-key", "", "private key file for --tls-cert")
 	flags.StringVar(&f.clientCA, "client-ca", "", "CA file; clients must present a certificate signed by it, in addition to their token")
 	flags.StringVar(&f.joinTokenFile, "join-token-file", "", "file with a token from trivet token join, used to obtain certificates and join")
-	flags.StringVar(&f.auditLog, "audit-log", "", "file for a JSON log of administrative requests; - for standard error")
+	flags.StringVar(&f.auditLog, "audit-log", "", "file for a JSON log of administrative requests, reopened on SIGHUP; - for standard error")
 	flags.BoolVar(&f.insecure, "insecure", false, "allow non-loopback addresses without encryption or authentication")
 	flags.IntVar(&f.noRestartStatus, "no-restart-status", cli.ExitNo, "exit status if restarting cannot help: the member was removed, or the data directory belongs to another")
 	for _, name := range []string{"id", "data"} {
@@ -155,7 +161,10 @@ and notifies systemd (Type=notify).`,
 		signals := make(chan os.Signal, 2)
 		signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 		defer signal.Stop(signals)
-		f.signals, f.version = signals, cmd.Root().Version
+		hangups := make(chan os.Signal, 1)
+		signal.Notify(hangups, syscall.SIGHUP)
+		defer signal.Stop(hangups)
+		f.signals, f.hangups, f.version = signals, hangups, cmd.Root().Version
 		err := f.serve(cmd.Context(), cmd.ErrOrStderr())
 		if errors.Is(err, errJoinsInstead) {
 			f.late = true
