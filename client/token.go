@@ -31,6 +31,8 @@ type Token struct {
 	// Age is the time since the token was created. Remaining is the time until it expires, or 0 if
 	// it never does.
 	Age, Remaining time.Duration
+	// Certificate is the identity given to [Client.TokenBind], or empty if the token has a secret.
+	Certificate string
 }
 
 // TokenRule grants a permission on all names with a prefix. The longest matching prefix wins, and
@@ -75,24 +77,39 @@ type NewToken struct {
 // admin token. The client generates the secret and sends only its hash, so it cannot be retrieved
 // later. After [ErrUnknown], an unusable token may have been created; Tokens lists it.
 func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, created Token, err error) {
+	var random [32]byte
+	_, _ = rand.Read(random[:]) // never fails
+	secret, hash := apitoken.New(random)
+	if created, err = c.createToken(ctx, t, credentialJSON{Hash: hash}); err != nil {
+		return "", Token{}, err
+	}
+	return secret, created, nil
+}
+
+// TokenBind creates an API token without a secret, and binds it to a certificate identity: "CN=NAME",
+// "DNS=NAME" or "URI=URI". A request that has no token uses this one if its client certificate has
+// that name and was issued by a client CA of the member. An identity can be bound to one token at a
+// time, until [Client.TokenRevoke]. TokenBind requires an admin token.
+func (c *Client) TokenBind(ctx context.Context, identity string, t NewToken) (Token, error) {
+	return c.createToken(ctx, t, credentialJSON{Certificate: &identity})
+}
+
+func (c *Client) createToken(ctx context.Context, t NewToken, credential credentialJSON) (created Token, _ error) {
 	op := "create a token " + strconv.Quote(t.Name)
-	doc := newTokenJSON{Name: t.Name, Rules: []ruleJSON{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join}
+	doc := newTokenJSON{Name: t.Name, Rules: []ruleJSON{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join, credentialJSON: credential}
 	if t.TTL != 0 {
 		if e := checkTTL(op, t.TTL); e != nil {
-			return "", Token{}, e
+			return Token{}, e
 		}
 		doc.TTL = t.TTL.String()
 	}
 	for _, rule := range t.Rules {
 		sent, ok := rule.json()
 		if !ok {
-			return "", Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks or pools, not %q", string(rule.Of))
+			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks or pools, not %q", string(rule.Of))
 		}
 		doc.Rules = append(doc.Rules, sent)
 	}
-	var random [32]byte
-	_, _ = rand.Read(random[:]) // never fails
-	secret, doc.Hash = apitoken.New(random)
 	r := &request{op: op, method: http.MethodPost, path: tokensPath, write: true, wantsSession: true, kind: otherCall, key: op}
 	r.setJSON(doc)
 	r.decode = func(a *answer) (err error) {
@@ -100,9 +117,9 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 		return err
 	}
 	if err := c.do(ctx, r); err != nil {
-		return "", Token{}, err
+		return Token{}, err
 	}
-	return secret, created, nil
+	return created, nil
 }
 
 // Tokens returns all API tokens, sorted by ID. It requires an admin token.
@@ -196,7 +213,13 @@ type newTokenJSON struct {
 	Metrics bool       `json:"metrics"`
 	Join    bool       `json:"join"`
 	TTL     string     `json:"ttl,omitempty"`
-	Hash    string     `json:"hash"`
+	credentialJSON
+}
+
+// credentialJSON says how clients authenticate as a new token. One field is set.
+type credentialJSON struct {
+	Hash        string  `json:"hash,omitempty"`
+	Certificate *string `json:"certificate,omitempty"`
 }
 
 // ruleJSON is the JSON form of a rule. One of the prefixes is set: as text, or as base64 if it is no
@@ -258,6 +281,8 @@ type tokenJSON struct {
 	Remaining durationJSON `json:"remaining"`
 	Join      bool         `json:"join"`
 	UsedBy    string       `json:"used_by"`
+
+	Certificate string `json:"certificate"`
 }
 
 func (j *tokenJSON) token() (Token, error) {
@@ -266,7 +291,7 @@ func (j *tokenJSON) token() (Token, error) {
 	}
 	t := Token{
 		ID: j.ID, Name: j.Name, Admin: j.Admin, Metrics: j.Metrics, Join: j.Join, UsedBy: j.UsedBy,
-		Age: time.Duration(j.Age), Remaining: time.Duration(j.Remaining),
+		Age: time.Duration(j.Age), Remaining: time.Duration(j.Remaining), Certificate: j.Certificate,
 	}
 	for i := range j.Rules {
 		t.Rules = append(t.Rules, j.Rules[i].rule())

@@ -39,6 +39,9 @@ func trimBearer(text string) string {
 // caller authenticates a request. A nil token means unrestricted access to an unsecured member.
 func (s *Server) caller(ctx context.Context) (*access.Token, error) {
 	text := requestToken(ctx)
+	if identities := identitiesOf(ctx); text == "" && s.cfg.RequireToken && len(identities) > 0 {
+		return s.certificateCaller(ctx, identities)
+	}
 	if text == "" || !access.IsSecret(text) {
 		if !s.cfg.RequireToken {
 			return nil, nil

@@ -32,7 +32,7 @@ func (s *Server) routeGRPC(next http.Handler) http.Handler {
 
 // serveGRPC adds the limits that grpc.Server.ServeHTTP lacks.
 func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
-	if s.cfg.RequireToken && !s.hasKnownToken(r.Header) {
+	if s.cfg.RequireToken && !s.hasKnownToken(r) {
 		if !s.anonymous.take(1) {
 			rejectCall(w)
 			return
@@ -69,8 +69,12 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 }
 
 // hasKnownToken reports whether a request has a valid token, without consulting the cluster.
-func (s *Server) hasKnownToken(h http.Header) bool {
-	token, _ := s.gate.Identify(trimBearer(cmp.Or(h.Get("Token"), h.Get("Authorization"))), nil)
+func (s *Server) hasKnownToken(r *http.Request) bool {
+	if text := trimBearer(cmp.Or(r.Header.Get("Token"), r.Header.Get("Authorization"))); text != "" {
+		token, _ := s.gate.Identify(text, nil)
+		return token != nil
+	}
+	token, _ := s.gate.IdentifyCertificate(identitiesOf(r.Context()), nil)
 	return token != nil
 }
 

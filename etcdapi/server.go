@@ -13,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/reflection"
@@ -123,6 +124,8 @@ type Server struct {
 	watching, conns quota
 	metrics         *metrics
 	audited         *gate.Audit
+	// unboundCertificates limits the warnings about client certificates without a token.
+	unboundCertificates rate.Sometimes
 
 	// buffered counts the bytes of requests in memory, and anonymous the calls without a valid token.
 	buffered, anonymous quota
@@ -165,6 +168,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		stopping:  make(chan struct{}),
 		audited:   gate.NewAudit(cfg.Audit, node.ID()),
 	}
+	s.unboundCertificates.Interval = time.Minute
 	s.metrics = newMetrics(s)
 	s.open, s.closeConns = context.WithCancel(context.Background())
 	s.external, s.internal = s.newGRPCServer(s.nativeOptions()...), s.newGRPCServer()
@@ -187,7 +191,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		Handler:           s.routeGRPC(rejectBrowsers(s.limitBodies(gateway))),
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
-		Protocols: new(http.Protocols),
+		Protocols: new(http.Protocols), ConnContext: withIdentities,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, WriteByteTimeout: writeTimeout, MaxReadFrameSize: 16 << 10,
 			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: connWindowBytes,

@@ -7,6 +7,7 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/gate"
+	"trivet/internal/tlsconn"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -15,7 +16,8 @@ import (
 // Who sends a request, and what they may do.
 //
 // A caller shows an API token: `Authorization: Bearer tv1.…`. The tokens are in the replicated state.
-// So each node has them, and looks them up without asking anybody.
+// So each node has them, and looks them up without asking anybody. A request without that header uses
+// the token that is bound to its client certificate, if any.
 //
 //   - What a write needs is decided when it is applied (store/apitoken.go): every command carries the
 //     id of its caller's token (call.propose). A write that the token does not allow now is refused
@@ -80,8 +82,14 @@ func (c *call) findCaller(needs need) *trivetpb.Problem {
 	case p != nil:
 		return p
 	case text != "":
-		return c.identify(text, needs != needsNothing)
-	case !c.srv.cfg.RequireToken || needs == needsNothing:
+		return c.identify(text, nil, needs != needsNothing)
+	case !c.srv.cfg.RequireToken:
+		return nil
+	}
+	if identities := c.certificateIdentities(); len(identities) > 0 {
+		return c.identify("", identities, needs != needsNothing)
+	}
+	if needs == needsNothing {
 		return nil
 	}
 	if p := c.srv.gate.AwaitLevel(c.begin(), store.LevelTokens, "API tokens"); p != nil {
@@ -126,15 +134,31 @@ func (c *call) shownToken() (string, *trivetpb.Problem) {
 	return "", nil
 }
 
-// identify sets c.caller to the token with this text, or returns why there is none. With ask, it asks the
-// cluster about a token that this node does not know; a health check must not wait for that.
-func (c *call) identify(text string, ask bool) *trivetpb.Problem {
+// certificateIdentities returns the identities of the connection's client certificate, if any.
+func (c *call) certificateIdentities() []string {
+	if c.conn != nil {
+		if secured, ok := c.conn.Conn.(*tlsconn.Conn); ok {
+			return access.Identities(secured.ConnectionState())
+		}
+	}
+	return nil
+}
+
+// identify sets c.caller to the token with this text or, if it is empty, to the one bound to the
+// certificate identities. With ask, it asks the cluster about a token that this node does not know; a
+// health check must not wait for that.
+func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb.Problem) {
 	tokens := c.srv.gate.Tokens()
 	var begin func() context.Context
 	if ask {
 		begin = c.begin
 	}
-	found, p := c.srv.gate.Identify(text, begin)
+	var found *access.Token
+	if text != "" {
+		found, p = c.srv.gate.Identify(text, begin)
+	} else {
+		found, p = c.srv.gate.IdentifyCertificate(identities, begin)
+	}
 	if p != nil {
 		if p.Code == trivetpb.Code_OVERLOADED {
 			return c.overloaded(refusedTokens, p.Detail)
@@ -142,7 +166,7 @@ func (c *call) identify(text string, ask bool) *trivetpb.Problem {
 		return p
 	}
 	c.caller = found
-	if c.conn != nil && found != nil {
+	if c.conn != nil && found != nil && text != "" {
 		c.conn.identified.Store(&identified{c.r.Header["Authorization"][0], tokens, found})
 	}
 	return nil

@@ -26,10 +26,12 @@ const (
 	tokenJoin
 	tokenTTL
 	tokenHash
+	tokenCertificate
 )
 
 var tokenFields = []string{
 	tokenName: "name", tokenRules: "rules", tokenAdmin: "admin", tokenMetrics: "metrics", tokenJoin: "join", tokenTTL: "ttl", tokenHash: "hash",
+	tokenCertificate: "certificate",
 }
 
 // The indexes in ruleFields.
@@ -74,6 +76,10 @@ func tokenForm(create *trivetpb.TokenCreate) form {
 			token.Join, err = d.Bool()
 		case tokenTTL:
 			create.TtlMs, err = d.duration(minTTL, maxTTL)
+		case tokenCertificate:
+			if token.Certificate, err = d.Text(); err == nil && !access.IsIdentity(token.Certificate) {
+				err = d.Fail("must be CN=NAME, DNS=NAME or URI=URI")
+			}
 		case tokenHash:
 			var text string
 			if text, err = d.Text(); err != nil {
@@ -123,7 +129,7 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 }
 
 // createToken serves POST /v1/tokens. The answer has the secret, which nobody can read again. A caller
-// that sends a hash has made the secret itself.
+// that sends a hash has made the secret itself, and a token that is bound to a certificate has none.
 func (s *Server) createToken(c *call) *trivetpb.Problem {
 	create := &trivetpb.TokenCreate{Token: &trivetpb.APIToken{}}
 	given, p := c.readForm(tokenBytes, tokenForm(create))
@@ -134,7 +140,11 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 		return badRequest("rules cannot restrict an admin token: omit either admin or the rules")
 	}
 	secret := ""
-	if !given.Has(tokenHash) {
+	switch {
+	case given.Has(tokenHash):
+	case given.Has(tokenCertificate):
+		create.Token.Hash = access.IdentityHash(create.Token.Certificate)
+	default:
 		if c.id.key != "" || c.id.session != 0 {
 			return badRequest("a retry could not return the secret again: generate the secret yourself and send its hash, or omit Idempotency-Key and Trivet-Session")
 		}
@@ -251,6 +261,9 @@ func (s *Server) appendToken(b []byte, t *trivetpb.APIToken) []byte {
 	b = appendDuration(append(b, ']'), `,"age":`, max(clock, t.CreatedMs)-t.CreatedMs)
 	if t.DeadlineMs != 0 {
 		b = appendDuration(b, `,"remaining":`, max(clock, t.DeadlineMs)-clock)
+	}
+	if t.Certificate != "" {
+		b = appendText(append(b, ','), "certificate", t.Certificate)
 	}
 	if t.Join {
 		b = appendBool(b, `,"join":`, true)

@@ -22,10 +22,18 @@ const (
 	MaxAPITokenPrefixBytes = 4096
 	// maxUsedByBytes limits the name of who uses a join token.
 	maxUsedByBytes = 256
+	// maxCertificateBytes limits a certificate identity.
+	maxCertificateBytes = 1024
 )
 
 // LevelTokens is the first level that supports API tokens.
 const LevelTokens = 5
+
+// levelCertificates is the first level at which a token can be bound to a certificate identity.
+const (
+	levelCertificates   = 7
+	certificatesFeature = "certificate bindings"
+)
 
 // apiToken is an API token. Views have it too, so it is replaced and never changed.
 type apiToken struct {
@@ -218,9 +226,15 @@ func (a *applier) tokenCommand(c *trivetpb.Command, result *trivetpb.Result) *tr
 // tokenCreate adds a token. Whoever has lost the answer may send the same again: the id follows from
 // the hash.
 func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) *trivetpb.Problem {
+	if c.Token.Certificate != "" && a.settings.Level < levelCertificates {
+		return unknownBefore(certificatesFeature)
+	}
 	id := access.IDOf(c.Token.Hash)
 	if found, ok := a.apiTokens.get(id); ok {
 		if !sameToken(found.APIToken, c.Token) {
+			if found.Certificate != "" {
+				return problemf(trivetpb.Code_PRECONDITION_FAILED, "%s is already bound to token %s: revoke it first", found.Certificate, access.FormatID(id))
+			}
 			return problemf(trivetpb.Code_PRECONDITION_FAILED, "there is another token with the id %s: revoke it first", access.FormatID(id))
 		}
 		answerToken(result, found)
@@ -353,6 +367,21 @@ func checkAPIToken(m *trivetpb.APIToken) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "the prefixes of the token's rules have %d bytes together, and may have %d", bytes, MaxAPITokenPrefixBytes)
 	case m.Join && (m.Admin || m.Metrics || len(m.Rules) > 0):
 		return problemf(trivetpb.Code_BAD_REQUEST, "a join token lets a member in, and allows nothing else")
+	case m.Certificate != "":
+		return checkBinding(m)
+	}
+	return nil
+}
+
+// checkBinding checks a token that is bound to a certificate identity.
+func checkBinding(m *trivetpb.APIToken) *trivetpb.Problem {
+	switch {
+	case !access.IsIdentity(m.Certificate) || len(m.Certificate) > maxCertificateBytes || !isPlainText(m.Certificate):
+		return problemf(trivetpb.Code_BAD_REQUEST, "a certificate identity must be CN=NAME, DNS=NAME or URI=URI, with at most %d bytes", maxCertificateBytes)
+	case m.Join:
+		return problemf(trivetpb.Code_BAD_REQUEST, "a join token cannot be bound to a certificate")
+	case string(m.Hash) != string(access.IdentityHash(m.Certificate)):
+		return problemf(trivetpb.Code_BAD_REQUEST, "a token that is bound to a certificate has no secret: omit the hash")
 	}
 	return nil
 }
@@ -388,7 +417,7 @@ func (in *restReader) addAPIToken(m *trivetpb.APIToken) string {
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()):
 		return "a token has a field that is not known"
-	case in.rest.settings.Level < LevelTokens || !in.rest.hadAPITokens:
+	case in.rest.settings.Level < LevelTokens || !in.rest.hadAPITokens || m.Certificate != "" && in.rest.settings.Level < levelCertificates:
 		return "a token, of which the state knows nothing"
 	case checkAPIToken(m) != nil || m.Id != access.IDOf(m.Hash) || len(m.UsedBy) > maxUsedByBytes || (len(m.UsedBy) > 0 && !m.Join):
 		return "a token"

@@ -36,15 +36,7 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 	tokens := g.Tokens()
 	found := tokens.Find(id)
 	if found == nil && ask != nil {
-		// It may be new, and this node behind.
-		if !g.Open(tokens) && !g.unknownTokens.Allow() {
-			return nil, &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: "too many requests with unknown tokens: check yours, and retry in a second"}
-		}
-		ctx := ask()
-		if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
-			return nil, g.Problem(err, false)
-		}
-		if p := g.awaitFirstToken(ctx); p != nil {
+		if p := g.refreshTokens(ask); p != nil {
 			return nil, p
 		}
 		if tokens = g.Tokens(); g.Open(tokens) {
@@ -56,6 +48,48 @@ func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Toke
 		return nil, Unauthenticated("this cluster has no token %s: it was revoked, has expired, or belongs to another cluster; an admin can create one with trivet token create (or token join)", access.FormatID(id))
 	}
 	return found, nil
+}
+
+// IdentifyCertificate returns the token that is bound to one of a client certificate's identities; see
+// access.Identities. It uses ask as Identify does.
+func (g *Gate) IdentifyCertificate(identities []string, ask func() context.Context) (*access.Token, *trivetpb.Problem) {
+	bound := g.boundTo(identities)
+	if len(bound) != 1 && ask != nil {
+		if p := g.refreshTokens(ask); p != nil {
+			return nil, p
+		}
+		bound = g.boundTo(identities)
+	}
+	switch len(bound) {
+	case 0:
+		return nil, Unauthenticated("a token is missing, and none is bound to the client certificate %q: send a token, or have an admin run trivet token create --certificate", identities)
+	case 1:
+		return bound[0], nil
+	}
+	// With an order of precedence, revoking one binding would silently grant the permissions of the next.
+	return nil, Unauthenticated("the client certificate is ambiguous: both %q and %q are bound to tokens; have an admin revoke one", bound[0].Certificate, bound[1].Certificate)
+}
+
+func (g *Gate) boundTo(identities []string) (bound []*access.Token) {
+	tokens := g.Tokens()
+	for _, identity := range identities {
+		if t := tokens.Find(access.IDOf(access.IdentityHash(identity))); t != nil && t.Certificate == identity && !slices.Contains(bound, t) {
+			bound = append(bound, t)
+		}
+	}
+	return bound
+}
+
+// refreshTokens catches up with the cluster, which may have a token that this member does not know yet.
+func (g *Gate) refreshTokens(ask func() context.Context) *trivetpb.Problem {
+	if !g.Open(g.Tokens()) && !g.unknownTokens.Allow() {
+		return &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: "too many requests with unknown tokens: check yours, and retry in a second"}
+	}
+	ctx := ask()
+	if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
+		return g.Problem(err, false)
+	}
+	return g.awaitFirstToken(ctx)
 }
 
 // awaitFirstToken waits at a closed node until the cluster has had a token: the first one comes by itself.

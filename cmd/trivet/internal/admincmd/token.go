@@ -67,6 +67,8 @@ type tokenJSON struct {
 	Remaining string     `json:"remaining"`
 	Join      bool       `json:"join"`
 	UsedBy    string     `json:"used_by"`
+
+	Certificate string `json:"certificate,omitempty"`
 }
 
 // newTokenJSON is what POST /v1/tokens takes.
@@ -77,7 +79,9 @@ type newTokenJSON struct {
 	Metrics bool       `json:"metrics,omitempty"`
 	Join    bool       `json:"join,omitempty"`
 	TTL     string     `json:"ttl,omitempty"`
-	Hash    string     `json:"hash"`
+	Hash    string     `json:"hash,omitempty"`
+
+	Certificate string `json:"certificate,omitempty"`
 }
 
 func newTokenCreate() *cobra.Command {
@@ -89,10 +93,15 @@ identifies its holder. --read, --write and --none apply to key prefixes, and the
 longest match wins. The prefix "" matches all keys, and --write implies --read.
 
 Leases and sessions are shared by all tokens with the same NAME. To rotate a
-token, create another with that name, deploy it, and revoke the old one.`,
+token, create another with that name, deploy it, and revoke the old one.
+
+With --certificate, the token has no secret and its ID is printed. It applies to
+requests without a token whose client certificate has that name and was issued
+by the members' --client-ca.`,
 		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
   trivet token create web --read "" --none secrets/ --write carts/ --lock carts/
-  trivet token create prometheus --metrics`,
+  trivet token create prometheus --metrics
+  trivet token create kubernetes --certificate CN=kube-apiserver --admin`,
 		Args: cli.Takes(1, 1),
 	}
 	flags := cmd.Flags()
@@ -116,9 +125,13 @@ token, create another with that name, deploy it, and revoke the old one.`,
 	flags.BoolVar(&t.Admin, "admin", false, "grant all permissions, including membership, tokens and backups")
 	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
 	flags.StringVar(&t.TTL, "ttl", "", "token lifetime, such as 720h or 90d (default: no expiry)")
+	flags.StringVar(&t.Certificate, "certificate", "", "bind the token to client certificates with this identity: CN=NAME, DNS=NAME or URI=URI")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		t.Name = strings.TrimSpace(args[0])
+		if cmd.Flags().Changed("certificate") && !access.IsIdentity(t.Certificate) {
+			return cli.Failf(cli.ExitUsage, "--certificate: %q is not an identity: use CN=NAME, DNS=NAME or URI=URI", t.Certificate)
+		}
 		for _, g := range grants {
 			for _, prefix := range g.prefixes {
 				if strings.ContainsAny(prefix, "*,") {
@@ -159,6 +172,9 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown fun
 		}
 		t.TTL = ttl.String()
 	}
+	if t.Certificate != "" {
+		return bindToken(cmd, f, t)
+	}
 	var random [32]byte
 	_, _ = rand.Read(random[:]) // never fails
 	secret, hash := access.Secret(random)
@@ -187,6 +203,19 @@ func createToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON, shown fun
 			Token string `json:"token"`
 			tokenJSON
 		}{text, made})
+	})
+}
+
+// bindToken creates a token that is bound to a certificate identity, and prints its ID.
+func bindToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON) error {
+	body, err := json.Marshal(t)
+	if err != nil {
+		return err
+	}
+	var made tokenJSON
+	return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: body}, &made, func(out io.Writer) error {
+		_, err := fmt.Fprintln(out, made.ID)
+		return err
 	})
 }
 
@@ -291,6 +320,9 @@ func writeTokens(out io.Writer, tokens ...tokenJSON) error {
 		ends := t.Remaining
 		if ends == "" {
 			ends = "never"
+		}
+		if t.Certificate != "" {
+			t.Name += " (certificate " + t.Certificate + ")"
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", t.ID, t.Name, t.allows(), inWords(t.Age), inWords(ends))
 	}
