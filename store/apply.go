@@ -71,6 +71,8 @@ type applier struct {
 
 	// caller is the token of the current command; see findCaller.
 	caller *access.Token
+	// account is the token name that the current command is charged to; empty below levelFair.
+	account string
 	// session is the last one that a command named, named all that the entry has named.
 	session *session
 	named   []*session
@@ -88,6 +90,9 @@ type applier struct {
 // the same answer, even if guards, limits or its token would refuse it now.
 func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	a.findCaller(c)
+	if a.settings.Level >= levelFair {
+		a.account = a.ownerName()
+	}
 	first, problem := a.recall(c)
 	if first != nil {
 		replay(result, first)
@@ -280,6 +285,9 @@ func (a *applier) poolCommand(c *trivetpb.Command, result *trivetpb.Result) *tri
 
 // op executes one operation and writes its answer. The operation must have been checked.
 func (a *applier) op(op *trivetpb.Op, result *trivetpb.Result) (problem *trivetpb.Problem) {
+	if p := a.checkFollower(op); p != nil {
+		return p
+	}
 	switch op := op.Op.(type) {
 	case *trivetpb.Op_Put:
 		problem = a.put(op.Put, result)

@@ -19,7 +19,7 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 				return 0, p
 			}
 		}
-		return a.grantTTL(op.TtlMs, false), nil
+		return a.grantOwn(lease{ttlMS: op.TtlMs, owner: a.followerOwner(op.Key)}), nil
 	case op.Lease != 0:
 		l, p := a.findLease(op.Lease)
 		if p != nil {
@@ -40,8 +40,12 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 
 // grantTTL creates the lease of a key with a TTL, which ends with its last key or an undo.
 func (a *applier) grantTTL(ttlMS uint64, delay bool) uint64 {
-	id := a.drawID()
-	a.addLease(id, lease{ttlMS: ttlMS, deadlineMS: after(a.clockMS, ttlMS), own: true, delay: delay})
+	return a.grantOwn(lease{ttlMS: ttlMS, delay: delay})
+}
+
+func (a *applier) grantOwn(l lease) uint64 {
+	l.own = true
+	id := a.grant(l)
 	a.granted = append(a.granted, id)
 	return id
 }

@@ -30,10 +30,12 @@ type keyed struct {
 	result      *trivetpb.Result
 	// owner is the name of the API token that the key came with; empty if there was none.
 	owner string
+	// token is that token's ID; 0 below levelFair.
+	token uint64
 }
 
 func (k *keyed) hash() uint64 {
-	return mix(hashKeyed, textHash(k.key), textHash(string(k.fingerprint[:])), k.deadlineMS, k.bytes) + ownerHash(textHash(k.key), k.owner)
+	return mix(hashKeyed, textHash(k.key), textHash(string(k.fingerprint[:])), k.deadlineMS, k.bytes) + ownerHash(textHash(k.key)+k.token, k.owner)
 }
 
 // recall finds out whether a command was applied before under the same identity, and returns its
@@ -84,11 +86,24 @@ func (a *applier) recall(c *trivetpb.Command) (first *trivetpb.Result, problem *
 }
 
 func (a *applier) recallKeyed(c *trivetpb.Command) (first *trivetpb.Result, problem *trivetpb.Problem) {
-	k, ok := a.keys.Get(keyString(c.IdempotencyKey))
+	key := keyString(c.IdempotencyKey)
+	sameRequest := func(k *keyed) bool { return string(k.fingerprint[:]) == keyString(c.Fingerprint) }
+	k := a.callersKeyed(key)
+	if revoked := c.Token != 0 && a.caller == nil; revoked && a.settings.Level >= levelFair {
+		// The name is no longer known, and a retry must not be reported as not applied. The gate
+		// withholds the result.
+		k = a.anyKeyed(key, sameRequest)
+	} else if k == nil {
+		// A client whose token was revoked retries with its next one, which may have another name.
+		k = a.anyKeyed(key, func(k *keyed) bool {
+			_, valid := a.apiTokens.get(k.token)
+			return !valid && sameRequest(k)
+		})
+	}
 	switch {
-	case !ok:
+	case k == nil:
 		return nil, nil
-	case string(k.fingerprint[:]) != keyString(c.Fingerprint), a.caller != nil && !a.caller.Owns(k.owner):
+	case !sameRequest(k), a.caller != nil && !a.caller.Owns(k.owner):
 		return nil, problemf(trivetpb.Code_IDEMPOTENCY_KEY_REUSED, "the idempotency key came with another request before")
 	}
 	return k.result, nil
@@ -126,24 +141,28 @@ func (a *applier) roomForAnswer(s *session, bytes uint64) *trivetpb.Problem {
 	switch {
 	case s.bytes+bytes > most: // the Go client knows this refusal by its first four words
 		return problemf(trivetpb.Code_OVERLOADED, "the answers of session %d that were not acknowledged count %d bytes, and may count %d", s.id, s.bytes, most)
-	case !s.node && a.clientBytes+bytes > MaxAnswerBytes:
-		return problemf(trivetpb.Code_OVERLOADED, "the answers of all sessions that were not acknowledged count %d bytes, and may count %d", a.clientBytes, MaxAnswerBytes)
+	case !s.node && !a.fits(sharedAnswerBytes, s.owner, bytes):
+		return a.blame(sharedAnswerBytes, s.owner, problemf(trivetpb.Code_OVERLOADED,
+			"the answers of all sessions that were not acknowledged count %d bytes, and may count %d", a.shares[sharedAnswerBytes].Total(), MaxAnswerBytes))
 	}
 	return nil
 }
 
 func (a *applier) roomForKeyed(c *trivetpb.Command, bytes uint64) *trivetpb.Problem {
-	if most := a.mostKeyedBytes(); a.keyedBytes+keyedBytes(keyString(c.IdempotencyKey), bytes) > most {
-		return problemf(trivetpb.Code_OVERLOADED, "the idempotency keys of the last minutes count %d bytes, and may count %d", a.keyedBytes, most)
+	if !a.fits(sharedKeyedBytes, a.keyOwner(), keyedBytes(keyString(c.IdempotencyKey), bytes)) {
+		return a.blame(sharedKeyedBytes, a.keyOwner(), problemf(trivetpb.Code_OVERLOADED,
+			"the idempotency keys of the last minutes count %d bytes, and may count %d", a.shares[sharedKeyedBytes].Total(), a.limit(sharedKeyedBytes)))
 	}
 	return nil
 }
 
-func (st *state) mostKeyedBytes() uint64 {
-	if st.settings.Level < levelShares {
-		return MaxKeyedBytes
+// keyOwner returns the owner of the current command's idempotency key. Below levelFair, a command that
+// removes a token has none.
+func (a *applier) keyOwner() string {
+	if a.settings.Level < levelFair {
+		return a.ownerName()
 	}
-	return MaxKeyedBytes2
+	return a.account
 }
 
 // keyedBytes returns the size of an idempotency key with an answer of this size.
@@ -175,7 +194,10 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 			deadlineMS: after(a.clockMS, IdempotencyMS),
 			bytes:      keyedBytes(keyString(c.IdempotencyKey), bytes),
 			result:     keepAnswer(result),
-			owner:      a.ownerName(),
+			owner:      a.keyOwner(),
+		}
+		if a.settings.Level >= levelFair {
+			k.token = c.Token
 		}
 		copy(k.fingerprint[:], c.Fingerprint)
 		a.addKeyed(k)
@@ -196,23 +218,25 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 }
 
 func (st *state) addKeyed(k *keyed) {
-	if old, ok := st.keys.Get(k.key); ok {
+	if old := st.keyedOf(k.key, k.owner); old != nil {
 		st.forgetKeyed(old) // the same command has restored a state that has this key
 	}
-	st.keys.Set(k.key, k)
-	st.keyed.set(keyedOrder(k.deadlineMS, k.key), k)
+	byDeadline, byKey := k.order()
+	st.keys.Set(byKey, k)
+	st.keyed.set(byDeadline, k)
 	st.answerCount++
 	st.answerBytes += k.bytes
-	st.keyedBytes += k.bytes
+	st.shares[sharedKeyedBytes].Add(k.owner, int64(k.bytes))
 	st.totals.rest += k.hash()
 }
 
 func (st *state) forgetKeyed(k *keyed) {
-	st.keys.Delete(k.key)
-	st.keyed.remove(keyedOrder(k.deadlineMS, k.key))
+	byDeadline, byKey := k.order()
+	st.keys.Delete(byKey)
+	st.keyed.remove(byDeadline)
 	st.answerCount--
 	st.answerBytes -= k.bytes
-	st.keyedBytes -= k.bytes
+	st.shares[sharedKeyedBytes].Add(k.owner, -int64(k.bytes))
 	st.totals.rest -= k.hash()
 }
 

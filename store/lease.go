@@ -30,8 +30,8 @@ type lease struct {
 	delay bool
 	// run belongs to the writer, and stays the same while the lease lives.
 	run *leaseRun
-	// owner is the name of the API token that made the lease; empty if there was none, or if the
-	// lease is one of those whose lock, instance or key says who may use it.
+	// owner is the name of the API token that made the lease, if any. The leases of locks, instances
+	// and follower entries have one from levelFair on, and those of other keys' TTLs never.
 	owner string
 }
 
@@ -44,7 +44,7 @@ type leaseRun struct {
 
 func (l *lease) hash(id uint64) uint64 {
 	if l.pool != "" {
-		return mix(hashLease, id, l.ttlMS<<1, l.deadlineMS, textHash(l.pool), l.instance)
+		return mix(hashLease, id, l.ttlMS<<1, l.deadlineMS, textHash(l.pool), l.instance) + ownerHash(id, l.owner)
 	}
 	return mix(hashLease, id, bit(l.delay)<<63|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
 }
@@ -92,21 +92,26 @@ func answerLease(result *trivetpb.Result, id, ttlMS, deleted uint64) {
 	result.Result = &trivetpb.Result_Lease{Lease: &trivetpb.LeaseResult{Lease: id, TtlMs: ttlMS, Deleted: deleted}}
 }
 
-func (st *state) findLease(id uint64) (lease, *trivetpb.Problem) {
-	l, ok := st.leases.get(id)
+func (a *applier) findLease(id uint64) (lease, *trivetpb.Problem) {
+	l, ok := a.leases.get(id)
 	if !ok {
 		return l, problemf(trivetpb.Code_LEASE_NOT_FOUND, "there is no lease %d", id)
 	}
-	return l, nil
+	return l, a.checkFollowerLease(id, l)
 }
 
 // roomForLease refuses another lease if the limit is reached. ofLock says whether it would be a
 // lock's.
-func (st *state) roomForLease(ofLock bool) *trivetpb.Problem {
-	if n := st.leasesLike(ofLock); n >= MaxLeases {
-		return tooManyLeases(n)
+func (a *applier) roomForLease(ofLock bool) *trivetpb.Problem {
+	r := sharedLeases
+	if ofLock {
+		r = sharedLocks
 	}
-	return nil
+	n := a.leasesLike(ofLock)
+	if a.fits(r, a.account, 1) && (n < MaxLeases || a.settings.Level >= levelFair) {
+		return nil
+	}
+	return a.blame(r, a.account, tooManyLeases(n))
 }
 
 // leasesLike returns the number of leases that share the limit with such a lease.
@@ -127,10 +132,25 @@ func tooManyLeases(n int) *trivetpb.Problem {
 }
 
 // grant makes a lease. The caller must have checked the limit.
-func (st *state) grant(ttlMS uint64, own bool, lock string) (id uint64) {
-	id = st.drawID()
-	st.addLease(id, lease{ttlMS: ttlMS, deadlineMS: after(st.clockMS, ttlMS), own: own, lock: lock})
+func (st *state) grant(l lease) (id uint64) {
+	id, l.deadlineMS = st.drawID(), after(st.clockMS, l.ttlMS)
+	st.addLease(id, l)
 	return id
+}
+
+// countLease adds n leases like l to the totals.
+func (st *state) countLease(l *lease, n int64) {
+	switch {
+	case l.own:
+		st.totals.ttls += int(n)
+	case l.lock != "":
+		st.shares[sharedLocks].Add(l.owner, n)
+	default:
+		st.shares[sharedLeases].Add(l.owner, n)
+	}
+	if l.pool != "" {
+		st.shares[sharedInstances].Add(l.owner, n)
+	}
 }
 
 // addLease adds a lease without keys.
@@ -138,7 +158,7 @@ func (st *state) addLease(id uint64, l lease) {
 	l.run = &leaseRun{due: due{deadlineMS: l.deadlineMS, kind: dueLease, id: id}}
 	st.leases.set(id, l)
 	st.dues.push(&l.run.due)
-	st.totals.ttls += int(bit(l.own))
+	st.countLease(&l, 1)
 	st.totals.rest += l.hash(id)
 }
 
@@ -154,7 +174,7 @@ func (st *state) renew(id uint64, l lease) {
 func (st *state) dropLease(id uint64, l lease) {
 	st.totals.rest -= l.hash(id)
 	st.dues.remove(&l.run.due)
-	st.totals.ttls -= int(bit(l.own))
+	st.countLease(&l, -1)
 	st.leases.remove(id)
 }
 
@@ -174,7 +194,7 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 		}
 	}
 	if l.lock != "" {
-		a.lockEnded(l.lock)
+		a.lockEnded(l.lock, l.owner)
 	}
 	if l.pool != "" {
 		a.instanceEnded(l)

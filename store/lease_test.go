@@ -213,7 +213,7 @@ func TestThereAreSoManyLeases(t *testing.T) {
 	fine(t, s, 0, acquire("held", "", 1000, 0), acquire("held", "next", 1000, 1000))
 	var last uint64
 	for i := range MaxLeases - 1 {
-		last = s.state.grant(MinTTLMS+uint64(i%7), false, "")
+		last = s.state.grant(lease{ttlMS: MinTTLMS + uint64(i%7)})
 	}
 	for _, c := range []*trivetpb.Command{grant(1000), acquire("free", "", 1000, 0), opCommand(ttlPut("k", "", 1000)), opCommand(txnOp(ttlPut("k", "", 1000)))} {
 		r := apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{c}})[0]

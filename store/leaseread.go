@@ -29,6 +29,9 @@ func (s *Store) Lease(id uint64) (LeaseInfo, bool) {
 }
 
 func (st *state) leaseInfo(id uint64, l lease) LeaseInfo {
+	if l.own || l.holds() {
+		l.owner = ""
+	}
 	return LeaseInfo{
 		ID:          id,
 		TTLMS:       l.ttlMS,

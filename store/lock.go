@@ -38,6 +38,7 @@ type lock struct {
 type waiter struct {
 	lock       string
 	owner      string
+	account    string // the token name that it is charged to
 	ttlMS      uint64 // of its future lease
 	deadlineMS uint64 // of the wait
 	due        *due   // belongs to the writer
@@ -48,7 +49,7 @@ func (l *lock) hash(name string) uint64 {
 }
 
 func (w *waiter) hash(token uint64) uint64 {
-	return mix(hashWaiter, token, textHash(w.lock), textHash(w.owner), w.ttlMS, w.deadlineMS)
+	return mix(hashWaiter, token, textHash(w.lock), textHash(w.owner), w.ttlMS, w.deadlineMS) + ownerHash(token, w.account)
 }
 
 func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) *trivetpb.Problem {
@@ -66,21 +67,21 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 			return p
 		}
 		a.nextToken++
-		l = a.hold(name, lock{}, a.nextToken, c.Owner, c.TtlMs)
+		l = a.hold(name, lock{}, a.nextToken, c.Owner, a.account, c.TtlMs)
 		a.answerHolder(result, l)
 		return nil
 	case c.WaitMs == 0:
 		p := problemf(trivetpb.Code_LOCKED, "the lock is held with token %d", l.token)
 		p.Holder = a.holder(l)
 		return p
-	case a.waiters.len() >= MaxWaiters:
-		return problemf(trivetpb.Code_OVERLOADED, "%d wait for locks, and no more may", a.waiters.len())
+	case !a.fits(sharedWaiters, a.account, 1):
+		return a.blame(sharedWaiters, a.account, problemf(trivetpb.Code_OVERLOADED, "%d wait for locks, and no more may", a.waiters.len()))
 	}
 	if p := a.roomForLock(c); p != nil {
 		return p
 	}
 	a.nextToken++
-	w := waiter{lock: name, owner: c.Owner, ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.WaitMs)}
+	w := waiter{lock: name, owner: c.Owner, account: a.account, ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.WaitMs)}
 	a.addWaiter(name, l, a.nextToken, w)
 	a.changedTokens = append(a.changedTokens, a.nextToken)
 	a.answerWaiter(result, a.nextToken, &w)
@@ -95,8 +96,8 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	if len(c.Continues) == 0 || a.settings.Level < levelContinues {
 		return false
 	}
-	earlier, ok := a.keys.Get(keyString(c.Continues))
-	if !ok {
+	earlier := a.callersKeyed(keyString(c.Continues))
+	if earlier == nil {
 		return false
 	}
 	token := earlier.result.GetLock().GetHolder().GetToken()
@@ -209,33 +210,33 @@ func (a *applier) answerHolder(result *trivetpb.Result, l lock) {
 
 // hold makes the token the lock's holder. The caller must have checked that there is room for the
 // lease.
-func (a *applier) hold(name string, l lock, token uint64, owner string, ttlMS uint64) lock {
+func (a *applier) hold(name string, l lock, token uint64, owner, account string, ttlMS uint64) lock {
 	l.token, l.owner = token, owner
-	l.lease = a.grant(ttlMS, false, name)
-	a.setLock(name, l)
+	l.lease = a.grant(lease{ttlMS: ttlMS, lock: name, owner: account})
+	a.setLock(name, account, l)
 	a.changedTokens = append(a.changedTokens, token)
 	return l
 }
 
-func (st *state) setLock(name string, l lock) {
+func (st *state) setLock(name, account string, l lock) {
 	st.locks.set(name, l)
 	st.totals.rest += l.hash(name)
-	st.lockBytes += lockBytes(name, l.owner)
+	st.shares[sharedLockBytes].Add(account, int64(lockBytes(name, l.owner)))
 }
 
 // lockEnded is called when a lock's lease has ended. The next request in the queue gets the lock,
 // with a new lease for its full ttl. There is always room for that lease, because the old one is
 // gone.
-func (a *applier) lockEnded(name string) {
+func (a *applier) lockEnded(name, account string) {
 	l, _ := a.locks.get(name)
 	a.changedTokens = append(a.changedTokens, l.token)
 	a.totals.rest -= l.hash(name)
-	a.lockBytes -= lockBytes(name, l.owner)
+	a.shares[sharedLockBytes].Add(account, -int64(lockBytes(name, l.owner)))
 	if l.queue != nil {
 		if token, _, waits := l.queue.Min(); waits {
 			w, _ := a.waiters.get(token)
 			a.dropWaiter(token, w, l)
-			a.hold(name, l, token, w.owner, w.ttlMS)
+			a.hold(name, l, token, w.owner, w.account, w.ttlMS)
 			return
 		}
 	}
@@ -260,7 +261,7 @@ func (st *state) addWaiter(name string, l lock, token uint64, w waiter) {
 	st.dues.push(w.due)
 	st.waiters.set(token, w)
 	st.totals.rest += w.hash(token)
-	st.lockBytes += lockBytes(name, w.owner)
+	st.countWaiter(&w, 1)
 }
 
 func (st *state) dropWaiter(token uint64, w waiter, l lock) {
@@ -268,7 +269,12 @@ func (st *state) dropWaiter(token uint64, w waiter, l lock) {
 	st.dues.remove(w.due)
 	st.waiters.remove(token)
 	st.totals.rest -= w.hash(token)
-	st.lockBytes -= lockBytes(w.lock, w.owner)
+	st.countWaiter(&w, -1)
+}
+
+func (st *state) countWaiter(w *waiter, n int64) {
+	st.shares[sharedWaiters].Add(w.account, n)
+	st.shares[sharedLockBytes].Add(w.account, n*int64(lockBytes(w.lock, w.owner)))
 }
 
 func checkLockName(name []byte) *trivetpb.Problem {

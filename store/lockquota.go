@@ -24,15 +24,20 @@ func lockBytes(name, owner string) uint64 {
 
 // roomForLock refuses a request for a lock if there is no room for it. A request that already waits
 // is never refused the lock when its turn comes.
-func (st *state) roomForLock(c *trivetpb.LockAcquire) *trivetpb.Problem {
+func (a *applier) roomForLock(c *trivetpb.LockAcquire) *trivetpb.Problem {
+	if a.fits(sharedLockBytes, a.account, lockBytes(keyString(c.Name), c.Owner)) {
+		return nil
+	}
+	return a.blame(sharedLockBytes, a.account, problemf(trivetpb.Code_QUOTA_EXCEEDED,
+		"locks and those who wait for them take %d bytes, and may take %d, their share of the quota: release some, or raise the quota on all nodes",
+		a.shares[sharedLockBytes].Total(), a.lockQuota()))
+}
+
+func (st *state) lockQuota() int64 {
+	const unlimited = 1 << 62
 	quota := st.settings.QuotaBytes
 	if quota == 0 || st.settings.Level < levelShares {
-		return nil
+		return unlimited
 	}
-	share := max(quota/lockShare, leastLockQuota)
-	if st.lockBytes+lockBytes(keyString(c.Name), c.Owner) <= share {
-		return nil
-	}
-	return problemf(trivetpb.Code_QUOTA_EXCEEDED,
-		"locks and those who wait for them take %d bytes, and may take %d, their share of the quota: release some, or raise the quota on all nodes", st.lockBytes, share)
+	return int64(max(quota/lockShare, leastLockQuota))
 }

@@ -17,8 +17,12 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	if c.Token != 0 {
 		return a.renewInstance(p, c, result)
 	}
-	if p.instances.Len() >= MaxPoolInstances || a.instances >= maxInstancesEver {
-		return problemf(trivetpb.Code_OVERLOADED, "the pool %q has %d instances, all pools %d, and there may be %d and %d", c.Pool, p.instances.Len(), a.instances, MaxPoolInstances, maxInstancesEver)
+	if poolFull := p.instances.Len() >= MaxPoolInstances; poolFull || !a.fits(sharedInstances, a.account, 1) {
+		problem := problemf(trivetpb.Code_OVERLOADED, "the pool %q has %d instances, all pools %d, and there may be %d and %d", c.Pool, p.instances.Len(), a.instances, MaxPoolInstances, maxInstancesEver)
+		if poolFull {
+			return problem
+		}
+		return a.blame(sharedInstances, a.account, problem)
 	}
 	if problem := a.roomForLease(false); problem != nil {
 		return problem
@@ -45,7 +49,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 		draining: c.Drained || a.held(p.name, keyString(c.Id)),
 	}
 	ttl := p.settings.TTLMS
-	a.addLease(in.lease, lease{ttlMS: ttl, deadlineMS: after(a.clockMS, ttl), pool: p.name, instance: in.token})
+	a.addLease(in.lease, lease{ttlMS: ttl, deadlineMS: after(a.clockMS, ttl), pool: p.name, instance: in.token, owner: a.account})
 	a.addInstance(p, in)
 	a.balanceLater(p)
 	answerPool(result, &trivetpb.PoolResult{Created: true, Token: in.token, Lease: in.lease, TtlMs: ttl})

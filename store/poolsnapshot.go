@@ -100,7 +100,7 @@ func (in *restReader) addInstance(m *trivetpb.SnapshotInstance) string {
 		return "an instance is there twice, or its token is not after the one before"
 	case m.HandoverMs < MinHandoverMS || m.HandoverMs > MaxHandoverMS:
 		return "an instance's handover"
-	case p.instances.Len() >= MaxPoolInstances || in.rest.instances >= maxInstancesEver:
+	case p.instances.Len() >= MaxPoolInstances || in.rest.exceeds(sharedInstances, 0):
 		return "there are too many instances"
 	case !ok || l.pool != p.name || l.instance != 0:
 		return "an instance's lease is not the instance's"

@@ -159,6 +159,11 @@ func (in *restReader) ownerFine(owner string) bool {
 	return owner == "" || in.rest.settings.Level >= LevelTokens && len(owner) <= MaxAPITokenNameBytes && isPlainText(owner)
 }
 
+// accountFine is ownerFine for what has an owner only from levelFair on.
+func (in *restReader) accountFine(name string) bool {
+	return name == "" || in.rest.settings.Level >= levelFair && in.ownerFine(name)
+}
+
 func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	limited := !m.GetOwn() || in.rest.settings.Level < LevelData
 	switch {
@@ -172,9 +177,9 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 		return "a lease's lock"
 	case len(m.Pool) > 0 && (m.Own || len(m.Lock) > 0 || checkPoolName(m.Pool) != nil || in.rest.settings.Level < LevelPools):
 		return "a lease's pool"
-	case !in.ownerFine(m.Owner) || (m.Owner != "" && (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0)):
+	case !in.ownerFine(m.Owner) || (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0) && !in.accountFine(m.Owner):
 		return "a lease's owner"
-	case limited && in.leases[bit(len(m.Lock) > 0)] >= MaxLeases, in.rest.settings.Level < levelShares && in.rest.leases.len() >= MaxLeases:
+	case limited && int64(in.leases[bit(len(m.Lock) > 0)]) >= in.rest.ceiling(sharedLeases), in.rest.settings.Level < levelShares && in.rest.leases.len() >= MaxLeases:
 		return "there are too many leases"
 	}
 	in.lastLease = m.Id
@@ -213,7 +218,7 @@ func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
 		in.locks++
 		held := lock{token: h.Token, lease: h.Lease, owner: h.Owner}
 		if in.keep == keepAll {
-			in.rest.setLock(name, held)
+			in.rest.setLock(name, l.owner, held)
 		} else {
 			in.rest.totals.rest += held.hash(name)
 		}
@@ -225,14 +230,14 @@ func (in *restReader) addLock(m *trivetpb.SnapshotLock) string {
 			return "one who waits has a field that is not known"
 		case w.Waiter.Token <= in.lastToken:
 			return "one who waits came before the one before him"
-		case w.Waiter.Lease != 0 || !in.ttlFine(w.Waiter.TtlMs) || !in.deadlineFine(w.DeadlineMs, MaxWaitMS) || !in.validHolder(w.Waiter):
+		case w.Waiter.Lease != 0 || !in.ttlFine(w.Waiter.TtlMs) || !in.deadlineFine(w.DeadlineMs, MaxWaitMS) || !in.validHolder(w.Waiter), !in.accountFine(w.Account):
 			return "one who waits"
-		case in.waiters >= MaxWaiters:
+		case int64(in.waiters) >= in.rest.ceiling(sharedWaiters):
 			return "there are too many who wait"
 		}
 		in.waiters++
 		in.lastToken = w.Waiter.Token
-		waits := waiter{lock: name, owner: w.Waiter.Owner, ttlMS: w.Waiter.TtlMs, deadlineMS: w.DeadlineMs}
+		waits := waiter{lock: name, owner: w.Waiter.Owner, account: w.Account, ttlMS: w.Waiter.TtlMs, deadlineMS: w.DeadlineMs}
 		if in.keep == keepAll {
 			l, _ := in.rest.locks.get(name)
 			in.rest.addWaiter(name, l, w.Waiter.Token, waits)
@@ -261,7 +266,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	case checkTTL(m.TtlMs, MaxSessionTTLMS) != nil || !in.deadlineFine(m.DeadlineMs, m.TtlMs):
 		return "a session's ttl or deadline"
 	case m.Node && in.rest.nodeSessions >= MaxNodeSessions,
-		!m.Node && in.rest.sessions.len()-in.rest.nodeSessions >= MaxSessions:
+		!m.Node && in.rest.exceeds(sharedSessions, 1):
 		return "there are too many sessions"
 	case !in.ownerFine(m.Owner):
 		return "a session's owner"
@@ -287,13 +292,13 @@ func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
 		return "an answer is of another session"
 	case m.Seq <= in.lastSeq || m.Seq-in.session.ack > MaxOpenSeqs:
 		return "an answer's seq"
-	case len(m.IdempotencyKey)+len(m.Fingerprint)+len(m.Owner) > 0 || m.DeadlineMs != 0:
+	case len(m.IdempotencyKey)+len(m.Fingerprint)+len(m.Owner) > 0 || m.DeadlineMs|m.Token != 0:
 		return "an answer has two identities"
 	}
 	in.lastSeq = m.Seq
 	s, bytes := in.session, in.rest.countOf(m.Result)
 	if s.node && s.bytes+bytes > MaxNodeAnswerBytes ||
-		!s.node && (s.bytes+bytes > MaxSessionAnswerBytes || in.rest.clientBytes+bytes > MaxAnswerBytes) {
+		!s.node && (s.bytes+bytes > MaxSessionAnswerBytes || in.rest.exceeds(sharedAnswerBytes, bytes)) {
 		return "the answers are too large"
 	}
 	if in.keep != keepAll {
@@ -307,23 +312,23 @@ func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
 
 func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 	key := keyString(m.IdempotencyKey)
-	order := keyedOrder(m.DeadlineMs, key)
-	_, taken := in.rest.keys.Get(key)
+	order := keyedOrder(m.DeadlineMs, scopedKey(key, m.Owner))
+	taken := in.rest.keyedOf(key, m.Owner) != nil
 	bytes := keyedBytes(key, in.rest.countOf(m.Result))
 	switch {
 	case len(key) == 0 || len(key) > MaxIdempotencyKeyBytes || len(m.Fingerprint) != FingerprintBytes || m.Seq != 0:
 		return "an answer's idempotency key or fingerprint"
-	case !in.ownerFine(m.Owner):
+	case !in.ownerFine(m.Owner), m.Token != 0 && (m.Owner == "" || !in.accountFine(m.Owner)):
 		return "an idempotency key's owner"
 	case !in.deadlineFine(m.DeadlineMs, IdempotencyMS):
 		return "an idempotency key's deadline"
 	case order <= in.lastKeyed || taken:
 		return "an idempotency key is not after the one before"
-	case in.rest.keyedBytes+bytes > in.rest.mostKeyedBytes():
+	case in.rest.exceeds(sharedKeyedBytes, bytes):
 		return "the idempotency keys are too large"
 	}
 	in.lastKeyed = order
-	k := &keyed{key: key, deadlineMS: m.DeadlineMs, bytes: bytes, result: m.Result, owner: m.Owner}
+	k := &keyed{key: key, deadlineMS: m.DeadlineMs, bytes: bytes, result: m.Result, owner: m.Owner, token: m.Token}
 	if in.keep == keepLeases {
 		k.result = nothing
 	}

@@ -56,8 +56,8 @@ func (a *applier) sessionOpen(c *trivetpb.SessionOpen, result *trivetpb.Result) 
 		if a.nodeSessions >= MaxNodeSessions {
 			return problemf(trivetpb.Code_OVERLOADED, "%d sessions of nodes are open, and no more may", a.nodeSessions)
 		}
-	} else if n := a.sessions.len() - a.nodeSessions; n >= MaxSessions {
-		return problemf(trivetpb.Code_OVERLOADED, "%d sessions are open, and no more may", n)
+	} else if !a.fits(sharedSessions, a.account, 1) {
+		return a.blame(sharedSessions, a.account, problemf(trivetpb.Code_OVERLOADED, "%d sessions are open, and no more may", a.shares[sharedSessions].Total()))
 	}
 	id := a.drawID()
 	a.addSession(&session{id: id, ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.TtlMs), node: c.Node, owner: a.ownerName()})
@@ -102,6 +102,8 @@ func (st *state) addSession(s *session) {
 	st.countAnswers(s, int(s.count), s.bytes, s.sum)
 	if s.node {
 		st.nodeSessions++
+	} else {
+		st.shares[sharedSessions].Add(s.owner, 1)
 	}
 }
 
@@ -118,6 +120,8 @@ func (a *applier) closeSession(s *session) {
 	a.countAnswers(s, -int(s.count), -s.bytes, -s.sum)
 	if s.node {
 		a.nodeSessions--
+	} else {
+		a.shares[sharedSessions].Add(s.owner, -1)
 	}
 }
 
@@ -178,7 +182,7 @@ func (st *state) countAnswers(s *session, count int, bytes, sum uint64) {
 	st.answerCount += uint64(count)
 	st.answerBytes += bytes
 	if !s.node {
-		st.clientBytes += bytes
+		st.shares[sharedAnswerBytes].Add(s.owner, int64(bytes))
 	}
 	st.totals.rest += sum
 }

@@ -15,8 +15,8 @@ func (s *Store) HasIdempotencyKey(prefix string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	found := false
-	s.state.keys.Ascend(prefix, func(key string, _ *keyed) bool {
-		found = strings.HasPrefix(key, prefix)
+	s.state.keys.Ascend(escapeNUL(prefix), func(_ string, k *keyed) bool {
+		found = strings.HasPrefix(k.key, prefix)
 		return false
 	})
 	return found

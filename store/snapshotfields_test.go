@@ -31,11 +31,9 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"totals":     "sums over what the records hold",
 			"keys":       "keyed, by idempotency key",
 			"dues":       "the deadlines of leases, waits and sessions",
-			"lockBytes":  "a sum over locks and waiters", "nodeSessions": "counts sessions",
+			"shares":     "sums by owner", "nodeSessions": "counts sessions",
 			"answerCount":      "counts answers",
 			"answerBytes":      "a sum over answers",
-			"clientBytes":      "a sum over answers",
-			"keyedBytes":       "a sum over answers",
 			"poolByID":         "pools, by id",
 			"poolGeneration":   "of Views, no state",
 			"partitions":       "a sum over pools",
@@ -93,7 +91,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"keys": "the keys whose newest version names the lease",
 		}},
 		{reflect.TypeFor[lock](), "token lease owner", map[string]string{"queue": "the waiters of the lock"}},
-		{reflect.TypeFor[waiter](), "lock owner ttlMS deadlineMS", map[string]string{"due": "deadlineMS and the token"}},
+		{reflect.TypeFor[waiter](), "lock owner account ttlMS deadlineMS", map[string]string{"due": "deadlineMS and the token"}},
 		{reflect.TypeFor[session](), "id ttlMS deadlineMS ack node owner answers", map[string]string{
 			"generation": "of Views, no state",
 			"hash":       "of the numbers",
@@ -107,7 +105,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"generation": "of Views, no state", "used": "counts the answers", "next": "nil in a session",
 		}},
 		{reflect.TypeFor[answer](), "result at size", map[string]string{"bytes": "a function of the result"}},
-		{reflect.TypeFor[keyed](), "key fingerprint deadlineMS result owner", map[string]string{"bytes": "a function of key and result"}},
+		{reflect.TypeFor[keyed](), "key fingerprint deadlineMS result owner token", map[string]string{"bytes": "a function of key and result"}},
 		{reflect.TypeFor[upload](), "id deadlineMS chunks", map[string]string{"size": "a sum over chunks", "sum": "a sum over chunks"}},
 		{reflect.TypeFor[chunk](), "offset data", nil},
 		{reflect.TypeFor[apiToken](), "Token", map[string]string{"due": "the deadline and the id"}},
@@ -124,7 +122,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), leveled(t), fullPools(t), fullTokens(t), fullData(t), recoveredStore(t)} {
+	for _, s := range []*Store{fullStore(t), leveled(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), recoveredStore(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)
 		}

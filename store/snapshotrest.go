@@ -30,7 +30,7 @@ func (v *View) writeRest(out *recordWriter) {
 	})
 	v.rest.keyed.Scan(func(_ string, k *keyed) bool {
 		writeAnswer(out, &trivetpb.SnapshotAnswer{
-			IdempotencyKey: keyBytes(k.key), Fingerprint: k.fingerprint[:], DeadlineMs: k.deadlineMS, Result: k.result, Owner: k.owner,
+			IdempotencyKey: keyBytes(k.key), Fingerprint: k.fingerprint[:], DeadlineMs: k.deadlineMS, Result: k.result, Owner: k.owner, Token: k.token,
 		})
 		return out.err == nil
 	})
@@ -76,6 +76,7 @@ func (v *View) writeLocks(out *recordWriter) {
 			m.Queue = append(m.Queue, &trivetpb.SnapshotWaiter{
 				Waiter:     &trivetpb.LockHolder{Token: w.token, Owner: w.owner, TtlMs: w.ttlMS},
 				DeadlineMs: w.deadlineMS,
+				Account:    w.account,
 			})
 		}
 		out.write(lockRecord(m))

@@ -61,7 +61,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	var ofLocks uint64
 	st.locks.m.Scan(func(name string, l lock) bool { ofLocks += lockBytes(name, l.owner); return true })
 	st.waiters.m.Scan(func(_ uint64, w waiter) bool { ofLocks += lockBytes(w.lock, w.owner); return true })
-	require.Equal(t, ofLocks, st.lockBytes)
+	require.EqualValues(t, ofLocks, st.shares[sharedLockBytes].Total())
 	var instances, partitions int
 	st.pools.m.Scan(func(name string, p *pool) bool {
 		require.Equal(t, p.hashNow(), p.hash, "pool %q", name)
@@ -127,15 +127,21 @@ func requireRestSound(t require.TestingT, st *state) {
 	})
 	require.Equal(t, st.nodeSessions, nodes)
 	st.keyed.m.Scan(func(order string, k *keyed) bool {
-		require.Equal(t, keyedOrder(k.deadlineMS, k.key), order)
-		same, _ := st.keys.Get(k.key)
+		require.Equal(t, keyedOrder(k.deadlineMS, scopedKey(k.key, k.owner)), order)
+		same := st.keyedOf(k.key, k.owner)
 		require.Same(t, k, same)
 		require.Equal(t, keyedBytes(k.key, st.countOf(k.result)), k.bytes)
 		count, bytes, ofKeys, rest = count+1, bytes+k.bytes, ofKeys+k.bytes, rest+k.hash()
 		return true
 	})
 	require.Equal(t, st.keys.Len(), st.keyed.len())
-	require.Equal(t, []uint64{count, bytes, client, ofKeys}, []uint64{st.answerCount, st.answerBytes, st.clientBytes, st.keyedBytes})
+	require.Equal(t, []uint64{count, bytes, client, ofKeys}, []uint64{st.answerCount, st.answerBytes, uint64(st.shares[sharedAnswerBytes].Total()), uint64(st.shares[sharedKeyedBytes].Total())})
+	for r, n := range map[resource]int{
+		sharedSessions: st.sessions.len() - nodes, sharedLeases: st.leases.len() - locks - st.totals.ttls,
+		sharedLocks: locks, sharedWaiters: queued, sharedInstances: instances,
+	} {
+		require.EqualValues(t, n, st.shares[r].Total(), resourceNames[r])
+	}
 	st.apiTokens.m.Scan(func(id uint64, token apiToken) bool {
 		require.Equal(t, id, token.Id)
 		rest += token.hash()

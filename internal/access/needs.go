@@ -155,10 +155,26 @@ func (t *Token) allowsPoolKey(key []byte, needed Right) bool {
 	if pool == nil {
 		return false
 	}
-	if bytes.HasPrefix(key[len(poolKeys)+len(pool):], []byte("/followers/")) {
-		needed = Read // whoever may follow a pool says there how far it has come
+	if FollowedPool(key) != nil {
+		needed = Read // see OnlyFollows
 	}
 	return t.of[Pools].of(pool) >= needed
+}
+
+// OnlyFollows reports whether the key is a follower entry for which the token has no write permission.
+// With read permission on the pool, the state machine still accepts the token's own reports there.
+func (t *Token) OnlyFollows(key []byte) bool {
+	pool := FollowedPool(key)
+	return pool != nil && !t.Admin && t.of[Keys].of(key) < Write && t.of[Pools].of(pool) < Write
+}
+
+// FollowedPool returns the pool's name if the key is a follower entry, and otherwise nil.
+func FollowedPool(key []byte) []byte {
+	pool := poolOf(key)
+	if pool == nil || !bytes.HasPrefix(key[len(poolKeys)+len(pool):], []byte("/followers/")) {
+		return nil
+	}
+	return pool
 }
 
 // poolOf returns the name of the pool to which a key belongs; nil if it belongs to none. A pool's state

@@ -1,0 +1,36 @@
+package store
+
+import (
+	"iter"
+
+	"trivet/trivetpb"
+)
+
+// Releases yields the commands that free what a token name holds: its sessions and, with leases, also
+// its lock waits and its leases, including those of locks, pool instances and follower entries.
+// Idempotency keys are left to expire, because a retry would otherwise be applied twice.
+func (v *View) Releases(name string, leases bool) iter.Seq[*trivetpb.Command] {
+	return func(yield func(*trivetpb.Command) bool) {
+		more := name != "" // which would include members' sessions and all keys with a TTL
+		v.rest.sessions.Scan(func(id uint64, s *session) bool {
+			if more && s.owner == name {
+				more = yield(&trivetpb.Command{Command: &trivetpb.Command_SessionClose{SessionClose: &trivetpb.SessionClose{Session: id}}})
+			}
+			return more
+		})
+		more = more && leases
+		v.rest.waiters.Scan(func(token uint64, w waiter) bool {
+			if more && w.account == name {
+				cancel := &trivetpb.LockCancel{Name: []byte(w.lock), Token: token, Release: true}
+				more = yield(&trivetpb.Command{Command: &trivetpb.Command_LockCancel{LockCancel: cancel}})
+			}
+			return more
+		})
+		v.rest.leases.Scan(func(id uint64, l lease) bool {
+			if more && l.owner == name {
+				more = yield(&trivetpb.Command{Command: &trivetpb.Command_LeaseRevoke{LeaseRevoke: &trivetpb.LeaseRevoke{Lease: id}}})
+			}
+			return more
+		})
+	}
+}

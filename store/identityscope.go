@@ -1,0 +1,47 @@
+package store
+
+import "strings"
+
+// scopedKey returns the index key of an owner's idempotency key. Index keys sort by idempotency key
+// and then by owner, so the order of snapshots and of expiry is the same at every level.
+func scopedKey(key, owner string) string { return escapeNUL(key) + "\x00\x00" + owner }
+
+func escapeNUL(key string) string { return strings.ReplaceAll(key, "\x00", "\x00\x01") }
+
+// order returns k's key in state.keyed, and its key in state.keys, which shares that memory.
+func (k *keyed) order() (byDeadline, byKey string) {
+	scoped := scopedKey(k.key, k.owner)
+	byDeadline = keyedOrder(k.deadlineMS, scoped)
+	return byDeadline, byDeadline[len(byDeadline)-len(scoped):]
+}
+
+// keyedOf returns the entry for the key in the owner's scope, or nil. Below levelFair, all owners
+// share one scope.
+func (st *state) keyedOf(key, owner string) *keyed {
+	if st.settings.Level < levelFair {
+		return st.anyKeyed(key, func(*keyed) bool { return true })
+	}
+	k, _ := st.keys.Get(scopedKey(key, owner))
+	return k
+}
+
+// anyKeyed returns the first matching entry for the key, whoever owns it, or nil.
+func (st *state) anyKeyed(key string, matches func(*keyed) bool) (found *keyed) {
+	st.keys.Ascend(scopedKey(key, ""), func(_ string, k *keyed) bool {
+		if k.key == key && matches(k) {
+			found = k
+		}
+		return k.key == key && found == nil
+	})
+	return found
+}
+
+// callersKeyed returns the caller's entry for the key, or nil. An entry without an owner counts too,
+// so that a retry is recognized while a cluster is being secured.
+func (a *applier) callersKeyed(key string) *keyed {
+	k := a.keyedOf(key, a.ownerName())
+	if k == nil && a.caller != nil {
+		return a.keyedOf(key, "")
+	}
+	return k
+}

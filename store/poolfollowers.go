@@ -1,0 +1,103 @@
+package store
+
+import (
+	"bytes"
+
+	"trivet/internal/access"
+	"trivet/internal/jsondoc"
+	"trivet/store/internal/keyindex"
+	"trivet/trivetpb"
+)
+
+// Read permission on a pool includes reporting progress under pools/NAME/followers/. From levelFair on,
+// that is all it includes: such a caller can put reports with a TTL, up to a total size, and replace or
+// delete those of its own name. The owner of an entry is recorded in the lease of its TTL.
+
+// The entries of one name in one pool are limited to maxFollowerBytes, and to 1/followerShare of the
+// quota. These are part of the state machine and must never change.
+const (
+	maxFollowerBytes = 4 << 20
+	followerShare    = 64
+)
+
+// checkFollower rejects writes to follower entries that read permission does not cover.
+func (a *applier) checkFollower(op *trivetpb.Op) *trivetpb.Problem {
+	if a.caller == nil || a.settings.Level < levelFair {
+		return nil
+	}
+	var key []byte
+	switch op := op.Op.(type) {
+	case *trivetpb.Op_Put:
+		key = op.Put.Key
+	case *trivetpb.Op_Delete:
+		key = op.Delete.Key
+	case *trivetpb.Op_Add:
+		key = op.Add.Key
+	case *trivetpb.Op_Patch:
+		key = op.Patch.Key
+	case *trivetpb.Op_Touch:
+		key = op.Touch.Key
+	}
+	if !a.caller.OnlyFollows(key) {
+		return nil
+	}
+	old := a.table.Find(keyString(key)).Newest()
+	l, _ := a.leases.get(leaseOf(old))
+	put := op.GetPut()
+	switch {
+	case old.Live() && !(l.own && a.caller.Owns(l.owner)):
+		return a.caller.NotOwner("this follower entry, or write for its pool")
+	case op.GetDelete() != nil:
+		return nil
+	case put.GetTtlMs() == 0 || !bytes.HasPrefix(put.Value, []byte(`{"revision":`)) || !jsondoc.Valid(put.Value):
+		return a.caller.One(access.Pools, access.FollowedPool(key), access.Write)
+	case l.owner == a.caller.Name && len(put.Value) <= old.ValueLen():
+		return nil
+	}
+	return a.roomForFollower(put)
+}
+
+// checkFollowerLease rejects any use of the lease of another name's follower entry.
+func (a *applier) checkFollowerLease(id uint64, l lease) *trivetpb.Problem {
+	if a.caller == nil || !l.own || a.caller.Owns(l.owner) {
+		return nil
+	}
+	for _, key := range l.run.keys.Keys() {
+		if a.caller.OnlyFollows(keyBytes(key)) {
+			return a.caller.DenyLease(id)
+		}
+	}
+	return nil
+}
+
+// roomForFollower rejects a report that would take the caller's entries in its pool beyond their limit.
+func (a *applier) roomForFollower(put *trivetpb.PutOp) *trivetpb.Problem {
+	pool, p := a.findPool(access.FollowedPool(put.Key))
+	if p != nil {
+		return p
+	}
+	size := uint64(len(put.Key)+len(put.Value)) + ItemOverheadBytes
+	r := a.reading()
+	r.scan(PrefixRange([]byte(poolPrefix+pool.name+"/followers/")), false, func(c *keyindex.Chain, v *keyindex.Version) bool {
+		if l, _ := a.leases.get(v.Lease()); l.owner == a.caller.Name && c.Key() != keyString(put.Key) {
+			size += itemBytes(c.Key(), v)
+		}
+		return true
+	})
+	limit := uint64(maxFollowerBytes)
+	if quota := a.settings.QuotaBytes; quota != 0 {
+		limit = min(limit, quota/followerShare)
+	}
+	if size > limit {
+		return tooLarge(int(limit), "this token name's follower entries in the pool would take %d bytes; the maximum is %d", int(size))
+	}
+	return a.budget.walkedTooFar()
+}
+
+// followerOwner returns the owner to record for a key's TTL: empty unless it is a follower entry.
+func (a *applier) followerOwner(key []byte) string {
+	if access.FollowedPool(key) == nil {
+		return ""
+	}
+	return a.account
+}

@@ -1,0 +1,107 @@
+package store
+
+import (
+	"fmt"
+
+	"trivet/internal/fair"
+	"trivet/trivetpb"
+)
+
+// levelFair is the first level at which resources follow the rule of package fair, idempotency keys
+// are scoped to a token name, and follower entries have an owner.
+const levelFair = 7
+
+// resource is a bounded part of the state that is charged to token names.
+type resource int
+
+const (
+	sharedSessions resource = iota
+	sharedAnswerBytes
+	sharedKeyedBytes
+	sharedLeases
+	sharedLocks
+	sharedLockBytes
+	sharedWaiters
+	sharedInstances
+	resourceCount
+)
+
+// resourceNames appear in errors and metrics.
+var resourceNames = [resourceCount]string{
+	sharedSessions:    "sessions",
+	sharedAnswerBytes: "unacknowledged_bytes",
+	sharedKeyedBytes:  "idempotency_bytes",
+	sharedLeases:      "leases",
+	sharedLocks:       "locks",
+	sharedLockBytes:   "lock_bytes",
+	sharedWaiters:     "lock_waiters",
+	sharedInstances:   "pool_instances",
+}
+
+// limit returns the most that one name can hold.
+func (st *state) limit(r resource) int64 {
+	switch r {
+	case sharedSessions:
+		return MaxSessions
+	case sharedAnswerBytes:
+		return MaxAnswerBytes
+	case sharedKeyedBytes:
+		if st.settings.Level < levelShares {
+			return MaxKeyedBytes
+		}
+		return MaxKeyedBytes2
+	case sharedLockBytes:
+		return st.lockQuota()
+	case sharedWaiters:
+		return MaxWaiters
+	case sharedInstances:
+		return maxInstancesEver
+	default: // leases and locks
+		return MaxLeases
+	}
+}
+
+// ceiling returns the most that all names can hold together.
+func (st *state) ceiling(r resource) int64 {
+	if st.settings.Level < levelFair {
+		return st.limit(r)
+	}
+	return fair.Ceiling(st.limit(r))
+}
+
+// exceeds reports whether n more units would exceed the ceiling, whoever holds them.
+func (st *state) exceeds(r resource, n uint64) bool {
+	return st.shares[r].Total()+int64(n) > st.ceiling(r)
+}
+
+// fits reports whether the name may take n more units.
+func (st *state) fits(r resource, name string, n uint64) bool {
+	limit := st.limit(r)
+	if st.settings.Level < levelFair {
+		return st.shares[r].Total()+int64(n) <= limit
+	}
+	return st.shares[r].Allows(name, int64(n), limit)
+}
+
+// blame rewords the rejection of a name to state how much it holds.
+func (st *state) blame(r resource, name string, p *trivetpb.Problem) *trivetpb.Problem {
+	if st.settings.Level >= levelFair && name != "" {
+		p.Detail = fmt.Sprintf("the cluster's limit of %d %s is reached, and token name %q holds %d: release some, or retry later",
+			st.limit(r), resourceNames[r], name, st.shares[r].Held(name))
+	}
+	return p
+}
+
+// Usage is how much of a shared resource one token name holds.
+type Usage = fair.Usage
+
+// HeavyUsers returns the token names that hold much of a nearly exhausted resource.
+func (s *Store) HeavyUsers() []Usage {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	var heavy []Usage
+	for r := range resourceCount {
+		heavy = append(heavy, s.state.shares[r].HeavyUsers(resourceNames[r], s.state.limit(r))...)
+	}
+	return heavy
+}

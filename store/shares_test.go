@@ -1,0 +1,160 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/internal/access"
+	"trivet/trivetpb"
+)
+
+// The tokens of teams.
+const (
+	shop = iota + 1
+	bank
+	viewer
+	balancer
+)
+
+// teams returns a store with the pool "p", two names that may write everything, and two that may
+// only read pools.
+func teams(t testing.TB, level uint64) *Store {
+	s := New()
+	apply(t, s, quotaEntry(level, 4<<20))
+	all := []*trivetpb.AccessRule{mayWrite(""), {Kind: access.Locks, Right: access.Write}, {Kind: access.Pools, Right: access.Write}}
+	read := &trivetpb.AccessRule{Kind: access.Pools, Right: access.Read}
+	fine(t, s, 0, putPool("p", 1), createToken("shop", shop, all...), createToken("bank", bank, all...),
+		createToken("viewer", viewer, read), createToken("balancer", balancer, read))
+	return s
+}
+
+func followerPut(id string, paddingBytes int) *trivetpb.Command {
+	return opCommand(ttlPut("pools/p/followers/"+id, `{"revision":1`+strings.Repeat(" ", paddingBytes)+`}`, 9000))
+}
+
+// fullShares returns a store in which shop and bank hold some of every resource.
+func fullShares(t testing.TB) *Store {
+	s := teams(t, Level)
+	for _, team := range []int{shop, bank} {
+		id := fmt.Sprint(team)
+		session := fine(t, s, 0, by(team, openSession(9000, false))).GetSession().Session
+		for _, c := range []*trivetpb.Command{
+			in(grant(9000), session, 1, 0), under(grant(9000), "key", "grant"), join("p", id, "h:"+id), followerPut(id, 0),
+			acquire(id, "", 9000, 0), acquire("l", "", 9000, 9000), acquire("l", "", 9000, 9000),
+		} {
+			fine(t, s, 0, by(team, c))
+		}
+	}
+	return s
+}
+
+func TestOnlyTheNameThatExhaustsAResourceIsRejected(t *testing.T) {
+	for r := range resourceCount {
+		t.Run(resourceNames[r], func(t *testing.T) {
+			s := fullShares(t)
+			sessions := map[int]uint64{}
+			for _, team := range []int{shop, bank} {
+				sessions[team] = fine(t, s, 0, by(team, openSession(9000, false))).GetSession().Session
+			}
+			take := func(team int) *trivetpb.Problem {
+				c := [resourceCount]*trivetpb.Command{
+					sharedSessions: openSession(9000, false), sharedAnswerBytes: in(putText("k", ""), sessions[team], 1, 0),
+					sharedKeyedBytes: under(putText("k", ""), "new", "put"), sharedLeases: grant(9000),
+					sharedLocks: acquire("new", "", 9000, 0), sharedLockBytes: acquire("new", "", 9000, 0),
+					sharedWaiters: acquire("l", "", 9000, 9000), sharedInstances: join("p", "new", "h:9"),
+				}[r]
+				return apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{by(team, c)}})[0].Problem
+			}
+			ledger := &s.state.shares[r]
+			ledger.Add("shop", s.state.limit(r)-ledger.Total())
+			require.Contains(t, take(shop).GetDetail(), resourceNames[r]+` is reached, and token name "shop"`)
+			require.Nil(t, take(bank))
+			require.Equal(t, []Usage{{Resource: resourceNames[r], Name: "shop", Held: ledger.Held("shop"), Limit: s.state.limit(r)}}, s.HeavyUsers())
+		})
+	}
+}
+
+func TestTheReserveOpensWithItsLevelAndSurvivesASnapshot(t *testing.T) {
+	s := teams(t, levelFair-1)
+	open := func(team, n int) *trivetpb.Problem {
+		return apply(t, s, &trivetpb.Entry{Commands: slices.Repeat([]*trivetpb.Command{by(team, openSession(9000, false))}, n)})[n-1].Problem
+	}
+	require.Nil(t, open(shop, MaxSessions))
+	require.Equal(t, "100000 sessions are open, and no more may", open(bank, 1).GetDetail())
+	apply(t, s, levelEntry(levelFair))
+	require.Nil(t, open(bank, 1))
+	require.NoError(t, s.Restore(snapshotOf(t, s)))
+	require.NotNil(t, open(shop, 1))
+	require.Nil(t, open(bank, 1))
+}
+
+func TestReleasesFreeOneName(t *testing.T) {
+	full := fullShares(t)
+	s := restored(t, full)
+	require.Equal(t, full.state.shares, s.state.shares)
+	_, err := VerifySnapshot(snapshotOf(t, s))
+	require.NoError(t, err)
+
+	require.Len(t, slices.Collect(view(t, s, 0).Releases("shop", false)), 1)
+	fine(t, s, 0, slices.Collect(view(t, s, 0).Releases("shop", true))...)
+	for r := range resourceCount {
+		require.Equal(t, r == sharedKeyedBytes, s.state.shares[r].Held("shop") != 0, resourceNames[r])
+		require.Positive(t, s.state.shares[r].Held("bank"), resourceNames[r])
+	}
+	require.EqualValues(t, 2, s.state.shares[sharedLocks].Held("bank"), "its waiter got the lock")
+}
+
+func TestIdempotencyKeysAreScopedByName(t *testing.T) {
+	add := func(key string) *trivetpb.Command { return under(opCommand(addOp("n", 1)), key, "add") }
+	other := func() *trivetpb.Command { return by(bank, under(opCommand(addOp("n", 1)), "old", "other")) }
+	s := teams(t, levelFair-1)
+	fine(t, s, 0, by(shop, add("old")), add("no token"))
+	refused(t, s, 0, trivetpb.Code_IDEMPOTENCY_KEY_REUSED, other())
+	apply(t, s, levelEntry(levelFair))
+	fine(t, s, 0, other(), by(shop, add("order")), by(bank, add("order")), by(shop, add("last")))
+
+	file := snapshotOf(t, s).Bytes()
+	fromBackup := teams(t, Level)
+	fine(t, fromBackup, 0, restoreChunk(1, 0, file), restoreCommit(1, uint64(len(file))))
+	for _, s := range []*Store{s, restored(t, s), fromBackup} {
+		for i, retry := range []*trivetpb.Command{by(shop, add("old")), by(bank, add("no token")), other(), by(shop, add("order")), by(bank, add("order"))} {
+			require.EqualValues(t, i+1, fine(t, s, 0, retry).GetAdd().Value)
+		}
+		refused(t, s, 0, trivetpb.Code_IDEMPOTENCY_KEY_REUSED, by(bank, under(putText("k", ""), "order", "put")))
+		require.True(t, fine(t, s, 0, revokeToken(tokenID(shop)), by(shop, add("last"))).Replayed)
+		refused(t, s, 0, trivetpb.Code_IDEMPOTENCY_KEY_REUSED, by(bank, add("last"))) // it may be shop's retry
+	}
+}
+
+func TestScopedKeysSortLikeTheirKeys(t *testing.T) {
+	keys := []string{"\x00", "a", "a\x00", "a\x00\x00", "a\x00\x01", "a\x00b", "a\x01", "ab"}
+	for i, key := range keys[1:] {
+		require.Less(t, scopedKey(keys[i], "zzz"), scopedKey(key, ""))
+	}
+}
+
+func TestAPoolReaderWritesOnlyItsOwnReports(t *testing.T) {
+	const prefix = "pools/p/followers/"
+	s := teams(t, levelFair-1)
+	fine(t, s, 0, by(balancer, followerPut("lb", 0)), by(viewer, putText(prefix+"old", "anything")))
+	apply(t, s, quotaEntry(levelFair, 4<<20))
+	fine(t, s, 0, by(balancer, followerPut("lb", 0)), by(shop, followerPut("writer", 0)), by(viewer, followerPut("own", 40<<10)))
+	s = restored(t, s)
+	entry, _, _ := s.Get([]byte(prefix + "lb"))
+	for _, c := range []*trivetpb.Command{
+		followerPut("lb", 0), deleteCommand(prefix + "lb"), deleteCommand(prefix + "writer"), opCommand(txnOp(deleteOp(prefix + "lb"))),
+		opCommand(deleteRangeOp(prefix+"a", prefix+"z")), opCommand(touchOp(prefix + "lb")), revoke(entry.Lease), keepAlive(entry.Lease),
+		putText(prefix+"new", `{"revision":1}`), opCommand(ttlPut(prefix+"new", "data", 9000)),
+		opCommand(addOp(prefix+"new", 1)), opCommand(patchOp(prefix+"own", `{"a":1}`)),
+	} {
+		refused(t, s, 0, trivetpb.Code_PERMISSION_DENIED, by(viewer, c))
+	}
+	refused(t, s, 0, trivetpb.Code_POOL_NOT_FOUND, by(viewer, opCommand(ttlPut("pools/none/followers/f", `{"revision":1}`, 9000))))
+	refused(t, s, 0, trivetpb.Code_TOO_LARGE, by(viewer, followerPut("second", 40<<10)))
+	fine(t, s, 0, by(viewer, followerPut("own", 50<<10)), by(balancer, followerPut("lb", 50<<10)),
+		by(viewer, deleteCommand(prefix+"own")), by(shop, deleteCommand(prefix+"lb")))
+}
