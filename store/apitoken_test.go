@@ -401,3 +401,24 @@ func TestTokensByTheirOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestCertificateBindings(t *testing.T) {
+	bind := func(name, identity string) *trivetpb.Command {
+		c := createToken(name, 1, mayWrite(""))
+		c.GetTokenCreate().Token.Certificate, c.GetTokenCreate().Token.Hash = identity, access.IdentityHash(identity)
+		return c
+	}
+	s := withTokens(t)
+	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bind("web", "CN=web"))
+	level, _ := LevelOf(bind("web", "CN=web"))
+	apply(t, s, levelEntry(level))
+	id := fine(t, s, 0, bind("web", "CN=web"), bind("web", "CN=web")).GetToken().Token.Id
+	refused(t, s, 0, trivetpb.Code_PRECONDITION_FAILED, bind("other", "CN=web"))
+
+	withSecret := bind("db", "CN=db")
+	withSecret.GetTokenCreate().Token.Hash = tokenHash(1)
+	for _, c := range []*trivetpb.Command{withSecret, bind("db", "db"), bind("db", "CN="), bind("db", "O=db"), bind("db", "CN=\n")} {
+		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, c)
+	}
+	require.Equal(t, "CN=web", restored(t, s).APITokens().Find(id).Certificate)
+}

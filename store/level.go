@@ -105,6 +105,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if needsUndrain(c) {
 		return levelUndrain, undrainFeature
 	}
+	if c.GetTokenCreate().GetToken().GetCertificate() != "" {
+		return levelCertificates, certificatesFeature
+	}
 	if ofIndexes(c) {
 		return LevelData, "indexes"
 	}
