@@ -15,13 +15,14 @@ import (
 //   - The pause after a conflict stays within a few rounds. Exponential backoff would favor new
 //     updates over those that have waited longest.
 //   - The winner yields. It learns of its commit first, so its next attempt would start first and
-//     win again. It yields after winning a key from another client and, because a client that always
-//     wins never sees the contention, after every maxStreak commits.
+//     win again. Once it has seen another client's commit, it yields until yieldTries yields in a row
+//     were unused. A client that always wins never sees one, so it also yields every maxStreak commits.
 //
 // A cluster lock would be strictly fair, but needs permissions that the caller may not have.
 const (
 	maxPauseRounds = 4
 	yieldRounds    = 2
+	yieldTries     = 3
 	maxStreak      = 32
 
 	// turnTimeout bounds the wait for a turn. Its holder may be waiting for this update, if its
@@ -50,6 +51,8 @@ type updateTurn struct {
 	key      string
 	revision uint64
 	streak   int
+	// yields is how many more commits are followed by a yield.
+	yields int
 	// yieldUntil is when updates may read the key again.
 	yieldUntil time.Time
 }
@@ -79,9 +82,13 @@ func (t *updateTurn) committed(read Item, revision uint64, round time.Duration, 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.key != read.Key {
-		t.key, t.revision, t.streak, t.yieldUntil = read.Key, 0, 0, time.Time{}
+		t.key, t.revision, t.streak, t.yields, t.yieldUntil = read.Key, 0, 0, 0, time.Time{}
 	}
-	if t.streak++; t.streak == maxStreak || conflicted && read.ModRevision != t.revision {
+	if read.ModRevision > t.revision && (conflicted || !t.yieldUntil.IsZero()) {
+		t.yields = yieldTries
+	}
+	if t.streak++; t.streak == maxStreak || t.yields > 0 {
+		t.yields = max(0, t.yields-1)
 		t.streak, t.yieldUntil = 0, time.Now().Add(min(yieldRounds*round, maxRetryPause))
 	}
 	t.revision = revision
