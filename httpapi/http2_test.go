@@ -284,9 +284,11 @@ func TestBadRequestsOverHTTP2(t *testing.T) {
 	frames.ReadMetaHeaders = hpack.NewDecoder(4096, nil)
 	require.NoError(t, frames.WriteSettings())
 	const put, malformed, reset = ":method=PUT :scheme=http :authority=x :path=/v1/kv/a", "400", "PROTOCOL_ERROR"
+	// net/http resets a stream whose body exceeds its length, which races with the handler's response.
+	const either = malformed + "|" + reset
 	for i, row := range []struct{ fields, body, want string }{
-		{put + " content-length=3", "ab", malformed}, {put + " content-length=1", "ab", reset}, {put + " content-length=1", "", malformed},
-		{put + " content-length=+2", "ab", reset}, {put + " content-length=2 content-length=1", "ab", malformed},
+		{put + " content-length=3", "ab", malformed}, {put + " content-length=1", "ab", either}, {put + " content-length=1", "", malformed},
+		{put + " content-length=+2", "ab", either}, {put + " content-length=2 content-length=1", "ab", malformed},
 		{put + " Accept=x", "", reset}, {put + " accept=x\ny", "", reset}, {put + " transfer-encoding=chunked", "ab", malformed},
 		{put + " :path=/v1/kv/b", "", reset}, {put + " :status=200", "", reset}, {"accept=x " + put, "", reset},
 		{":method=GET :scheme=http", "", reset}, {":method=CONNECT :authority=x", "", "404"},
@@ -312,11 +314,11 @@ func TestBadRequestsOverHTTP2(t *testing.T) {
 			require.NotEqual(t, http2.FrameGoAway, f.Header().Type)
 			if reset, ok := f.(*http2.RSTStreamFrame); ok && reset.StreamID == id {
 				got = reset.ErrCode.String()
-			} else if head, ok := f.(*http2.MetaHeadersFrame); ok {
+			} else if head, ok := f.(*http2.MetaHeadersFrame); ok && head.StreamID == id {
 				got = head.PseudoValue("status")
 			}
 		}
-		require.Equal(t, row.want, got, "%.100s", row.fields)
+		require.Contains(t, strings.Split(row.want, "|"), got, "%.100s", row.fields)
 	}
 }
 
