@@ -293,7 +293,7 @@ func (b *batchRun) awaitReads(c *call, freshness raftnode.ReadOptions) {
 	b.store = c.srv.node.Store()
 	if p == nil && slices.ContainsFunc(b.reads, func(place int) bool { return b.ops[place].Op.GetGet() == nil }) {
 		var err error
-		if b.view, err = b.store.View(0); err != nil {
+		if b.view, err = c.openView(0); err != nil {
 			p = c.srv.problemOf(err, false)
 		}
 	}

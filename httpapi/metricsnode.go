@@ -3,6 +3,7 @@ package httpapi
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"trivet/internal/sizing"
 	"trivet/raftnode"
 	"trivet/store"
 )
@@ -97,6 +98,11 @@ func newNodeCollector(s *Server) *nodeCollector {
 		func(f *nodeFigures) (float64, bool) { return f.LeaderRoundTrip.Seconds(), f.LeaderRoundTrip > 0 })
 	known("trivet_disk_free_bytes", "Available space on the data directory's file system.",
 		func(f *nodeFigures) (float64, bool) { return float64(f.DiskFree), f.DiskSize > 0 })
+	known("trivet_memory_limit_bytes", "Memory that the member may use: the least of RAM, its cgroup limit and GOMEMLIMIT.",
+		func(f *nodeFigures) (float64, bool) { return float64(f.MemoryLimit), f.MemoryLimit > 0 })
+	known("trivet_capacity_bytes", "Live data that the member's memory limit and disk size can safely hold.", func(f *nodeFigures) (float64, bool) {
+		return float64(sizing.Capacity(f.MemoryLimit, f.DiskSize)), f.MemoryLimit > 0 || f.DiskSize >= sizing.MinDisk
+	})
 	known("trivet_disk_size_bytes", "Size of the data directory's file system.", func(f *nodeFigures) (float64, bool) { return float64(f.DiskSize), f.DiskSize > 0 })
 
 	gauge("trivet_proposals_pending", "Queued and in-flight commands, including forwarded ones.", func(f *nodeFigures) float64 { return float64(f.Pending) })
@@ -175,7 +181,8 @@ func newNodeCollector(s *Server) *nodeCollector {
 	state("trivet_history_bytes", "Size of the retained history.", func(s *store.Stats) uint64 { return s.HistoryBytes })
 	state("trivet_keys", "Live keys.", func(s *store.Stats) uint64 { return s.Keys })
 	state("trivet_data_bytes", "Size of live data, as counted against the quota.", func(s *store.Stats) uint64 { return s.Bytes })
-	state("trivet_quota_bytes", "Maximum size of live data; 0 for no limit.", func(s *store.Stats) uint64 { return s.Settings.QuotaBytes })
+	state("trivet_history_limit_bytes", "Maximum size of the history.", func(s *store.Stats) uint64 { return s.Settings.HistoryLimit() })
+	state("trivet_quota_bytes", "Maximum size of live data; 0 for no limit.", func(s *store.Stats) uint64 { return s.Settings.Quota() })
 	state("trivet_leases", "Leases, including those of locks and of keys with a TTL.", func(s *store.Stats) uint64 { return s.Leases })
 	state("trivet_locks", "Locks currently held.", func(s *store.Stats) uint64 { return s.Locks })
 	state("trivet_lock_waiters", "Waiters queued for locks.", func(s *store.Stats) uint64 { return s.Waiters })

@@ -97,10 +97,28 @@ func (c *call) view(o raftnode.ReadOptions, revision uint64) (*store.View, *triv
 	if p := c.awaitRead(o); p != nil {
 		return nil, p
 	}
-	v, err := c.srv.node.Store().View(revision)
+	v, err := c.openView(revision)
 	if err != nil {
 		return nil, c.srv.problemOf(err, false)
 	}
 	c.revision = v.Revision()
 	return v, nil
+}
+
+// openView opens a view that may stay open while the response is written.
+func (c *call) openView(revision uint64) (*store.View, error) {
+	data := c.srv.node.Store()
+	v, err := data.View(revision)
+	if err == nil && c.conn != nil {
+		data.Evictable(v, c.conn)
+	}
+	return v, err
+}
+
+// Evict implements store.Reader.
+func (c *conn) Evict() {
+	go func() { // closing a TLS connection may block
+		c.srv.cfg.Logger.Warn("closing the connection of a slow reader, which keeps too many overwritten values in memory", "remote", c.RemoteAddr().String())
+		_ = c.Conn.Close()
+	}()
 }

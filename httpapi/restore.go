@@ -15,6 +15,7 @@ import (
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/gate"
+	"trivet/internal/memlimit"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -151,7 +152,7 @@ func (u *upload) stage() *trivetpb.Problem {
 	var verdict error
 	wait := inParallel(func() {
 		defer r.Close()
-		if u.info, verdict = u.c.srv.node.Store().CheckBackup(r, usableMemory()); verdict == nil {
+		if u.info, verdict = u.c.srv.node.Store().CheckBackup(r, memlimit.Own()); verdict == nil {
 			// The check must read to the end of the file. If it stopped early, this reads the rest,
 			// so that the writer is not blocked.
 			_, verdict = io.Copy(io.Discard, r)

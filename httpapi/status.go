@@ -40,6 +40,7 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 	b = appendNumber(b, `,"compact_revision":`, data.CompactRevision)
 	b = appendNumber(b, `,"keys":`, data.Keys)
 	b = appendNumber(b, `,"bytes":`, data.Bytes)
+	b = appendNumber(b, `,"quota_bytes":`, data.Settings.Quota())
 	b = appendNumber(b, `,"watchers":`, uint64(s.node.Store().Watchers()))
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
@@ -109,6 +110,12 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 			b = strconv.AppendInt(b, m.LastContact.Milliseconds(), 10)
 		}
 		b = appendText(append(b, ','), "version", m.Version)
+		if r := m.Resources; r.MemoryBytes > 0 {
+			b = appendNumber(b, `,"resources":{"memory_bytes":`, r.MemoryBytes)
+			b = appendNumber(b, `,"memory_limit_bytes":`, r.MemoryLimitBytes)
+			b = appendNumber(b, `,"disk_free_bytes":`, r.DiskFreeBytes)
+			b = append(appendNumber(b, `,"disk_size_bytes":`, r.DiskSizeBytes), '}')
+		}
 		if m.Etcd != "" {
 			b = appendText(append(b, ','), "etcd", m.Etcd)
 		}

@@ -168,7 +168,7 @@ func (c *call) openWatch(wq *watchQuery) (*store.Watcher, *store.View, *trivetpb
 	from := wq.from
 	var items *store.View
 	if wq.initial {
-		v, err := data.View(0)
+		v, err := c.openView(0)
 		if err != nil {
 			return nil, nil, c.srv.problemOf(err, false)
 		}

@@ -85,7 +85,9 @@ func (f *fsm) apply(l *raft.Log) {
 			f.n.committedConfiguration(l.Index, raft.DecodeConfiguration(l.Data), l.Index)
 		}
 	}
-	hash := f.n.store.Stats().Hash
+	stats := f.n.store.Stats()
+	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
+	hash := stats.Hash
 	f.n.compare.ring.record(l.Index, hash)
 	if f.n.cfg.onApplied != nil {
 		f.n.cfg.onApplied(l.Index, hash)
@@ -129,6 +131,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return err
 	}
 	stats := f.n.store.Stats()
+	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
+	f.n.diskSpace.setSaved(f.n.retainedBytes())
 	index := stats.Index
 	f.n.compare.ring.record(index, stats.Hash)
 	f.n.committedConfiguration(meta.ConfigurationIndex, meta.Configuration, index)
@@ -161,6 +165,7 @@ type writtenSnapshot struct {
 
 func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 	n := f.n
+	n.pressure.snapshot.Store(view)
 	var last io.ReaderAt
 	if file := n.snaps.openState(f.written.id); file != nil {
 		defer file.Close()

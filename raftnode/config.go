@@ -73,7 +73,7 @@ type Config struct {
 	// DisableDirectIO writes the log through the page cache, with fdatasync, even where io_uring
 	// and O_DIRECT are available. The file format is the same.
 	DisableDirectIO bool
-	// SnapshotBytes is the amount of log applied between snapshots. Default 256 MiB. Each member
+	// SnapshotBytes is the amount of log applied between snapshots. Default 256 MiB, or less with Sizing. Each member
 	// subtracts up to a quarter at random, to stagger snapshots. Unless the value is below the default,
 	// the threshold rises to the size of the latest snapshot, and under heavy writes to
 	// store.Stats.Bytes.
@@ -92,6 +92,8 @@ type Config struct {
 	HistoryRevisions uint64
 	// Quota is the maximum size of live data in bytes; 0 means no limit.
 	Quota uint64
+	// Sizing, if set, keeps the cluster within the voters' memory and disk space.
+	Sizing *Sizing
 
 	// Restoring, if set, is called with the file size before Open loads a snapshot, so that the process
 	// can prepare for the allocation. The returned function is called when loading ends, successfully

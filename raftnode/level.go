@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"trivet/raftnode/internal/groupcommit"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -86,6 +87,14 @@ func (n *Node) commonLevel() (level uint64, why string) {
 func (n *Node) raiseLevel(lead *groupcommit.Leadership, level uint64) error {
 	settings := n.cfg.settings()
 	settings.Level = level
+	if level >= store.LevelCapacity {
+		settings.Capacity = n.measureCapacity().Proto()
+	}
+	return n.proposeSettings(lead, settings)
+}
+
+// proposeSettings replicates settings, and waits until they are applied or abandoned.
+func (n *Node) proposeSettings(lead *groupcommit.Leadership, settings *trivetpb.Settings) error {
 	command, err := (&trivetpb.Command{Command: &trivetpb.Command_Marker{
 		Marker: n.marker(lead.Term, settings),
 	}}).MarshalVT()

@@ -56,6 +56,8 @@ type Node struct {
 	twins        twins
 	introduce    introductions
 	space        func() (free, size uint64) // of the data folder's disk
+	diskSpace    diskSpace
+	pressure     backpressure
 
 	silence silence
 	// concededUntil is until when this voter leaves an election to one that is
@@ -139,6 +141,9 @@ func (n *Node) spawn(f func()) bool {
 //
 // The caller must not modify the results, and may reuse the commands after Propose returns.
 func (n *Node) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+	if n.pressure.diskFull.Load() {
+		return n.proposeOnFullDisks(ctx, commands)
+	}
 	return n.proposer.Propose(ctx, commands)
 }
 

@@ -29,6 +29,8 @@ type snapshotStore struct {
 	begun atomic.Uint64
 	// writing counts those that were begun and are neither closed nor cancelled.
 	writing atomic.Int32
+	// partial is how many bytes of those are written.
+	partial atomic.Int64
 
 	mu     sync.Mutex
 	err    error                // the last failure, for Open's message: raft logs it and drops it
@@ -95,8 +97,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	s.begun.Store(max(index, s.begun.Load()))
 	s.mu.Unlock()
 	s.writing.Add(1)
-	ended := sync.OnceFunc(func() { s.writing.Add(-1) }) // raft closes or cancels a sink once more
-	return &snapshotSink{SnapshotSink: sink, stopped: s.stopped, ended: ended, closed: func(size int64) {
+	counted := &snapshotSink{SnapshotSink: sink, stopped: s.stopped, partial: &s.partial, closed: func(size int64) {
 		s.mu.Lock()
 		if index >= s.newestIndex {
 			s.newest, s.newestIndex = sink.ID(), index
@@ -104,12 +105,18 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 		s.mu.Unlock()
 		s.bytes.Store(size)
 		s.taken(index, term)
-	}}, nil
+	}}
+	counted.ended = sync.OnceFunc(func() { // raft closes or cancels a sink once more
+		s.writing.Add(-1)
+		s.partial.Add(-counted.size)
+	})
+	return counted, nil
 }
 
 type snapshotSink struct {
 	raft.SnapshotSink
 	size    int64
+	partial *atomic.Int64
 	stopped <-chan struct{}
 	ended   func()           // after Close and Cancel, whatever came of them
 	closed  func(size int64) // after a Close that has succeeded
@@ -123,6 +130,7 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 	}
 	n, err := s.SnapshotSink.Write(p)
 	s.size += int64(n)
+	s.partial.Add(int64(n))
 	return n, err
 }
 

@@ -76,6 +76,16 @@ func (s *snapshotter) applied(bytes int) {
 	}
 }
 
+// dueAfter makes the next snapshot due now if at least bytes were applied since the last.
+func (s *snapshotter) dueAfter(bytes int64) {
+	s.mu.Lock()
+	if s.bytes >= bytes {
+		s.next = min(s.next, bytes)
+	}
+	s.mu.Unlock()
+	s.applied(0)
+}
+
 // restored is told when the state was replaced by a snapshot of size bytes.
 func (s *snapshotter) restored(size int64) {
 	s.mu.Lock()
@@ -180,6 +190,9 @@ func (n *Node) stateBytes() uint64 { return n.store.Stats().Bytes }
 
 // freeBytes is the room in the data folder, but for the disk's last tenth, at which people are alerted; 0 if that is not known.
 func (n *Node) freeBytes() uint64 {
+	if n.diskSpace.last().low {
+		return 0
+	}
 	free, size := n.space()
 	return free - min(free, size/10)
 }
@@ -235,14 +248,22 @@ func (n *Node) snapshotLast(ctx context.Context) {
 func (n *Node) snapshot() error {
 	rc := n.raft.ReloadableConfig()
 	rc.TrailingLogs = max(1, n.logs.Trailing(n.cfg.SnapshotBytes/4)) // a backup compares the last entry with its archive
+	if n.diskSpace.last().low {
+		rc.TrailingLogs = 1
+	}
 	if err := n.raft.ReloadConfig(rc); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
+	retained := n.retainedBytes()
+	defer n.pressure.snapshot.Store(nil)
 	f := n.raft.Snapshot()
 	go func() { done <- f.Error() }()
 	select {
 	case err := <-done:
+		if err == nil {
+			n.diskSpace.setSaved(retained)
+		}
 		return err
 	case <-n.raftStopped:
 		return errStopped // the future may hang

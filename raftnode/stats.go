@@ -35,6 +35,8 @@ type Stats struct {
 	// DiskFree and DiskSize are the available and total bytes of the data directory's file system; 0 if
 	// unknown.
 	DiskFree, DiskSize uint64
+	// MemoryLimit is Sizing.MemoryBytes.
+	MemoryLimit uint64
 
 	// Peers holds the other members' latest reports, sorted by ID. It is set only on the leader.
 	Peers []PeerStats
@@ -252,6 +254,7 @@ func (n *Node) Stats() Stats {
 	}
 	s.BytesSinceSnapshot = n.snapshots.behind()
 	s.DiskFree, s.DiskSize = n.space()
+	s.MemoryLimit = n.memoryLimit()
 
 	lead, st := q.Counted()
 	s.Pending, s.PendingBytes = st.Pending, st.PendingBytes

@@ -80,6 +80,8 @@ type Member struct {
 	Version     string
 	// Etcd is the URL of the member's etcd API; empty if it serves none.
 	Etcd string
+	// Resources is zero if the member did not report any.
+	Resources Resources
 }
 
 // ClusterStatus describes all members of the cluster.
@@ -136,6 +138,7 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 			if r != nil {
 				m.Healthy = r.Failed == ""
 				m.AppliedIndex = r.AppliedIndex
+				m.Resources = resourcesOf(r.Resources)
 				m.Lag = commit - min(commit, r.AppliedIndex)
 			}
 			cs.Members[i] = m
@@ -161,6 +164,7 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		Resigned:     n.leaving(),
 		Level:        n.store.KnownLevel(),
 		Progress:     n.progress(),
+		Resources:    n.resources(),
 	}
 	if err := n.failure(); err != nil {
 		r.Failed = err.Error()

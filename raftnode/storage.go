@@ -62,6 +62,8 @@ type storage struct {
 	// reuseLogFiles raises the folder's format, and has the log write over its old files from then
 	// on. It is nil if the log has no such files, and once that is done.
 	reuseLogFiles func() error
+	// releaseSpace deletes the files that the member can do without.
+	releaseSpace []func() error
 }
 
 // openStorage opens the data folder, or makes it.
@@ -184,6 +186,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 		}
 		closers = append(closers, func() { w.Close() })
 		s.log = w
+		s.releaseSpace = append(s.releaseSpace, w.RemoveSpares)
 		s.reuseLogFiles = func() error {
 			err := change(func() { id.Format = formatReusedFiles })
 			if err == nil {
@@ -199,6 +202,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 		return nil, err
 	}
 	s.snapshots, closers = snapshots, append(closers, snapshots.Close)
+	s.releaseSpace = append(s.releaseSpace, snapshots.RemovePrevious)
 	return s, nil
 }
 

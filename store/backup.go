@@ -51,7 +51,7 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	s.mu.RLock()
 	settings := s.state.settings
 	s.mu.RUnlock()
-	in.bounds = backupBounds{strict: true, quota: settings.QuotaBytes, memory: memory}
+	in.bounds = backupBounds{strict: true, quota: settings.Quota(), memory: memory}
 	info, err := in.verify()
 	if err == nil && info.Header.Settings.Level > settings.Level {
 		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is of level %d, and the cluster has level %d until all members are of a version that knows a later one", info.Header.Settings.Level, settings.Level)
@@ -154,5 +154,5 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 // checkBounds checks what was read so far. Until the end of the file, the usage of in.rest is that of
 // its TTLs.
 func (in *snapshotReader) checkBounds() error {
-	return in.bounds.check(in.backup + in.rest.totals.usage())
+	return in.bounds.check(in.backup + in.rest.totals.usage(MaxLeases))
 }

@@ -80,10 +80,10 @@ func (a *applier) buildStep(x *index) {
 		}
 		keys++
 		values := x.valuesOf(&a.document, a.document.Parse(v.Bytes()))
-		before := a.totals.usage()
+		before := a.usage(a.totals)
 		a.setEntry(x, c, values)
 		x.cursor, x.failure = c.Key(), x.violation(values)
-		if quota := a.settings.QuotaBytes; quota != 0 && a.totals.usage() > max(quota, before) {
+		if quota := a.settings.Quota(); quota != 0 && a.usage(a.totals) > max(quota, before) {
 			x.failure = trivetpb.Code_QUOTA_EXCEEDED
 		}
 		return x.failure == trivetpb.Code_OK

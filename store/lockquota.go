@@ -35,7 +35,7 @@ func (a *applier) roomForLock(c *trivetpb.LockAcquire) *trivetpb.Problem {
 
 func (st *state) lockQuota() int64 {
 	const unlimited = 1 << 62
-	quota := st.settings.QuotaBytes
+	quota := st.settings.Quota()
 	if quota == 0 || st.settings.Level < levelShares {
 		return unlimited
 	}

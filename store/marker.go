@@ -22,8 +22,12 @@ func (a *applier) marker(m *trivetpb.Marker) {
 		HistoryRevisions: s.HistoryRevisions,
 		QuotaBytes:       s.QuotaBytes,
 		Level:            a.settings.Level,
+		Capacity:         a.settings.Capacity,
 	}
 	a.raiseLevel(s.Level)
+	if s.Capacity != nil && a.settings.Level >= LevelCapacity {
+		a.settings.Capacity = capacityOf(s.Capacity)
+	}
 	a.adoptCluster(m)
 	// 0 means the default. History cannot be switched off, only be made as short as one revision or
 	// one millisecond.

@@ -2,6 +2,7 @@ package store
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/tidwall/btree"
 )
@@ -13,6 +14,8 @@ type pins struct {
 	mu sync.Mutex
 	// held counts the open Views by revision. It has no entry for other revisions.
 	held btree.Map[uint64, int]
+	// compacted is the size of all changes that were ever compacted; see View.PinnedBytes.
+	compacted atomic.Uint64
 }
 
 func (p *pins) add(revision uint64) {

@@ -7,26 +7,29 @@ import (
 )
 
 // TTLOverheadBytes is what the quota charges for each key with a TTL beyond the first MaxLeases.
-// Those are free because they were below LevelData, so an upgrade cannot fill a store.
+// Those are free because they were below LevelData, so an upgrade cannot fill a store. With an
+// automatic quota, fewer are free on small machines.
 const TTLOverheadBytes = 256
 
 // usage returns the bytes that count toward the quota.
-func (t totals) usage() uint64 {
-	return t.bytes + t.indexBytes + uint64(max(t.ttls-MaxLeases, 0))*TTLOverheadBytes
+func (st *state) usage(t totals) uint64 { return t.usage(int(st.scaled(MaxLeases))) }
+
+func (t totals) usage(freeTTLs int) uint64 {
+	return t.bytes + t.indexBytes + uint64(max(t.ttls-freeTTLs, 0))*TTLOverheadBytes
 }
 
 // overQuota rejects a command that increases the usage beyond the quota. Deleting and shrinking are
 // therefore always possible, and a transaction is judged as a whole.
 func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
-	quota, now := a.settings.QuotaBytes, a.totals
-	if quota == 0 || now.usage() <= quota || drainsQueue(op) {
+	quota, now := a.settings.Quota(), a.totals
+	if quota == 0 || a.usage(now) <= quota || drainsQueue(op) {
 		return nil
 	}
 	now.ttls -= a.endingOrphans()
-	if now.usage() <= max(quota, a.before.usage()) {
+	if a.usage(now) <= max(quota, a.usage(a.before)) {
 		return nil
 	}
-	return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d", now.usage(), quota)
+	return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.usage(now), quota, a.settings.quotaCause())
 }
 
 // drainsQueue reports whether workers need the operation to empty a queue in a full store. It can

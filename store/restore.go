@@ -66,7 +66,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Header:    in.header,
 		Format:    in.format,
 		Keys:      in.totals.keys,
-		Bytes:     in.totals.bytes + in.rest.totals.usage(), // the latter has no keys
+		Bytes:     in.totals.bytes + in.rest.usage(in.rest.totals), // the latter has no keys
 		Versions:  in.versions,
 		Leases:    uint64(in.rest.leases.len()),
 		Answers:   in.rest.answerCount,
@@ -290,7 +290,8 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("the first record is not the header")
 	case s == nil || s.HistoryMs == 0 || s.HistoryRevisions == 0:
 		return corruptf("the header has no settings")
-	case validate.HasUnknown(h) || validate.HasUnknown(s), s.Level < LevelLineage && (h.Cluster != "" || len(h.Ancestors) > 0):
+	case validate.HasUnknown(h) || validate.HasUnknown(s), s.Level < LevelLineage && (h.Cluster != "" || len(h.Ancestors) > 0),
+		s.Capacity != nil && (s.Level < LevelCapacity || validate.HasUnknown(s.Capacity)):
 		return corruptf("the header has a field that is not known")
 	case h.CompactRevision < 1 || h.CompactRevision > h.Revision:
 		return corruptf("compact revision %d and revision %d", h.CompactRevision, h.Revision)
@@ -309,7 +310,7 @@ func (in *snapshotReader) readHeader() error {
 			ErrSnapshotVersion, s.Level, in.level)
 	}
 	in.header = h
-	in.settings = Settings{HistoryMS: s.HistoryMs, HistoryRevisions: s.HistoryRevisions, QuotaBytes: s.QuotaBytes, Level: s.Level}
+	in.settings = Settings{HistoryMS: s.HistoryMs, HistoryRevisions: s.HistoryRevisions, QuotaBytes: s.QuotaBytes, Level: s.Level, Capacity: capacityOf(s.Capacity)}
 	in.rest.clockMS, in.rest.settings = h.ClockMs, in.settings
 	in.rest.seed, in.rest.nextID, in.rest.nextToken = h.Seed, h.NextId, h.NextToken
 	in.rest.hadAPITokens = h.HadTokens

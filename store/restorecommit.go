@@ -40,8 +40,8 @@ func (st *state) prepare(entry *trivetpb.Entry) *prepared {
 }
 
 func (u *upload) prepare(clockMS uint64, s Settings) *prepared {
-	st, err := readBackup(u.file(), clockMS, s.Level, s.QuotaBytes)
-	return &prepared{of: u, level: s.Level, quota: s.QuotaBytes, size: u.size, state: st, err: err}
+	st, err := readBackup(u.file(), clockMS, s.Level, s.Quota())
+	return &prepared{of: u, level: s.Level, quota: s.Quota(), size: u.size, state: st, err: err}
 }
 
 // restoreCommit replaces the state by the staged one, or leaves it as it is. In both cases nothing
@@ -64,7 +64,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	if u.size != c.Size {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%d bytes of the file are staged, and it has %d", u.size, c.Size)
 	}
-	if ready == nil || ready.of != u || ready.size != u.size || ready.level != a.settings.Level || ready.quota != a.settings.QuotaBytes {
+	if ready == nil || ready.of != u || ready.size != u.size || ready.level != a.settings.Level || ready.quota != a.settings.Quota() {
 		ready = u.prepare(a.clockMS, a.settings)
 	}
 	var refused *trivetpb.Problem
@@ -80,8 +80,8 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 		return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: %v", ready.err)
 	}
 	st := ready.state
-	if quota := a.settings.QuotaBytes; quota != 0 && st.totals.usage() > quota {
-		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds %d bytes, and the store's quota is %d", st.totals.usage(), quota)
+	if quota := a.settings.Quota(); quota != 0 && a.usage(st.totals) > quota {
+		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds %d bytes, and the store's quota is %d", a.usage(st.totals), quota)
 	}
 	// This cluster knows every number issued since the file was written only if it wrote the file
 	// itself and has not been rolled back.

@@ -158,6 +158,7 @@ func (v *View) snapshotHeader() *trivetpb.SnapshotHeader {
 			HistoryRevisions: v.stats.Settings.HistoryRevisions,
 			QuotaBytes:       v.stats.Settings.QuotaBytes,
 			Level:            v.stats.Settings.Level,
+			Capacity:         v.stats.Settings.Capacity.Proto(),
 		},
 		Seed:      v.rest.seed,
 		NextId:    v.rest.nextID,

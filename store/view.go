@@ -26,6 +26,10 @@ type View struct {
 	runs   []clockRun
 	rest   frozenRest
 	closed atomic.Bool
+	// compacted is pins.compacted when the View was opened.
+	compacted uint64
+	// readers is set if the View is evictable.
+	readers *readers
 }
 
 // frozenRest is what a snapshot contains beside keys and their history, as of when the View was
@@ -132,6 +136,7 @@ func (st *state) view(revision uint64) (*View, error) {
 		v.newer = st.history.changes.after(revision)
 	}
 	st.pins.add(st.compactRevision)
+	v.compacted = st.pins.compacted.Load()
 	return v, nil
 }
 
@@ -140,6 +145,7 @@ func (st *state) view(revision uint64) (*View, error) {
 func (v *View) Close() {
 	if !v.closed.Swap(true) {
 		v.state.pins.drop(v.stats.CompactRevision)
+		v.readers.forget(v)
 	}
 }
 

@@ -126,7 +126,7 @@ func TestFullDiskOfTheLeader(t *testing.T) {
 			}
 			c.wasFull(t, 0)
 
-			resize("300m")
+			resize("1g")
 			c.start(0)
 			c.await(0)
 			writes.check(t, openAt(t, c.url(0)))
@@ -164,7 +164,7 @@ func TestFullDisksOfAll(t *testing.T) {
 	require.Greater(t, len(writes.keys), 5)
 	require.Error(t, writes.write(t, all, time.Second))
 	for i := range c.nodes {
-		resize[i]("300m")
+		resize[i]("1g")
 		if c.hasEnded(i) {
 			c.wasFull(t, i)
 			c.start(i)

@@ -65,6 +65,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "More than 80 % of the quota is used. Beyond it, writes fail."}
+      - alert: TrivetCapacity
+        expr: trivet_data_bytes / trivet_capacity_bytes > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "The data exceeds 80 % of what the memory and disk of {{ $labels.instance }} can hold."}
       - alert: TrivetDeadLetters
         expr: max by (job, queue) (trivet_queue_jobs{state="dead"}) > 0
         for: 5m

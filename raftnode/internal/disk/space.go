@@ -1,6 +1,8 @@
 package disk
 
 import (
+	"io/fs"
+	"os"
 	"sync"
 	"time"
 )
@@ -47,4 +49,17 @@ func (s *Space) Bytes() (free, size uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.free, s.size
+}
+
+// Usage returns the total size of the readable files in and below dir.
+func Usage(dir string) (bytes uint64) {
+	_ = fs.WalkDir(os.DirFS(dir), ".", func(_ string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() {
+			if info, err := e.Info(); err == nil {
+				bytes += uint64(info.Size())
+			}
+		}
+		return nil
+	})
+	return bytes
 }

@@ -30,6 +30,9 @@ type Dir struct {
 	millis uint64
 	// readers counts who reads a snapshot, by its id.
 	readers map[string]int
+
+	// removing serializes removals, because a file must be shrunk only once.
+	removing sync.Mutex
 }
 
 // Open opens or creates a directory, which no other Dir may have open, and removes incomplete

@@ -12,10 +12,15 @@ import (
 // just have been listed, and helps with diagnosis.
 const Retained = 2
 
-// removeOld removes all but the Retained newest.
-func (d *Dir) removeOld() error {
+// RemovePrevious removes all snapshots but the latest, to free disk space.
+func (d *Dir) RemovePrevious() error { return d.removeOld(1) }
+
+// removeOld removes all but the newest keep snapshots.
+func (d *Dir) removeOld(keep int) error {
+	d.removing.Lock()
+	defer d.removing.Unlock()
 	names, err := d.names()
-	for _, n := range names[min(Retained, len(names)):] {
+	for _, n := range names[min(keep, len(names)):] {
 		err = errors.Join(err, d.remove(n.String()))
 	}
 	return err

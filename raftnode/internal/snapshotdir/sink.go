@@ -81,7 +81,7 @@ func (s *Sink) Close() error {
 		return s.err
 	}
 	s.ended = true
-	if err := s.dir.removeOld(); err != nil {
+	if err := s.dir.removeOld(Retained); err != nil {
 		s.dir.log.Warn("cannot remove an old snapshot; will retry after the next one", "error", err)
 	}
 	return nil

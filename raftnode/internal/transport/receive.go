@@ -61,6 +61,9 @@ func (t *Transport) accept(req *raft.AppendEntriesRequest, reply chan raft.RPCRe
 		if unstamped(l) {
 			return nil, fmt.Errorf("raftnode: entry %d %w", l.Index, logentry.ErrNoMeta)
 		}
+		if t.Throttle != nil {
+			t.Throttle(len(l.Data))
+		}
 	}
 	for heard := t.heardCommit.Load(); heard < req.LeaderCommitIndex; heard = t.heardCommit.Load() {
 		t.heardCommit.CompareAndSwap(heard, req.LeaderCommitIndex)

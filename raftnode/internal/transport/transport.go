@@ -50,6 +50,9 @@ type Transport struct {
 	Configuration atomic.Pointer[func() raft.Configuration]
 	portStop      <-chan struct{} // closed when the peer port is
 
+	// Throttle, if set, may delay a leader's entries of this size. Set it before the port starts.
+	Throttle func(bytes int)
+
 	appends *appendStreams
 	// heardCommit is the highest commit index that a leader has sent.
 	heardCommit atomic.Uint64

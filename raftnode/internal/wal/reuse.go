@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"sync"
@@ -42,6 +43,20 @@ func (l *Log) ReuseFiles() {
 	l.spares.mu.Lock()
 	defer l.spares.mu.Unlock()
 	l.spares.allowed = true
+}
+
+// RemoveSpares frees the space of all spare files but one, which the next segment needs anyway.
+func (l *Log) RemoveSpares() (err error) {
+	s := l.spares
+	s.mu.Lock()
+	kept := min(1, len(s.names))
+	names := s.names[kept:]
+	s.names = s.names[:kept:kept]
+	s.mu.Unlock()
+	for _, name := range names {
+		err = errors.Join(err, os.Remove(filepath.Join(s.dir, name)))
+	}
+	return err
 }
 
 // keep takes over a file that nobody reads any more. It returns false if the file is to be removed instead.

@@ -63,7 +63,7 @@ func KnownCommand(c *trivetpb.Command) error {
 	case *trivetpb.Command_Op:
 		return KnownOp(c.Op)
 	case *trivetpb.Command_Marker:
-		if c.Marker.GetSettings() != nil && HasUnknown(c.Marker.Settings) {
+		if s := c.Marker.GetSettings(); s != nil && (HasUnknown(s) || s.Capacity != nil && HasUnknown(s.Capacity)) {
 			return errField
 		}
 		return knownPlain(c.Marker)

@@ -20,14 +20,14 @@ import (
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/doctor"
+	"trivet/internal/sizing"
 	"trivet/internal/units"
-	"trivet/raftnode"
 )
 
 // NewDoctor returns the doctor command.
 func NewDoctor() *cobra.Command {
 	var data string
-	snapshotBytes := units.Size(raftnode.DefaultSnapshotBytes)
+	var snapshotBytes units.Size
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Diagnose host and cluster problems",
@@ -36,7 +36,7 @@ and, if needed, a remedy.
 
   host      fsync latency, free space, resource pressure, and limits on CPU,
             memory and open files
-  cluster   member health, versions, connectivity, latency and clock skew
+  cluster   member health, capacity, versions, connectivity, latency and clock skew
 
 The disk checks use --data (TRIVET_DATA), which need not be initialized. Run
 this command as the member's user.
@@ -48,7 +48,7 @@ The exit status is 1 if any finding needs attention.`,
 	}
 	f := connect.AddClusterFlags(cmd)
 	cmd.Flags().StringVar(&data, "data", "", "existing or planned data directory on this host")
-	cmd.Flags().Var(&snapshotBytes, "snapshot-bytes", "the member's --snapshot-bytes setting")
+	cmd.Flags().Var(&snapshotBytes, "snapshot-bytes", "the member's --snapshot-bytes, if it is set")
 	_ = cmd.MarkFlagDirname("data")
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
 		findings, err := examine(cmd, f, data, int64(snapshotBytes))
@@ -82,10 +82,7 @@ func examine(cmd *cobra.Command, f *connect.Flags, data string, snapshotBytes in
 	var live uint64
 	var both sync.WaitGroup
 	if data != "" {
-		lowered := snapshotBytes < raftnode.DefaultSnapshotBytes
-		both.Go(func() {
-			disk = append([]doctor.Finding{doctor.Syncs(data)}, doctor.Space(data, snapshotBytes, lowered)...)
-		})
+		both.Go(func() { disk = []doctor.Finding{doctor.Syncs(data)} })
 	}
 	err := f.Check()
 	var endpoints []string
@@ -99,6 +96,8 @@ func examine(cmd *cobra.Command, f *connect.Flags, data string, snapshotBytes in
 	both.Wait()
 	if data == "" {
 		disk = []doctor.Finding{{What: "disk", Level: doctor.Skipped, Found: "not examined", Remedy: "specify the data directory: --data DIR"}}
+	} else {
+		disk = append(disk, doctor.Space(data, live, snapshotBytes)...)
 	}
 	return slices.Concat(disk, doctor.Host(data, live), cluster), nil
 }
@@ -121,9 +120,10 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	cancel() // a member that hangs takes all of this time, and the others are to be reached after it
 	var versions, leaders []string
 	var members []*member
+	var quota, memory, disk uint64
 	for _, n := range s.Nodes {
 		if st := n.Status; st != nil {
-			live = max(live, st.Bytes)
+			live, quota = max(live, st.Bytes), sizing.Least(quota, st.QuotaBytes)
 			versions = append(versions, st.Version)
 			if st.Leader != "" {
 				leaders = append(leaders, st.Leader)
@@ -131,6 +131,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		}
 		if n.member != nil {
 			members = append(members, n.member)
+			memory, disk = sizing.Least(memory, n.member.Resources.MemoryLimit), sizing.Least(disk, n.member.Resources.DiskSize)
 		}
 	}
 	if len(versions) == 0 {
@@ -164,6 +165,9 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
 	versions = slices.Compact(slices.Sorted(slices.Values(versions)))
 	add("versions", strings.Join(versions, ", "), len(versions) > 1, "finish the upgrade: new features stay disabled until all members support them")
+	if memory > 0 || disk >= sizing.MinDisk {
+		findings = append(findings, doctor.Capacity(live, quota, memory, disk))
+	}
 	return append(findings, examineAddresses(ctx, c, members)...), live
 }
 

@@ -213,6 +213,11 @@ type member struct {
 	Role    string `json:"role"` // voter or replica
 	Version string `json:"version"`
 
+	Resources struct {
+		MemoryLimit uint64 `json:"memory_limit_bytes"`
+		DiskSize    uint64 `json:"disk_size_bytes"`
+	} `json:"resources,omitzero"`
+
 	cluster string
 }
 

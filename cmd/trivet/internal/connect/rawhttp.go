@@ -115,6 +115,7 @@ type NodeStatus struct {
 	StateHash       string `json:"state_hash"`
 	Keys            uint64 `json:"keys"`
 	Bytes           uint64 `json:"bytes"`
+	QuotaBytes      uint64 `json:"quota_bytes"`
 	Watchers        uint64 `json:"watchers"`
 	Uptime          string `json:"uptime"`
 	Version         string `json:"version"`

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"trivet/internal/sizing"
 )
 
 const (
@@ -80,20 +82,12 @@ func short(d time.Duration) time.Duration {
 	return d.Round(10 * time.Microsecond)
 }
 
-// Space compares free disk space with the size of the log and three snapshots. lowered means that
-// snapshotBytes is below its default and so also limits the log of a large state. Extra log growth
-// under heavy load is not counted, because it uses only spare space.
-func Space(dir string, snapshotBytes int64, lowered bool) []Finding {
+// Space compares free disk space with what the live data needs. snapshotBytes is the member's
+// explicit setting, or 0.
+func Space(dir string, live uint64, snapshotBytes int64) []Finding {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(existing(dir), &s); err != nil {
 		return nil // Syncs says why
-	}
-	newest := int64(0)
-	states, _ := filepath.Glob(filepath.Join(dir, "snapshots", "*", "state.bin"))
-	for _, path := range states {
-		if info, err := os.Stat(path); err == nil {
-			newest = max(newest, info.Size())
-		}
 	}
 	used := int64(0)
 	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
@@ -104,26 +98,14 @@ func Space(dir string, snapshotBytes int64, lowered bool) []Finding {
 		}
 		return nil // what cannot be read counts as nothing
 	})
-	needed := spaceNeeded(snapshotBytes, newest, lowered) - used
+	needed := int64(sizing.DiskFor(live)) + snapshotBytes - used
 	free := int64(s.Bavail) * int64(s.Bsize)
 	findings := []Finding{judged("disk space", fmt.Sprintf("%s free; log and snapshots may need %s more", bytes(free), bytes(max(needed, 0))),
-		free < needed, "free space or use a larger disk: a member stops when its disk is full")}
+		free < needed, "free space or use a larger disk: writes are refused as it fills up")}
 	if s.Files > 0 {
 		findings = append(findings, judged("inodes", fmt.Sprintf("%d free (at least 1000)", s.Ffree), s.Ffree < 1000, "delete small files on that file system"))
 	}
 	return findings
-}
-
-// spareLogBytes is two files of the log: the oldest one may have little that is still needed, and the newest is made at its full size.
-const spareLogBytes = 2 * 64 << 20
-
-// spaceNeeded is the size of the log and of three snapshots like the newest.
-func spaceNeeded(snapshotBytes, newest int64, lowered bool) int64 {
-	log := snapshotBytes
-	if !lowered {
-		log = max(log, newest)
-	}
-	return log*5/4 + spareLogBytes + 3*newest
 }
 
 func bytes(n int64) string {

@@ -26,10 +26,18 @@ func TestSyncs(t *testing.T) {
 
 func TestSpace(t *testing.T) {
 	dir := t.TempDir()
-	for _, f := range Space(dir, 1, true) {
+	for _, f := range Space(dir, 1, 0) {
 		require.Equal(t, OK, f.Level, f.Found)
 	}
-	require.Equal(t, Warning, Space(dir, 1<<60, false)[0].Level, "no disk has room for such a log")
-	require.EqualValues(t, 5<<30+128<<20+12<<30, spaceNeeded(256<<20, 4<<30, false), "a large state waits for as much log")
-	require.EqualValues(t, 5<<20+128<<20+12<<30, spaceNeeded(4<<20, 4<<30, true), "unless the flag is lowered")
+	require.Equal(t, Warning, Space(dir, 0, 1<<60)[0].Level, "no disk has room for such a log")
+	require.Equal(t, Warning, Space(dir, 1<<58, 0)[0].Level, "or for such data")
+}
+
+func TestCapacity(t *testing.T) {
+	const memory, disk = 512 << 20, 10 << 30
+	require.Equal(t, OK, Capacity(70<<20, 96<<20, memory, disk).Level)
+	require.Equal(t, Warning, Capacity(80<<20, 96<<20, memory, disk).Level)
+	require.Contains(t, Capacity(70<<20, 8<<30, memory, disk).Found, "--quota auto")
+	require.Equal(t, Warning, Capacity(80<<20, 8<<30, memory, disk).Level, "a fixed quota hides nothing")
+	require.Equal(t, Warning, Capacity(70<<20, 0, 0, 512<<20).Level)
 }

@@ -2,13 +2,14 @@ package doctor
 
 import (
 	"fmt"
-	"math"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+
+	"trivet/internal/memlimit"
+	"trivet/internal/sizing"
 )
 
 // Host checks a Linux host. The data directory dir identifies the member's process. live is the size
@@ -100,41 +101,11 @@ func numbers(text string) map[string]uint64 {
 	return all
 }
 
-// memoryLimit returns the least limit of the control groups around the process, of either version; the largest uint64
-// if there is none. In a container, the file system may have its group at the root instead of at its path.
-func (m machine) memoryLimit(pid int) uint64 {
-	least := uint64(math.MaxUint64)
-	for line := range strings.Lines(m.read("proc", pidOrSelf(pid), "cgroup")) {
-		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(fields) < 3 {
-			continue
-		}
-		root, file := "sys/fs/cgroup", "memory.max"
-		switch {
-		case slices.Contains(strings.Split(fields[1], ","), "memory"):
-			root, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-		case fields[1] != "":
-			continue
-		}
-		for group := filepath.Join(root, fields[2]); strings.HasPrefix(group, root); group = filepath.Dir(group) {
-			if n, err := strconv.ParseUint(strings.TrimSpace(m.read(group, file)), 10, 64); err == nil {
-				least = min(least, n)
-			}
-		}
-	}
-	return least
-}
-
 // memory compares the memory that the member may use with what its data needs.
 func (m machine) memory(pid int, live uint64) (findings []Finding) {
-	limit, by := numbers(m.read("proc/meminfo"))["MemTotal"]<<10, "the machine"
-	if n := m.memoryLimit(pid); n < limit {
-		limit, by = n, "its control group"
-	}
-	const fixed = 200 << 20
-	if needed := live*5/2 + fixed; limit > 0 && live > 0 {
-		findings = append(findings, judged("memory", fmt.Sprintf("%s has %s; the recommended 2.5 times the data plus 200 MiB is %s", by, bytes(int64(limit)), bytes(int64(needed))),
-			needed > limit, "give it more memory, or see docs/operations.md for GOMEMLIMIT"))
+	if limit, needed := memlimit.Of(os.DirFS(m.root), pidOrSelf(pid)), sizing.MemoryFor(live); limit > 0 {
+		findings = append(findings, judged("memory", fmt.Sprintf("the limit is %s; %s of data need %s", bytes(int64(limit)), bytes(int64(live)), bytes(int64(needed))),
+			needed > limit, "add memory or delete keys; see docs/sizing.md"))
 	}
 	if status := numbers(m.read("proc", strconv.Itoa(pid), "status")); len(status) > 0 {
 		swapped := status["VmSwap"] << 10

@@ -55,21 +55,6 @@ func TestTheMachine(t *testing.T) {
 	require.Empty(t, findings(t, nil, all(1<<30)), "what cannot be read is left out")
 }
 
-func TestTheMemoryLimitOfAContainer(t *testing.T) {
-	for name, files := range map[string]map[string]string{
-		"version 2, at the root": {"proc/7/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "268435456\n"},
-		"version 1": {
-			"proc/7/cgroup": "5:cpu,cpuacct:/docker/1\n4:memory:/docker/1\n", "sys/fs/cgroup/memory/docker/1/memory.limit_in_bytes": "268435456\n",
-			"sys/fs/cgroup/memory/memory.limit_in_bytes": "9223372036854771712\n",
-		},
-		"version 1, at the root": {"proc/7/cgroup": "4:memory:/docker/1\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": "268435456\n"},
-	} {
-		files["proc/meminfo"] = "MemTotal:       8388608 kB\n"
-		memory := func(m machine) []Finding { return m.memory(7, 200<<20) }
-		require.Equal(t, map[string]Level{"memory": Warning}, findings(t, files, memory), name)
-	}
-}
-
 func TestTheProcessOfAFolder(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "LOCK")
 	m := machine{root: "/"}

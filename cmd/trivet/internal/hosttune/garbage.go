@@ -55,6 +55,14 @@ const (
 	Started
 )
 
+// LimitMemory makes the GC keep the process below a limit in bytes, with a fifth left for the
+// executable and kernel buffers. It does nothing if the limit is 0 or GOMEMLIMIT is set.
+func LimitMemory(limit uint64) {
+	if limit > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(limit / 5 * 4))
+	}
+}
+
 // BoundGarbage adjusts the GC percentage until ctx is done. It does nothing if GOGC or GOMEMLIMIT is
 // set. An idle member that is CatchingUp counts as Started.
 func BoundGarbage(ctx context.Context, phase func() Phase) {

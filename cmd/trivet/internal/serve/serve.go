@@ -168,6 +168,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		AllowedHosts:    strings.Join(f.allowedHosts(cfg.AdvertiseAPI), ","),
 		MaxValueBytes:   int(f.maxValue),
 		MaxRestoreBytes: int64(f.maxRestore),
+		MaxHeldBytes:    bufferBytes(),
 		MaxLockWaits:    f.maxLockWaits,
 		DisableFastPath: !f.httpFastPath,
 		MaxConns:        conns,

@@ -29,9 +29,6 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 		Timing:          raftnode.TimingLAN,
 		LogStore:        f.logStore.Value,
 		DisableDirectIO: !f.directIO,
-		SnapshotBytes:   int64(f.snapshotBytes),
-		History:         f.history,
-		Quota:           uint64(f.quota),
 		Version:         f.version,
 	}
 	if f.timing.Value == "wan" {
@@ -45,8 +42,6 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 		return cfg, errors.New("--role: initial members must be voters")
 	case f.maxValue < 1 || f.maxValue > store.HardMaxValueBytes:
 		return cfg, fmt.Errorf("--max-value: %v is not between 1B and %v", f.maxValue, units.Size(store.HardMaxValueBytes))
-	case f.snapshotBytes < 1:
-		return cfg, errors.New("--snapshot-bytes must be positive")
 	case f.maxRestore < 1 || f.maxRestore > httpapi.HardMaxRestoreBytes:
 		return cfg, fmt.Errorf("--max-restore: %v is not between 1B and %v", f.maxRestore, units.Size(httpapi.HardMaxRestoreBytes))
 	case slices.ContainsFunc(f.allowHost, func(name string) bool { return strings.ContainsAny(strings.TrimSpace(name), "/:* \t") }):
@@ -57,12 +52,13 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 		return cfg, errors.New("--shutdown-delay must not be negative")
 	case f.logSlow < 0:
 		return cfg, errors.New("--log-slow must not be negative")
-	case f.history <= 0:
-		return cfg, errors.New("--history must be positive")
 	case f.noRestartStatus < 1 || f.noRestartStatus > 255:
 		return cfg, fmt.Errorf("--no-restart-status: %d is not between 1 and 255", f.noRestartStatus)
 	}
 	if err := cmp.Or(checkNewPath("data", f.data), checkNewPath("certs", f.certs), checkNewPath("audit-log", f.auditLog)); err != nil {
+		return cfg, err
+	}
+	if err := f.sizingFlags.apply(&cfg); err != nil {
 		return cfg, err
 	}
 	if err := f.closedFlags.check(f.insecure, len(f.join) > 0); err != nil {

@@ -21,23 +21,22 @@ type serveFlags struct {
 	api, peer                   string
 	advertiseAPI, advertisePeer string
 	etcdFlags
-	initialCluster            string
-	clusterToken              string
-	join                      []string
-	role                      *cli.Choice
-	timing, logStore          *cli.Choice
-	quota, maxValue           units.Size
-	snapshotBytes, maxRestore units.Size
-	maxLockWaits              int
-	httpFastPath              bool
-	history                   time.Duration
-	logLevel, logFormat       *cli.Choice
-	logSlow                   time.Duration
-	shutdownDelay             time.Duration
-	otlp, pprof               string
-	insecure                  bool
-	directIO                  bool
-	noRestartStatus           int
+	sizingFlags
+	initialCluster       string
+	clusterToken         string
+	join                 []string
+	role                 *cli.Choice
+	timing, logStore     *cli.Choice
+	maxValue, maxRestore units.Size
+	maxLockWaits         int
+	httpFastPath         bool
+	logLevel, logFormat  *cli.Choice
+	logSlow              time.Duration
+	otlp, pprof          string
+	insecure             bool
+	directIO             bool
+	noRestartStatus      int
+	shutdownDelay        time.Duration
 	closedFlags
 	allowHost []string
 
@@ -55,7 +54,7 @@ type serveFlags struct {
 
 // New returns the serve command.
 func New() *cobra.Command {
-	f := &serveFlags{quota: 8 << 30, maxValue: 1 << 20, snapshotBytes: raftnode.DefaultSnapshotBytes, maxRestore: httpapi.HardMaxRestoreBytes}
+	f := &serveFlags{maxValue: 1 << 20, maxRestore: httpapi.HardMaxRestoreBytes}
 	cmd := &cobra.Command{
 		Use:   "serve --id ID --data DIR",
 		Short: "Run a cluster member",
@@ -122,10 +121,8 @@ and notifies systemd (Type=notify).`,
 	f.logStore.Value = "" // use the kind that the directory has
 	flags.BoolVar(&f.directIO, "direct-io", true, "write the log with io_uring and O_DIRECT where available; if false, use the page cache and fdatasync")
 	f.etcdFlags.add(flags)
-	flags.Var(&f.quota, "quota", "maximum size of live data, 0 for unlimited; the leader's setting applies cluster-wide")
+	f.sizingFlags.add(flags)
 	flags.Var(&f.maxValue, "max-value", "maximum value size; if unset, the etcd API accepts requests of up to 1.5MiB, like etcd")
-	flags.DurationVar(&f.history, "history", 5*time.Minute, "retention time for old revisions, up to 100,000 of them; the leader's setting applies cluster-wide")
-	flags.Var(&f.snapshotBytes, "snapshot-bytes", "log size that triggers a snapshot; unless set below the default, it can grow to the size of the state")
 	flags.Var(&f.maxRestore, "max-restore", "maximum size of a snapshot to restore; every member holds it in memory")
 	flags.IntVar(&f.maxLockWaits, "max-lock-waits", 4096, "maximum number of requests waiting for locks on this member")
 	flags.BoolVar(&f.httpFastPath, "http-fast-path", true, "serve common HTTP/1.1 requests without net/http, which saves CPU; if false, use net/http for all")

@@ -1,0 +1,85 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"trivet/internal/memlimit"
+	"trivet/internal/sizing"
+	"trivet/internal/units"
+	"trivet/raftnode"
+	"trivet/store"
+)
+
+// sizingFlags holds the limits of data, history and log.
+type sizingFlags struct {
+	quota, historyBytes, snapshotBytes autoSize
+	history                            time.Duration
+	historyRevisions                   uint64
+	autoCompact                        bool
+}
+
+// autoSize is a flag that takes a size or "auto".
+type autoSize struct {
+	units.Size
+	set, fixed bool
+}
+
+func (s *autoSize) Set(text string) error {
+	*s = autoSize{set: true, fixed: !strings.EqualFold(strings.TrimSpace(text), "auto")}
+	if !s.fixed {
+		return nil
+	}
+	return s.Size.Set(text)
+}
+
+func (s *autoSize) String() string {
+	if !s.fixed {
+		return "auto"
+	}
+	return s.Size.String()
+}
+
+func (f *sizingFlags) add(flags *pflag.FlagSet) {
+	flags.Var(&f.quota, "quota", "maximum size of live data, 0 for unlimited; auto follows the smallest voter's memory and disk, up to 8GiB; if unset, a cluster created by an earlier release keeps 8GiB; the leader's setting applies cluster-wide")
+	flags.DurationVar(&f.history, "history", 5*time.Minute, "retention time for old revisions; the leader's history settings apply cluster-wide")
+	flags.Uint64Var(&f.historyRevisions, "history-revisions", store.DefaultHistoryRevisions, "maximum number of old revisions")
+	flags.Var(&f.historyBytes, "history-bytes", "maximum size of old revisions, up to 512MiB; auto follows the smallest voter's memory and disk")
+	flags.BoolVar(&f.autoCompact, "auto-compact", true, "enforce --history and --history-revisions; if false, leave compaction to the clients, within --history-bytes")
+	flags.Var(&f.snapshotBytes, "snapshot-bytes", "log size that triggers a snapshot; auto is 256MiB, or less on a small machine; from 256MiB, it can grow to the size of the state")
+}
+
+// apply checks the flags and copies them to cfg.
+func (f *sizingFlags) apply(cfg *raftnode.Config) error {
+	switch {
+	case f.snapshotBytes.fixed && f.snapshotBytes.Size < 1:
+		return errors.New("--snapshot-bytes must be positive")
+	case f.history <= 0:
+		return errors.New("--history must be positive")
+	case f.historyRevisions == 0:
+		return errors.New("--history-revisions must be positive; to leave compaction to the clients, use --auto-compact=false")
+	case f.historyBytes.fixed && (f.historyBytes.Size < 1 || f.historyBytes.Size > store.MaxHistoryBytes):
+		return fmt.Errorf("--history-bytes: %v is not between 1B and %v", f.historyBytes.Size, units.Size(store.MaxHistoryBytes))
+	}
+	cfg.History, cfg.HistoryRevisions = f.history, f.historyRevisions
+	if !f.autoCompact {
+		cfg.History, cfg.HistoryRevisions = 100*365*24*time.Hour, math.MaxUint32
+	}
+	cfg.SnapshotBytes, cfg.QueueBytes = int64(f.snapshotBytes.Size), min(64<<20, bufferBytes())
+	cfg.Quota, cfg.Sizing = sizing.MaxQuota, &raftnode.Sizing{MemoryBytes: memlimit.Own(), HistoryBytes: uint64(f.historyBytes.Size)}
+	switch {
+	case f.quota.fixed:
+		cfg.Quota, cfg.Sizing.Quota = uint64(f.quota.Size), raftnode.QuotaFixed
+	case f.quota.set:
+		cfg.Sizing.Quota = raftnode.QuotaAutomatic
+	}
+	return nil
+}
+
+// bufferBytes returns the limit of each budget for requests or responses in flight.
+func bufferBytes() int64 { return int64(sizing.Scale(256<<20, memlimit.Own())) }

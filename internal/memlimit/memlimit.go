@@ -1,0 +1,66 @@
+// Package memlimit finds out how much memory a process may use.
+package memlimit
+
+import (
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"trivet/internal/sizing"
+)
+
+// Own returns the least of this process's RAM, cgroup limits and GOMEMLIMIT in bytes, or 0 if none
+// is known. The first call fixes the result.
+func Own() uint64 { return own() }
+
+var own = sync.OnceValue(func() uint64 {
+	limit := Of(os.DirFS("/"), "self")
+	if soft := debug.SetMemoryLimit(-1); soft != math.MaxInt64 {
+		limit = sizing.Least(limit, uint64(soft))
+	}
+	return limit
+})
+
+// Of returns the least of the RAM and the cgroup limits of a Linux process, or 0 if none is known.
+// root contains proc and sys.
+func Of(root fs.FS, pid string) (limit uint64) {
+	read := func(name ...string) string {
+		b, _ := fs.ReadFile(root, path.Join(name...)) // a missing file sets no limit
+		return string(b)
+	}
+	lower := func(number string, unit uint64) {
+		// Without a limit, cgroup v2 has "max" and v1 a number close to 2^63.
+		if n, err := strconv.ParseUint(strings.TrimSpace(number), 10, 53); err == nil {
+			limit = sizing.Least(limit, n*unit)
+		}
+	}
+	for line := range strings.Lines(read("proc/meminfo")) {
+		if f := strings.Fields(line); len(f) == 3 && f[0] == "MemTotal:" {
+			lower(f[1], 1<<10)
+		}
+	}
+	for line := range strings.Lines(read("proc", pid, "cgroup")) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if len(fields) < 3 {
+			continue
+		}
+		mount, file := "sys/fs/cgroup", "memory.max"
+		switch {
+		case slices.Contains(strings.Split(fields[1], ","), "memory"):
+			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+		case fields[1] != "":
+			continue
+		}
+		// Ancestors limit the process too, and a container may see its own cgroup at the mount point.
+		for group := path.Join(mount, path.Clean(fields[2])); strings.HasPrefix(group, mount); group = path.Dir(group) {
+			lower(read(group, file), 1)
+		}
+	}
+	return limit
+}

@@ -1,0 +1,82 @@
+package sizing
+
+import "math"
+
+const (
+	// MaxQuota is the largest automatic quota, and the fixed default of earlier releases.
+	MaxQuota = 8 << 30
+
+	// SegmentBytes is the size of a log file.
+	SegmentBytes = 64 << 20
+	// LogReserve is the disk space that a log needs between snapshots, however small the state is.
+	LogReserve = 3 * SegmentBytes
+	// MinDisk is the smallest disk that can be kept from filling up. Smaller ones limit nothing.
+	MinDisk = 4 * SegmentBytes
+
+	// baseMemory is for the program, its caches and its connections.
+	baseMemory = 128 << 20
+	// copies is the memory and the disk space per byte of live data. Memory holds two states with
+	// their history while a snapshot is installed, plus buffers and garbage. The disk holds three.
+	copies = 4
+	// minQuota applies to machines that are too small for the formulas.
+	minQuota = 8 << 20
+
+	// fullMemory is the memory from which buffers and tables have their full size.
+	fullMemory = 8 << 30
+)
+
+// MemoryFor returns the memory needed for an amount of live data.
+func MemoryFor(data uint64) uint64 { return baseMemory + copies*data }
+
+// DiskFor returns the disk space needed for an amount of live data.
+func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+copies*data) }
+
+// Capacity returns the live data that a member can hold, the inverse of MemoryFor and DiskFor. It
+// is math.MaxUint64 if neither size limits it.
+func Capacity(memory, disk uint64) uint64 {
+	data := uint64(math.MaxUint64)
+	if memory > 0 {
+		data = (memory - min(memory, baseMemory)) / copies
+	}
+	if disk >= MinDisk {
+		data = min(data, (disk-LogReserve)/copies)
+	}
+	return max(data, minQuota)
+}
+
+// History returns the history to retain beside the live data. It shrinks before writes are refused.
+func History(capacity, data uint64) uint64 {
+	if data > capacity/4*3 {
+		return capacity / 16
+	}
+	return capacity / 4
+}
+
+// SnapshotBytes returns the log to allow between snapshots, at most full. A member that replays its
+// log may hold all of it in memory.
+func SnapshotBytes(full, memory, disk uint64) uint64 {
+	if memory > 0 {
+		full = min(full, memory/8)
+	}
+	if disk >= MinDisk {
+		full = min(full, disk/16)
+	}
+	return full
+}
+
+// Scale reduces the limit of a buffer or table in proportion to the memory, to a sixteenth at 512 MiB
+// and below. The state machine uses it, so its results may change only with a feature level.
+func Scale(full, memory uint64) uint64 {
+	if memory == 0 || memory >= fullMemory {
+		return full
+	}
+	return max(full/16, full*(memory>>20)/(fullMemory>>20))
+}
+
+// Least returns the smaller of two limits, where 0 means none.
+func Least(a, b uint64) uint64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}

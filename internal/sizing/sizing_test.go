@@ -1,0 +1,21 @@
+package sizing
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTheDocumentedTableFollowsTheFormulas(t *testing.T) {
+	page, err := os.ReadFile("../../docs/sizing.md")
+	require.NoError(t, err)
+	for _, memory := range []uint64{512 << 20, 1 << 30, 2 << 30, 8 << 30, 32 << 30} {
+		data := Capacity(memory, 0)
+		disk := DiskFor(data)
+		require.Equal(t, memory, MemoryFor(data))
+		require.Equal(t, data, Capacity(0, disk))
+		require.Contains(t, string(page), fmt.Sprintf("| %d | %d | %d | %d | %d |", memory>>20, disk>>20, data>>20, min(History(data, 0)>>20, 512), Scale(256, memory)))
+	}
+}

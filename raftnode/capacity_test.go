@@ -1,0 +1,85 @@
+package raftnode
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/internal/sizing"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+func TestPlanCapacity(t *testing.T) {
+	const MiB = 1 << 20
+	type report = trivetpb.Resources
+	large := &report{MemoryLimitBytes: 64 << 30, DiskSizeBytes: 1 << 40, DiskRoomBytes: 1 << 38}
+	small, crowded, full := &report{MemoryLimitBytes: 512 * MiB}, &report{DiskRoomBytes: 50 * MiB}, &report{DiskRoomBytes: 1, DiskFull: true}
+	auto, fixed := Sizing{Quota: QuotaAutomatic}, Sizing{Quota: QuotaFixed}
+	for name, c := range map[string]struct {
+		cfg                  Sizing
+		others               [2]*report
+		data, quota, history uint64 // in MiB
+		full                 bool
+	}{
+		"large machines":            {auto, [2]*report{large, large}, 0, 8192, 512, false},
+		"the smallest memory":       {auto, [2]*report{small, large}, 0, 96, 24, false},
+		"the smallest disk":         {auto, [2]*report{small, {DiskSizeBytes: 512 * MiB}}, 0, 80, 20, false},
+		"history goes first":        {auto, [2]*report{small, large}, 73, 96, 6, false},
+		"an upgraded cluster":       {Sizing{}, [2]*report{small, large}, 150, 8192, 6, false},
+		"explicit flags":            {Sizing{Quota: QuotaFixed, HistoryBytes: 99 * MiB}, [2]*report{small, large}, 0, 8192, 99, false},
+		"little free space":         {fixed, [2]*report{crowded, large}, 0, 40, 10, false},
+		"one full disk":             {fixed, [2]*report{full, large}, 0, 8192, 512, false},
+		"a full disk in the quorum": {fixed, [2]*report{full, nil}, 0, 8192, 1, true},
+	} {
+		now := store.Stats{Bytes: c.data * MiB, Settings: store.Settings{QuotaBytes: sizing.MaxQuota}}
+		voters := []voterResources{{"n1", large}, {"n2", c.others[0]}, {"n3", c.others[1]}}
+		s := &now.Settings
+		s.Capacity = planCapacity(c.cfg, now, voters)
+		require.Equal(t, fmt.Sprint(c.quota, c.history, c.full), fmt.Sprint(s.Quota()/MiB, s.HistoryLimit()/MiB, s.Capacity.DiskFull), name)
+		require.Equal(t, s.Capacity, planCapacity(c.cfg, now, voters), "%s: the plan is stable", name)
+	}
+}
+
+func TestSimQuotaFollowsTheSmallestVoter(t *testing.T) {
+	memory := map[string]uint64{"n1": 1 << 30, "n2": 1 << 30, "n3": 512 << 20}
+	runSim(t, 3, func(c *Config) { c.Sizing = &Sizing{MemoryBytes: memory[c.ID], Quota: QuotaAutomatic} }, func(s *sim) {
+		quotaMiB := func() uint64 {
+			time.Sleep(10 * time.Second)
+			return s.leader().store.Stats().Settings.Quota() >> 20
+		}
+		require.EqualValues(s.t, 96, quotaMiB())
+		s.crash("n3")
+		s.crash("n1")
+		s.crash("n2")
+		s.start("n1")
+		s.start("n2")
+		require.EqualValues(s.t, 96, quotaMiB(), "an absent voter still counts")
+		memory["n3"] = 2 << 30
+		s.start("n3")
+		require.EqualValues(s.t, 224, quotaMiB())
+		index := s.leader().store.Index()
+		quotaMiB()
+		require.Equal(s.t, index, s.leader().store.Index(), "a steady cluster writes nothing")
+	})
+}
+
+func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
+	runSim(t, 1, nil, func(s *sim) {
+		n := s.leader()
+		require.Nil(s.t, simPut(n, "k", "v", time.Second))
+		require.NoError(s.t, n.proposeSettings(n.proposer.Leading(), &trivetpb.Settings{Capacity: &trivetpb.Capacity{DiskFull: true}}))
+		index := n.store.Index()
+		require.Contains(s.t, simPut(n, "k", "w", time.Second).GetDetail(), "disks are full")
+		require.Equal(s.t, index, n.store.Index())
+
+		remove := &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Key: []byte("k")}}}
+		results, err := n.Propose(s.t.Context(), append(addCounter(), &trivetpb.Command{Command: &trivetpb.Command_Op{Op: remove}}))
+		require.NoError(s.t, err)
+		require.Equal(s.t, trivetpb.Code_OVERLOADED, results[0].Problem.GetCode())
+		require.Nil(s.t, results[1].Problem)
+		require.Zero(s.t, n.store.Stats().Keys)
+	})
+}

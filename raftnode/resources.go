@@ -1,0 +1,40 @@
+package raftnode
+
+import (
+	"runtime/metrics"
+
+	"trivet/trivetpb"
+)
+
+// Resources describes a member's memory and disk. 0 means unknown.
+type Resources struct {
+	// MemoryBytes is the memory that the Go runtime holds, and MemoryLimitBytes is Sizing.MemoryBytes.
+	MemoryBytes, MemoryLimitBytes uint64
+	// DiskFreeBytes and DiskSizeBytes describe the data directory's file system.
+	DiskFreeBytes, DiskSizeBytes uint64
+}
+
+func resourcesOf(r *trivetpb.Resources) Resources {
+	return Resources{r.GetMemoryBytes(), r.GetMemoryLimitBytes(), r.GetDiskFreeBytes(), r.GetDiskSizeBytes()}
+}
+
+// resources returns this member's report, without waiting for the disk.
+func (n *Node) resources() *trivetpb.Resources {
+	if n.cfg.Sizing == nil {
+		return &trivetpb.Resources{}
+	}
+	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
+	metrics.Read(memory)
+	d := n.diskSpace.last()
+	return &trivetpb.Resources{
+		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(),
+		DiskFreeBytes: d.free, DiskSizeBytes: d.size, DiskRoomBytes: d.room, DiskFull: d.full,
+	}
+}
+
+func (n *Node) memoryLimit() uint64 {
+	if n.cfg.Sizing == nil {
+		return 0
+	}
+	return n.cfg.Sizing.MemoryBytes
+}

@@ -1,0 +1,74 @@
+package store
+
+import (
+	"trivet/internal/sizing"
+	"trivet/trivetpb"
+)
+
+// LevelCapacity is the first level at which limits follow the voters' memory and disks.
+const LevelCapacity = 7
+
+// Capacity holds the limits that the leader derives from the voters' memory and disks. It outlasts
+// terms, because a new leader has not measured them yet. The zero value limits nothing.
+type Capacity struct {
+	// QuotaBytes lowers Settings.QuotaBytes, and HistoryBytes lowers MaxHistoryBytes.
+	QuotaBytes, HistoryBytes uint64
+	// MemoryBytes and DiskBytes are the smallest memory limit and disk size among the voters.
+	MemoryBytes, DiskBytes uint64
+	// Automatic is set if the quota follows MemoryBytes and DiskBytes. The limits of the state
+	// outside the quota, such as leases and idempotency keys, then follow MemoryBytes too.
+	Automatic bool
+	// DiskFull is set if too few voters for a quorum have space for a snapshot.
+	DiskFull bool
+	// LimitedBy names what determines QuotaBytes, such as "the memory of member n2".
+	LimitedBy string
+}
+
+// Proto returns the encoding of c, which is nil for the zero value.
+func (c Capacity) Proto() *trivetpb.Capacity {
+	if c == (Capacity{}) {
+		return nil
+	}
+	return &trivetpb.Capacity{
+		QuotaBytes: c.QuotaBytes, HistoryBytes: c.HistoryBytes, MemoryBytes: c.MemoryBytes, DiskBytes: c.DiskBytes,
+		Automatic: c.Automatic, DiskFull: c.DiskFull, LimitedBy: c.LimitedBy,
+	}
+}
+
+func capacityOf(c *trivetpb.Capacity) Capacity {
+	if c == nil {
+		return Capacity{}
+	}
+	return Capacity{c.QuotaBytes, c.HistoryBytes, c.MemoryBytes, c.DiskBytes, c.Automatic, c.DiskFull, c.LimitedBy}
+}
+
+func (c Capacity) hash() uint64 {
+	if c == (Capacity{}) {
+		return 0
+	}
+	return mix(hashCapacity, c.QuotaBytes, c.HistoryBytes, c.MemoryBytes, c.DiskBytes, bit(c.Automatic)<<1|bit(c.DiskFull), textHash(c.LimitedBy))
+}
+
+// Quota returns the effective limit of Stats.Bytes; 0 for none.
+func (s Settings) Quota() uint64 { return sizing.Least(s.QuotaBytes, s.Capacity.QuotaBytes) }
+
+// HistoryLimit returns the effective limit of Stats.HistoryBytes.
+func (s Settings) HistoryLimit() uint64 {
+	return sizing.Least(MaxHistoryBytes, s.Capacity.HistoryBytes)
+}
+
+// quotaCause returns the end of an error message that explains a quota that no flag has set.
+func (s Settings) quotaCause() string {
+	if s.Quota() == s.QuotaBytes {
+		return ""
+	}
+	return ", limited by " + s.Capacity.LimitedBy + ": delete keys, or provide more"
+}
+
+// scaled returns a table's limit for the smallest voter.
+func (st *state) scaled(full uint64) uint64 {
+	if c := &st.settings.Capacity; c.Automatic {
+		return sizing.Scale(full, c.MemoryBytes)
+	}
+	return full
+}
