@@ -93,6 +93,12 @@ rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=
 operator: ## run random operator actions (wipe, roll back, recover, restore, corrupt a backup) under a live client (SEED=1 ROUNDS=1)
 	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
+.PHONY: soak
+soak: DURATION = 1h
+soak: trivet ## run small secured members against their memory and disk limits, with kills and backups; needs root (DURATION=1h)
+	$(GO) build -o $(BIN)/soak ./tools/soak
+	unshare --net --mount sh -c 'ip link set lo up && exec env -i PATH="$$PATH" $(BIN)/soak -trivet $(BIN)/trivet -duration $(DURATION)'
+
 .PHONY: compat
 compat: ## check compatibility with the released version: names, flags, variables, routes, metrics, data directories, backups, upgrades under load
 	tools/scripts/compat/run
