@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,4 +53,14 @@ func TestOnlyReadersThatPinTooMuchAreEvicted(t *testing.T) {
 	s.Evictable(view(t, s, 0), &recent)
 	overwrite()
 	require.Equal(t, []evictions{1, 0, 0}, []evictions{slow, recent, finished})
+}
+
+func TestTablesOverALoweredLimitSurviveASnapshot(t *testing.T) {
+	s := New()
+	grant := &trivetpb.Command{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: 60_000}}}
+	apply(t, s, settingsEntry(&trivetpb.Settings{Level: LevelCapacity}))
+	apply(t, s, &trivetpb.Entry{Commands: slices.Repeat([]*trivetpb.Command{grant}, MaxLeases/12)})
+	apply(t, s, settingsEntry(&trivetpb.Settings{Capacity: &trivetpb.Capacity{MemoryBytes: 512 << 20, Automatic: true}}))
+	refused(t, s, 0, trivetpb.Code_OVERLOADED, grant)
+	require.EqualValues(t, MaxLeases/12, restored(t, s).Stats().Leases)
 }

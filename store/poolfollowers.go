@@ -85,7 +85,7 @@ func (a *applier) roomForFollower(put *trivetpb.PutOp) *trivetpb.Problem {
 		return true
 	})
 	limit := uint64(maxFollowerBytes)
-	if quota := a.settings.QuotaBytes; quota != 0 {
+	if quota := a.settings.Quota(); quota != 0 {
 		limit = min(limit, quota/followerShare)
 	}
 	if size > limit {

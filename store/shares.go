@@ -40,6 +40,18 @@ var resourceNames = [resourceCount]string{
 
 // limit returns the most that one name can hold.
 func (st *state) limit(r resource) int64 {
+	full := st.fullLimit(r)
+	switch r {
+	case sharedAnswerBytes:
+		return int64(max(st.scaled(uint64(full)), MaxSessionAnswerBytes))
+	case sharedKeyedBytes, sharedLeases:
+		return int64(st.scaled(uint64(full)))
+	}
+	return full
+}
+
+// fullLimit returns the limit on large machines.
+func (st *state) fullLimit(r resource) int64 {
 	switch r {
 	case sharedSessions:
 		return MaxSessions
@@ -61,12 +73,13 @@ func (st *state) limit(r resource) int64 {
 	}
 }
 
-// ceiling returns the most that all names can hold together.
+// ceiling returns the most that all names can hold together. It ignores the voters' memory, which may
+// have been larger when the resource was taken.
 func (st *state) ceiling(r resource) int64 {
 	if st.settings.Level < levelFair {
-		return st.limit(r)
+		return st.fullLimit(r)
 	}
-	return fair.Ceiling(st.limit(r))
+	return fair.Ceiling(st.fullLimit(r))
 }
 
 // exceeds reports whether n more units would exceed the ceiling, whoever holds them.
