@@ -64,3 +64,9 @@ func TestTablesOverALoweredLimitSurviveASnapshot(t *testing.T) {
 	refused(t, s, 0, trivetpb.Code_OVERLOADED, grant)
 	require.EqualValues(t, MaxLeases/12, restored(t, s).Stats().Leases)
 }
+
+func fullCapacity(t *testing.T) *Store {
+	s := New()
+	apply(t, s, settingsEntry(&trivetpb.Settings{Level: LevelCapacity, Capacity: Capacity{1, 2, 3, 4, true, true, "a disk"}.Proto()}))
+	return s
+}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"container/list"
 	"sync"
 
 	"trivet/internal/sizing"
@@ -31,10 +32,7 @@ func (s *Store) Evictable(v *View, r Reader) {
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	if all.of == nil {
-		all.of = map[*View]Reader{}
-	}
-	all.of[v], v.readers = r, all
+	v.readers, v.reader = all, all.open.PushBack(viewReader{v, r})
 }
 
 // readers tracks the open Views that are evictable.
@@ -43,15 +41,20 @@ type readers struct {
 	// checked is pins.compacted at the last check. It belongs to the writer.
 	checked uint64
 
-	mu sync.Mutex
-	of map[*View]Reader
+	mu   sync.Mutex
+	open list.List // of viewReader
+}
+
+type viewReader struct {
+	view *View
+	Reader
 }
 
 func (r *readers) forget(v *View) {
 	if r != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		delete(r.of, v)
+		r.open.Remove(v.reader)
 	}
 }
 
@@ -64,13 +67,16 @@ func (r *readers) evict(current *state, replaced bool) {
 	r.checked = compacted
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for v, reader := range r.of {
+	for e := r.open.Front(); e != nil; {
+		reader := e.Value.(viewReader)
+		v := reader.view
+		e = e.Next()
 		pinned := v.PinnedBytes()
 		if v.state != current {
 			pinned += v.stats.Bytes + v.stats.HistoryBytes
 		}
 		if pinned > r.limit {
-			delete(r.of, v)
+			r.open.Remove(v.reader)
 			reader.Evict()
 		}
 	}

@@ -70,7 +70,8 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[indexStatus](), "state cursor failure indexTotals", nil},
 		{reflect.TypeFor[indexTotals](), "count skipped bytes checksum", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
-		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level", nil},
+		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},
+		{reflect.TypeFor[Capacity](), "QuotaBytes HistoryBytes MemoryBytes DiskBytes Automatic DiskFull LimitedBy", nil},
 		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay owner", map[string]string{
 			"run": "see leaseRun", "instance": "of the instance that has the lease",
 		}},
@@ -122,7 +123,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), leveled(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), recoveredStore(t)} {
+	for _, s := range []*Store{fullStore(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), recoveredStore(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)
 		}

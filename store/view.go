@@ -1,6 +1,7 @@
 package store
 
 import (
+	"container/list"
 	"iter"
 	"runtime"
 	"slices"
@@ -28,8 +29,9 @@ type View struct {
 	closed atomic.Bool
 	// compacted is pins.compacted when the View was opened.
 	compacted uint64
-	// readers is set if the View is evictable.
+	// readers and its element are set if the View is evictable.
 	readers *readers
+	reader  *list.Element
 }
 
 // frozenRest is what a snapshot contains beside keys and their history, as of when the View was
