@@ -3,9 +3,7 @@ package etcdapi
 import (
 	"context"
 	"log/slog"
-	"strings"
 
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -21,17 +19,13 @@ func (s *Server) audit(ctx context.Context, method string, caller *access.Token,
 	s.audited.Write(ctx, remote(ctx), "gRPC", method, caller, err != nil, result...)
 }
 
-// remote returns the client's address. For a call from the JSON gateway, that is the forwarded address.
+// remote returns the client's address.
 func remote(ctx context.Context) string {
-	p, ok := peer.FromContext(ctx)
-	if !ok {
-		return ""
+	if p, ok := peer.FromContext(ctx); ok {
+		return p.Addr.String()
 	}
-	if p.Addr.Network() == "bufconn" {
-		if by := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); len(by) > 0 {
-			chain := by[len(by)-1] // the gateway appends to any value that the client sent
-			return strings.TrimSpace(chain[strings.LastIndexByte(chain, ',')+1:])
-		}
+	if c := callOf(ctx); c != nil {
+		return c.host
 	}
-	return p.Addr.String()
+	return ""
 }

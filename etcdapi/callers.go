@@ -38,6 +38,14 @@ func trimBearer(text string) string {
 
 // caller authenticates a request. A nil token means unrestricted access to an unsecured member.
 func (s *Server) caller(ctx context.Context) (*access.Token, error) {
+	token, err := s.identify(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return token, callOf(ctx).authenticated(token)
+}
+
+func (s *Server) identify(ctx context.Context) (*access.Token, error) {
 	text := requestToken(ctx)
 	if identities := identitiesOf(ctx); text == "" && s.cfg.RequireToken && len(identities) > 0 {
 		return s.certificateCaller(ctx, identities)
@@ -67,7 +75,8 @@ func (s *Server) may(ctx context.Context, caller *access.Token, check func(*acce
 }
 
 // read authorizes the caller, waits until the local store is fresh enough, and calls do. It then
-// authorizes the caller again, and a failure takes precedence over do's error; see gate.May.
+// authorizes the caller again, and a failure takes precedence over do's error; see gate.May. If do returns
+// needMemory, read waits for that memory and calls it again.
 func (s *Server) read(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem, serializable bool, do func() error) error {
 	if err := s.may(ctx, caller, check); err != nil {
 		return err
@@ -76,6 +85,11 @@ func (s *Server) read(ctx context.Context, caller *access.Token, check func(*acc
 		return err
 	}
 	err := do()
+	for size, retry := err.(needMemory); retry; size, retry = err.(needMemory) {
+		if err = callOf(ctx).reserve(ctx, int(size)); err == nil {
+			err = do()
+		}
+	}
 	return cmp.Or(s.may(ctx, caller, check), err)
 }
 

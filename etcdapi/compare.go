@@ -42,6 +42,7 @@ func appendCompare(all []*trivetpb.Compare, c *pb.Compare) []*trivetpb.Compare {
 	switch {
 	case !known:
 		return append(all, constant(one, true))
+	case c.Target == pb.Compare_LEASE && (c.Result == pb.Compare_EQUAL || c.Result == pb.Compare_NOT_EQUAL): // IDs may be negative
 	case number < 0: // less than any stored value
 		return append(all, constant(one, c.Result == pb.Compare_GREATER || c.Result == pb.Compare_NOT_EQUAL))
 	}

@@ -16,10 +16,11 @@
 // # Reading order
 //
 //   - server.go, port.go, grpc.go: the server, its listener and the gRPC services.
-//   - limits.go, grpcnative.go, grpchttp.go, bodies.go: size, time and memory limits.
-//   - callers.go, errors.go, convert.go: authorization and conversions shared by all calls.
+//   - call.go, responses.go, longcalls.go: what a call may hold, and when the server ends it.
+//   - limits.go, grpcnative.go, grpchttp.go, bodies.go, responsewriter.go: the limits of the transports.
+//   - callers.go, certificates.go, errors.go, convert.go: authorization and conversions shared by all calls.
 //   - kv.go, ranges.go, txn.go, compare.go: the KV service.
 //   - watch.go, watcher.go, ready.go, encode.go: the Watch service.
-//   - lease.go, keepalive.go, cluster.go, maintenance.go, auth.go, health.go, coordination.go: other services.
-//   - gateway.go, probes.go, metrics.go: HTTP endpoints.
+//   - lease.go, keepalive.go, cluster.go, maintenance.go, auth.go, health.go, lock.go, election.go: other services.
+//   - gateway.go, localconn.go, probes.go, metrics.go: HTTP endpoints.
 package etcdapi

@@ -19,18 +19,25 @@ type codec struct{ encoding.CodecV2 }
 func newCodec() codec { return codec{encoding.GetCodecV2("proto")} }
 
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	if encoded, ok := v.(encodedWatch); ok {
-		buffers := make(mem.BufferSlice, len(encoded))
-		for i, part := range encoded {
-			buffers[i] = mem.SliceBuffer(part)
-		}
-		return buffers, nil
+	switch v := v.(type) {
+	case encodedWatch:
+		return v.buffers(), nil
+	case charged:
+		return v.marshal()
 	}
 	return c.CodecV2.Marshal(v)
 }
 
 // encodedWatch is an encoded WatchResponse, in parts. gRPC retains the bytes, so they must not be modified.
 type encodedWatch [][]byte
+
+func (e encodedWatch) buffers() mem.BufferSlice {
+	buffers := make(mem.BufferSlice, len(e))
+	for i, part := range e {
+		buffers[i] = mem.SliceBuffer(part)
+	}
+	return buffers
+}
 
 // Field numbers from etcd's rpc.proto and kv.proto.
 const (
@@ -87,12 +94,16 @@ func encoded(f *store.Frame, prev bool) []byte {
 	return f.Encoded(store.FrameEncodings+way, encodings[way])
 }
 
-func encodeFrame(f *store.Frame, prev bool) []byte {
-	size := 0
+// frameSize returns an upper bound on the encoded size of a frame.
+func frameSize(f *store.Frame, prev bool) (size int) {
 	for i := range f.Events {
 		size += eventSize(&f.Events[i], prev)
 	}
-	b := make([]byte, 0, size)
+	return size
+}
+
+func encodeFrame(f *store.Frame, prev bool) []byte {
+	b := make([]byte, 0, frameSize(f, prev))
 	for i := range f.Events {
 		b = appendEvent(b, &f.Events[i], prev)
 	}

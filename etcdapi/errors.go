@@ -61,3 +61,6 @@ func problemIn(err error) *trivetpb.Problem {
 	errors.As(err, &p)
 	return p
 }
+
+// contextError returns the error of a context as a gRPC error, or nil if it is not done.
+func contextError(ctx context.Context) error { return status.FromContextError(ctx.Err()).Err() }

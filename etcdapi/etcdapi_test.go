@@ -176,8 +176,7 @@ func TestLeasesAndLocks(t *testing.T) {
 	require.Equal(t, []string{"http://" + s.addr}, members.Members[0].ClientURLs)
 }
 
-// The Lock service and the JSON gateway create watches over the in-process connection.
-func TestInProcessWatches(t *testing.T) {
+func TestLockServiceAndJSONWatch(t *testing.T) {
 	t.Parallel()
 	s := serve(t, Config{})
 	c, ctx := s.client(nil), soon(t)

@@ -12,28 +12,34 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	electiongw "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb/gw"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	lockgw "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb/gw"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
 // newGateway returns the handler for non-gRPC requests: the JSON gateway under /v3/, and the version, metrics
-// and health endpoints. conn is the in-process connection.
-func (s *Server) newGateway(ctx context.Context, conn *grpc.ClientConn) (http.Handler, error) {
+// and health endpoints.
+func (s *Server) newGateway(ctx context.Context) (http.Handler, error) {
 	calls := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, &runtime.HTTPBodyMarshaler{Marshaler: &runtime.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
 	}}))
-	for _, add := range []func(context.Context, *runtime.ServeMux, *grpc.ClientConn) error{
-		gw.RegisterKVHandler, gw.RegisterWatchHandler, gw.RegisterLeaseHandler, gw.RegisterClusterHandler, gw.RegisterMaintenanceHandler, gw.RegisterAuthHandler,
-		lockgw.RegisterLockHandler, electiongw.RegisterElectionHandler,
-	} {
-		if err := add(ctx, calls, conn); err != nil {
-			return nil, err
-		}
+	conn := s.newLocalConn()
+	if err := errors.Join(
+		gw.RegisterKVHandlerClient(ctx, calls, pb.NewKVClient(conn)),
+		gw.RegisterWatchHandlerClient(ctx, calls, pb.NewWatchClient(conn)),
+		gw.RegisterLeaseHandlerClient(ctx, calls, pb.NewLeaseClient(conn)),
+		gw.RegisterClusterHandlerClient(ctx, calls, pb.NewClusterClient(conn)),
+		gw.RegisterMaintenanceHandlerClient(ctx, calls, pb.NewMaintenanceClient(conn)),
+		gw.RegisterAuthHandlerClient(ctx, calls, pb.NewAuthClient(conn)),
+		lockgw.RegisterLockHandlerClient(ctx, calls, v3lockpb.NewLockClient(conn)),
+		electiongw.RegisterElectionHandlerClient(ctx, calls, v3electionpb.NewElectionClient(conn)),
+	); err != nil {
+		return nil, err
 	}
 	all := http.NewServeMux()
 	all.Handle("/v3/", calls)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime/debug"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
@@ -13,18 +14,25 @@ import (
 	"google.golang.org/grpc/codes"
 	_ "google.golang.org/grpc/encoding/gzip" // etcd accepts compressed messages
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
 // newGRPCServer returns a gRPC server with the services that this package implements.
-func (s *Server) newGRPCServer(options ...grpc.ServerOption) *grpc.Server {
-	g := grpc.NewServer(append(options,
+func (s *Server) newGRPCServer() *grpc.Server {
+	g := grpc.NewServer(append(s.nativeOptions(),
 		grpc.ForceServerCodecV2(newCodec()),
 		grpc.MaxRecvMsgSize(s.cfg.maxMessageBytes()), // also applies after decompression
-		grpc.ChainUnaryInterceptor(s.metrics.unary, s.interceptUnary),
-		grpc.ChainStreamInterceptor(s.metrics.stream, s.interceptStream),
+		grpc.UnaryInterceptor(s.interceptUnary),
+		grpc.StreamInterceptor(s.interceptStream),
 	)...)
+	s.registerServices(g)
+	reflection.Register(g)
+	return g
+}
+
+func (s *Server) registerServices(g grpc.ServiceRegistrar) {
 	pb.RegisterKVServer(g, s)
 	pb.RegisterWatchServer(g, s)
 	pb.RegisterLeaseServer(g, s)
@@ -32,7 +40,8 @@ func (s *Server) newGRPCServer(options ...grpc.ServerOption) *grpc.Server {
 	pb.RegisterMaintenanceServer(g, s)
 	pb.RegisterAuthServer(g, auth{srv: s})
 	healthpb.RegisterHealthServer(g, health{srv: s})
-	return g
+	v3lockpb.RegisterLockServer(g, locks{srv: s})
+	v3electionpb.RegisterElectionServer(g, elections{srv: s})
 }
 
 // methodsOf returns the methods of a server by their full names.
@@ -49,28 +58,60 @@ func methodsOf(g *grpc.Server) map[string]grpc.MethodInfo {
 // errDefaultTimeout is the cause of a context that expired although the client set no deadline.
 var errDefaultTimeout = errors.New("default request timeout exceeded")
 
-func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (_ any, err error) {
+func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
+	defer s.metrics.unaryEnded(info.FullMethod, time.Now(), &err)
 	defer s.recoverPanic(info.FullMethod, &err)
 	if err := messageReceived(ctx, request); err != nil {
 		return nil, err
 	}
-	blocks := info.FullMethod == v3lockpb.Lock_Lock_FullMethodName || info.FullMethod == v3electionpb.Election_Campaign_FullMethodName
-	if _, ok := ctx.Deadline(); !ok && !blocks {
+	ctx, c, err := s.enter(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer c.leave()
+	if c.writer == nil && !c.request.grow(int64(proto.Size(request.(proto.Message)))) { // net/http counts it as it arrives
+		return nil, errTooManyCalls
+	}
+	if info.FullMethod == v3lockpb.Lock_Lock_FullMethodName || info.FullMethod == v3electionpb.Election_Campaign_FullMethodName {
+		err = s.runLong(ctx, c, func(ctx context.Context) (err error) {
+			response, err = handle(ctx, request)
+			return err
+		})
+		return response, err
+	}
+	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, requestTimeout, errDefaultTimeout)
 		defer cancel()
 	}
-	return handle(asCaller(ctx, info.FullMethod), request)
+	if response, err = handle(ctx, request); err != nil {
+		return nil, err
+	}
+	response, err = c.pay(ctx, response)
+	if _, large := response.(charged); large {
+		sendUncompressed(ctx)
+	}
+	return response, err
 }
 
 func (s *Server) interceptStream(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) (err error) {
+	defer s.metrics.streamEnded(info.FullMethod, &err)
 	defer s.recoverPanic(info.FullMethod, &err)
+	ctx, c, err := s.enter(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer c.leave()
+	if c.writer != nil {
+		c.writer.streaming.Store(true)
+	}
 	if strings.HasPrefix(info.FullMethod, "/grpc.reflection.") { // an open stream costs memory
-		if _, err := s.caller(stream.Context()); err != nil {
+		if _, err := s.caller(ctx); err != nil {
 			return err
 		}
 	}
-	return handle(service, serverStream{stream, asCaller(stream.Context(), info.FullMethod)})
+	sendUncompressed(ctx)
+	return s.runLong(ctx, c, func(ctx context.Context) error { return handle(service, serverStream{stream, ctx, c}) })
 }
 
 // recoverPanic, when deferred, turns a panic into an error for the call.
@@ -81,13 +122,22 @@ func (s *Server) recoverPanic(method string, err *error) {
 	}
 }
 
-// serverStream replaces the context of a stream and reports received messages.
+// serverStream replaces the context of a stream, and accounts for its messages.
 type serverStream struct {
 	grpc.ServerStream
-	ctx context.Context
+	ctx  context.Context
+	call *call
 }
 
 func (s serverStream) Context() context.Context { return s.ctx }
+
+func (s serverStream) SendMsg(m any) error {
+	m, err := s.call.pay(s.ctx, m)
+	if err != nil {
+		return err
+	}
+	return s.ServerStream.SendMsg(m)
+}
 
 func (s serverStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {

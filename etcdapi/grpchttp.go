@@ -1,16 +1,13 @@
 package etcdapi
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
 	"math"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -19,39 +16,23 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// routeGRPC serves gRPC requests that arrive through net/http, and passes all others to next.
-func (s *Server) routeGRPC(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-			s.serveGRPC(w, r)
-		} else {
-			next.ServeHTTP(w, r)
-		}
-	})
+func isGRPC(r *http.Request) bool {
+	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
 }
 
 // serveGRPC adds the limits that grpc.Server.ServeHTTP lacks.
-func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
-	if s.cfg.RequireToken && !s.hasKnownToken(r) {
-		if !s.anonymous.take(1) {
-			rejectCall(w)
-			return
-		}
-		defer s.anonymous.release(1)
-	}
+func (s *Server) serveGRPC(c *call, r *http.Request) {
 	method := s.methods[r.URL.Path]
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	body := &grpcBody{
-		source: r.Body, streaming: method.IsClientStream, memory: reservation{quota: &s.buffered},
+		source: r.Body, streaming: method.IsClientStream, memory: &c.request,
 		done: ctx.Done(), cancel: cancel, pending: make(chan int64, 2),
 	}
-	defer body.memory.close()
-	out := &grpcWriter{ResponseWriter: w, control: http.NewResponseController(w), unary: !method.IsServerStream}
 	body.timeout = time.AfterFunc(math.MaxInt64, func() {
 		// net/http queues a stream's window updates behind its data, so a client that is slow to read
 		// may be unable to finish its message.
-		if body.streaming && out.writing.Load() {
+		if body.streaming && c.writer.writing.Load() {
 			body.timeout.Reset(receiveTimeout)
 		} else {
 			body.source.Close()
@@ -59,30 +40,16 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	})
 	body.timeout.Reset(receiveTimeout) // only now, because the callback reads the field
 	defer body.timeout.Stop()
-	if !body.memory.grow(headerBytes(r.Header)) {
-		rejectCall(w)
-		return
-	}
 	r = r.WithContext(withReceiveHook(ctx, body.consumed))
 	r.Body = body
-	s.external.ServeHTTP(out, r)
-}
-
-// hasKnownToken reports whether a request has a valid token, without consulting the cluster.
-func (s *Server) hasKnownToken(r *http.Request) bool {
-	if text := trimBearer(cmp.Or(r.Header.Get("Token"), r.Header.Get("Authorization"))); text != "" {
-		token, _ := s.gate.Identify(text, nil)
-		return token != nil
-	}
-	token, _ := s.gate.IdentifyCertificate(identitiesOf(r.Context()), nil)
-	return token != nil
+	s.grpc.ServeHTTP(c.writer, r)
 }
 
 // rejectCall responds with ResourceExhausted.
 func rejectCall(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "application/grpc")
 	w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.ResourceExhausted)))
-	w.Header().Set("Grpc-Message", errBuffersFull.Error())
+	w.Header().Set("Grpc-Message", status.Convert(errTooManyCalls).Message())
 }
 
 func headerBytes(h http.Header) (n int64) {
@@ -94,12 +61,12 @@ func headerBytes(h http.Header) (n int64) {
 	return n
 }
 
-// grpcBody is a request body that enforces receiveTimeout and maxBufferedBytes. It also restores
+// grpcBody is a request body that enforces receiveTimeout and MaxHeldBytes. It also restores
 // flow control: grpc-go reads a body as fast as it arrives, whether or not the handler keeps up.
 type grpcBody struct {
 	source    io.ReadCloser
 	streaming bool // the client may send any number of messages
-	memory    reservation
+	memory    *reservation
 	// timeout closes source. It is stopped between the messages of a stream.
 	timeout *time.Timer
 	done    <-chan struct{}
@@ -169,36 +136,4 @@ func (b *grpcBody) consumed(m proto.Message) error {
 func (b *grpcBody) Close() error {
 	b.cancel()
 	return b.source.Close()
-}
-
-// grpcWriter resets a unary call if the client accepts no part of the response for writeTimeout. A
-// stream that is not read holds little memory and may stay open.
-type grpcWriter struct {
-	http.ResponseWriter
-	control  *http.ResponseController
-	unary    bool
-	writing  atomic.Bool // a Write or Flush is in progress
-	extended time.Time   // when the deadline was last set
-}
-
-func (w *grpcWriter) Write(p []byte) (written int, _ error) {
-	w.writing.Store(true)
-	defer w.writing.Store(false)
-	for part := range slices.Chunk(p, 64<<10) {
-		if now := time.Now(); w.unary && now.Sub(w.extended) > time.Second {
-			w.extended = now
-			_ = w.control.SetWriteDeadline(now.Add(writeTimeout))
-		}
-		n, err := w.ResponseWriter.Write(part)
-		if written += n; err != nil {
-			return written, err
-		}
-	}
-	return written, nil
-}
-
-func (w *grpcWriter) Flush() {
-	w.writing.Store(true)
-	defer w.writing.Store(false)
-	_ = w.control.Flush()
 }

@@ -27,7 +27,7 @@ func (s *Server) nativeOptions() []grpc.ServerOption {
 	}
 }
 
-// slowRequest is how long a request may take to arrive before it counts against maxBufferedBytes.
+// slowRequest is how long a request may take to arrive before it counts against MaxHeldBytes.
 const slowRequest = time.Second
 
 // limitSlowRequest cancels a call whose request does not arrive in time, or for which there is no
@@ -39,8 +39,8 @@ func (s *Server) limitSlowRequest(ctx context.Context, info *tap.Info) (context.
 	ctx, cancel := context.WithCancel(ctx)
 	arrived := make(chan struct{})
 	slow := time.AfterFunc(slowRequest, func() {
-		if size := int64(s.cfg.maxMessageBytes()); s.buffered.take(size) {
-			defer s.buffered.release(size)
+		if size := int64(s.cfg.maxMessageBytes()); s.named.bytes.Take("", size) {
+			defer s.named.bytes.Release("", size)
 			select {
 			case <-arrived:
 				return

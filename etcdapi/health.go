@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"time"
 
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
@@ -15,11 +16,31 @@ type health struct {
 }
 
 func (h health) Check(context.Context, *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
-	status := healthpb.HealthCheckResponse_SERVING
-	if len(h.srv.notReady()) > 0 {
-		status = healthpb.HealthCheckResponse_NOT_SERVING
+	return &healthpb.HealthCheckResponse{Status: h.status()}, nil
+}
+
+// Watch sends the current status, and then each change.
+func (h health) Watch(_ *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
+	for tick, sent := time.Tick(checkInterval), healthpb.HealthCheckResponse_UNKNOWN; ; {
+		if now := h.status(); now != sent {
+			if err := stream.Send(&healthpb.HealthCheckResponse{Status: now}); err != nil {
+				return err
+			}
+			sent = now
+		}
+		select {
+		case <-tick:
+		case <-stream.Context().Done():
+			return contextError(stream.Context())
+		}
 	}
-	return &healthpb.HealthCheckResponse{Status: status}, nil
+}
+
+func (h health) status() healthpb.HealthCheckResponse_ServingStatus {
+	if len(h.srv.notReady()) > 0 {
+		return healthpb.HealthCheckResponse_NOT_SERVING
+	}
+	return healthpb.HealthCheckResponse_SERVING
 }
 
 // notReady returns the reasons why the member cannot serve requests, if any. A secured member hides the details,

@@ -5,7 +5,6 @@ import (
 	"io"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
 	"trivet/internal/access"
@@ -66,8 +65,8 @@ func (s *Server) LeaseKeepAlive(stream grpc.BidiStreamingServer[pb.LeaseKeepAliv
 			if !more { // pending is closed
 				return nil
 			}
-		case <-s.stopping:
-			return rpctypes.ErrGRPCStopped
+		case <-ctx.Done():
+			return contextError(ctx)
 		}
 	}
 }

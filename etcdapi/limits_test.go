@@ -27,35 +27,15 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
-	"trivet/raftnode"
+	"trivet/internal/fair"
 	"trivet/store"
 	"trivet/trivetpb"
 )
 
-// noQuorum is a member that serves reads, and whose writes never commit. Other methods panic.
-type noQuorum struct {
-	Node
-	data *store.Store
-}
-
-func (noQuorum) ID() string            { return "n1" }
-func (noQuorum) ClusterID() string     { return "c1" }
-func (noQuorum) Term() uint64          { return 1 }
-func (noQuorum) FollowClosely()        {}
-func (n noQuorum) Store() *store.Store { return n.data }
-
-func (noQuorum) AwaitRead(context.Context, raftnode.ReadOptions) (raftnode.Proof, error) {
-	return raftnode.Proof{}, nil
-}
-
-func (noQuorum) Propose(ctx context.Context, _ []*trivetpb.Command) ([]*trivetpb.Result, error) {
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
 // virtualServer is a Server on an in-memory network, in virtual time. The key "large" has 1 MiB.
 type virtualServer struct {
 	*Server
+	member   *fakeMember
 	listener *bufconn.Listener
 	token    string
 	ctx      context.Context // presents the token
@@ -83,9 +63,9 @@ func newVirtualServer(t *testing.T, secured bool) *virtualServer {
 	}})
 	require.NoError(t, err)
 	v := &virtualServer{listener: bufconn.Listen(1 << 20), token: token, ctx: metadata.AppendToOutgoingContext(t.Context(), "token", token)}
-	v.Server, err = New(noQuorum{data: data}, Config{RequireToken: secured, Logger: slog.New(slog.DiscardHandler)})
+	v.member = &fakeMember{data: data}
+	v.Server, err = New(v.member, Config{RequireToken: secured, MaxHeldBytes: 3 << 20, MaxResponseBytes: 10 << 20, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
-	v.buffered.limit = 3 << 20
 	go v.Serve(v.listener)
 	v.conn, err = grpc.NewClient("passthrough:memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return v.listener.DialContext(ctx) }))
@@ -99,7 +79,9 @@ func newVirtualServer(t *testing.T, secured bool) *virtualServer {
 		v.conn.Close()
 		_ = v.Shutdown(t.Context()) // already canceled, so this closes all connections
 		time.Sleep(time.Minute)
-		require.Zero(t, v.buffered.used.Load())
+		for i, b := range []*fair.Budget{v.named.calls, v.named.bytes, v.anonymous.calls, v.anonymous.bytes, v.responses, v.watching} {
+			require.Zero(t, b.Used(), "budget %d", i)
+		}
 	})
 	return v
 }
@@ -164,7 +146,7 @@ func TestIncompleteRequestsAreLimitedInTimeAndMemory(t *testing.T) {
 			time.Sleep(receiveTimeout)
 			require.Len(t, first, 1)
 			require.Equal(t, "Canceled", <-first)
-			require.Zero(t, v.buffered.used.Load())
+			require.Zero(t, v.named.bytes.Used())
 		})
 	}
 }
@@ -194,7 +176,7 @@ func TestSilentClientIsDisconnected(t *testing.T) {
 			_, err = io.WriteString(c, sent)
 			require.NoError(t, err)
 			time.Sleep(2 * idleTimeout)
-			require.Zero(t, v.conns.used.Load(), "%q", sent)
+			require.Zero(t, v.conns.Used(), "%q", sent)
 		}
 	})
 }
@@ -224,7 +206,7 @@ func TestBlockedStreamAppliesBackpressure(t *testing.T) {
 		}
 		cancel()
 		time.Sleep(2 * idleTimeout)
-		require.Zero(t, v.conns.used.Load(), "a connection without calls is closed")
+		require.Zero(t, v.conns.Used(), "a connection without calls is closed")
 	})
 }
 
@@ -244,7 +226,7 @@ func TestShutdownWaitsForCallsInFlight(t *testing.T) {
 
 func TestPanicFailsOnlyItsCall(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
-		_, err := pb.NewMaintenanceClient(v.conn).Status(v.ctx, &pb.StatusRequest{})
+		_, err := pb.NewClusterClient(v.conn).MemberList(v.ctx, &pb.MemberListRequest{})
 		require.Equal(t, codes.Internal, status.Code(err))
 	})
 }
@@ -259,7 +241,7 @@ func TestSecuredPortRoutesEachRequest(t *testing.T) {
 		_, err = io.Copy(io.Discard, resp.Body)
 		require.NoError(t, err)
 		require.Equal(t, "0", resp.Trailer.Get("Grpc-Status"))
-		require.EqualValues(t, 1, v.conns.used.Load())
+		require.EqualValues(t, 1, v.conns.Used())
 	})
 }
 
@@ -281,7 +263,8 @@ func TestAnonymousCallsHaveTheirOwnLimit(t *testing.T) {
 			_, err := pb.NewAuthClient(v.conn).AuthStatus(ctx, &pb.AuthStatusRequest{})
 			return status.Code(err)
 		}
-		v.anonymous.take(maxAnonymousCalls - 1)
+		v.anonymous.calls.Take("", maxAnonymousCalls-1)
+		defer v.anonymous.calls.Release("", maxAnonymousCalls-1)
 		v.token = ""
 		stalled := v.stall(pb.KV_Put_FullMethodName)
 		require.Equal(t, codes.ResourceExhausted, call(t.Context()))

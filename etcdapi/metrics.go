@@ -1,7 +1,6 @@
 package etcdapi
 
 import (
-	"context"
 	"net/http"
 	"strings"
 	"sync"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -21,6 +19,7 @@ type metrics struct {
 	registry *prometheus.Registry
 	calls    *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
+	watches  prometheus.Gauge
 	// succeeded caches the *callSeries for successful calls by full method name, to avoid a label lookup per call.
 	succeeded sync.Map
 }
@@ -46,7 +45,7 @@ func (m *metrics) seriesOf(method string, err error) *callSeries {
 	return series
 }
 
-func newMetrics(s *Server) *metrics {
+func newMetrics() *metrics {
 	m := &metrics{
 		registry: prometheus.NewRegistry(),
 		calls: prometheus.NewCounterVec(prometheus.CounterOpts{
@@ -56,28 +55,22 @@ func newMetrics(s *Server) *metrics {
 			Name: "trivet_etcd_call_duration_seconds", Help: "Latency of unary etcd API calls, by method.",
 			Buckets: []float64{.00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5, 10},
 		}, []string{"method"}),
+		watches: prometheus.NewGauge(prometheus.GaugeOpts{Name: "trivet_etcd_watches", Help: "Number of open etcd API watches."}),
 	}
-	m.registry.MustRegister(m.calls, m.seconds, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "trivet_etcd_watches", Help: "Number of open etcd API watches.",
-	}, func() float64 { return float64(s.watching.used.Load()) }))
+	m.registry.MustRegister(m.calls, m.seconds, m.watches)
 	return m
 }
 
-// unary is an interceptor that counts and times unary calls.
-func (m *metrics) unary(ctx context.Context, r any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	began := time.Now()
-	response, err := handle(ctx, r)
-	series := m.seriesOf(info.FullMethod, err)
+// unaryEnded, when deferred, counts and times a unary call.
+func (m *metrics) unaryEnded(method string, began time.Time, err *error) {
+	series := m.seriesOf(method, *err)
 	series.calls.Inc()
 	series.seconds.Observe(time.Since(began).Seconds())
-	return response, err
 }
 
-// stream is an interceptor that counts streaming calls.
-func (m *metrics) stream(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
-	err := handle(srv, stream)
-	m.calls.WithLabelValues(shortName(info.FullMethod), status.Code(err).String()).Inc()
-	return err
+// streamEnded, when deferred, counts a streaming call.
+func (m *metrics) streamEnded(method string, err *error) {
+	m.calls.WithLabelValues(shortName(method), status.Code(*err).String()).Inc()
 }
 
 // serveMetrics returns the /metrics handler. A secured member requires a token with the metrics permission.

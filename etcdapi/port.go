@@ -10,24 +10,25 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"trivet/internal/fair"
 	"trivet/internal/tlsconn"
 )
 
 // preface is the HTTP/2 client connection preface (RFC 9113, section 3.4).
 const preface = http2.ClientPreface
 
-// split accepts connections from l, up to the quota, and divides them between two listeners. They
+// split accepts connections from l, within the budget, and divides them between two listeners. They
 // are closed when ctx is done.
 //
 // As in etcd, cleartext HTTP/2 goes to grpc-go's own transport. On a secured port, net/http serves
 // every connection and routes each request by its content type, because a proxy that negotiates
 // HTTP/2 sends both gRPC and JSON over it.
-func split(ctx context.Context, l net.Listener, cfg Config, conns *quota) (forGRPC, forHTTP net.Listener) {
+func split(ctx context.Context, l net.Listener, cfg Config, conns *fair.Budget) (forGRPC, forHTTP net.Listener) {
 	config := cfg.TLS.Clone()
 	if config != nil {
 		config.NextProtos = []string{"h2", "http/1.1"}
 	}
-	p := &port{Listener: l, quota: conns, mismatches: newRefusals(cfg.Logger), closed: make(chan struct{})}
+	p := &port{Listener: l, budget: conns, mismatches: newRefusals(cfg.Logger), closed: make(chan struct{})}
 	g, h := &half{port: p, conns: make(chan net.Conn)}, &half{port: p, conns: make(chan net.Conn)}
 	forHTTP2 := g
 	if cfg.TLS != nil || cfg.RequireToken {
@@ -41,7 +42,7 @@ func split(ctx context.Context, l net.Listener, cfg Config, conns *quota) (forGR
 type port struct {
 	net.Listener
 	mismatches *refusals
-	quota      *quota
+	budget     *fair.Budget
 	closed     chan struct{}
 	once       sync.Once
 	err        error // set before closed is closed
@@ -65,11 +66,11 @@ func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *
 			}
 		}
 		pause = 0
-		if !p.quota.take(1) {
+		if !p.budget.Take(hostOf(c.RemoteAddr().String()), 1) {
 			c.Close()
 			continue
 		}
-		c = newCountedConn(ctx, c, p.quota)
+		c = newCountedConn(ctx, c, p.budget)
 		go func() {
 			if config != nil {
 				c = tlsconn.Server(c, config)
@@ -131,20 +132,32 @@ func (h *half) Close() error {
 	return nil
 }
 
-// countedConn releases its share of the connection quota when it is closed.
+// countedConn releases its share of the connection budget when it is closed.
 type countedConn struct {
 	net.Conn
+	open    context.Context
 	release func()
 }
 
 // newCountedConn wraps c, and closes it when ctx is done.
-func newCountedConn(ctx context.Context, c net.Conn, conns *quota) *countedConn {
-	stop := context.AfterFunc(ctx, func() { c.Close() })
-	return &countedConn{c, sync.OnceFunc(func() {
+func newCountedConn(ctx context.Context, c net.Conn, conns *fair.Budget) *countedConn {
+	open, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(open, func() { c.Close() })
+	return &countedConn{c, open, sync.OnceFunc(func() {
 		stop()
-		conns.release(1)
+		cancel()
+		conns.Release(hostOf(c.RemoteAddr().String()), 1)
 	})}
 }
+
+// localAddr carries the lifetime of a connection to its calls. The alternative, a grpc-go stats handler,
+// would allocate for every message.
+type localAddr struct {
+	net.Addr
+	open context.Context
+}
+
+func (c *countedConn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c.open} }
 
 func (c *countedConn) Close() error {
 	c.release()

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
 	"trivet/store"
@@ -127,7 +128,7 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		capacity = min(limit, 1000)
 	}
 	resp.Kvs = make([]*mvccpb.KeyValue, 0, capacity)
-	size := 0
+	size, scanned := 0, 0 // scanned excludes the values, which are not copied before they are encoded
 	for item := range v.Range(keys, store.RangeOptions{}) {
 		if cut && int64(len(resp.Kvs)) > limit {
 			break
@@ -139,8 +140,13 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		if size += len(item.Key) + len(item.Value) + 32; size > s.cfg.MaxAnswerBytes {
 			return nil, status.Errorf(codes.ResourceExhausted, "etcdserver: range response exceeds %d bytes: set a limit and paginate", s.cfg.MaxAnswerBytes)
 		}
-		if len(resp.Kvs)%4096 == 4095 && ctx.Err() != nil {
-			return nil, status.FromContextError(ctx.Err()).Err()
+		if scanned += kvBytes + len(item.Key); len(resp.Kvs)%1024 == 1023 {
+			if ctx.Err() != nil {
+				return nil, contextError(ctx)
+			}
+			if !callOf(ctx).tryReserve(scanned) {
+				return nil, needMemory(2 * scanned)
+			}
 		}
 		resp.Kvs = append(resp.Kvs, kvOf(item))
 	}
@@ -148,6 +154,9 @@ func (s *Server) rangeNow(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		resp.Count = int64(v.Count(keys))
 	}
 	finish(r, resp)
+	if err := reserveOrRetry(ctx, scanned+proto.Size(resp)); err != nil {
+		return nil, err
+	}
 	return resp, nil
 }
 
@@ -216,6 +225,9 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 	}
 	now, revision, keys, sent := s.node.Store().Revision(), uint64(max(r.Revision, 0)), keyRange(r.Key, r.RangeEnd), int64(0)
 	for {
+		if err := callOf(ctx).reserve(ctx, 2*streamBytes); err != nil {
+			return err
+		}
 		// Use a new view for each part, so that a slow client does not pin the history.
 		v, err := s.node.Store().View(revision)
 		if err != nil {

@@ -3,22 +3,19 @@ package etcdapi
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"log/slog"
-	"math"
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/reflection"
-	"google.golang.org/grpc/test/bufconn"
 
+	"trivet/internal/fair"
 	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
@@ -45,6 +42,9 @@ type Node interface {
 var _ Node = (*raftnode.Node)(nil)
 
 // Config configures a Server. The zero value selects the defaults.
+//
+// MaxWatches, MaxCalls, MaxHeldBytes and MaxResponseBytes are shared by token names, and MaxConns by client
+// addresses. Once a limit is reached, those that hold little can use another quarter of it.
 type Config struct {
 	// TLS enables TLS on the port. If it is nil, connections are not encrypted.
 	TLS *tls.Config
@@ -66,19 +66,33 @@ type Config struct {
 	Audit *slog.Logger
 	// Logger receives warnings and errors. The default is slog.Default().
 	Logger *slog.Logger
+	// MaxCalls is the maximum number of concurrent calls, including streams and lock waiters. The default is 100,000.
+	MaxCalls int
+	// MaxHeldBytes limits the memory for requests, but always fits the largest one. The default is 256 MiB. With
+	// RequireToken, unauthenticated requests get an additional eighth.
+	MaxHeldBytes int
+	// MaxResponseBytes limits the memory for unsent responses of more than 32 KiB. Calls wait for it, and responses
+	// that exceed it are sent one at a time. The default is 128 MiB.
+	MaxResponseBytes int
 }
 
 const (
-	defaultRequestBytes = 3 << 19
-	defaultAnswerBytes  = 1 << 30
-	defaultWatches      = 100_000
-	defaultConns        = 16_384
+	defaultRequestBytes  = 3 << 19
+	defaultAnswerBytes   = 1 << 30
+	defaultWatches       = 100_000
+	defaultConns         = 16_384
+	defaultCalls         = 100_000
+	defaultHeldBytes     = 256 << 20
+	defaultResponseBytes = 128 << 20
 	// framingBytes is the allowance for encoding overhead in a message.
 	framingBytes = 512 << 10
 )
 
 // maxMessageBytes is the maximum size of a received gRPC message.
 func (c Config) maxMessageBytes() int { return c.MaxRequestBytes + framingBytes }
+
+// minHeldBytes fits the largest request as JSON, with its headers.
+func (c Config) minHeldBytes() int { return c.maxMessageBytes() * 3 / 2 }
 
 func (c Config) withDefaults() Config {
 	if c.MaxRequestBytes <= 0 {
@@ -101,6 +115,16 @@ func (c Config) withDefaults() Config {
 	if c.MaxConns <= 0 {
 		c.MaxConns = defaultConns
 	}
+	if c.MaxCalls <= 0 {
+		c.MaxCalls = defaultCalls
+	}
+	if c.MaxHeldBytes <= 0 {
+		c.MaxHeldBytes = defaultHeldBytes
+	}
+	c.MaxHeldBytes = max(c.MaxHeldBytes, c.minHeldBytes())
+	if c.MaxResponseBytes <= 0 {
+		c.MaxResponseBytes = defaultResponseBytes
+	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()
 	}
@@ -120,24 +144,20 @@ type Server struct {
 	gate   *gate.Gate
 	limits store.Limits
 	// member is the numeric member ID in response headers.
-	member          uint64
-	watching, conns quota
-	metrics         *metrics
-	audited         *gate.Audit
+	member  uint64
+	metrics *metrics
+	audited *gate.Audit
 	// unboundCertificates limits the warnings about client certificates without a token.
 	unboundCertificates rate.Sometimes
 
-	// buffered counts the bytes of requests in memory, and anonymous the calls without a valid token.
-	buffered, anonymous quota
+	// named is for authenticated calls, and for all calls of an unsecured member.
+	named, anonymous           callBudgets
+	responses, watching, conns *fair.Budget
+	// caughtUp is set once the store is known to have everything committed before the member started.
+	caughtUp atomic.Bool
 
-	// external serves clients, and internal the in-process connection. They are separate so that calls
-	// in flight can still use internal during a shutdown.
-	external, internal *grpc.Server
-	http               *http.Server
-	// inside accepts the in-process connection used by the JSON gateway and the Lock and Election services.
-	inside   *bufconn.Listener
-	own      *grpc.ClientConn
-	client   *clientv3.Client
+	grpc     *grpc.Server
+	http     *http.Server
 	stopping chan struct{}
 	stopOnce sync.Once
 	// closeConns cancels open, which closes all client connections.
@@ -149,6 +169,7 @@ type Server struct {
 type incomparable struct {
 	methods    map[string]grpc.MethodInfo
 	closeConns context.CancelFunc
+	long       longCalls
 }
 
 // New returns a server for the member, and calls [raftnode.Node.FollowClosely] on it.
@@ -158,43 +179,38 @@ func New(node Node, cfg Config) (*Server, error) {
 		incomparable: new(incomparable),
 		node:         node, cfg: cfg, gate: gate.New(node, cfg.RequireToken, cfg.Logger),
 		// checkTxn enforces etcd's limit on operations. The translated request may have more.
-		limits:    store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
-		member:    idOf(node.ID()),
-		watching:  quota{limit: int64(cfg.MaxWatches)},
-		conns:     quota{limit: int64(cfg.MaxConns)},
-		buffered:  quota{limit: maxBufferedBytes},
-		anonymous: quota{limit: maxAnonymousCalls},
-		inside:    bufconn.Listen(1 << 20),
+		limits: store.Limits{MaxValueBytes: cfg.MaxValueBytes, MaxTxnOps: store.HardMaxTxnOps},
+		member: idOf(node.ID()),
+		named:  callBudgets{fair.NewBudget("etcd_calls", int64(cfg.MaxCalls)), fair.NewBudget("etcd_request_bytes", int64(cfg.MaxHeldBytes))},
+		anonymous: callBudgets{
+			fair.NewBudget("etcd_anonymous_calls", int64(min(cfg.MaxCalls, maxAnonymousCalls))),
+			fair.NewBudget("etcd_anonymous_bytes", int64(max(cfg.MaxHeldBytes/8, cfg.minHeldBytes()))),
+		},
+		responses: fair.NewBudget("etcd_response_bytes", int64(cfg.MaxResponseBytes)),
+		watching:  fair.NewBudget("etcd_watches", int64(cfg.MaxWatches)),
+		conns:     fair.NewBudget("etcd_connections", int64(cfg.MaxConns)),
+		metrics:   newMetrics(),
 		stopping:  make(chan struct{}),
 		audited:   gate.NewAudit(cfg.Audit, node.ID()),
 	}
 	s.unboundCertificates.Interval = time.Minute
-	s.metrics = newMetrics(s)
 	s.open, s.closeConns = context.WithCancel(context.Background())
-	s.external, s.internal = s.newGRPCServer(s.nativeOptions()...), s.newGRPCServer()
-
-	var err error
-	s.own, err = grpc.NewClient("passthrough:inside", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return s.inside.DialContext(ctx) }),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)))
+	s.long.all = map[*longCall]struct{}{}
+	s.grpc = s.newGRPCServer()
+	s.methods = methodsOf(s.grpc)
+	gateway, err := s.newGateway(context.Background())
 	if err != nil {
 		return nil, err
 	}
-	s.client = addCoordination(s.own, s.external, s.internal)
-	reflection.Register(s.external)
-	s.methods = methodsOf(s.external)
-	gateway, err := s.newGateway(context.Background(), s.own)
-	if err != nil {
-		return nil, errors.Join(err, s.own.Close())
-	}
 	s.http = &http.Server{
-		Handler:           s.routeGRPC(rejectBrowsers(s.limitBodies(gateway))),
+		Handler:           s.admitHTTP(rejectBrowsers(gateway)),
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
 		Protocols: new(http.Protocols), ConnContext: withIdentities,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, WriteByteTimeout: writeTimeout, MaxReadFrameSize: 16 << 10,
 			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: connWindowBytes,
+			SendPingTimeout: writeTimeout / 2, PingTimeout: writeTimeout / 2,
 		},
 	}
 	s.http.Protocols.SetHTTP1(true)
@@ -207,37 +223,45 @@ func New(node Node, cfg Config) (*Server, error) {
 // Serve accepts connections on l until Shutdown is called, and then returns nil. Otherwise it returns the error
 // that stopped it. It always closes l.
 func (s *Server) Serve(l net.Listener) error {
-	forGRPC, forHTTP := split(s.open, l, s.cfg, &s.conns)
-	ended := make(chan error, 3)
-	go func() { ended <- s.internal.Serve(s.inside) }()
-	go func() { ended <- s.external.Serve(forGRPC) }()
+	forGRPC, forHTTP := split(s.open, l, s.cfg, s.conns)
+	ctx, cancel := context.WithCancel(context.Background())
+	var supervisor sync.WaitGroup
+	supervisor.Go(func() { s.superviseLongCalls(ctx) })
+	defer supervisor.Wait()
+	defer cancel()
+	ended := make(chan error, 2)
+	go func() { ended <- s.grpc.Serve(forGRPC) }()
 	go func() { ended <- s.http.Serve(forHTTP) }()
-	err := <-ended
-	select {
-	case <-s.stopping:
-		return nil
-	default:
+	if err := <-ended; !s.isStopping() {
 		l.Close()
 		return err
 	}
+	return nil
 }
 
-// Shutdown ends watch and keep-alive streams and waits for requests in flight. If ctx expires first, it closes
-// the remaining connections and returns the context's error.
+func (s *Server) isStopping() bool {
+	select {
+	case <-s.stopping:
+		return true
+	default:
+		return false
+	}
+}
+
+// Shutdown ends streams and calls that wait for a lock or election, and waits for other requests in flight. If
+// ctx expires first, it closes the remaining connections and returns the context's error.
 func (s *Server) Shutdown(ctx context.Context) error {
 	s.stopOnce.Do(func() { close(s.stopping) })
+	for _, c := range s.long.list() {
+		c.end(rpctypes.ErrGRPCStopped)
+	}
 	defer s.closeConns()
-	inTime := context.AfterFunc(ctx, func() {
-		s.closeConns()
-		s.internal.Stop()
-	})
+	inTime := context.AfterFunc(ctx, s.closeConns)
 	// In this order: GracefulStop aborts the calls that came through net/http.
 	err := s.http.Shutdown(ctx)
-	s.external.GracefulStop()
-	s.internal.GracefulStop()
+	s.grpc.GracefulStop()
 	if !inTime() {
-		err = ctx.Err()
+		return ctx.Err()
 	}
-	_ = s.client.Close() // always reports its own cancellation
-	return errors.Join(err, s.own.Close())
+	return err
 }

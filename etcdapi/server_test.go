@@ -17,6 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"trivet/internal/fair"
 )
 
 // lines is a log that can be read while it is written.
@@ -121,7 +123,7 @@ func (f *failing) Accept() (net.Conn, error) {
 func TestAPortOutlivesTooManyFiles(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	_, plain := split(t.Context(), &failing{Listener: l, left: 3}, Config{}.withDefaults(), &quota{limit: 10})
+	_, plain := split(t.Context(), &failing{Listener: l, left: 3}, Config{}.withDefaults(), fair.NewBudget("conns", 10))
 	defer plain.Close()
 	var d net.Dialer
 	c, err := d.DialContext(context.Background(), "tcp", l.Addr().String())

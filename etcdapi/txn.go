@@ -55,9 +55,14 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 			return errorOf(ctx, s.gate.Problem(err, false))
 		}
 		defer v.Close()
-		if result = v.Do(op); result.Problem != nil {
-			return errorOf(ctx, result.Problem)
+		done := v.Do(op)
+		if done.Problem != nil {
+			return errorOf(ctx, done.Problem)
 		}
+		if err := reserveOrRetry(ctx, 2*done.SizeVT()); err != nil { // the items and their encoding
+			return err
+		}
+		result = done
 		return nil
 	})
 	return result, err

@@ -47,6 +47,7 @@ type watcher struct {
 
 func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
 	w := &watcher{stream: ws, id: id, keys: keyRange(r.Key, r.RangeEnd), request: r, from: uint64(r.StartRevision)}
+	ws.srv.metrics.watches.Inc()
 	w.wake = func() { ws.ready.push(w) }
 	for _, f := range r.Filters {
 		w.noPut = w.noPut || f == pb.WatchCreateRequest_NOPUT
@@ -83,7 +84,7 @@ func (w *watcher) close() {
 		w.store.Close()
 	}
 	w.ended, w.store, w.held = true, nil, nil
-	w.stream.srv.watching.release(1)
+	w.stream.srv.metrics.watches.Dec()
 }
 
 // idle reports whether everything was sent. The watch must not have ended.
@@ -139,11 +140,16 @@ func (w *watcher) sendNext(revision uint64, alike []*watcher) (more bool, err er
 	}
 	scratch := partsPool.Get().(*parts)
 	defer scratch.release()
+	defer w.stream.call.dropResponse()
 	var t taken
 	if w.compacted != 0 {
 		t = w.takeCompacted(scratch)
+		err = w.stream.call.reserve(w.stream.ctx, scratch.size())
 	} else {
-		t = w.take(revision, scratch)
+		t, err = w.take(revision, scratch)
+	}
+	if err != nil {
+		return false, err
 	}
 	events := *scratch
 	if len(alike) > 0 && len(events) > 1 { // one buffer is cheaper to send repeatedly
@@ -194,8 +200,8 @@ func (w *watcher) fail(p *trivetpb.Problem) error {
 	return w.stream.send(end)
 }
 
-// take appends the encoded events for one response, up to a revision.
-func (w *watcher) take(through uint64, events *parts) (t taken) {
+// take appends the encoded events for one response, up to a revision. An error ends the stream.
+func (w *watcher) take(through uint64, events *parts) (t taken, _ error) {
 	size := 0
 	for range maxScanRevisions {
 		frame := w.held
@@ -204,14 +210,20 @@ func (w *watcher) take(through uint64, events *parts) (t taken) {
 			frame, t.err = w.store.Next()
 		}
 		if frame == nil || t.err != nil {
-			return t
+			return t, nil
 		}
 		if frame.Revision > through {
 			w.held = frame
-			return t
+			return t, nil
 		}
 		if frame.Revision < w.from {
 			continue
+		}
+		if need := frameSize(frame, w.request.PrevKv); need > freeResponseBytes && size > 0 {
+			w.held = frame
+			break
+		} else if err := w.stream.call.reserve(w.stream.ctx, need); err != nil {
+			return t, err
 		}
 		part := w.eventsOf(frame)
 		if size > 0 && size+len(part) > maxBatchBytes {
@@ -227,7 +239,7 @@ func (w *watcher) take(through uint64, events *parts) (t taken) {
 		}
 	}
 	t.more = true
-	return t
+	return t, nil
 }
 
 // takeCompacted replaces take for a watch that starts at the compacted revision. It appends the puts made at that

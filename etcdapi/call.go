@@ -1,0 +1,143 @@
+package etcdapi
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/http"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"trivet/internal/access"
+	"trivet/internal/fair"
+)
+
+var errTooManyCalls = status.Error(codes.ResourceExhausted, "etcdserver: too many requests in flight: close unused streams, or retry later")
+
+// callBudgets limits the number of calls and the bytes of their requests.
+type callBudgets struct{ calls, bytes *fair.Budget }
+
+// call records what one unary call or stream holds of the server's budgets.
+type call struct {
+	srv *Server
+	// caller is nil until the call is authenticated, and on an unsecured member.
+	caller        atomic.Pointer[access.Token]
+	slot, request reservation
+
+	// transport is done once the transport holds no response of the call.
+	transport context.Context
+	// response pays for the next response; it may be nil. It belongs to the handler's goroutine.
+	response *charge
+
+	// These are only set for calls that net/http serves.
+	host   string // the client's address, without the port
+	json   bool
+	writer *responseWriter
+}
+
+type callKey struct{}
+
+// callOf returns the call of a context, or nil if a method of Server was called directly.
+func callOf(ctx context.Context) *call {
+	c, _ := ctx.Value(callKey{}).(*call)
+	return c
+}
+
+// admit reserves a slot for the call, and reports whether one was available. On a secured member, calls
+// that are not authenticated yet have separate budgets, which are shared by client address.
+func (c *call) admit(caller *access.Token) bool {
+	budgets, name := c.srv.named, access.NameOf(caller)
+	if caller == nil && c.srv.cfg.RequireToken {
+		budgets, name = c.srv.anonymous, c.host
+	}
+	c.caller.Store(caller)
+	c.slot.budget, c.slot.name = budgets.calls, name
+	c.request.budget, c.request.name = budgets.bytes, name
+	return c.slot.grow(1)
+}
+
+// authenticated moves the call to its caller's share, if it was admitted before the token was known.
+func (c *call) authenticated(caller *access.Token) error {
+	if c == nil || caller == nil || c.caller.Swap(caller) != nil {
+		return nil
+	}
+	if !c.slot.move(c.srv.named.calls, caller.Name) || !c.request.move(c.srv.named.bytes, caller.Name) {
+		return errTooManyCalls
+	}
+	return nil
+}
+
+func (c *call) close() {
+	c.slot.close()
+	c.request.close()
+}
+
+// admitHTTP admits requests before their bodies are read, and routes them by content type.
+func (s *Server) admitHTTP(gateway http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c := &call{srv: s, transport: r.Context(), host: hostOf(r.RemoteAddr), json: !isGRPC(r), writer: newResponseWriter(w)}
+		defer c.close()
+		defer c.writer.finish()
+		admitted := c.admit(s.knownCaller(r)) && c.request.grow(headerBytes(r.Header))
+		r = r.WithContext(context.WithValue(r.Context(), callKey{}, c))
+		switch {
+		case admitted && c.json:
+			r.Body = c.limitBody(w, r.Body)
+			gateway.ServeHTTP(c.writer, r)
+		case admitted:
+			s.serveGRPC(c, r)
+		case c.json:
+			writeJSON(c.writer, http.StatusTooManyRequests, map[string]string{"error": status.Convert(errTooManyCalls).Message()})
+		default:
+			rejectCall(w)
+		}
+	})
+}
+
+// knownCaller authenticates a request without consulting the cluster. It returns nil on failure.
+func (s *Server) knownCaller(r *http.Request) (caller *access.Token) {
+	if text := trimBearer(cmp.Or(r.Header.Get("Token"), r.Header.Get("Authorization"))); text != "" {
+		caller, _ = s.gate.Identify(text, nil)
+	} else if identities := identitiesOf(r.Context()); s.cfg.RequireToken && len(identities) > 0 {
+		caller, _ = s.gate.IdentifyCertificate(identities, nil)
+	}
+	return caller
+}
+
+// enter returns the call that a handler serves, and admits it if it came through grpc-go's own transport.
+// After a nil error, the handler's goroutine must call leave.
+func (s *Server) enter(ctx context.Context) (context.Context, *call, error) {
+	if needsLeader(ctx) && !s.hasLeader() {
+		return nil, nil, rpctypes.ErrGRPCNoLeader
+	}
+	if c := callOf(ctx); c != nil {
+		return ctx, c, nil
+	}
+	p, _ := peer.FromContext(ctx)
+	c := &call{srv: s, transport: p.LocalAddr.(localAddr).open}
+	if !c.admit(nil) {
+		return nil, nil, errTooManyCalls
+	}
+	return context.WithValue(ctx, callKey{}, c), c, nil
+}
+
+func (c *call) leave() {
+	c.dropResponse()
+	if c.writer == nil {
+		c.close()
+	}
+}
+
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+// HeavyUsers returns the token names that hold much of a nearly exhausted resource.
+func (s *Server) HeavyUsers() []fair.Usage {
+	return fair.HeavyUsers(s.named.calls, s.named.bytes, s.responses, s.watching)
+}

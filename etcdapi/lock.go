@@ -1,0 +1,180 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/client/v3/concurrency"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+
+	"trivet/trivetpb"
+)
+
+// An etcd lock or election is a queue of leased keys NAME/LEASE, in the order of their creation. The first
+// key holds it. Clients that implement this convention themselves share the queue with these services.
+
+const (
+	// defaultLockTTLSeconds is the TTL of the lease that is granted if a request names none.
+	defaultLockTTLSeconds = 60
+	// dequeueWait is how long a failed call waits for the removal of its key, and the pause between attempts.
+	dequeueWait = time.Second
+)
+
+// locks implements etcd's Lock service.
+type locks struct {
+	v3lockpb.UnimplementedLockServer
+	srv *Server
+}
+
+func (l locks) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
+	own, header, err := l.srv.acquire(ctx, r.Name, r.Lease, nil)
+	if err != nil {
+		return nil, err
+	}
+	return &v3lockpb.LockResponse{Header: header, Key: own.Key}, nil
+}
+
+func (l locks) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
+	deleted, err := l.srv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.Key})
+	if err != nil {
+		return nil, err
+	}
+	return &v3lockpb.UnlockResponse{Header: deleted.Header}, nil
+}
+
+// firstInQueue returns the request for the holder of a lock or election.
+func firstInQueue(name []byte) *pb.RangeRequest {
+	return &pb.RangeRequest{
+		Key: fmt.Appendf(nil, "%s/", name), RangeEnd: fmt.Appendf(nil, "%s0", name),
+		SortTarget: pb.RangeRequest_CREATE, SortOrder: pb.RangeRequest_ASCEND, Limit: 1,
+	}
+}
+
+// acquire adds the lease's key to a queue, or takes over its existing key, and returns it once it is first.
+// If the wait fails, the key is removed.
+func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []byte) (*mvccpb.KeyValue, *pb.ResponseHeader, error) {
+	if lease == 0 {
+		granted, err := s.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultLockTTLSeconds})
+		if err != nil {
+			return nil, nil, err
+		}
+		lease = granted.ID
+	}
+	key, holder := fmt.Appendf(nil, "%s/%x", name, lease), firstInQueue(name)
+	holder.KeysOnly = true
+	// The client cannot cancel this write: without its outcome, the key could not be removed.
+	write, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), requestTimeout, errDefaultTimeout)
+	defer cancel()
+	queued, err := s.Txn(write, &pb.TxnRequest{Success: []*pb.RequestOp{
+		putRequest(key, value, lease),
+		{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, KeysOnly: true}}},
+		{Request: &pb.RequestOp_RequestRange{RequestRange: holder}},
+	}})
+	if errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
+		err = rpctypes.ErrLeaseNotFound // etcd reports it with the code Unknown here
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	own, header := queued.Responses[1].GetResponseRange().Kvs[0], queued.Header
+	own.Lease = lease
+	switch first := queued.Responses[2].GetResponseRange().Kvs[0]; {
+	case first.CreateRevision != own.CreateRevision:
+		header, err = s.awaitTurn(ctx, name, own)
+	case own.Version == 1: // otherwise an earlier call may have acquired it
+		err = contextError(ctx)
+	}
+	if err != nil {
+		s.dequeue(own)
+		return nil, nil, err
+	}
+	return own, header, nil
+}
+
+// awaitTurn waits until own is the first key of its queue. It watches only the preceding key, so that a release
+// wakes one waiter.
+func (s *Server) awaitTurn(ctx context.Context, name []byte, own *mvccpb.KeyValue) (*pb.ResponseHeader, error) {
+	r := firstInQueue(name)
+	r.SortOrder, r.MaxCreateRevision, r.Limit, r.KeysOnly = pb.RangeRequest_DESCEND, own.CreateRevision, 2, true
+	for {
+		queue, err := s.Range(ctx, r)
+		callOf(ctx).dropResponse()
+		switch {
+		case err != nil:
+			return nil, err
+		case len(queue.Kvs) == 0 || queue.Kvs[0].CreateRevision != own.CreateRevision:
+			return nil, concurrency.ErrSessionExpired
+		case len(queue.Kvs) == 1:
+			return queue.Header, contextError(ctx)
+		}
+		if _, err := s.awaitChange(ctx, keyRange(queue.Kvs[1].Key, nil), queue.Header.Revision); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// awaitChange returns the first revision after the given one that changes the range, or 0 if it is no longer
+// known.
+func (s *Server) awaitChange(ctx context.Context, keys *trivetpb.KeyRange, after int64) (int64, error) {
+	w, err := s.node.Store().Watch(keys, uint64(after)+1)
+	if err != nil {
+		return 0, contextError(ctx)
+	}
+	defer w.Close()
+	for {
+		if frame, err := w.Next(); err != nil {
+			return 0, contextError(ctx)
+		} else if frame != nil {
+			return int64(frame.Revision), contextError(ctx)
+		}
+		select {
+		case <-w.Ready():
+		case <-ctx.Done():
+			return 0, contextError(ctx)
+		}
+	}
+}
+
+// dequeue removes the key of a failed call. It acts as the member, since the caller's token may have been
+// revoked. Without a quorum it continues in the background until shutdown; no keys can be added meanwhile.
+//
+// The client may have retried on another member and acquired the lock. That call has rewritten the key, which
+// therefore stays.
+func (s *Server) dequeue(own *mvccpb.KeyValue) {
+	remove := &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: own.Key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: own.ModRevision}}},
+		Success: []*pb.RequestOp{deleteRequest(own.Key)},
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for {
+			results, err := s.proposeAll(s.open, nil, []*trivetpb.Command{{Command: &trivetpb.Command_Op{Op: txnOp(remove)}}})
+			if err == nil && results[0].Problem.GetCode() != trivetpb.Code_OVERLOADED {
+				return
+			}
+			select {
+			case <-time.After(dequeueWait):
+			case <-s.open.Done():
+				return
+			}
+		}
+	}()
+	select {
+	case <-done:
+	case <-time.After(dequeueWait):
+	}
+}
+
+func putRequest(key, value []byte, lease int64) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value, Lease: lease}}}
+}
+
+func deleteRequest(key []byte) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
+}

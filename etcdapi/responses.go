@@ -1,0 +1,168 @@
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"trivet/internal/access"
+)
+
+// A large response counts against MaxResponseBytes from before it is encoded until the transport has sent
+// or dropped it. A call waits for that memory, so that a burst of large reads is served in turn.
+
+const (
+	// freeResponseBytes is the size up to which responses are limited only by the number of calls.
+	freeResponseBytes = 32 << 10
+	// kvBytes is the approximate size of a mvccpb.KeyValue without its key and value.
+	kvBytes = 160
+	// jsonFactor allows for base64 and for the growth of the JSON encoder's buffer.
+	jsonFactor = 3
+)
+
+// errResponseMemory has the code of a timeout, because a write may have been applied.
+var errResponseMemory = status.Error(codes.Unavailable, "etcdserver: timed out waiting for memory for the response: read open streams, and paginate large ranges")
+
+// charge is reserved response memory. The handler and each unsent message hold a reference.
+type charge struct {
+	reservation
+	refs atomic.Int32
+	// detach cancels the release at the end of the transport.
+	detach func() bool
+}
+
+func (h *charge) unref() {
+	if h.refs.Add(-1) == 0 {
+		h.detach()
+		h.close()
+	}
+}
+
+// cost returns the budget that a response needs. One that exceeds the budget is still served, one at a time.
+func (c *call) cost(size int) int64 {
+	if c == nil || size <= freeResponseBytes {
+		return 0
+	}
+	n := int64(size)
+	if c.json {
+		n *= jsonFactor
+	}
+	return min(n, c.srv.responses.Limit()*3/4)
+}
+
+// hold makes bytes that were taken from the budget pay for the next response.
+func (c *call) hold(name string, bytes int64) {
+	h := &charge{reservation: reservation{budget: c.srv.responses, name: name, units: bytes}}
+	h.refs.Store(1)
+	h.detach = context.AfterFunc(c.transport, h.close) // grpc-go does not free the buffers of a closed connection
+	c.response = h
+}
+
+// tryReserve reserves memory for a next response of this size, and reports whether it was available.
+func (c *call) tryReserve(size int) bool {
+	cost := c.cost(size)
+	if cost == 0 {
+		return true
+	}
+	if c.response == nil {
+		c.hold(access.NameOf(c.caller.Load()), 0)
+	}
+	missing := cost - c.response.held()
+	return missing <= 0 || c.response.grow(missing)
+}
+
+// reserve is like tryReserve, but waits. It holds nothing meanwhile, so waiting calls cannot deadlock.
+func (c *call) reserve(ctx context.Context, size int) error {
+	if c.tryReserve(size) {
+		return nil
+	}
+	c.dropResponse()
+	ctx, cancel := context.WithTimeout(ctx, responseMemoryTimeout)
+	defer cancel()
+	name, cost := access.NameOf(c.caller.Load()), c.cost(size)
+	if c.transport.Err() != nil || !c.srv.responses.Wait(ctx, name, cost) {
+		return errResponseMemory
+	}
+	c.hold(name, cost)
+	return nil
+}
+
+// dropResponse gives up the handler's reference to the reserved memory.
+func (c *call) dropResponse() {
+	if c != nil && c.response != nil {
+		c.response.unref()
+		c.response = nil
+	}
+}
+
+// needMemory is the error of a read that discarded its result, and can be repeated with this many bytes.
+type needMemory int
+
+func (n needMemory) Error() string { return fmt.Sprintf("the response needs %d bytes", int(n)) }
+
+// reserveOrRetry reserves memory within Server.read.
+func reserveOrRetry(ctx context.Context, size int) error {
+	if !callOf(ctx).tryReserve(size) {
+		return needMemory(size)
+	}
+	return nil
+}
+
+// charged is a response with a reference to its memory.
+type charged struct {
+	message any
+	charge  *charge
+}
+
+// pay returns what to hand to the transport for a response. Watches reserve and drop memory themselves,
+// because several responses share the same events.
+func (c *call) pay(ctx context.Context, response any) (any, error) {
+	if m, ok := response.(proto.Message); ok {
+		defer c.dropResponse()
+		if err := c.reserve(ctx, proto.Size(m)); err != nil {
+			return nil, err
+		}
+	}
+	if c.response == nil {
+		return response, nil
+	}
+	c.response.refs.Add(1)
+	return charged{response, c.response}, nil
+}
+
+// sendUncompressed prevents grpc-go from queuing a compressed copy of a response, which could not be tracked.
+func sendUncompressed(ctx context.Context) {
+	_ = grpc.SetSendCompressor(ctx, encoding.Identity) // fails for the JSON gateway, which never compresses
+}
+
+// marshal encodes the response. Its last byte gets a buffer of its own, whose return to the pool is the only
+// sign from grpc-go that a message has been sent.
+func (r charged) marshal() (mem.BufferSlice, error) {
+	encoded, ok := r.message.(encodedWatch)
+	if !ok {
+		b, err := proto.Marshal(r.message.(proto.Message))
+		if err != nil || len(b) == 0 {
+			r.charge.unref()
+			return nil, err
+		}
+		encoded = encodedWatch{b}
+	}
+	buffers, last := encoded.buffers(), encoded[len(encoded)-1]
+	buffers[len(buffers)-1] = mem.SliceBuffer(last[:len(last)-1])
+	end := append(make([]byte, 0, 2<<10), last[len(last)-1]) // grpc-go does not pool 1 KiB or less
+	return append(buffers, mem.NewBuffer(&end, releasingPool{charge: r.charge})), nil
+}
+
+type releasingPool struct {
+	mem.NopBufferPool
+	charge *charge
+}
+
+func (p releasingPool) Put(*[]byte) { p.charge.unref() }
