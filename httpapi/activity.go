@@ -152,10 +152,10 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if !s.activities.take(1) {
+	if !s.activities.Take(c.name(), 1) {
 		return c.overloaded(refusedRequests, "too many concurrent activity requests")
 	}
-	defer s.activities.release(1)
+	defer s.activities.Release(c.name(), 1)
 	// What came shortly before says what is an event now.
 	from := since - min(since, uint64(eventContext.Milliseconds()))
 	members := map[string][]*trivetpb.ActivitySample{}

@@ -121,7 +121,7 @@ func (c *call) readBodyTo(room func(bytes int) []byte, limit int, what string) (
 
 // reserveBytes reserves n bytes of the memory that all request bodies share.
 func (c *call) reserveBytes(n int) *trivetpb.Problem {
-	if !c.srv.held.take(int64(n)) {
+	if !c.srv.held.Take(c.name(), int64(n)) {
 		return c.overloaded(refusedBodies, "the memory limit for in-flight request bodies has been reached")
 	}
 	c.held += int64(n)

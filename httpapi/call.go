@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/internal/access"
+	"trivet/internal/fair"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -50,9 +51,9 @@ type call struct {
 
 	// revision is the value of Trivet-Revision; 0 means the current revision of the store.
 	revision uint64
-	// admitted is the quota in which the request has a slot: that of the requests or that of the
+	// admitted is the budget in which the request has a slot: that of the requests or that of the
 	// watches. It is nil once the slot is released.
-	admitted *quota
+	admitted *fair.Budget
 	// held is the number of bytes that the request's body reserves in Server.held.
 	held int64
 	// hostProblem is set if the request must be refused because of its Host; see checkHost.
@@ -103,16 +104,16 @@ func (c *call) end() {
 // releaseBody returns the body's share of Server.held.
 func (c *call) releaseBody() {
 	if c.held != 0 {
-		c.srv.held.release(c.held)
+		c.srv.held.Release(c.name(), c.held)
 		c.held = 0
 	}
 }
 
 // releaseSlot releases the request's slot in admitted: the request has ended, or it will wait for
-// long and is counted in another quota.
+// long and is counted in another budget.
 func (c *call) releaseSlot() {
 	if c.admitted != nil {
-		c.admitted.release(1)
+		c.admitted.Release(c.name(), 1)
 		c.admitted = nil
 	}
 }

@@ -17,7 +17,8 @@ import (
 )
 
 // listener limits the number of connections. Up to Config.MaxConns, connections are served. An
-// eighth more are accepted only to answer one request with "overloaded": the request must be read
+// eighth more serve names with few connections (connshare.go), and answer any other request
+// with "overloaded": the request must be read
 // first, because closing a connection with unread bytes resets it, and the caller would lose the
 // answer. Further connections wait in the kernel's queue.
 //
@@ -60,6 +61,7 @@ func (l *listener) run() {
 		}
 		surplus := l.srv.conns.Add(1) > int64(l.srv.cfg.MaxConns)
 		c := &conn{Conn: nc, srv: l.srv, overLimit: surplus}
+		l.srv.addAnonymous(&c.share, nc, l.closed)
 		if l.srv.cfg.TLS != nil {
 			c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read makes the handshake
 		}
@@ -109,8 +111,9 @@ func (l *listener) Close() error {
 type conn struct {
 	net.Conn
 	srv *Server
-	// overLimit is set if the connection is accepted only to be told that there are too many.
+	// overLimit is set if the connection was accepted beyond Config.MaxConns.
 	overLimit bool
+	share     connShare
 	// missingTLS is set for cleartext HTTP/2 on a TLS port. Every request on it is rejected.
 	missingTLS bool
 	// leftover holds bytes that were read before net/http got the connection, and that it has yet
@@ -167,6 +170,7 @@ func (c *conn) Close() error {
 		c.srv.linger(nc, make([]byte, 32<<10), lingerBodyBytes)
 	}
 	c.closeOnce.Do(func() {
+		c.srv.releaseConn(&c.share)
 		c.srv.conns.Add(-1)
 		<-c.srv.connSlots
 	})

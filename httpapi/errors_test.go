@@ -137,8 +137,8 @@ func TestPanics(t *testing.T) {
 	require.Equal(t, "not_applied", p.Outcome)
 	require.Contains(t, d.log.String(), "boom")
 	require.Contains(t, d.log.String(), "errors_test.go", "the stack is there")
-	require.EqualValues(t, 0, d.srv.underWay.used.Load())
-	require.EqualValues(t, 0, d.srv.held.used.Load())
+	require.EqualValues(t, 0, d.srv.underWay.Used())
+	require.EqualValues(t, 0, d.srv.held.Used())
 }
 
 // An answer that broke off is never taken for a whole one.
@@ -183,7 +183,7 @@ func TestCallersThatDisconnect(t *testing.T) {
 	<-waiting
 	require.NoError(t, c.Conn.Close())
 	require.ErrorIs(t, <-gone, context.Canceled)
-	require.Eventually(t, func() bool { return d.srv.underWay.used.Load() == 0 && d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 0 && d.srv.conns.Load() == 0 }, waitAtMost, waitStep)
 	require.Empty(t, d.log.String())
 }
 

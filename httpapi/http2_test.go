@@ -60,7 +60,7 @@ func TestAThousandWatchesOverOneConnection(t *testing.T) {
 		require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, watches[i].in).Type)
 	}
 	require.EqualValues(t, 1, d.srv.conns.Load())
-	require.EqualValues(t, n, d.srv.watching.used.Load())
+	require.EqualValues(t, n, d.srv.watching.Used())
 	for i := range n {
 		d.do("PUT", fmt.Sprintf("/v1/kv/k%d", i), "v")
 	}
@@ -79,7 +79,7 @@ func TestAThousandWatchesOverOneConnection(t *testing.T) {
 	for _, w := range watches {
 		w.resp.Body.Close()
 	}
-	require.Eventually(t, func() bool { return d.srv.watching.used.Load() == 0 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.watching.Used() == 0 }, 10*time.Second, time.Millisecond)
 }
 
 // One of a hundred watches of a connection that is not read holds up none of the
@@ -113,7 +113,7 @@ func TestAStalledWatchAmongOthersOfItsConnection(t *testing.T) {
 		d.do("PUT", "/v1/kv/k", strings.Repeat("v", bytes))
 	}
 	reading.Wait()
-	require.Eventually(t, func() bool { return d.srv.watching.used.Load() == 99 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.watching.Used() == 99 }, 10*time.Second, time.Millisecond)
 	_, err := io.Copy(io.Discard, stalled.resp.Body)
 	require.Error(t, err, "it is not taken for the end")
 }
@@ -203,14 +203,14 @@ func TestAConnectionThatTakesNothingOverHTTP2(t *testing.T) {
 		w := openWatch(t, client, d.addr, "prefix=k", "Accept: application/x-protobuf")
 		require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, w.in).Type)
 	}
-	require.EqualValues(t, 3, d.srv.watching.used.Load())
+	require.EqualValues(t, 3, d.srv.watching.Used())
 	close(stall.stalled)
 	defer stall.Close()
 	for i := range 30 { // more than the kernel holds
 		r := d.do("PUT", fmt.Sprintf("/v1/kv/k%d", i), strings.Repeat("v", 1<<20))
 		require.Equal(t, http.StatusCreated, r.status)
 	}
-	require.Eventually(t, func() bool { return d.srv.watching.used.Load() == 0 }, 20*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.watching.Used() == 0 }, 20*time.Second, 10*time.Millisecond)
 	require.Eventually(t, func() bool {
 		d.client.CloseIdleConnections() // one becomes idle some time after its answer
 		return d.srv.conns.Load() == 0

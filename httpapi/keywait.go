@@ -29,10 +29,10 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 		return false, p
 	}
 	// The request may wait for a minute, so it must not take a slot from short requests.
-	if !s.watching.take(1) {
+	if !s.watching.Take(c.name(), 1) {
 		return false, c.overloaded(refusedWatches, "too many concurrent "+string(refusedWatches)+" on this member")
 	}
-	defer s.watching.release(1)
+	defer s.watching.Release(c.name(), 1)
 	c.releaseSlot()
 	defer func() { c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) }() // the one that was set does not allow for the wait
 

@@ -64,7 +64,7 @@ func TestWaitingForAKey(t *testing.T) {
 	d.do("GET", "/v1/kv/k?wait_revision=7&revision=7", "").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	d.do("GET", "/v1/kv/k?wait_revision=-1", "").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Zero(t, node.data.Watchers())
-	require.Zero(t, d.srv.watching.used.Load())
+	require.Zero(t, d.srv.watching.Used())
 }
 
 // Whoever waits takes no slot from short requests, and there are only so many.

@@ -4,11 +4,9 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // Fixed limits of the API. They are not configurable, so that all members treat a request alike.
@@ -49,6 +47,8 @@ const (
 	// one caller from occupying the connection's goroutine. A caller that needs more can open
 	// another connection.
 	maxStreams = 4096
+	// streamWindowBytes is the HTTP/2 receive window of a stream.
+	streamWindowBytes = 1 << 20
 	// spillBytes is how much of an answer is collected before it is sent. A shorter answer has a
 	// Content-Length, a longer one is sent in chunks.
 	spillBytes = 64 << 10
@@ -59,6 +59,8 @@ const (
 )
 
 // Config is the configuration of a Server. The zero value is ready to use.
+//
+// Limits on all requests together have a reserve of another quarter for token names that hold little.
 type Config struct {
 	// MaxValueBytes is the largest value. Default 1 MiB, at most store.HardMaxValueBytes.
 	MaxValueBytes int
@@ -68,6 +70,9 @@ type Config struct {
 	// are refused as overloaded. Default 256 MiB, at least MaxDocumentBytes and MaxValueBytes.
 	// A body counts with its length, though one of up to 256 KiB may have a buffer twice as large.
 	MaxHeldBytes int64
+	// MaxResponseBytes limits the buffers of responses that clients have yet to read, if larger than
+	// 16 KiB. Further ones fail. Default MaxHeldBytes, but at least 16 MiB.
+	MaxResponseBytes int64
 	// MaxRestoreBytes is the largest snapshot that can be restored. Default 4 GiB, which is also
 	// the maximum.
 	MaxRestoreBytes int64
@@ -81,7 +86,7 @@ type Config struct {
 	// rejected as overloaded. Default 16,384.
 	MaxWatchers int
 	// MaxConns limits the connections served; over HTTP/1.1, each watch needs its own. Another eighth
-	// are accepted only to be rejected as overloaded, and the rest wait in the kernel's backlog.
+	// serve only token names with few connections, and the rest wait in the kernel's backlog.
 	// Default 32,768.
 	MaxConns int
 	// MaxLockWaits limits the requests waiting for a lock or a drain, which do not count toward
@@ -181,6 +186,12 @@ func (c Config) withDefaults() (Config, error) {
 	if c.MaxHeldBytes < max(int64(c.MaxDocumentBytes), int64(c.MaxValueBytes)) {
 		return c, fmt.Errorf("httpapi: MaxHeldBytes is %d, less than the maximum body size", c.MaxHeldBytes)
 	}
+	if c.MaxResponseBytes == 0 {
+		c.MaxResponseBytes = max(c.MaxHeldBytes, 16<<20)
+	}
+	if c.MaxResponseBytes < 0 {
+		return c, fmt.Errorf("httpapi: MaxResponseBytes is %d; the minimum is 1", c.MaxResponseBytes)
+	}
 	if c.MaxRestoreBytes == 0 {
 		c.MaxRestoreBytes = HardMaxRestoreBytes
 	}
@@ -203,29 +214,4 @@ func (c Config) withDefaults() (Config, error) {
 // storeLimits returns the limits for store.Check.
 func (c Config) storeLimits() store.Limits {
 	return store.Limits{MaxValueBytes: c.MaxValueBytes, MaxTxnOps: maxTxnOps}
-}
-
-// quota limits the use of a resource. It never makes a request wait: if the resource is used up,
-// the request is refused at once, because a queue here would only hide that another one is full.
-type quota struct {
-	used  atomic.Int64
-	limit int64
-}
-
-// take reserves n, or reserves nothing and returns false if less than n is left.
-func (g *quota) take(n int64) bool {
-	if g.used.Add(n) > g.limit {
-		g.used.Add(-n)
-		return false
-	}
-	return true
-}
-
-func (g *quota) release(n int64) { g.used.Add(-n) }
-
-// overloaded returns the problem for a request that is refused because a quota is used up, and
-// counts it.
-func (c *call) overloaded(what refusal, detail string) *trivetpb.Problem {
-	c.srv.metrics.http.refused.WithLabelValues(string(what)).Inc()
-	return &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: detail}
 }

@@ -73,7 +73,7 @@ func TestBodiesThatAreTooLarge(t *testing.T) {
 	c.send("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000000\r\nExpect: 100-continue\r\n\r\n")
 	c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
 	c.requireClosed()
-	require.EqualValues(t, 0, d.srv.held.used.Load())
+	require.EqualValues(t, 0, d.srv.held.Used())
 }
 
 // A caller that sends its whole body before it reads still gets the refusal. The body is more than the
@@ -127,7 +127,7 @@ func TestBodiesThatDoNotArrive(t *testing.T) {
 		c.requireClosed()
 	}
 	require.EqualValues(t, 1, d.node.data.Revision())
-	require.EqualValues(t, 0, d.srv.held.used.Load())
+	require.EqualValues(t, 0, d.srv.held.Used())
 	// A body that is cut off.
 	c := d.dial()
 	c.send("PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\nnonsense\r\n")
@@ -208,7 +208,7 @@ func TestTooManyBytes(t *testing.T) {
 	c.receive("PUT").requireProblem(t, trivetpb.Code_OVERLOADED)
 	close(leave)
 	require.Equal(t, 200, <-done)
-	require.Eventually(t, func() bool { return d.srv.held.used.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.held.Used() == 0 }, waitAtMost, waitStep)
 	require.Equal(t, 200, d.do("PUT", "/v1/kv/a", strings.Repeat("v", 100)).status)
 }
 

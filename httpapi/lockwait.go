@@ -65,10 +65,10 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	a := &acquisition{c: c, name: name, wait: time.Duration(v.waitMS) * time.Millisecond}
 	if a.wait > 0 {
 		// The request may wait for an hour, so it must not take a slot from short requests.
-		if !s.lockWaits.take(1) {
+		if !s.lockWaits.Take(c.name(), 1) {
 			return c.overloaded(refusedLockWaits, "too many requests are waiting for locks on this member")
 		}
-		defer s.lockWaits.release(1)
+		defer s.lockWaits.Release(c.name(), 1)
 		c.releaseSlot()
 	}
 	holder, p := a.acquire(command)

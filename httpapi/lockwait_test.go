@@ -99,8 +99,8 @@ func TestLocksHaveAQueue(t *testing.T) {
 		last = w.Token
 		tokens = append(tokens, w.Token)
 	}
-	require.EqualValues(t, 0, d.srv.underWay.used.Load(), "those who wait are counted by themselves")
-	require.EqualValues(t, 3, d.srv.lockWaits.used.Load())
+	require.EqualValues(t, 0, d.srv.underWay.Used(), "those who wait are counted by themselves")
+	require.EqualValues(t, 3, d.srv.lockWaits.Used())
 
 	d.release("l", a.Token)
 	b := queue[0].held(t)
@@ -112,7 +112,7 @@ func TestLocksHaveAQueue(t *testing.T) {
 	require.Equal(t, tokens[1], c.Token)
 	d.do("DELETE", "/v1/leases/"+itoa(int(c.Lease)), "")
 	require.Equal(t, tokens[2], queue[2].held(t).Token)
-	require.EqualValues(t, 0, d.srv.lockWaits.used.Load())
+	require.EqualValues(t, 0, d.srv.lockWaits.Used())
 }
 
 // The shown part of a queue is bounded, its length is not.
@@ -206,7 +206,7 @@ func TestWaitingCallersThatDisconnect(t *testing.T) {
 		token := d.lockState("l").Queue[0].Token
 		w.cancel()
 		<-w.done
-		require.Eventually(t, func() bool { return d.srv.lockWaits.used.Load() == 0 }, waitAtMost, waitStep)
+		require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == 0 }, waitAtMost, waitStep)
 		require.Equal(t, token, d.lockState("l").Queue[0].Token, "its place is kept")
 		// It comes back, to this node or another, and finds it again.
 		again := d.wait(1, "l", `{"wait":"30s"}`, header)
@@ -285,7 +285,7 @@ func TestLocksOfCallersThatDisconnected(t *testing.T) {
 				goAway()
 				close(goOn)
 				<-served
-				require.EqualValues(t, 0, d.srv.underWay.used.Load()+d.srv.lockWaits.used.Load())
+				require.EqualValues(t, 0, d.srv.underWay.Used()+d.srv.lockWaits.Used())
 				info, _ := node.data.Lock("l", 10)
 				mine := len(info.Queue) == 1 || (document == "" && info.Holder != nil)
 				require.Equal(t, header != "", mine)
@@ -363,8 +363,8 @@ func TestTooManyWaits(t *testing.T) {
 	d.lock("other", "")
 	d.release("l", a.Token)
 	w.held(t)
-	require.Eventually(t, func() bool { return d.srv.lockWaits.used.Load() == 0 }, waitAtMost, waitStep)
-	require.EqualValues(t, 0, d.srv.underWay.used.Load())
+	require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == 0 }, waitAtMost, waitStep)
+	require.EqualValues(t, 0, d.srv.underWay.Used())
 }
 
 // shutDown stops the server, which must not wait for those that wait.

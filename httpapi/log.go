@@ -60,10 +60,10 @@ func (s *Server) getLog(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if !s.logs.take(1) {
+	if !s.logs.Take(c.name(), 1) {
 		return c.overloaded(refusedLogs, fmt.Sprintf("the member is already sending its log to %d clients", maxLogs))
 	}
-	defer s.logs.release(1)
+	defer s.logs.Release(c.name(), 1)
 	if p := c.awaitRead(raftnode.ReadOptions{Consistency: raftnode.Linearizable}); p != nil {
 		return p
 	}

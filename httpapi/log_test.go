@@ -69,9 +69,9 @@ func TestLog(t *testing.T) {
 		d.do("GET", "/v1/log?"+query, "").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	}
 
-	require.True(t, d.srv.logs.take(maxLogs))
+	require.True(t, d.srv.logs.Take("", maxLogs))
 	d.do("GET", "/v1/log", "").requireProblem(t, trivetpb.Code_OVERLOADED)
-	d.srv.logs.release(maxLogs)
+	d.srv.logs.Release("", maxLogs)
 }
 
 // An answer is limited, and the next one goes on where it ended.
@@ -119,8 +119,8 @@ func TestTheLogIsFollowed(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, string(e.Data), itoa(i))
 	}
-	require.EqualValues(t, 1, d.srv.logs.used.Load())
-	require.EqualValues(t, 0, d.srv.underWay.used.Load(), "it takes a slot from short requests")
+	require.EqualValues(t, 1, d.srv.logs.Used())
+	require.EqualValues(t, 0, d.srv.underWay.Used(), "it takes a slot from short requests")
 
 	// Whose token was revoked sees nothing that was written after that.
 	node.revoke(t, admin)
@@ -135,7 +135,7 @@ func TestTheLogIsFollowed(t *testing.T) {
 	_, err = r.Next()
 	require.ErrorIs(t, err, io.EOF)
 	require.NoError(t, <-stopped)
-	require.Eventually(t, func() bool { return d.srv.logs.used.Load() == 0 }, waitAtMost, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.logs.Used() == 0 }, waitAtMost, time.Millisecond)
 }
 
 // A caller that reads nothing for too long is cut off.
@@ -150,7 +150,7 @@ func TestLogsThatAreCut(t *testing.T) {
 	c.send("GET /v1/log?from_index=1&wait=1m HTTP/1.1\r\nHost: x\r\n\r\n")
 	resp, err := http.ReadResponse(c.in, &http.Request{Method: "GET"})
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return d.srv.logs.used.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.logs.Used() == 0 }, waitAtMost, waitStep)
 	_, err = io.Copy(io.Discard, resp.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	resp.Body.Close()

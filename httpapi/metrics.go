@@ -54,10 +54,10 @@ func (s *Server) metricsPage(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if !s.scrapes.take(1) {
+	if !s.scrapes.Take(c.name(), 1) {
 		return c.overloaded(refusedScrapes, "too many concurrent scrapes")
 	}
-	defer s.scrapes.release(1)
+	defer s.scrapes.Release(c.name(), 1)
 	families, err := s.metrics.registry.Gather()
 	if err != nil {
 		return s.problemOf(err, false)

@@ -149,6 +149,7 @@ func TestMetricsAreClean(t *testing.T) {
 	d.do("PUT", "/v1/pools/b", "")
 	d.do("POST", "/v1/queues/q/jobs", `{"json":1}`)
 	d.do("PUT", "/v1/indexes/price", priceIndex)
+	require.True(t, d.srv.watching.Take("shop", d.srv.watching.Limit()))
 	// A second server in the process has figures of its own.
 	other := openDoor(t, newSoloNode(), Config{})
 	body := d.do("GET", "/metrics", "").body
@@ -207,9 +208,9 @@ func TestMetricsWhileNothingElseAnswers(t *testing.T) {
 	require.EqualValues(t, 0, m["trivet_http_requests_in_flight"])
 	require.EqualValues(t, 1, m["trivet_node_draining"])
 	// A place is given back some time after the answer has arrived.
-	require.Eventually(t, func() bool { return d.srv.scrapes.used.Load() == 0 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.scrapes.Used() == 0 }, 10*time.Second, time.Millisecond)
 	for i := range maxScrapes {
-		require.True(t, d.srv.scrapes.take(1), i)
+		require.True(t, d.srv.scrapes.Take("", 1), i)
 	}
 	d.do("GET", "/metrics", "").requireProblem(t, trivetpb.Code_OVERLOADED)
 	http.DefaultClient.CloseIdleConnections()

@@ -47,10 +47,13 @@ const (
 	refusedLogs        refusal = "logs"
 	refusedScrapes     refusal = "scrapes"
 	refusedTokens      refusal = "tokens"
+	refusedResponses   refusal = "responses"
+	refusedStreams     refusal = "streams"
+	refusedQueueWaits  refusal = "queue_waits"
 )
 
 var refusals = []refusal{
-	refusedRequests, refusedWatches, refusedConnections, refusedBodies,
+	refusedRequests, refusedWatches, refusedConnections, refusedBodies, refusedResponses, refusedStreams, refusedQueueWaits,
 	refusedLockWaits, refusedSnapshots, refusedRestores, refusedLogs, refusedScrapes, refusedTokens,
 }
 
@@ -92,12 +95,12 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 	}
 	m.all = []prometheus.Collector{
 		m.requests, m.seconds, m.in, m.out, m.refused, m.frames, m.writes,
-		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches, lock waits and queue waits.", s.underWay.used.Load),
-		gauge("trivet_http_watches", "Open HTTP watches.", s.watching.used.Load),
-		gauge("trivet_http_lock_waits", "Requests waiting for a lock or for a drain to finish.", s.lockWaits.used.Load),
-		gauge("trivet_http_queue_waits", "Receive requests that are waiting for a job.", s.receiving.Load),
+		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches, lock waits and queue waits.", s.underWay.Used),
+		gauge("trivet_http_watches", "Open HTTP watches.", s.watching.Used),
+		gauge("trivet_http_lock_waits", "Requests waiting for a lock or for a drain to finish.", s.lockWaits.Used),
+		gauge("trivet_http_queue_waits", "Receive requests that are waiting for a job.", s.receiving.Used),
 		gauge("trivet_http_connections", "Open connections.", s.conns.Load),
-		gauge("trivet_http_held_bytes", "Bytes of request bodies held in memory.", s.held.used.Load),
+		gauge("trivet_http_held_bytes", "Bytes of request bodies held in memory.", s.held.Used),
 	}
 	for _, r := range refusals {
 		m.refused.WithLabelValues(string(r)) // creates the counter, so that it is visible at zero

@@ -61,6 +61,12 @@ func newNodeCollector(s *Server) *nodeCollector {
 				emit(float64(s.cfg.Certificate.Certificate().Leaf.NotAfter.Unix()))
 			}
 		})
+	row(prometheus.GaugeValue, "trivet_heavy_user_ratio", "Fraction of a resource's limit that a token name holds; only for heavy users of a nearly exhausted resource.",
+		func(_ *nodeFigures, emit func(float64, ...string)) {
+			for _, u := range s.heavyUsers() {
+				emit(float64(u.Held)/float64(u.Limit), u.Resource, u.Name)
+			}
+		}, "resource", "name")
 
 	gauge("trivet_raft_is_leader", "1 if the member is the active leader, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.Leading) })
 	gauge("trivet_raft_has_leader", "1 if the member knows a leader, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.HasLeader) })

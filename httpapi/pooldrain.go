@@ -57,10 +57,10 @@ func (s *Server) drainInstance(c *call) *trivetpb.Problem {
 	}
 	if wait > 0 {
 		// Like requests that wait for locks, this one may take long.
-		if !s.lockWaits.take(1) {
+		if !s.lockWaits.Take(c.name(), 1) {
 			return c.overloaded(refusedLockWaits, "too many requests are waiting for locks and drains on this member")
 		}
-		defer s.lockWaits.release(1)
+		defer s.lockWaits.Release(c.name(), 1)
 		c.releaseSlot()
 	}
 	_, p = c.proposePool(c.stamp(&trivetpb.Command{Command: &trivetpb.Command_PoolDrain{

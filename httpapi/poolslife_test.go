@@ -271,7 +271,7 @@ func TestDrains(t *testing.T) {
 	}
 	waiting := func(n int64) {
 		t.Helper()
-		require.Eventually(t, func() bool { return d.srv.lockWaits.used.Load() == n && d.srv.underWay.used.Load() == 0 }, waitAtMost, waitStep)
+		require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == n && d.srv.underWay.Used() == 0 }, waitAtMost, waitStep)
 	}
 	waiting(2)
 	d.releaseAll("a")
@@ -320,7 +320,7 @@ func TestWaitingForADrainEnds(t *testing.T) {
 	d.join("a", `{"address":"h:1"}`, 201)
 	waiting := func(n int64) {
 		t.Helper()
-		require.Eventually(t, func() bool { return d.srv.lockWaits.used.Load() == n }, waitAtMost, waitStep)
+		require.Eventually(t, func() bool { return d.srv.lockWaits.Used() == n }, waitAtMost, waitStep)
 	}
 	c := d.dial()
 	c.send("POST /v1/pools/b/instances/a/drain?wait=1h HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
@@ -329,14 +329,15 @@ func TestWaitingForADrainEnds(t *testing.T) {
 	waiting(0)
 
 	for i := range 4096 {
-		require.True(t, d.srv.lockWaits.take(1), i)
+		require.True(t, d.srv.lockWaits.Take("", 1), i)
 	}
 	d.do("POST", "/v1/pools/b/instances/a/drain?wait=1h", "").requireProblem(t, trivetpb.Code_OVERLOADED)
-	d.srv.lockWaits.release(4096)
+	d.srv.lockWaits.Release("", 4096)
 
+	before := d.node.data.Index()
 	c = d.dial()
 	c.send("POST /v1/pools/b/instances/a/drain?wait=1h HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
-	waiting(1)
+	require.Eventually(t, func() bool { return d.node.data.Index() > before }, waitAtMost, waitStep)
 	d.node.stop()
 	p := c.receive(http.MethodPost).requireProblem(t, trivetpb.Code_TIMEOUT)
 	require.Equal(t, "unknown", p.Outcome)

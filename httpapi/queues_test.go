@@ -87,17 +87,17 @@ func TestLongPollHoldsNoSharedResources(t *testing.T) {
 	poll := func() <-chan response {
 		done := make(chan response, 1)
 		go func() { done <- d.do("POST", "/v1/queues/q/receive", `{"wait":"60s"}`) }()
-		require.Eventually(t, func() bool { return d.srv.receiving.Load() == 1 }, time.Minute, time.Millisecond)
+		require.Eventually(t, func() bool { return d.srv.receiving.Used() == 1 }, time.Minute, time.Millisecond)
 		return done
 	}
 	woken := poll()
-	require.Zero(t, d.srv.held.used.Load())
+	require.Zero(t, d.srv.held.Used())
 	d.expect("POST /v1/queues/q/jobs", `{"value":"x"}`, 201, "")
 	require.Contains(t, (<-woken).body, `"value":"x"`)
-	require.Eventually(t, func() bool { return d.srv.receiving.Load()+d.srv.underWay.used.Load() == 0 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.receiving.Used()+d.srv.underWay.Used() == 0 }, time.Minute, time.Millisecond)
 
 	d.expect("POST /v1/queues/q/receive", `{"wait":"1ms"}`, 200, `"jobs":[]`)
-	require.Eventually(t, func() bool { return d.srv.receiving.Load() == 0 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return d.srv.receiving.Used() == 0 }, time.Minute, time.Millisecond)
 
 	interrupted := poll()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -34,16 +34,18 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	full := wait > 0 && !s.receiving.Take(c.name(), 1)
+	if full {
+		wait = 0 // a job that is ready needs no slot
+	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), wait+c.query.timeout)
 	defer cancel()
 	waiting, stopWaiting := context.WithTimeout(ctx, wait)
 	defer stopWaiting()
 	if wait > 0 {
-		// The gate limits waiters, so they need not take resources from short requests.
+		defer s.receiving.Release(c.name(), 1)
 		c.releaseSlot()
 		c.releaseBody()
-		s.receiving.Add(1)
-		defer s.receiving.Add(-1)
 		go func() { // ends with the request
 			select {
 			case <-waiting.Done():
@@ -62,6 +64,9 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 		return p
 	}
 	jobs := result.GetReceive().GetJobs()
+	if len(jobs) == 0 && full {
+		return c.overloaded(refusedQueueWaits, "too many requests are waiting for jobs on this member")
+	}
 	if len(jobs) == 0 && wait > 0 {
 		// An empty list would invite the worker to poll this member again.
 		if s.life.Err() != nil {

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"trivet/trivetpb"
 )
 
 // buffer is a byte slice that is reused. long is set if it belongs to longBuffers.
@@ -128,6 +130,15 @@ func (c *call) writeAtOnce(p []byte) error {
 
 // answer writes an answer with the given media type and body.
 func (c *call) answer(status int, mediaType string, body []byte) {
+	var memory responseMemory
+	// Raw values are not copied, and an overloaded member must still report on itself.
+	if mediaType != octetStream && !c.resource.always {
+		if p := memory.cover(c, body); p != nil {
+			c.writeProblem(p)
+			return
+		}
+		defer memory.release(c)
+	}
 	c.header()
 	c.set("Content-Type", mediaType)
 	c.set("Content-Length", strconv.Itoa(len(body)))
@@ -145,7 +156,8 @@ type document struct {
 	status    int
 	buf       *buffer
 	most      int
-	// err is the first write error. Everything after it is skipped.
+	memory    responseMemory
+	// err is the first write error, or the problem of finding no memory. Everything after it is skipped.
 	err error
 }
 
@@ -171,6 +183,10 @@ func (d *document) flush() {
 	if d.err != nil {
 		return
 	}
+	if p := d.memory.cover(d.c, d.buf.b); p != nil {
+		d.err, d.buf.b = p, nil
+		return
+	}
 	if !d.c.started {
 		d.c.header()
 		d.c.set("Content-Type", d.mediaType)
@@ -186,11 +202,21 @@ func (d *document) flush() {
 
 // end sends the rest and releases the buffer.
 func (d *document) end() {
+	defer d.buf.release()
+	defer d.memory.release(d.c)
 	if d.c.started {
 		d.flush()
-	} else {
-		d.c.answer(d.status, d.mediaType, d.buf.b)
 	}
-	d.buf.release()
+	p, overloaded := d.err.(*trivetpb.Problem)
+	switch {
+	case !d.c.started && overloaded:
+		d.c.writeProblem(p)
+	case !d.c.started:
+		d.c.answer(d.status, d.mediaType, d.buf.b)
+	case overloaded && d.mediaType == ndjsonType:
+		_ = d.c.write(appendErrorLine(nil, p))
+	case overloaded:
+		panic(http.ErrAbortHandler) // so that the response does not look complete
+	}
 	d.buf = nil
 }

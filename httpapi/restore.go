@@ -79,10 +79,10 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	if c.r.ContentLength > s.cfg.MaxRestoreBytes {
 		return s.snapshotTooLarge()
 	}
-	if !s.restores.take(1) {
+	if !s.restores.Take(c.name(), 1) {
 		return c.overloaded(refusedRestores, "a restore is already in progress on this member")
 	}
-	defer s.restores.release(1)
+	defer s.restores.Release(c.name(), 1)
 	u := &upload{c: c, id: randomID(), sent: time.Now()}
 	result, p := u.restore()
 	// The deadline that net/http set does not allow for such a long body.

@@ -111,7 +111,7 @@ func TestRestores(t *testing.T) {
 			require.Equal(t, "9", r.header.Get("Trivet-Revision"))
 			require.Equal(t, file, node.files[node.commits[0]])
 			require.Empty(t, node.aborts)
-			require.EqualValues(t, 0, d.srv.held.used.Load()+d.srv.restores.used.Load())
+			require.EqualValues(t, 0, d.srv.held.Used()+d.srv.restores.Used())
 		})
 	}
 }
@@ -157,7 +157,7 @@ func TestFilesThatAreNotRestored(t *testing.T) {
 				require.Equal(t, row.chunks, node.chunks)
 				require.Len(t, node.aborts, min(1, row.chunks))
 			}
-			require.EqualValues(t, 0, d.srv.restores.used.Load())
+			require.EqualValues(t, 0, d.srv.restores.Used())
 		})
 	}
 }
@@ -241,9 +241,9 @@ func TestRestoresThatAreRefused(t *testing.T) {
 	}
 	require.Len(t, node.aborts, 2)
 
-	require.True(t, d.srv.restores.take(1))
+	require.True(t, d.srv.restores.Take("", 1))
 	d.do("PUT", "/v1/snapshot", "x").requireProblem(t, trivetpb.Code_OVERLOADED)
-	d.srv.restores.release(1)
+	d.srv.restores.Release("", 1)
 	require.Empty(t, node.commits)
 	_, err := New(node.soloNode, Config{MaxRestoreBytes: 5 << 30})
 	require.ErrorContains(t, err, "MaxRestoreBytes")

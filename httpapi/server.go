@@ -61,30 +61,17 @@ type Server struct {
 	http        *http.Server
 	// simple has the connections that are served without net/http.
 	simple simpleConns
-	// held is the quota for the memory of bodies, underWay that for requests. Watches, and requests
-	// that wait for locks and drains, do not count as under way and have their own quotas.
-	held      quota
-	underWay  quota
-	watching  quota
-	lockWaits quota
-	// receiving counts the long polls for jobs. The gate limits them.
-	receiving atomic.Int64
-	slowLog   slowLog
+	budgets
+	anonymous  anonymousConns
+	otherUsage atomic.Pointer[UsageSource]
+	slowLog    slowLog
 	// refusedTLS keeps the lines of refuseTLS and refuseCertificate few.
 	refusedTLS rate.Sometimes
 	activity   activity
 	recording  sync.Once
-	// activities is the quota of requests for those.
-	activities quota
-	// snapshots and restores are the quotas for snapshots that are sent and received.
-	snapshots quota
-	restores  quota
-	// logs is the quota for callers that read the log.
-	logs    quota
-	audited *gate.Audit
+	audited    *gate.Audit
 	// progress writes the progress frames of the watches.
 	progress *progress
-	scrapes  quota
 	metrics  *metrics
 	// connSlots has one slot for each open connection, including those that are only told that
 	// there are too many. conns is their number.
@@ -117,21 +104,13 @@ func New(node Node, cfg Config) (*Server, error) {
 		limits:      cfg.storeLimits(),
 		crossOrigin: http.NewCrossOriginProtection(),
 		hosts:       hosts,
-		held:        quota{limit: cfg.MaxHeldBytes},
-		underWay:    quota{limit: int64(cfg.MaxRequests)},
-		watching:    quota{limit: int64(cfg.MaxWatchers)},
+		budgets:     newBudgets(cfg),
 		connSlots:   make(chan struct{}, cfg.MaxConns+max(cfg.MaxConns/8, 1)),
-		lockWaits:   quota{limit: int64(cfg.MaxLockWaits)},
-		snapshots:   quota{limit: maxSnapshots},
-		restores:    quota{limit: 1},
-		logs:        quota{limit: maxLogs},
-		activities:  quota{limit: maxActivities},
 
 		refusedTLS: rate.Sometimes{Interval: 10 * time.Second},
 		gate:       gate.New(node, cfg.RequireToken, cfg.Logger),
 		audited:    gate.NewAudit(cfg.Audit, node.ID()),
 		progress:   newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
-		scrapes:    quota{limit: maxScrapes},
 		stopping:   make(chan struct{}),
 	}
 	s.life, s.endLife = context.WithCancel(context.Background())
@@ -167,7 +146,7 @@ func New(node Node, cfg Config) (*Server, error) {
 			MaxConcurrentStreams: maxStreams,
 			MaxReadFrameSize:     16 << 10,
 			// An unread body leaves half of the connection's window to other requests.
-			MaxReceiveBufferPerStream: 1 << 20, MaxReceiveBufferPerConnection: 2 << 20,
+			MaxReceiveBufferPerStream: streamWindowBytes, MaxReceiveBufferPerConnection: 2 * streamWindowBytes,
 			// The deadline of an answer ends its stream with a frame. If the connection accepts no
 			// data, that frame would wait behind all others.
 			WriteByteTimeout: cfg.WriteTimeout,
@@ -277,9 +256,10 @@ func (s *Server) cutOff() error {
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{srv: s, w: w, r: r, conn: connOf(r), hostProblem: s.checkHost(r)}
 	c.conn.startAnswer(r)
-	c.serve()
 	if c.isHTTP2() {
-		c.finishStream()
+		c.serveStream()
+	} else {
+		c.serve()
 	}
 }
 
@@ -343,22 +323,8 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	if c.valueForm, p = parseValueForm(&c.query); p != nil {
 		return p
 	}
-	if !rs.always {
-		slots, what := &s.underWay, refusedRequests
-		if rs.watch {
-			slots, what = &s.watching, refusedWatches
-		}
-		switch {
-		case s.draining.Load():
-			return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
-		case c.conn != nil && c.conn.overLimit:
-			c.set("Connection", "close")
-			return c.overloaded(refusedConnections, "too many connections to this member")
-		case !slots.take(1):
-			return c.overloaded(what, "too many concurrent "+string(what)+" on this member")
-		}
-		c.admitted = slots
-		defer c.releaseSlot()
+	if !rs.always && s.draining.Load() {
+		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
 	}
 	if c.hostProblem != nil && !rs.anyHost {
 		return c.hostProblem
@@ -373,6 +339,16 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	}
 	if p := c.authenticate(m.needs); p != nil {
 		return p
+	}
+	if !c.admitConn() && !rs.always {
+		c.set("Connection", "close")
+		return c.overloaded(refusedConnections, "too many connections to this member")
+	}
+	if !rs.always {
+		if p := c.admit(); p != nil {
+			return p
+		}
+		defer c.releaseSlot()
 	}
 	if !c.safe() {
 		if p := c.checkBody(); p != nil {

@@ -160,7 +160,7 @@ func TestSimpleBodyInParts(t *testing.T) {
 	c := d.dial()
 	for _, target := range []string{"/v1/kv/a", "/v1/kv/a?nonsense=1", "/v1/kv/a"} {
 		c.send(head("PUT", target, "Content-Length: 4") + "ab")
-		require.Eventually(t, func() bool { return d.srv.underWay.used.Load() == 1 || strings.Contains(target, "?") }, waitAtMost, waitStep)
+		require.Eventually(t, func() bool { return d.srv.underWay.Used() == 1 || strings.Contains(target, "?") }, waitAtMost, waitStep)
 		c.send("cd")
 		r := c.receive("PUT")
 		require.Equal(t, strings.Contains(target, "?"), r.status == 400, r.body)
@@ -192,7 +192,7 @@ func TestSimpleDeadlinesOfOneRequestAreNotThoseOfTheNext(t *testing.T) {
 	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: time.Minute, BodyTimeout: 50 * time.Millisecond})
 	c := d.dial()
 	c.send(head("PUT", "/v1/kv/a", "Content-Length: 2") + "a")
-	require.Eventually(t, func() bool { return d.srv.underWay.used.Load() == 1 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 1 }, waitAtMost, waitStep)
 	c.send("b")
 	require.Equal(t, 201, c.receive("PUT").status)
 	require.Eventually(t, func() bool {

@@ -28,10 +28,10 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	if p := noPrecondition(c.r.Header); p != nil {
 		return p
 	}
-	if !s.snapshots.take(1) {
+	if !s.snapshots.Take(c.name(), 1) {
 		return c.overloaded(refusedSnapshots, fmt.Sprintf("the member is already sending %d snapshots", maxSnapshots))
 	}
-	defer s.snapshots.release(1)
+	defer s.snapshots.Release(c.name(), 1)
 	v, p := c.view(raftnode.ReadOptions{Consistency: raftnode.Linearizable}, 0)
 	if p != nil {
 		return p

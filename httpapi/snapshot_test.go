@@ -56,12 +56,12 @@ func TestSnapshots(t *testing.T) {
 	d.do("GET", "/v1/snapshot?consistency=stale", "").requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Equal(t, "a_b_c.-0", fileName("a/b\"c.-0"))
 
-	require.True(t, d.srv.snapshots.take(maxSnapshots))
+	require.True(t, d.srv.snapshots.Take("", maxSnapshots))
 	p := d.do("GET", "/v1/snapshot", "").requireProblem(t, trivetpb.Code_OVERLOADED)
 	require.Equal(t, "not_applied", p.Outcome)
-	d.srv.snapshots.release(maxSnapshots)
+	d.srv.snapshots.Release("", maxSnapshots)
 	require.Equal(t, 200, d.do("GET", "/v1/snapshot", "").status)
-	require.EqualValues(t, 0, d.srv.snapshots.used.Load())
+	require.EqualValues(t, 0, d.srv.snapshots.Used())
 }
 
 // A caller that takes nothing for too long is cut off, and does not take what it
@@ -76,7 +76,7 @@ func TestSnapshotsThatAreCut(t *testing.T) {
 	c.send("GET /v1/snapshot HTTP/1.1\r\nHost: x\r\n\r\n")
 	resp, err := http.ReadResponse(c.in, &http.Request{Method: "GET"})
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return d.srv.snapshots.used.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.snapshots.Used() == 0 }, waitAtMost, waitStep)
 	_, err = io.Copy(io.Discard, resp.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	resp.Body.Close()

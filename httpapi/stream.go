@@ -16,7 +16,7 @@ import (
 // The header Trivet-Items has the number of lines. A complete stream ends with the last chunk of
 // HTTP. But behind a proxy that speaks HTTP/1.0, a complete stream looks like one whose connection
 // was cut, and only the number of lines shows the difference. If the stream must end early, because
-// the node stops or StreamTimeout is over, its last line is
+// the node stops or is overloaded, or StreamTimeout is over, its last line is
 //
 //	{"type":"error","problem":{…}}
 //
@@ -55,12 +55,15 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 			flusher.Flush()
 		}
 		if p := c.streamEnds(end); p != nil {
-			doc.buf.b = append(doc.buf.b, `{"type":"error","problem":`...)
-			doc.buf.b = append(appendProblem(doc.buf.b, p), '}', '\n')
+			doc.buf.b = appendErrorLine(doc.buf.b, p)
 			return false
 		}
 		return doc.err == nil
 	})
+}
+
+func appendErrorLine(b []byte, p *trivetpb.Problem) []byte {
+	return append(appendProblem(append(b, `{"type":"error","problem":`...), p), '}', '\n')
 }
 
 // lines returns the number of lines in the stream.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"net"
 	"net/http"
 	"time"
 )
@@ -38,6 +39,26 @@ func (w *streamWriter) FlushError() error {
 	w.arm()
 	defer w.disarm()
 	return w.Flush()
+}
+
+// serveStream serves an HTTP/2 request. Even a rejected stream holds memory for as long as its client
+// sends the body or does not read the response, so streams beyond their budget are reset. On a secured
+// server, those without a valid token are charged to their address, with the bytes that they can hold.
+func (c *call) serveStream() {
+	_ = c.authenticate(needsNothing) // which neither waits nor fails
+	budget, name, units := c.srv.streams, c.name(), int64(1)
+	if c.caller == nil && c.srv.cfg.RequireToken {
+		budget = c.srv.anonymousStreams
+		name, _, _ = net.SplitHostPort(c.r.RemoteAddr)
+		units = int64(c.srv.cfg.MaxHeaderBytes) + int64(min(uint64(c.r.ContentLength), streamWindowBytes)) // an unknown length is -1
+	}
+	if !budget.Take(name, units) {
+		c.srv.metrics.http.refused.WithLabelValues(string(refusedStreams)).Inc()
+		panic(http.ErrAbortHandler)
+	}
+	defer budget.Release(name, units)
+	c.serve()
+	c.finishStream()
 }
 
 // finishStream runs after the handler of an HTTP/2 request.

@@ -186,7 +186,7 @@ func TestWatchGivesFrames(t *testing.T) {
 	require.Equal(t, []string{`{"type":"change","revision":2,"events":[{"type":"put","key":"a/1","value":"old","create_revision":2,"mod_revision":2,"version":1,"lease":0}]}`,
 		synced}, backlog.lines(2))
 	require.Contains(t, d.do("GET", "/v1/status", "").body, `"watchers":4`)
-	require.EqualValues(t, 0, d.srv.underWay.used.Load())
+	require.EqualValues(t, 0, d.srv.underWay.Used())
 
 	node.apply1(t, &trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: &trivetpb.TxnOp{Then: []*trivetpb.Op{
 		putOp("a/2", "\xff"), putOp("a/1", "new\n\"line\""), putOp("c", ""),
@@ -210,7 +210,7 @@ func TestWatchGivesFrames(t *testing.T) {
 	for _, w := range []*watchReader{prefix, plain, key, backlog} {
 		w.resp.Body.Close()
 	}
-	require.Eventually(t, func() bool { return node.data.Watchers() == 0 && d.srv.watching.used.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return node.data.Watchers() == 0 && d.srv.watching.Used() == 0 }, waitAtMost, waitStep)
 }
 
 // The items of one revision, then what changed after it: nothing between.
@@ -376,7 +376,7 @@ func TestWatchesThatAreRefused(t *testing.T) {
 	require.Equal(t, "1", r.header.Get("Retry-After"))
 	require.Equal(t, 200, d.do("GET", "/v1/kv/k", "").status)
 	w.resp.Body.Close()
-	require.Eventually(t, func() bool { return d.srv.watching.used.Load() == 0 }, waitAtMost, waitStep)
+	require.Eventually(t, func() bool { return d.srv.watching.Used() == 0 }, waitAtMost, waitStep)
 	d.watch("")
 	d.srv.Drain()
 	d.do("GET", "/v1/watch", "").requireProblem(t, trivetpb.Code_DRAINING)

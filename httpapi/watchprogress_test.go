@@ -232,7 +232,7 @@ func TestWatchProgressToACallerThatDoesNotRead(t *testing.T) {
 			if timeout < time.Second {
 				_, err = io.ReadFull(nc, make([]byte, 1)) // it has begun
 				require.NoError(t, err)
-				require.Eventually(t, func() bool { return d.srv.watching.used.Load() == 0 }, waitAtMost, waitStep)
+				require.Eventually(t, func() bool { return d.srv.watching.Used() == 0 }, waitAtMost, waitStep)
 				return
 			}
 			// The handler is awake, and stays so: it is writing what was left.

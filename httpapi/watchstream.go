@@ -38,7 +38,7 @@ type watchStream struct {
 	bytesOut  prometheus.Counter // counts the bytes that were written
 	// wrote is the time of the last write; deadline is the current write deadline, zero if unknown.
 	wrote, deadline time.Time
-	err             error // the first write error, or errNotAllowed
+	err             error // the first write error, or the reason given in the last frame
 	// keys is what is watched. tokens is the API tokens that allowed it last.
 	keys   *trivetpb.KeyRange
 	tokens *store.APITokens
@@ -303,7 +303,11 @@ func (ws *watchStream) gather() (drained bool, p *trivetpb.Problem) {
 		encoded := ws.form.encode(f)
 		if len(encoded) > spillBytes {
 			ws.send()
-			ws.write(encoded)
+			if f.Shared() && ws.form&formJSONValues == 0 {
+				ws.write(encoded)
+			} else {
+				ws.writeOwn(encoded)
+			}
 			return false, nil
 		}
 		if ws.buf.b = append(ws.buf.b, encoded...); len(ws.buf.b) >= spillBytes {
@@ -337,9 +341,22 @@ func (ws *watchStream) send() {
 	if ws.buf == nil {
 		return
 	}
-	ws.write(ws.buf.b)
+	ws.writeOwn(ws.buf.b)
 	ws.buf.release()
 	ws.buf = nil
+}
+
+// writeOwn writes frames whose memory no other watch shares. If they exceed the budget, it ends the
+// watch instead, and the client resumes after the last frame that it got.
+func (ws *watchStream) writeOwn(frames []byte) {
+	var memory responseMemory
+	defer memory.release(ws.c)
+	if p := memory.cover(ws.c, frames); p != nil {
+		ws.write(ws.form.appendError(nil, p))
+		ws.err = p
+		return
+	}
+	ws.write(frames)
 }
 
 // errNotAllowed ends a watch whose caller may no longer see the keys. It was told so.

@@ -12,7 +12,7 @@ import (
 
 // Limits of waiting for jobs. They are local to a member.
 const (
-	MaxQueueWaiters  = 4096
+	MaxQueueWaiters  = 5120
 	MaxReceiveWaitMS = 60_000
 )
 

@@ -127,6 +127,9 @@ func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 	return b
 }
 
+// Shared reports whether the frame caches its encodings for all watchers.
+func (f *Frame) Shared() bool { return f.ring != nil && f.kept.Load() >= 0 }
+
 // link connects two frames of a group. A watcher keeps only the link after the last frame that it
 // has returned.
 type link struct {

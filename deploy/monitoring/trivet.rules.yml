@@ -60,6 +60,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Requests are refused: there are too many {{ $labels.reason }}."}
+      - alert: TrivetHeavyUser
+        expr: max by (job, resource, name) (trivet_heavy_user_ratio)
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "Token name {{ or $labels.name \"(none)\" }} holds {{ $value | humanizePercentage }} of the limit on {{ $labels.resource }}."}
       - alert: TrivetQuota
         expr: max by (job) (trivet_data_bytes / (trivet_quota_bytes > 0)) > 0.8
         for: 10m

@@ -43,7 +43,7 @@ var may = map[string][]string{
 		"trivet/raftnode/internal/cpu", "trivet/raftnode/internal/disk", "trivet/raftnode/internal/groupcommit", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer",
 		"trivet/raftnode/internal/raftconf", "trivet/raftnode/internal/raftstore", "trivet/raftnode/internal/snapshotdir", "trivet/raftnode/internal/transport", "trivet/raftnode/internal/wal"},
 	"trivet/raftnode/internal/cpu": {},
-	"trivet/raftnode/internal/groupcommit": {"trivet/raftnode/internal/cpu", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer",
+	"trivet/raftnode/internal/groupcommit": {"trivet/internal/fair", "trivet/raftnode/internal/cpu", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer",
 		"trivet/trivetpb", "trivet/internal/bufpool"},
 	"trivet/raftnode/internal/raftconf": {},
 	"trivet/raftnode/internal/transport": {"trivet/trivetpb", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer", "trivet/raftnode/internal/raftconf",

@@ -42,7 +42,7 @@ func TestGroupsHaveBounds(t *testing.T) {
 			}
 			<-p.done
 			require.True(t, d.Idle())
-			require.Zero(t, d.bytes)
+			require.Zero(t, d.bytes.Total())
 		})
 	}
 }
@@ -54,10 +54,10 @@ func TestNoMoreThanSomeEntriesAreUnderWay(t *testing.T) {
 		_, problem := d.submit(commandsOf(1, maxBatchBytes), false)
 		require.Nil(t, problem, "bytes are not what is bounded here")
 		d.dispatchAll()
-		d.bytes = 0
+		d.bytes.Add("", -d.bytes.Total())
 	}
 	require.Len(t, d.entries, MaxInFlightFar)
-	d.bytes = 1 << 30
+	d.bytes.Add("", 1<<30)
 	d.commit(t, 0, 10, 1)
 	d.dispatchAll()
 	require.Len(t, d.entries, MaxInFlightFar+1)

@@ -131,7 +131,7 @@ func (q *Queue) openSession() *Batch {
 		panic(err) // two numbers
 	}
 	q.opening = true
-	q.bytes += held(data)
+	q.bytes.Add("", held(data))
 	p := &Proposal{
 		// To repeat it is harmless and needs no identity: a session that nobody
 		// knows of ends by itself.

@@ -137,7 +137,7 @@ func (q *Queue) conclude(p *Proposal, i int, r *trivetpb.Result) {
 	if !p.gaveUp { // else Wait has counted it
 		q.count(p, p.results[i])
 	}
-	q.bytes -= held(c.Data)
+	q.bytes.Add(p.name, -held(c.Data))
 	if p.then == nil {
 		q.pending--
 	}
@@ -345,7 +345,7 @@ func (q *Queue) Close(why *trivetpb.Problem) {
 func (q *Queue) Idle() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.bytes == 0
+	return q.bytes.Total() == 0
 }
 
 // Abandon fails all commands. Queued ones were not applied; those in flight may have been.

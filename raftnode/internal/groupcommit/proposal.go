@@ -11,7 +11,10 @@ import (
 type Proposal struct {
 	// hop marks commands that another member forwarded: they are never
 	// forwarded again but answered NO_LEADER, and their origin looks anew.
-	hop  bool
+	hop bool
+	// name is the token name that the commands are charged to. It is empty for forwarded commands,
+	// which their origin has charged.
+	name string
 	done chan struct{} // closed when every command has its result
 	// then, if it is set, is called with the result of each command, under Queue.mu.
 	then func(*trivetpb.Result)
@@ -55,7 +58,12 @@ const (
 
 // Submit queues commands or rejects them immediately. hop is true if another member forwarded them.
 func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Problem) {
+	return q.submitAs("", commands, hop)
+}
+
+func (q *Queue) submitAs(name string, commands []Command, hop bool) (*Proposal, *trivetpb.Problem) {
 	p := &Proposal{
+		name:     name,
 		commands: commands,
 		hop:      hop,
 		done:     make(chan struct{}),
@@ -76,16 +84,16 @@ func (q *Queue) Submit(commands []Command, hop bool) (*Proposal, *trivetpb.Probl
 		return nil, q.closed
 	case hop && q.lead == nil && q.Leader() != q.Self:
 		return nil, notLeading.Problem
-	case q.bytes > 0 && q.bytes+size > q.MaxBytes:
+	case q.bytes.Total() > 0 && !q.bytes.Allows(name, size, q.MaxBytes):
 		if !hop {
 			q.stats.Failed[failedOverloaded] += uint64(len(commands))
 		}
 		return nil, &trivetpb.Problem{
 			Code:   trivetpb.Code_OVERLOADED,
-			Detail: fmt.Sprintf("%d bytes of writes are queued; the limit is %d", q.bytes, q.MaxBytes),
+			Detail: fmt.Sprintf("%d bytes of writes are queued; the limit is %d", q.bytes.Total(), q.MaxBytes),
 		}
 	}
-	q.bytes += size
+	q.bytes.Add(name, size)
 	q.pending += int64(len(commands))
 	if hop {
 		q.stats.Received += uint64(len(commands))
@@ -188,7 +196,11 @@ func (q *Queue) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*t
 			encoded[i].Kind = Identified
 		}
 	}
-	p, problem := q.Submit(encoded, false)
+	var name string
+	if token := commands[0].Token; token != 0 {
+		name = q.TokenName(token)
+	}
+	p, problem := q.submitAs(name, encoded, false)
 	if problem != nil {
 		q.encodings.Put(buffer) // nothing was taken
 		return nil, problem

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"trivet/internal/bufpool"
+	"trivet/internal/fair"
 	"trivet/raftnode/internal/cpu"
 	"trivet/raftnode/internal/logentry"
 	"trivet/trivetpb"
@@ -46,6 +47,8 @@ type Config struct {
 	Forward func(leader string, g *Batch)
 	// Leader returns the leader's ID according to raft.
 	Leader func() string
+	// TokenName returns the name that commands with this API token are charged to.
+	TokenName func(id uint64) string
 	// Made is called with each new entry's command count and size, possibly concurrently.
 	Made func(commands, bytes int)
 }
@@ -65,7 +68,7 @@ type Queue struct {
 
 	mu    sync.Mutex
 	queue []segment
-	bytes int64 // of commands queued and under way
+	bytes fair.Ledger // of commands queued and under way, by Proposal.name
 	// pending is how many commands that is.
 	pending int64
 	stale   int // segments in the queue whose proposal was given up
@@ -136,8 +139,15 @@ func (q *Queue) Counted() (*Leadership, proposerStats) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s := q.stats
-	s.Pending, s.PendingBytes = q.pending, q.bytes
+	s.Pending, s.PendingBytes = q.pending, q.bytes.Total()
 	return q.lead, s
+}
+
+// HeavyUsers returns the token names that hold much of the queue, if it is nearly full.
+func (q *Queue) HeavyUsers() []fair.Usage {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes.HeavyUsers("write_queue_bytes", q.MaxBytes)
 }
 
 // count counts what the caller of a proposal was told of one command. What

@@ -145,7 +145,7 @@ func TestWhoGivesUpIsToldWhatIsKnown(t *testing.T) {
 	require.Len(t, d.entries, 1, "what was withdrawn is not proposed")
 	d.commit(t, 0, 10, 1)
 	require.True(t, d.Idle())
-	require.Zero(t, d.bytes)
+	require.Zero(t, d.bytes.Total())
 }
 
 func TestWhatBecomesOfAnEntryOfADeposedLeader(t *testing.T) {
@@ -482,7 +482,7 @@ func TestForwardsDoNotHopFromANodeThatWasAboutToLead(t *testing.T) {
 	require.Empty(t, d.sent)
 	<-p.done
 	require.Equal(t, trivetpb.Code_NO_LEADER, p.results[1].Problem.Code)
-	require.Zero(t, d.bytes)
+	require.Zero(t, d.bytes.Total())
 }
 
 func TestTheEndAnswersEverybody(t *testing.T) {
@@ -504,4 +504,19 @@ func TestTheEndAnswersEverybody(t *testing.T) {
 func putCommand(key, value string) *trivetpb.Command {
 	return &trivetpb.Command{Command: &trivetpb.Command_Op{Op: &trivetpb.Op{Op: &trivetpb.Op_Put{
 		Put: &trivetpb.PutOp{Key: []byte(key), Value: []byte(value)}}}}}
+}
+
+func TestAFullQueueAcceptsOtherNames(t *testing.T) {
+	d := newFakeQueue()
+	d.TokenName = func(id uint64) string { return []string{1: "shop", 2: "bank"}[id] }
+	_, problem := d.submitAs("shop", []Command{{Data: make([]byte, d.MaxBytes)}}, false)
+	require.Nil(t, problem)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // an accepted command is withdrawn again
+	_, err := d.Propose(ctx, []*trivetpb.Command{{Token: 1}})
+	require.ErrorContains(t, err, "writes are queued")
+	_, err = d.Propose(ctx, []*trivetpb.Command{{Token: 2}})
+	require.NoError(t, err)
+	require.Zero(t, d.bytes.Held("bank"))
+	require.Equal(t, "shop", d.HeavyUsers()[0].Name)
 }

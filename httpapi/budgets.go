@@ -1,0 +1,102 @@
+package httpapi
+
+import (
+	"fmt"
+
+	"trivet/internal/access"
+	"trivet/internal/fair"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// budgets are the server's bounded resources, charged to token names. A request that does not fit is
+// rejected immediately, because a queue here would only hide that another one is full.
+type budgets struct {
+	// held and responses count the bytes of request bodies and of response buffers.
+	held, responses *fair.Budget
+	// underWay counts requests. Those that may wait for long move to one of the others.
+	underWay, watching, lockWaits, receiving *fair.Budget
+	// connections counts connections that have shown a token. See serveStream for the others.
+	connections, streams, anonymousStreams *fair.Budget
+	// These count the requests of one expensive route each.
+	activities, snapshots, restores, logs, scrapes *fair.Budget
+}
+
+const (
+	// maxQueueWaits leaves room for its reserve within the store's limit.
+	maxQueueWaits = store.MaxQueueWaiters * 4 / 5
+	// freeResponseBytes is the largest response buffer that is covered by its request's slot.
+	freeResponseBytes = 16 << 10
+)
+
+func newBudgets(cfg Config) budgets {
+	slots := int64(cfg.MaxRequests + cfg.MaxWatchers + cfg.MaxLockWaits + maxQueueWaits)
+	return budgets{
+		held:             fair.NewBudget("http_request_bytes", cfg.MaxHeldBytes),
+		responses:        fair.NewBudget("http_response_bytes", cfg.MaxResponseBytes),
+		underWay:         fair.NewBudget("http_requests", int64(cfg.MaxRequests)),
+		watching:         fair.NewBudget("http_watches", int64(cfg.MaxWatchers)),
+		lockWaits:        fair.NewBudget("http_lock_waits", int64(cfg.MaxLockWaits)),
+		receiving:        fair.NewBudget("http_queue_waits", maxQueueWaits),
+		connections:      fair.NewBudget("http_connections", int64(cfg.MaxConns)),
+		streams:          fair.NewBudget("http_streams", slots+maxStreams),
+		anonymousStreams: fair.NewBudget("http_anonymous_bytes", max(cfg.MaxHeldBytes/4, 4*int64(streamWindowBytes+cfg.MaxHeaderBytes))),
+		activities:       fair.NewBudget("http_activities", maxActivities),
+		snapshots:        fair.NewBudget("http_snapshots", maxSnapshots),
+		restores:         fair.NewBudget("http_restores", 1),
+		logs:             fair.NewBudget("http_logs", maxLogs),
+		scrapes:          fair.NewBudget("http_scrapes", maxScrapes),
+	}
+}
+
+// name returns the token name that the request is charged to. It is fixed once the request is authenticated.
+func (c *call) name() string { return access.NameOf(c.caller) }
+
+// admit gives an authenticated request its slot.
+func (c *call) admit() *trivetpb.Problem {
+	slots, what := c.srv.underWay, refusedRequests
+	if c.resource.watch {
+		slots, what = c.srv.watching, refusedWatches
+	}
+	if !slots.Take(c.name(), 1) {
+		return c.overloaded(what, "too many concurrent "+string(what)+" on this member")
+	}
+	c.admitted = slots
+	return nil
+}
+
+// overloaded counts a request that exceeds a budget, and returns its problem.
+func (c *call) overloaded(what refusal, detail string) *trivetpb.Problem {
+	c.srv.metrics.http.refused.WithLabelValues(string(what)).Inc()
+	if c.caller != nil {
+		detail = fmt.Sprintf("%s (token name %q)", detail, c.name())
+	}
+	return &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: detail}
+}
+
+// responseMemory is the part of Server.responses that one buffer has reserved.
+type responseMemory int64
+
+// cover grows the reservation to the buffer's size. Call it before a write, which a slow client can block.
+func (m *responseMemory) cover(c *call, buffer []byte) *trivetpb.Problem {
+	size := min(int64(len(buffer)), c.srv.responses.Limit())
+	if size <= max(freeResponseBytes, int64(*m)) {
+		return nil
+	}
+	if !c.srv.responses.Take(c.name(), size-int64(*m)) {
+		p := c.overloaded(refusedResponses, "the memory limit for unread responses has been reached")
+		if !c.safe() { // it has been executed, and 429 promises the opposite
+			p.Code, p.Unknown = trivetpb.Code_TIMEOUT, true
+		}
+		return p
+	}
+	*m = responseMemory(size)
+	return nil
+}
+
+func (m *responseMemory) release(c *call) {
+	if *m != 0 {
+		c.srv.responses.Release(c.name(), int64(*m))
+		*m = 0
+	}
+}
