@@ -102,6 +102,7 @@ var everyCall = []struct {
 	{"GET", "/v1/snapshot", "/v1/snapshot", "", nil, "admin"},
 	{"GET", "/v1/log", "/v1/log", "", nil, "admin"},
 	{"POST", "/v1/compact", "/v1/compact", `{"revision":2}`, nil, "admin"},
+	{"POST", "/v1/free", "/v1/free", `{"name":"shop"}`, nil, "admin"},
 	{"POST", "/v1/advance", "/v1/advance", `{}`, nil, "admin"},
 	{"GET", "/v1/cluster", "/v1/cluster", "", nil, "token"},
 	{"POST", "/v1/cluster/members", "/v1/cluster/members", `{"id":"n4","peer":"10.0.0.4:7171"}`, nil, "admin"},

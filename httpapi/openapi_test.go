@@ -234,6 +234,8 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		{"POST", "/v1/compact", "/v1/compact", `{"revision":1}`, nil},
 		{"POST", "/v1/compact", "/v1/compact", `{"revision":1}`, []string{"Idempotency-Key: c"}},
 		{"POST", "/v1/compact", "/v1/compact", `{"revision":9007199254740991}`, nil},
+		{"POST", "/v1/free", "/v1/free", `{"name":"shop","leases":true}`, nil},
+		{"POST", "/v1/free", "/v1/free", `{"name":""}`, nil},
 		{"POST", "/v1/advance", "/v1/advance", `{"at_least":9007199254740991}`, nil},
 		{"POST", "/v1/advance", "/v1/advance", `{}`, nil},
 		{"GET", "/v1/snapshot", "/v1/snapshot", "", nil},

@@ -178,6 +178,9 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/tokens/{id}", methods: map[string]method{
 			http.MethodDelete: {s.revokeToken, nil, needsAdmin},
 		}},
+		{path: "/v1/free", methods: map[string]method{
+			http.MethodPost: {s.free, nil, needsAdmin},
+		}},
 		{path: "/v1/snapshot", methods: map[string]method{
 			http.MethodGet: {s.getSnapshot, nil, needsAdmin},
 			http.MethodPut: {s.putSnapshot, nil, needsAdmin},

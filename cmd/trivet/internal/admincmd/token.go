@@ -39,10 +39,10 @@ their permissions. All subcommands except self and reset require an admin token.
   trivet token list`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "missing subcommand: %s create, join, list, revoke, self or reset", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s create, join, list, revoke, free, self or reset", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newTokenCreate(), newTokenJoin(), newTokenList(), newTokenRevoke(), newTokenSelf(), newTokenReset())
+	cmd.AddCommand(newTokenCreate(), newTokenJoin(), newTokenList(), newTokenRevoke(), newTokenFree(), newTokenSelf(), newTokenReset())
 	return cmd
 }
 

@@ -1,0 +1,96 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"net/http"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/raftnode"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// The indexes in freeFields.
+const (
+	freeName = iota
+	freeLeases
+)
+
+var freeFields = []string{freeName: "name", freeLeases: "leases"}
+
+// freed is the response of POST /v1/free.
+type freed struct {
+	Sessions  int    `json:"sessions"`
+	LockWaits int    `json:"lock_waits"`
+	Leases    int    `json:"leases"`
+	Deleted   uint64 `json:"deleted"`
+	More      bool   `json:"more"`
+}
+
+// free serves POST /v1/free, which releases one batch of what a token name holds.
+func (s *Server) free(c *call) *trivetpb.Problem {
+	if p := c.refuseIdentityAndGuards(); p != nil {
+		return p
+	}
+	var name string
+	var leases bool
+	if _, p := c.readForm(smallDocumentBytes, form{freeFields, strictjson.Fields(freeName), func(d *decoder, place int) (err *strictjson.Error) {
+		if place == freeName {
+			name, err = d.Text()
+		} else {
+			leases, err = d.Bool()
+		}
+		return err
+	}}); p != nil {
+		return p
+	}
+	if name == "" {
+		return badRequest("field name must be a token name")
+	}
+	commands, more, p := c.nextReleases(name, leases)
+	if p != nil {
+		return p
+	}
+	results, p := c.propose(commands)
+	if p != nil {
+		return p
+	}
+	done := freed{More: more}
+	for _, r := range results {
+		switch code := r.Problem.GetCode(); {
+		case r.GetSession() != nil:
+			done.Sessions++
+		case r.GetLock() != nil:
+			done.LockWaits++
+		case r.GetLease() != nil:
+			done.Leases++
+			done.Deleted += r.GetLease().Deleted
+		case code == trivetpb.Code_SESSION_EXPIRED, code == trivetpb.Code_GUARD_FAILED, code == trivetpb.Code_LEASE_NOT_FOUND:
+			// It ended in the meantime.
+		default:
+			return &trivetpb.Problem{Code: code, Detail: r.Problem.GetDetail(), Unknown: true}
+		}
+	}
+	body, _ := json.Marshal(done) // numbers always encode
+	c.answer(http.StatusOK, jsonType, append(body, '\n'))
+	return nil
+}
+
+// nextReleases returns a batch that is small enough to delay other writes only briefly.
+func (c *call) nextReleases(name string, leases bool) (commands []*trivetpb.Command, more bool, _ *trivetpb.Problem) {
+	v, p := c.view(raftnode.ReadOptions{}, 0)
+	if p != nil {
+		return nil, false, p
+	}
+	defer v.Close()
+	c.fresh, c.revision = false, 0 // the response is that of a write
+	var keys uint64
+	for command := range v.Releases(name, leases) {
+		if len(commands) == maxBatchOps || keys >= store.MaxLeaseKeys {
+			return commands, true, nil
+		}
+		lease, _ := c.srv.node.Store().Lease(command.GetLeaseRevoke().GetLease())
+		commands, keys = append(commands, command), keys+lease.Keys
+	}
+	return commands, false, nil
+}
