@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	"trivet/internal/access"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -150,5 +151,20 @@ func TestConnectionsWithoutATokenAreEvicted(t *testing.T) {
 		synctest.Wait()
 		require.EqualValues(t, minAnonymousConns+1, d.srv.conns.Load())
 		require.EqualValues(t, 1, d.srv.watching.Used())
+	})
+}
+
+type fixedUsage []store.Usage
+
+func (u fixedUsage) HeavyUsers() []store.Usage { return u }
+
+func TestStatusShowsOtherHeavyUsersOnlyWithMetricsPermission(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSharedDoor(t, Config{})
+		require.NotContains(t, d.do("GET", "/v1/status", "", d.bank).body, "heavy_users")
+		d.srv.SetUsageSource(fixedUsage{{Resource: "r", Name: "shop", Held: 5, Limit: 9}, {Resource: "r", Name: "mail", Held: 4, Limit: 9}})
+		const own = `"heavy_users":[{"resource":"r","name":"shop","held":5,"limit":9}`
+		require.Contains(t, d.do("GET", "/v1/status", "", d.shop).body, own+"]")
+		require.Contains(t, d.do("GET", "/v1/status", "", d.bank).body, own+`,{"resource":"r","name":"mail"`)
 	})
 }

@@ -27,3 +27,22 @@ func (s *Server) heavyUsers() []store.Usage {
 	}
 	return heavy
 }
+
+// appendHeavyUsers appends the field heavy_users, unless it is empty. A caller who may not read the
+// metrics sees only its own name.
+func (c *call) appendHeavyUsers(b []byte) []byte {
+	var list []byte
+	for _, u := range c.srv.heavyUsers() {
+		if c.caller != nil && c.caller.ForMetrics() != nil && u.Name != c.name() {
+			continue
+		}
+		list = appendText(append(list, ',', '{'), "resource", u.Resource)
+		list = appendText(append(list, ','), "name", u.Name)
+		list = appendNumber(list, `,"held":`, uint64(u.Held))
+		list = append(appendNumber(list, `,"limit":`, uint64(u.Limit)), '}')
+	}
+	if list == nil {
+		return b
+	}
+	return append(append(append(b, `,"heavy_users":[`...), list[1:]...), ']')
+}

@@ -42,6 +42,7 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 	b = appendNumber(b, `,"bytes":`, data.Bytes)
 	b = appendNumber(b, `,"quota_bytes":`, data.Settings.Quota())
 	b = appendNumber(b, `,"watchers":`, uint64(s.node.Store().Watchers()))
+	b = c.appendHeavyUsers(b)
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
 }

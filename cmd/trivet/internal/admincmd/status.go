@@ -372,6 +372,9 @@ func (s clusterStatus) print(out io.Writer) error {
 			}
 		}
 	}
+	if _, err := io.WriteString(out, s.heavyUsers()); err != nil {
+		return err
+	}
 	if several := s.several(); several != "" {
 		_, err := fmt.Fprintln(out, several)
 		return err

@@ -123,6 +123,8 @@ type NodeStatus struct {
 	Twins           string `json:"twins,omitempty"`
 	// RecoveredFrom has the earlier IDs of a cluster that was recovered (trivet recover).
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
+	// HeavyUsers is empty unless a resource is nearly exhausted.
+	HeavyUsers []HeavyUser `json:"heavy_users,omitempty"`
 }
 
 // nodeAnswer is what a member says about itself: its status, and whether it can serve.
