@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"trivet/client/internal/routebody"
+	"trivet/internal/dial"
 )
 
 const (
@@ -81,8 +82,13 @@ func (m *PoolMember) Route(next http.Handler, key func(*http.Request) string) ht
 
 // newInstanceTransport returns a transport for requests to a pool's instances.
 func newInstanceTransport() *http.Transport {
+	dialer := dial.New(context.Background())
 	return &http.Transport{
-		DialContext:         (&net.Dialer{Timeout: 2 * time.Second}).DialContext,
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+			defer cancel()
+			return dialer.DialContext(ctx, network, address)
+		},
 		MaxIdleConnsPerHost: 64,
 		IdleConnTimeout:     time.Minute,
 	}

@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"trivet/internal/dial"
 )
 
 // tlsTimeout is how long a TLS handshake may take.
@@ -13,7 +15,7 @@ const tlsTimeout = 5 * time.Second
 
 // Config says how to make connections.
 type Config struct {
-	// DialContext makes them; nil for a net.Dialer.
+	// DialContext makes them; nil for a dial.Dialer.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 	TLS         *tls.Config // nil for the defaults
 	// PerNode is the most connections to one address, at least 2.
@@ -26,9 +28,9 @@ func NewTransport(ctx context.Context, cfg Config) *http.Transport {
 	// A node that is up answers within a round trip. One whose machine is down must not delay a
 	// call that another node could answer.
 	const dialTimeout = 2 * time.Second
-	dial := cfg.DialContext
-	if dial == nil {
-		dial = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
+	connect := cfg.DialContext
+	if connect == nil {
+		connect = dial.New(ctx).DialContext
 	}
 	t := &http.Transport{
 		// There is no Proxy, because members are addressed one by one.
@@ -36,7 +38,7 @@ func NewTransport(ctx context.Context, cfg Config) *http.Transport {
 			dialCtx, cancel := context.WithTimeout(dialCtx, dialTimeout)
 			defer cancel()
 			defer context.AfterFunc(ctx, cancel)()
-			nc, err := dial(dialCtx, network, address)
+			nc, err := connect(dialCtx, network, address)
 			if err != nil {
 				return nil, err
 			}

@@ -46,7 +46,7 @@ func ClusterAt(ctx context.Context, endpoint string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	transport := &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	transport := &http.Transport{DialContext: Dialer.DialContext, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
 	resp, err := transport.RoundTrip(req)
 	if rest, secure := strings.CutPrefix(endpoint, "https://"); err != nil && secure {
 		// A member that requires a client certificate still names its cluster when it refuses plain HTTP.

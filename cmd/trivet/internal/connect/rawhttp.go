@@ -16,11 +16,16 @@ import (
 
 	"trivet/client"
 	"trivet/internal/access"
+	"trivet/internal/dial"
 	"trivet/internal/units"
 	"trivet/trivetpb"
 )
 
 // This file sends single attempts to a specific member. For failover and retries, use Flags.Send.
+
+// Dialer is shared by the whole process, so that a retry with a new RawClient finds the name lookup
+// of the previous attempt.
+var Dialer = dial.New(context.Background())
 
 // RawClient sends plain HTTP requests to members.
 type RawClient struct {
@@ -37,7 +42,7 @@ func NewRawClient(by Credentials) *RawClient {
 		// It uses no proxy from the environment, because the members are usually on this machine or
 		// near it. It reuses no connections: on a reused one, a write error would not show whether
 		// the request was sent.
-		Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: by.TLS},
+		Transport: &http.Transport{DialContext: Dialer.DialContext, DisableKeepAlives: true, TLSClientConfig: by.TLS},
 		CheckRedirect: func(*http.Request, []*http.Request) error {
 			return errors.New("unexpected redirect")
 		},
@@ -69,6 +74,9 @@ func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) 
 			err = whole.Err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
+			if host := req.URL.Hostname(); Dialer.Resolving(host) {
+				return 0, nil, fmt.Errorf("lookup %s: %w from the name server", host, ErrNoResponse)
+			}
 			return 0, nil, ErrNoResponse
 		}
 		return 0, nil, explained(req.URL, err)

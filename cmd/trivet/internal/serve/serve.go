@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"os"
 	"strings"
 	"time"
@@ -125,6 +126,9 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	defer closeAudit()
 	security.audit = audit
 	cfg.PeerListener = peer
+	cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		return connect.Dialer.DialContext(ctx, "tcp", address)
+	}
 	cfg.Logger = log
 	if f.insecure {
 		log.Warn("--insecure: anyone who reaches these addresses can read and write everything", "api", api.Addr().String(), "peer", peer.Addr().String())
