@@ -148,6 +148,9 @@ func (c *call) certificateIdentities() []string {
 // certificate identities. With ask, it asks the cluster about a token that this node does not know; a
 // health check must not wait for that.
 func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb.Problem) {
+	if c.caller = c.cachedCaller(text, identities); c.caller != nil {
+		return nil
+	}
 	tokens := c.srv.gate.Tokens()
 	var begin func() context.Context
 	if ask {

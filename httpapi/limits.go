@@ -105,6 +105,8 @@ type Config struct {
 	// RequireToken rejects requests without a valid API token, except health checks. Otherwise they are
 	// unrestricted. A request with a token is always limited to that token's permissions.
 	RequireToken bool
+	// TokenCache, if set, authenticates requests for status and metrics until the member has caught up.
+	TokenCache TokenCache
 	// Audit, if set, receives a record of each administrative request, including rejected ones, with
 	// the caller, address, operation and status.
 	Audit *slog.Logger

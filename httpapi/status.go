@@ -117,6 +117,9 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 			b = appendNumber(b, `,"disk_free_bytes":`, r.DiskFreeBytes)
 			b = append(appendNumber(b, `,"disk_size_bytes":`, r.DiskSizeBytes), '}')
 		}
+		if m.Reason != "" {
+			b = appendText(append(b, ','), "reason", m.Reason)
+		}
 		if m.Etcd != "" {
 			b = appendText(append(b, ','), "etcd", m.Etcd)
 		}
@@ -134,23 +137,23 @@ func (s *Server) livez(c *call) *trivetpb.Problem {
 
 // readyz serves GET /readyz: 200 if the node can serve, otherwise 503 with the reasons. The answer
 // is plain text and no problem document, because it is made for load balancers. A caller without a
-// token gets no reasons if the node asks for one.
+// token gets no names or addresses if the node asks for one.
 func (s *Server) readyz(c *call) *trivetpb.Problem {
 	maxLag, _, p := c.query.uint("max_lag", 1, maxNumber)
 	if p != nil {
 		return p
 	}
-	reasons := s.node.Ready(maxLag)
-	if s.leaving.Load() || s.draining.Load() {
-		reasons = append(reasons[:len(reasons):len(reasons)], "draining")
-	}
+	reasons, public := readiness(s.node, maxLag)
 	ready := len(reasons) == 0
 	if s.cfg.RequireToken && c.caller == nil {
-		reasons = nil // they name members and addresses
+		reasons = public
 	}
-	if s.cfg.RequireToken && s.node.Store().Level() < store.LevelTokens {
-		// No caller has a token yet, also not who is to read this.
-		ready, reasons = false, append(reasons[:len(reasons):len(reasons)], closedTooEarly)
+	// A member that is not ready may merely be behind, so its level says nothing about the cluster's.
+	if ready && s.cfg.RequireToken && s.node.Store().Level() < store.LevelTokens {
+		ready, reasons = false, []string{closedTooEarly}
+	}
+	if s.leaving.Load() || s.draining.Load() {
+		ready, reasons = false, append(reasons[:len(reasons):len(reasons)], "draining")
 	}
 	status := http.StatusOK
 	if !ready {
@@ -168,6 +171,15 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 	}
 	c.answer(status, jsonType, append(b, ']', '}', '\n'))
 	return nil
+}
+
+// readiness is raftnode.Node.Readiness. Other implementations of Node have no public reasons.
+func readiness(node Node, maxLag uint64) (reasons, public []string) {
+	reasons = node.Ready(maxLag)
+	if n, ok := node.(interface{ Readiness(uint64) (_, _ []string) }); ok && len(reasons) > 0 {
+		_, public = n.Readiness(maxLag)
+	}
+	return reasons, public
 }
 
 // closedTooEarly is why a closed node serves nobody while the cluster knows no tokens.

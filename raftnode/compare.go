@@ -96,7 +96,8 @@ func (r *hashRing) at(index uint64) (hash uint64, ok bool) {
 
 // comparison is what a node keeps to compare its state with the others'.
 type comparison struct {
-	ring hashRing
+	ring   hashRing
+	probes leaderProbes
 	// judging is set while the node finds out who is wrong.
 	judging atomic.Bool
 	// roundTrip is how long the leader took to answer the last question, in nanoseconds.
@@ -134,10 +135,11 @@ func (n *Node) compareWithLeader() {
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, 2*compareEvery)
 	defer cancel()
-	asked := time.Now()
+	asked, term := time.Now(), n.raft.CurrentTerm()
 	reply, err := n.peers.Call(ctx, leader, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Hash{
 		Hash: &trivetpb.HashRequest{Index: mine.index, Hash: mine.hash, AppliedIndex: n.store.Index()},
 	}})
+	n.probedLeader(term, err)
 	if err == nil {
 		n.compare.roundTrip.Store(int64(time.Since(asked)))
 		n.spoke(leader)

@@ -2,7 +2,6 @@ package raftnode
 
 import (
 	"context"
-	"fmt"
 	"sort"
 	"strings"
 	"sync"
@@ -82,6 +81,8 @@ type Member struct {
 	Etcd string
 	// Resources is zero if the member did not report any.
 	Resources Resources
+	// Reason is why the member cannot serve requests or did not respond; empty if it is ready.
+	Reason string
 }
 
 // ClusterStatus describes all members of the cluster.
@@ -131,12 +132,15 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 			}); err == nil {
 				r = reply.GetMember()
 				n.heard(id, r)
+			} else {
+				m.Reason = n.cfg.ID + " cannot reach " + err.Error()
 			}
 			var told contact
 			m.LastContact, told = n.lastHeard(id)
 			m.API, m.Etcd, m.Version = told.api, told.etcd, told.version
 			if r != nil {
 				m.Healthy = r.Failed == ""
+				m.Reason = strings.Join(r.NotReady, "; ")
 				m.AppliedIndex = r.AppliedIndex
 				m.Resources = resourcesOf(r.Resources)
 				m.Lag = commit - min(commit, r.AppliedIndex)
@@ -161,6 +165,7 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		AppliedIndex: s.Index,
 		StateHash:    s.Hash,
 		Leader:       n.leaderID(),
+		NotReady:     n.Ready(0),
 		Resigned:     n.leaving(),
 		Level:        n.store.KnownLevel(),
 		Progress:     n.progress(),
@@ -215,42 +220,4 @@ func (n *Node) lastHeard(id string) (ago time.Duration, told contact) {
 		return -1, contact{}
 	}
 	return time.Since(c.at), c
-}
-
-// defaultMaxLag is how many committed entries a ready node may be behind.
-const defaultMaxLag = 1000
-
-// Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
-// knows a leader, lags by at most maxLag committed entries (1,000 if maxLag is 0), is not receiving
-// a snapshot, and is not stopping. Without a leader, the reasons include rejections by peers.
-func (n *Node) Ready(maxLag uint64) []string {
-	if maxLag == 0 {
-		maxLag = defaultMaxLag
-	}
-	var reasons []string
-	if err := n.failure(); err != nil {
-		reasons = append(reasons, "the member has failed: "+err.Error())
-	}
-	if n.leaving() {
-		reasons = append(reasons, "the member is stopping")
-	}
-	if absent := n.absent(); len(absent) > 0 {
-		reasons = append(reasons, "waiting for all initial members before bootstrapping; missing: "+strings.Join(absent, ", "))
-	}
-	if n.leaderID() == "" {
-		reasons = append(reasons, "no leader is known")
-		reasons = append(reasons, n.port.Refusals()...)
-	}
-	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
-	switch lag := max(commit, n.transport.HeardCommit(), applied) - applied; {
-	case applied == 0:
-		reasons = append(reasons, "nothing has been applied yet")
-	case snapshot > applied: // raft tells it of no commit meanwhile
-		reasons = append(reasons, "receiving a snapshot from the leader")
-	case commit == 0: // heartbeats name the leader, and do not say how far the log is
-		reasons = append(reasons, "the commit index is not known yet")
-	case lag > maxLag:
-		reasons = append(reasons, fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag))
-	}
-	return reasons
 }

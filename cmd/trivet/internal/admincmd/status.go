@@ -63,7 +63,7 @@ elsewhere is still running. It is 3 if no member responds.`,
 		}
 		if err == nil && !slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Status != nil }) {
 			// The table has already shown the reasons.
-			if slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Health == healthRefused }) {
+			if slices.ContainsFunc(s.Nodes, func(n nodeRow) bool { return n.Health != healthUnreachable }) {
 				return cli.Failf(cli.ExitUnserved, "no member returned its status")
 			}
 			return cli.Failf(cli.ExitUnserved, "unavailable: no member responded")
@@ -185,7 +185,10 @@ func askAll(ctx context.Context, c *connect.RawClient, endpoints []string) []nod
 			a, err := c.Ask(ctx, endpoint)
 			if err != nil {
 				rows[i].Health, rows[i].Reasons = healthUnreachable, []string{err.Error()}
-				if refusal := (*connect.Problem)(nil); errors.As(err, &refusal) {
+				switch refusal, refused := errors.AsType[*connect.Problem](err); {
+				case len(a.Reasons) > 0 && (errors.Is(err, connect.ErrNoResponse) || refused && refusal.Retryable):
+					rows[i].Health, rows[i].Reasons = healthNotReady, a.Reasons
+				case refused:
 					rows[i].Health = healthRefused
 				}
 				return

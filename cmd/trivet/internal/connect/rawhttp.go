@@ -142,18 +142,19 @@ type nodeAnswer struct {
 	Reasons []string
 }
 
-// Ask returns a member's status and readiness.
+// Ask returns a member's status and readiness. Reasons may be set despite an error, because a
+// member without a leader cannot verify a token that it does not know.
 func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error) {
 	var a nodeAnswer
-	if err := c.GetJSON(ctx, endpoint+"/v1/status", &a.NodeStatus, http.StatusOK); err != nil {
-		return a, err
-	}
 	var health struct {
 		Ready   bool     `json:"ready"`
 		Reasons []string `json:"reasons"`
 	}
 	err := c.GetJSON(ctx, endpoint+"/readyz", &health, http.StatusOK, http.StatusServiceUnavailable)
 	a.Ready, a.Reasons = health.Ready, health.Reasons
+	if err == nil {
+		err = c.GetJSON(ctx, endpoint+"/v1/status", &a.NodeStatus, http.StatusOK)
+	}
 	return a, err
 }
 

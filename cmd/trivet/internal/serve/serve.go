@@ -162,11 +162,13 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		return nil
 	}
 
+	tokens := openTokenCache(node, f.data, security.first, log.With("node", f.id))
 	conns := f.maxConns()
 	server, err := httpapi.New(node, httpapi.Config{
 		TLS:             security.api,
 		Certificate:     security.certificate(),
 		RequireToken:    folder != nil,
+		TokenCache:      tokens,
 		Authority:       security.authority,
 		Audit:           security.audit,
 		AllowedHosts:    strings.Join(f.allowedHosts(cfg.AdvertiseAPI), ","),
@@ -199,6 +201,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	}
 	upkeep, endUpkeep := context.WithCancel(ctx)
 	defer endUpkeep()
+	go tokens.keep(upkeep)
 	f.keepSecure(upkeep, node, folder, security, log)
 	go func() { served <- server.Serve(api) }()
 	log.Info("listening", "node", f.id, "api", cfg.AdvertiseAPI, "peer", cfg.AdvertisePeer,

@@ -1,0 +1,43 @@
+package httpapi
+
+import (
+	"trivet/internal/access"
+	"trivet/trivetpb"
+)
+
+// TokenCache supplies the tokens that a member knew before it restarted. A member applies its log
+// only once it has a leader, so without them nobody could ask it why it has none.
+type TokenCache interface {
+	// Find returns the token with this ID. It returns nil if there is none, or if the member's state
+	// is at least as recent as the cache.
+	Find(id uint64) *trivetpb.APIToken
+}
+
+// cachedCaller authenticates a secret or a client certificate's identities against
+// Config.TokenCache. It returns nil unless the request only reads the health of members.
+func (c *call) cachedCaller(secret string, identities []string) *access.Token {
+	cache := c.srv.cfg.TokenCache
+	if cache == nil || c.resource == nil {
+		return nil
+	}
+	switch c.resource.path {
+	case "/readyz", "/metrics", "/v1/status", "/v1/cluster", "/v1/activity":
+	default:
+		return nil
+	}
+	if id, hash, err := access.ParseSecret(secret); err == nil {
+		if t := cache.Find(id); t != nil && t.Certificate == "" && access.New(t).Is(hash) {
+			return access.New(t)
+		}
+	}
+	var bound *access.Token
+	for _, identity := range identities {
+		if t := cache.Find(access.IDOf(access.IdentityHash(identity))); t != nil && t.Certificate == identity {
+			if bound != nil && bound.Id != t.Id {
+				return nil // ambiguous
+			}
+			bound = access.New(t)
+		}
+	}
+	return bound
+}

@@ -1,0 +1,108 @@
+package raftnode
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+)
+
+// defaultMaxLag is how many committed entries a ready node may be behind.
+const defaultMaxLag = 1000
+
+// Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
+// knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is 0),
+// is not receiving a snapshot, and is not stopping. Without a leader, the reasons include rejections
+// by peers.
+func (n *Node) Ready(maxLag uint64) []string {
+	reasons, _ := n.Readiness(maxLag)
+	return reasons
+}
+
+// Readiness returns the reasons of Ready, and a version of them for unauthenticated callers that
+// names no member, address or file.
+func (n *Node) Readiness(maxLag uint64) (reasons, public []string) {
+	if maxLag == 0 {
+		maxLag = defaultMaxLag
+	}
+	add := func(cause, detail string) {
+		reasons, public = append(reasons, cause+detail), append(public, cause)
+	}
+	if err := n.failure(); err != nil {
+		add("the member has failed", ": "+err.Error())
+	}
+	if n.leaving() {
+		add("the member is stopping", "")
+	}
+	if absent := n.absent(); len(absent) > 0 {
+		add("waiting for all initial members before bootstrapping", "; missing: "+strings.Join(absent, ", "))
+	}
+	if leader := n.leaderID(); leader == "" {
+		add("no leader is known", "")
+		reasons = append(reasons, n.port.Refusals()...)
+	} else if err := n.leaderUnreachable(leader); err != nil {
+		add("cannot reach the leader", ": "+err.Error())
+	}
+	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
+	switch lag := max(commit, n.transport.HeardCommit(), applied) - applied; {
+	case applied == 0:
+		add("nothing has been applied yet", "")
+	case snapshot > applied: // raft tells it of no commit meanwhile
+		add("receiving a snapshot from the leader", "")
+	case commit == 0: // heartbeats name the leader, and do not say how far the log is
+		add("the commit index is not known yet", "")
+	case lag > maxLag:
+		add(fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag), "")
+	}
+	return reasons, public
+}
+
+// leaderProbes records whether requests reach the leader. Heartbeats do not show that: they arrive
+// on the leader's connections, while writes and reads leave on this member's. The probes are the
+// periodic state comparisons.
+type leaderProbes struct {
+	mu        sync.Mutex
+	succeeded bool   // at least once since the member started
+	term      uint64 // of the latest probe
+	failures  int    // consecutive, within that term
+	err       error
+}
+
+// maxProbeFailures keeps a single lost request from taking a member out of a load balancer.
+const maxProbeFailures = 2
+
+// probedLeader records the outcome of a request to the leader of a term.
+func (n *Node) probedLeader(term uint64, err error) {
+	p := &n.compare.probes
+	p.mu.Lock()
+	if err == nil || term != p.term {
+		p.failures = 0
+	}
+	if p.term, p.err = term, err; err == nil {
+		p.succeeded = true
+	} else {
+		p.failures++
+	}
+	lost := p.failures == maxProbeFailures
+	p.mu.Unlock()
+	if lost {
+		n.log.Warn("cannot reach the leader; writes and linearizable reads on this member fail", "error", err)
+	}
+}
+
+// leaderUnreachable returns why requests cannot be forwarded to the leader, or nil.
+func (n *Node) leaderUnreachable(leader string) error {
+	if leader == n.cfg.ID {
+		return nil
+	}
+	connected := n.liveness.isConnected(leader)
+	p := &n.compare.probes
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.failures >= maxProbeFailures && p.term == n.raft.CurrentTerm():
+		return p.err
+	case !p.succeeded && !connected: // or a rolling restart would move on before the first probe
+		return fmt.Errorf("not connected to member %s yet", leader)
+	}
+	return nil
+}

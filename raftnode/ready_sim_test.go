@@ -1,0 +1,51 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestSimAFollowerThatCannotReachTheLeaderIsNotReady(t *testing.T) {
+	var blocked atomic.Value // the member that accepts connections, but cannot open any
+	runSim(t, 3, func(c *Config) {
+		id, dial := c.ID, c.Dial
+		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if blocked.Load() == id {
+				return nil, errors.New("no such host")
+			}
+			return dial(ctx, address)
+		}
+	}, func(s *sim) {
+		s.leader()
+		s.converge()
+		id := s.followers()[0].ID()
+		blocked.Store(id)
+		s.crash(id)
+		follower := s.start(id)
+		for range 200 {
+			require.NotEmpty(s.t, follower.Ready(0))
+			time.Sleep(50 * time.Millisecond) // virtual
+		}
+		_, public := follower.Readiness(0)
+		require.Equal(s.t, []string{"cannot reach the leader"}, public)
+		cluster, err := s.leader().Cluster(s.t.Context())
+		require.NoError(s.t, err)
+		for _, m := range cluster.Members {
+			if m.ID == id {
+				require.Regexp(s.t, "^cannot reach the leader: .*no such host", m.Reason)
+			} else {
+				require.Empty(s.t, m.Reason)
+			}
+		}
+
+		blocked.Store("")
+		time.Sleep(5 * time.Second) // virtual
+		require.Empty(s.t, follower.Ready(0))
+	})
+}
