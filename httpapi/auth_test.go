@@ -109,6 +109,7 @@ var everyCall = []struct {
 	{"DELETE", "/v1/cluster/members/{id}", "/v1/cluster/members/n4", "", nil, "admin"},
 	{"POST", "/v1/cluster/members/{id}/promote", "/v1/cluster/members/n4/promote", "", nil, "admin"},
 	{"POST", "/v1/cluster/members/{id}/demote", "/v1/cluster/members/n4/demote", "", nil, "admin"},
+	{"POST", "/v1/cluster/finalize", "/v1/cluster/finalize", "", nil, "admin"},
 	{"POST", "/v1/cluster/transfer", "/v1/cluster/transfer", "", nil, "admin"},
 	{"GET", "/v1/status", "/v1/status", "", nil, "token"},
 	{"GET", "/v1/activity", "/v1/activity", "", nil, "token"},

@@ -203,3 +203,19 @@ func (s *Server) transfer(c *call) *trivetpb.Problem {
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
 }
+
+// finalize serves POST /v1/cluster/finalize.
+func (s *Server) finalize(c *call) *trivetpb.Problem {
+	if p := firstProblem(c.refuseIdentityAndGuards(), c.noBody()); p != nil {
+		return p
+	}
+	level := s.node.Store().Level()
+	if node, ok := s.node.(interface{ FinalizeUpgrade(context.Context) error }); ok { // others cannot hold one
+		if err := node.FinalizeUpgrade(c.begin()); err != nil {
+			return s.problemOf(err, true)
+		}
+		level = s.node.Store().KnownLevel()
+	}
+	c.answer(http.StatusOK, jsonType, append(appendNumber(nil, `{"level":`, level), '}', '\n'))
+	return nil
+}

@@ -145,6 +145,7 @@ func TestAnswersAreAsDescribed(t *testing.T) {
 		{"DELETE", "/v1/cluster/members/{id}", "/v1/cluster/members/n4", "x", nil},
 		{"POST", "/v1/cluster/members/{id}/promote", "/v1/cluster/members/n4/promote", "", nil},
 		{"POST", "/v1/cluster/members/{id}/demote", "/v1/cluster/members/n4/demote", "", nil},
+		{"POST", "/v1/cluster/finalize", "/v1/cluster/finalize", "", nil},
 		{"POST", "/v1/cluster/transfer", "/v1/cluster/transfer", `{"to":"n2"}`, nil},
 		{"GET", "/v1/status", "/v1/status", "", nil},
 		{"GET", "/v1/activity", "/v1/activity", "", nil},

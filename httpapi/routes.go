@@ -213,6 +213,9 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/cluster/members/{id}/demote", methods: map[string]method{
 			http.MethodPost: {s.demoteMember, nil, needsAdmin},
 		}},
+		{path: "/v1/cluster/finalize", methods: map[string]method{
+			http.MethodPost: {s.finalize, nil, needsAdmin},
+		}},
 		{path: "/v1/cluster/transfer", methods: map[string]method{
 			http.MethodPost: {s.transfer, nil, needsAdmin},
 		}},

@@ -34,6 +34,9 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 	}
 	b = appendNumber(b, `"term":`, st.Term)
 	b = s.appendRecoveredFrom(b)
+	if st.HoldLevel != 0 {
+		b = appendNumber(b, `,"hold_level":`, st.HoldLevel)
+	}
 	b = appendNumber(b, `,"commit_index":`, st.CommitIndex)
 	b = appendNumber(b, `,"applied_index":`, st.AppliedIndex)
 	b = appendNumber(b, `,"revision":`, data.Revision)
@@ -184,7 +187,7 @@ func readiness(node Node, maxLag uint64) (reasons, public []string) {
 
 // closedTooEarly is why a closed node serves nobody while the cluster knows no tokens.
 const closedTooEarly = "the cluster does not support API tokens yet; a new cluster will within seconds. If a member runs an older version, " +
-	"this one was secured too early: start it without --certs until all are upgraded"
+	"this one was secured too early: start it without --certs until all are upgraded and the upgrade is finalized"
 
 // appendText appends `"name":"text"`.
 func appendText(b []byte, name, text string) []byte {

@@ -65,6 +65,10 @@ type Config struct {
 	// automatically once it has caught up.
 	Replica bool
 
+	// HoldLevel, if not 0, keeps the cluster's feature level from rising above it automatically, so that
+	// an upgrade can be rolled back. Node.FinalizeUpgrade overrides it. It never lowers the level.
+	HoldLevel uint64
+
 	// Timing sets the Raft timeouts. Default TimingLAN.
 	Timing Timing
 	// LogStore is "wal" (raft-wal) or "boltdb". It defaults to the data directory's existing store, or

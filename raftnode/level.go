@@ -24,6 +24,9 @@ import (
 // level, and stops (fsm.apply, fsm.Restore). As it then votes for nobody, a
 // majority put back would leave the cluster without a leader, but with all of its
 // data.
+//
+// A member with Config.HoldLevel reports that level instead, so a leader of any
+// version respects the hold. Only FinalizeUpgrade looks past it.
 
 const levelEvery = time.Second
 
@@ -34,7 +37,7 @@ func (n *Node) keepLevel() {
 	said := ""
 	for {
 		if lead := n.proposer.Leading(); lead != nil && n.store.Level() < n.store.KnownLevel() {
-			level, why := n.commonLevel()
+			level, why := n.commonLevel(n.ctx, false)
 			switch now := n.store.Level(); {
 			case level > now:
 				if err := n.raiseLevel(lead, level); err != nil {
@@ -57,29 +60,83 @@ func (n *Node) keepLevel() {
 }
 
 // commonLevel is the newest level that all members know, and who keeps it there;
-// 0 if somebody does not answer.
-func (n *Node) commonLevel() (level uint64, why string) {
-	ctx, cancel := context.WithTimeout(n.ctx, memberTimeout)
+// 0 if somebody does not answer. It respects holds unless ignoreHolds is set.
+func (n *Node) commonLevel(ctx context.Context, ignoreHolds bool) (level uint64, why string) {
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
-	var mu sync.Mutex
+	servers := n.configuration().Servers
+	replies := make([]*trivetpb.MemberReply, len(servers))
 	var wg sync.WaitGroup
-	level, why = n.store.KnownLevel(), ""
-	for _, s := range n.configuration().Servers {
-		id := string(s.ID)
-		wg.Go(func() {
-			r := n.askMember(ctx, id)
-			mu.Lock()
-			defer mu.Unlock()
-			switch {
-			case r == nil:
-				level, why = 0, fmt.Sprintf("member %s is not responding", id)
-			case r.Level < level:
-				level, why = r.Level, fmt.Sprintf("member %s (version %.100s) supports level %d", id, r.Version, r.Level)
-			}
-		})
+	for i, s := range servers {
+		wg.Go(func() { replies[i] = n.askMember(ctx, string(s.ID)) })
 	}
 	wg.Wait()
+	level = n.store.KnownLevel()
+	for i, r := range replies { // in a fixed order, because keepLevel logs each new reason
+		id := servers[i].ID
+		if r == nil {
+			return 0, fmt.Sprintf("member %s is not responding", id)
+		}
+		if supported := max(r.Level, r.SupportedLevel); supported < level {
+			level, why = supported, fmt.Sprintf("member %s (version %.100s) supports level %d", id, r.Version, supported)
+		}
+		if r.Level < level && !ignoreHolds {
+			level, why = r.Level, fmt.Sprintf("member %s holds level %d until trivet cluster finalize", id, r.Level)
+		}
+	}
 	return level, why
+}
+
+// automaticLevel returns the highest level that this member accepts without FinalizeUpgrade.
+func (n *Node) automaticLevel() uint64 {
+	if n.cfg.HoldLevel == 0 {
+		return n.store.KnownLevel()
+	}
+	return min(n.cfg.HoldLevel, n.store.KnownLevel())
+}
+
+// FinalizeUpgrade raises the cluster's feature level to the highest that this member supports,
+// regardless of any member's Config.HoldLevel. It is idempotent, and cannot be undone. It returns the
+// errors of AddMember; MEMBER_CONFLICT means that a member is down or runs an older version.
+func (n *Node) FinalizeUpgrade(ctx context.Context) error {
+	if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil || n.store.Level() >= n.store.KnownLevel() {
+		return err
+	}
+	if p := n.checkUpgraded(ctx); p != nil { // the leader itself may be too old to understand the request
+		return p
+	}
+	_, err := n.changeMembers(ctx, &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_FINALIZE})
+	return err
+}
+
+// checkUpgraded refuses unless all members support this member's level.
+func (n *Node) checkUpgraded(ctx context.Context) *trivetpb.Problem {
+	if level, why := n.commonLevel(ctx, true); level < n.store.KnownLevel() {
+		return conflict("cannot raise the feature level to %d: %s; upgrade, start or remove it", n.store.KnownLevel(), why)
+	}
+	return nil
+}
+
+// finalizeHere is the leader's part of FinalizeUpgrade.
+func (n *Node) finalizeHere(ctx context.Context) *trivetpb.Problem {
+	lead, level := n.proposer.Leading(), n.store.KnownLevel()
+	switch {
+	case n.store.Level() >= level:
+		return nil
+	case lead == nil:
+		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: errNotLeading.Error()}
+	}
+	if p := n.checkUpgraded(ctx); p != nil {
+		return p
+	}
+	if err := n.raiseLevel(lead, level); err != nil {
+		return &trivetpb.Problem{Code: trivetpb.Code_INTERNAL, Detail: err.Error()}
+	}
+	if n.store.Level() < level {
+		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Unknown: true, Detail: "the leader was lost while the change was in flight"}
+	}
+	n.log.Info("the upgrade was finalized", "cluster_level", level)
+	return nil
 }
 
 // raiseLevel puts the level into the log, with the settings of this leader, and

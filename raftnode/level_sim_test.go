@@ -158,3 +158,39 @@ func TestSimLevelOfAVersionWithoutLevels(t *testing.T) {
 	require.NoError(t, r.UnmarshalVT([]byte{0x12, 3, 'd', 'e', 'v'}))
 	require.Zero(t, r.Level)
 }
+
+// One member's hold keeps the level, whoever leads, until the upgrade is finalized.
+func TestSimLevelIsHeldUntilFinalized(t *testing.T) {
+	simVersions(t, 3, 3, func(s *sim, knows func(string, uint64)) {
+		versions := s.change
+		s.change = func(c *Config) {
+			if versions(c); c.ID == "n1" {
+				c.HoldLevel = store.Level
+			}
+		}
+		finalize := func(n *Node) error {
+			ctx, cancel := within(30 * time.Second)
+			defer cancel()
+			return n.FinalizeUpgrade(ctx)
+		}
+		s.leader()
+		s.converge()
+		knows("n1", next)
+		knows("n2", next)
+		s.requireLevel(store.Level)
+		require.ErrorContains(s.t, finalize(s.node("n1")), "member n3 (version")
+		knows("n3", next)
+		s.requireLevel(store.Level)
+		require.EqualValues(s.t, store.Level, s.node("n1").Status().HoldLevel)
+
+		s.crash("n3")
+		require.ErrorContains(s.t, finalize(s.node("n1")), "member n3 is not responding")
+		s.start("n3")
+		s.requireLevel(store.Level)
+		require.NoError(s.t, finalize(s.followers()[0]))
+		require.NoError(s.t, finalize(s.leader()))
+		knows("n1", next) // a restart with the hold still set
+		s.requireLevel(next)
+		require.Zero(s.t, s.node("n1").Status().HoldLevel)
+	})
+}

@@ -42,6 +42,9 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 		// A voter is added in two steps, and a refusal of the second must not deny the first.
 		return &trivetpb.MembershipReply{Problem: withOutcome(p, maybe || changed)}
 	}
+	if req.Change == trivetpb.MembershipRequest_FINALIZE {
+		return &trivetpb.MembershipReply{Problem: n.finalizeHere(ctx)}
+	}
 	if req.Change == trivetpb.MembershipRequest_TRANSFER {
 		if p := n.transferTo(ctx, req.Id); p != nil {
 			return refuse(p)

@@ -285,7 +285,7 @@ func checkMembership(req *trivetpb.MembershipRequest) *trivetpb.Problem {
 	switch {
 	case req.Change == trivetpb.MembershipRequest_UNSPECIFIED || trivetpb.MembershipRequest_Change_name[int32(req.Change)] == "":
 		return bad("this version does not support membership change type %d", req.Change)
-	case req.Change == trivetpb.MembershipRequest_TRANSFER && req.Id == "":
+	case req.Change == trivetpb.MembershipRequest_TRANSFER && req.Id == "", req.Change == trivetpb.MembershipRequest_FINALIZE:
 	case !peer.ValidID(req.Id):
 		return bad("%.100q is not a valid member ID (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", req.Id)
 	case withAddress && !raftconf.IsAddress(req.Peer):

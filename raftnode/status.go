@@ -27,6 +27,8 @@ type Status struct {
 	Failed        string // why the member took itself out of service, if it did
 	// Twins describes other running clusters with the same initial members; empty if none is known.
 	Twins string
+	// HoldLevel is Config.HoldLevel while that holds back an upgrade, and otherwise 0.
+	HoldLevel uint64
 }
 
 // Status returns this member's status without contacting its peers.
@@ -47,6 +49,9 @@ func (n *Node) Status() Status {
 	}
 	if err := n.failure(); err != nil {
 		st.Failed = err.Error()
+	}
+	if max(n.store.Level(), n.automaticLevel()) < n.store.KnownLevel() {
+		st.HoldLevel = n.cfg.HoldLevel
 	}
 	return st
 }
@@ -157,19 +162,20 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 	s := n.store.Stats()
 	r := &trivetpb.MemberReply{
-		Api:          n.cfg.AdvertiseAPI,
-		Etcd:         n.cfg.AdvertiseEtcd,
-		Version:      n.cfg.Version,
-		Term:         n.raft.CurrentTerm(),
-		LastIndex:    n.raft.LastIndex(),
-		AppliedIndex: s.Index,
-		StateHash:    s.Hash,
-		Leader:       n.leaderID(),
-		NotReady:     n.Ready(0),
-		Resigned:     n.leaving(),
-		Level:        n.store.KnownLevel(),
-		Progress:     n.progress(),
-		Resources:    n.resources(),
+		Api:            n.cfg.AdvertiseAPI,
+		Etcd:           n.cfg.AdvertiseEtcd,
+		Version:        n.cfg.Version,
+		Term:           n.raft.CurrentTerm(),
+		LastIndex:      n.raft.LastIndex(),
+		AppliedIndex:   s.Index,
+		StateHash:      s.Hash,
+		Leader:         n.leaderID(),
+		NotReady:       n.Ready(0),
+		Resigned:       n.leaving(),
+		Level:          n.automaticLevel(),
+		SupportedLevel: n.store.KnownLevel(),
+		Progress:       n.progress(),
+		Resources:      n.resources(),
 	}
 	if err := n.failure(); err != nil {
 		r.Failed = err.Error()

@@ -40,10 +40,10 @@ The exit status is 1 if the current membership does not allow the change
   trivet cluster transfer n3`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "missing subcommand: %s add, remove, promote, demote or transfer", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s add, remove, promote, demote, transfer or finalize", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newClusterAdd(), newClusterRemove(), newClusterPromote(), newClusterDemote(), newClusterTransfer())
+	cmd.AddCommand(newClusterAdd(), newClusterRemove(), newClusterPromote(), newClusterDemote(), newClusterTransfer(), newClusterFinalize())
 	return cmd
 }
 

@@ -378,6 +378,13 @@ func (s clusterStatus) print(out io.Writer) error {
 	if _, err := io.WriteString(out, s.heavyUsers()); err != nil {
 		return err
 	}
+	for _, n := range s.Nodes {
+		if n.Status != nil && n.Status.HoldLevel != 0 && n.Health == healthOK { // otherwise it may only be behind
+			if _, err := fmt.Fprintf(out, "%s: holds feature level %d until trivet cluster finalize\n", n.name(), n.Status.HoldLevel); err != nil {
+				return err
+			}
+		}
+	}
 	if several := s.several(); several != "" {
 		_, err := fmt.Fprintln(out, several)
 		return err

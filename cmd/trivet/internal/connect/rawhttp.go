@@ -129,6 +129,7 @@ type NodeStatus struct {
 	Version         string `json:"version"`
 	Failed          string `json:"failed"`
 	Twins           string `json:"twins,omitempty"`
+	HoldLevel       uint64 `json:"hold_level,omitempty"`
 	// RecoveredFrom has the earlier IDs of a cluster that was recovered (trivet recover).
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
 	// HeavyUsers is empty unless a resource is nearly exhausted.

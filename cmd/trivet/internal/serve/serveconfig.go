@@ -25,6 +25,7 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 	cfg := raftnode.Config{
 		ID:              f.id,
 		DataDir:         f.data,
+		HoldLevel:       f.holdLevel,
 		ClusterToken:    f.clusterToken,
 		Timing:          raftnode.TimingLAN,
 		LogStore:        f.logStore.Value,

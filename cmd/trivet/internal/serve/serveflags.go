@@ -37,6 +37,7 @@ type serveFlags struct {
 	directIO             bool
 	noRestartStatus      int
 	shutdownDelay        time.Duration
+	holdLevel            uint64
 	closedFlags
 	allowHost []string
 
@@ -116,6 +117,7 @@ and notifies systemd (Type=notify).`,
 	f.role = cli.ChoiceFlag(cmd, "role", "role of a joining member", "voter", "replica")
 	flags.StringVar(&f.advertiseAPI, "advertise-api", "", "API URL to advertise to clients (default: derived from --api)")
 	flags.StringVar(&f.advertisePeer, "advertise-peer", "", "HOST:PORT to advertise to other members (default: --peer)")
+	flags.Uint64Var(&f.holdLevel, "hold-level", 0, "highest feature level to enable before trivet cluster finalize, so that an upgrade can be rolled back (default: no hold)")
 	f.timing = cli.ChoiceFlag(cmd, "timing", "timeout profile for the network between members", "lan", "wan")
 	f.logStore = cli.ChoiceFlag(cmd, "log-store", "log storage engine (default: the existing one, or wal)", raftnode.LogStoreWAL, raftnode.LogStoreBoltDB)
 	f.logStore.Value = "" // use the kind that the directory has

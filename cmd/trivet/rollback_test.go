@@ -1,0 +1,176 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/store"
+)
+
+// TestRollbackOfAHeldUpgrade follows docs/upgrade.md under load. While the level is held, the new
+// binary writes every kind of file, and the old one must then accept them all.
+func TestRollbackOfAHeldUpgrade(t *testing.T) {
+	released, current := os.Getenv("BINARY_OLD"), os.Getenv("BINARY_NEW")
+	if released == "" || current == "" {
+		t.Skip("needs BINARY_OLD and BINARY_NEW; run make compat")
+	}
+	for _, logStore := range []string{"wal", "boltdb"} {
+		t.Run(logStore, func(t *testing.T) { testRollback(t, released, current, logStore) })
+	}
+}
+
+func testRollback(t *testing.T, released, current, logStore string) {
+	c := &upgradeCluster{benchCluster: newBenchCluster(t, "--log-store", logStore, "--snapshot-bytes", "128KiB"), t: t}
+	admin, roots := c.makeCerts(t)
+	token, err := connect.ReadTokenFile(filepath.Join(admin, "token"))
+	require.NoError(t, err)
+	t.Setenv("TRIVET_CERTS", admin)
+	t.Setenv("TRIVET_TIMEOUT", deadline.String())
+	c.certs, c.caller = filepath.Dir(admin), &http.Client{Transport: &withToken{&http.Transport{TLSClientConfig: roots}, token}}
+	c.program = released
+	c.startAll()
+	cfg := client.Config{Endpoints: c.urls(), TLS: roots, Token: token}
+	c.load = startRollingLoad(t, cfg)
+	c.load.enough(t, 500)
+	level := c.metric(0, "trivet_state_level")
+	c.archive()
+
+	t.Setenv("TRIVET_HOLD_LEVEL", level)
+	t.Setenv("TRIVET_ALLOW_HOST", "balancer.test") // makes each member issue a certificate
+	c.switchTo(current)
+	c.cli("token", "create", "held", "--read", "held/")
+	c.cli("put", "held/key", "value", "--ttl", "1h")
+	c.cli("pool", "create", "held")
+	lock, err := c.load.clients[0].Lock(t.Context(), "held")
+	require.NoError(t, err)
+	c.replace(2)
+	c.awaitSnapshots()
+	c.archive()
+	c.cli("snapshot", "save", "held.snapshot")
+	c.requireLevel(level)
+
+	// One member crashes, so that the release also replays a log that was not closed.
+	c.kill(0)
+	c.program = released
+	c.start(0)
+	c.await(0)
+	c.switchTo(released)
+	c.requireLevel(level)
+	require.Equal(t, "value", c.cli("get", "held/key"))
+	require.Contains(t, c.cli("token", "list"), "held")
+	require.NoError(t, lock.Unlock(t.Context()))
+	c.archive()
+	c.cli("backup", "verify", "--all", "--from", "archive")
+	c.load.stop(t)
+	c.load.verify(t, c.benchCluster, cfg)
+	c.cli("snapshot", "restore", "held.snapshot", "--yes")
+
+	// What the new binary recorded before the rollback must not stop a second upgrade.
+	c.load = startRollingLoad(t, cfg)
+	c.switchTo(current)
+	c.requireLevel(level)
+	c.cli("cluster", "finalize")
+	c.load.enough(t, 500)
+	c.load.stop(t)
+	c.load.verify(t, c.benchCluster, cfg)
+	c.requireLevel(strconv.Itoa(store.Level))
+}
+
+// upgradeCluster is a secured cluster under load. Its commands use the members' current binary.
+type upgradeCluster struct {
+	*benchCluster
+	t    *testing.T
+	load *rollingLoad
+}
+
+func (c *upgradeCluster) try(args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := exec.CommandContext(c.t.Context(), c.program, args...)
+	cmd.Dir, cmd.Stderr = c.dir, &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%v: %w: %s", cmd, err, &stderr)
+	}
+	return string(out), nil
+}
+
+func (c *upgradeCluster) cli(args ...string) string {
+	c.t.Helper()
+	out, err := c.try(args...)
+	require.NoError(c.t, err)
+	return out
+}
+
+func (c *upgradeCluster) switchTo(program string) {
+	c.program = program
+	c.restartEach(c.t, c.load, "leader-first", func(int, []int) {})
+}
+
+func (c *upgradeCluster) kill(i int) {
+	c.nodes[i].signal(syscall.SIGKILL)
+	_, err := c.nodes[i].ended()
+	require.NoError(c.t, err)
+}
+
+func (c *upgradeCluster) requireLevel(level string) {
+	c.t.Helper()
+	for i := range c.nodes {
+		require.Equal(c.t, level, c.metric(i, "trivet_state_level"), "n%d", i+1)
+	}
+}
+
+// replace gives a member a new data directory and new certificates.
+func (c *upgradeCluster) replace(i int) {
+	id := fmt.Sprint("n", i+1)
+	c.kill(i)
+	require.NoError(c.t, os.RemoveAll(c.data(i)))
+	require.NoError(c.t, os.RemoveAll(filepath.Join(c.certs, id)))
+	require.NoError(c.t, os.WriteFile(filepath.Join(c.dir, "join.token"), []byte(c.cli("cluster", "replace", id)), 0o600))
+	args := c.args
+	c.args = append([]string{"--join", strings.Join(c.urls(i), ","), "--join-token-file", "join.token"}, args...)
+	c.start(i)
+	c.args = args
+	c.await(i)
+	require.NoError(c.t, poll(func() bool { return c.metric(i, "trivet_raft_voters") == "3" }))
+}
+
+// awaitSnapshots waits until every member has written another snapshot.
+func (c *upgradeCluster) awaitSnapshots() {
+	list := func(i int) string {
+		complete, err := filepath.Glob(filepath.Join(c.data(i), "snapshots", "*[0-9]"))
+		require.NoError(c.t, err)
+		return fmt.Sprint(complete)
+	}
+	for i, before := range []string{list(0), list(1), list(2)} {
+		require.NoError(c.t, poll(func() bool { return list(i) != before }))
+	}
+}
+
+// archive continues the backup archive until it covers a new write.
+func (c *upgradeCluster) archive() {
+	archiver := startProgram(c.t, c.program, c.dir, os.Environ(), "backup", "run", "--to", "archive", "--every", "1s")
+	defer func() {
+		archiver.signal(syscall.SIGTERM)
+		archiver.ended()
+	}()
+	marker := fmt.Sprint("archived after ", c.load.acked.Load(), " requests")
+	c.cli("put", "archived", marker)
+	var failure error
+	err := poll(func() bool {
+		_, failure = c.try("restore", "--from", "archive", "-o", "latest.snapshot")
+		state, _ := os.ReadFile(filepath.Join(c.dir, "latest.snapshot"))
+		return strings.Contains(string(state), marker)
+	})
+	require.NoError(c.t, err, "%v\n%s", failure, archiver.output())
+}
