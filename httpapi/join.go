@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/raftnode"
 	"trivet/trivetpb"
 )
 
@@ -90,6 +91,9 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	if _, p := c.readForm(joinBytes, joinForm(&r)); p != nil {
 		return p
 	}
+	if err := raftnode.CheckID(r.ID); err != nil {
+		return badRequest("%v", err)
+	}
 	// A certificate for the id of another member would be a way to pass for it.
 	cluster, err := s.node.Cluster(c.begin())
 	if err != nil {
@@ -100,15 +104,16 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 			return &trivetpb.Problem{Code: trivetpb.Code_MEMBER_CONFLICT, Detail: "there is a member " + r.ID + " already: choose another id, or remove it first with trivet cluster remove"}
 		}
 	}
-	if p := c.useJoinToken(r.ID); p != nil {
-		return p
-	}
 	admission, err := s.cfg.Authority.Admit(r)
 	switch {
 	case errors.Is(err, ErrNoAuthority):
 		return &trivetpb.Problem{Code: trivetpb.Code_WRONG_MEMBER, Detail: "this member does not have the key of the cluster's CA: join through a voter whose --certs directory has ca.key"}
 	case err != nil:
 		return badRequest("%v", err)
+	}
+	// Last, so that a refused request leaves the token unused.
+	if p := c.useJoinToken(r.ID); p != nil {
+		return p
 	}
 	b := appendText([]byte{'{'}, "id", r.ID)
 	for _, f := range []struct {

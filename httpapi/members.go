@@ -22,6 +22,11 @@ type Membership interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 }
 
+// memberChecker is a Node that can refuse a new member before its join token is used up.
+type memberChecker interface {
+	CheckNewMember(context.Context, raftnode.NewMember) error
+}
+
 // membersPrefix comes before a member's id in a path.
 const membersPrefix = "/v1/cluster/members/"
 
@@ -86,6 +91,11 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	v, p := c.readMember(strictjson.Fields(memberID, memberPeer, memberRole, memberIncarnation), strictjson.Fields(memberID, memberPeer))
 	if p != nil {
 		return p
+	}
+	if node, ok := s.node.(memberChecker); ok && c.caller != nil && c.caller.Join {
+		if err := node.CheckNewMember(c.begin(), v.NewMember); err != nil {
+			return s.problemOf(err, false)
+		}
 	}
 	if p := c.useJoinToken(v.ID); p != nil {
 		return p

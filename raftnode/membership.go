@@ -71,13 +71,48 @@ type ConfiguredMember struct {
 // NO_LEADER, TIMEOUT or DRAINING if it did not complete. Unknown is set if it may have been or may
 // still be applied.
 func (n *Node) AddMember(ctx context.Context, m NewMember) (MemberChange, error) {
+	req, err := m.request()
+	if err != nil {
+		return MemberChange{}, err
+	}
+	return n.changeMembers(ctx, req)
+}
+
+// CheckNewMember returns the error with which AddMember would refuse m now. It changes nothing.
+func (n *Node) CheckNewMember(ctx context.Context, m NewMember) error {
+	req, err := m.request()
+	if err != nil {
+		return err
+	}
+	if p := checkMembership(req); p != nil {
+		return p
+	}
+	if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil {
+		return err
+	}
+	conf, _, _ := n.confs.Now()
+	if _, p := n.decide(req, conf); p != nil {
+		return p
+	}
+	return nil
+}
+
+func (m NewMember) request() (*trivetpb.MembershipRequest, error) {
 	key, err := hex.DecodeString(m.Key)
 	if err != nil {
-		return MemberChange{}, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: fmt.Sprintf("the key %.100q of member %s is not hexadecimal", m.Key, m.ID)}
+		return nil, &trivetpb.Problem{Code: trivetpb.Code_BAD_REQUEST, Detail: fmt.Sprintf("the key %.100q of member %s is not hexadecimal", m.Key, m.ID)}
 	}
-	return n.changeMembers(ctx, &trivetpb.MembershipRequest{
+	return &trivetpb.MembershipRequest{
 		Change: trivetpb.MembershipRequest_ADD, Id: m.ID, Peer: m.Peer, Voter: !m.Replica, Incarnation: m.Incarnation, Key: key,
-	})
+	}, nil
+}
+
+// CheckID returns an error if id is not a valid Config.ID.
+func CheckID(id string) error {
+	if !peer.ValidID(id) {
+		return fmt.Errorf("%.100q is not a valid member ID (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", id)
+	}
+	return nil
 }
 
 // RemoveMember removes any member, including this one; a leader first transfers leadership. The
@@ -287,7 +322,7 @@ func checkMembership(req *trivetpb.MembershipRequest) *trivetpb.Problem {
 		return bad("this version does not support membership change type %d", req.Change)
 	case req.Change == trivetpb.MembershipRequest_TRANSFER && req.Id == "", req.Change == trivetpb.MembershipRequest_FINALIZE:
 	case !peer.ValidID(req.Id):
-		return bad("%.100q is not a valid member ID (1 to 64 of a-z, A-Z, 0-9, '.', '-', '_')", req.Id)
+		return bad("%v", CheckID(req.Id))
 	case withAddress && !raftconf.IsAddress(req.Peer):
 		return bad("peer %.100q is not HOST:PORT", req.Peer)
 	case req.Incarnation != "" && !raftconf.IsFolderName(req.Incarnation):

@@ -48,7 +48,7 @@ var pages = []page{
 	{file: "docs/operations.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":                        {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"trivet token join > t ":                      {after: "trivet status | grep 'n4 *follower *ok'"},
-		"trivet cluster remove":                       {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
+		"trivet cluster replace":                      {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
 		"trivet token join > t\ntrivet serve --id r1": {after: "trivet status | grep 'r1 *replica *ok'"},
 	}},
 	{file: "docs/recovery.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=http://10.0.0.3:7071`, scenes: map[string]scene{

@@ -35,34 +35,44 @@ succeed if the change has already been made, and are safe to retry.
 
 The exit status is 1 if the current membership does not allow the change
 (member_conflict).`,
-		Example: `  trivet cluster add r1 10.0.0.9:7171 --role replica
+		Example: `  trivet cluster list
+  trivet cluster add r1 10.0.0.9:7171 --role replica
   trivet cluster remove n2
   trivet cluster transfer n3`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "missing subcommand: %s add, remove, promote, demote, transfer or finalize", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s list, add, remove, replace, promote, demote, transfer or finalize", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newClusterAdd(), newClusterRemove(), newClusterPromote(), newClusterDemote(), newClusterTransfer(), newClusterFinalize())
+	cmd.AddCommand(newClusterList(), newClusterAdd(), newClusterRemove(), newClusterReplace(), newClusterPromote(), newClusterDemote(), newClusterTransfer(), newClusterFinalize())
 	return cmd
 }
 
-// changeCluster makes a change and prints the response: as JSON with --json, otherwise as text writes
-// it.
-func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, answer any, text func(out io.Writer) error) error {
+// sendChange sends an idempotent request, decodes the response into answer, and returns its body.
+func sendChange(f *connect.Flags, r client.JSONRequest, answer any) ([]byte, error) {
 	r.Idempotent = true
 	b, err := f.Send(r)
 	if refused := (*client.Error)(nil); errors.As(err, &refused) && refused.Outcome == client.NotApplied {
 		switch refused.Code {
 		case memberConflict, noSuchMember:
-			return &cli.ExitError{Status: cli.ExitNo, Err: err}
+			return nil, &cli.ExitError{Status: cli.ExitNo, Err: err}
 		}
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := json.Unmarshal(b, answer); err != nil {
-		return cli.Failf(cli.ExitUnknown, "bad_response: not a Trivet response")
+		return nil, cli.Failf(cli.ExitUnknown, "bad_response: not a Trivet response")
+	}
+	return b, nil
+}
+
+// changeCluster makes a change and prints the response: as JSON with --json, otherwise as text writes
+// it.
+func changeCluster(cmd *cobra.Command, f *connect.Flags, r client.JSONRequest, answer any, text func(out io.Writer) error) error {
+	b, err := sendChange(f, r, answer)
+	if err != nil {
+		return err
 	}
 	if !f.JSON {
 		return cli.AfterWrite(text(cmd.OutOrStdout()))

@@ -208,6 +208,11 @@ func askAll(ctx context.Context, c *connect.RawClient, endpoints []string) []nod
 	return rows
 }
 
+// memberList is the response to GET /v1/cluster.
+type memberList struct {
+	Members []member `json:"members"`
+}
+
 // member is a member in the response to GET /v1/cluster.
 type member struct {
 	ID      string `json:"id"`
@@ -215,6 +220,9 @@ type member struct {
 	Peer    string `json:"peer"`
 	Role    string `json:"role"` // voter or replica
 	Version string `json:"version"`
+	Leader  bool   `json:"leader"`
+	Healthy bool   `json:"healthy"`
+	Reason  string `json:"reason"`
 
 	Resources struct {
 		MemoryLimit uint64 `json:"memory_limit_bytes"`
@@ -230,9 +238,7 @@ func askMembers(ctx context.Context, c *connect.RawClient, nodes []nodeRow) []me
 	var all []member
 	complete := map[string]bool{} // by cluster
 	for _, n := range nodes {
-		var cluster struct {
-			Members []member `json:"members"`
-		}
+		var cluster memberList
 		if n.Status == nil || complete[n.cluster()] || c.GetJSON(ctx, n.Endpoint+"/v1/cluster", &cluster, 200) != nil {
 			continue
 		}

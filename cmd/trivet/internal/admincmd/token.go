@@ -242,14 +242,19 @@ the cluster, obtain certificates and join.`,
 		if f.CA == "" {
 			return cli.Failf(cli.ExitUsage, "--certs or --ca is missing: a join token identifies the cluster by its CA")
 		}
-		var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which is the one with the response
-		f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
-			answered.Store(&state)
-			return nil
-		}
-		return createToken(cmd, f, t, func(secret string) (string, error) { return JoinTokenFor(answered.Load(), secret, cmd.ErrOrStderr()) })
+		return printJoinToken(cmd, f, t)
 	})
 	return cmd
+}
+
+// printJoinToken creates and prints a join token. f must be checked and have a CA.
+func printJoinToken(cmd *cobra.Command, f *connect.Flags, t newTokenJSON) error {
+	var answered atomic.Pointer[tls.ConnectionState] // of the last connection, which is the one with the response
+	f.TLS.VerifyConnection = func(state tls.ConnectionState) error {
+		answered.Store(&state)
+		return nil
+	}
+	return createToken(cmd, f, t, func(secret string) (string, error) { return JoinTokenFor(answered.Load(), secret, cmd.ErrOrStderr()) })
 }
 
 // JoinTokenFor returns a join token that pins the trust anchor of a connection. It writes a note if

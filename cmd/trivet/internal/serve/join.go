@@ -166,7 +166,7 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 	told("the data directory of member " + id + " is lost; removing and re-adding the member")
 	_, err := sendToAny(ctx, endpoints, access, client.JSONRequest{Method: http.MethodDelete, Path: "/v1/cluster/members/" + id, Idempotent: true}, told)
 	if err != nil {
-		return fmt.Errorf("member %s has an empty data directory: an admin must remove it (trivet cluster remove %s) and issue a new join token: %w", id, id, err)
+		return fmt.Errorf("member %s has an empty data directory: an admin must run trivet cluster replace %s, which prints a join token: %w", id, id, err)
 	}
 	return nil
 }

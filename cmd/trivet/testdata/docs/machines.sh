@@ -20,9 +20,6 @@ trivet() {
   esac
 }
 
-# rm of a folder on a machine: lose has done that.
-rm() { [ "$2" = /etc/trivet/certs ] || command rm "$@"; }
-
 systemctl() {
   case $1 in
     restart)
