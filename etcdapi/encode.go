@@ -155,6 +155,13 @@ func appendPut(b []byte, i *store.Item) []byte {
 	return appendItem(protoout.Len(b, eventItem, size), i)
 }
 
+// appendDelete appends a delete event for the item.
+func appendDelete(b []byte, i *store.Item) []byte {
+	size := sizeItem(i)
+	b = protoout.Len(b, watchEvents, protoout.SizeUint(eventDelete)+protoout.SizeLen(size))
+	return appendItem(protoout.Len(protoout.Uint(b, eventType, eventDelete), eventItem, size), i)
+}
+
 func sizeItem(i *store.Item) int {
 	size := protoout.SizeContent(len(i.Key)) + protoout.SizeContent(len(i.Value))
 	for _, n := range [...]uint64{i.CreateRevision, i.ModRevision, i.Version, i.Lease} {

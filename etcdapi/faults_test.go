@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -162,5 +163,32 @@ func TestNegativeLeaseIDsCompareEqual(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, want, resp.Succeeded)
 		}
+	})
+}
+
+func TestWatchFromTheCompactRevisionDropsNoDelete(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		v.member.commits.Store(true)
+		kv := pb.NewKVClient(v.conn)
+		deleteAndWatch := func(others int) (int64, *pb.WatchResponse) {
+			v.put(t, "k")
+			for i := range others {
+				v.put(t, strings.Repeat("k", 4000+i))
+			}
+			deleted, err := kv.DeleteRange(v.ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+			require.NoError(t, err)
+			_, err = kv.Compact(v.ctx, &pb.CompactionRequest{Revision: deleted.Header.Revision})
+			require.NoError(t, err)
+			v.put(t, "k")
+			watch := v.watch(v.ctx, t, "k", deleted.Header.Revision)
+			require.True(t, next(t, watch).Created)
+			return deleted.Header.Revision, next(t, watch)
+		}
+		revision, got := deleteAndWatch(1)
+		require.Len(t, got.Events, 1)
+		require.Equal(t, clientv3.EventTypeDelete, got.Events[0].Type)
+		require.Equal(t, revision, got.Events[0].Kv.ModRevision)
+		revision, got = deleteAndWatch(5)
+		require.Equal(t, revision+1, got.CompactRevision, "there are too many deletes to keep")
 	})
 }

@@ -63,7 +63,7 @@ func newWatcher(ws *watchStream, id int64, r *pb.WatchCreateRequest) *watcher {
 		}
 	}
 	if p := problemIn(err); p != nil && p.Code == trivetpb.Code_COMPACTED && start == p.CompactRevision {
-		// etcd allows a watch to start at the compacted revision, and sends the puts that survive from it.
+		// etcd allows a watch to start at the compacted revision.
 		w.compacted = start
 		follow, err = data.Watch(w.keys, start+1)
 	}
@@ -242,23 +242,29 @@ func (w *watcher) take(through uint64, events *parts) (t taken, _ error) {
 	return t, nil
 }
 
-// takeCompacted replaces take for a watch that starts at the compacted revision. It appends the puts made at that
-// revision.
+// takeCompacted replaces take for a watch that starts at the compacted revision. It appends the puts of that
+// revision and then its deletes, or cancels the watch if those are unknown.
 func (w *watcher) takeCompacted(events *parts) taken {
 	t := taken{last: w.compacted, more: true}
 	w.compacted = 0
-	if w.noPut {
-		return t
-	}
 	v, err := w.stream.srv.node.Store().View(t.last)
 	if t.err = err; err != nil {
 		return t
 	}
 	defer v.Close()
+	deleted, known := v.CompactDeletes()
+	if !known && !w.noDel { // clients restart from the revision in the error
+		return taken{err: &trivetpb.Problem{Code: trivetpb.Code_COMPACTED, CompactRevision: t.last + 1}}
+	}
 	var standing []byte
 	for item := range v.Range(w.keys, store.RangeOptions{}) {
-		if item.ModRevision == t.last {
+		if item.ModRevision == t.last && !w.noPut {
 			standing = appendPut(standing, &item)
+		}
+	}
+	for _, key := range deleted {
+		if !w.noDel && bytes.Compare(key, w.keys.Start) >= 0 && (len(w.keys.End) == 0 || bytes.Compare(key, w.keys.End) < 0) {
+			standing = appendDelete(standing, &store.Item{Key: string(key), ModRevision: t.last})
 		}
 	}
 	if len(standing) > 0 {

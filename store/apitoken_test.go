@@ -402,22 +402,30 @@ func TestTokensByTheirOrder(t *testing.T) {
 	})
 }
 
-func TestCertificateBindings(t *testing.T) {
-	bind := func(name, identity string) *trivetpb.Command {
-		c := createToken(name, 1, mayWrite(""))
-		c.GetTokenCreate().Token.Certificate, c.GetTokenCreate().Token.Hash = identity, access.IdentityHash(identity)
-		return c
-	}
-	s := withTokens(t)
-	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bind("web", "CN=web"))
-	level, _ := LevelOf(bind("web", "CN=web"))
-	apply(t, s, levelEntry(level))
-	id := fine(t, s, 0, bind("web", "CN=web"), bind("web", "CN=web")).GetToken().Token.Id
-	refused(t, s, 0, trivetpb.Code_PRECONDITION_FAILED, bind("other", "CN=web"))
+func bindToken(name, identity string) *trivetpb.Command {
+	c := createToken(name, 1, mayWrite(""))
+	c.GetTokenCreate().Token.Certificate, c.GetTokenCreate().Token.Hash = identity, access.IdentityHash(identity)
+	return c
+}
 
-	withSecret := bind("db", "CN=db")
+func withBinding(t testing.TB) *Store {
+	s := New()
+	apply(t, s, levelEntry(levelCertificates))
+	fine(t, s, 0, bindToken("web", "CN=web"))
+	return s
+}
+
+func TestCertificateBindings(t *testing.T) {
+	s := withTokens(t)
+	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bindToken("web", "CN=web"))
+	level, _ := LevelOf(bindToken("web", "CN=web"))
+	apply(t, s, levelEntry(level))
+	id := fine(t, s, 0, bindToken("web", "CN=web"), bindToken("web", "CN=web")).GetToken().Token.Id
+	refused(t, s, 0, trivetpb.Code_PRECONDITION_FAILED, bindToken("other", "CN=web"))
+
+	withSecret := bindToken("db", "CN=db")
 	withSecret.GetTokenCreate().Token.Hash = tokenHash(1)
-	for _, c := range []*trivetpb.Command{withSecret, bind("db", "db"), bind("db", "CN="), bind("db", "O=db"), bind("db", "CN=\n")} {
+	for _, c := range []*trivetpb.Command{withSecret, bindToken("db", "db"), bindToken("db", "CN="), bindToken("db", "O=db"), bindToken("db", "CN=\n")} {
 		refused(t, s, 0, trivetpb.Code_BAD_REQUEST, c)
 	}
 	require.Equal(t, "CN=web", restored(t, s).APITokens().Find(id).Certificate)

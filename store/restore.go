@@ -113,7 +113,7 @@ func readState(r io.Reader, level uint64) (*state, error) {
 	st.table.Fill(st.tree)
 	st.history.fill(st.tree, in.order)
 	runtime.KeepAlive(older)
-	st.history.runs = in.runs
+	st.history.runs, st.history.deletes = in.runs, compactDeletesOf(in.header)
 	st.totals.keys, st.totals.bytes, st.totals.sum = in.totals.keys, in.totals.bytes, in.totals.sum
 	st.index, st.revision = in.header.Index, in.header.Revision
 	st.compactRevision, st.settings = in.header.CompactRevision, in.settings
@@ -303,7 +303,7 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("format %d and level %d", in.format, s.Level)
 	case invalidClusterID(h.Cluster), len(h.Ancestors) > maxAncestors, slices.ContainsFunc(h.Ancestors, invalidClusterID):
 		return corruptf("the header has an invalid lineage")
-	case h.HadTokens && s.Level < LevelTokens:
+	case (len(h.CompactDeletes) > 0 || h.CompactDeletesUnknown) && s.Level < levelCompactDeletes, h.HadTokens && s.Level < LevelTokens:
 		return corruptf("the header has what level %d has not", s.Level)
 	case s.Level > in.level:
 		return fmt.Errorf("%w: its state is of level %d, and this version of Trivet knows up to %d: a newer one wrote it",

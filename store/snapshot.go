@@ -147,6 +147,7 @@ func (v *View) writeAround(out *recordWriter, versions func()) error {
 }
 
 func (v *View) snapshotHeader() *trivetpb.SnapshotHeader {
+	deletes, known := v.CompactDeletes()
 	return &trivetpb.SnapshotHeader{
 		Index:           v.stats.Index,
 		Revision:        v.stats.Revision,
@@ -166,6 +167,9 @@ func (v *View) snapshotHeader() *trivetpb.SnapshotHeader {
 		HadTokens: v.rest.hadAPITokens,
 		Cluster:   v.rest.lineage.Cluster,
 		Ancestors: v.rest.lineage.Ancestors,
+
+		CompactDeletes:        deletes,
+		CompactDeletesUnknown: !known && v.stats.Settings.Level >= levelCompactDeletes,
 	}
 }
 

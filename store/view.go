@@ -40,6 +40,7 @@ type frozenRest struct {
 	hash                    uint64
 	seed, nextID, nextToken uint64
 	lineage                 *Lineage
+	deletes                 compactDeletes
 	leases                  *btree.Map[uint64, lease]
 	locks                   *btree.Map[string, lock]
 	waiters                 *btree.Map[uint64, waiter]
@@ -118,6 +119,7 @@ func (st *state) view(revision uint64) (*View, error) {
 			nextID:    st.nextID,
 			nextToken: st.nextToken,
 			lineage:   st.lineage,
+			deletes:   st.history.deletes,
 			leases:    st.leases.frozen,
 			locks:     st.locks.frozen,
 			waiters:   st.waiters.frozen,
