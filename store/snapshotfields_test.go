@@ -52,7 +52,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"pins":             "open Views, no state",
 			"watches":          "who watches, no state",
 		}},
-		{reflect.TypeFor[history](), "runs", map[string]string{
+		{reflect.TypeFor[history](), "runs deletes", map[string]string{
 			"changes": "versions after the compact revision, by revision and sub",
 			"done":    "0: nothing waits to be cut",
 			"swept":   "0, as done",
@@ -123,7 +123,8 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// The other direction: the sample has each field of each record, unless the field belongs to
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
-	for _, s := range []*Store{fullStore(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), recoveredStore(t)} {
+	for _, s := range []*Store{fullStore(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), recoveredStore(t),
+		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -73,7 +74,7 @@ var limitDifferences = []Difference{
 var keyDifferences = []Difference{
 	{
 		Etcd:   "History is retained until it is compacted",
-		Trivet: "It is also compacted automatically, after 5 minutes (`--history`), 100,000 revisions or 512 MiB",
+		Trivet: "It is also compacted by age (`--history`), `--history-revisions` and `--history-bytes`. With `--auto-compact=false`, only the byte limit applies",
 		Why:    "Memory use is bounded",
 	},
 	{
@@ -108,6 +109,21 @@ var keyDifferences = []Difference{
 		Why:    "Consecutive writes need no separate commit messages",
 	},
 	{
+		Etcd:   "Lease IDs are ordered as signed numbers in comparisons",
+		Trivet: "For `<` and `>`, a key's negative lease ID is greater than any operand. Equality works as in etcd",
+		Why:    "IDs are stored unsigned",
+	},
+	{
+		Etcd:   "Repeating `Lock`, or `Campaign` with the same value, writes nothing",
+		Trivet: "It rewrites the caller's key, which keeps its place in the queue",
+		Why:    "The cleanup of an abandoned call must not release a lock that its retry acquired",
+		shown: []step{
+			one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 5, TTL: 100}),
+			one("Lock/Lock", &v3lockpb.LockRequest{Name: []byte("l"), Lease: 5}), one("Lock/Lock", &v3lockpb.LockRequest{Name: []byte("l"), Lease: 5}),
+		},
+		says: "l/5",
+	},
+	{
 		Etcd:   "A leader change resets every TTL",
 		Trivet: "TTLs are not reset",
 		Why:    "Leases expire by the [replicated clock](design/time.md)",
@@ -121,6 +137,11 @@ var watchDifferences = []Difference{
 		Why:    "Kubernetes configures this interval",
 	},
 	{
+		Etcd:   "Only watches with `progress_notify` get unrequested progress notifications",
+		Trivet: "Every watch gets one when its member shuts down",
+		Why:    "A quiet watch would otherwise resume from a compacted revision",
+	},
+	{
 		Etcd:   "A progress request gets a response if all watches on the stream are up to date",
 		Trivet: "It is ignored for a second after a watch is canceled with a reason, such as a revoked token. Retry it",
 		Why:    "etcd's Go client panics if the response closely follows the cancellation",
@@ -131,20 +152,19 @@ var watchDifferences = []Difference{
 		Why:    "Unread watches must not exhaust memory",
 	},
 	{
+		Etcd:   "The JSON gateway also streams over WebSocket",
+		Trivet: "Use a streaming `POST /v3/watch`",
+		Why:    "The port does not serve browsers",
+	},
+	{
 		Etcd:   "A response with past events has the current revision in its header",
 		Trivet: "It has the revision of its last event",
 		Why:    "A client that resumes from it misses nothing",
 	},
 	{
 		Etcd:   "A watch from the compaction revision includes all events of that revision",
-		Trivet: "It omits that revision's deletions",
-		Why:    "Compaction discards deleted keys entirely",
-		shown: []step{
-			put("a", "1"), one("KV/DeleteRange", &pb.DeleteRangeRequest{Key: []byte("a")}), put("b", "1"), // 4
-			one("KV/Compact", &pb.CompactionRequest{Revision: 3}),
-			create(0, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: 3}), events{},
-		},
-		says: "b",
+		Trivet: "It does too, with deletes last. If the deleted keys exceed 16 KiB, or were compacted below feature level 7, it fails as compacted at the next revision",
+		Why:    "Compaction frees deleted keys",
 	},
 }
 
@@ -165,6 +185,11 @@ var operationDifferences = []Difference{
 		Trivet: "Use `trivet serve --join` and `trivet cluster`",
 		Why:    "A new member starts first and then joins automatically",
 		shown:  []step{one("Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1})}, says: "trivet cluster remove",
+	},
+	{
+		Etcd:   "Responses to gzip requests are compressed",
+		Trivet: "Streams and responses over 32 KiB are not",
+		Why:    "The memory of compressed responses cannot be tracked",
 	},
 	{
 		Etcd:   "Idle connections stay open",

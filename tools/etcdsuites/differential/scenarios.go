@@ -97,11 +97,15 @@ var scenarios = map[string][]step{
 		create(1, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: 4, PrevKv: true}),
 		events{},
 	},
+	"a watch from a compacted delete": {
+		put("a", "1"), one("KV/DeleteRange", &pb.DeleteRangeRequest{Key: []byte("a")}), put("b", "1"), // 4
+		one("KV/Compact", &pb.CompactionRequest{Revision: 3}),
+		create(0, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: 3}), events{},
+	},
 	"locks": {
 		one("Lease/LeaseGrant", &pb.LeaseGrantRequest{ID: 5, TTL: 100}),
 		one("Lock/Lock", &v3lockpb.LockRequest{Name: []byte("l"), Lease: 5}),
 		one("KV/Range", all),
-		one("Lock/Lock", &v3lockpb.LockRequest{Name: []byte("l"), Lease: 5}), // its holder
 		one("Lock/Unlock", &v3lockpb.UnlockRequest{Key: []byte("l/5")}),
 		one("Lock/Unlock", &v3lockpb.UnlockRequest{Key: []byte("l/5")}),
 		one("KV/Range", all),
