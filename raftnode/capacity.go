@@ -43,6 +43,9 @@ const (
 	minLimitBytes = 1 << 20
 )
 
+// Upgraded reports whether the data directory was created by a release with fixed limits.
+func (n *Node) Upgraded() bool { return !n.storage.sized }
+
 // voterResources is a voter's report. Resources is nil if it did not respond.
 type voterResources struct {
 	id string

@@ -62,6 +62,8 @@ type identity struct {
 	ID      string `json:"id"`
 	// Origin is what Cluster was in the state "new" (clusterid.go).
 	Origin string `json:"origin,omitempty"`
+	// Sized is set in directories created by a release whose limits follow the machine (Node.Upgraded).
+	Sized bool `json:"sized,omitempty"`
 	// RecoveredFrom are the clusters that this one is what was left of (Recover), the last
 	// one last. Members that join have it from those that let them in.
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
@@ -241,7 +243,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	if unclaimed && len(others) > 0 {
 		return nil, false, fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, others[0])
 	}
-	made := identity{Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
+	made := identity{Sized: true, Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
 	if id != nil {
 		made.Incarnation = id.Incarnation
 	}

@@ -28,6 +28,8 @@ type storage struct {
 	where         string // of stable
 	snapshots     raft.SnapshotStore
 	snapWhere     string
+	// sized is that of member.json.
+	sized bool
 	// fresh is set if the stores were just made.
 	fresh bool
 	close func()
@@ -132,6 +134,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 	s = &storage{
 		cluster:       id.Cluster,
 		origin:        id.Origin,
+		sized:         id.Sized,
 		recoveredFrom: id.RecoveredFrom,
 
 		fresh:       fresh,

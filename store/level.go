@@ -42,7 +42,9 @@ import (
 //	   the caller chooses, and puts that keep the value or the lease
 //	7  the lineage of the state, and revision jumps (lineage.go); bounded counters, touch,
 //	   patches (patch.go), queues (queue.go) and indexes (index.go); TTLs count toward the
-//	   quota instead of MaxLeases (quota.go); undrain and holds (poolholds.go)
+//	   quota instead of MaxLeases (quota.go); undrain and holds (poolholds.go); limits that follow
+//	   the voters (capacity.go); resources shared among token names (shares.go); tokens bound to
+//	   certificates; the deletes of the compact revision
 
 // Level is the highest feature level that this version supports.
 const Level = 7

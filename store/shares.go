@@ -43,7 +43,7 @@ func (st *state) limit(r resource) int64 {
 	full := st.fullLimit(r)
 	switch r {
 	case sharedAnswerBytes:
-		return int64(max(st.scaled(uint64(full)), MaxSessionAnswerBytes))
+		return int64(max(st.scaled(uint64(full)), MaxSessionAnswerBytes*3/2)) // one full session must not block its name
 	case sharedKeyedBytes, sharedLeases:
 		return int64(st.scaled(uint64(full)))
 	}

@@ -73,6 +73,9 @@ func Scale(full, memory uint64) uint64 {
 	return max(full/16, full*(memory>>20)/(fullMemory>>20))
 }
 
+// Connections returns how many connections, and how many requests and streams, a port may serve.
+func Connections(memory uint64) uint64 { return memory / (256 << 10) }
+
 // Least returns the smaller of two limits, where 0 means none.
 func Least(a, b uint64) uint64 {
 	if a == 0 || b == 0 {

@@ -16,6 +16,6 @@ func TestTheDocumentedTableFollowsTheFormulas(t *testing.T) {
 		disk := DiskFor(data)
 		require.Equal(t, memory, MemoryFor(data))
 		require.Equal(t, data, Capacity(0, disk))
-		require.Contains(t, string(page), fmt.Sprintf("| %d | %d | %d | %d | %d |", memory>>20, disk>>20, data>>20, min(History(data, 0)>>20, 512), Scale(256, memory)))
+		require.Contains(t, string(page), fmt.Sprintf("| %d | %d | %d | %d | %d | %d |", memory>>20, disk>>20, data>>20, min(History(data, 0)>>20, 512), Scale(256, memory), min(Connections(memory), 32768)))
 	}
 }

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -164,6 +165,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 
 	tokens := openTokenCache(node, f.data, security.first, log.With("node", f.id))
 	conns := f.maxConns()
+	f.keepsClientLimits = cfg.Sizing.Quota != raftnode.QuotaAutomatic && node.Upgraded()
 	server, err := httpapi.New(node, httpapi.Config{
 		TLS:             security.api,
 		Certificate:     security.certificate(),
@@ -174,10 +176,12 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		AllowedHosts:    strings.Join(f.allowedHosts(cfg.AdvertiseAPI), ","),
 		MaxValueBytes:   int(f.maxValue),
 		MaxRestoreBytes: int64(f.maxRestore),
-		MaxHeldBytes:    bufferBytes(),
+		MaxHeldBytes:    f.buffers(),
 		MaxLockWaits:    f.maxLockWaits,
 		DisableFastPath: !f.httpFastPath,
-		MaxConns:        conns,
+		MaxConns:        f.concurrent(cmp.Or(conns, 32_768)),
+		MaxRequests:     f.concurrent(8192),
+		MaxWatchers:     f.concurrent(16_384),
 		SlowRequest:     f.logSlow,
 		Spans:           spans,
 		Logger:          log.With("node", f.id),
@@ -187,12 +191,15 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	}
 	served := make(chan error, 2)
 	if err := f.serveEtcd(node, etcdapi.Config{
-		TLS:           security.api,
-		RequireToken:  folder != nil,
-		Audit:         security.audit,
-		MaxValueBytes: int(f.longest),
-		MaxConns:      conns,
-		Logger:        log.With("node", f.id),
+		TLS:              security.api,
+		RequireToken:     folder != nil,
+		Audit:            security.audit,
+		MaxValueBytes:    int(f.longest),
+		MaxConns:         f.concurrent(cmp.Or(conns, 16_384)),
+		MaxCalls:         f.concurrent(100_000),
+		MaxHeldBytes:     int(f.buffers()),
+		MaxResponseBytes: int(min(128<<20, f.buffers())),
+		Logger:           log.With("node", f.id),
 	}, served); err != nil {
 		return errors.Join(err, node.Close(context.Background()))
 	}

@@ -22,6 +22,9 @@ type sizingFlags struct {
 	history                            time.Duration
 	historyRevisions                   uint64
 	autoCompact                        bool
+
+	// keepsClientLimits is set on an upgraded member, whose clients may rely on the fixed limits.
+	keepsClientLimits bool
 }
 
 // autoSize is a flag that takes a size or "auto".
@@ -70,7 +73,7 @@ func (f *sizingFlags) apply(cfg *raftnode.Config) error {
 	if !f.autoCompact {
 		cfg.History, cfg.HistoryRevisions = 100*365*24*time.Hour, math.MaxUint32
 	}
-	cfg.SnapshotBytes, cfg.QueueBytes = int64(f.snapshotBytes.Size), min(64<<20, bufferBytes())
+	cfg.SnapshotBytes = int64(f.snapshotBytes.Size)
 	cfg.Quota, cfg.Sizing = sizing.MaxQuota, &raftnode.Sizing{MemoryBytes: memlimit.Own(), HistoryBytes: uint64(f.historyBytes.Size)}
 	switch {
 	case f.quota.fixed:
@@ -81,5 +84,18 @@ func (f *sizingFlags) apply(cfg *raftnode.Config) error {
 	return nil
 }
 
-// bufferBytes returns the limit of each budget for requests or responses in flight.
-func bufferBytes() int64 { return int64(sizing.Scale(256<<20, memlimit.Own())) }
+// clientMemory returns the memory that the limits on clients follow; 0 for none.
+func (f *sizingFlags) clientMemory() uint64 {
+	if f.keepsClientLimits {
+		return 0
+	}
+	return memlimit.Own()
+}
+
+// buffers returns the limit in bytes of each budget for requests or responses in flight.
+func (f *sizingFlags) buffers() int64 { return int64(sizing.Scale(256<<20, f.clientMemory())) }
+
+// concurrent returns a limit on connections, requests or streams, which is full on a large machine.
+func (f *sizingFlags) concurrent(full int) int {
+	return int(sizing.Least(uint64(full), sizing.Connections(f.clientMemory())))
+}
