@@ -203,6 +203,9 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	}, served); err != nil {
 		return errors.Join(err, node.Close(context.Background()))
 	}
+	if f.server != nil {
+		server.SetUsageSource(f.server)
+	}
 	if err := paused.resume(); err != nil {
 		return errors.Join(err, node.Close(context.Background()))
 	}
