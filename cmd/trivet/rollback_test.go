@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -70,8 +71,10 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	require.Equal(t, "value", c.cli("get", "held/key"))
 	require.Contains(t, c.cli("token", "list"), "held")
 	require.NoError(t, lock.Unlock(t.Context()))
+	for _, name := range c.archives() {
+		c.cli("backup", "verify", "--all", "--from", "archive", "--cluster", name)
+	}
 	c.archive()
-	c.cli("backup", "verify", "--all", "--from", "archive")
 	c.load.stop(t)
 	c.load.verify(t, c.benchCluster, cfg)
 	c.cli("snapshot", "restore", "held.snapshot", "--yes")
@@ -81,6 +84,7 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.switchTo(current)
 	c.requireLevel(level)
 	c.cli("cluster", "finalize")
+	c.archive()
 	c.load.enough(t, 500)
 	c.load.stop(t)
 	c.load.verify(t, c.benchCluster, cfg)
@@ -157,6 +161,18 @@ func (c *upgradeCluster) awaitSnapshots() {
 	}
 }
 
+// archives lists the backup target, oldest first. After a gap in the log, the current binary starts
+// another archive, which the release selects only by name.
+func (c *upgradeCluster) archives() (names []string) {
+	entries, _ := os.ReadDir(filepath.Join(c.dir, "archive")) // missing before the first backup
+	for _, e := range entries {
+		if e.IsDir() {
+			names = append(names, e.Name())
+		}
+	}
+	return names
+}
+
 // archive continues the backup archive until it covers a new write.
 func (c *upgradeCluster) archive() {
 	archiver := startProgram(c.t, c.program, c.dir, os.Environ(), "backup", "run", "--to", "archive", "--every", "1s")
@@ -164,13 +180,20 @@ func (c *upgradeCluster) archive() {
 		archiver.signal(syscall.SIGTERM)
 		archiver.ended()
 	}()
-	marker := fmt.Sprint("archived after ", c.load.acked.Load(), " requests")
-	c.cli("put", "archived", marker)
+	put, err := c.load.clients[0].Put(c.t.Context(), "archived", nil)
+	require.NoError(c.t, err)
 	var failure error
-	err := poll(func() bool {
-		_, failure = c.try("restore", "--from", "archive", "-o", "latest.snapshot")
-		state, _ := os.ReadFile(filepath.Join(c.dir, "latest.snapshot"))
-		return strings.Contains(string(state), marker)
+	err = poll(func() bool {
+		names := c.archives()
+		if len(names) == 0 {
+			return false
+		}
+		var out string
+		var restored struct{ Revision uint64 }
+		if out, failure = c.try("restore", "--from", "archive", "--cluster", names[0], "-o", "latest.snapshot", "--json"); failure == nil {
+			failure = json.Unmarshal([]byte(out), &restored)
+		}
+		return restored.Revision >= put.Revision
 	})
 	require.NoError(c.t, err, "%v\n%s", failure, archiver.output())
 }
