@@ -28,7 +28,12 @@ import (
 // A member with Config.HoldLevel reports that level instead, so a leader of any
 // version respects the hold. Only FinalizeUpgrade looks past it.
 
-const levelEvery = time.Second
+const (
+	levelEvery = time.Second
+	// finalizeTimeout is how long FinalizeUpgrade waits for a member. It asks only once, so a busy
+	// member must not pass for a dead one.
+	finalizeTimeout = 3 * time.Second
+)
 
 // keepLevel runs until the node stops.
 func (n *Node) keepLevel() {
@@ -37,7 +42,7 @@ func (n *Node) keepLevel() {
 	said := ""
 	for {
 		if lead := n.proposer.Leading(); lead != nil && n.store.Level() < n.store.KnownLevel() {
-			level, why := n.commonLevel(n.ctx, false)
+			level, why := n.commonLevel(n.ctx, memberTimeout, false)
 			switch now := n.store.Level(); {
 			case level > now:
 				if err := n.raiseLevel(lead, level); err != nil {
@@ -61,8 +66,8 @@ func (n *Node) keepLevel() {
 
 // commonLevel is the newest level that all members know, and who keeps it there;
 // 0 if somebody does not answer. It respects holds unless ignoreHolds is set.
-func (n *Node) commonLevel(ctx context.Context, ignoreHolds bool) (level uint64, why string) {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+func (n *Node) commonLevel(ctx context.Context, timeout time.Duration, ignoreHolds bool) (level uint64, why string) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	servers := n.configuration().Servers
 	replies := make([]*trivetpb.MemberReply, len(servers))
@@ -111,7 +116,7 @@ func (n *Node) FinalizeUpgrade(ctx context.Context) error {
 
 // checkUpgraded refuses unless all members support this member's level.
 func (n *Node) checkUpgraded(ctx context.Context) *trivetpb.Problem {
-	if level, why := n.commonLevel(ctx, true); level < n.store.KnownLevel() {
+	if level, why := n.commonLevel(ctx, finalizeTimeout, true); level < n.store.KnownLevel() {
 		return conflict("cannot raise the feature level to %d: %s; upgrade, start or remove it", n.store.KnownLevel(), why)
 	}
 	return nil
