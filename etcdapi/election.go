@@ -22,6 +22,9 @@ func (e elections) Campaign(ctx context.Context, r *v3electionpb.CampaignRequest
 	if err != nil {
 		return nil, err
 	}
+	if own.Version > 1 && header.Revision == own.ModRevision {
+		header.Revision-- // for a repeated campaign, etcd reports the revision before the new value
+	}
 	return &v3electionpb.CampaignResponse{Header: header, Leader: &v3electionpb.LeaderKey{Name: r.Name, Key: own.Key, Rev: own.CreateRevision, Lease: own.Lease}}, nil
 }
 
