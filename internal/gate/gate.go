@@ -139,7 +139,7 @@ func await(ctx context.Context, done func() bool) {
 func upgrading(what string) *trivetpb.Problem {
 	return &trivetpb.Problem{
 		Code:   trivetpb.Code_UPGRADING,
-		Detail: "the cluster supports " + what + " only after all members are upgraded: complete the upgrade and retry",
+		Detail: "the cluster supports " + what + " only after all members are upgraded: complete the upgrade, run trivet cluster finalize if it is held, and retry",
 	}
 }
 
