@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -337,10 +338,11 @@ func TestAdminsWhoWereRevokedElsewhere(t *testing.T) {
 
 // A token that this node has not heard of may be new. Asking costs the cluster something, so only so
 // many are asked about.
-func TestUnknownTokensAreLimited(t *testing.T) {
-	node := newSoloNode().withPools(t)
-	good := node.withToken(t, 1, &trivetpb.APIToken{Name: "svc", Admin: true})
-	d := openDoor(t, node, Config{RequireToken: true})
+func TestUnknownTokensAreLimited(t *testing.T) { synctest.Test(t, testUnknownTokensAreLimited) }
+
+func testUnknownTokensAreLimited(t *testing.T) {
+	d := newSharedDoor(t, Config{})
+	node, good := d.node, d.shop
 	wrong, _ := access.Secret([32]byte{99})
 	before := len(node.asked)
 	limited := 0
