@@ -36,7 +36,7 @@ and, if needed, a remedy.
 
   host      fsync latency, free space, resource pressure, and limits on CPU,
             memory and open files
-  cluster   member health, capacity, versions, connectivity, latency and clock skew
+  cluster   health, capacity, versions, connectivity, latency and clock skew
 
 The disk checks use --data (TRIVET_DATA), which need not be initialized. Run
 this command as the member's user.

@@ -28,6 +28,7 @@ If the command times out, run it again to continue.`,
 		Args: cli.Takes(1, 1),
 	}
 	leases := cmd.Flags().Bool("leases", false, "also revoke its leases and locks, and delete their keys")
+	cli.NotFromEnv(cmd, "leases")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		c, ctx, end, err := f.Open(cmd, false)
@@ -44,6 +45,9 @@ If the command times out, run it again to continue.`,
 		case f.JSON:
 			err = connect.NewJSON(out).Encode(freed)
 		default:
+			if freed == (client.Freed{}) {
+				fmt.Fprintf(cmd.ErrOrStderr(), "trivet: found nothing to free for the name %q; check its spelling, or add --leases\n", args[0])
+			}
 			_, err = fmt.Fprintf(out, "freed sessions: %d, lock waits: %d, leases: %d, keys: %d\n", freed.Sessions, freed.LockWaits, freed.Leases, freed.Deleted)
 		}
 		return cli.AfterWrite(err)

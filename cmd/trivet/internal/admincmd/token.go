@@ -126,9 +126,16 @@ by the members' --client-ca.`,
 	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
 	flags.StringVar(&t.TTL, "ttl", "", "token lifetime, such as 720h or 90d (default: no expiry)")
 	flags.StringVar(&t.Certificate, "certificate", "", "bind the token to client certificates with this identity: CN=NAME, DNS=NAME or URI=URI")
+	cli.NotFromEnv(cmd, "certificate")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		t.Name = strings.TrimSpace(args[0])
+		if kind, name, ok := strings.Cut(t.Certificate, "="); ok { // openssl prints "CN = name"
+			t.Certificate = strings.ToUpper(strings.TrimSpace(kind)) + "=" + strings.TrimSpace(name)
+			if strings.HasPrefix(t.Certificate, "CN=") && strings.Contains(name, "=") {
+				fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %q is compared with the common name only, not with the whole subject\n", name)
+			}
+		}
 		if cmd.Flags().Changed("certificate") && !access.IsIdentity(t.Certificate) {
 			return cli.Failf(cli.ExitUsage, "--certificate: %q is not an identity: use CN=NAME, DNS=NAME or URI=URI", t.Certificate)
 		}

@@ -164,6 +164,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 	}
 
 	tokens := openTokenCache(node, f.data, security.first, log.With("node", f.id))
+	f.sizingFlags.warn(log)
 	conns := f.maxConns()
 	f.keepsClientLimits = cfg.Sizing.Quota != raftnode.QuotaAutomatic && node.Upgraded()
 	server, err := httpapi.New(node, httpapi.Config{

@@ -139,7 +139,7 @@ and notifies systemd (Type=notify).`,
 	f.joinCertificate.AddFlags(flags, "for joining a cluster")
 	flags.StringVar(&f.tlsCert, "tls-cert", "", "custom certificate file for the API; reloaded when it changes")
 	flags.StringVar(&f.tlsKey, "tls-key", "", "private key file for --tls-cert")
-	flags.StringVar(&f.clientCA, "client-ca", "", "CA file; clients must present a certificate signed by it, in addition to their token")
+	flags.StringVar(&f.clientCA, "client-ca", "", "CA file; clients must present a certificate signed by it, and a token unless the certificate is bound to one")
 	flags.StringVar(&f.joinTokenFile, "join-token-file", "", "file with a token from trivet token join, used to obtain certificates and join")
 	flags.StringVar(&f.auditLog, "audit-log", "", "file for a JSON log of administrative requests, reopened on SIGHUP; - for standard error")
 	flags.BoolVar(&f.insecure, "insecure", false, "allow non-loopback addresses without encryption or authentication")

@@ -3,6 +3,7 @@ package serve
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"strings"
 	"time"
@@ -82,6 +83,16 @@ func (f *sizingFlags) apply(cfg *raftnode.Config) error {
 		cfg.Sizing.Quota = raftnode.QuotaAutomatic
 	}
 	return nil
+}
+
+// warn logs a fixed quota that is probably a mistake.
+func (f *sizingFlags) warn(log *slog.Logger) {
+	switch quota, fits := uint64(f.quota.Size), sizing.Capacity(memlimit.Own(), 0); {
+	case quota > 0 && quota < 4<<10:
+		log.Warn("--quota leaves room for almost no data; is its unit missing?", "quota_bytes", quota)
+	case quota > fits:
+		log.Warn("--quota exceeds what this member's memory can safely hold", "quota_bytes", quota, "capacity_bytes", fits)
+	}
 }
 
 // clientMemory returns the memory that the limits on clients follow; 0 for none.
