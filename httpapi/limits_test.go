@@ -341,7 +341,7 @@ func TestStatus(t *testing.T) {
 	node.put(t, "a", "12345")
 	d := openDoor(t, node, Config{})
 	require.JSONEq(t, `{"node":"n1","cluster":"c-test","role":"leader","leader":"n1","term":3,"commit_index":1,"applied_index":1,
-		"revision":2,"compact_revision":1,"state_hash":"0000000000000abc","keys":1,"bytes":134,"watchers":0,"uptime":"1m30s","version":"v0"}`,
+		"revision":2,"compact_revision":1,"state_hash":"0000000000000abc","keys":1,"bytes":134,"quota_bytes":0,"watchers":0,"uptime":"1m30s","version":"v0"}`,
 		d.do("GET", "/v1/status", "").body)
 	require.JSONEq(t, `{"cluster":"c-test","leader":"n1","term":3,"members":[
 		{"id":"n1","api":"127.0.0.1:7071","peer":"127.0.0.1:7171","role":"voter","leader":true,"healthy":true,"applied_index":7,"lag":0,"last_contact_ms":0,"version":"v0"},

@@ -139,7 +139,7 @@ func scrape(t testing.TB, base string) map[string]float64 {
 func TestMetricsAreClean(t *testing.T) {
 	node := newSoloNode().withPools(t)
 	node.counted = raftnode.Stats{
-		Proven: true, LeaderRoundTrip: 1, DiskSize: 1, Peers: []raftnode.PeerStats{{ID: "n2"}},
+		Proven: true, LeaderRoundTrip: 1, DiskSize: 1, MemoryLimit: 1, Peers: []raftnode.PeerStats{{ID: "n2"}},
 		Reads:           map[raftnode.Consistency]uint64{raftnode.Stale: 1},
 		ReadsFailed:     map[trivetpb.Code]uint64{trivetpb.Code_NO_LEADER: 1},
 		ProposalsFailed: map[raftnode.ProposalFailure]uint64{raftnode.FailedUnknown: 1},
