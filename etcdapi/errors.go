@@ -55,6 +55,15 @@ func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	return status.Error(code, "etcdserver: "+p.Detail)
 }
 
+// isTransient reports whether a write failed because the cluster was unavailable. p may be nil.
+func isTransient(p *trivetpb.Problem) bool {
+	switch p.GetCode() {
+	case trivetpb.Code_OVERLOADED, trivetpb.Code_NO_LEADER, trivetpb.Code_TIMEOUT:
+		return true
+	}
+	return p.GetUnknown()
+}
+
 // problemIn returns the problem that err wraps, or nil.
 func problemIn(err error) *trivetpb.Problem {
 	var p *trivetpb.Problem

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -52,7 +53,8 @@ func (n *fakeMember) AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raf
 
 func (n *fakeMember) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
 	if err := until(ctx, func() bool { return n.commits.Load() && !n.cutOff.Load() }); err != nil {
-		return nil, err
+		// A real member also reports this in the results.
+		return slices.Repeat([]*trivetpb.Result{{Problem: &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT}}}, len(commands)), nil
 	}
 	return n.apply(commands...)
 }

@@ -155,7 +155,7 @@ func (s *Server) dequeue(own *mvccpb.KeyValue) {
 		defer close(done)
 		for {
 			results, err := s.proposeAll(s.open, nil, []*trivetpb.Command{{Command: &trivetpb.Command_Op{Op: txnOp(remove)}}})
-			if err == nil && results[0].Problem.GetCode() != trivetpb.Code_OVERLOADED {
+			if err == nil && !isTransient(results[0].Problem) {
 				return
 			}
 			select {
