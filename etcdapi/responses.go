@@ -3,6 +3,8 @@ package etcdapi
 import (
 	"context"
 	"fmt"
+	"runtime"
+	"sync"
 	"sync/atomic"
 
 	"google.golang.org/grpc"
@@ -157,12 +159,15 @@ func (r charged) marshal() (mem.BufferSlice, error) {
 	buffers, last := encoded.buffers(), encoded[len(encoded)-1]
 	buffers[len(buffers)-1] = mem.SliceBuffer(last[:len(last)-1])
 	end := append(make([]byte, 0, 2<<10), last[len(last)-1]) // grpc-go does not pool 1 KiB or less
-	return append(buffers, mem.NewBuffer(&end, releasingPool{charge: r.charge})), nil
+	release := sync.OnceFunc(r.charge.unref)
+	// grpc-go drops a message without freeing it if the stream is reset just as the message is queued.
+	runtime.AddCleanup(&end, func(release func()) { release() }, release)
+	return append(buffers, mem.NewBuffer(&end, releasingPool{release: release})), nil
 }
 
 type releasingPool struct {
 	mem.NopBufferPool
-	charge *charge
+	release func()
 }
 
-func (p releasingPool) Put(*[]byte) { p.charge.unref() }
+func (p releasingPool) Put(*[]byte) { p.release() }

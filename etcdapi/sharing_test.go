@@ -5,6 +5,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -47,6 +48,19 @@ func TestUnreadResponsesDelayOnlyTheirOwner(t *testing.T) {
 			require.NoError(t, err)
 		}
 	})
+}
+
+func TestResponseThatTheTransportNeverFreesIsReleased(t *testing.T) {
+	c := &call{srv: &Server{responses: fair.NewBudget("", 1<<20)}, transport: t.Context()}
+	response, err := c.pay(t.Context(), &pb.StatusResponse{Version: strings.Repeat("v", 2*freeResponseBytes)})
+	require.NoError(t, err)
+	require.NotZero(t, c.srv.responses.Used())
+	_, err = newCodec().Marshal(response)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		runtime.GC()
+		return c.srv.responses.Used() == 0
+	}, 30*time.Second, 100*time.Millisecond)
 }
 
 func TestJSONResponsesCountUntilTheyAreRead(t *testing.T) {
