@@ -90,17 +90,19 @@ func (s *Server) admitHTTP(gateway http.Handler) http.Handler {
 			gateway.ServeHTTP(c.writer, r)
 		case admitted:
 			s.serveGRPC(c, r)
-		case c.json:
-			writeJSON(c.writer, http.StatusTooManyRequests, map[string]string{"error": status.Convert(errTooManyCalls).Message()})
 		default:
-			rejectCall(w)
+			c.reject(errTooManyCalls)
 		}
 	})
 }
 
+func headerToken(r *http.Request) string {
+	return trimBearer(cmp.Or(r.Header.Get("Token"), r.Header.Get("Authorization")))
+}
+
 // knownCaller authenticates a request without consulting the cluster. It returns nil on failure.
 func (s *Server) knownCaller(r *http.Request) (caller *access.Token) {
-	if text := trimBearer(cmp.Or(r.Header.Get("Token"), r.Header.Get("Authorization"))); text != "" {
+	if text := headerToken(r); text != "" {
 		caller, _ = s.gate.Identify(text, nil)
 	} else if identities := identitiesOf(r.Context()); s.cfg.RequireToken && len(identities) > 0 {
 		caller, _ = s.gate.IdentifyCertificate(identities, nil)

@@ -16,7 +16,7 @@
 // # Reading order
 //
 //   - server.go, port.go, grpc.go: the server, its listener and the gRPC services.
-//   - call.go, responses.go, longcalls.go: what a call may hold, and when the server ends it.
+//   - call.go, reject.go, responses.go, longcalls.go: what a call may hold, and when the server ends it.
 //   - limits.go, grpcnative.go, grpchttp.go, bodies.go, responsewriter.go: the limits of the transports.
 //   - callers.go, certificates.go, errors.go, convert.go: authorization and conversions shared by all calls.
 //   - kv.go, ranges.go, txn.go, compare.go: the KV service.

@@ -6,10 +6,10 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/net/http2"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -23,6 +23,13 @@ func isGRPC(r *http.Request) bool {
 // serveGRPC adds the limits that grpc.Server.ServeHTTP lacks.
 func (s *Server) serveGRPC(c *call, r *http.Request) {
 	method := s.methods[r.URL.Path]
+	// All client streams require credentials, and grpc-go would allocate buffers and goroutines first.
+	if method.IsClientStream && s.cfg.RequireToken && headerToken(r) == "" && len(identitiesOf(r.Context())) == 0 {
+		err := rpctypes.ErrGRPCUserEmpty
+		s.metrics.streamEnded(r.URL.Path, &err)
+		c.reject(err)
+		return
+	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	body := &grpcBody{
@@ -43,13 +50,6 @@ func (s *Server) serveGRPC(c *call, r *http.Request) {
 	r = r.WithContext(withReceiveHook(ctx, body.consumed))
 	r.Body = body
 	s.grpc.ServeHTTP(c.writer, r)
-}
-
-// rejectCall responds with ResourceExhausted.
-func rejectCall(w http.ResponseWriter) {
-	w.Header().Set("Content-Type", "application/grpc")
-	w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.ResourceExhausted)))
-	w.Header().Set("Grpc-Message", status.Convert(errTooManyCalls).Message())
 }
 
 func headerBytes(h http.Header) (n int64) {

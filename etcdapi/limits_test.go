@@ -257,6 +257,20 @@ func TestReflectionRequiresAToken(t *testing.T) {
 	})
 }
 
+func TestConnectionThatKeepsBeingRejectedIsDrained(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		watch := v.watch(v.ctx, t, "k", 0)
+		require.True(t, next(t, watch).Created)
+		for range maxRejections + 1 {
+			require.ErrorIs(t, endOf(v.watch(t.Context(), t, "k", 0)), rpctypes.ErrGRPCUserEmpty)
+			synctest.Wait()
+		}
+		require.EqualValues(t, 2, v.conns.Used(), "the client had to reconnect")
+		v.put(t, "k")
+		require.Len(t, next(t, watch).Events, 1, "calls in progress continue")
+	})
+}
+
 func TestAnonymousCallsHaveTheirOwnLimit(t *testing.T) {
 	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
 		call := func(ctx context.Context) codes.Code {
