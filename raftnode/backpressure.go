@@ -11,7 +11,7 @@ import (
 )
 
 // throttledBytesPerSecond is the rate at which the log grows while the member is under pressure. Small
-// entries, such as lease renewals, are hardly delayed.
+// entries, such as lease renewals, wait for the large ones before them.
 const throttledBytesPerSecond = 4 << 20
 
 // backpressure is what decides whether the log may grow.

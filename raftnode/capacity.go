@@ -52,9 +52,10 @@ type voterResources struct {
 	*trivetpb.Resources
 }
 
-// keepCapacity replicates changes of the voters' capacity while this member leads.
+// keepCapacity replicates changes of the voters' capacity while this member leads. Without Sizing,
+// it lifts the limits of earlier leaders, which would otherwise never change.
 func (n *Node) keepCapacity() {
-	for n.cfg.Sizing != nil {
+	for {
 		select {
 		case <-time.After(capacityEvery):
 		case <-n.ctx.Done():
@@ -68,7 +69,7 @@ func (n *Node) keepCapacity() {
 			n.log.Info("changing the cluster's limits", "quota_bytes", sizing.Least(n.cfg.Quota, c.QuotaBytes), "limited_by", c.LimitedBy,
 				"history_bytes", c.HistoryBytes, "disk_full", c.DiskFull)
 			settings := n.cfg.settings()
-			settings.Capacity = c.Proto()
+			settings.Capacity = cmp.Or(c.Proto(), &trivetpb.Capacity{}) // nil would change nothing
 			if err := n.proposeSettings(lead, settings); err != nil {
 				n.log.Error("cannot change the cluster's limits", "error", err)
 			}
@@ -140,7 +141,9 @@ func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Ca
 		lower(sizing.Capacity(0, c.DiskBytes), "the disk size of the smallest voter")
 	}
 	if room > 0 {
-		fits := steady(was.QuotaBytes, max(room/5*4, minLimitBytes)) // the rest is for the history
+		// A fifth of a snapshot's space is for the history. With compressible data, room can exceed the disk.
+		reserve := sizing.Least(room, c.DiskBytes/2) / 5
+		fits := steady(was.QuotaBytes, max(room-reserve, minLimitBytes))
 		cause := "the free disk space of member " + tightest
 		if fits == was.QuotaBytes {
 			cause = was.LimitedBy

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -31,6 +32,7 @@ func TestPlanCapacity(t *testing.T) {
 		"an upgraded cluster":       {Sizing{}, [2]*report{small, large}, 150, 8192, 6, false},
 		"explicit flags":            {Sizing{Quota: QuotaFixed, HistoryBytes: 99 * MiB}, [2]*report{small, large}, 0, 8192, 99, false},
 		"little free space":         {fixed, [2]*report{crowded, large}, 0, 40, 10, false},
+		"compressible data":         {fixed, [2]*report{{DiskSizeBytes: 1000 * MiB, DiskRoomBytes: 2200 * MiB}, large}, 2000, 2100, 12, false},
 		"one full disk":             {fixed, [2]*report{full, large}, 0, 8192, 512, false},
 		"a full disk in the quorum": {fixed, [2]*report{full, nil}, 0, 8192, 1, true},
 	} {
@@ -70,6 +72,7 @@ func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
 	runSim(t, 1, nil, func(s *sim) {
 		n := s.leader()
 		require.Nil(s.t, simPut(n, "k", "v", time.Second))
+		synctest.Wait() // for a check of the capacity that is due now
 		require.NoError(s.t, n.proposeSettings(n.proposer.Leading(), &trivetpb.Settings{Capacity: &trivetpb.Capacity{DiskFull: true}}))
 		index := n.store.Index()
 		require.Contains(s.t, simPut(n, "k", "w", time.Second).GetDetail(), "disks are full")
@@ -81,5 +84,8 @@ func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
 		require.Equal(s.t, trivetpb.Code_OVERLOADED, results[0].Problem.GetCode())
 		require.Nil(s.t, results[1].Problem)
 		require.Zero(s.t, n.store.Stats().Keys)
+
+		time.Sleep(3 * capacityEvery) // virtual
+		require.Nil(s.t, simPut(n, "k", "w", time.Second), "a leader without Sizing lifts the limits of its predecessor")
 	})
 }

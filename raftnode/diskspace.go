@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -68,6 +69,12 @@ func (n *Node) retainedBytes() uint64 {
 	return s.Bytes + s.HistoryBytes + s.AnswerBytes
 }
 
+// reusableBytes returns the size of the log and the snapshots. The member cannot free other files in its
+// data directory, such as an audit log.
+func (n *Node) reusableBytes() uint64 {
+	return disk.Usage(filepath.Join(n.cfg.DataDir, "raft")) + disk.Usage(filepath.Join(n.cfg.DataDir, "snapshots"))
+}
+
 // keepDiskSpace runs until the member stops.
 func (n *Node) keepDiskSpace() {
 	if n.cfg.Sizing == nil {
@@ -80,7 +87,7 @@ func (n *Node) keepDiskSpace() {
 	for samples, sample := 0, true; ; {
 		free, size := n.space()
 		if sample {
-			available[samples%len(available)] = free + disk.Usage(n.cfg.DataDir)
+			available[samples%len(available)] = free + n.reusableBytes()
 			samples++
 		}
 		n.checkDiskSpace(free, size, slices.Max(available[:]))
@@ -105,6 +112,10 @@ func (n *Node) checkDiskSpace(free, size, available uint64) {
 		r.room = max(1, (available-min(available, sizing.LogReserve))/2+compression)
 		r.full = available < latest+next+2*sizing.SegmentBytes
 		r.low = free+uint64(n.snaps.partial.Load()) < next+next/8+sizing.SegmentBytes+diskSlack
+		if r.full && available >= 2*next+2*sizing.SegmentBytes && free > next {
+			// Keys were deleted. Their space returns with a snapshot, which refused writes would never trigger.
+			n.snapshots.dueAfter(1)
+		}
 	}
 	if r.full && !n.diskSpace.last().full {
 		n.log.Error("the disk has no space for the next snapshot; free some, or this member will stop", "free_bytes", free)

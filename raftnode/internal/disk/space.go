@@ -2,7 +2,7 @@ package disk
 
 import (
 	"io/fs"
-	"os"
+	"path/filepath"
 	"sync"
 	"time"
 )
@@ -51,9 +51,10 @@ func (s *Space) Bytes() (free, size uint64) {
 	return s.free, s.size
 }
 
-// Usage returns the total size of the readable files in and below dir.
+// Usage returns the total size of the readable files in and below dir. If dir is a symbolic link,
+// which may lead to another file system, that is 0.
 func Usage(dir string) (bytes uint64) {
-	_ = fs.WalkDir(os.DirFS(dir), ".", func(_ string, e fs.DirEntry, err error) error {
+	_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {
 			if info, err := e.Info(); err == nil {
 				bytes += uint64(info.Size())

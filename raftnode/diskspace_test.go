@@ -1,0 +1,49 @@
+package raftnode
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/store"
+)
+
+// diskOnlyNode returns a member with an empty state that can only check its disk.
+func diskOnlyNode() *Node {
+	return &Node{
+		log: slog.New(slog.DiscardHandler), store: store.New(), storage: &storage{},
+		snaps: &snapshotStore{}, snapshots: newSnapshotter(DefaultSnapshotBytes),
+	}
+}
+
+func TestDeletingKeysFreesAFullDisk(t *testing.T) {
+	const snapshot, free, size, available = 100 << 20, 36 << 20, 1 << 30, 200 << 20
+	n := diskOnlyNode()
+	n.snaps.bytes.Store(snapshot)
+	n.diskSpace.setSaved(snapshot)
+	n.snapshots.applied(50) // the entry that deleted all keys
+
+	n.checkDiskSpace(free, size, available)
+	require.True(t, n.diskSpace.last().full)
+	_, due := n.snapshots.due()
+	require.True(t, due, "only a new snapshot frees the space of the old one")
+}
+
+func TestOtherFilesInTheDataDirectoryAreNotRoom(t *testing.T) {
+	n := diskOnlyNode()
+	n.cfg = Config{DataDir: t.TempDir(), Sizing: &Sizing{}}
+	for name, bytes := range map[string]int{"raft/wal/1": 200, "snapshots/1/state.bin": 40, "audit.log": 5000} {
+		path := filepath.Join(n.cfg.DataDir, name)
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		require.NoError(t, os.WriteFile(path, make([]byte, bytes), 0o600))
+	}
+	stopped, stop := context.WithCancel(t.Context())
+	stop()
+	n.ctx, n.space = stopped, func() (free, size uint64) { return 192 << 20, 1 << 30 }
+	n.keepDiskSpace()
+	require.EqualValues(t, 120, n.diskSpace.last().room)
+}
