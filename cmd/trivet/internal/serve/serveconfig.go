@@ -43,8 +43,8 @@ func (f *serveFlags) config() (raftnode.Config, error) {
 		return cfg, errors.New("--role: initial members must be voters")
 	case f.maxValue < 1 || f.maxValue > store.HardMaxValueBytes:
 		return cfg, fmt.Errorf("--max-value: %v is not between 1B and %v", f.maxValue, units.Size(store.HardMaxValueBytes))
-	case f.maxRestore < 1 || f.maxRestore > httpapi.HardMaxRestoreBytes:
-		return cfg, fmt.Errorf("--max-restore: %v is not between 1B and %v", f.maxRestore, units.Size(httpapi.HardMaxRestoreBytes))
+	case f.maxRestore.fixed && (f.maxRestore.Size < 1 || f.maxRestore.Size > httpapi.HardMaxRestoreBytes):
+		return cfg, fmt.Errorf("--max-restore: %v is not between 1B and %v", f.maxRestore.Size, units.Size(httpapi.HardMaxRestoreBytes))
 	case slices.ContainsFunc(f.allowHost, func(name string) bool { return strings.ContainsAny(strings.TrimSpace(name), "/:* \t") }):
 		return cfg, errors.New("--allow-host takes host names such as trivet.example, without a scheme or port")
 	case f.maxLockWaits < 1:

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
-	"trivet/httpapi"
 	"trivet/internal/units"
 	"trivet/raftnode"
 )
@@ -22,22 +21,22 @@ type serveFlags struct {
 	advertiseAPI, advertisePeer string
 	etcdFlags
 	sizingFlags
-	initialCluster       string
-	clusterToken         string
-	join                 []string
-	role                 *cli.Choice
-	timing, logStore     *cli.Choice
-	maxValue, maxRestore units.Size
-	maxLockWaits         int
-	httpFastPath         bool
-	logLevel, logFormat  *cli.Choice
-	logSlow              time.Duration
-	otlp, pprof          string
-	insecure             bool
-	directIO             bool
-	noRestartStatus      int
-	shutdownDelay        time.Duration
-	holdLevel            uint64
+	initialCluster      string
+	clusterToken        string
+	join                []string
+	role                *cli.Choice
+	timing, logStore    *cli.Choice
+	maxValue            units.Size
+	maxLockWaits        int
+	httpFastPath        bool
+	logLevel, logFormat *cli.Choice
+	logSlow             time.Duration
+	otlp, pprof         string
+	insecure            bool
+	directIO            bool
+	noRestartStatus     int
+	shutdownDelay       time.Duration
+	holdLevel           uint64
 	closedFlags
 	allowHost []string
 
@@ -55,7 +54,7 @@ type serveFlags struct {
 
 // New returns the serve command.
 func New() *cobra.Command {
-	f := &serveFlags{maxValue: 1 << 20, maxRestore: httpapi.HardMaxRestoreBytes}
+	f := &serveFlags{maxValue: 1 << 20}
 	cmd := &cobra.Command{
 		Use:   "serve --id ID --data DIR",
 		Short: "Run a cluster member",
@@ -125,7 +124,7 @@ and notifies systemd (Type=notify).`,
 	f.etcdFlags.add(flags)
 	f.sizingFlags.add(flags)
 	flags.Var(&f.maxValue, "max-value", "maximum value size; if unset, the etcd API accepts requests of up to 1.5MiB, like etcd")
-	flags.Var(&f.maxRestore, "max-restore", "maximum size of a snapshot to restore; every member holds it in memory")
+	flags.Var(&f.maxRestore, "max-restore", "maximum size of a snapshot to restore; every member holds it in memory; auto is 4GiB, or less on a small machine")
 	flags.IntVar(&f.maxLockWaits, "max-lock-waits", 4096, "maximum number of requests waiting for locks on this member")
 	flags.BoolVar(&f.httpFastPath, "http-fast-path", true, "serve common HTTP/1.1 requests without net/http, which saves CPU; if false, use net/http for all")
 	flags.StringSliceVar(&f.allowHost, "allow-host", nil, "additional host names, such as a load balancer's; browsers may use them, and the member's certificate covers them")

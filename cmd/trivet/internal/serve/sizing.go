@@ -20,6 +20,7 @@ import (
 // sizingFlags holds the limits of data, history and log.
 type sizingFlags struct {
 	quota, historyBytes, snapshotBytes autoSize
+	maxRestore                         autoSize
 	history                            time.Duration
 	historyRevisions                   uint64
 	autoCompact                        bool
@@ -105,6 +106,18 @@ func (f *sizingFlags) clientMemory() uint64 {
 
 // buffers returns the limit in bytes of each budget for requests or responses in flight.
 func (f *sizingFlags) buffers() int64 { return int64(sizing.Scale(256<<20, f.clientMemory())) }
+
+// restoreBytes returns the size of the largest snapshot to restore. Every member holds the whole file in
+// memory, including its history, which the quota does not limit.
+func (f *sizingFlags) restoreBytes(memory uint64) int64 {
+	switch {
+	case f.maxRestore.fixed:
+		return int64(f.maxRestore.Size)
+	case f.quota.fixed:
+		return store.MaxUploadBytes
+	}
+	return int64(sizing.Least(store.MaxUploadBytes, memory/8*3))
+}
 
 // concurrent returns a limit on connections, requests or streams, which is full on a large machine.
 func (f *sizingFlags) concurrent(full int) int {
