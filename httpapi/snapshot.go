@@ -2,11 +2,13 @@ package httpapi
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"time"
 
 	"trivet/raftnode"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -48,7 +50,7 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	// chunk of values that compress well.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
 	w := &chunkWriter{c: c, buf: make([]byte, 0, snapshotChunk), err: c.flush()}
-	err := v.WriteSnapshot(s.node.Pace(w))
+	err := v.WriteSnapshot(snapshotPacer{view: v, paced: s.node.Pace(w), direct: w, maxPinnedBytes: s.node.Stats().MemoryLimit / 64})
 	if err == nil {
 		err = w.flush()
 	}
@@ -60,6 +62,20 @@ func (s *Server) getSnapshot(c *call) *trivetpb.Problem {
 	}
 	// net/http closes the connection after this panic. Deferred calls still run.
 	panic(http.ErrAbortHandler)
+}
+
+// snapshotPacer stops throttling a snapshot well before its view pins enough memory to be evicted.
+type snapshotPacer struct {
+	view           *store.View
+	paced, direct  io.Writer
+	maxPinnedBytes uint64 // 0 for no limit
+}
+
+func (p snapshotPacer) Write(b []byte) (int, error) {
+	if p.maxPinnedBytes > 0 && p.view.PinnedBytes() > p.maxPinnedBytes {
+		return p.direct.Write(b)
+	}
+	return p.paced.Write(b)
 }
 
 // fileName removes the characters that are not safe in file names on every system.

@@ -112,3 +112,19 @@ func TestSnapshotGivesWay(t *testing.T) {
 	require.Equal(t, 200, r.status)
 	require.Equal(t, r.body, paced.String())
 }
+
+// A member that kept throttling such a snapshot would end up evicting its reader.
+func TestASnapshotThatPinsMemoryIsNotThrottled(t *testing.T) {
+	node := newSoloNode()
+	node.counted.MemoryLimit = 1 << 20
+	_, err := node.apply(nil, &trivetpb.Settings{HistoryRevisions: 1})
+	require.NoError(t, err)
+	node.onPace = func(io.Writer) io.Writer {
+		for i := range 8 {
+			node.put(t, "k", noise(10<<10, i))
+		}
+		return io.Discard
+	}
+	_, err = store.VerifySnapshot(strings.NewReader(openDoor(t, node, Config{}).do("GET", "/v1/snapshot", "").body))
+	require.NoError(t, err)
+}
