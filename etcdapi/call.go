@@ -30,6 +30,8 @@ type call struct {
 
 	// transport is done once the transport holds no response of the call.
 	transport context.Context
+	// conn is nil if the call did not come through the port.
+	conn *countedConn
 	// response pays for the next response; it may be nil. It belongs to the handler's goroutine.
 	response *charge
 
@@ -80,6 +82,9 @@ func (c *call) close() {
 func (s *Server) admitHTTP(gateway http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := &call{srv: s, transport: r.Context(), host: hostOf(r.RemoteAddr), json: !isGRPC(r), writer: newResponseWriter(w)}
+		if addr, ok := r.Context().Value(http.LocalAddrContextKey).(localAddr); ok {
+			c.conn = addr.conn
+		}
 		defer c.close()
 		defer c.writer.finish()
 		admitted := c.admit(s.knownCaller(r)) && c.request.grow(headerBytes(r.Header))
@@ -120,7 +125,8 @@ func (s *Server) enter(ctx context.Context) (context.Context, *call, error) {
 		return ctx, c, nil
 	}
 	p, _ := peer.FromContext(ctx)
-	c := &call{srv: s, transport: p.LocalAddr.(localAddr).open}
+	conn := p.LocalAddr.(localAddr).conn
+	c := &call{srv: s, transport: conn.open, conn: conn}
 	if !c.admit(nil) {
 		return nil, nil, errTooManyCalls
 	}

@@ -150,14 +150,14 @@ func newCountedConn(ctx context.Context, c net.Conn, conns *fair.Budget) *counte
 	})}
 }
 
-// localAddr carries the lifetime of a connection to its calls. The alternative, a grpc-go stats handler,
+// localAddr carries a connection to its calls. The alternative, a grpc-go stats handler,
 // would allocate for every message.
 type localAddr struct {
 	net.Addr
-	open context.Context
+	conn *countedConn
 }
 
-func (c *countedConn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c.open} }
+func (c *countedConn) LocalAddr() net.Addr { return localAddr{c.Conn.LocalAddr(), c} }
 
 func (c *countedConn) Close() error {
 	c.release()

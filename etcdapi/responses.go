@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -38,11 +39,14 @@ type charge struct {
 	refs atomic.Int32
 	// detach cancels the release at the end of the transport.
 	detach func() bool
+	// stalled fires if the client has not read the response within writeTimeout.
+	stalled *time.Timer
 }
 
 func (h *charge) unref() {
 	if h.refs.Add(-1) == 0 {
 		h.detach()
+		h.stalled.Stop()
 		h.close()
 	}
 }
@@ -64,7 +68,24 @@ func (c *call) hold(name string, bytes int64) {
 	h := &charge{reservation: reservation{budget: c.srv.responses, name: name, units: bytes}}
 	h.refs.Store(1)
 	h.detach = context.AfterFunc(c.transport, h.close) // grpc-go does not free the buffers of a closed connection
+	h.stalled = c.evictIfStalled(h)
 	c.response = h
+}
+
+// evictIfStalled closes the connection if h stays unread for a whole writeTimeout in which another call
+// timed out waiting for memory. A stream may otherwise stay unread forever. Clients resume their watches.
+func (c *call) evictIfStalled(h *charge) *time.Timer {
+	starved := c.srv.starved.Load()
+	return time.AfterFunc(writeTimeout, func() {
+		switch {
+		case h.held() == 0 || c.conn == nil:
+		case c.srv.starved.Load() != starved:
+			c.srv.cfg.Logger.Warn("closing an etcd connection whose unread responses delay other calls", "remote", c.conn.RemoteAddr().String())
+			c.conn.Close()
+		default:
+			c.evictIfStalled(h)
+		}
+	})
 }
 
 // tryReserve reserves memory for a next response of this size, and reports whether it was available.
@@ -90,6 +111,7 @@ func (c *call) reserve(ctx context.Context, size int) error {
 	defer cancel()
 	name, cost := access.NameOf(c.caller.Load()), c.cost(size)
 	if c.transport.Err() != nil || !c.srv.responses.Wait(ctx, name, cost) {
+		c.srv.starved.Add(1)
 		return errResponseMemory
 	}
 	c.hold(name, cost)

@@ -153,6 +153,8 @@ type Server struct {
 	// named is for authenticated calls, and for all calls of an unsecured member.
 	named, anonymous           callBudgets
 	responses, watching, conns *fair.Budget
+	// starved counts the calls that gave up waiting for response memory.
+	starved atomic.Uint64
 	// caughtUp is set once the store is known to have everything committed before the member started.
 	caughtUp atomic.Bool
 

@@ -50,6 +50,26 @@ func TestUnreadResponsesDelayOnlyTheirOwner(t *testing.T) {
 	})
 }
 
+func TestUnreadWatchesDoNotHoldMemoryForever(t *testing.T) {
+	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		request, err := proto.Marshal(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
+			CreateRequest: &pb.WatchCreateRequest{Key: []byte("large"), StartRevision: 2},
+		}})
+		require.NoError(t, err)
+		for range 9 {
+			_, err = v.post(pb.Watch_Watch_FullMethodName, bytes.NewReader(framed(request)))
+			require.NoError(t, err)
+		}
+		synctest.Wait()
+		kv, large := pb.NewKVClient(v.conn), &pb.RangeRequest{Key: []byte("large"), RangeEnd: []byte("m")}
+		_, err = kv.Range(v.ctx, large)
+		require.ErrorIs(t, err, errResponseMemory)
+		time.Sleep(writeTimeout)
+		_, err = kv.Range(v.ctx, large)
+		require.NoError(t, err)
+	})
+}
+
 func TestResponseThatTheTransportNeverFreesIsReleased(t *testing.T) {
 	c := &call{srv: &Server{responses: fair.NewBudget("", 1<<20)}, transport: t.Context()}
 	response, err := c.pay(t.Context(), &pb.StatusResponse{Version: strings.Repeat("v", 2*freeResponseBytes)})
