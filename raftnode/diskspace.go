@@ -110,7 +110,8 @@ func (n *Node) checkDiskSpace(free, size, available uint64) {
 		next := n.diskSpace.nextSnapshot(state, latest)
 		compression := state - min(state, next)
 		r.room = max(1, (available-min(available, sizing.LogReserve))/2+compression)
-		r.full = available < latest+next+2*sizing.SegmentBytes
+		r.full = available < latest+next+2*sizing.SegmentBytes ||
+			free < diskSlack && n.diskSpace.last().low // nothing more could be freed
 		r.low = free+uint64(n.snaps.partial.Load()) < next+next/8+sizing.SegmentBytes+diskSlack
 		if r.full && available >= 2*next+2*sizing.SegmentBytes && free > next {
 			// Keys were deleted. Their space returns with a snapshot, which refused writes would never trigger.

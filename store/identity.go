@@ -143,7 +143,7 @@ func (a *applier) roomForAnswer(s *session, bytes uint64) *trivetpb.Problem {
 		return problemf(trivetpb.Code_OVERLOADED, "the answers of session %d that were not acknowledged count %d bytes, and may count %d", s.id, s.bytes, most)
 	case !s.node && !a.fits(sharedAnswerBytes, s.owner, bytes):
 		return a.blame(sharedAnswerBytes, s.owner, problemf(trivetpb.Code_OVERLOADED,
-			"the answers of all sessions that were not acknowledged count %d bytes, and may count %d", a.shares[sharedAnswerBytes].Total(), MaxAnswerBytes))
+			"the answers of all sessions that were not acknowledged count %d bytes, and may count %d", a.shares[sharedAnswerBytes].Total(), a.limit(sharedAnswerBytes)))
 	}
 	return nil
 }

@@ -154,7 +154,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		findings = append(findings, doctor.Finding{What: what, Level: level, Found: found, Remedy: remedy})
 	}
 	leaders = slices.Compact(slices.Sorted(slices.Values(leaders)))
-	add("leader", strings.Join(leaders, ", "), len(leaders) != 1, "!start a quorum of voters and check trivet status")
+	add("leader", cmp.Or(strings.Join(leaders, ", "), "none"), len(leaders) != 1, "!start a quorum of voters and check trivet status")
 	voters := 0
 	for _, m := range members {
 		if m.Role == "voter" {
@@ -163,6 +163,14 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	}
 	gone := s.gone()
 	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
+	for _, n := range s.Nodes {
+		if n.Health == healthNotReady {
+			add("readiness of "+n.name(), strings.Join(n.Reasons, "; "), true, "check its log and its connections to the other members")
+		}
+		if low := n.lowDisk(); low != "" {
+			add("disk of "+n.name(), low, true, "!free space, or use a larger disk")
+		}
+	}
 	versions = slices.Compact(slices.Sorted(slices.Values(versions)))
 	add("versions", strings.Join(versions, ", "), len(versions) > 1, "finish the upgrade: new features stay disabled until all members support them")
 	if memory > 0 || disk >= sizing.MinDisk {

@@ -226,6 +226,7 @@ type member struct {
 
 	Resources struct {
 		MemoryLimit uint64 `json:"memory_limit_bytes"`
+		DiskFree    uint64 `json:"disk_free_bytes"`
 		DiskSize    uint64 `json:"disk_size_bytes"`
 	} `json:"resources,omitzero"`
 
@@ -338,7 +339,7 @@ func (s clusterStatus) gone() string {
 		case left <= all/2:
 			what = "quorum is lost and writes are unavailable: start " + it + " again, or see trivet recover"
 		case well[cluster] == 0:
-			what = "no remaining voter is ready; trivet status shows the reasons"
+			what = "no remaining voter is ready, so there may be no quorum"
 		case left-1 <= all/2:
 			what = "one more failure would lose quorum: start " + it + " again, or replace " + it
 		}
@@ -381,7 +382,7 @@ func (s clusterStatus) print(out io.Writer) error {
 			}
 		}
 	}
-	if _, err := io.WriteString(out, s.heavyUsers()); err != nil {
+	if _, err := io.WriteString(out, s.shortages()+s.heavyUsers()); err != nil {
 		return err
 	}
 	for _, n := range s.Nodes {

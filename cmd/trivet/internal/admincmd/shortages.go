@@ -1,0 +1,34 @@
+package admincmd
+
+import (
+	"fmt"
+	"strings"
+
+	"trivet/internal/sizing"
+)
+
+// lowDisk describes a member's disk if it is nearly full, or returns "".
+func (n nodeRow) lowDisk() string {
+	if n.member == nil {
+		return ""
+	}
+	r := n.member.Resources
+	if r.DiskSize == 0 || r.DiskFree >= min(2*sizing.SegmentBytes, r.DiskSize/8) {
+		return ""
+	}
+	return fmt.Sprintf("its disk is nearly full: %d of %d MiB are free", r.DiskFree>>20, r.DiskSize>>20)
+}
+
+// shortages returns a line for each nearly full disk, and one for a nearly full quota.
+func (s clusterStatus) shortages() string {
+	var text strings.Builder
+	for _, n := range s.Nodes {
+		if low := n.lowDisk(); low != "" {
+			fmt.Fprintf(&text, "%s: %s\n", n.name(), low)
+		}
+		if st := n.Status; st != nil && st.Role == "leader" && st.QuotaBytes > 0 && st.Bytes > st.QuotaBytes/5*4 {
+			fmt.Fprintf(&text, "%d%% of the quota of %d bytes is used; writes that would exceed it fail\n", 100*st.Bytes/st.QuotaBytes, st.QuotaBytes)
+		}
+	}
+	return text.String()
+}

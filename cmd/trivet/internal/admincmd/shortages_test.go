@@ -1,0 +1,17 @@
+package admincmd
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func TestStatusNamesShortages(t *testing.T) {
+	m, status := &member{}, &connect.NodeStatus{Role: "leader", Bytes: 50, QuotaBytes: 100}
+	s := clusterStatus{Nodes: []nodeRow{{Node: "n1", Status: status, member: m}, {Node: "n2"}}}
+	require.Empty(t, s.shortages())
+	status.Bytes, m.Resources.DiskFree, m.Resources.DiskSize = 99, 1<<20, 1<<30
+	require.Contains(t, s.shortages(), "n1: its disk is nearly full: 1 of 1024 MiB are free\n99% of the quota")
+}
