@@ -1,6 +1,7 @@
 import { h, text, num, size, some } from './dom.js';
 import { call, fresh } from './api.js';
 import { poll } from './poll.js';
+import { admin, nameForm } from './access.js';
 import { table, keyLink, preview } from './table.js';
 
 const pageSize = 50;
@@ -11,7 +12,7 @@ const url = path => '/v1/indexes' + path + (fresh.stale ? '?consistency=stale' :
 export function open(main) {
   const indexes = table('Indexes', ['Index', 'Prefix', 'Fields', 'State', 'Entries', 'Skipped', 'Size']);
   const note = h('p', { class: 'soft note', role: 'status' }), failure = h('p', { class: 'said', role: 'status' }), detail = h('div');
-  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
+  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), !admin() && nameForm('index'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
   let shown;
   return poll(async signal => {
     const wanted = new URLSearchParams(location.search).get('index');
@@ -19,7 +20,7 @@ export function open(main) {
       // Only admins may list indexes. Other tokens can open one whose prefix they may read.
       const all = await call(url(''), { signal }).then(got => got.indexes, async e => {
         if (e.status !== 403) throw e;
-        if (!wanted) throw new Error('Listing indexes requires an admin token. To open one index, add ?index=NAME to the address.');
+        if (!wanted) throw new Error('Listing indexes requires an admin token. Enter the name of an index to open it.');
         return [await call(url('/' + encodeURIComponent(wanted)), { signal })];
       });
       if (signal.aborted) return;

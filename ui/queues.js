@@ -1,6 +1,7 @@
 import { h, text, num, some } from './dom.js';
 import { call, op, ops, fresh } from './api.js';
 import { poll } from './poll.js';
+import { mayAll } from './access.js';
 import { table, keyLink, preview } from './table.js';
 
 const queuesPerPage = 100, lettersPerPage = 10, maxRows = 10000;
@@ -44,7 +45,7 @@ export function open(main) {
     details = new Map(jobs.map(j => [j.signature, details.get(j.signature)]));
     letters.update(jobs, j => j.signature, ({ id, signature }) => [
       keyLink({ key: prefix + 'data/' + id }, id), details.get(signature).attempts, h('span', { class: 'mono' }, details.get(signature).payload),
-      h('div', { class: 'acts' },
+      !mayAll('write', 'keys', prefix) ? 'read-only' : h('div', { class: 'acts' },
         h('button', { 'aria-label': `Retry job ${id}`, onclick: () => change('retry', queue, id) }, 'Retry'),
         h('button', { 'aria-label': `Delete job ${id}`, onclick: () => change('delete_job', queue, id) }, 'Delete'))]);
     text(lettersNote, !range.count ? 'This queue has no dead letters.' : range.more ? `Showing ${num(jobs.length)} of ${some(range.count, 'job')}.` : '');

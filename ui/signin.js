@@ -1,14 +1,14 @@
 import { h, text } from './dom.js';
 import { call, signIn } from './api.js';
 
-// open asks for a token, and goes on once the node takes it.
+// open asks for a token, and calls then once the member accepts it. Its status is available even without a leader.
 export function open(main, then) {
   const box = h('input', { type: 'password', id: 'token', autocomplete: 'off', spellcheck: 'false', placeholder: 'tv1.…' });
   const note = h('p', { class: 'notice', role: 'status' });
   const enter = async e => {
     e.preventDefault();
     signIn(box.value.replace(/[^!-~]/g, '')); // also what is pasted along and cannot be seen
-    try { const t = await call('/v1/tokens/self'); then(t); }
+    try { await call('/v1/status'); then(); }
     catch (e) { signIn(null); text(note, e.status === 401 ? 'The cluster does not know this token.' : e.message); box.select(); }
   };
   main.replaceChildren(h('div', { class: 'narrow' }, h('h1', {}, 'Sign in'),

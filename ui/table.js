@@ -6,7 +6,7 @@ export function table(label, heads) {
   const body = h('tbody');
   const el = h('table', { class: 'list', 'aria-label': label, hidden: true }, h('thead', {}, h('tr', {}, heads.map(t => h('th', { scope: 'col' }, t)))), body);
   let rows = new Map();
-  const row = cells => h('tr', {}, cells.map((c, i) => i ? h('td', {}, c) : h('th', { scope: 'row' }, c)));
+  const row = cells => h('tr', {}, cells.map((c, i) => i ? h('td', { 'data-label': heads[i] }, c) : h('th', { scope: 'row' }, c)));
   function update(items, signature, cells) {
     const next = new Map(items.map(item => [signature(item), rows.get(signature(item)) ?? row(cells(item))]));
     for (const [key, tr] of rows) if (!next.has(key)) tr.remove();

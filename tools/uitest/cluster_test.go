@@ -52,7 +52,35 @@ func TestTheClusterSaysHowItIs(t *testing.T) {
 	c.kill(leader)
 	q.until(`document.querySelector('h1').textContent === '` + name + ` does not respond.' && document.querySelector('.verdict .detail').textContent.includes('If one more voter is lost, writes stop.')`)
 	q.until(`document.querySelectorAll('.chart .marks')[0].getAttribute('d') && document.querySelector('.members .down b').textContent === '` + name + `'`)
+	q.until(`document.querySelector('.members .down small.warn').textContent.length > 0`)
+	q.shoot("member-down")
 	c.do2(other, "PUT", "/v1/kv/after", "1")
+}
+
+func TestMembersShowAddressesAndResources(t *testing.T) {
+	c := shared(t)
+	p := open(t, c.url(1)+"/ui/")
+	p.until(`document.querySelector('.members')?.textContent.includes('` + c.url(2) + `')`)
+	p.until(`[...document.querySelectorAll('[data-label=Memory], [data-label=Disk]')].filter(e => /iB of .*iB$/.test(e.textContent)).length === 6`)
+}
+
+// The responses are altered in the browser, because these faults need root or a one-way partition.
+func TestTheCauseOfIllHealthIsShown(t *testing.T) {
+	p := open(t, shared(t).url(1)+"/ui/")
+	p.until(`(real => window.fetch = async (url, o) => {
+		if (url === '/readyz' && window.reasons) return Response.json({ ready: false, reasons }, { status: 503 });
+		if (!url.startsWith('/v1/cluster')) return real(url, o);
+		const cluster = await (await real(url, o)).json();
+		Object.assign(cluster.members.find(m => m.id === 'n2'), window.fault);
+		return Response.json(cluster);
+	})(window.fetch.bind(window)) && true`)
+	for _, c := range []struct{ fault, want string }{
+		{`fault = { resources: { disk_size_bytes: 1000, disk_free_bytes: 10 } }`, "n2 is low on disk space."},
+		{`fault = { reason: 'cannot reach the leader' }`, "n2 is not ready.n2: cannot reach the leader."},
+		{`reasons = ['draining']`, "n1 is not ready.Draining."},
+	} {
+		p.until(`(window.` + c.fault + `) && document.querySelector('.verdict')?.textContent.startsWith('` + c.want + `')`)
+	}
 }
 
 func TestAPageIsReadable(t *testing.T) {
@@ -93,17 +121,19 @@ func TestOnAPhone(t *testing.T) {
 	c := shared(t)
 	c.do("POST", "/v1/leases", `{"ttl":"1h"}`)
 	c.do("PUT", "/v1/kv/phone/"+strings.Repeat("long", 30), strings.Repeat("word", 200))
-	for _, path := range append(c.dataPages("phone"), "/ui/", "/ui/keys", "/ui/keys?key=phone/"+strings.Repeat("long", 30), "/ui/watch", "/ui/leases", "/ui/pools") {
+	for i, path := range append(c.dataPages("phone"), "/ui/", "/ui/keys", "/ui/keys?key=phone/"+strings.Repeat("long", 30), "/ui/watch", "/ui/leases", "/ui/pools") {
 		p := open(t, "about:blank")
 		p.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile, chromedp.EmulateTouch), chromedp.Navigate(c.url(1)+path))
 		p.until(`document.querySelector('main h1, main .row')?.textContent.length > 3`)
 		p.awaitData()
 		wrong, err := chromedp.Run(p.ctx, chromedp.Evaluate[[]string](`[
 			...(document.documentElement.scrollWidth > 390 ? ['the page is ' + document.documentElement.scrollWidth + ' wide'] : []),
+			...[...document.querySelectorAll('tbody th, td')].filter(e => e.getBoundingClientRect().right > 390).map(e => 'cut off: ' + e.textContent),
 			...[...document.querySelectorAll('main button, main select, main input, main .row, nav a')].filter(e => e.checkVisibility() && e.getBoundingClientRect().height < 43)
 				.map(e => e.getBoundingClientRect().height + ' high: ' + e.outerHTML.slice(0, 60)),
 		]`))
 		require.NoError(t, err)
 		require.Empty(t, wrong, path)
+		p.shoot(fmt.Sprint("page", i))
 	}
 }

@@ -24,13 +24,17 @@ func (c *cluster) deadLetters(queue string, payloads ...string) {
 	}
 }
 
-// shoot saves a screenshot for inspection if TRIVET_INSPECT names a directory.
+// shoot saves a phone and a desktop screenshot for inspection if TRIVET_INSPECT names a directory.
 func (p *tab) shoot(name string) {
-	if dir := os.Getenv("TRIVET_INSPECT"); dir != "" {
-		p.do(chromedp.EmulateViewport(1200, 760))
+	dir := os.Getenv("TRIVET_INSPECT")
+	if dir == "" {
+		return
+	}
+	for _, width := range []int64{390, 1200} {
+		p.do(chromedp.EmulateViewport(width, 844))
 		picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
 		require.NoError(p.t, err)
-		require.NoError(p.t, os.WriteFile(dir+"/"+name+".png", picture, 0o644))
+		require.NoError(p.t, os.WriteFile(fmt.Sprintf("%s/%s-%d.png", dir, name, width), picture, 0o644))
 	}
 }
 
@@ -108,7 +112,8 @@ func (c *cluster) dataPages(name string) []string {
 	return []string{"/ui/queues?queue=" + name, "/ui/indexes?index=" + name}
 }
 
-// awaitData waits until one of dataPages is complete. It returns at once on other pages.
+// awaitData waits until the lease page or one of dataPages is complete. It returns at once on other pages.
 func (p *tab) awaitData() {
+	p.until(`document.body.dataset.page !== 'leases' || /no leases|Lease.*keys/s.test(document.querySelector('main').textContent)`)
 	p.until(`!['queues', 'indexes'].includes(document.body.dataset.page) || document.querySelector('main .acts, main form') !== null`)
 }

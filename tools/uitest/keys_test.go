@@ -50,6 +50,24 @@ func TestEditingAgainstSomebodyElse(t *testing.T) {
 	require.Contains(t, c.do("GET", "/v1/kv/edit/a", ""), "mine two")
 }
 
+func TestBrokenJSONNeedsConfirmation(t *testing.T) {
+	c := shared(t)
+	c.do("PUT", "/v1/kv/json/a", `{"n":1}`)
+	p := open(t, c.url(1)+"/ui/keys?key=json/a")
+	save := func(value string) {
+		p.until(`document.querySelector('.acts .go')?.textContent === 'Edit' && (document.querySelector('.acts .go').click() ?? true)`)
+		p.until(`(document.querySelector('textarea').value = '` + value + `') && (document.querySelector('.acts .go').click() ?? true)`)
+	}
+	p.until(`(window.confirm = q => { window.declined = q; return false; }) && true`)
+	save(`{"n":2}`)
+	save(`{"n":3,}`)
+	p.until(`declined.startsWith('This is not valid JSON')`)
+	require.Equal(t, `{"n":2}`, c.do("GET", "/v1/kv/json/a", ""))
+	p.yes()
+	p.until(`document.querySelector('.acts .go').click() ?? true`)
+	p.until(`document.querySelector('pre.content')?.textContent === '{"n":3,}'`)
+}
+
 // An answer about a key that is not shown any more must not get into the one that is.
 func TestALateAnswerAboutAnotherKey(t *testing.T) {
 	c := shared(t)

@@ -2,9 +2,7 @@ package uitest
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"syscall"
 	"testing"
 
@@ -65,54 +63,10 @@ func TestALeaseWithALargeID(t *testing.T) {
 	p := open(t, c.url(1)+"/ui/leases")
 	p.until(`[...document.querySelectorAll('tr')].some(r => r.textContent.startsWith('` + id + `'))`)
 	p = open(t, c.url(1)+"/ui/keys?key=k")
-	p.until(`document.body.textContent.includes('attached to lease ` + id + `')`)
+	p.until(`document.body.textContent.includes('attached to lease ` + id + `') && /expires in [345] min/.test(document.body.textContent)`)
 	p.do(chromedp.KeyEvent("e"))
 	p.until(`document.activeElement.tagName === 'TEXTAREA'`)
 	p.do(chromedp.KeyEvent("2"), chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl)))
 	p.until(`document.body.textContent.includes('written 2 times')`)
 	require.Contains(t, c.do("GET", "/v1/kv?prefix=k", ""), `"lease":`+id)
-}
-
-// In a closed cluster the page asks for a token, and shows what that one may see.
-func TestSigningIn(t *testing.T) {
-	dir := t.TempDir()
-	c := &cluster{t: t, port: freePort(t), out: &output{}}
-	run := func(args ...string) string {
-		cmd := exec.Command(trivet, args...)
-		cmd.Dir = dir
-		b, err := cmd.Output()
-		require.NoError(t, err, "%v: %s", args, c.out)
-		return string(b)
-	}
-	at := fmt.Sprintf("127.0.0.1:%d", c.port)
-	run("cert", "init", "n1="+at)
-	node := exec.Command(trivet, "serve", "--id", "n1", "--data", "d", "--certs", "certs/n1", "--api", at, "--peer", fmt.Sprintf("127.0.0.1:%d", c.port+10),
-		"--initial-cluster", fmt.Sprintf("n1=127.0.0.1:%d", c.port+10))
-	node.Dir, node.Stdout, node.Stderr = dir, c.out, c.out
-	require.NoError(t, node.Start())
-	t.Cleanup(func() { _ = node.Process.Signal(syscall.SIGTERM); _ = node.Wait() })
-	run("ready", "--wait", "30s", "--certs", "certs/admin")
-	run("put", "seen/a", "1", "--certs", "certs/admin")
-	token := run("token", "create", "looks", "--read", "seen/", "--certs", "certs/admin")
-	admin, err := os.ReadFile(filepath.Join(dir, "certs/admin/token"))
-	require.NoError(t, err)
-
-	p := open(t, "https://"+at+"/ui/keys?in=seen/&key=seen/a")
-	p.until(`document.querySelector('h1')?.textContent === 'Sign in' && document.getElementById('alarm').hidden`)
-	p.do(chromedp.KeyEvent("tv1.wrong\r"))
-	p.until(`document.querySelector('.notice')?.textContent.length > 5`)
-	p.until(`document.getElementById('token').value = '\u200b'`) // a space without width, as from a chat
-	p.do(chromedp.KeyEvent(token + "\r"))
-	p.until(`document.querySelector('pre.content')?.textContent === '1'`)
-	p.do(chromedp.Navigate("https://" + at + "/ui/keys"))
-	p.until(`document.querySelector('.empty b')?.textContent === 'This token may not read all of these keys.'`)
-	p.do(chromedp.KeyEvent("gc"))
-	p.until(`document.querySelector('.members .leader select')?.hidden`)
-	p.do(chromedp.KeyEvent("gl"))
-	p.until(`document.querySelector('main').textContent.includes('lacks: admin')`)
-	p.until(`sessionStorage.clear() ?? true`)
-	p.do(chromedp.Navigate("https://" + at + "/ui/leases"))
-	p.until(`document.querySelector('h1')?.textContent === 'Sign in'`)
-	p.do(chromedp.KeyEvent(string(admin) + "\r"))
-	p.until(`document.querySelector('main').textContent.includes('Locks, leases and sessions') && !document.querySelector('main').textContent.includes('lacks')`)
 }

@@ -1,0 +1,43 @@
+// What the signed-in token permits, so that pages offer only what will work. The server enforces it.
+import { h } from './dom.js';
+import { call, signedIn } from './api.js';
+import { go } from './nav.js';
+
+// token is null in an unsecured cluster, and while a member without a leader cannot describe it. Pages then offer everything.
+export let token = null;
+export async function identify() {
+  if (signedIn()) token ??= await call('/v1/tokens/self', { timeout: 3000 });
+}
+addEventListener('refused', () => token = null);
+export const admin = () => !token || token.admin;
+
+// A kind is keys, locks or pools. Rules with binary prefixes are left to the server.
+const rules = kind => admin() ? [{ prefix: '', right: 'write' }] : token.rules.filter(r => r[kind] != null).map(r => ({ prefix: r[kind], right: r.right }));
+const grants = (rule, right) => rule?.right === 'write' || rule?.right === right;
+
+// may reports whether the longest matching rule grants the right on one name, and mayAll whether every name with a prefix has it.
+export const may = (right, kind, name) =>
+  grants(rules(kind).filter(r => name.startsWith(r.prefix)).sort((a, b) => b.prefix.length - a.prefix.length)[0], right);
+export const mayAll = (right, kind, prefix) => may(right, kind, prefix) && rules(kind).every(r => !r.prefix.startsWith(prefix) || grants(r, right));
+export const mayAny = (right, kind) => rules(kind).some(r => grants(r, right));
+
+// listable returns the outermost prefixes of the token's rules that it may read completely.
+export function listable(kind) {
+  const all = rules(kind).map(r => r.prefix).filter(p => mayAll('read', kind, p)).sort();
+  return all.filter(p => !all.some(outer => outer !== p && p.startsWith(outer)));
+}
+
+// scope shows a restricted token's key rules. Each prefix that can be listed is a button that calls choose.
+export function scope(choose) {
+  const words = { none: 'no access', read: 'read-only', write: 'read and write' };
+  const sorted = rules('keys').sort((a, b) => a.prefix < b.prefix ? -1 : 1);
+  return !mayAll('read', 'keys', '') && h('ul', { class: 'scope', 'aria-label': 'Permissions of this token' }, sorted.map(({ prefix, right }) =>
+    h('li', {}, mayAll('read', 'keys', prefix) ? h('button', { onclick: () => choose(prefix) }, prefix) : h('b', {}, prefix || 'Other keys'), words[right])));
+}
+
+// nameForm opens a pool or index by name, for tokens that may not list them.
+export function nameForm(param) {
+  const box = h('input', { 'aria-label': `Name of the ${param}`, placeholder: `Name of the ${param}`, required: true, autocapitalize: 'off', spellcheck: 'false' });
+  const open = e => { e.preventDefault(); go('?' + new URLSearchParams({ [param]: box.value.trim() })); };
+  return h('form', { class: 'tools', onsubmit: open }, box, h('button', {}, 'Open'));
+}
