@@ -41,9 +41,9 @@ var pages = []page{
 		"apt purge":                            {before: `trivet cluster remove n4; wait "$(cat n4/pid)" || [ $? = 78 ]`, after: "[ ! -e n4/data ] && [ ! -e n4/etc/certs ]"},
 		"tar -xzf":                             {before: "tar() { :; }; useradd() { :; }; install() { :; }"}, // they would change this machine
 		"make image":                           {before: "machine=n1"},
-		"members=":                             {before: "command rm -r certs"},
-		"trivet token join > token":            {before: "trivet() { :; }"}, // of a cluster that is not there
 	}},
+	// There is no Kubernetes cluster here, so this checks only commands, flags and the files that they name.
+	{file: "docs/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
 	{file: "docs/metrics.md"},
 	{file: "docs/operations.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":                        {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},

@@ -3,6 +3,8 @@
 package check
 
 import (
+	"os"
+	"reflect"
 	"regexp"
 	"testing"
 
@@ -25,6 +27,14 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 		}
 	}
 	decoder := serializer.NewCodecFactory(scheme, serializer.EnableStrict).UniversalDeserializer()
+	text, err := os.ReadFile("../kubernetes/recover.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var recovery corev1.Pod
+	if _, _, err := decoder.Decode(text, nil, &recovery); err != nil {
+		t.Fatal(err)
+	}
 	for _, variant := range []string{"open", "closed"} {
 		t.Run(variant, func(t *testing.T) {
 			all, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), "../kubernetes/"+variant)
@@ -43,7 +53,14 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 				}
 				if set, ok := object.(*appsv1.StatefulSet); ok {
 					sets++
-					requireOrder(t, set.Spec.Template.Spec.Containers[0].Env)
+					pod := set.Spec.Template.Spec
+					requireOrder(t, pod.Containers[0].Env)
+					if pod.Containers[0].Resources.Limits.Memory().IsZero() {
+						t.Error("without a memory limit, the quota follows the memory of the whole node")
+					}
+					if !reflect.DeepEqual(pod.SecurityContext, recovery.Spec.SecurityContext) {
+						t.Error("the recovery pod would change the owner or mode of the member's files")
+					}
 				}
 			}
 			if sets != 1 {

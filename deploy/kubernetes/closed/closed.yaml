@@ -6,7 +6,7 @@ spec:
   template:
     spec:
       # A member renews its certificates, so they are in its volume. Trivet's own image has nothing to unpack them with.
-      # A member that was added later gets its own with the token in the secret trivet-join.
+      # A member that was added later gets its own with the token under its name in the Secret trivet-join.
       initContainers:
         - name: certs
           image: busybox:stable
@@ -32,7 +32,7 @@ spec:
       containers:
         - name: trivet
           env:
-            # What is named in others must stand before them.
+            # Repeated so that they stay ahead of the variables that refer to them.
             - name: TRIVET_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
@@ -44,11 +44,9 @@ spec:
             - name: TRIVET_JOIN
               value: https://trivet:7071
             - name: TRIVET_JOIN_TOKEN_FILE
-              value: /join/token
+              value: /join/$(TRIVET_ID)
             - name: TRIVET_ADVERTISE_API
               value: https://$(TRIVET_ID).trivet-members.$(NAMESPACE).svc:7071
-            - name: TRIVET_ALLOW_HOST # for clients that use the service
-              value: trivet,trivet.$(NAMESPACE).svc
           volumeMounts:
             - {name: join, mountPath: /join, readOnly: true}
           startupProbe:
@@ -59,6 +57,6 @@ spec:
             httpGet: {scheme: HTTPS}
       volumes:
         - name: certs
-          secret: {secretName: trivet-certs}
+          secret: {secretName: trivet-certs, defaultMode: 0440}
         - name: join
-          secret: {secretName: trivet-join, optional: true}
+          secret: {secretName: trivet-join, optional: true, defaultMode: 0440}

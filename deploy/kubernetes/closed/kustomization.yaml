@@ -1,4 +1,4 @@
-# The same members, closed to strangers by certificates and tokens. They come from the secret trivet-certs: docs/install.md.
+# The same members, secured with TLS and API tokens. They need the Secret trivet-certs: see docs/kubernetes.md.
 resources: [../open]
 patches:
   - path: closed.yaml

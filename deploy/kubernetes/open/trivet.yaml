@@ -1,4 +1,4 @@
-# Three members in the namespace that this is applied to. Clients in it use http://trivet:7071.
+# Three members in the namespace that this is applied to. Clients in it use http://trivet:7071. See docs/kubernetes.md.
 
 # Where members reach each other. They must find one another before they are ready.
 apiVersion: v1
@@ -25,7 +25,7 @@ spec:
   ports:
     - {name: api, port: 7071}
 ---
-# Work on machines takes one member at a time.
+# Node drains evict one member at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -36,8 +36,8 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: trivet}
 ---
-# The members have neither encryption nor access control here. Only pods of this namespace reach the API, and only
-# members the port between members, if the network of your cluster enforces policies.
+# The API is open to this namespace and to those labeled trivet-access=true, such as that of Prometheus. The peer port is
+# open only to members. This has no effect unless the network plugin enforces policies.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -50,6 +50,8 @@ spec:
   ingress:
     - from:
         - podSelector: {}
+        - namespaceSelector:
+            matchLabels: {trivet-access: "true"}
       ports:
         - {port: api}
     - from:
@@ -65,6 +67,7 @@ metadata:
   labels: {app.kubernetes.io/name: trivet}
 spec:
   serviceName: trivet-members
+  # Scale by changing this number, not with kubectl scale. Remove a member from the cluster before you lower it.
   replicas: 3
   # After a full stop, all start together: none is ready without a majority. Updates still go one by one.
   podManagementPolicy: Parallel
@@ -75,6 +78,7 @@ spec:
       labels: {app.kubernetes.io/name: trivet}
     spec:
       terminationGracePeriodSeconds: 30
+      enableServiceLinks: false # their TRIVET_* variables would look like settings
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
@@ -110,10 +114,14 @@ spec:
               value: http://$(TRIVET_ID).trivet-members.$(NAMESPACE).svc:7071
             - name: TRIVET_INSECURE
               value: "true"
+            - name: TRIVET_ALLOW_HOST # the names that clients use; localhost is for kubectl port-forward
+              value: trivet,trivet.$(NAMESPACE),trivet.$(NAMESPACE).svc,trivet.$(NAMESPACE).svc.cluster.local,$(TRIVET_ID).trivet-members.$(NAMESPACE).svc.cluster.local,localhost
+            - name: TRIVET_SHUTDOWN_DELAY # keep serving after SIGTERM until the Service stops sending connections
+              value: 5s
           ports:
             - {name: api, containerPort: 7071}
             - {name: peer, containerPort: 7171}
-          # It answers once it has read its data folder, which may take minutes.
+          # It responds once it has loaded its data directory, which may take minutes.
           startupProbe:
             httpGet: {path: /livez, port: api}
             periodSeconds: 2
@@ -127,8 +135,10 @@ spec:
             httpGet: {path: /readyz, port: api}
             periodSeconds: 2
             timeoutSeconds: 2
+          # The storage quota follows the memory limit and the volume size: see docs/sizing.md.
           resources:
-            requests: {cpu: 500m, memory: 512Mi}
+            requests: {cpu: 500m, memory: 1Gi}
+            limits: {memory: 1Gi}
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -1,5 +1,5 @@
 # The machines of docs/install.md are folders here, each named like the member that runs there. `machine` is the one
-# that the reader is at, and port and peer_port are those of the service. Packages, containers and Kubernetes are tried
+# that the reader is at, and port and peer_port are those of the service. Packages and containers are tried
 # elsewhere (tools/scripts/package-check); here, the files that a command names have to be there.
 machine=n1
 deploy=$(cd "$TESTDATA/../../../../deploy" && pwd)
@@ -76,4 +76,3 @@ there() {
   done
 }
 docker() { there "$@"; }
-kubectl() { there "$@"; }
