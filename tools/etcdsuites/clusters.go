@@ -10,12 +10,13 @@ import (
 
 // start starts a cluster for a suite that needs one only. stop ends it, and leaves its logs in
 // the suite's folder.
-func (r *runner) start(ctx context.Context, system string, members int) (c *cluster.Cluster, stop func(), err error) {
-	dir, err := os.MkdirTemp(r.dir, system)
+func (r *runner) start(ctx context.Context, cfg cluster.Config) (c *cluster.Cluster, stop func(), err error) {
+	dir, err := os.MkdirTemp(r.dir, cfg.System)
 	if err != nil {
 		return nil, nil, err
 	}
-	c, err = cluster.Start(ctx, cluster.Config{System: system, Members: members, Dir: dir, Trivet: r.trivet})
+	cfg.Dir, cfg.Trivet = dir, r.trivet
+	c, err = cluster.Start(ctx, cfg)
 	return c, func() {
 		c.Close()
 		all, _ := os.ReadDir(dir) // what is left is in the way of nobody

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"trivet/etcdsuites/internal/cluster"
 )
 
 // corednsSuite is the tests of CoreDNS' plugin etcd, and those of CoreDNS with it.
@@ -16,7 +18,7 @@ var corednsSuite = suite{
 		return err
 	},
 	run: func(ctx context.Context, r *runner, system string) (results, error) {
-		c, stop, err := r.start(ctx, system, 3)
+		c, stop, err := r.start(ctx, cluster.Config{System: system, Members: 3})
 		if err != nil {
 			return nil, err
 		}

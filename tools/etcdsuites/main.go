@@ -36,7 +36,7 @@ type exception struct {
 	reason string
 }
 
-var suites = []suite{etcdGoSuite, etcdctlSuite, kubernetesSuite, corednsSuite, pythonSuite, patroniSuite}
+var suites = []suite{etcdGoSuite, etcdctlSuite, kubernetesSuite, controlPlaneSuite, corednsSuite, pythonSuite, patroniSuite}
 
 // results has for each test whether it passed. What was skipped is not in it.
 type results map[string]bool
@@ -47,6 +47,7 @@ type runner struct {
 	trivet  string // the binary under test
 	dir     string // a folder of the suite's own, empty at first
 	source  string // the folder of this program's source
+	kube    string // the directory of the Kubernetes binaries; empty to search PATH
 	kills   int    // how often the leader of Patroni's store is killed
 	log     func(format string, args ...any)
 }
@@ -74,10 +75,11 @@ func main() {
 	systems := flag.String("systems", "etcd,trivet", "what to run them on")
 	keep := flag.String("keep", "", "folder for what the suites print and use; by default a temporary one, removed at the end")
 	kills := flag.Int("kills", 20, "how often the leader of Patroni's store is killed")
+	kube := flag.String("kube", "", "directory with kube-apiserver and kube-controller-manager; by default PATH is searched")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	ok, err := run(ctx, runner{trivet: *binary, kills: *kills}, strings.Split(*only, ","), strings.Split(*systems, ","), *keep)
+	ok, err := run(ctx, runner{trivet: *binary, kube: *kube, kills: *kills}, strings.Split(*only, ","), strings.Split(*systems, ","), *keep)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}

@@ -35,7 +35,7 @@ var patroniSuite = suite{
 	name:    "patroni",
 	prepare: func(ctx context.Context, r *runner) error { return needPackages(ctx, r, "patroni", "postgresql") },
 	run: func(ctx context.Context, r *runner, system string) (results, error) {
-		c, stop, err := r.start(ctx, system, 3)
+		c, stop, err := r.start(ctx, cluster.Config{System: system, Members: 3})
 		if err != nil {
 			return nil, err
 		}

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+
+	"trivet/etcdsuites/internal/cluster"
 )
 
 // pythonSuite uses etcd through Debian's python3-etcd3, as a program would.
@@ -18,7 +20,7 @@ var pythonSuite = suite{
 	name:    "python3-etcd3",
 	prepare: func(ctx context.Context, r *runner) error { return needPackages(ctx, r, "python3-etcd3") },
 	run: func(ctx context.Context, r *runner, system string) (results, error) {
-		c, stop, err := r.start(ctx, system, 3)
+		c, stop, err := r.start(ctx, cluster.Config{System: system, Members: 3})
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,8 @@
 package differential
 
 import (
+	"cmp"
+	"crypto/tls"
 	"flag"
 	"fmt"
 	"maps"
@@ -36,34 +38,38 @@ func TestMain(m *testing.M) {
 
 // start returns a cluster to send requests to: a running one, if its endpoints are given.
 func start(t *testing.T, system, endpoints string) *target {
-	return startMembers(t, system, endpoints, members)
+	if endpoints == "" || endpoints == "etcd" {
+		return launch(t, cluster.Config{System: cmp.Or(endpoints, system), Members: members})
+	}
+	return connect(t, system, strings.Split(endpoints, ","), nil)
 }
 
-func startMembers(t *testing.T, system, endpoints string, members int) *target {
-	if endpoints == "etcd" {
-		system, endpoints = endpoints, ""
+// launch starts a cluster that runs until the test ends.
+func launch(t *testing.T, cfg cluster.Config) *target {
+	path, err := filepath.Abs(*binary)
+	if err != nil {
+		t.Fatal(err)
 	}
-	var at []string
-	if endpoints != "" {
-		at = strings.Split(endpoints, ",")
-	} else {
-		path, err := filepath.Abs(*binary)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c, err := cluster.Start(t.Context(), cluster.Config{System: system, Members: members, Dir: t.TempDir(), Trivet: path})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			if ended := c.Ended(); ended != "" {
-				t.Errorf("%s: %s", system, ended)
-			}
-			c.Close()
-		})
-		at = c.Endpoints()
+	cfg.Dir, cfg.Trivet = t.TempDir(), path
+	c, err := cluster.Start(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
 	}
-	target, err := newTarget(system, at)
+	t.Cleanup(func() {
+		if ended := c.Ended(); ended != "" {
+			t.Errorf("%s: %s", cfg.System, ended)
+		}
+		c.Close()
+	})
+	target := connect(t, cfg.System, c.Endpoints(), c.Credentials.TLS)
+	if cfg.System == "trivet" {
+		target.restartable = c
+	}
+	return target
+}
+
+func connect(t *testing.T, system string, endpoints []string, config *tls.Config) *target {
+	target, err := newTarget(system, endpoints, config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,27 +98,7 @@ func TestAnswersAreEtcds(t *testing.T) {
 			t.Errorf("seed %d: %s", *seed, m.report(p))
 		}
 	})
-	t.Run("Scenarios", func(t *testing.T) {
-		for _, name := range slices.Sorted(maps.Keys(scenarios)) {
-			steps := scenarios[name]
-			t.Run(name, func(t *testing.T) {
-				for _, m := range insist(t, func() (all []*mismatch) {
-					if err := p.begin(t.Context()); err != nil {
-						t.Fatal(err)
-					}
-					// To the end, also after a mismatch: each step is of another kind.
-					for i, s := range steps {
-						if answers := p.send(t.Context(), s); judge(s, answers) != same {
-							all = append(all, &mismatch{steps[:i+1], answers})
-						}
-					}
-					return all
-				}) {
-					t.Error(m.report(p))
-				}
-			})
-		}
-	})
+	t.Run("Scenarios", p.testScenarios)
 	t.Run("Differences", func(t *testing.T) {
 		if *compared == "etcd" {
 			t.Skip("between etcd and etcd there are none")
@@ -167,6 +153,59 @@ func TestAnswersAreEtcds(t *testing.T) {
 	})
 }
 
+// The reference is neither secured nor restarted, because neither may change a response.
+func TestSecuredWithRestarts(t *testing.T) {
+	if *compared != "" {
+		t.Skip("it needs to start Trivet itself")
+	}
+	p := pair{start(t, "etcd", *reference), launch(t, cluster.Config{System: "trivet", Members: members, Secured: true})}
+	t.Run("Scenarios", p.testScenarios)
+	t.Run("Recipes", func(t *testing.T) { testRecipes(t, p[1]) })
+	t.Run("Random", func(t *testing.T) {
+		for sent, round := 0, uint64(0); sent < *requests/10; round++ {
+			// Restarting every member includes the leader.
+			var restarts []step
+			for member := range members {
+				restarts = append(restarts, restart{member: member, kill: round%2 == 0})
+			}
+			for _, m := range insist(t, func() []*mismatch {
+				m, n := p.random(t, *seed, round, restarts...)
+				if sent += n; m == nil {
+					return nil
+				}
+				return []*mismatch{m}
+			}) {
+				t.Fatalf("seed %d, sequence %d: %s", *seed, round, p.shrink(t.Context(), m, shrinkTime).report(p))
+			}
+		}
+	})
+}
+
+func (p pair) testScenarios(t *testing.T) {
+	for _, name := range slices.Sorted(maps.Keys(scenarios)) {
+		steps := scenarios[name]
+		t.Run(name, func(t *testing.T) {
+			if p[1].tls != nil && (name == "metadata" || name == "the cluster") {
+				t.Skip("it expects authentication to be disabled")
+			}
+			for _, m := range insist(t, func() (all []*mismatch) {
+				if err := p.begin(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+				// To the end, also after a mismatch: each step is of another kind.
+				for i, s := range steps {
+					if answers := p.send(t.Context(), s); judge(s, answers) != same {
+						all = append(all, &mismatch{steps[:i+1], answers})
+					}
+				}
+				return all
+			}) {
+				t.Error(m.report(p))
+			}
+		})
+	}
+}
+
 // insist does something again, at most twice, if a member did not answer in it. On a busy
 // machine a cluster may find itself a new leader, which is no difference.
 func insist(t *testing.T, do func() []*mismatch) []*mismatch {
@@ -181,22 +220,25 @@ func insist(t *testing.T, do func() []*mismatch) []*mismatch {
 }
 
 // random sends a random sequence, which depends on seed and round alone, and returns how
-// many requests that were: a difference on purpose ends it.
-func (p pair) random(t *testing.T, seed, round uint64) (m *mismatch, sent int) {
+// many requests that were: a difference on purpose ends it. Faults are spread evenly over it.
+func (p pair) random(t *testing.T, seed, round uint64, faults ...step) (m *mismatch, sent int) {
 	if err := p.begin(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	return p.randomFromHere(t, seed, round)
+	return p.randomFromHere(t, seed, round, faults...)
 }
 
 // randomFromHere is random for empty clusters that are at the same revision.
-func (p pair) randomFromHere(t *testing.T, seed, round uint64) (m *mismatch, sent int) {
+func (p pair) randomFromHere(t *testing.T, seed, round uint64, faults ...step) (m *mismatch, sent int) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, round)), compacted: 1}
 	var steps []step
+	faultInterval := sequenceLength / (len(faults) + 1)
 	for i := range sequenceLength {
 		g.now = p[0].now - p[0].before
 		var s step = events{}
-		if i < sequenceLength-1 {
+		if len(faults) > 0 && i > 0 && i%faultInterval == 0 {
+			s, faults = faults[0], faults[1:]
+		} else if i < sequenceLength-1 {
 			s = g.next()
 		}
 		steps = append(steps, s)

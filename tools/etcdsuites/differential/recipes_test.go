@@ -218,7 +218,7 @@ func testRecipes(t *testing.T, target *target) {
 			connect := func() *clientv3.Client {
 				mu.Lock()
 				defer mu.Unlock()
-				c, err := clientv3.New(clientv3.Config{Endpoints: target.endpoints, Logger: zap.NewNop()})
+				c, err := clientv3.New(clientv3.Config{Endpoints: target.endpoints, TLS: target.tls, Logger: zap.NewNop()})
 				if err != nil {
 					panic(err) // only for settings that make no sense
 				}

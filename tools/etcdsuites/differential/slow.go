@@ -114,11 +114,11 @@ func (s streamed) send(ctx context.Context, t *target) string {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	body := strings.ReplaceAll(s.json, "REVISION", strconv.FormatInt(t.before+2, 10))
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+t.endpoints[0]+s.path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, t.url(0)+s.path, strings.NewReader(body))
 	if err != nil {
 		return err.Error()
 	}
-	answer, err := plainHTTP.Do(r)
+	answer, err := t.http.Do(r)
 	if err != nil {
 		return err.Error()
 	}

@@ -3,6 +3,7 @@ package differential
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	_ "go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb" // registers its messages
 	_ "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -22,6 +24,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"trivet/etcdsuites/internal/cluster"
 )
 
 // callTime is how long a call may take. None waits for anything, so one that does not
@@ -36,6 +40,10 @@ type target struct {
 	name      string
 	endpoints []string
 	conns     []*grpc.ClientConn
+	tls       *tls.Config // nil for plain text
+	http      *http.Client
+	// restartable is the cluster whose members a restart step restarts. It is nil for the reference.
+	restartable *cluster.Cluster
 
 	// change may change an answer, to see that the comparison notices. It is nil otherwise.
 	change func(answer proto.Message)
@@ -49,21 +57,40 @@ type target struct {
 	streams         map[int]*watchStream
 }
 
-func newTarget(name string, endpoints []string) (*target, error) {
-	t := &target{name: name, endpoints: endpoints, streams: make(map[int]*watchStream)}
-	for _, e := range endpoints {
-		conn, err := grpc.NewClient(e, grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30), grpc.MaxCallSendMsgSize(1<<30)))
-		if err != nil {
+func newTarget(name string, endpoints []string, config *tls.Config) (*target, error) {
+	t := &target{
+		name: name, endpoints: endpoints, tls: config, streams: make(map[int]*watchStream),
+		conns: make([]*grpc.ClientConn, len(endpoints)),
+		http:  &http.Client{Timeout: callTime, Transport: &http.Transport{TLSClientConfig: config}},
+	}
+	for member := range endpoints {
+		if err := t.connect(member); err != nil {
 			return nil, err
 		}
-		t.conns = append(t.conns, conn)
 	}
 	return t, nil
 }
 
+func (t *target) connect(member int) (err error) {
+	transport := insecure.NewCredentials()
+	if t.tls != nil {
+		transport = credentials.NewTLS(t.tls)
+	}
+	t.conns[member], err = grpc.NewClient(t.endpoints[member], grpc.WithTransportCredentials(transport),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30), grpc.MaxCallSendMsgSize(1<<30)))
+	return err
+}
+
+func (t *target) url(member int) string {
+	if t.tls != nil {
+		return "https://" + t.endpoints[member]
+	}
+	return "http://" + t.endpoints[member]
+}
+
 func (t *target) close() {
 	t.closeStreams()
+	t.http.CloseIdleConnections()
 	for _, c := range t.conns {
 		c.Close()
 	}
@@ -235,8 +262,6 @@ func errorText(err error) string {
 	return out
 }
 
-var plainHTTP = &http.Client{Timeout: callTime}
-
 func (p post) send(ctx context.Context, t *target) string {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
@@ -256,11 +281,11 @@ func (p post) send(ctx context.Context, t *target) string {
 	if verb == "" {
 		verb = "POST"
 	}
-	r, err := http.NewRequestWithContext(ctx, verb, "http://"+t.endpoints[member]+p.path, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, verb, t.url(member)+p.path, bytes.NewReader(body))
 	if err != nil {
 		return err.Error()
 	}
-	answer, err := plainHTTP.Do(r)
+	answer, err := t.http.Do(r)
 	if err != nil {
 		return strings.ReplaceAll(err.Error(), t.endpoints[member], "HOST")
 	}

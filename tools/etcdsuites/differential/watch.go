@@ -22,7 +22,7 @@ type watchStream struct {
 	received chan *pb.WatchResponse // closed after the last one
 	end      error                  // why the stream ended; to be read once received is closed
 
-	live map[int64]int64 // start revisions of the watches that there are
+	live map[int64]*pb.WatchCreateRequest // the open watches, as they were sent
 	seen map[int64]*history
 }
 
@@ -48,7 +48,7 @@ func (t *target) openStream(member int) (*watchStream, error) {
 		cancel()
 		return nil, err
 	}
-	s := &watchStream{stream: stream, member: member, cancel: cancel, received: make(chan *pb.WatchResponse), live: make(map[int64]int64), seen: make(map[int64]*history)}
+	s := &watchStream{stream: stream, member: member, cancel: cancel, received: make(chan *pb.WatchResponse), live: make(map[int64]*pb.WatchCreateRequest), seen: make(map[int64]*history)}
 	go func() {
 		defer close(s.received)
 		for {
@@ -77,12 +77,16 @@ func (t *target) openStream(member int) (*watchStream, error) {
 }
 
 func (t *target) closeStreams() {
-	for n, s := range t.streams {
-		s.cancel()
-		for range s.received { // until its goroutine has ended
-		}
-		delete(t.streams, n)
+	for n := range t.streams {
+		t.closeStream(n)
 	}
+}
+
+func (t *target) closeStream(n int) {
+	t.streams[n].cancel()
+	for range t.streams[n].received { // until its goroutine has ended
+	}
+	delete(t.streams, n)
 }
 
 func (w watch) send(ctx context.Context, t *target) string {
@@ -130,7 +134,7 @@ func (w watch) send(ctx context.Context, t *target) string {
 			case !a.Created:
 				delete(s.live, a.WatchId)
 			case !a.Canceled: // otherwise there is no new watch, and the id is of none
-				s.live[a.WatchId] = r.GetCreateRequest().StartRevision
+				s.live[a.WatchId] = r.GetCreateRequest()
 			}
 			return t.message(a)
 		case <-ctx.Done():
@@ -224,8 +228,8 @@ func (t *target) settle(ctx context.Context) (failures []string) {
 // await takes responses until the server says that all watches of the stream have had
 // every event up to a revision.
 func (s *watchStream) await(ctx context.Context, t *target, revision int64) error {
-	for id, start := range s.live {
-		if start > revision {
+	for id, w := range s.live {
+		if w.StartRevision > revision {
 			s.forget(id)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
+
+	"trivet/etcdsuites/internal/cluster"
 )
 
 // wrongAnswers are mistakes that a server might make, each in the answers to one method.
@@ -59,7 +61,7 @@ var wrongAnswers = map[string]func(answer proto.Message){
 // The random requests find what is wrong, and only that: two etcds that answer alike until
 // the answers of one are changed.
 func TestWrongAnswersAreFound(t *testing.T) {
-	p := pair{startMembers(t, "etcd", "", 1), startMembers(t, "etcd", "", 1)}
+	p := pair{launch(t, cluster.Config{System: "etcd"}), launch(t, cluster.Config{System: "etcd"})}
 	p[1].name = "etcd, answers changed"
 	const sequences = 30
 	for round := range uint64(3) {

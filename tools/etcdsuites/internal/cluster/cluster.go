@@ -11,13 +11,18 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"trivet/etcdsuites/internal/process"
 )
 
 // Config says what to run.
@@ -37,74 +42,108 @@ type Config struct {
 	QuotaBytes int64
 	// AuthToken is etcd's setting of that name. Trivet has none.
 	AuthToken string
+	// Secured requires TLS and a client certificate. Trivet also runs with --certs, and binds
+	// the certificate to admin permission.
+	Secured bool
+	// Partitionable routes peer traffic through proxies, which Isolate needs.
+	Partitionable bool
 }
 
 // Cluster is a running one. Its methods may be called by several goroutines.
 type Cluster struct {
+	// Credentials are those of a client. They are zero unless the cluster is secured.
+	Credentials Credentials
+
+	cfg     Config
+	network *network // nil unless the cluster is partitionable
 	members []member
 	command func(i int) (*exec.Cmd, error)
 
 	mu        sync.Mutex // guards the processes, which Restart replaces
-	processes []*process
+	processes []*process.Process
 }
 
 // member is what does not change about a member.
 type member struct {
-	name      string
-	endpoint  string // HOST:PORT of etcd's API
-	peer      string // HOST:PORT
-	http      string // HOST:PORT of Trivet's own API
-	data, log string
+	name       string
+	endpoint   string // HOST:PORT of etcd's API
+	peer       string // HOST:PORT that the member listens on
+	advertised string // HOST:PORT that its peers dial
+	http       string // HOST:PORT of Trivet's own API
+	data, log  string
 }
 
 // Start starts a cluster and returns when every member answers a linearizable read.
-func Start(ctx context.Context, cfg Config) (*Cluster, error) {
-	ports, err := freePorts(3 * max(cfg.Members, 1))
+func Start(ctx context.Context, cfg Config) (_ *Cluster, err error) {
+	ports, err := FreePorts(4 * max(cfg.Members, 1))
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{}
+	c := &Cluster{cfg: cfg, processes: make([]*process.Process, max(cfg.Members, 1))}
+	defer func() {
+		if err != nil {
+			c.Close()
+		}
+	}()
 	var peers []string
 	for i := range max(cfg.Members, 1) {
 		name := fmt.Sprintf("n%d", i+1)
-		m := member{name: name, endpoint: ports[3*i], peer: ports[3*i+1], http: ports[3*i+2], data: filepath.Join(cfg.Dir, name), log: filepath.Join(cfg.Dir, name+".log")}
+		m := member{name: name, endpoint: ports[4*i], peer: ports[4*i+1], http: ports[4*i+2], data: filepath.Join(cfg.Dir, name), log: filepath.Join(cfg.Dir, name+".log")}
+		if m.advertised = m.peer; cfg.Partitionable {
+			m.advertised = ports[4*i+3]
+		}
 		c.members = append(c.members, m)
-		peers = append(peers, name+"="+m.peer)
+		peers = append(peers, name+"="+m.advertised)
+	}
+	if cfg.Partitionable {
+		if c.network, err = newNetwork(c.members, c.dialer); err != nil {
+			return nil, err
+		}
+	}
+	if cfg.Secured {
+		if err := c.createCertificates(ctx); err != nil {
+			return nil, err
+		}
 	}
 	switch cfg.System {
 	case "etcd":
-		c.command = func(i int) (*exec.Cmd, error) { return etcdCommand(cfg, c.members[i], peers) }
+		c.command = func(i int) (*exec.Cmd, error) { return etcdCommand(cfg, c.members[i], peers, c.Credentials) }
 	case "trivet":
 		c.command = func(i int) (*exec.Cmd, error) {
 			m := c.members[i]
-			args := []string{"serve", "--id", m.name, "--data", m.data, "--api", m.http, "--peer", m.peer,
+			args := []string{"serve", "--id", m.name, "--data", m.data, "--api", m.http, "--peer", m.peer, "--advertise-peer", m.advertised,
 				"--initial-cluster", strings.Join(peers, ","), "--etcd", m.endpoint, "--log-level", "warn"}
 			if cfg.QuotaBytes != 0 {
 				args = append(args, "--quota", strconv.FormatInt(cfg.QuotaBytes, 10))
+			}
+			if cfg.Secured {
+				args = append(args, "--certs", c.certs(m.name), "--client-ca", c.clientCA())
 			}
 			return exec.Command(cfg.Trivet, args...), nil
 		}
 	default:
 		return nil, fmt.Errorf("no system is called %q", cfg.System)
 	}
-	c.processes = make([]*process, len(c.members))
 	for i := range c.members {
 		if err := c.start(i); err != nil {
-			c.Close()
+			return nil, err
+		}
+	}
+	if cfg.Secured && cfg.System == "trivet" {
+		if err := c.bindCertificate(ctx); err != nil {
 			return nil, err
 		}
 	}
 	for i := range c.members {
 		if err := c.Await(ctx, i); err != nil {
-			c.Close()
 			return nil, err
 		}
 	}
 	return c, nil
 }
 
-// freePorts returns n addresses of loopback on which nothing listens.
-func freePorts(n int) ([]string, error) {
+// FreePorts returns n addresses of loopback on which nothing listens.
+func FreePorts(n int) ([]string, error) {
 	var addresses []string
 	for range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -122,7 +161,7 @@ func (c *Cluster) start(i int) error {
 	if err != nil {
 		return err
 	}
-	p, err := startProcess(cmd, c.members[i].log)
+	p, err := process.Start(cmd, c.members[i].log)
 	if err != nil {
 		return err
 	}
@@ -132,7 +171,7 @@ func (c *Cluster) start(i int) error {
 	return nil
 }
 
-func (c *Cluster) process(i int) *process {
+func (c *Cluster) process(i int) *process.Process {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.processes[i]
@@ -148,11 +187,18 @@ func (c *Cluster) Endpoints() []string {
 }
 
 // Kill ends member i at once and returns when it is gone.
-func (c *Cluster) Kill(i int) { c.process(i).kill() }
+func (c *Cluster) Kill(i int) { c.process(i).Kill() }
 
-// Restart starts a member that was killed, and returns when it answers.
+// Stop shuts member i down gracefully.
+func (c *Cluster) Stop(ctx context.Context, i int) error {
+	ctx, cancel := context.WithTimeout(ctx, startTime)
+	defer cancel()
+	return c.process(i).Stop(ctx, syscall.SIGTERM)
+}
+
+// Restart starts a member that was killed or stopped, and returns when it answers.
 func (c *Cluster) Restart(ctx context.Context, i int) error {
-	if c.process(i).running() {
+	if c.process(i).Running() {
 		return fmt.Errorf("member %s is running", c.members[i].name)
 	}
 	if err := c.start(i); err != nil {
@@ -166,8 +212,8 @@ func (c *Cluster) Restart(ctx context.Context, i int) error {
 func (c *Cluster) Ended() string {
 	var out strings.Builder
 	for i, m := range c.members {
-		if p := c.process(i); !p.running() {
-			fmt.Fprintf(&out, "member %s has ended: %s\n", m.name, p.lastWords())
+		if p := c.process(i); !p.Running() {
+			fmt.Fprintf(&out, "member %s has ended: %s\n", m.name, p.LogTail())
 		}
 	}
 	return out.String()
@@ -177,8 +223,11 @@ func (c *Cluster) Ended() string {
 func (c *Cluster) Close() {
 	for i := range c.members {
 		if p := c.process(i); p != nil {
-			p.kill()
+			p.Kill()
 		}
+	}
+	if c.network != nil {
+		c.network.close()
 	}
 }
 
@@ -195,8 +244,7 @@ func (c *Cluster) Await(ctx context.Context, i int) error {
 		return err
 	}
 	defer client.Close()
-	p := c.process(i)
-	for {
+	return c.process(i).Await(ctx, func() error {
 		attempt, cancel := context.WithTimeout(ctx, time.Second)
 		// Not by the client's own method, which hides the code of an error.
 		_, err := pb.NewKVClient(client.ActiveConnection()).Range(attempt, &pb.RangeRequest{Key: []byte{0}})
@@ -205,25 +253,21 @@ func (c *Cluster) Await(ctx context.Context, i int) error {
 		if code := status.Code(err); code != codes.Unavailable && code != codes.DeadlineExceeded {
 			return nil
 		}
-		select {
-		case <-p.done:
-			return fmt.Errorf("member %s ended: %s", c.members[i].name, p.lastWords())
-		case <-ctx.Done():
-			return fmt.Errorf("member %s does not serve: %w: %s", c.members[i].name, err, p.lastWords())
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
+		return err
+	})
 }
 
 func (c *Cluster) client(i int) (*clientv3.Client, error) {
-	return clientv3.New(clientv3.Config{Endpoints: []string{c.members[i].endpoint}, Logger: zap.NewNop()})
+	// By default, gRPC waits a second before it dials a starting member again.
+	redial := grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.2, MaxDelay: time.Second}, MinConnectTimeout: startTime})
+	return clientv3.New(clientv3.Config{Endpoints: []string{c.members[i].endpoint}, TLS: c.Credentials.TLS, DialOptions: []grpc.DialOption{redial}, Logger: zap.NewNop()})
 }
 
 // Leader returns which member leads, by its own word.
 func (c *Cluster) Leader(ctx context.Context) (int, error) {
 	failed := errors.New("no member leads")
 	for i, m := range c.members {
-		if !c.process(i).running() {
+		if !c.process(i).Running() {
 			continue
 		}
 		client, err := c.client(i)

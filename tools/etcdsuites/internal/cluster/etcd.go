@@ -5,7 +5,9 @@ import (
 	"net/url"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
@@ -17,21 +19,28 @@ const etcdMemberEnv = "TRIVET_ETCDSUITES_MEMBER"
 
 // etcdMember is that configuration. Everything else is etcd's default.
 type etcdMember struct {
-	Name, Dir        string
-	Client, Peer     string // URLs
-	InitialCluster   string
-	ProgressInterval time.Duration
-	QuotaBytes       int64
-	AuthToken        string
+	Name, Dir                string
+	Client, Peer, Advertised url.URL
+	CA, Cert, Key            string // files; empty without TLS
+	InitialCluster           string
+	ProgressInterval         time.Duration
+	QuotaBytes               int64
+	AuthToken                string
 }
 
-func etcdCommand(cfg Config, m member, peers []string) (*exec.Cmd, error) {
+func etcdCommand(cfg Config, m member, peers []string, credentials Credentials) (*exec.Cmd, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
+	client := url.URL{Scheme: "http", Host: m.endpoint}
+	if cfg.Secured {
+		client.Scheme = "https"
+	}
 	text, err := json.Marshal(etcdMember{
-		Name: m.name, Dir: m.data, Client: "http://" + m.endpoint, Peer: "http://" + m.peer,
+		Name: m.name, Dir: m.data, Client: client,
+		Peer: url.URL{Scheme: "http", Host: m.peer}, Advertised: url.URL{Scheme: "http", Host: m.advertised},
+		CA: credentials.CA, Cert: credentials.Cert, Key: credentials.Key,
 		InitialCluster:   strings.ReplaceAll(strings.Join(peers, ","), "=", "=http://"),
 		ProgressInterval: cfg.ProgressInterval, QuotaBytes: cfg.QuotaBytes, AuthToken: cfg.AuthToken,
 	})
@@ -45,18 +54,12 @@ func runEtcdMember(text string) error {
 	if err := json.Unmarshal([]byte(text), &m); err != nil {
 		return err
 	}
-	client, err := url.Parse(m.Client)
-	if err != nil {
-		return err
-	}
-	peer, err := url.Parse(m.Peer)
-	if err != nil {
-		return err
-	}
 	cfg := embed.NewConfig()
 	cfg.Name, cfg.Dir, cfg.InitialCluster = m.Name, m.Dir, m.InitialCluster
-	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{*client}, []url.URL{*client}
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{*peer}, []url.URL{*peer}
+	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{m.Client}, []url.URL{m.Client}
+	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{m.Peer}, []url.URL{m.Advertised}
+	info := &cfg.ClientTLSInfo
+	info.TrustedCAFile, info.CertFile, info.KeyFile, info.ClientCertAuth = m.CA, m.Cert, m.Key, m.CA != ""
 	cfg.LogLevel = "error"
 	// Nothing here outlives a crash of the machine. Members are only killed.
 	cfg.UnsafeNoFsync = true
@@ -69,9 +72,17 @@ func runEtcdMember(text string) error {
 	if m.AuthToken != "" {
 		cfg.AuthToken = m.AuthToken
 	}
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM)
 	e, err := embed.StartEtcd(cfg)
 	if err != nil {
 		return err
 	}
-	return <-e.Err()
+	select {
+	case err := <-e.Err():
+		return err
+	case <-stop:
+		e.Close()
+		return nil
+	}
 }
