@@ -59,7 +59,7 @@ func (c *call) admit(caller *access.Token) bool {
 	c.caller.Store(caller)
 	c.slot.budget, c.slot.name = budgets.calls, name
 	c.request.budget, c.request.name = budgets.bytes, name
-	return c.slot.grow(1)
+	return (caller == nil || c.conn.chargeTo(name)) && c.slot.grow(1)
 }
 
 // authenticated moves the call to its caller's share, if it was admitted before the token was known.
@@ -67,7 +67,7 @@ func (c *call) authenticated(caller *access.Token) error {
 	if c == nil || caller == nil || c.caller.Swap(caller) != nil {
 		return nil
 	}
-	if !c.slot.move(c.srv.named.calls, caller.Name) || !c.request.move(c.srv.named.bytes, caller.Name) {
+	if !c.conn.chargeTo(caller.Name) || !c.slot.move(c.srv.named.calls, caller.Name) || !c.request.move(c.srv.named.bytes, caller.Name) {
 		return errTooManyCalls
 	}
 	return nil
@@ -147,5 +147,5 @@ func hostOf(address string) string {
 
 // HeavyUsers returns the token names that hold much of a nearly exhausted resource.
 func (s *Server) HeavyUsers() []fair.Usage {
-	return fair.HeavyUsers(s.named.calls, s.named.bytes, s.responses, s.watching)
+	return fair.HeavyUsers(s.named.calls, s.named.bytes, s.responses, s.watching, s.conns)
 }

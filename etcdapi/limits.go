@@ -57,6 +57,16 @@ func (r *reservation) move(to *fair.Budget, name string) bool {
 	return true
 }
 
+// rename charges the units to another name. If there is no room, it releases them and returns false.
+func (r *reservation) rename(name string) bool {
+	r.mu.Lock()
+	units := r.units
+	r.budget.Release(r.name, units)
+	r.name, r.units = name, 0
+	r.mu.Unlock()
+	return r.grow(units)
+}
+
 // grow reserves n more units and reports whether they were available.
 func (r *reservation) grow(n int64) bool {
 	r.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/http2"
@@ -66,11 +67,12 @@ func (p *port) run(ctx context.Context, config *tls.Config, forHTTP1, forHTTP2 *
 			}
 		}
 		pause = 0
-		if !p.budget.Take(hostOf(c.RemoteAddr().String()), 1) {
+		counted := newCountedConn(ctx, c, p.budget)
+		if counted == nil {
 			c.Close()
 			continue
 		}
-		c = newCountedConn(ctx, c, p.budget)
+		c = counted
 		go func() {
 			if config != nil {
 				c = tlsconn.Server(c, config)
@@ -132,22 +134,39 @@ func (h *half) Close() error {
 	return nil
 }
 
-// countedConn releases its share of the connection budget when it is closed.
+// countedConn holds a share of the connection budget until it is closed. It is charged to the client's
+// address, and then to the name of the first token that it shows.
 type countedConn struct {
 	net.Conn
 	open    context.Context
 	release func()
+	slot    reservation
+	named   atomic.Bool
 }
 
-// newCountedConn wraps c, and closes it when ctx is done.
+// newCountedConn wraps c, and closes it when ctx is done. It returns nil if the budget is exhausted.
 func newCountedConn(ctx context.Context, c net.Conn, conns *fair.Budget) *countedConn {
+	counted := &countedConn{Conn: c, slot: reservation{budget: conns, name: "from " + hostOf(c.RemoteAddr().String())}}
+	if !counted.slot.grow(1) {
+		return nil
+	}
 	open, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(open, func() { c.Close() })
-	return &countedConn{c, open, sync.OnceFunc(func() {
+	counted.open, counted.release = open, sync.OnceFunc(func() {
 		stop()
 		cancel()
-		conns.Release(hostOf(c.RemoteAddr().String()), 1)
-	})}
+		counted.slot.close()
+	})
+	return counted
+}
+
+// chargeTo moves the connection to its first token name, and closes it if that name has too many.
+func (c *countedConn) chargeTo(name string) bool {
+	if c == nil || c.named.Swap(true) || c.slot.rename(name) {
+		return true
+	}
+	c.Close()
+	return false
 }
 
 // localAddr carries a connection to its calls. The alternative, a grpc-go stats handler,

@@ -43,8 +43,8 @@ var _ Node = (*raftnode.Node)(nil)
 
 // Config configures a Server. The zero value selects the defaults.
 //
-// MaxWatches, MaxCalls, MaxHeldBytes and MaxResponseBytes are shared by token names, and MaxConns by client
-// addresses. Once a limit is reached, those that hold little can use another quarter of it.
+// MaxWatches, MaxCalls, MaxConns, MaxHeldBytes and MaxResponseBytes are shared by token names.
+// Once a limit is reached, those that hold little can use another quarter of it.
 type Config struct {
 	// TLS enables TLS on the port. If it is nil, connections are not encrypted.
 	TLS *tls.Config

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"net"
 	"net/http"
 	"runtime"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/access"
 	"trivet/internal/fair"
 )
 
@@ -144,4 +146,17 @@ func TestLeasesOfOtherNamesAreNotListed(t *testing.T) {
 			require.Equal(t, own.ID, list.Leases[0].ID)
 		}
 	})
+}
+
+func TestConnectionsFromOneAddressAreSharedByName(t *testing.T) {
+	s := &Server{conns: fair.NewBudget("", 16), named: callBudgets{calls: fair.NewBudget("", 100)}}
+	connect := func(name string) bool {
+		near, _ := net.Pipe()
+		c := &call{srv: s, conn: newCountedConn(t.Context(), near, s.conns)}
+		return c.conn != nil && c.admit(&access.Token{Name: name})
+	}
+	for i := range 30 {
+		require.Equal(t, i < 16, connect("heavy"), i)
+	}
+	require.True(t, connect("light"))
 }
