@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -130,7 +131,11 @@ func (n *Node) compareStates() {
 func (n *Node) compareWithLeader() {
 	mine := n.compare.ring.newest()
 	leader := n.leaderID()
-	if leader == "" || leader == n.cfg.ID || mine.index == 0 {
+	if leader == n.cfg.ID || mine.index == 0 {
+		return
+	}
+	if leader == "" { // or a stray heartbeat would make a partitioned member ready
+		n.probedLeader(n.raft.CurrentTerm(), errors.New("contact with it was lost"))
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, 2*compareEvery)
