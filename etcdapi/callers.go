@@ -15,7 +15,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// requestTimeout applies to requests without a deadline. It equals etcd's default.
+// requestTimeout applies to unary calls, and to requests on streams without a deadline. It equals etcd's default.
 const requestTimeout = 7 * time.Second
 
 // requestToken returns the API token in the request's metadata, or "" if there is none. A "Bearer" prefix is

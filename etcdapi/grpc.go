@@ -55,7 +55,7 @@ func methodsOf(g *grpc.Server) map[string]grpc.MethodInfo {
 	return methods
 }
 
-// errDefaultTimeout is the cause of a context that expired although the client set no deadline.
+// errDefaultTimeout is the cause of a context that expired before the client's deadline, if any.
 var errDefaultTimeout = errors.New("default request timeout exceeded")
 
 func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
@@ -79,13 +79,14 @@ func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.Una
 		})
 		return response, err
 	}
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, requestTimeout, errDefaultTimeout)
-		defer cancel()
-	}
-	if response, err = handle(ctx, request); err != nil {
+	// A longer deadline does not extend the timeout: the client should try another member while it still has time.
+	limited, cancel := context.WithTimeoutCause(ctx, requestTimeout, errDefaultTimeout)
+	defer cancel()
+	if response, err = handle(limited, request); err != nil {
 		return nil, err
+	}
+	if _, ok := ctx.Deadline(); !ok {
+		ctx = limited
 	}
 	response, err = c.pay(ctx, response)
 	if _, large := response.(charged); large {

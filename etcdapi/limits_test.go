@@ -210,6 +210,17 @@ func TestBlockedStreamAppliesBackpressure(t *testing.T) {
 	})
 }
 
+func TestLongDeadlineDoesNotExtendTheTimeout(t *testing.T) {
+	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		ctx, cancel := context.WithTimeout(v.ctx, time.Minute)
+		defer cancel()
+		began := time.Now()
+		_, err := pb.NewKVClient(v.conn).Put(ctx, &pb.PutRequest{Key: []byte("k")})
+		require.Equal(t, codes.Unavailable, status.Code(err))
+		require.Equal(t, 7*time.Second, time.Since(began))
+	})
+}
+
 // The call has no deadline, so it runs into the default timeout.
 func TestShutdownWaitsForCallsInFlight(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
