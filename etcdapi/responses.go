@@ -181,7 +181,12 @@ func (r charged) marshal() (mem.BufferSlice, error) {
 	buffers, last := encoded.buffers(), encoded[len(encoded)-1]
 	buffers[len(buffers)-1] = mem.SliceBuffer(last[:len(last)-1])
 	end := append(make([]byte, 0, 2<<10), last[len(last)-1]) // grpc-go does not pool 1 KiB or less
-	release := sync.OnceFunc(r.charge.unref)
+	h := r.charge
+	release := sync.OnceFunc(func() {
+		if h.held() > 0 { // otherwise the end of the transport has released it
+			h.unref()
+		}
+	})
 	// grpc-go drops a message without freeing it if the stream is reset just as the message is queued.
 	runtime.AddCleanup(&end, func(release func()) { release() }, release)
 	return append(buffers, mem.NewBuffer(&end, releasingPool{release: release})), nil
