@@ -15,3 +15,8 @@ func TestStatusNamesShortages(t *testing.T) {
 	status.Bytes, m.Resources.DiskFree, m.Resources.DiskSize = 99, 1<<20, 1<<30
 	require.Contains(t, s.shortages(), "n1: its disk is nearly full: 1 of 1024 MiB are free\n99% of the quota")
 }
+
+func TestAMemberThatItsPeersReachIsNotDown(t *testing.T) {
+	s := clusterStatus{Nodes: []nodeRow{{Node: "n2", Health: healthUnreachable, member: &member{Role: "voter", Healthy: true}}}}
+	require.Equal(t, "n2 is running, but its API is unreachable from here", s.gone())
+}

@@ -320,10 +320,12 @@ func (s clusterStatus) gone() string {
 	for _, n := range s.Nodes {
 		if m := n.member; m != nil && m.Role == "voter" && !s.isFormer(m.cluster) { // those must not be started again
 			voters[m.cluster]++
-			switch n.Health {
-			case healthOK:
+			switch {
+			case n.Health == healthOK:
 				well[m.cluster]++
-			case healthUnreachable, healthFailed:
+			case n.Health == healthUnreachable && m.Healthy:
+				says = append(says, n.name()+" is running, but its API is unreachable from here")
+			case n.Health == healthUnreachable, n.Health == healthFailed:
 				gone[m.cluster] = append(gone[m.cluster], n.name())
 			}
 		}
