@@ -21,7 +21,7 @@ func TestScreenshots(t *testing.T) {
 	require.NoError(t, load.Start())
 	shoot := func(name, path, ready string) {
 		p := open(t, c.url(1)+path)
-		p.do(chromedp.EmulateViewport(1200, 760, chromedp.EmulateScale(1.5)))
+		p.do(chromedp.EmulateViewport(1200, 810, chromedp.EmulateScale(1.5)))
 		p.until(ready)
 		picture, err := chromedp.Run(p.ctx, chromedp.CaptureScreenshot())
 		require.NoError(t, err)
