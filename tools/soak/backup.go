@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"maps"
+	"time"
 
 	"trivet/client"
 )
@@ -17,6 +18,7 @@ func (c *cluster) checkBackup(ctx context.Context) error {
 	}
 	c.serve(3, "--initial-cluster", "n4="+host(3)+":7171")
 	endpoint := "http://" + host(3) + ":7071"
+	time.Sleep(5 * time.Second)                                   // two uploads of the log, which usually saves an attempt
 	return eventually(ctx, "restoring the backup", func() error { // it may lack the last seconds
 		if err := execute(c.binary, "restore", "--from", c.path("backups"), "--endpoints", endpoint, "--yes"); err != nil {
 			return err

@@ -85,11 +85,12 @@ func run(binary string, duration time.Duration) (err error) {
 // eventually retries f until it succeeds.
 func eventually(ctx context.Context, what string, f func() error) error {
 	for deadline := time.Now().Add(patience); ; time.Sleep(200 * time.Millisecond) {
+		last := time.Now().After(deadline) // an attempt can take longer than the patience
 		err := f()
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() != nil || time.Now().After(deadline) {
+		if ctx.Err() != nil || last {
 			return fmt.Errorf("%s: %w", what, err)
 		}
 	}
