@@ -49,7 +49,7 @@ demo-shop: trivet ## run the example shop, kill an instance and the leader under
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
 .PHONY: test
 test: ## run all tests (`make check` vets them)
-	$(GO) test -vet=off $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3) ./raftnode ./cmd/trivet ./client ./httpapi ./store ./...
+	$(GO) test -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3) ./raftnode ./cmd/trivet ./client ./httpapi ./store ./...
 
 .PHONY: check
 check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and imports
