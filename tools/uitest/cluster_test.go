@@ -87,18 +87,20 @@ func TestAPageIsReadable(t *testing.T) {
 	c := shared(t)
 	c.do("PUT", "/v1/kv/readable/a", `{"n":12345678901234567890}`)
 	for _, path := range append(c.dataPages("readable"), "/ui/", "/ui/keys?key=readable/a", "/ui/watch", "/ui/leases", "/ui/pools") {
-		for _, dark := range []string{"light", "dark"} {
+		t.Run(path, func(t *testing.T) { // closes the tab: all tabs share six connections
 			p := open(t, c.url(1)+path)
 			p.do(chromedp.EmulateViewport(1280, 900))
 			p.until(`document.querySelector('main h1')?.textContent.length > 3`)
 			p.awaitData()
-			p.until(`(document.documentElement.style.colorScheme = '` + dark + `') && true`)
-			script, err := os.ReadFile("readable.js")
-			require.NoError(t, err)
-			wrong, err := chromedp.Run(p.ctx, chromedp.Evaluate[[]string](string(script)))
-			require.NoError(t, err)
-			require.Empty(t, wrong, "%s, %s", path, dark)
-		}
+			for _, dark := range []string{"light", "dark"} {
+				p.until(`(document.documentElement.style.colorScheme = '` + dark + `') && true`)
+				script, err := os.ReadFile("readable.js")
+				require.NoError(t, err)
+				wrong, err := chromedp.Run(p.ctx, chromedp.Evaluate[[]string](string(script)))
+				require.NoError(t, err)
+				require.Empty(t, wrong, "%s, %s", path, dark)
+			}
+		})
 	}
 }
 
