@@ -189,7 +189,7 @@ etcd-check: trivet ## compare the responses of etcd and Trivet, in under a minut
 	cd tools/etcdsuites && $(GO) vet ./...
 	cd tools/etcdsuites && $(GO) run $(STATICCHECK) ./...
 	cd tools/etcdsuites && $(GO) mod tidy -diff
-	cd tools/etcdsuites && $(GO) test .
+	cd tools/etcdsuites && $(GO) test . ./internal/kube
 	cd tools/etcdsuites && $(GO) test -count=1 -timeout 60m ./differential $(ARGS)
 
 .PHONY: etcd-suites

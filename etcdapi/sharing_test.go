@@ -20,6 +20,7 @@ import (
 
 	"trivet/internal/access"
 	"trivet/internal/fair"
+	"trivet/trivetpb"
 )
 
 func TestUnreadResponsesDelayOnlyTheirOwner(t *testing.T) {
@@ -153,7 +154,7 @@ func TestConnectionsFromOneAddressAreSharedByName(t *testing.T) {
 	connect := func(name string) bool {
 		near, _ := net.Pipe()
 		c := &call{srv: s, conn: newCountedConn(t.Context(), near, s.conns)}
-		return c.conn != nil && c.admit(&access.Token{Name: name})
+		return c.conn != nil && c.admit(&access.Token{APIToken: &trivetpb.APIToken{Name: name}})
 	}
 	for i := range 30 {
 		require.Equal(t, i < 16, connect("heavy"), i)

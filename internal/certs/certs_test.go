@@ -164,7 +164,7 @@ func TestChangedFilesAreReadAgain(t *testing.T) {
 		require.True(t, serves("new.example"))
 
 		renew("readable.example", now)
-		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o640))
+		require.NoError(t, os.Chmod(f.path(apiKeyFile), 0o644))
 		pass(5 * lookEvery)
 		require.False(t, serves("readable.example"))
 		require.Equal(t, 1, strings.Count(log.String(), "cannot load the new certificate"))
