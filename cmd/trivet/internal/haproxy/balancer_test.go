@@ -151,7 +151,12 @@ func (b *balancer) get(path string, header ...string) (instance, said string) {
 	for i := 0; i < len(header); i += 2 {
 		req.Header.Set(header[i], header[i+1])
 	}
-	resp, err := b.http.Do(req)
+	client := b.http
+	if req.Header.Get("Connection") == "close" {
+		// On a reused connection, HAProxy reports a closed server connection by closing too, without a 503.
+		client = &http.Client{Transport: b.http.Transport.(*http.Transport).Clone()}
+	}
+	resp, err := client.Do(req)
 	require.NoError(b.t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
