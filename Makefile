@@ -65,11 +65,12 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 race: ## run the tests under the race detector, with fewer simulated clusters
 	TRIVET_SIM_SEEDS=0+2 $(GO) test -race -timeout 20m ./...
 
-# Moving a member triggers a harmless race in hashicorp/raft (docs/design/raft.md), so only some simulations run here.
+# Changing a member's address triggers a harmless race in hashicorp/raft (docs/design/raft.md). So does recording its key,
+# which is part of the address. Only simulations that do neither can run here.
 .PHONY: race-check
 race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1
-	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter' ./raftnode ./store
+	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter' -skip 'Twins/TLS' ./raftnode ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
 
 .PHONY: sim
