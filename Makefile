@@ -25,7 +25,7 @@ build: trivet ## build bin/trivet and the example service, bin/serviceb
 
 # Profile-guided optimization recompiles every dependency, so only releases and benchmarks use it.
 PGO ?= off
-bench bench-peers bench-turns pgo: PGO = cmd/trivet/release.pgo
+bench-pool bench-shop pgo: PGO = cmd/trivet/release.pgo
 
 .PHONY: cluster
 cluster: trivet ## run a local three-member cluster (ARGS="--fresh" and other flags of `trivet dev`)
@@ -125,25 +125,20 @@ fuzz: ## run every fuzz target for FUZZTIME
 	tools/scripts/fuzz $(FUZZTIME)
 
 .PHONY: bench
-bench: trivet ## measure the store, the write path, and a cluster of real processes; takes minutes
+bench: ## run the Go benchmarks of the store, the write path, watches and failover; takes minutes
 	tools/scripts/bench
 
-.PHONY: bench-peers
-bench-peers: trivet ## run the same workloads against Trivet, etcd, PostgreSQL and Redis: tools/bench/README.md (ARGS="-quick")
-	cd tools/bench && $(GO) build -o ../../bin/bench-peers . && ../../bin/bench-peers $(ARGS)
-
-.PHONY: bench-turns
-bench-turns: trivet ## compare builds or systems in short interleaved runs: tools/bench/README.md (ARGS="redis:go trivet:go")
-	cd tools/bench && $(GO) build -o ../../bin/bench-turns ./turns && exec ../../bin/bench-turns $(ARGS)
+.PHONY: bench-pool
+bench-pool: trivet ## plot latency against load beside PostgreSQL, etcd and Redis: tools/bench/README.md (ARGS="-scenarios reads-16")
+	cd tools/bench && $(GO) build -o ../../bin/bench-pool ./pool && exec ../../bin/bench-pool $(ARGS)
 
 .PHONY: bench-shop
 bench-shop: trivet ## compare purchases, jobs and indexes with PostgreSQL: tools/bench/README.md (ARGS="-large 0")
 	cd tools/bench && $(GO) build -o ../../bin/bench-shop ./shop && exec ../../bin/bench-shop $(ARGS)
 
 .PHONY: pgo
-pgo: trivet ## profile the servers under the loads of bench-peers, for the compiler (cmd/trivet/release.pgo); five minutes
-	cd tools/bench && $(GO) build -o ../../bin/bench-peers . && ../../bin/bench-peers -systems trivet -rounds 1 -warmup 1s -measure 3s \
-	  -rows '(put|get)-(1|64|256)|stale-256|mix-64|scan-16|txn-64|watch.*' -pgo ../../cmd/trivet/release.pgo -out ../../bench-report/pgo
+pgo: ## profile the members under the loads of bench-pool, for the compiler (cmd/trivet/release.pgo)
+	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
 
 .PHONY: ui-check
 ui-check: trivet ## test the web UI in Chromium
@@ -173,12 +168,11 @@ from-git: ## check that another module can import this commit from a git server
 	tools/scripts/from-git
 
 .PHONY: bench-check
-bench-check: ## lint and test the side-by-side benchmarks
+bench-check: trivet ## lint and test the side-by-side benchmarks
 	cd tools/bench && $(GO) vet ./...
 	cd tools/bench && $(GO) run $(STATICCHECK) ./...
 	cd tools/bench && $(GO) mod tidy -diff
-	cd tools/bench && $(GO) test ./turns ./internal/bareraft ./internal/floor ./internal/load ./internal/rows ./internal/report ./internal/samples
-	cd tools/bench && $(GO) test -run 'Floor|FewerMembers' ./internal/systems
+	cd tools/bench && $(GO) test -count=1 ./...
 
 .PHONY: s3-check
 s3-check: ## test backups against a real S3 service, which it builds (versitygw)

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"trivet/bench/internal/shop"
 	"trivet/bench/internal/systems"
 )
 
@@ -25,7 +26,7 @@ var (
 	turns  = flag.Int("turns", 6, "turns per system and workload")
 	turn   = flag.Duration("turn", 500*time.Millisecond, "length of a turn")
 	rows   = flag.String("rows", "", "regular expression that selects from query, job, insert, purchase and backfill")
-	pprof  = flag.Bool("pprof", false, "serve /debug/pprof/ on the members, and log the addresses")
+	pprof  = flag.Bool("pprof", false, "log the URLs of the members' CPU profiles")
 )
 
 func main() {
@@ -43,7 +44,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("-rows: %w", err)
 	}
-	if *small < ordersPerCustomer || *large != 0 && *large <= *small || *turns < 1 || *turn <= 0 {
+	if *small < shop.OrdersPerCustomer || *large != 0 && *large <= *small || *turns < 1 || *turn <= 0 {
 		return errors.New("-small must be at least 100, -large must be 0 or above -small, and -turns and -turn must be positive")
 	}
 	dir, err := os.MkdirTemp("", "trivet-bench")
@@ -54,22 +55,17 @@ func run(ctx context.Context) error {
 	if err := os.Chmod(dir, 0o755); err != nil { // PostgreSQL may run as another user
 		return err
 	}
-	trivet := systems.Trivet{Binary: *binary}
-	if *pprof {
-		trivet.Profiled = func(addresses []string) { log.Println("pprof:", addresses) }
-	}
 	var pair []*contestant
-	ports := systems.Ports(0)
 	for _, s := range []struct {
+		name string
 		systems.System
-		open func(context.Context, []string) (store, error)
-	}{{trivet, openTrivet}, {systems.Postgres{}, openPostgres}} {
+	}{{"trivet", systems.Trivet{Binary: *binary}}, {"postgres", systems.Postgres{}}} {
 		version, err := s.Version(ctx)
 		if err != nil {
 			return err
 		}
-		log.Println(s.Name(), version)
-		c, env := &contestant{name: s.Name()}, systems.Env{Dir: filepath.Join(dir, s.Name()), Port: ports}
+		log.Println(s.name, version)
+		c, env := &contestant{name: s.name}, systems.Env{Dir: filepath.Join(dir, s.name)}
 		if err := os.Mkdir(env.Dir, 0o755); err != nil {
 			return err
 		}
@@ -77,11 +73,14 @@ func run(ctx context.Context) error {
 			return err
 		}
 		defer c.cluster.Close()
-		if c.store, err = s.open(ctx, systems.Endpoints(c.cluster)); err != nil {
+		if c.Shop, err = shop.Open(ctx, c.cluster.Endpoints(), clients, connectionsPerClient); err != nil {
 			return err
 		}
-		defer c.store.close()
+		defer c.Close()
 		pair = append(pair, c)
+	}
+	if *pprof {
+		log.Println(systems.ProfileURLs(pair[0].cluster))
 	}
 	return measure(ctx, pair, selected)
 }
@@ -105,7 +104,7 @@ func measure(ctx context.Context, pair []*contestant, selected *regexp.Regexp) e
 		}
 	}
 	for _, c := range pair {
-		if err := c.checkStock(ctx); err != nil {
+		if err := c.CheckStock(ctx); err != nil {
 			return fmt.Errorf("%s: %w", c.name, err)
 		}
 	}

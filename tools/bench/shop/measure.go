@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"log"
 	"time"
+
+	"trivet/bench/internal/load"
+	"trivet/bench/internal/shop"
 )
 
 type workload struct {
@@ -17,70 +20,70 @@ type workload struct {
 
 // Workloads that add orders come last, so that the others see the preloaded size.
 var workloads = []workload{
-	{"query", (*contestant).query, 64, true},
-	{"job", (*contestant).job, 20, false},
-	{"job", (*contestant).job, 64, true},
-	{"job", (*contestant).job, 200, false},
-	{"insert", (*contestant).insert, 64, true},
-	{"purchase", (*contestant).purchase, 64, false},
+	{"query", (*shop.Shop).Query, 64, true},
+	{"job", (*shop.Shop).Job, 20, false},
+	{"job", (*shop.Shop).Job, 64, true},
+	{"job", (*shop.Shop).Job, 200, false},
+	{"insert", (*shop.Shop).Insert, 64, true},
+	{"purchase", (*shop.Shop).Purchase, 64, false},
 }
 
 // compare runs a workload on both contestants in alternating turns and prints a table row. CPU time
 // includes background work during the other's turns.
 func compare(ctx context.Context, pair []*contestant, w workload, turns int, turn time.Duration) error {
 	var (
-		samples [2]sample
+		samples [2]load.Sample
 		cpu     [2]float64
 		err     error
 	)
 	for i, c := range pair {
-		if err = c.run(ctx, &sample{}, w.op, w.callers, 0, sleep(turn/2)); err != nil { // warm-up
+		if err = c.run(ctx, &load.Sample{}, w.op, w.callers, 0, load.For(turn/2)); err != nil { // warm-up
 			return err
 		}
-		if cpu[i], err = c.cpu(); err != nil {
+		if cpu[i], err = load.CPUSeconds(c.cluster.PIDs); err != nil {
 			return err
 		}
 	}
 	low, high := 0.0, 0.0
 	for n := range turns {
-		var round [2]sample
+		var round [2]load.Sample
 		for i, c := range pair {
-			if err := c.run(ctx, &round[i], w.op, w.callers, 0, sleep(turn)); err != nil {
+			if err := c.run(ctx, &round[i], w.op, w.callers, 0, load.For(turn)); err != nil {
 				return err
 			}
-			samples[i].latency.Merge(&round[i].latency)
-			samples[i].elapsed += round[i].elapsed
+			samples[i].Latency.Merge(&round[i].Latency)
+			samples[i].Elapsed += round[i].Elapsed
 		}
-		ratio := round[0].rate() / round[1].rate()
+		ratio := round[0].Rate() / round[1].Rate()
 		if high = max(high, ratio); n == 0 || ratio < low {
 			low = ratio
 		}
 	}
 	for i, c := range pair {
-		now, err := c.cpu()
+		now, err := load.CPUSeconds(c.cluster.PIDs)
 		if err != nil {
 			return err
 		}
-		cpu[i] = (now - cpu[i]) * 1e6 / float64(samples[i].latency.Count)
+		cpu[i] = (now - cpu[i]) * 1e6 / float64(samples[i].Latency.Count)
 	}
-	fmt.Printf("| %s | %d | %d | %.0f | %.0f | %.2f (%.2f to %.2f) | %.0f | %.0f |\n", w.name, pair[0].preloaded, w.callers,
-		samples[0].rate(), samples[1].rate(), samples[0].rate()/samples[1].rate(), low, high, cpu[0], cpu[1])
+	fmt.Printf("| %s | %d | %d | %.0f | %.0f | %.2f (%.2f to %.2f) | %.0f | %.0f |\n", w.name, pair[0].Preloaded, w.callers,
+		samples[0].Rate(), samples[1].Rate(), samples[0].Rate()/samples[1].Rate(), low, high, cpu[0], cpu[1])
 	return nil
 }
 
 // backfill prints the latency of a light load of inserts before and during an index build.
 func (c *contestant) backfill(ctx context.Context, baseline time.Duration) error {
 	const pause = 10 * time.Millisecond
-	var before, during sample
-	if err := c.run(ctx, &before, (*contestant).insert, clients, pause, sleep(baseline)); err != nil {
+	var before, during load.Sample
+	if err := c.run(ctx, &before, (*shop.Shop).Insert, clients, pause, load.For(baseline)); err != nil {
 		return err
 	}
-	if err := c.run(ctx, &during, (*contestant).insert, clients, pause, func() error { return c.store.backfill(ctx) }); err != nil {
+	if err := c.run(ctx, &during, (*shop.Shop).Insert, clients, pause, func() error { return c.Backfill(ctx) }); err != nil {
 		return err
 	}
 	const unit = 100 * time.Microsecond
-	fmt.Printf("| %s | %v | %v | %v | %v |\n", c.name, during.elapsed.Round(100*time.Millisecond),
-		before.latency.Quantile(0.99).Round(unit), during.latency.Quantile(0.99).Round(unit), during.latency.Max.Round(unit))
+	fmt.Printf("| %s | %v | %v | %v | %v |\n", c.name, during.Elapsed.Round(100*time.Millisecond),
+		before.Latency.Quantile(0.99).Round(unit), during.Latency.Quantile(0.99).Round(unit), during.Latency.Max.Round(unit))
 	return nil
 }
 
@@ -88,14 +91,13 @@ func (c *contestant) backfill(ctx context.Context, baseline time.Duration) error
 func grow(ctx context.Context, pair []*contestant, size int) error {
 	for _, c := range pair {
 		start := time.Now()
-		if err := c.store.preload(ctx, c.preloaded, size); err != nil {
+		if err := c.Grow(ctx, size); err != nil {
 			return fmt.Errorf("preload %s: %w", c.name, err)
 		}
-		log.Printf("%s: added %d orders and jobs in %v", c.name, size-c.preloaded, time.Since(start).Round(time.Second))
-		c.preloaded = size
+		log.Printf("%s: grew to %d orders and jobs in %v", c.name, size, time.Since(start).Round(time.Second))
 	}
 	for _, c := range pair {
-		if err := c.settle(); err != nil {
+		if err := load.Settle(c.cluster.PIDs); err != nil {
 			return err
 		}
 	}

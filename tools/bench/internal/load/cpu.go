@@ -2,11 +2,11 @@ package load
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"strconv"
+	"syscall"
 	"time"
 )
 
@@ -33,16 +33,16 @@ func CPUSeconds(pids func() []int) (float64, error) {
 			}
 			total += own + children
 		}
-		if !errors.Is(err, os.ErrNotExist) {
+		if !exited(err) {
 			return float64(total) / ticksPerSecond, err
 		}
 	}
 	return 0, err
 }
 
-// ownCPUSeconds returns what this process has spent, without its children: those are
+// OwnCPUSeconds returns what this process has spent, without its children: those are
 // servers.
-func ownCPUSeconds() (float64, error) {
+func OwnCPUSeconds() (float64, error) {
 	own, _, err := cpuTicksOf(os.Getpid())
 	return float64(own) / ticksPerSecond, err
 }
@@ -75,26 +75,20 @@ func cpuTicks(stat []byte) (own, children uint64, err error) {
 	return ticks[0] + ticks[1], ticks[2] + ticks[3], nil
 }
 
-// cpuBetween waits for start and then for end, and returns the CPU seconds of the
-// processes, and of this one, in between. observe, which may be nil, is called at
-// both.
-func cpuBetween(ctx context.Context, pids func() []int, observe func(), start, end time.Time) (servers, own float64, err error) {
-	var s, o [2]float64
-	for i, at := range []time.Time{start, end} {
-		select {
-		case <-time.After(time.Until(at)):
-		case <-ctx.Done():
-			return 0, 0, ctx.Err()
+// exited reports whether reading from /proc failed because the process is gone.
+func exited(err error) bool { return errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) }
+
+// Settle waits up to 20 seconds for the processes to finish background work, such as a snapshot.
+func Settle(pids func() []int) error {
+	const step = 100 * time.Millisecond
+	last := -1.0
+	for range 200 {
+		now, err := CPUSeconds(pids)
+		if err != nil || now-last < step.Seconds()/4 {
+			return err
 		}
-		if observe != nil {
-			observe()
-		}
-		if s[i], err = CPUSeconds(pids); err != nil {
-			return 0, 0, err
-		}
-		if o[i], err = ownCPUSeconds(); err != nil {
-			return 0, 0, err
-		}
+		last = now
+		time.Sleep(step)
 	}
-	return s[1] - s[0], o[1] - o[0], nil
+	return nil
 }

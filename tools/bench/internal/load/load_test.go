@@ -3,17 +3,14 @@ package load
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
+	"io"
+	"net"
 	"os"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"trivet/internal/histogram"
 )
 
 func TestKeysAreInTheOrderOfTheirNumbers(t *testing.T) {
@@ -29,143 +26,6 @@ func TestKeysAreInTheOrderOfTheirNumbers(t *testing.T) {
 }
 
 // TestRunCountsTheMeasuredTimeAlone: requests of exactly 10 ms, in virtual time, by
-// four callers, a second of warming up before and two measured.
-func TestRunCountsTheMeasuredTimeAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var sent atomic.Int64
-		var observed []time.Duration
-		began := time.Now()
-		s, err := Run(t.Context(), Config{
-			Callers: 4, Warmup: time.Second + 5*time.Millisecond, Measure: 2 * time.Second,
-			Observe: func() { observed = append(observed, time.Since(began)) },
-			Caller: func(int) (Request, error) {
-				return func(context.Context, *rand.Rand) error {
-					sent.Add(1)
-					time.Sleep(10 * time.Millisecond)
-					return nil
-				}, nil
-			},
-		})
-		require.NoError(t, err)
-		require.EqualValues(t, 4*200, s.Ops)
-		require.EqualValues(t, 4*301, sent.Load()) // the one under way at the end is waited for
-		require.Equal(t, 400.0, s.OpsPerSecond)
-		require.Equal(t, 10*time.Millisecond, s.Max)
-		require.Equal(t, 10*time.Millisecond, s.P50)
-		require.Zero(t, s.Failed)
-		require.Equal(t, []time.Duration{1005 * time.Millisecond, 3005 * time.Millisecond}, observed)
-	})
-}
-
-func TestThinkTimeIsNoPartOfALatency(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, err := Run(t.Context(), Config{
-			Callers: 4, Measure: time.Minute, Think: 30 * time.Millisecond,
-			Caller: func(int) (Request, error) {
-				return func(context.Context, *rand.Rand) error {
-					time.Sleep(10 * time.Millisecond)
-					return nil
-				}, nil
-			},
-		})
-		require.NoError(t, err)
-		require.InEpsilon(t, 100, s.OpsPerSecond, 0.1)
-		require.Equal(t, 10*time.Millisecond, s.Max)
-	})
-}
-
-func TestThinkTimeEndsWithTheRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		_, err := Run(t.Context(), Config{
-			Callers: 4, Measure: time.Second, Think: time.Hour,
-			Caller: func(int) (Request, error) { return func(context.Context, *rand.Rand) error { return nil }, nil },
-		})
-		require.NoError(t, err)
-		require.Equal(t, time.Second, time.Since(began))
-	})
-}
-
-func TestRunFailsWhereRequestsDo(t *testing.T) {
-	boom := errors.New("boom")
-	for _, failing := range []int{1, 2} { // of a thousand
-		t.Run(fmt.Sprint(failing), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				n := 0
-				s, err := Run(t.Context(), Config{Callers: 1, Measure: 1001*time.Millisecond + 1, Caller: func(int) (Request, error) {
-					return func(context.Context, *rand.Rand) error {
-						time.Sleep(time.Millisecond)
-						if n++; n <= failing {
-							return boom
-						}
-						return nil
-					}, nil
-				}})
-				require.EqualValues(t, failing, s.Failed)
-				if failing == 1 {
-					require.NoError(t, err) // 1 beside 1,000 that did not
-					require.EqualValues(t, 1000, s.Ops)
-					return
-				}
-				require.ErrorIs(t, err, boom)
-			})
-		})
-	}
-}
-
-// TestAttemptsAreBounded: a request that never answers ends with its context, not
-// before its time and at most a quarter of it later.
-func TestAttemptsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		_, err := Run(t.Context(), Config{Callers: 1, Measure: time.Millisecond, Attempt: time.Second, Caller: func(int) (Request, error) {
-			return func(ctx context.Context, _ *rand.Rand) error {
-				<-ctx.Done()
-				return ctx.Err()
-			}, nil
-		}})
-		require.NoError(t, err) // it ended after the measured time
-		require.GreaterOrEqual(t, time.Since(began), time.Second)
-		require.LessOrEqual(t, time.Since(began), 1250*time.Millisecond)
-	})
-}
-
-func TestRunEndsWithItsContext(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		_, err := Run(ctx, Config{Callers: 2, Measure: time.Hour, Caller: func(int) (Request, error) {
-			return func(ctx context.Context, _ *rand.Rand) error { time.Sleep(time.Millisecond); return ctx.Err() }, nil
-		}})
-		require.ErrorIs(t, err, context.DeadlineExceeded)
-	})
-}
-
-func TestRunNeedsEveryCaller(t *testing.T) {
-	none := errors.New("no connection")
-	_, err := Run(t.Context(), Config{Callers: 3, Measure: time.Hour, Caller: func(i int) (Request, error) {
-		if i == 2 {
-			return nil, none
-		}
-		return func(context.Context, *rand.Rand) error { panic("started") }, nil
-	}})
-	require.ErrorIs(t, err, none)
-	require.ErrorContains(t, err, "caller 2")
-}
-
-func TestSummarize(t *testing.T) {
-	var h histogram.Histogram
-	for i := 1; i <= 100; i++ {
-		h.Add(time.Duration(i)) // below 64 ns each has a bucket of its own
-	}
-	s := Summarize(&h, 2*time.Second)
-	require.EqualValues(t, 100, s.Ops)
-	require.Equal(t, 50.0, s.OpsPerSecond)
-	require.Equal(t, time.Duration(50), s.P50)
-	require.Equal(t, time.Duration(100), s.Max)
-	require.LessOrEqual(t, s.P95, s.P99)
-}
-
 func TestCPUTicks(t *testing.T) {
 	own, children, err := cpuTicks([]byte("42 (a (b) c) S 1 42 42 0 -1 4194560 1 2 3 4 250 50 7 8 20 0 1 0 1"))
 	require.NoError(t, err)
@@ -190,4 +50,85 @@ func TestCPUSecondsOfProcessesThatEnd(t *testing.T) {
 	require.Equal(t, 2, asked)
 	_, err = CPUSeconds(func() []int { return []int{nobody} })
 	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+// offer runs 1,000 requests per second for ten virtual seconds.
+func offer(t *testing.T, do func(context.Context) error, change func(*Open)) (r *Result) {
+	synctest.Test(t, func(t *testing.T) {
+		o := Open{
+			Rate: 1000, Duration: 10 * time.Second, Timeout: 5 * time.Second, MaxInFlight: 100_000,
+			Next:  func() Request { return Request{Do: do} },
+			Sleep: func(d time.Duration) error { time.Sleep(d); return nil },
+		}
+		change(&o)
+		var err error
+		r, err = o.Run(t.Context())
+		require.NoError(t, err)
+		require.InEpsilon(t, 10_000, r.Succeeded()+int(r.Failures.Count)+r.Dropped, 0.07, "every due request is counted")
+	})
+	return r
+}
+
+func takes(d time.Duration) func(context.Context) error {
+	return func(context.Context) error { time.Sleep(d); return nil }
+}
+
+func TestSlowResponsesDoNotLowerTheOfferedRate(t *testing.T) {
+	r := offer(t, takes(time.Second), func(*Open) {})
+	require.Zero(t, r.Dropped+int(r.Failures.Count))
+	require.Equal(t, time.Second, r.Reads.Max)
+}
+
+func TestLatencyCountsFromTheDueTime(t *testing.T) {
+	r := offer(t, takes(0), func(o *Open) {
+		stall := 2 * time.Second
+		o.Sleep = func(d time.Duration) error { time.Sleep(d + stall); stall = 0; return nil }
+	})
+	require.InEpsilon(t, time.Second, r.Reads.Quantile(0.9), 0.25)
+}
+
+func TestLateResponsesAreFailures(t *testing.T) {
+	r := offer(t, takes(6*time.Second), func(*Open) {})
+	require.Zero(t, r.Succeeded())
+	require.ErrorIs(t, r.Err, context.DeadlineExceeded)
+}
+
+func TestTheBacklogIsBounded(t *testing.T) {
+	r := offer(t, func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, func(o *Open) { o.MaxInFlight = 10 })
+	require.EqualValues(t, 20, r.Failures.Count)
+}
+
+func TestClosedLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Sample
+		loop := Closed{Callers: 4, Pause: 7 * time.Millisecond, Do: func(ctx context.Context, _ int) error { return takes(3 * time.Millisecond)(ctx) }}
+		require.NoError(t, loop.Run(t.Context(), &s, For(995*time.Millisecond)))
+		require.Equal(t, 400.0, s.Rate())
+		require.Equal(t, 3*time.Millisecond, s.Latency.Max)
+
+		loop.Do = func(context.Context, int) error { return errors.ErrUnsupported }
+		require.ErrorIs(t, loop.Run(t.Context(), &s, For(time.Second)), errors.ErrUnsupported)
+	})
+}
+
+func TestSegmentsCountsEachMessageOnce(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+	a, err := net.Dial("tcp", l.Addr().String())
+	require.NoError(t, err)
+	defer a.Close()
+	b, err := l.Accept()
+	require.NoError(t, err)
+	defer b.Close()
+	for range 100 {
+		_, err := a.Write([]byte{1})
+		require.NoError(t, err)
+		_, err = io.ReadFull(b, []byte{0})
+		require.NoError(t, err)
+		a, b = b, a
+	}
+	n, err := Segments(t.Context(), []int{l.Addr().(*net.TCPAddr).Port})
+	require.NoError(t, err)
+	require.InDelta(t, 100, n, 10) // retransmissions count too
 }

@@ -1,35 +1,15 @@
 package load
 
 import (
-	"context"
-	"crypto/rand"
 	"encoding/binary"
-	mathrand "math/rand/v2"
-	"slices"
+	"math/rand/v2"
 )
 
-// Value returns n random bytes: nothing on the way can make less of them.
+// Value returns n random bytes, which do not compress.
 func Value(n int) []byte {
-	v := make([]byte, n)
-	rand.Read(v) // never fails
-	return v
-}
-
-// Writes returns a Request that calls write with n random bytes, which are new each time. (Many copies of one value
-// would compress to almost nothing in a snapshot.) write must not use the bytes after it has returned nil.
-func Writes(n int, write func(ctx context.Context, r *mathrand.Rand, value []byte) error) Request {
-	// The cheapest of the standard sources, since its time counts as the client's.
-	source := mathrand.NewPCG(mathrand.Uint64(), mathrand.Uint64())
-	var value []byte
-	return func(ctx context.Context, r *mathrand.Rand) error {
-		value = slices.Grow(value[:0], n+8)
-		for len(value) < n {
-			value = binary.LittleEndian.AppendUint64(value, source.Uint64())
-		}
-		err := write(ctx, r, value[:n:n])
-		if err != nil {
-			value = nil // a client that has given up may still be sending it
-		}
-		return err
+	v := make([]byte, 0, (n+7)&^7)
+	for len(v) < n {
+		v = binary.LittleEndian.AppendUint64(v, rand.Uint64())
 	}
+	return v[:n]
 }

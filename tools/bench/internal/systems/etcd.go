@@ -5,140 +5,88 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
+	"net/http"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
-	"time"
 
 	"go.etcd.io/etcd/api/v3/version"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"trivet/bench/internal/load"
 )
 
-// Etcd is three processes of etcd with its defaults: see etcdNode.
+// Etcd is three members with default settings. The program must call RunIfNode.
 type Etcd struct{}
-
-func (Etcd) Name() string   { return "etcd" }
-func (Etcd) Ways() []string { return []string{"http", "go"} }
 
 func (Etcd) Version(context.Context) (string, error) { return version.Version, nil }
 
-// etcdCluster is its running servers.
-type etcdCluster struct {
-	*processes
-	api []int // ports, of gRPC and of the JSON gateway
-}
+type etcdCluster struct{ *servers }
 
 func (Etcd) Start(ctx context.Context, env Env) (Cluster, error) {
+	if env.Secure {
+		return nil, errors.ErrUnsupported
+	}
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
-	c := &etcdCluster{}
-	var nodes []etcdNode
-	var initial []string
-	for i := range clusterNodes {
-		api, err := env.Port()
-		if err != nil {
-			return nil, err
-		}
-		peer, err := env.Port()
-		if err != nil {
-			return nil, err
-		}
-		c.api = append(c.api, api)
-		n := etcdNode{Name: fmt.Sprintf("n%d", i+1), Client: fmt.Sprintf("http://127.0.0.1:%d", api), Peer: fmt.Sprintf("http://127.0.0.1:%d", peer)}
-		n.Dir = filepath.Join(env.Dir, n.Name)
-		nodes = append(nodes, n)
-		initial = append(initial, n.Name+"="+n.Peer)
-	}
-	c.processes, err = startAll(clusterNodes, func(i int) (*process, error) {
-		n := nodes[i]
-		n.InitialCluster = strings.Join(initial, ",")
-		text, err := json.Marshal(n)
-		if err != nil {
-			return nil, err
-		}
-		cmd := exec.Command(self)
-		cmd.Env = append(os.Environ(), etcdNodeEnv+"="+string(text))
-		return startProcess(cmd, filepath.Join(env.Dir, n.Name+".log"))
-	})
-	if err != nil {
+	var c etcdCluster
+	if c.servers, err = newServers(env, Members); err != nil {
 		return nil, err
 	}
-	for i := range c.nodes {
-		if err := c.nodes[i].await(ctx, func(ctx context.Context) error {
-			conn := newHTTPConn(c.api[i])
-			defer conn.Close()
-			status, body, err := conn.do(ctx, prepare("GET", "/readyz", "", nil))
-			if err == nil && status != 200 {
-				err = unexpected(status, body)
-			}
-			return err
-		}); err != nil {
-			c.Close()
-			return nil, err
-		}
+	var initial []string
+	for i, port := range c.peer {
+		initial = append(initial, serverID(i)+"=http://"+c.remote(port))
 	}
-	return c, nil
-}
-
-func (c *etcdCluster) etcdClient(nodes []int) (*clientv3.Client, error) {
-	return newEtcdClient(c.api, nodes)
-}
-
-func (c *etcdCluster) Leader(ctx context.Context) (int, error) {
-	var failed error
-	for i, p := range c.nodes {
-		if !p.running() {
-			continue
-		}
-		cl, err := c.etcdClient([]int{i})
-		if err != nil {
-			failed = err
-			continue
-		}
-		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		status, err := cl.Status(ctx, cl.Endpoints()[0])
-		cancel()
-		cl.Close()
-		if err != nil {
-			failed = err
-			continue
-		}
-		if status.Leader == status.Header.MemberId {
-			return i, nil
-		}
+	c.command = func(i int) *exec.Cmd {
+		text, _ := json.Marshal(etcdNode{ // strings always encode
+			Name: serverID(i), Dir: c.dir(i), Client: loopback(c.api[i]), Peer: loopback(c.peer[i]),
+			AdvertisePeer: c.remote(c.peer[i]), InitialCluster: strings.Join(initial, ","),
+		})
+		cmd := exec.Command(self)
+		cmd.Env = append(os.Environ(), etcdNodeEnv+"="+string(text))
+		return cmd
 	}
-	return 0, errors.Join(errors.New("no node leads"), failed)
-}
-
-func (c *etcdCluster) Open(ctx context.Context, way string, o Options) (Client, error) {
-	switch way {
-	case "http":
-		return openEtcdHTTP(ctx, c, o)
-	case "go":
-		return openEtcdGo(ctx, c, o)
-	}
-	return nil, fmt.Errorf("etcd is not spoken to by %q", way)
-}
-
-func (c *etcdCluster) Load(ctx context.Context, from, to, valueBytes int) error {
-	leader, err := c.Leader(ctx)
-	if err != nil {
+	c.ready = func(ctx context.Context, i int) error {
+		_, err := new(httpCaller).call(ctx, http.MethodGet, c.Endpoints()[i]+"/readyz", nil)
 		return err
 	}
-	cl, err := c.etcdClient([]int{leader})
+	return started(c, c.start(ctx, 0, 1, 2))
+}
+
+func (c etcdCluster) Endpoints() []string { return c.urls("http") }
+
+func dialEtcd(endpoints ...string) (*clientv3.Client, error) {
+	return clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
+}
+
+func (c etcdCluster) Leader(ctx context.Context) (int, error) {
+	return c.awaitLeader(ctx, func(ctx context.Context, i int) (bool, error) {
+		var status struct {
+			Leader string
+			Header struct {
+				Member string `json:"member_id"`
+			}
+		}
+		body, err := new(httpCaller).call(ctx, http.MethodPost, c.Endpoints()[i]+"/v3/maintenance/status", nil)
+		if err == nil {
+			err = json.Unmarshal(body, &status)
+		}
+		return status.Leader == status.Header.Member, err
+	})
+}
+
+func (c etcdCluster) Load(ctx context.Context, keys, valueBytes int) error {
+	cl, err := dialEtcd(c.Endpoints()...)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	// 128 is the most operations that a txn has by default.
-	return loadBatches(ctx, from, to, batchKeys(128, valueBytes), func(ctx context.Context, from, to int) error {
-		ops := make([]clientv3.Op, 0, to-from)
+	const maxTxnOps = 128 // etcd's default
+	return loadBatches(keys, maxTxnOps, func(from, to int) error {
+		var ops []clientv3.Op
 		for i := from; i < to; i++ {
 			ops = append(ops, clientv3.OpPut(load.Key(i), string(load.Value(valueBytes))))
 		}
@@ -147,21 +95,46 @@ func (c *etcdCluster) Load(ctx context.Context, from, to, valueBytes int) error 
 	})
 }
 
-func (c *etcdCluster) Snapshot(ctx context.Context, w io.Writer) error {
+func (c etcdCluster) Open(ctx context.Context, o Options) (Client, error) {
 	leader, err := c.Leader(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	cl, err := c.etcdClient([]int{leader})
-	if err != nil {
-		return err
+	writeTo := []string{c.address(o, leader)}
+	if o.AnyMember {
+		writeTo = c.Endpoints()
 	}
-	defer cl.Close()
-	r, err := cl.SnapshotWithVersion(ctx)
-	if err != nil {
-		return err
+	var e etcdClient
+	if e.write, err = dialEtcd(writeTo...); err != nil {
+		return nil, err
 	}
-	defer r.Snapshot.Close()
-	_, err = io.Copy(w, r.Snapshot)
+	if e.read, err = dialEtcd(c.address(o, o.Instance%Members)); err != nil {
+		e.write.Close()
+		return nil, err
+	}
+	return e, nil
+}
+
+// etcdClient writes to the leader, and reads from the member in its zone.
+type etcdClient struct{ write, read *clientv3.Client }
+
+func (e etcdClient) Close() {
+	e.write.Close()
+	e.read.Close()
+}
+
+func (e etcdClient) Put(ctx context.Context, key string, value []byte) error {
+	_, err := e.write.Put(ctx, key, string(value))
 	return err
+}
+
+func (e etcdClient) Get(ctx context.Context, key string) ([]byte, error) {
+	r, err := e.read.Get(ctx, key)
+	if err != nil {
+		return nil, err
+	}
+	if len(r.Kvs) == 0 {
+		return nil, fmt.Errorf("key %s not found", key)
+	}
+	return r.Kvs[0].Value, nil
 }

@@ -2,57 +2,41 @@ package systems
 
 import (
 	"encoding/json"
+	"log"
 	"net/url"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"go.etcd.io/etcd/server/v3/embed"
 )
 
-// etcdNodeEnv has the configuration of a node of etcd, in the environment of the
-// process that is to be one.
+// etcdNodeEnv holds an etcdNode as JSON.
 const etcdNodeEnv = "TRIVET_BENCH_ETCD_NODE"
 
-// etcdNode is that configuration. Everything else is etcd's default, but for the
-// quota, which some rows need: etcd's 8 GiB, the most that it advises.
 type etcdNode struct {
-	Name           string
-	Dir            string
-	Client, Peer   string // URLs
-	InitialCluster string
+	Name, Dir, InitialCluster   string
+	Client, Peer, AdvertisePeer string // HOST:PORT
 }
 
-func runEtcdNode(text string) error {
+// RunIfNode runs an etcd member and never returns, if Etcd.Start started this process. Call it first
+// in main or TestMain.
+func RunIfNode() {
+	text, ok := os.LookupEnv(etcdNodeEnv)
+	if !ok {
+		return
+	}
 	var n etcdNode
 	if err := json.Unmarshal([]byte(text), &n); err != nil {
-		return err
+		log.Fatal(err)
 	}
-	client, err := url.Parse(n.Client)
-	if err != nil {
-		return err
-	}
-	peer, err := url.Parse(n.Peer)
-	if err != nil {
-		return err
-	}
+	urls := func(host string) []url.URL { return []url.URL{{Scheme: "http", Host: host}} }
 	cfg := embed.NewConfig()
 	cfg.Name, cfg.Dir, cfg.InitialCluster = n.Name, n.Dir, n.InitialCluster
-	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = []url.URL{*client}, []url.URL{*client}
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{*peer}, []url.URL{*peer}
-	cfg.QuotaBackendBytes = 8 << 30
+	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = urls(n.Client), urls(n.Client)
+	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = urls(n.Peer), urls(n.AdvertisePeer)
 	cfg.LogLevel = "error"
 	e, err := embed.StartEtcd(cfg)
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, syscall.SIGTERM)
-	select {
-	case <-signals:
-		e.Close()
-		return nil
-	case err := <-e.Err():
-		return err
-	}
+	log.Fatal(<-e.Err())
 }

@@ -1,38 +1,33 @@
 package systems
 
 import (
-	"fmt"
+	"errors"
+	"math/rand/v2"
 	"net"
-	"strconv"
-	"sync"
+	"sync/atomic"
 )
 
-// Ports returns a source of free ports of loopback: from first on, or, where that is
-// 0, the kernel's choice. No port comes twice. It may be called by several goroutines.
-func Ports(first int) func() (int, error) {
-	var mu sync.Mutex
-	next := first
-	given := map[int]bool{}
-	return func() (int, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		for {
-			l, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(next)))
-			if first != 0 {
-				next++
-				if next > 65535 {
-					return 0, fmt.Errorf("no free port from %d on", first)
-				}
-			}
-			if err == nil {
-				port := l.Addr().(*net.TCPAddr).Port
-				if err := l.Close(); err != nil || !given[port] {
-					given[port] = true
-					return port, err
-				}
-			} else if first == 0 {
-				return 0, err
-			}
+// Servers listen below Linux's ephemeral range, so that no outgoing connection takes a port before
+// its server starts or while it restarts.
+const firstPort, portCount = 20000, 10000
+
+var (
+	portOffset = rand.IntN(portCount)
+	portsTried atomic.Int64
+)
+
+// freePorts returns n free loopback ports that it has not returned before.
+func freePorts(n int) (ports []int, _ error) {
+	for len(ports) < n {
+		tried := int(portsTried.Add(1))
+		if tried > portCount {
+			return nil, errors.New("no free port on 127.0.0.1")
+		}
+		port := firstPort + (portOffset+tried)%portCount
+		if l, err := net.Listen("tcp", loopback(port)); err == nil {
+			l.Close()
+			ports = append(ports, port)
 		}
 	}
+	return ports, nil
 }

@@ -12,32 +12,12 @@ import (
 )
 
 const (
-	// startTime is how long servers may take to serve, for a restart with ten
-	// million keys too; stopTime how long one may take to stop.
-	startTime = 5 * time.Minute
+	startTime = time.Minute
 	stopTime  = time.Minute
-	// pollPause is between two looks at a server that starts.
-	pollPause = 5 * time.Millisecond
+	pollPause = 10 * time.Millisecond
 )
 
-// RunIfNode runs a node of etcd or of the floor, and does not return, if this process was started
-// to be one: the program that measures starts itself again for each node. It comes
-// first in main, and in the TestMain of this package.
-func RunIfNode() {
-	for variable, run := range map[string]func(string) error{etcdNodeEnv: runEtcdNode, floorNodeEnv: runFloorNode} {
-		text, ok := os.LookupEnv(variable)
-		if !ok {
-			continue
-		}
-		if err := run(text); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		os.Exit(0)
-	}
-}
-
-// process is a server's.
+// A process is a running server.
 type process struct {
 	cmd  *exec.Cmd
 	log  string
@@ -76,16 +56,6 @@ func startProcess(cmd *exec.Cmd, log string) (*process, error) {
 
 func (p *process) pid() int { return p.cmd.Process.Pid }
 
-// running says whether the process has not ended.
-func (p *process) running() bool {
-	select {
-	case <-p.done:
-		return false
-	default:
-		return true
-	}
-}
-
 // kill ends the process and returns when it is gone.
 func (p *process) kill() error {
 	if err := p.cmd.Process.Kill(); err != nil && !errors.Is(err, os.ErrProcessDone) {
@@ -122,62 +92,20 @@ func (p *process) await(ctx context.Context, ready func(context.Context) error) 
 		}
 		select {
 		case <-p.done:
-			return fmt.Errorf("%s ended: %s", p.cmd.Path, p.lastWords())
+			return fmt.Errorf("%s ended: %s", p.cmd.Path, p.logTail())
 		case <-ctx.Done():
-			return fmt.Errorf("%s does not serve: %w: %s", p.cmd.Path, err, p.lastWords())
+			return fmt.Errorf("%s does not serve: %w: %s", p.cmd.Path, err, p.logTail())
 		case <-time.After(pollPause):
 		}
 	}
 }
 
-// lastWords is the end of the log.
-func (p *process) lastWords() string {
+// logTail is the end of the log.
+func (p *process) logTail() string {
 	const most = 2000
 	log, err := os.ReadFile(p.log)
 	if err != nil {
 		return err.Error()
 	}
 	return string(bytes.TrimSpace(log[max(0, len(log)-most):]))
-}
-
-// processes are the nodes of a cluster that are a process each.
-type processes struct {
-	nodes []*process
-	// start starts node i.
-	start func(i int) (*process, error)
-}
-
-// startAll starts n nodes, or none.
-func startAll(n int, start func(i int) (*process, error)) (*processes, error) {
-	c := &processes{start: start}
-	for i := range n {
-		p, err := start(i)
-		if err != nil {
-			c.Close()
-			return nil, err
-		}
-		c.nodes = append(c.nodes, p)
-	}
-	return c, nil
-}
-
-func (c *processes) Nodes() int       { return len(c.nodes) }
-func (c *processes) PIDs(i int) []int { return []int{c.nodes[i].pid()} }
-func (c *processes) Kill(i int) error { return c.nodes[i].kill() }
-func (c *processes) Stop(i int) error { return c.nodes[i].stop(syscall.SIGTERM) }
-func (c *processes) Restart(i int) error {
-	if c.nodes[i].running() {
-		return fmt.Errorf("node %d is running", i+1)
-	}
-	p, err := c.start(i)
-	if err == nil {
-		c.nodes[i] = p
-	}
-	return err
-}
-
-func (c *processes) Close() {
-	for _, p := range c.nodes {
-		_ = p.kill() // it fails only for a process that cannot be signalled, which a child can
-	}
 }
