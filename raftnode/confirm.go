@@ -109,12 +109,12 @@ func (n *Node) serveReadIndex(ctx context.Context, _ *trivetpb.ReadIndexRequest)
 // confirm is a round: it asks voters whether T is their current term. It asks as
 // many as it needs, of those that are likely to answer soon (poll), and the others
 // once one of these has failed, or is late.
-func (n *Node) confirm(ctx context.Context) (readIndex, error) {
+func (n *Node) confirm(ctx context.Context, lane int) (readIndex, error) {
 	ri, err := n.committed()
 	if err != nil {
 		return ri, err
 	}
-	p := &n.poll
+	p := &n.polls[lane]
 	yes, voters := p.begin(n.configuration(), n.cfg.ID)
 	need := voters/2 + 1
 	if yes >= need {

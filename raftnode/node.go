@@ -65,7 +65,7 @@ type Node struct {
 	concededUntil atomic.Int64
 
 	confirmRounds, askRounds      rounds
-	poll                          poll
+	polls                         [maxRounds]poll // one for each lane of confirmRounds
 	appliedIndex, appliedRevision waiters
 
 	ctx         context.Context // ends when the node stops

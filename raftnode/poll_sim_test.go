@@ -47,7 +47,7 @@ func (s *sim) read(n *Node) time.Duration {
 // lineOf is the line of a node that makes no round now.
 func lineOf(n *Node) []string {
 	var ids []string
-	for _, v := range n.poll.line {
+	for _, v := range n.polls[0].line {
 		ids = append(ids, v.id)
 	}
 	return ids

@@ -230,7 +230,7 @@ func (n *Node) staleness() (time.Duration, bool) {
 }
 
 // ask is a round on a follower.
-func (n *Node) ask(ctx context.Context) (readIndex, error) {
+func (n *Node) ask(ctx context.Context, _ int) (readIndex, error) {
 	leader := n.leaderID()
 	if leader == "" || leader == n.cfg.ID {
 		return readIndex{}, errors.New("raftnode: no other leader is known")

@@ -9,74 +9,81 @@ import (
 	"trivet/raftnode/internal/cpu"
 )
 
-// rounds shares one run of f among all who wait when it begins. Who comes while a
-// round is under way joins the next one: that round began before the read did.
+const (
+	// With one round at a time, a read on a busy member waits for the rest of that round and then for
+	// its own: one and a half round trips. So one more may be in flight for each lanePer of the round
+	// trip, up to maxRounds. On a faster network, sharing a round saves more than the wait costs.
+	lanePer   = 500 * time.Microsecond
+	maxRounds = 8
+
+	// lateAfter is how long a reader ignores the cancellation of its context. Most rounds finish much
+	// sooner, and a request's context starts its timer only when asked for Done.
+	lateAfter = 20 * time.Millisecond
+)
+
+// rounds shares each run of f among the readers that are waiting when it begins. A reader never joins
+// a round in flight, because that round may miss a write that was acknowledged before the read began.
 type rounds struct {
-	f     func(context.Context) (readIndex, error)
-	ctx   context.Context // the node's: a round outlives whoever asked for it
+	// f runs one round. Concurrent calls have different lanes, below maxRounds.
+	f     func(ctx context.Context, lane int) (readIndex, error)
+	ctx   context.Context // the node's: a round outlives its readers
 	spawn func(func()) bool
-	// done and failed count them.
+	// done and failed count rounds.
 	done, failed *atomic.Uint64
 
-	mu   sync.Mutex
-	now  *round // under way
-	next *round // of those that wait for one to begin; nil: nobody does
-	// wake has a word for run, which is running once somebody has joined.
-	wake    chan struct{}
-	running bool
-	ended   bool
-	yield   cpu.Yielder // run's
+	mu    sync.Mutex
+	next  *round // has not begun; nil if no reader is waiting for one
+	lanes [maxRounds]lane
+	// fastest estimates the round trip. It rises slowly, because a slow round is usually just queueing.
+	fastest time.Duration
 }
 
-// round is one run of f; its outcome is set before done is closed.
+// A lane is a goroutine that runs one round at a time. It is kept until the node stops, because a new
+// one would have to grow its stack again.
+type lane struct {
+	wake  chan struct{} // nil until the goroutine is started; guarded by rounds.mu
+	busy  bool          // it will check rounds.next before it sleeps; guarded by rounds.mu
+	yield cpu.Yielder
+}
+
+// A round is one run of f.
 type round struct {
-	// soon is closed with done, or if that takes long: rounds is late with this
-	// round, or with the one before.
-	soon   chan struct{}
-	joined int  // how many wait for it; guarded by rounds.mu until it begins
-	late   bool // soon is closed, done not yet; guarded by rounds.mu
-	done   chan struct{}
-	ri     readIndex
-	err    error
+	joined int // guarded by rounds.mu until the round begins
+	// done is closed once ri and err are set. soon is closed then too, or earlier by late.
+	done, soon chan struct{}
+	late       *time.Timer
+	ri         readIndex
+	err        error
 }
-
-// lateAfter is how long a round takes that is late.
-//
-// Most rounds finish much sooner, so a reader first waits on a single channel, which is cheaper than
-// a select. It does not notice a canceled context during that time.
-const lateAfter = 20 * time.Millisecond
 
 func newRound() *round {
-	return &round{soon: make(chan struct{}), done: make(chan struct{})}
+	o := &round{done: make(chan struct{}), soon: make(chan struct{})}
+	o.late = time.AfterFunc(lateAfter, func() { close(o.soon) })
+	return o
+}
+
+func (o *round) conclude(ri readIndex, err error) {
+	o.ri, o.err = ri, err
+	close(o.done)
+	if o.late.Stop() {
+		close(o.soon)
+	}
 }
 
 // join waits for the outcome of a round that begins after the call.
 func (r *rounds) join(ctx context.Context) (readIndex, error) {
 	r.mu.Lock()
-	if !r.running && !r.ended {
-		r.wake = make(chan struct{}, 1)
-		r.running = r.spawn(r.run)
-	}
-	if !r.running {
-		r.mu.Unlock()
-		return readIndex{}, errStopped
+	if r.next == nil {
+		if r.ctx.Err() != nil || !r.wakeLane() {
+			r.mu.Unlock()
+			return readIndex{}, errStopped
+		}
+		r.next = newRound()
 	}
 	me := r.next
-	if me == nil {
-		me = newRound()
-		r.next = me
-		if r.now != nil && r.now.late {
-			me.isLate()
-		}
-		select {
-		case r.wake <- struct{}{}:
-		default: // it has one, and looks
-		}
-	}
 	me.joined++
 	r.mu.Unlock()
-	// The round under way and the next may take lateAfter each until soon is closed.
-	if by, ok := ctx.Deadline(); !ok || time.Until(by) > 2*lateAfter {
+	if by, ok := ctx.Deadline(); !ok || time.Until(by) > lateAfter {
 		<-me.soon
 	}
 	select {
@@ -92,46 +99,74 @@ func (r *rounds) join(ctx context.Context) (readIndex, error) {
 	}
 }
 
-// run makes rounds while somebody waits for one, and stays until the node ends:
-// a goroutine for each round would grow its stack anew.
-func (r *rounds) run() {
-	late := time.AfterFunc(lateAfter, r.late)
-	defer late.Stop()
-	for {
-		r.yield.Before(r.waiting)
-		r.mu.Lock()
-		now := r.next
-		r.now, r.next = now, nil
-		if now == nil && r.ctx.Err() != nil {
-			r.running, r.ended = false, true
-			r.mu.Unlock()
-			return
-		}
-		r.mu.Unlock()
-		if now == nil {
-			select {
-			case <-r.wake:
-			case <-r.ctx.Done():
-			}
+// wakeLane wakes the first idle lane, if there is one. It returns false if the node has stopped. The
+// caller must hold mu.
+func (r *rounds) wakeLane() bool {
+	for i := range r.width() {
+		l := &r.lanes[i]
+		if l.busy {
 			continue
 		}
-		r.yield.Shared = now.joined
-		late.Reset(lateAfter)
-		ri, err := r.f(r.ctx)
-		late.Stop()
-		if err == nil {
-			r.done.Add(1)
-		} else {
-			r.failed.Add(1)
+		if l.wake == nil {
+			wake := make(chan struct{}, 1)
+			if !r.spawn(func() { r.run(i, wake) }) {
+				return false
+			}
+			l.wake = wake
 		}
-		r.mu.Lock()
-		r.now = nil
-		now.conclude(ri, err)
-		r.mu.Unlock()
+		l.busy = true
+		l.wake <- struct{}{}
+		break
+	}
+	return true
+}
+
+func (r *rounds) run(lane int, wake <-chan struct{}) {
+	for stopped := false; !stopped; {
+		select {
+		case <-wake:
+		case <-r.ctx.Done():
+			stopped = true // a round may still be waiting, but no new one is created
+		}
+		for o := r.take(lane); o != nil; o = r.take(lane) {
+			began := time.Now()
+			ri, err := r.f(r.ctx, lane)
+			if err == nil {
+				r.done.Add(1)
+				r.took(time.Since(began))
+			} else {
+				r.failed.Add(1)
+			}
+			o.conclude(ri, err)
+		}
 	}
 }
 
-// waiting is how many wait for a round to begin.
+// take begins the next round. If there is none, it marks the lane as idle and returns nil.
+func (r *rounds) take(lane int) *round {
+	l := &r.lanes[lane]
+	l.yield.Before(r.waiting)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o := r.next
+	// The first lane is busy whenever a round is waiting, so the others may leave it.
+	if l.busy = o != nil && lane < r.width(); !l.busy {
+		return nil
+	}
+	r.next, l.yield.Shared = nil, o.joined
+	return o
+}
+
+// width returns the number of lanes in use. The caller must hold mu.
+func (r *rounds) width() int { return int(min(1+r.fastest/lanePer, maxRounds)) }
+
+func (r *rounds) took(d time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.fastest = min(d, r.fastest+lanePer/50)
+}
+
+// waiting returns the number of readers that are waiting for a round to begin.
 func (r *rounds) waiting() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,34 +174,4 @@ func (r *rounds) waiting() int {
 		return 0
 	}
 	return r.next.joined
-}
-
-// late is called if the round under way takes long.
-func (r *rounds) late() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.now == nil {
-		return // it has ended meanwhile
-	}
-	// Or it has just begun, and is called late too early, which does no harm.
-	r.now.isLate()
-	if r.next != nil {
-		r.next.isLate()
-	}
-}
-
-// isLate and conclude are called with rounds.mu held.
-func (o *round) isLate() {
-	if !o.late {
-		o.late = true
-		close(o.soon)
-	}
-}
-
-func (o *round) conclude(ri readIndex, err error) {
-	o.ri, o.err = ri, err
-	close(o.done)
-	if !o.late {
-		close(o.soon)
-	}
 }

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -18,7 +20,7 @@ func heldRounds(ctx context.Context) (*rounds, chan time.Duration, *atomic.Uint6
 	takes, began := make(chan time.Duration, 16), new(atomic.Uint64)
 	r := &rounds{ctx: ctx, done: new(atomic.Uint64), failed: new(atomic.Uint64)}
 	r.spawn = func(f func()) bool { go f(); return true }
-	r.f = func(ctx context.Context) (readIndex, error) {
+	r.f = func(ctx context.Context, _ int) (readIndex, error) {
 		index := began.Add(1)
 		select {
 		case d := <-takes:
@@ -140,7 +142,7 @@ func TestRoundsWaitForWhoCanRun(t *testing.T) {
 		defer end()
 		r := &rounds{ctx: life, done: new(atomic.Uint64), failed: new(atomic.Uint64)}
 		r.spawn = func(f func()) bool { go f(); return true }
-		r.f = func(context.Context) (readIndex, error) { return readIndex{}, nil }
+		r.f = func(context.Context, int) (readIndex, error) { return readIndex{}, nil }
 		var answered atomic.Int32
 		ask := func(callers int) {
 			for range callers {
@@ -151,9 +153,9 @@ func TestRoundsWaitForWhoCanRun(t *testing.T) {
 				}()
 			}
 		}
-		r.yield.Shared = 2
-		r.yield.GiveWay = func() {
-			r.yield.GiveWay = func() {}
+		r.lanes[0].yield.Shared = 2
+		r.lanes[0].yield.GiveWay = func() {
+			r.lanes[0].yield.GiveWay = func() {}
 			ask(7)
 			time.Sleep(time.Microsecond) // virtual: until all others wait
 		}
@@ -164,12 +166,50 @@ func TestRoundsWaitForWhoCanRun(t *testing.T) {
 	})
 }
 
+// Readers arrive at random, two per round trip, and rounds complete out of order.
+func TestRoundsOverlapOnlyOverADistance(t *testing.T) {
+	for roundTrip, overlaps := range map[time.Duration]bool{200 * time.Microsecond: false, 2 * time.Millisecond: true, 50 * time.Millisecond: true} {
+		synctest.Test(t, func(t *testing.T) {
+			life, end := context.WithCancel(t.Context())
+			defer end()
+			r, _, _ := heldRounds(life)
+			var inUse [maxRounds]atomic.Bool
+			r.f = func(_ context.Context, lane int) (readIndex, error) {
+				assert.False(t, inUse[lane].Swap(true), "two rounds in one lane")
+				defer inUse[lane].Store(false)
+				assert.True(t, overlaps || lane == 0)
+				asked := time.Now()
+				time.Sleep(roundTrip + roundTrip/20*time.Duration(lane%2)) // virtual
+				return readIndex{asked: asked}, nil
+			}
+			const readers = 4000
+			var wg sync.WaitGroup
+			var total atomic.Int64
+			random := rand.New(rand.NewPCG(1, 2))
+			for range readers {
+				time.Sleep(time.Duration(random.ExpFloat64() * float64(roundTrip/2))) // virtual
+				wg.Go(func() {
+					began := time.Now()
+					ri, err := r.join(life)
+					assert.NoError(t, err)
+					assert.False(t, ri.asked.Before(began), "the round began before the read")
+					total.Add(int64(time.Since(began)))
+				})
+			}
+			wg.Wait()
+			if overlaps {
+				require.Less(t, float64(total.Load())/readers/float64(roundTrip), 1.1, "round trips per read")
+			}
+		})
+	}
+}
+
 func BenchmarkRoundsJoin(b *testing.B) {
 	ctx, cancel := context.WithTimeout(b.Context(), time.Hour)
 	defer cancel()
 	r := &rounds{ctx: ctx, done: new(atomic.Uint64), failed: new(atomic.Uint64)}
 	r.spawn = func(f func()) bool { go f(); return true }
-	r.f = func(context.Context) (readIndex, error) {
+	r.f = func(context.Context, int) (readIndex, error) {
 		runtime.Gosched() // all others come meanwhile
 		return readIndex{}, nil
 	}
