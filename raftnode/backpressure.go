@@ -30,8 +30,8 @@ func (n *Node) underPressure() bool {
 	if v == nil || n.cfg.Sizing == nil {
 		return false
 	}
-	memory := n.memoryLimit()
-	return memory > 0 && v.PinnedBytes() > memory/16 || n.snapshots.late() || n.diskSpace.last().low
+	memory, disk := n.memoryLimit(), n.diskSpace.last()
+	return memory > 0 && v.PinnedBytes() > memory/16 || n.snapshots.outrun(disk.free) || disk.low
 }
 
 // throttle is called before entries are appended, on the leader and on followers.

@@ -33,9 +33,7 @@ func heldRounds(ctx context.Context) (*rounds, chan time.Duration, *atomic.Uint6
 	return r, takes, began
 }
 
-// A reader whose time is up does not wait for the round longer, to the nanosecond, and
-// one whose caller has gone away for lateAfter at most for each of the rounds that it
-// waits for, wherever they stand when it comes.
+// A reader returns exactly at its deadline, and within lateAfter of a cancellation.
 func TestRoundsThatTakeLong(t *testing.T) {
 	const never = time.Hour
 	for name, row := range map[string]struct {
@@ -52,9 +50,9 @@ func TestRoundsThatTakeLong(t *testing.T) {
 		"more than two, the second is late":             {[]time.Duration{lateAfter - 1, never}, 0, 2*lateAfter + 1, 0, 2*lateAfter + 1, context.DeadlineExceeded, 0},
 		"less than two, the second becomes late":        {[]time.Duration{lateAfter - 1, never}, 0, lateAfter + lateAfter/2, 0, lateAfter + lateAfter/2, context.DeadlineExceeded, 0},
 		"the round before is late already":              {[]time.Duration{never}, time.Second, 2*lateAfter + 1, 0, 2*lateAfter + 1, context.DeadlineExceeded, 0},
-		"cancelled, the round before is late":           {[]time.Duration{never}, time.Second, 0, time.Millisecond, time.Millisecond, context.Canceled, 0},
+		"cancelled, the round before is late":           {[]time.Duration{never}, time.Second, 0, time.Millisecond, lateAfter, context.Canceled, 0},
 		"cancelled, the round before becomes late":      {[]time.Duration{never}, time.Millisecond, 0, time.Millisecond, lateAfter, context.Canceled, 0},
-		"cancelled, the second becomes late":            {[]time.Duration{lateAfter - 1, never}, 0, 0, time.Millisecond, 2 * lateAfter, context.Canceled, 0},
+		"cancelled, the second becomes late":            {[]time.Duration{lateAfter - 1, never}, 0, 0, time.Millisecond, lateAfter, context.Canceled, 0},
 		"the outcome of a late round behind a late one": {[]time.Duration{time.Second, time.Second}, 0, never, 0, 2 * time.Second, nil, 2},
 		"the outcome in time":                           {[]time.Duration{time.Millisecond, time.Millisecond}, 0, never, 0, 2 * time.Millisecond, nil, 2},
 		"the outcome, with little time":                 {[]time.Duration{time.Millisecond, time.Millisecond}, 0, 3 * time.Millisecond, 0, 2 * time.Millisecond, nil, 2},

@@ -133,6 +133,12 @@ func (s *snapshotter) late() bool {
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
+// outrun reports whether writes must be slowed for a late snapshot. A deferred snapshot is late from
+// its start, which is harmless while the log is small compared to the free disk space.
+func (s *snapshotter) outrun(free uint64) bool {
+	return s.late() && (!s.patient || uint64(s.behind()) > free/4)
+}
+
 // hasRoom says that so many free bytes are enough for the snapshot of a state, and to spare.
 func hasRoom(state, free uint64) bool { return free >= 2*state }
 

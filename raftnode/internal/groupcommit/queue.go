@@ -68,7 +68,7 @@ type Queue struct {
 
 	mu    sync.Mutex
 	queue []segment
-	bytes fair.Ledger // of commands queued and under way, by Proposal.name
+	bytes fair.Ledger // of queued and in-flight commands, by Proposal.name
 	// pending is how many commands that is.
 	pending int64
 	stale   int // segments in the queue whose proposal was given up
