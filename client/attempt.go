@@ -36,6 +36,8 @@ type request struct {
 	write bool
 	// stays says that a read may go to the node of the last one (see stay). It is for batches, which count as in flight at their node.
 	stays bool
+	// readKind selects the latencies by which the node for a read is chosen.
+	readKind readKind
 	// identified: it has an idempotency key or seqs of a session. However often it arrives, it is
 	// applied once, and each time answered as the first time.
 	// idempotent: applying it again changes nothing more.

@@ -66,7 +66,7 @@ func (b *batch) send() {
 	defer ctx.end()
 	r := &request{
 		op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType,
-		write: b.batcher.write, nodeTimeout: batchTimeout, stays: true,
+		write: b.batcher.write, nodeTimeout: batchTimeout, stays: true, readKind: b.batcher.fresh.kind(),
 	}
 	if !b.batcher.write {
 		r.query = b.batcher.fresh.query(c.Revision())
@@ -135,7 +135,10 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		n.inFlight.Add(1)
 		var late *time.Timer
 		if !b.batcher.write {
-			late = time.AfterFunc(max(lateAfter, lateFactor*n.estimate()), func() { b.batcher.markLate(b) })
+			late = time.AfterFunc(max(lateAfter, lateFactor*n.estimate()), func() {
+				n.distance[r.readKind].noteLate()
+				b.batcher.markLate(b)
+			})
 		}
 		e := b.exchange(n, r, limit)
 		b.tried = true
@@ -151,7 +154,9 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 			if b.session != nil {
 				b.session.noteContact(began)
 			} else if !b.batcher.write {
-				n.noteLatency(time.Since(began))
+				took := time.Since(began)
+				n.noteLatency(took)
+				n.distance[r.readKind].note(took)
 			}
 			if worst != nil {
 				b.batcher.dispatch() // the other calls are done

@@ -2,11 +2,13 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
+	"trivet/client/internal/shed"
 	"trivet/trivetpb"
 )
 
@@ -57,9 +59,10 @@ const (
 
 // batcher holds the calls that wait for a batch, and the batches in flight.
 type batcher struct {
-	c     *Client
-	write bool
-	fresh freshness // of reads
+	c       *Client
+	write   bool
+	fresh   freshness // of reads
+	limiter shed.Limiter
 
 	mu sync.Mutex
 	// queue holds the waiting calls, oldest first, and some that their callers have canceled.
@@ -83,9 +86,9 @@ func newBatcher(c *Client, write bool, fresh freshness) *batcher {
 	return br
 }
 
-// submit queues the call and makes sure that a sender takes it. If it fails, the call was not
-// queued, and the error is ErrOverloaded, ErrClosed or the error of ctx.
-func (br *batcher) submit(ctx context.Context, a *call) *Error {
+// do queues the call and waits for it. If it returns nil, the call has a result, and must be freed
+// after that is used.
+func (br *batcher) do(ctx context.Context, a *call) *Error {
 	if ctx.Err() != nil {
 		return a.cancelError(context.Cause(ctx), NotApplied)
 	}
@@ -98,16 +101,34 @@ func (br *batcher) submit(ctx context.Context, a *call) *Error {
 		deadline, a.noDeadline = time.Now().Add(br.c.cfg.Timeout), true
 	}
 	a.deadline = deadline
+	admitted, ok := br.limiter.Admit(len(a.wire), deadline)
+	if !ok {
+		return a.overloaded("calls are timing out, and too many are queued for this one to meet its deadline")
+	}
+	e := br.submit(a)
+	if e == nil {
+		e = a.wait(ctx)
+	}
+	br.limiter.Done(admitted, e != nil && (a.canceled() || errors.Is(e, ErrUnavailable)))
+	if e != nil && a.state.Load() == withdrawn {
+		br.removeCanceled(a)
+	}
+	return e
+}
+
+func (a *call) overloaded(detail string) *Error {
+	return &Error{op: a.name(), Code: trivetpb.Code_OVERLOADED.Info().Name, Outcome: NotApplied, Retryable: true, Detail: detail}
+}
+
+// submit queues the call and makes sure that a sender takes it. It fails if the queue is full.
+func (br *batcher) submit(a *call) *Error {
 	br.mu.Lock()
 	if br.waiting >= queueCalls || (br.waiting > 0 && br.bytes+len(a.wire) > queueBytes) {
 		waiting, bytes := br.waiting, br.bytes
 		br.mu.Unlock()
-		return &Error{
-			op: a.name(), Code: trivetpb.Code_OVERLOADED.Info().Name, Outcome: NotApplied, Retryable: true,
-			Detail: fmt.Sprintf("client queue is full with %d calls and %d bytes", waiting, bytes),
-		}
+		return a.overloaded(fmt.Sprintf("client queue is full with %d calls and %d bytes", waiting, bytes))
 	}
-	noDeadline := a.noDeadline // read now: once the call is queued, others may change it
+	deadline, noDeadline := a.deadline, a.noDeadline // read now: once the call is queued, others may change them
 	br.queue = append(br.queue, a)
 	br.waiting++
 	br.bytes += len(a.wire)

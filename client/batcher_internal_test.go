@@ -211,7 +211,7 @@ func TestAClosedClientQueuesNoCall(t *testing.T) {
 		br := c.batchers.reads
 		br.senders = 1 // still failing the calls that were queued
 		require.NoError(t, c.Close())
-		e := br.submit(t.Context(), c.newCall(getCall, false))
+		e := br.do(t.Context(), c.newCall(getCall, false))
 		require.NotNil(t, e)
 		require.ErrorIs(t, e, ErrClosed)
 		require.Equal(t, NotApplied, e.Outcome)

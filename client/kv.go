@@ -71,7 +71,7 @@ func (c *Client) Get(ctx context.Context, key string, opts ...GetOption) (Item, 
 	}
 	if e == nil {
 		a.encodeGet(key)
-		e = c.submit(ctx, c.readBatcher(fresh), a)
+		e = c.readBatcher(fresh).do(ctx, a)
 	}
 	if e != nil {
 		return Item{}, e
@@ -91,19 +91,6 @@ func (c *Client) Get(ctx context.Context, key string, opts ...GetOption) (Item, 
 	}
 	a.free()
 	return item, nil
-}
-
-// submit sends the call through its batcher and waits for it. If it returns nil the call has a
-// result, and must be freed after that was used.
-func (c *Client) submit(ctx context.Context, br *batcher, a *call) *Error {
-	if e := br.submit(ctx, a); e != nil {
-		return e
-	}
-	e := a.wait(ctx)
-	if e != nil && a.state.Load() == withdrawn {
-		br.removeCanceled(a)
-	}
-	return e
 }
 
 // checkKey refuses a key that no server accepts.
@@ -180,7 +167,7 @@ func (c *Client) Put(ctx context.Context, key string, value []byte, opts ...PutO
 		}
 	}
 	a.encodePut(key, value, p)
-	if e := c.submit(ctx, c.batchers.writes, a); e != nil {
+	if e := c.batchers.writes.do(ctx, a); e != nil {
 		return PutResult{}, e
 	}
 	c.caches.wroteKey(key, a.timeline, a.result.Revision)
@@ -226,7 +213,7 @@ func (c *Client) DeleteRange(ctx context.Context, keys KeyRange, opts ...WriteOp
 // delete sends a deletion in a batch.
 func (c *Client) delete(ctx context.Context, a *call, op *trivetpb.DeleteOp, p *params) (DeleteResult, error) {
 	a.encodeOp(&trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: op}}, p.guards)
-	if e := c.submit(ctx, c.batchers.writes, a); e != nil {
+	if e := c.batchers.writes.do(ctx, a); e != nil {
 		return DeleteResult{}, e
 	}
 	if a.kind == deleteRangeCall {
@@ -253,7 +240,7 @@ func (c *Client) Add(ctx context.Context, key string, delta int64, opts ...Write
 		return 0, e
 	}
 	a.encodeOp(&trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: []byte(key), Delta: delta}}}, p.guards)
-	if e := c.submit(ctx, c.batchers.writes, a); e != nil {
+	if e := c.batchers.writes.do(ctx, a); e != nil {
 		return 0, e
 	}
 	c.caches.wroteKey(key, a.timeline, a.result.Revision)

@@ -152,7 +152,7 @@ func (l *listing) firstPart(ctx context.Context) (*listPage, error) {
 	a.encodeOp(&trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{
 		Range: l.keys.proto(), Limit: uint32(want), KeysOnly: l.keysOnly,
 	}}}, nil)
-	if e := l.c.submit(ctx, l.c.readBatcher(fresh), a); e != nil {
+	if e := l.c.readBatcher(fresh).do(ctx, a); e != nil {
 		if errors.Is(e, ErrTooLarge) || errors.Is(e, h1.ErrTooLarge) {
 			return nil, nil
 		}
@@ -246,7 +246,7 @@ func (c *Client) Count(ctx context.Context, keys KeyRange, opts ...CountOption) 
 			return 0, e
 		}
 		a.encodeOp(&trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: keys.proto(), CountOnly: true}}}, nil)
-		if e := c.submit(ctx, c.readBatcher(fresh), a); e != nil {
+		if e := c.readBatcher(fresh).do(ctx, a); e != nil {
 			return 0, e
 		}
 		count := a.result.GetRange().Count

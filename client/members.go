@@ -50,7 +50,7 @@ type members struct {
 	learned time.Time
 	// timeline is the one that the members belong to; never nil.
 	timeline atomic.Pointer[timeline]
-	// near is how many nodes reads are spread over; see nearest.go.
+	// near is how many nodes are near enough to take reads; see nearest.go.
 	near atomic.Int32
 	// stay is where batches of reads go for now.
 	stay stay
@@ -183,10 +183,10 @@ func (m *members) alone() bool {
 // order returns all nodes in the order in which to ask them. The first is the leader for a write,
 // and the one that pick returns for a read. Then come the members in turn, then the other
 // endpoints, and last the nodes that failed a short while ago.
-func (m *members) order(write bool) []*node { return m.orderStaying(write, false) }
+func (m *members) order(write bool) []*node { return m.orderStaying(write, false, confirmedRead) }
 
 // orderStaying is order. With stays, a read may go to the node of the last such read (see stay).
-func (m *members) orderStaying(write, stays bool) []*node {
+func (m *members) orderStaying(write, stays bool, kind readKind) []*node {
 	turn := int((m.turn.Add(1) - 1) % (1 << 30)) // must not overflow a 32-bit int below
 	now := int64(time.Since(m.start))
 	m.mu.Lock()
@@ -202,7 +202,7 @@ func (m *members) orderStaying(write, stays bool) []*node {
 	}
 	first := m.leader
 	if !write {
-		first = m.pick(turn, now, stays)
+		first = m.pick(turn, now, stays, kind)
 	}
 	if first != nil {
 		add(first)

@@ -14,8 +14,8 @@ import (
 
 const (
 	// A node is near if it takes up to nearFactor times as long as the fastest, or up to nearSlack
-	// longer. That includes all nodes of one data centre, whatever the noise between them, and
-	// excludes other regions.
+	// longer. That includes all nodes of one region, whatever the noise between them.
+	// distance.go then tells its zones apart.
 	nearFactor = 3
 	nearSlack  = 2 * time.Millisecond
 	// maxLatencyAge is how long a measured latency is used at most. After that the node counts as
@@ -46,6 +46,7 @@ type load struct {
 	// remeasure is how long after measured the node is measured again although it is slow, in
 	// nanoseconds.
 	remeasure atomic.Int64
+	distance  [readKinds]distance
 }
 
 // noteLatency records how long the node took for a batch of reads. Of two concurrent calls one may
@@ -78,7 +79,7 @@ func (l *load) dueForMeasure() bool {
 }
 
 // pick returns the node for a read; nil if every node has failed lately. The caller must hold mu.
-func (m *members) pick(turn int, now int64, stays bool) *node {
+func (m *members) pick(turn int, now int64, stays bool, kind readKind) *node {
 	nodes := m.known
 	if len(nodes) == 0 {
 		nodes = m.endpoints
@@ -109,6 +110,7 @@ func (m *members) pick(turn int, now int64, stays bool) *node {
 	if near == 0 {
 		return nil
 	}
+	near = len(withoutDistant(well[:near], kind))
 	first, second := well[turn%near], well[(turn+1)%near]
 	if second.inFlight.Load() < first.inFlight.Load() {
 		first = second

@@ -127,7 +127,7 @@ func TestBatchesOfReadsStayAtANodeForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMembers([]*url.URL{{Scheme: "http", Host: "n0"}, {Scheme: "http", Host: "n1"}, {Scheme: "http", Host: "n2"}})
 		next := func() *node {
-			n := m.orderStaying(false, true)[0]
+			n := m.orderStaying(false, true, confirmedRead)[0]
 			n.noteLatency(time.Millisecond)
 			return n
 		}
@@ -177,7 +177,7 @@ func TestReadsDoNotStayAtAFarNodeAfterARest(t *testing.T) {
 			time.Sleep(2 * maxLatencyAge)
 			far := 0
 			for range 50 {
-				n, took := m.orderStaying(false, true)[0], time.Millisecond
+				n, took := m.orderStaying(false, true, confirmedRead)[0], time.Millisecond
 				if n != m.endpoints[0] {
 					far, took = far+1, 30*time.Millisecond
 				}

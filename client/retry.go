@@ -103,7 +103,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 		otherNodes, answered, otherClusters := false, false, true
 		var gone *Error // of a node that has compacted its own log
 	nodes:
-		for _, n := range c.members.orderStaying(r.write, r.stays && round == 0) {
+		for _, n := range c.members.orderStaying(r.write, r.stays && round == 0, r.readKind) {
 			began := time.Now()
 			switch {
 			case ctx.Err() != nil:

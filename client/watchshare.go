@@ -437,7 +437,7 @@ func (c *Client) currentRevision(ctx context.Context, keys KeyRange) (*timeline,
 		key = "\x00" // the first key there can be
 	}
 	a.encodeGet(key)
-	if e := c.submit(ctx, c.readBatcher(freshness{}), a); e != nil {
+	if e := c.readBatcher(freshness{}).do(ctx, a); e != nil {
 		return nil, 0, e
 	}
 	tl, revision := a.timeline, a.result.Revision

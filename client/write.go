@@ -20,7 +20,7 @@ func (c *Client) write(ctx context.Context, kind callKind, name string, op Op, p
 	a := c.newCall(kind, true)
 	a.key = op.writtenKey()
 	a.encodeOp(op.proto(), p.guards)
-	if e := c.submit(ctx, c.batchers.writes, a); e != nil {
+	if e := c.batchers.writes.do(ctx, a); e != nil {
 		e.op = name
 		return nil, e
 	}
