@@ -12,7 +12,7 @@ func (b *bench) closedLoop(ctx context.Context, s scenario) error {
 		samples := make([]load.Sample, len(pools))
 		for range s.turns {
 			for i, p := range pools {
-				loop := load.Closed{Callers: 64, Do: func(ctx context.Context, _ int) error { return p.next().Do(ctx) }}
+				loop := p.closedLoop(64)
 				err := loop.Run(ctx, new(load.Sample), load.For(b.turn/5))
 				if err == nil {
 					err = loop.Run(ctx, &samples[i], load.For(b.turn))
@@ -27,4 +27,8 @@ func (b *bench) closedLoop(ctx context.Context, s scenario) error {
 		}
 		return nil
 	})
+}
+
+func (p *pool) closedLoop(callers int) load.Closed {
+	return load.Closed{Callers: callers, Do: func(ctx context.Context, _ int) error { return p.next().Do(ctx) }}
 }

@@ -17,13 +17,7 @@ const largeValueBytes = 64
 // large measures memory and failover with many keys. Failover depends on their number, because the
 // kernel frees a killed process's memory before it closes its connections.
 func (b *bench) large(ctx context.Context, s scenario) error {
-	for _, c := range s.contestants {
-		s.contestants = []contestant{c}
-		if err := withPools(ctx, s, func(pools []*pool) error { return pools[0].wrap(b.largeOne(ctx, pools[0], s.turns)) }); err != nil {
-			return err
-		}
-	}
-	return nil
+	return eachAlone(ctx, s, func(p *pool) error { return b.largeOne(ctx, p, s.turns) })
 }
 
 func (b *bench) largeOne(ctx context.Context, p *pool, kills int) error {

@@ -81,7 +81,7 @@ func scenarios() []scenario {
 		sweep("shop-64", "Shop", sql, 64, shopMix),
 		secure,
 		zones,
-		{name: "overload", title: "90/10 beyond saturation, 16 clients", measure: (*bench).overload, others: "http", clients: 16, workload: reads, turns: 1},
+		{name: "overload", title: "16 KiB puts beyond saturation, 16 clients", measure: (*bench).overload, others: "http", clients: 16, workload: largePuts, turns: 1},
 		{name: "closed", title: "closed loop on one client", measure: (*bench).closedLoop, others: all, clients: 1, workload: reads, turns: 2},
 		{name: "large", title: "memory and failover", measure: (*bench).large, others: "etcd", turns: 3},
 	}

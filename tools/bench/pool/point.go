@@ -40,7 +40,7 @@ func newPoint(rate int, r *load.Result, before, after usage) point {
 	}
 	n := float64(max(r.Succeeded(), 1))
 	return point{
-		Offered: rate, Served: float64(r.Succeeded()) / r.Elapsed.Seconds(), Failed: float64(failed) / float64(all.Count),
+		Offered: rate, Served: r.Rate(), Failed: float64(failed) / float64(all.Count),
 		P50: milliseconds(all.Quantile(0.5)), P99: milliseconds(all.Quantile(0.99)),
 		ReadP50: milliseconds(r.Reads.Quantile(0.5)), ReadP99: milliseconds(r.Reads.Quantile(0.99)),
 		WriteP50: milliseconds(r.Writes.Quantile(0.5)), WriteP99: milliseconds(r.Writes.Quantile(0.99)),

@@ -81,6 +81,17 @@ func withPools(ctx context.Context, s scenario, f func([]*pool) error) error {
 	return nil
 }
 
+// eachAlone runs one contestant at a time, for loads whose background work would outlast a turn.
+func eachAlone(ctx context.Context, s scenario, f func(*pool) error) error {
+	for _, c := range s.contestants {
+		s.contestants = []contestant{c}
+		if err := withPools(ctx, s, func(pools []*pool) error { return pools[0].wrap(f(pools[0])) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (p *pool) wrap(err error) error {
 	if err == nil {
 		return nil

@@ -43,18 +43,9 @@ func keyValue(puts float64, randomKey func() int) workload {
 		if err := p.cluster.Load(ctx, keys, valueBytes); err != nil {
 			return err
 		}
-		var clients []systems.Client
-		for o := p.options; o.Instance < n; o.Instance++ {
-			c, err := p.cluster.Open(ctx, o)
-			if err != nil {
-				return err
-			}
-			p.onClose(c.Close)
-			clients = append(clients, c)
-			// Connections and sessions are opened on first use.
-			if err := errors.Join(put(ctx, c, 0), get(ctx, c, 0)); err != nil {
-				return err
-			}
+		clients, err := p.openClients(ctx, n)
+		if err != nil {
+			return err
 		}
 		write := load.Request{Write: true, Do: func(ctx context.Context) error { return put(ctx, clients[rand.IntN(n)], randomKey()) }}
 		read := load.Request{Do: func(ctx context.Context) error { return get(ctx, clients[rand.IntN(n)], randomKey()) }}
@@ -66,6 +57,38 @@ func keyValue(puts float64, randomKey func() int) workload {
 		}
 		return nil
 	}
+}
+
+// largePuts saturates the servers long before the load generator, which small requests do not.
+func largePuts(ctx context.Context, p *pool, n int) error {
+	p.options.Connections = 256 // so that the backlog reaches the servers
+	clients, err := p.openClients(ctx, n)
+	values := make([][]byte, 1000)
+	for i := range values {
+		values[i] = load.Value(16 << 10)
+	}
+	p.next = func() load.Request {
+		return load.Request{Write: true, Do: func(ctx context.Context) error {
+			return clients[rand.IntN(n)].Put(ctx, load.Key(rand.IntN(len(values))), values[rand.IntN(len(values))])
+		}}
+	}
+	return err
+}
+
+func (p *pool) openClients(ctx context.Context, n int) (clients []systems.Client, _ error) {
+	for o := p.options; o.Instance < n; o.Instance++ {
+		c, err := p.cluster.Open(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		p.onClose(c.Close)
+		clients = append(clients, c)
+		// Connections and sessions are opened on first use.
+		if err := errors.Join(put(ctx, c, 0), get(ctx, c, 0)); err != nil {
+			return nil, err
+		}
+	}
+	return clients, nil
 }
 
 func put(ctx context.Context, c systems.Client, key int) error {

@@ -48,6 +48,9 @@ type Result struct {
 // Succeeded returns the number of successful requests.
 func (r *Result) Succeeded() int { return int(r.Reads.Count + r.Writes.Count) }
 
+// Rate returns the successes per second.
+func (r *Result) Rate() float64 { return float64(r.Succeeded()) / r.Elapsed.Seconds() }
+
 // deadlineStep is how long requests share a context. One for each would cost more than some requests.
 const deadlineStep = 5 * time.Millisecond
 
