@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -47,5 +48,24 @@ func TestSimAFollowerThatCannotReachTheLeaderIsNotReady(t *testing.T) {
 		blocked.Store("")
 		time.Sleep(5 * time.Second) // virtual
 		require.Empty(s.t, follower.Ready(0))
+	})
+}
+
+func TestSimAStrayHeartbeatDoesNotMakeAPartitionedMemberReady(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		leader := []byte(s.leader().ID())
+		s.converge()
+		time.Sleep(5 * compareEvery) // virtual
+		follower := s.followers()[0]
+		s.isolate(follower.ID())
+		time.Sleep(10 * compareEvery) // virtual
+		handled := make(chan raft.RPCResponse, 1)
+		follower.transport.Inject(&raft.AppendEntriesRequest{
+			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: leader, Addr: leader},
+			Term:      follower.raft.CurrentTerm(),
+		}, handled)
+		<-handled
+		_, public := follower.Readiness(0)
+		require.Equal(s.t, []string{"cannot reach the leader"}, public)
 	})
 }
