@@ -70,12 +70,12 @@ race: ## run the tests under the race detector, with fewer simulated clusters
 .PHONY: race-check
 race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1
-	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter' -skip 'Twins/TLS' ./raftnode ./store
+	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|RoundsOverlap|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter' -skip 'Twins/TLS' ./raftnode ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
 
 .PHONY: sim
 sim: ## simulate clusters under random faults in virtual time (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis|TestSimQuietNemesis' ./raftnode
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis|TestSimQuietNemesis|TestSimOverlappingRounds' ./raftnode
 
 .PHONY: sim-files
 sim-files: ## simulate crashes and partitions with real data directories in $TMPDIR (SEEDS=FIRST+COUNT)

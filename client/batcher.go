@@ -101,7 +101,8 @@ func (br *batcher) do(ctx context.Context, a *call) *Error {
 		deadline, a.noDeadline = time.Now().Add(br.c.cfg.Timeout), true
 	}
 	a.deadline = deadline
-	admitted, ok := br.limiter.Admit(len(a.wire), deadline)
+	// A refusal would stop a queue worker, or make it repeat finished work.
+	admitted, ok := br.limiter.Admit(deadline, a.kind == receiveCall || a.kind == jobCall || a.endsJob)
 	if !ok {
 		return a.overloaded("calls are timing out, and too many are queued for this one to meet its deadline")
 	}

@@ -7,75 +7,99 @@ import (
 )
 
 const (
-	// minBacklog is the backlog, in bytes, below which no request is refused.
-	minBacklog = 64 << 10
-	// requestBytes is added to each request's size for its fixed cost.
-	requestBytes = 256
+	// minBacklog is the number of pending requests that is always admitted.
+	minBacklog = 8
+	// maxWait caps the queueing of an active Limiter. A longer queue adds no throughput, and the
+	// client resends a batch that takes a second.
+	maxWait = 500 * time.Millisecond
 	// holdFor is how long a Limiter stays active after the last timeout or refusal.
-	holdFor = 5 * time.Second
+	holdFor = 2 * time.Second
 )
 
 // A Limiter admits requests to a queue. It refuses nothing until a request has timed out behind a
-// backlog, so a load that succeeds is unaffected. It then refuses requests that are expected to take
-// more than half of their remaining time; the other half absorbs variations in speed.
+// backlog. It then refuses requests with similar or shorter timeouts if they would spend more than half
+// of their spare time in the queue; the other half absorbs variations in speed.
 //
 // The zero value is ready to use. It is safe for concurrent use.
 type Limiter struct {
-	pending atomic.Int64 // bytes of admitted requests
+	pending atomic.Int64
 
 	mu          sync.Mutex
 	activeUntil time.Time
-	// backlog and latency are moving averages over finished requests: the bytes that were pending when
-	// they were admitted, and the seconds that they took. The quotient is the queue's speed.
-	backlog, latency float64
+	expired     time.Duration // the longest timeout that has expired while active
+	// backlog and latency are moving averages over finished requests: how many were pending when they
+	// were admitted, and how long they took. The quotient is the queue's speed.
+	backlog float64
+	latency time.Duration
+	// base is the latency without a backlog, which refusals cannot reduce.
+	base time.Duration
 }
 
 // A Ticket stands for an admitted request.
 type Ticket struct {
-	size, backlog      int64
-	admitted, deadline time.Time // zero if the backlog was too small to measure
+	backlog  int64
+	admitted time.Time // zero if the request is not measured
+	timeout  time.Duration
 }
 
-// Admit reports whether a request of this many bytes may be queued. If so, Done must follow.
-func (l *Limiter) Admit(bytes int, deadline time.Time) (Ticket, bool) {
-	t := Ticket{size: int64(bytes) + requestBytes}
+// Admit reports whether a request may be queued, which an essential one always may. If so, Done must follow.
+func (l *Limiter) Admit(deadline time.Time, essential bool) (Ticket, bool) {
+	t := Ticket{backlog: l.pending.Add(1)}
 	// Some of the requests that are always admitted are measured, so that a low estimate can recover.
-	if t.backlog = l.pending.Add(t.size); t.backlog < minBacklog/2 {
+	if t.backlog <= minBacklog/2 {
 		return t, true
 	}
-	t.admitted, t.deadline = time.Now(), deadline
+	t.admitted = time.Now()
+	t.timeout = deadline.Sub(t.admitted)
+	if t.backlog > minBacklog && !essential && l.refuse(t) {
+		l.pending.Add(-1)
+		return Ticket{}, false
+	}
+	return t, true
+}
+
+func (l *Limiter) refuse(t Ticket) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	inTime := float64(t.backlog)*l.latency <= l.backlog*t.budget().Seconds()
-	if inTime || t.backlog-t.size < minBacklog || !t.admitted.Before(l.activeUntil) {
-		return t, true
+	if !t.admitted.Before(l.activeUntil) || t.timeout > l.expired+l.expired/2 {
+		return false
 	}
-	l.pending.Add(-t.size)
+	allowed := l.base + min((t.timeout-l.base)/2, maxWait)
+	if l.latency < min(allowed, l.base+l.base/4) {
+		allowed = max(allowed, 2*l.latency) // the backlog adds no delay, so let it double
+	}
+	if float64(t.backlog)*l.latency.Seconds() <= l.backlog*allowed.Seconds() {
+		return false
+	}
 	l.activeUntil = t.admitted.Add(holdFor)
-	return Ticket{}, false
+	return true
 }
-
-func (t Ticket) budget() time.Duration { return t.deadline.Sub(t.admitted) / 2 }
 
 // Done ends a request. abandoned means that it got no result, which is a timeout if its deadline has passed.
 func (l *Limiter) Done(t Ticket, abandoned bool) {
-	l.pending.Add(-t.size)
+	l.pending.Add(-1)
 	if t.admitted.IsZero() {
 		return
 	}
 	now := time.Now()
 	took := now.Sub(t.admitted)
-	if abandoned && (now.Before(t.deadline) || t.budget() <= 0) {
+	if abandoned && took < t.timeout {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	// The averages cover about one backlog's worth of requests.
-	weight := float64(t.size) / float64(t.backlog)
+	drained := float64(t.backlog)
 	if abandoned {
-		// It is unknown how much of the backlog has drained. Assuming none ends the collapse sooner.
-		t.backlog, l.activeUntil = 0, now.Add(holdFor)
+		if !now.Before(l.activeUntil) {
+			l.expired = 0
+		}
+		l.expired, l.activeUntil = max(l.expired, t.timeout), now.Add(holdFor)
+		drained = 0 // it is unknown, and assuming the worst ends the collapse sooner
+	} else if t.backlog <= minBacklog {
+		l.base += (took - l.base) / minBacklog
 	}
-	l.backlog += weight * (float64(t.backlog) - l.backlog)
-	l.latency += weight * (took.Seconds() - l.latency)
+	// The averages cover about one backlog's worth of requests.
+	l.backlog += (drained - l.backlog) / float64(t.backlog)
+	l.latency += (took - l.latency) / time.Duration(t.backlog)
+	l.base = min(l.base, l.latency)
 }

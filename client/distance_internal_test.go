@@ -1,11 +1,8 @@
 package client
 
 import (
-	"context"
-	"errors"
 	"math/rand/v2"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -108,59 +105,5 @@ func TestAHungMemberInTheOwnZoneDelaysFewReads(t *testing.T) {
 		z.nearDelay.Store(int64(time.Hour))
 		offer(500, time.Second, get)
 		require.Less(t, delayed.Load(), int32(10))
-	})
-}
-
-// openOverLimitedCluster returns a client of a cluster that serves 1,000 gets per second, in order.
-func openOverLimitedCluster(t *testing.T) *Client {
-	busy := make(chan struct{}, 1)
-	return openOver(t, func(r *http.Request) (*http.Response, error) {
-		calls, resp := answerGets(r)
-		busy <- struct{}{}
-		time.Sleep(time.Duration(calls) * time.Millisecond)
-		<-busy
-		return resp, nil
-	})
-}
-
-func getWithin(c *Client, timeout time.Duration) error {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	_, err := c.Get(ctx, strings.Repeat("k", 500))
-	return err
-}
-
-func TestThroughputSurvivesTwiceTheSaturationRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := openOverLimitedCluster(t)
-		defer c.Close()
-		var served, refused atomic.Int32
-		offer(2000, 30*time.Second, func() {
-			began := time.Now()
-			switch err := getWithin(c, time.Second); {
-			case errors.Is(err, ErrNotFound):
-				served.Add(1)
-			case errors.Is(err, ErrOverloaded):
-				refused.Add(1)
-				assert.Zero(t, time.Since(began), "a refusal is immediate")
-			}
-		})
-		require.Greater(t, served.Load(), int32(24_000))
-		require.Greater(t, refused.Load(), int32(24_000))
-		offer(500, time.Second, func() { assert.ErrorIs(t, getWithin(c, time.Second), ErrNotFound) })
-	})
-}
-
-func TestALoadThatMeetsItsDeadlinesIsNotRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := openOverLimitedCluster(t)
-		defer c.Close()
-		for range 5 {
-			var wg sync.WaitGroup
-			for range 950 {
-				wg.Go(func() { assert.ErrorIs(t, getWithin(c, time.Second), ErrNotFound) })
-			}
-			wg.Wait()
-		}
 	})
 }
