@@ -92,7 +92,7 @@ func run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	b, start := &bench{options: o}, time.Now()
+	b, start := &bench{options: o, report: report{Turn: o.turn.String()}}, time.Now()
 	plan, err := b.plan(ctx)
 	if err != nil {
 		return err

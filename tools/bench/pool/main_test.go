@@ -71,10 +71,13 @@ func TestFastFailuresDoNotSustainARate(t *testing.T) {
 	for range 98 {
 		r.Reads.Add(time.Millisecond)
 	}
-	good := newPoint(100, r, usage{}, usage{})
+	var turns tally
+	turns.add(r, usage{}, usage{})
+	good := turns.point(100)
+	r = &load.Result{Elapsed: time.Second, Dropped: 1}
 	r.Failures.Add(time.Millisecond)
-	r.Dropped++
-	bad := newPoint(200, r, usage{}, usage{})
+	turns.add(r, usage{}, usage{})
+	bad := turns.point(200)
 	require.Equal(t, 0.02, bad.Failed)
 	require.Equal(t, 100, curve{Points: []point{good, bad}}.highestRate())
 }

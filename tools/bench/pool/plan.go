@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -101,6 +102,8 @@ func (b *bench) plan(ctx context.Context) (plan []scenario, err error) {
 		for _, c := range contestants {
 			if slices.Contains(strings.Fields("trivet before "+s.others), c.name) {
 				s.contestants = append(s.contestants, c)
+			} else if len(b.systems) > 0 {
+				log.Printf("%s does not take part in %s", c.name, s.name)
 			}
 		}
 		if len(b.rates) > 0 {
@@ -117,6 +120,11 @@ func (b *bench) plan(ctx context.Context) (plan []scenario, err error) {
 	}
 	if len(plan) == 0 {
 		return nil, errors.New("none of the selected systems takes part in the selected scenarios")
+	}
+	for _, program := range []string{"ss", "openssl"} {
+		if _, err := exec.LookPath(program); err != nil {
+			return nil, fmt.Errorf("%w; install iproute2 and openssl", err)
+		}
 	}
 	return plan, nil
 }

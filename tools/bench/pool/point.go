@@ -32,7 +32,26 @@ type point struct {
 
 func milliseconds(d time.Duration) float64 { return d.Seconds() * 1e3 }
 
-func newPoint(rate int, r *load.Result, before, after usage) point {
+// A tally sums up the turns at one rate.
+type tally struct {
+	load.Result
+	serverSeconds, clientSeconds float64
+	peerMessages                 int
+}
+
+func (t *tally) add(r *load.Result, before, after usage) {
+	t.Reads.Merge(&r.Reads)
+	t.Writes.Merge(&r.Writes)
+	t.Failures.Merge(&r.Failures)
+	t.Dropped += r.Dropped
+	t.Elapsed += r.Elapsed
+	t.serverSeconds += after.serverSeconds - before.serverSeconds
+	t.clientSeconds += after.clientSeconds - before.clientSeconds
+	t.peerMessages += load.SegmentsBetween(before.peerMessages, after.peerMessages)
+}
+
+func (t *tally) point(rate int) point {
+	r := &t.Result
 	all, failed := r.Reads, int(r.Failures.Count)+r.Dropped
 	all.Merge(&r.Writes)
 	for range failed {
@@ -44,9 +63,9 @@ func newPoint(rate int, r *load.Result, before, after usage) point {
 		P50: milliseconds(all.Quantile(0.5)), P99: milliseconds(all.Quantile(0.99)),
 		ReadP50: milliseconds(r.Reads.Quantile(0.5)), ReadP99: milliseconds(r.Reads.Quantile(0.99)),
 		WriteP50: milliseconds(r.Writes.Quantile(0.5)), WriteP99: milliseconds(r.Writes.Quantile(0.99)),
-		ServerCPU:    (after.serverSeconds - before.serverSeconds) * 1e6 / n,
-		ClientCPU:    (after.clientSeconds - before.clientSeconds) * 1e6 / n,
-		PeerMessages: float64(after.peerMessages-before.peerMessages) / n,
+		ServerCPU:    t.serverSeconds * 1e6 / n,
+		ClientCPU:    t.clientSeconds * 1e6 / n,
+		PeerMessages: float64(t.peerMessages) / n,
 	}
 }
 
@@ -54,23 +73,6 @@ func (p point) sustained() bool { return p.P99 < latencyLimitMS }
 
 // saturated goes by the median, so that a single stall does not end a sweep.
 func (p point) saturated() bool { return p.P50 >= latencyLimitMS }
-
-func (p *point) figures() []*float64 {
-	return []*float64{&p.Served, &p.Failed, &p.P50, &p.P99, &p.ReadP50, &p.ReadP99, &p.WriteP50, &p.WriteP99, &p.ServerCPU, &p.ClientCPU, &p.PeerMessages}
-}
-
-// medianPoint returns the median of each figure over several turns.
-func medianPoint(turns []point) point {
-	m := turns[0]
-	for i, figure := range m.figures() {
-		var values []float64
-		for _, t := range turns {
-			values = append(values, *t.figures()[i])
-		}
-		*figure = median(values)
-	}
-	return m
-}
 
 func median(values []float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))

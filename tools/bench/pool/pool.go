@@ -102,7 +102,7 @@ func (p *pool) wrap(err error) error {
 // usage holds cumulative counters.
 type usage struct {
 	serverSeconds, clientSeconds float64
-	peerMessages                 int
+	peerMessages                 map[string]int
 }
 
 func (p *pool) usage(ctx context.Context) (usage, error) {

@@ -14,6 +14,7 @@ import (
 
 type report struct {
 	Machine  string   `json:"machine"`
+	Turn     string   `json:"turn"`
 	Versions []string `json:"versions"`
 	Sweeps   []sweep  `json:"sweeps"`
 	Figures  []figure `json:"figures"`
@@ -57,7 +58,7 @@ func (c curve) highestRate() (rate int) {
 	return rate
 }
 
-const pointColumns = "Read p50, ms|Read p99|Write p50|Write p99|Server CPU, µs|Client CPU|Peer messages"
+const pointColumns = "Read p50|Read p99|Write p50|Write p99|Server CPU|Client CPU|Peer messages"
 
 func (p point) columns() []float64 {
 	return []float64{p.ReadP50, p.ReadP99, p.WriteP50, p.WriteP99, p.ServerCPU, p.ClientCPU, p.PeerMessages}
@@ -67,6 +68,7 @@ func (p point) columns() []float64 {
 func (r *report) summary() string {
 	var md markdown
 	fmt.Fprintf(&md, "# Pool benchmark\n\n%s\n\n- %s\n", r.Machine, strings.Join(r.Versions, "\n- "))
+	fmt.Fprintf(&md, "\nTurns last %s. Latencies are in milliseconds. CPU time, in microseconds, and peer messages are per request.\n", r.Turn)
 	for _, s := range r.Sweeps {
 		md.table(fmt.Sprintf("%s, at %s requests/s", s.Title, grouped(s.Reference)), "System|"+pointColumns+"|Failed, %|Highest rate with p99 under 50 ms")
 		rows := map[string][]float64{}
@@ -79,12 +81,12 @@ func (r *report) summary() string {
 			rows[c.System] = append(p.columns(), 100*p.Failed, highest)
 			md.row(c.Title, rows[c.System]...)
 		}
-		for _, other := range []string{baseline, "before"} {
-			if ratios := slices.Clone(rows["trivet"]); ratios != nil && rows[other] != nil {
+		for _, c := range s.Curves {
+			if ratios := slices.Clone(rows["trivet"]); ratios != nil && (c.System == baseline || c.System == "before") {
 				for i := range ratios {
-					ratios[i] /= rows[other][i]
+					ratios[i] /= rows[c.System][i]
 				}
-				md.row("Ratio of trivet to "+other, ratios...)
+				md.row("Trivet ÷ "+c.Title, ratios...)
 			}
 		}
 	}

@@ -17,9 +17,14 @@ func (b *bench) sweep(ctx context.Context, s scenario) error {
 		result := sweep{Name: s.name, Title: s.title, Reference: s.reference}
 		for _, p := range pools {
 			result.Curves = append(result.Curves, curve{System: p.name, Title: p.title, color: p.color})
+			if s.env.RoundTrip > 0 { // clients need time to find their nearest member
+				if _, err := p.offer(ctx, s.reference, 2*b.turn, s.reference); err != nil {
+					return p.wrap(err)
+				}
+			}
 		}
 		for _, rate := range s.rates {
-			turns, count := make([][]point, len(pools)), s.turns
+			tallies, count := make([]tally, len(pools)), s.turns
 			if rate == s.reference {
 				count *= 3
 			}
@@ -28,16 +33,14 @@ func (b *bench) sweep(ctx context.Context, s scenario) error {
 					if result.Curves[i].saturated() && rate != s.reference {
 						continue
 					}
-					t, err := b.takeTurn(ctx, p, rate)
-					if err != nil {
+					if err := b.takeTurn(ctx, p, rate, &tallies[i]); err != nil {
 						return p.wrap(err)
 					}
-					turns[i] = append(turns[i], t)
 				}
 			}
-			for i, t := range turns {
-				if c := &result.Curves[i]; len(t) > 0 {
-					m := medianPoint(t)
+			for i := range tallies {
+				if c := &result.Curves[i]; tallies[i].Elapsed > 0 {
+					m := tallies[i].point(rate)
 					c.Points = append(c.Points, m)
 					log.Printf("  %-9s %6d/s: p50 %6.2f ms, p99 %7.2f ms, %.1f%% failed", c.System, rate, m.P50, m.P99, 100*m.Failed)
 				}
@@ -49,26 +52,27 @@ func (b *bench) sweep(ctx context.Context, s scenario) error {
 }
 
 // takeTurn warms up and measures one rate.
-func (b *bench) takeTurn(ctx context.Context, p *pool, rate int) (point, error) {
+func (b *bench) takeTurn(ctx context.Context, p *pool, rate int, t *tally) error {
 	// A backlog of four times the latency limit is proof enough of saturation.
 	backlog := max(200, rate*4*latencyLimitMS/1000)
 	if _, err := p.offer(ctx, rate, b.turn/5, backlog); err != nil {
-		return point{}, err
+		return err
 	}
 	before, err := p.usage(ctx)
 	if err != nil {
-		return point{}, err
+		return err
 	}
 	profiled := b.profiler.start(ctx, p, b.turn)
 	r, err1 := p.offer(ctx, rate, b.turn, backlog)
 	after, err2 := p.usage(ctx)
 	if err := errors.Join(err1, err2, profiled()); err != nil {
-		return point{}, err
+		return err
 	}
 	if r.Err != nil {
 		log.Printf("  %s: %d requests failed; the first: %v", p.name, r.Failures.Count, r.Err)
 	}
-	return newPoint(rate, r, before, after), nil
+	t.add(r, before, after)
+	return nil
 }
 
 func (p *pool) offer(ctx context.Context, rate int, d time.Duration, maxInFlight int) (*load.Result, error) {

@@ -130,5 +130,6 @@ func TestSegmentsCountsEachMessageOnce(t *testing.T) {
 	}
 	n, err := Segments(t.Context(), []int{l.Addr().(*net.TCPAddr).Port})
 	require.NoError(t, err)
-	require.InDelta(t, 100, n, 10) // retransmissions count too
+	require.InDelta(t, 100, SegmentsBetween(nil, n), 10) // retransmissions count too
+	require.Zero(t, SegmentsBetween(n, nil), "the connection was closed")
 }
