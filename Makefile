@@ -138,7 +138,7 @@ bench-shop: trivet ## compare purchases, jobs and indexes with PostgreSQL: tools
 
 .PHONY: pgo
 pgo: ## profile the members under the loads of bench-pool, for the compiler (cmd/trivet/release.pgo)
-	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
+	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -turn 1s -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'
 
 .PHONY: ui-check
 ui-check: trivet ## test the web UI in Chromium

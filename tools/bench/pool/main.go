@@ -61,7 +61,7 @@ func parse(args []string) (o options, err error) {
 		return nil
 	})
 	set.IntVar(&o.turns, "turns", 0, "turns per system and rate (default: by scenario)")
-	set.DurationVar(&o.turn, "turn", time.Second, "measured time of a turn")
+	set.DurationVar(&o.turn, "turn", 800*time.Millisecond, "measured time of a turn")
 	set.IntVar(&o.largeKeys, "large", 1_000_000, "keys for the memory and failover measurements")
 	if err := set.Parse(args); err != nil {
 		return o, err
