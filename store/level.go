@@ -45,9 +45,10 @@ import (
 //	   quota instead of MaxLeases (quota.go); undrain and holds (poolholds.go); limits that follow
 //	   the voters (capacity.go); resources shared among token names (shares.go); tokens bound to
 //	   certificates; the deletes of the compact revision
+//	8  not released yet
 
 // Level is the highest feature level that this version supports.
-const Level = 7
+const Level = 8
 
 // The level from which on something is so.
 const (
