@@ -2,13 +2,11 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 
-	"trivet/client/internal/shed"
 	"trivet/trivetpb"
 )
 
@@ -59,10 +57,9 @@ const (
 
 // batcher holds the calls that wait for a batch, and the batches in flight.
 type batcher struct {
-	c       *Client
-	write   bool
-	fresh   freshness // of reads
-	limiter shed.Limiter
+	c     *Client
+	write bool
+	fresh freshness // of reads
 
 	mu sync.Mutex
 	// queue holds the waiting calls, oldest first, and some that their callers have canceled.
@@ -101,16 +98,10 @@ func (br *batcher) do(ctx context.Context, a *call) *Error {
 		deadline, a.noDeadline = time.Now().Add(br.c.cfg.Timeout), true
 	}
 	a.deadline = deadline
-	// A refusal would stop a queue worker, or make it repeat finished work.
-	admitted, ok := br.limiter.Admit(deadline, a.kind == receiveCall || a.kind == jobCall || a.endsJob)
-	if !ok {
-		return a.overloaded("calls are timing out, and too many are queued for this one to meet its deadline")
-	}
 	e := br.submit(a)
 	if e == nil {
 		e = a.wait(ctx)
 	}
-	br.limiter.Done(admitted, e != nil && (a.canceled() || errors.Is(e, ErrUnavailable)))
 	if e != nil && a.state.Load() == withdrawn {
 		br.removeCanceled(a)
 	}

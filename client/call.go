@@ -17,8 +17,6 @@ type call struct {
 	kind   callKind
 	// write says that it may change something.
 	write bool
-	// endsJob is set for a transaction that acknowledges a job.
-	endsJob bool
 	// key or keys is what the call is about.
 	key  string
 	keys KeyRange
@@ -116,7 +114,7 @@ func (c *Client) newCall(kind callKind, write bool) *call {
 	if a == nil {
 		a = &call{client: c, ready: make(chan struct{}, 1)}
 	}
-	a.kind, a.write, a.endsJob = kind, write, false
+	a.kind, a.write = kind, write
 	return a
 }
 

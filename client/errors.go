@@ -119,8 +119,8 @@ var (
 	// The call may succeed later, but check for ErrUnknown before retrying a write. ErrOverloaded,
 	// ErrNoLeader and ErrNotFresh are special cases of it.
 	ErrUnavailable = errors.New("trivet: unavailable")
-	// ErrOverloaded means that the client's queue is full or too long for the call's deadline, or
-	// that a member's queue was full for the duration of the call.
+	// ErrOverloaded means that the client's queue is full, or that a member's queue was full for
+	// the duration of the call.
 	ErrOverloaded = errors.New("trivet: overloaded")
 	// ErrNoLeader means that the cluster had no leader for the duration of the call.
 	ErrNoLeader = errors.New("trivet: no leader")

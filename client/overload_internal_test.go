@@ -39,77 +39,29 @@ func openWithLatency(t *testing.T, n int, latency func(r *http.Request, calls in
 	return c
 }
 
-func countRefusal(c *Client, d time.Duration, refused *atomic.Int32) {
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	defer cancel()
-	if _, err := c.Get(ctx, "k"); errors.Is(err, ErrOverloaded) {
-		refused.Add(1)
-	}
-}
-
-func refusalsInBurst(c *Client, n int, d time.Duration) int32 {
-	var refused atomic.Int32
+// failuresInBurst starts n gets at once, and returns how many fail.
+func failuresInBurst(c *Client, n int, timeout time.Duration) int32 {
+	var failed atomic.Int32
 	var wg sync.WaitGroup
 	for range n {
-		wg.Go(func() { countRefusal(c, d, &refused) })
-	}
-	wg.Wait()
-	return refused.Load()
-}
-
-func TestPatientCallsSurviveAnElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		elected := time.Now().Add(time.Second)
-		c := openWithLatency(t, 3, func(*http.Request, int) time.Duration { return max(time.Until(elected), time.Millisecond) })
-		var short, long, all atomic.Int32
-		offer(2000, time.Second, func() {
-			if all.Add(1)%10 == 0 {
-				countRefusal(c, time.Hour, &long)
-			} else {
-				countRefusal(c, 200*time.Millisecond, &short)
+		wg.Go(func() {
+			if !errors.Is(getWithin(c, timeout), ErrNotFound) {
+				failed.Add(1)
 			}
 		})
-		require.Zero(t, long.Load(), "refused, of %d with an hour", all.Load()/10)
-	})
+	}
+	wg.Wait()
+	return failed.Load()
 }
 
-func TestOneImpatientCallRefusesNoOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := openWithLatency(t, 3, func(*http.Request, int) time.Duration { return 5 * time.Millisecond })
-		go refusalsInBurst(c, 300, time.Minute)
-		synctest.Wait()
-		refusalsInBurst(c, 1, time.Millisecond)
-		require.Zero(t, refusalsInBurst(c, 1000, time.Minute), "refused, of 1000 with a minute")
-	})
-}
-
-func TestBurstsSucceedAfterAnOutage(t *testing.T) {
+func TestABurstSucceedsRightAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		back := time.Now().Add(3 * time.Second)
 		c := openWithLatency(t, 3, func(*http.Request, int) time.Duration { return max(time.Until(back), time.Millisecond) })
-		offer(1000, 6*time.Second, func() { countRefusal(c, time.Second, new(atomic.Int32)) })
-		var refused []int32
-		for range 6 {
-			refused = append(refused, refusalsInBurst(c, 1000, time.Second))
-			time.Sleep(4 * time.Second)
+		for range 3 {
+			failuresInBurst(c, 100, time.Second)
 		}
-		require.Equal(t, "[0 0 0 0 0 0]", fmt.Sprint(refused), "of 1000 every 4 s, from 3 s after recovery")
-	})
-}
-
-// The load of TestALoadThatMeetsItsDeadlinesIsNotRefused, after one larger burst.
-func TestRefusalsEndOnceTheLoadFits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := openOverLimitedCluster(t)
-		defer c.Close()
-		require.Zero(t, refusalsInBurst(c, 800, time.Second))
-		refusalsInBurst(c, 1200, time.Second)
-		var refused int32
-		for range 10 {
-			time.Sleep(3 * time.Second)
-			refused = refusalsInBurst(c, 800, time.Second)
-		}
-		require.Zero(t, refused, "of 800, long after the last timeout")
+		require.Zero(t, failuresInBurst(c, 1000, time.Second))
 	})
 }
 
@@ -132,27 +84,6 @@ func getWithin(c *Client, timeout time.Duration) error {
 	return err
 }
 
-func TestThroughputSurvivesTwiceTheSaturationRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := openOverLimitedCluster(t)
-		defer c.Close()
-		var served, refused atomic.Int32
-		offer(2000, 30*time.Second, func() {
-			began := time.Now()
-			switch err := getWithin(c, time.Second); {
-			case errors.Is(err, ErrNotFound):
-				served.Add(1)
-			case errors.Is(err, ErrOverloaded):
-				refused.Add(1)
-				assert.Zero(t, time.Since(began), "a refusal is immediate")
-			}
-		})
-		require.Greater(t, served.Load(), int32(24_000))
-		require.Greater(t, refused.Load(), int32(24_000))
-		offer(500, time.Second, func() { assert.ErrorIs(t, getWithin(c, time.Second), ErrNotFound) })
-	})
-}
-
 func TestALoadThatMeetsItsDeadlinesIsNotRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openOverLimitedCluster(t)
@@ -164,17 +95,5 @@ func TestALoadThatMeetsItsDeadlinesIsNotRefused(t *testing.T) {
 			}
 			wg.Wait()
 		}
-	})
-}
-
-// Refusals cannot make such a cluster faster, so they must not continue.
-func TestADistantClusterIsNotOverloaded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		back := time.Now().Add(time.Second)
-		c := openWithLatency(t, 3, func(*http.Request, int) time.Duration { return max(time.Until(back), 45*time.Millisecond) })
-		var refused atomic.Int32
-		time.AfterFunc(6*time.Second, func() { refused.Store(0) })
-		offer(500, 10*time.Second, func() { countRefusal(c, 100*time.Millisecond, &refused) })
-		require.Less(t, refused.Load(), int32(100), "of the last 2,000")
 	})
 }
