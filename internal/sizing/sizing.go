@@ -15,6 +15,8 @@ const (
 
 	// baseMemory is for the program, its caches and its connections.
 	baseMemory = 128 << 20
+	// idleMemory is the part of baseMemory that a member needs without clients.
+	idleMemory = 32 << 20
 	// copies is the memory and the disk space per byte of live data. Memory holds two states with
 	// their history while a snapshot is installed, plus buffers and garbage. The disk holds three.
 	copies = 4
@@ -30,6 +32,13 @@ func MemoryFor(data uint64) uint64 { return baseMemory + copies*data }
 
 // DiskFor returns the disk space needed for an amount of live data.
 func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+copies*data) }
+
+// RestoreNeeds returns the least memory and disk space with which an empty member can restore a
+// snapshot file that holds the given live data. Memory holds the file and the new state; the disk
+// holds the file in the log, and then a snapshot of the new state.
+func RestoreNeeds(fileBytes, dataBytes uint64) (memory, disk uint64) {
+	return idleMemory + fileBytes + dataBytes, 2*SegmentBytes + fileBytes + min(fileBytes, dataBytes)
+}
 
 // Capacity returns the live data that a member can hold, the inverse of MemoryFor and DiskFor. It
 // is math.MaxUint64 if neither size limits it.
