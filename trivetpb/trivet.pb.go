@@ -7036,9 +7036,11 @@ type Resources struct {
 	// disk_room_bytes is the largest state, with its history, that the member can snapshot.
 	DiskRoomBytes uint64 `protobuf:"varint,5,opt,name=disk_room_bytes,json=diskRoomBytes,proto3" json:"disk_room_bytes,omitempty"`
 	// disk_full is true if the member cannot snapshot its current state.
-	DiskFull      bool `protobuf:"varint,6,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DiskFull bool `protobuf:"varint,6,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	// disk_spare_bytes is the space that is free or can be freed, beside the latest snapshot.
+	DiskSpareBytes uint64 `protobuf:"varint,7,opt,name=disk_spare_bytes,json=diskSpareBytes,proto3" json:"disk_spare_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Resources) Reset() {
@@ -7111,6 +7113,13 @@ func (x *Resources) GetDiskFull() bool {
 		return x.DiskFull
 	}
 	return false
+}
+
+func (x *Resources) GetDiskSpareBytes() uint64 {
+	if x != nil {
+		return x.DiskSpareBytes
+	}
+	return 0
 }
 
 type SnapshotRecord struct {
@@ -11585,14 +11594,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\tautomatic\x18\x05 \x01(\bR\tautomatic\x12\x1b\n" +
 	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\x12\x1d\n" +
 	"\n" +
-	"limited_by\x18\a \x01(\tR\tlimitedBy\"\xf1\x01\n" +
+	"limited_by\x18\a \x01(\tR\tlimitedBy\"\x9b\x02\n" +
 	"\tResources\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\x12,\n" +
 	"\x12memory_limit_bytes\x18\x02 \x01(\x04R\x10memoryLimitBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x03 \x01(\x04R\rdiskFreeBytes\x12&\n" +
 	"\x0fdisk_size_bytes\x18\x04 \x01(\x04R\rdiskSizeBytes\x12&\n" +
 	"\x0fdisk_room_bytes\x18\x05 \x01(\x04R\rdiskRoomBytes\x12\x1b\n" +
-	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\"\xba\x05\n" +
+	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\x12(\n" +
+	"\x10disk_spare_bytes\x18\a \x01(\x04R\x0ediskSpareBytes\"\xba\x05\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.trivet.v1.SnapshotHeaderH\x00R\x06header\x126\n" +
 	"\aversion\x18\x02 \x01(\v2\x1a.trivet.v1.SnapshotVersionH\x00R\aversion\x120\n" +

@@ -5736,6 +5736,11 @@ func (m *Resources) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.DiskSpareBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DiskSpareBytes))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.DiskFull {
 		i--
 		if m.DiskFull {
@@ -11913,6 +11918,9 @@ func (m *Resources) SizeVT() (n int) {
 	}
 	if m.DiskFull {
 		n += 2
+	}
+	if m.DiskSpareBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.DiskSpareBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -27209,6 +27217,25 @@ func (m *Resources) unmarshalVT(dAtA []byte, depth int) error {
 				}
 			}
 			m.DiskFull = bool(v != 0)
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DiskSpareBytes", wireType)
+			}
+			m.DiskSpareBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.DiskSpareBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
