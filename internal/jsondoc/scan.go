@@ -17,15 +17,19 @@ type Document struct {
 	nodes []node
 	// names is scratch space for finding duplicates.
 	names [][]byte
+	// unescaped holds the names that contain escapes, so that a lookup does not decode them again.
+	unescaped []byte
 }
 
-// node is the root or an object's member. Its fields are offsets into the text, except next.
+// node is the root or an object's member. Its fields are offsets into the text, except the last three.
 type node struct {
 	// lead is where the whitespace before the name starts. name and nameEnd include the quotes.
 	lead, name, nameEnd int32
 	start, end          int32
 	// next is the index of the first node after this one's descendants.
 	next int32
+	// plain and plainEnd locate the name in Document.unescaped. plainEnd is 0 if it has no escapes.
+	plain, plainEnd int32
 }
 
 // Valid reports whether text is a valid document.
@@ -36,7 +40,7 @@ func (d *Document) Parse(text []byte) bool {
 	if len(text) > math.MaxInt32 {
 		return false
 	}
-	d.text, d.nodes = text, append(d.nodes[:0], node{})
+	d.text, d.nodes, d.unescaped = text, append(d.nodes[:0], node{}), d.unescaped[:0]
 	start := d.skipSpace(0)
 	end := d.value(start, 0)
 	d.nodes[0] = node{start: int32(start), end: int32(end), next: int32(len(d.nodes))}
@@ -123,7 +127,12 @@ func (d *Document) object(i, depth int) int {
 		if end == invalid {
 			return invalid
 		}
-		d.nodes[n] = node{int32(i), int32(name), int32(nameEnd), int32(start), int32(end), int32(len(d.nodes))}
+		d.nodes[n] = node{int32(i), int32(name), int32(nameEnd), int32(start), int32(end), int32(len(d.nodes)), 0, 0}
+		if content := d.text[name+1 : nameEnd-1]; bytes.IndexByte(content, '\\') >= 0 {
+			d.nodes[n].plain = int32(len(d.unescaped))
+			d.unescaped = appendUnescaped(d.unescaped, content)
+			d.nodes[n].plainEnd = int32(len(d.unescaped))
+		}
 		if i = d.skipSpace(end); at(d.text, i) == '}' && !d.duplicates(first) {
 			return i + 1
 		}
@@ -151,7 +160,13 @@ func (d *Document) duplicates(first int) bool {
 }
 
 // name returns the unescaped name of a member.
-func (d *Document) name(n int) []byte { return unquote(d.text[d.nodes[n].name:d.nodes[n].nameEnd]) }
+func (d *Document) name(n int) []byte {
+	m := &d.nodes[n]
+	if m.plainEnd != 0 {
+		return d.unescaped[m.plain:m.plainEnd]
+	}
+	return d.text[m.name+1 : m.nameEnd-1]
+}
 
 func (d *Document) raw(n int) []byte { return d.text[d.nodes[n].start:d.nodes[n].end] }
 

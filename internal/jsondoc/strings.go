@@ -65,12 +65,15 @@ func codeUnit(b []byte) (rune, bool) {
 // unquote returns the content of a valid string. It copies only if there are escapes.
 func unquote(quoted []byte) []byte {
 	b := quoted[1 : len(quoted)-1]
-	i := bytes.IndexByte(b, '\\')
-	if i < 0 {
+	if bytes.IndexByte(b, '\\') < 0 {
 		return b
 	}
-	out := make([]byte, 0, len(b))
-	for ; i >= 0; i = bytes.IndexByte(b, '\\') {
+	return appendUnescaped(make([]byte, 0, len(b)), b)
+}
+
+// appendUnescaped appends the decoded content b of a valid string.
+func appendUnescaped(out, b []byte) []byte {
+	for i := bytes.IndexByte(b, '\\'); i >= 0; i = bytes.IndexByte(b, '\\') {
 		r, size := unescape(b[i:])
 		out, b = utf8.AppendRune(append(out, b[:i]...), r), b[i+size:]
 	}
