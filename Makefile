@@ -112,6 +112,10 @@ mutants: ## inject bugs one at a time and check that the tests detect them
 jepsen: ## inject faults into a real cluster for a minute and check the client history (SEED=1)
 	$(GO) run ./jepsen-lite --duration 60s --seed $(SEED)
 
+.PHONY: availability
+availability: trivet ## print what a service sees while each fault stays in place; needs root and HAProxy (ARGS="--scenarios disk")
+	$(GO) run ./jepsen-lite availability --binary $(BIN)/trivet --seed $(SEED) $(ARGS)
+
 .PHONY: jepsen-long
 jepsen-long: ## run jepsen in rounds for DURATION; violations are saved in jepsen-report
 	$(GO) run ./jepsen-lite --duration $(DURATION) --seed $(SEED) --wall-clocks --report jepsen-report

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -39,6 +40,10 @@ type Config struct {
 	Links bool
 	// Clocks says that the binary is of BuildWithWallClocks.
 	Clocks bool
+	// TLS secures a cluster with Root. The certificates are in Dir/certs, and also cover 127.0.0.1.
+	TLS bool
+	// EtcdPort, if set, is where members with Root serve the etcd API.
+	EtcdPort string
 }
 
 // Ports is how many ports a cluster has.
@@ -118,7 +123,7 @@ func (c *Cluster) placeOnLoopback() (err error) {
 			behind[public], byAddress[public] = peer, id
 		}
 		c.members[id] = c.member(id, loopback(c.cfg.BasePort+1+i), peer, public)
-		c.members[id].launch = launch
+		c.members[id].launch = Launch
 	}
 	if c.cfg.Links {
 		c.links, err = openLinks(behind, byAddress)
@@ -132,18 +137,37 @@ func (c *Cluster) placeInNamespaces() (err error) {
 	if c.root, err = openRoot(c.ids, c.cfg.Dir, c.cfg.Volumes); err != nil {
 		return err
 	}
+	certs := filepath.Join(c.cfg.Dir, "certs")
+	certInit := []string{"cert", "init", "--dir", certs}
 	for i, id := range c.ids {
 		at := func(port int) string { return fmt.Sprintf("%v:%d", c.root.addr[id], port) }
 		p := c.member(id, at(rootAPIPort), at(rootPeerPort), at(rootPeerPort))
 		p.launch = c.root.space[id].launch
-		p.args = append(p.args, "--insecure") // nobody else is in this network
+		if c.cfg.TLS {
+			p.args = append(p.args, "--certs", filepath.Join(certs, id))
+			certInit = append(certInit, fmt.Sprintf("%s=%v,127.0.0.1", id, c.root.addr[id]))
+		} else {
+			p.args = append(p.args, "--insecure") // nobody else is in this network
+		}
+		if c.cfg.EtcdPort != "" {
+			p.args = append(p.args, "--etcd", fmt.Sprintf("%v:%s", c.root.addr[id], c.cfg.EtcdPort))
+		}
 		if i%2 == 1 && !c.cfg.Volumes {
 			p.args = append(p.args, "--log-store", "boltdb")
 		}
 		c.members[id] = p
 	}
+	if c.cfg.TLS {
+		if out, err := exec.Command(c.cfg.Binary, certInit...).CombinedOutput(); err != nil {
+			return fmt.Errorf("creating certificates: %w: %s", err, out)
+		}
+	}
 	return nil
 }
+
+// ShrinkDisk leaves a member this much free space, as if another program had used the rest. It needs
+// Root without Volumes.
+func (c *Cluster) ShrinkDisk(id string, freeBytes int64) { c.root.disks[id].Leave(freeBytes) }
 
 func (c *Cluster) member(id, api, peer, public string) *process {
 	return &process{
@@ -184,9 +208,13 @@ func FreeBlock(first, end int) (int, error) {
 
 // Nodes returns the members.
 func (c *Cluster) Nodes() []api.Node {
+	scheme := "http://"
+	if c.cfg.TLS {
+		scheme = "https://"
+	}
 	var nodes []api.Node
 	for _, id := range c.ids {
-		nodes = append(nodes, api.Node{ID: id, URL: "http://" + c.members[id].api})
+		nodes = append(nodes, api.Node{ID: id, URL: scheme + c.members[id].api})
 	}
 	return nodes
 }

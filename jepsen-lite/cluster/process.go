@@ -89,10 +89,10 @@ func (p *process) start(ctx context.Context) error {
 	}
 }
 
-// launch starts a process that ends with this one, however this one ends.
+// Launch starts a process that ends with this one, however this one ends.
 // Linux ties that to the thread that made the process, not to the program: so one
 // thread makes them all, and lives as long as the program.
-func launch(cmd *exec.Cmd) error {
+func Launch(cmd *exec.Cmd) error {
 	launcher.once.Do(func() {
 		launcher.requests = make(chan *exec.Cmd)
 		launcher.answers = make(chan error)

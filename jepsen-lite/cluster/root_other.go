@@ -19,6 +19,7 @@ func (*namespace) launch(*exec.Cmd) error { return errors.ErrUnsupported }
 type memberDisk struct{}
 
 func (*memberDisk) wipe() error { return errors.ErrUnsupported }
+func (*memberDisk) Leave(int64) {}
 
 type rooted struct {
 	disks map[string]*memberDisk

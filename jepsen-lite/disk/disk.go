@@ -25,6 +25,7 @@ type Disk struct {
 	capacity, used int64
 	full           bool
 	slow           time.Duration // a sync takes that much longer
+	slowChanged    chan struct{} // closed by Slow
 	fails          bool          // syncs do
 	syncs          int64
 }
@@ -48,7 +49,7 @@ func (n *node) folder() bool { return n.names != nil }
 
 // New returns an empty disk of so many bytes.
 func New(bytes int64) *Disk {
-	d := &Disk{nodes: map[uint64]*node{}, capacity: bytes / pageBytes, last: rootID}
+	d := &Disk{nodes: map[uint64]*node{}, capacity: bytes / pageBytes, last: rootID, slowChanged: make(chan struct{})}
 	d.root = &node{id: rootID, mode: syscall.S_IFDIR | 0o700, time: time.Now(), names: map[string]*node{}, synced: map[string]*node{}}
 	d.nodes[rootID] = d.root
 	return d
@@ -63,11 +64,19 @@ func (d *Disk) Fill(full bool) {
 	d.full = full
 }
 
-// Slow makes every sync take longer.
+// Leave uses up all but this much of the free space.
+func (d *Disk) Leave(bytes int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.used = max(d.used, d.capacity-bytes/pageBytes)
+}
+
+// Slow makes every later sync take longer, and releases those that are waiting.
 func (d *Disk) Slow(by time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.slow = by
+	close(d.slowChanged)
+	d.slow, d.slowChanged = by, make(chan struct{})
 }
 
 // Fail makes every sync fail (EIO), and what it was for be lost with the power.
@@ -264,9 +273,14 @@ func (d *Disk) reserve(id uint64, off, size int64, keepSize bool) syscall.Errno 
 // is slow, so d.mu is not held.
 func (d *Disk) sync(id uint64) syscall.Errno {
 	d.mu.Lock()
-	slow := d.slow
+	slow, changed := d.slow, d.slowChanged
 	d.mu.Unlock()
-	time.Sleep(slow)
+	if slow > 0 {
+		select {
+		case <-time.After(slow):
+		case <-changed:
+		}
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.syncs++

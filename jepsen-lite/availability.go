@@ -1,0 +1,49 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/jepsen-lite/availability"
+	"trivet/jepsen-lite/check"
+)
+
+func availabilityCommand(verdict *check.Verdict) *cobra.Command {
+	var config availability.Config
+	var scenarios, haproxy string
+	cmd := &cobra.Command{
+		Use:   "availability",
+		Short: "Measure what a service sees while a fault stays in place; needs root and HAProxy",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if config.Scenarios, err = regexp.Compile(scenarios); err != nil {
+				return fmt.Errorf("--scenarios: %w", err)
+			}
+			text, err := os.ReadFile(haproxy)
+			if err != nil {
+				return err
+			}
+			config.HAProxyConfig = string(text)
+			if config.Dir, err = os.MkdirTemp("", "availability-"); err != nil {
+				return err
+			}
+			available, err := availability.Run(cmd.Context(), config, cmd.OutOrStdout())
+			if *verdict = check.Violated; available {
+				*verdict = check.Valid
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "\nlogs are in %s\n", config.Dir)
+			return err
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&config.Binary, "binary", "bin/trivet", "path of trivet")
+	f.StringVar(&haproxy, "haproxy-config", "deploy/haproxy/trivet.cfg", "HAProxy configuration; its addresses are replaced")
+	f.StringVar(&scenarios, "scenarios", "", "regular expression that selects scenarios, such as leader:.*disk (default: all)")
+	f.DurationVar(&config.Duration, "duration", 12*time.Second, "how long each fault is measured")
+	f.Uint64Var(&config.Seed, "seed", 1, "determines the requests and the follower")
+	return cmd
+}

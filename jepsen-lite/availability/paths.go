@@ -1,0 +1,105 @@
+package availability
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"trivet/client"
+	"trivet/jepsen-lite/service"
+)
+
+const etcdPort = "2379"
+
+// paths are the columns of the matrix.
+var paths = []struct {
+	name string
+	open func(*trial, context.Context) (service.Store, error)
+	// advisory means that failures do not affect the verdict. etcd's client sends requests to each
+	// connected endpoint in turn, whatever its health.
+	advisory bool
+}{
+	{name: "Go client", open: (*trial).direct},
+	{name: "Go client, TCP balancer", open: (*trial).balanced},
+	{name: "HTTP, HAProxy", open: (*trial).proxied},
+	{name: "etcd's client", open: (*trial).etcd, advisory: true},
+}
+
+// readCredentials sets up the clients of a secured cluster.
+func (t *trial) readCredentials() error {
+	ca, err1 := os.ReadFile(t.cert("admin/ca.crt"))
+	token, err2 := os.ReadFile(t.cert("admin/token"))
+	t.config.Token, t.config.TLS = strings.TrimSpace(string(token)), &tls.Config{RootCAs: x509.NewCertPool()}
+	t.config.TLS.RootCAs.AppendCertsFromPEM(ca)
+	return errors.Join(err1, err2)
+}
+
+func (t *trial) cert(name string) string { return filepath.Join(t.dir, "certs", name) }
+
+func (t *trial) open(ctx context.Context, config client.Config) (service.GoClient, error) {
+	c, err := client.Open(ctx, config)
+	if err == nil {
+		t.atEnd(func() error { _ = c.Close(); return nil }) // its session may be out of reach
+	}
+	return service.GoClient{Client: c}, err
+}
+
+func (t *trial) direct(ctx context.Context) (service.Store, error) { return t.open(ctx, t.config) }
+
+func (t *trial) balanced(ctx context.Context) (service.Store, error) {
+	at, err := t.startHAProxy("tcp", tcpBalancer)
+	if err != nil {
+		return nil, err
+	}
+	config := t.config
+	config.Endpoints, config.DisableDiscovery = []string{at}, true
+	return t.open(ctx, config)
+}
+
+func (t *trial) proxied(context.Context) (service.Store, error) {
+	at, err := t.startHAProxy("http", t.HAProxyConfig)
+	transport := &http.Transport{MaxIdleConnsPerHost: 256, TLSClientConfig: t.config.TLS.Clone()}
+	return service.HTTP{Transport: transport, URL: at, Token: t.config.Token}, err
+}
+
+func (t *trial) etcd(context.Context) (service.Store, error) {
+	config := clientv3.Config{TLS: t.config.TLS.Clone(), Logger: zap.NewNop()}
+	if t.tls {
+		config.Username, config.Password = "admin", t.config.Token
+	}
+	for _, endpoint := range t.config.Endpoints {
+		u, err := url.Parse(endpoint)
+		if err != nil {
+			return nil, err
+		}
+		config.Endpoints = append(config.Endpoints, fmt.Sprint(u.Scheme, "://", net.JoinHostPort(u.Hostname(), etcdPort)))
+	}
+	c, err := clientv3.New(config)
+	if err == nil {
+		t.atEnd(c.Close)
+	}
+	return etcdStore{c}, err
+}
+
+type etcdStore struct{ client *clientv3.Client }
+
+func (s etcdStore) Get(ctx context.Context, key string) error {
+	_, err := s.client.Get(ctx, key)
+	return err
+}
+
+func (s etcdStore) Put(ctx context.Context, key string) error {
+	_, err := s.client.Put(ctx, key, service.Value)
+	return err
+}

@@ -1,0 +1,191 @@
+package availability
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"trivet/client"
+	"trivet/jepsen-lite/cluster"
+	"trivet/jepsen-lite/nemesis"
+	"trivet/jepsen-lite/service"
+)
+
+const (
+	requestsPerSecond = 100 // on each path
+	warmUp            = 3 * time.Second
+	dataMiB           = 40
+)
+
+// trial is one run of a scenario.
+type trial struct {
+	Config
+	scenario
+	dir     string
+	cluster *cluster.Cluster
+	env     *nemesis.Environment
+	config  client.Config
+	admin   *client.Client
+	urls    map[string]string // by member
+	// leader and follower have those roles when the fault begins.
+	leader, follower string
+
+	mu       sync.Mutex
+	cleanups []func() error
+}
+
+// outcome is what a trial measured.
+type outcome struct {
+	cells     []cell // by path
+	elections uint64
+}
+
+type cell struct {
+	// onset covers the fault until its grace period ends, steady the rest, and late the second half of that.
+	onset, steady, late service.Result
+	// lost names the holdings that did not survive.
+	lost error
+}
+
+func (t *trial) atEnd(cleanup func() error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.cleanups = append(t.cleanups, cleanup)
+}
+
+func (t *trial) run(ctx context.Context) (o outcome, err error) {
+	ctx, cancel := context.WithTimeout(ctx, t.Duration+2*time.Minute)
+	defer func() {
+		cancel()
+		for _, cleanup := range slices.Backward(t.cleanups) {
+			err = errors.Join(err, cleanup())
+		}
+	}()
+	if err := t.start(ctx); err != nil {
+		return o, err
+	}
+
+	histories, holdings := make([]service.History, len(paths)), make([]*service.Holdings, len(paths))
+	var loads sync.WaitGroup
+	defer loads.Wait()
+	loading, stop := context.WithCancel(ctx)
+	defer stop()
+	for i, p := range paths {
+		store, err := p.open(t, ctx)
+		if err == nil {
+			err = service.Prepare(ctx, store)
+		}
+		if c, ok := store.(service.GoClient); ok && err == nil {
+			holdings[i], err = service.Hold(ctx, c.Client, fmt.Sprint("path", i))
+		}
+		if err != nil {
+			return o, fmt.Errorf("%s: %w", p.name, err)
+		}
+		loads.Go(func() { histories[i] = service.Load(loading, store, requestsPerSecond, t.Seed<<8+uint64(i)) })
+	}
+	if err := sleep(ctx, warmUp); err != nil {
+		return o, err
+	}
+
+	before, err := t.admin.Cluster(ctx)
+	if err != nil {
+		return o, err
+	}
+	began := time.Now()
+	if err := t.inject(ctx, before.Leader); err != nil {
+		return o, err
+	}
+	from := time.Now().Add(service.Grace)
+	to := from.Add(t.Duration)
+	if err := sleep(ctx, time.Until(to)); err != nil {
+		return o, err
+	}
+	stop()
+	loads.Wait()
+
+	for i, h := range histories {
+		c := cell{onset: h.Between(began, from), steady: h.Between(from, to), late: h.Between(to.Add(-t.Duration/2), to)}
+		if holdings[i] != nil {
+			c.lost = holdings[i].Check(ctx)
+		}
+		o.cells = append(o.cells, c)
+	}
+	term, err := t.termAtHealthyMember(ctx)
+	o.elections = term - before.Term
+	return o, err
+}
+
+// start starts the cluster and stores its data.
+func (t *trial) start(ctx context.Context) (err error) {
+	t.cluster, err = cluster.Open(ctx, cluster.Config{
+		Binary: t.Binary, Dir: t.dir, Nodes: cmp.Or(t.voters, 3), Root: true, TLS: t.tls,
+		Args: []string{"--log-store", "wal"}, EtcdPort: etcdPort,
+	})
+	if err != nil {
+		return err
+	}
+	t.atEnd(func() error { t.cluster.Close(); return t.cluster.RemoveData() })
+	t.env, t.urls = t.cluster.Environment(), map[string]string{}
+	for _, n := range t.env.Nodes {
+		t.config.Endpoints, t.urls[n.ID] = append(t.config.Endpoints, n.URL), n.URL
+	}
+	if t.tls {
+		if err := t.readCredentials(); err != nil {
+			return err
+		}
+	}
+	admin, err := t.open(ctx, t.config)
+	t.admin = admin.Client
+	value := make([]byte, 256<<10)
+	for i := 0; i < dataMiB<<20/len(value) && err == nil; i++ {
+		rand.Read(value)
+		_, err = t.admin.Put(ctx, fmt.Sprint("data/", i), value)
+	}
+	return err
+}
+
+func (t *trial) inject(ctx context.Context, leader string) error {
+	var followers []string
+	for _, n := range t.env.Nodes {
+		if n.ID != leader {
+			followers = append(followers, n.ID)
+		}
+	}
+	if len(followers) == len(t.env.Nodes) {
+		return errors.New("there is no leader even before the fault")
+	}
+	t.leader, t.follower = leader, followers[t.Seed%uint64(len(followers))]
+	var group errgroup.Group
+	begin := func(f fault, id string) {
+		if f != nil {
+			group.Go(func() error { return f(ctx, t, id) })
+		}
+	}
+	begin(t.scenario.leader, t.leader)
+	begin(t.scenario.follower, t.follower)
+	for id := range t.urls {
+		begin(t.all, id)
+	}
+	return group.Wait()
+}
+
+func (t *trial) termAtHealthyMember(ctx context.Context) (uint64, error) {
+	config := t.config
+	config.DisableDiscovery = true
+	config.Endpoints = slices.DeleteFunc(slices.Clone(config.Endpoints), func(url string) bool {
+		return url == t.urls[t.leader] || url == t.urls[t.follower]
+	})
+	c, err := t.open(ctx, config)
+	if err != nil {
+		return 0, err
+	}
+	status, err := c.Client.Cluster(ctx)
+	return status.Term, err
+}

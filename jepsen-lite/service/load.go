@@ -1,0 +1,127 @@
+package service
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// Deadline is the time limit of each request.
+	Deadline = time.Second
+	// Quick is the latency that most requests must stay below.
+	Quick = 100 * time.Millisecond
+	// Grace is how long the cluster and its clients have to react to a fault.
+	Grace = 3 * time.Second
+
+	fanOut = 20
+)
+
+// Store is a path to the cluster.
+type Store interface {
+	Get(ctx context.Context, key string) error
+	Put(ctx context.Context, key string) error
+}
+
+// Prepare writes the keys that a load reads.
+func Prepare(ctx context.Context, s Store) error {
+	for i := range fanOut {
+		if err := s.Put(ctx, readKey(i)); err != nil {
+			return fmt.Errorf("writing the load's keys: %w", err)
+		}
+	}
+	return nil
+}
+
+func readKey(i int) string { return fmt.Sprint("service/read/", i) }
+
+type request struct {
+	began time.Time
+	took  time.Duration
+	err   error
+}
+
+// History holds the requests of a load.
+type History []request
+
+// Load sends perSecond requests a second at random times until ctx is done, and waits for them. Half insert
+// a key. One in twenty reads twenty keys concurrently, and fails with the first of them. The rest read one key.
+func Load(ctx context.Context, s Store, perSecond int, seed uint64) History {
+	var (
+		mu       sync.Mutex
+		history  History
+		inFlight sync.WaitGroup
+	)
+	rnd := rand.New(rand.NewPCG(seed, 0))
+	for next := time.Now(); ctx.Err() == nil; {
+		next = next.Add(time.Duration(rnd.ExpFloat64() * float64(time.Second) / float64(perSecond)))
+		time.Sleep(time.Until(next))
+		kind, key, began := rnd.IntN(20), rnd.Int(), time.Now()
+		inFlight.Go(func() {
+			err := send(s, kind, key)
+			took := time.Since(began)
+			mu.Lock()
+			defer mu.Unlock()
+			history = append(history, request{began, took, err})
+		})
+	}
+	inFlight.Wait()
+	return history
+}
+
+func send(s Store, kind, key int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), Deadline)
+	defer cancel()
+	switch {
+	case kind < 10:
+		return s.Put(ctx, fmt.Sprint("service/insert/", key))
+	case kind < 19:
+		return s.Get(ctx, readKey(key%fanOut))
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for i := range fanOut {
+		group.Go(func() error { return s.Get(ctx, readKey(i)) })
+	}
+	return group.Wait()
+}
+
+// Result summarizes a part of a History.
+type Result struct {
+	Requests, Succeeded, Quick int
+	// LastError is that of the last request that failed, if any.
+	LastError error
+}
+
+// Between summarizes the requests that began in an interval.
+func (h History) Between(from, to time.Time) (r Result) {
+	for _, q := range h {
+		if q.began.Before(from) || !q.began.Before(to) {
+			continue
+		}
+		r.Requests++
+		if q.err != nil {
+			r.LastError = q.err
+			continue
+		}
+		r.Succeeded++
+		if q.took < Quick {
+			r.Quick++
+		}
+	}
+	return r
+}
+
+// MeetsTarget reports whether 99.9% of the requests succeeded, and 95% were quick.
+func (r Result) MeetsTarget() bool {
+	return r.Requests > 0 && 1000*r.Succeeded >= 999*r.Requests && 100*r.Quick >= 95*r.Requests
+}
+
+// String returns the percentages that succeeded and were quick, rounded down.
+func (r Result) String() string {
+	all := max(r.Requests, 1)
+	return fmt.Sprintf("%v / %d", float64(1000*r.Succeeded/all)/10, 100*r.Quick/all)
+}
