@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"trivet/internal/tlsconn"
 	"trivet/trivetpb"
@@ -60,7 +61,7 @@ func (l *listener) run() {
 			continue
 		}
 		surplus := l.srv.conns.Add(1) > int64(l.srv.cfg.MaxConns)
-		c := &conn{Conn: nc, srv: l.srv, overLimit: surplus}
+		c := &conn{Conn: nc, srv: l.srv, overLimit: surplus, accepted: time.Now()}
 		l.srv.addAnonymous(&c.share, nc, l.closed)
 		if l.srv.cfg.TLS != nil {
 			c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read makes the handshake
@@ -110,7 +111,8 @@ func (l *listener) Close() error {
 // as plain text; conn replaces those answers with problem documents.
 type conn struct {
 	net.Conn
-	srv *Server
+	srv      *Server
+	accepted time.Time
 	// overLimit is set if the connection was accepted beyond Config.MaxConns.
 	overLimit bool
 	share     connShare

@@ -53,6 +53,11 @@ func newNodeCollector(s *Server) *nodeCollector {
 
 	gauge("trivet_uptime_seconds", "Time since the member started.", func(f *nodeFigures) float64 { return f.uptime })
 	gauge("trivet_node_failed", "1 if the member has taken itself out of service, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.Failed) })
+	row(prometheus.GaugeValue, "trivet_member_slow", "1 if the member is much slower than a quorum, by cause: cpu, disk or network.", func(f *nodeFigures, emit func(float64, ...string)) {
+		for _, cause := range []string{"cpu", "disk", "network"} {
+			emit(bit(f.Slow == cause), cause)
+		}
+	}, "cause")
 	gauge("trivet_split_brain", "1 if the member is in contact with another cluster that has the same initial members, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.SplitBrain) })
 	gauge("trivet_node_draining", "1 if the member is shutting down, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.draining) })
 	row(prometheus.GaugeValue, "trivet_certificate_expiry_timestamp_seconds", "Expiry of the API certificate, in Unix time; absent without TLS.",

@@ -63,10 +63,17 @@ func (d *dateHeader) at(now time.Time) string {
 	return d.value
 }
 
+// impairedConnLife spares an impaired member a handshake for each request of clients that return to it.
+const impairedConnLife = 500 * time.Millisecond
+
 func (c *call) writeHead(status int) {
 	c.started, c.status = true, int32(status)
 	if c.srv.leaving.Load() || c.srv.draining.Load() {
 		// A caller that kept the connection for later would find it closed.
+		c.set("Connection", "close")
+	}
+	if c.conn != nil && c.srv.impaired() && time.Since(c.conn.accepted) >= impairedConnLife {
+		// Behind a TCP balancer, only a new connection can reach another member.
 		c.set("Connection", "close")
 	}
 	if c.conn != nil && c.conn.framing.ambiguous.Load() {

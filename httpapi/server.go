@@ -46,7 +46,13 @@ type Node interface {
 	Membership
 }
 
-var _ Node = (*raftnode.Node)(nil)
+// impairedNode is an optional part of Node.
+type impairedNode interface{ Impaired() bool }
+
+var (
+	_ Node         = (*raftnode.Node)(nil)
+	_ impairedNode = (*raftnode.Node)(nil)
+)
 
 // Server serves the HTTP API of one node. It is an http.Handler for callers in the same process,
 // and can serve listeners, with all limits of its Config. All methods can be called concurrently.
@@ -81,6 +87,8 @@ type Server struct {
 	local localCalls
 	// leaving is set by Leave, draining by Drain. Neither is ever reset.
 	leaving, draining atomic.Bool
+	// impaired is raftnode.Node.Impaired.
+	impaired func() bool
 	// stopping is closed by Shutdown, which also ends life. Streams and waiting requests end then.
 	stopping chan struct{}
 	stopOnce sync.Once
@@ -112,6 +120,10 @@ func New(node Node, cfg Config) (*Server, error) {
 		audited:    gate.NewAudit(cfg.Audit, node.ID()),
 		progress:   newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
 		stopping:   make(chan struct{}),
+	}
+	s.impaired = func() bool { return false }
+	if n, ok := node.(impairedNode); ok {
+		s.impaired = n.Impaired
 	}
 	s.life, s.endLife = context.WithCancel(context.Background())
 	s.metrics = newMetrics(s)

@@ -157,7 +157,7 @@ func (n *Node) deadLeader() (leader string, term uint64) {
 	leader, term = s.leader, s.term
 	passed := s.passed == term
 	s.mu.Unlock()
-	if leader == "" || leader == n.cfg.ID || n.leaving() || !n.votes() {
+	if leader == "" || leader == n.cfg.ID || n.leaving() || !n.votes() || n.health.StandsAside(leader) {
 		return "", 0
 	}
 	gone := passed || (n.liveness.dead(leader) && n.leaderID() == leader)
@@ -277,6 +277,9 @@ func (n *Node) serveLeaderDead(ctx context.Context, from string, r *trivetpb.Lea
 			if dead, left = n.silent(); !dead {
 				later = time.After(left)
 			}
+		}
+		if dead && n.health.StandsAside(r.Leader) {
+			return &trivetpb.LeaderDeadReply{Dead: true} // an empty log ranks last
 		}
 		if dead {
 			end, ok := n.logEnd(ctx)

@@ -35,6 +35,9 @@ import (
 //  4. It wins, and this node steps down: what waits goes to it. Or it does not
 //     within an election timeout: the proposer goes on.
 //
+// A slow leader (slow.go) may never commit what is in flight. It waits only briefly in step 2, and
+// names its commit index in step 3: a quorum elects the successor without it.
+//
 // No safety rests on any of it: whoever wins has won an election of Raft's. The
 // pause lasts two election timeouts at most (2 and 3), and one more (4).
 
@@ -84,6 +87,8 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	}
 	if to != "" {
 		voters = []string{to}
+	} else if healthy := slices.DeleteFunc(slices.Clone(voters), n.health.PeerIsSlow); len(healthy) > 0 {
+		voters = healthy
 	}
 	if len(voters) == 0 {
 		return fmt.Errorf("transferring leadership: %w: this is the only voter", ErrNotVoter)
@@ -153,8 +158,15 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 	defer n.proposer.Resume(term)
 	ready, cancel := context.WithTimeout(ctx, 2*n.cfg.Timing.Election)
 	defer cancel()
+	var impatient <-chan time.Time
+	if n.health.Verdict() != nil {
+		impatient = time.After(n.cfg.Timing.Election / 10)
+	}
+	required := n.raft.LastIndex
 	select {
 	case <-emptied:
+	case <-impatient:
+		required = n.raft.CommitIndex
 	case <-ready.Done():
 		return fmt.Errorf("%w: uncommitted entries are still in flight", ErrNotCaughtUp)
 	case <-n.ctx.Done():
@@ -165,7 +177,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 		if n.leads() != term {
 			return nil
 		}
-		if err := n.promote(ready, term, id); err != nil {
+		if err := n.promote(ready, term, id, required()); err != nil {
 			lastErr = fmt.Errorf("%w: %w", ErrNotCaughtUp, err)
 			continue
 		}
@@ -250,13 +262,13 @@ collect:
 
 // promote asks a voter to stand for election, and returns nil once it does, or may
 // do so: if its answer is lost.
-func (n *Node) promote(ctx context.Context, term uint64, id string) error {
+func (n *Node) promote(ctx context.Context, term uint64, id string, lastIndex uint64) error {
 	wait := n.cfg.Timing.Election
 	ctx, cancel := context.WithTimeout(ctx, wait+wait/2)
 	defer cancel()
 	reply, err := n.peers.Call(ctx, id, &trivetpb.PeerRequest{
 		Request: &trivetpb.PeerRequest_Promote{Promote: &trivetpb.PromoteRequest{
-			Term: term, LastIndex: n.raft.LastIndex(), WaitMs: uint64(wait.Milliseconds()),
+			Term: term, LastIndex: lastIndex, WaitMs: uint64(wait.Milliseconds()),
 		}},
 	})
 	switch {
@@ -279,18 +291,24 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 	wait := min(time.Duration(r.WaitMs)*time.Millisecond, 2*n.cfg.Timing.Election)
 	deadline := time.Now().Add(wait)
 	for {
-		last := n.raft.LastIndex()
+		last, slow := n.raft.LastIndex(), n.health.Verdict()
+		expired := ctx.Err() != nil || !time.Now().Before(deadline)
 		switch {
 		case n.leaving():
 			return refuse("is stopping")
+		case slow != nil:
+			return refuse("is slow: %v", slow)
 		case n.raft.State() != raft.Follower || n.leaderID() != from || n.raft.CurrentTerm() != r.Term:
-			return refuse("does not follow %s in term %d", from, r.Term)
+			// Just after an election, the leader's first heartbeat may still be in flight.
+			if expired || n.raft.CurrentTerm() > r.Term {
+				return refuse("does not follow %s in term %d", from, r.Term)
+			}
 		case last >= r.LastIndex:
 			if !n.standNow(from) {
 				return refuse("is stopping")
 			}
 			return &trivetpb.PromoteReply{}
-		case ctx.Err() != nil || !time.Now().Before(deadline):
+		case expired:
 			return refuse("its log ends at %d, not %d", last, r.LastIndex)
 		}
 		time.Sleep(time.Millisecond) // an entry takes about as long

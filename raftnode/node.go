@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/raftnode/internal/groupcommit"
+	"trivet/raftnode/internal/health"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
@@ -58,6 +59,8 @@ type Node struct {
 	space        func() (free, size uint64) // of the data folder's disk
 	diskSpace    diskSpace
 	pressure     backpressure
+	health       *health.Judge
+	impaired     atomic.Bool
 
 	silence silence
 	// concededUntil is until when this voter leaves an election to one that is

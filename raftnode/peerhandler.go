@@ -59,3 +59,6 @@ func (h peerHandler) Certify(from peer.Caller, r *trivetpb.CertifyRequest) *triv
 func (h peerHandler) Hash(ctx context.Context, from string, r *trivetpb.HashRequest) *trivetpb.HashReply {
 	return h.serveHash(ctx, from, r)
 }
+
+// Health reports this member's delays: slow.go.
+func (h peerHandler) Health() *trivetpb.HealthReply { return h.serveHealth() }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+
+	"trivet/raftnode/internal/health"
 )
 
 // defaultMaxLag is how many committed entries a ready node may be behind.
@@ -11,8 +13,8 @@ const defaultMaxLag = 1000
 
 // Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
 // knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is 0),
-// is not receiving a snapshot, and is not stopping. Without a leader, the reasons include rejections
-// by peers.
+// is not much slower than a healthy quorum, is not receiving a snapshot, and is not stopping. Without
+// a leader, the reasons include rejections by peers.
 func (n *Node) Ready(maxLag uint64) []string {
 	reasons, _ := n.Readiness(maxLag)
 	return reasons
@@ -21,6 +23,10 @@ func (n *Node) Ready(maxLag uint64) []string {
 // Readiness returns the reasons of Ready, and a version of them for unauthenticated callers that
 // names no member, address or file.
 func (n *Node) Readiness(maxLag uint64) (reasons, public []string) {
+	return n.readinessWith(maxLag, n.health.Verdict())
+}
+
+func (n *Node) readinessWith(maxLag uint64, slow *health.Verdict) (reasons, public []string) {
 	if maxLag == 0 {
 		maxLag = defaultMaxLag
 	}
@@ -32,6 +38,9 @@ func (n *Node) Readiness(maxLag uint64) (reasons, public []string) {
 	}
 	if n.leaving() {
 		add("the member is stopping", "")
+	}
+	if slow != nil {
+		add("the member is slow", ": "+slow.String())
 	}
 	if absent := n.absent(); len(absent) > 0 {
 		add("waiting for all initial members before bootstrapping", "; missing: "+strings.Join(absent, ", "))

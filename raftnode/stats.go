@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/wal"
 	"trivet/trivetpb"
 )
@@ -26,6 +27,8 @@ type Stats struct {
 	Failed, Diverged bool
 	// SplitBrain reports whether Status.Twins lists any cluster.
 	SplitBrain bool
+	// Slow is why the member is much slower than a quorum: "cpu", "disk" or "network"; empty if it is not.
+	Slow string
 
 	// Voters is the number of voters in the member's latest configuration.
 	Voters int
@@ -182,11 +185,7 @@ func (c *counters) observed(data any) {
 func (c *counters) appended(start time.Time, logs []*raft.Log) {
 	c.appends.took(start)
 	c.appendedEntries.Add(uint64(len(logs)))
-	size := 0
-	for _, l := range logs {
-		size += len(l.Data) + len(l.Extensions)
-	}
-	c.appendedBytes.Add(uint64(size))
+	c.appendedBytes.Add(uint64(raftstore.Bytes(logs)))
 }
 
 // read counts a read that was let through or refused.
@@ -223,7 +222,7 @@ func (n *Node) Stats() Stats {
 		Term: n.raft.CurrentTerm(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.store.Index(), LastIndex: n.raft.LastIndex(),
 		HasLeader:     n.leaderID() != "",
 		LeaderChanges: c.leaderChanges.Load(), Elections: c.elections.Load(), Replacements: c.replacements.Load(), Wins: c.wins.Load(),
-		Failed: n.failure() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeTwins() != "",
+		Failed: n.failure() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeTwins() != "", Slow: n.health.Verdict().CauseName(),
 		EntryCommands: c.entryCommands.read(1), EntryBytes: c.entryBytes.read(1),
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),

@@ -142,7 +142,7 @@ func TestSimTransferWhoseAnswerIsLost(t *testing.T) {
 		ctx, cancel := within(5 * time.Second)
 		defer cancel()
 		term := leader.leads()
-		require.NoError(t, leader.promote(ctx, term, f.ID()))
+		require.NoError(t, leader.promote(ctx, term, f.ID(), leader.raft.LastIndex()))
 		for f.raft.CurrentTerm() == term { // it does stand
 			time.Sleep(time.Millisecond) // virtual
 		}

@@ -880,7 +880,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{122, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -9257,6 +9257,7 @@ type PeerRequest struct {
 	//	*PeerRequest_Hash
 	//	*PeerRequest_Membership
 	//	*PeerRequest_Certify
+	//	*PeerRequest_Health
 	Request       isPeerRequest_Request `protobuf_oneof:"request"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9387,6 +9388,15 @@ func (x *PeerRequest) GetCertify() *CertifyRequest {
 	return nil
 }
 
+func (x *PeerRequest) GetHealth() *HealthRequest {
+	if x != nil {
+		if x, ok := x.Request.(*PeerRequest_Health); ok {
+			return x.Health
+		}
+	}
+	return nil
+}
+
 type isPeerRequest_Request interface {
 	isPeerRequest_Request()
 }
@@ -9427,6 +9437,10 @@ type PeerRequest_Certify struct {
 	Certify *CertifyRequest `protobuf:"bytes,40,opt,name=certify,proto3,oneof"`
 }
 
+type PeerRequest_Health struct {
+	Health *HealthRequest `protobuf:"bytes,7,opt,name=health,proto3,oneof"`
+}
+
 func (*PeerRequest_Forward) isPeerRequest_Request() {}
 
 func (*PeerRequest_ReadIndex) isPeerRequest_Request() {}
@@ -9445,6 +9459,8 @@ func (*PeerRequest_Membership) isPeerRequest_Request() {}
 
 func (*PeerRequest_Certify) isPeerRequest_Request() {}
 
+func (*PeerRequest_Health) isPeerRequest_Request() {}
+
 type PeerReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -9459,6 +9475,7 @@ type PeerReply struct {
 	//	*PeerReply_Hash
 	//	*PeerReply_Membership
 	//	*PeerReply_Certify
+	//	*PeerReply_Health
 	Reply         isPeerReply_Reply `protobuf_oneof:"reply"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9589,6 +9606,15 @@ func (x *PeerReply) GetCertify() *CertifyReply {
 	return nil
 }
 
+func (x *PeerReply) GetHealth() *HealthReply {
+	if x != nil {
+		if x, ok := x.Reply.(*PeerReply_Health); ok {
+			return x.Health
+		}
+	}
+	return nil
+}
+
 type isPeerReply_Reply interface {
 	isPeerReply_Reply()
 }
@@ -9629,6 +9655,10 @@ type PeerReply_Certify struct {
 	Certify *CertifyReply `protobuf:"bytes,40,opt,name=certify,proto3,oneof"`
 }
 
+type PeerReply_Health struct {
+	Health *HealthReply `protobuf:"bytes,7,opt,name=health,proto3,oneof"`
+}
+
 func (*PeerReply_Forward) isPeerReply_Reply() {}
 
 func (*PeerReply_ReadIndex) isPeerReply_Reply() {}
@@ -9646,6 +9676,8 @@ func (*PeerReply_Hash) isPeerReply_Reply() {}
 func (*PeerReply_Membership) isPeerReply_Reply() {}
 
 func (*PeerReply_Certify) isPeerReply_Reply() {}
+
+func (*PeerReply_Health) isPeerReply_Reply() {}
 
 // ForwardRequest forwards writes from a follower to the leader.
 type ForwardRequest struct {
@@ -10591,6 +10623,151 @@ func (x *MemberReply) GetResources() *Resources {
 	return nil
 }
 
+// HealthRequest is the probe with which members compare their delays.
+type HealthRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HealthRequest) Reset() {
+	*x = HealthRequest{}
+	mi := &file_trivet_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HealthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HealthRequest) ProtoMessage() {}
+
+func (x *HealthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
+func (*HealthRequest) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{116}
+}
+
+type HealthReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// occasional_micros has the longest delays that recurred recently: of CPU, disk and network.
+	OccasionalMicros []int64 `protobuf:"varint,1,rep,packed,name=occasional_micros,json=occasionalMicros,proto3" json:"occasional_micros,omitempty"`
+	// persistent_micros is the longest delay, of any cause, that currently occurs most of the time.
+	PersistentMicros int64 `protobuf:"varint,2,opt,name=persistent_micros,json=persistentMicros,proto3" json:"persistent_micros,omitempty"`
+	// peak_cpus is the highest CPU usage of the last minutes.
+	PeakCpus float64 `protobuf:"fixed64,3,opt,name=peak_cpus,json=peakCpus,proto3" json:"peak_cpus,omitempty"`
+	// serving is true if the member is ready, apart from slow and from elections.
+	Serving bool `protobuf:"varint,4,opt,name=serving,proto3" json:"serving,omitempty"`
+	// slow is true if the member found itself much slower than a quorum.
+	Slow bool `protobuf:"varint,5,opt,name=slow,proto3" json:"slow,omitempty"`
+	// stalled is true if the member has just seen a stall, and asks all to probe more often.
+	Stalled bool `protobuf:"varint,6,opt,name=stalled,proto3" json:"stalled,omitempty"`
+	// handed_over is true if the member recently gave up leadership because it was slow.
+	HandedOver bool `protobuf:"varint,7,opt,name=handed_over,json=handedOver,proto3" json:"handed_over,omitempty"`
+	// busy is true if the member has just waited for a CPU, which explains its late responses.
+	Busy          bool `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HealthReply) Reset() {
+	*x = HealthReply{}
+	mi := &file_trivet_proto_msgTypes[117]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HealthReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HealthReply) ProtoMessage() {}
+
+func (x *HealthReply) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[117]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
+func (*HealthReply) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{117}
+}
+
+func (x *HealthReply) GetOccasionalMicros() []int64 {
+	if x != nil {
+		return x.OccasionalMicros
+	}
+	return nil
+}
+
+func (x *HealthReply) GetPersistentMicros() int64 {
+	if x != nil {
+		return x.PersistentMicros
+	}
+	return 0
+}
+
+func (x *HealthReply) GetPeakCpus() float64 {
+	if x != nil {
+		return x.PeakCpus
+	}
+	return 0
+}
+
+func (x *HealthReply) GetServing() bool {
+	if x != nil {
+		return x.Serving
+	}
+	return false
+}
+
+func (x *HealthReply) GetSlow() bool {
+	if x != nil {
+		return x.Slow
+	}
+	return false
+}
+
+func (x *HealthReply) GetStalled() bool {
+	if x != nil {
+		return x.Stalled
+	}
+	return false
+}
+
+func (x *HealthReply) GetHandedOver() bool {
+	if x != nil {
+		return x.HandedOver
+	}
+	return false
+}
+
+func (x *HealthReply) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
+}
+
 // CertifyRequest requests an API certificate from a member with the CA key.
 type CertifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10603,7 +10780,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10615,7 +10792,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10628,7 +10805,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -10649,7 +10826,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10661,7 +10838,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10674,7 +10851,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -10706,7 +10883,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10718,7 +10895,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10731,7 +10908,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -10766,7 +10943,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10778,7 +10955,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10791,7 +10968,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -10831,7 +11008,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10843,7 +11020,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10856,7 +11033,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -10938,7 +11115,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10950,7 +11127,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10963,7 +11140,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -11027,7 +11204,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11039,7 +11216,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11052,7 +11229,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -11806,7 +11983,7 @@ const file_trivet_proto_rawDesc = "" +
 	"last_index\x18\x02 \x01(\x04R\tlastIndex\x12\x18\n" +
 	"\asuccess\x18\x03 \x01(\bR\asuccess\x12(\n" +
 	"\x10no_retry_backoff\x18\x04 \x01(\bR\x0enoRetryBackoff\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xa5\x04\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\"\xd9\x04\n" +
 	"\vPeerRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x125\n" +
 	"\aforward\x18\x02 \x01(\v2\x19.trivet.v1.ForwardRequestH\x00R\aforward\x12<\n" +
@@ -11822,8 +11999,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"membership\x18\x14 \x01(\v2\x1c.trivet.v1.MembershipRequestH\x00R\n" +
 	"membership\x125\n" +
-	"\acertify\x18( \x01(\v2\x19.trivet.v1.CertifyRequestH\x00R\acertifyB\t\n" +
-	"\arequest\"\x8f\x04\n" +
+	"\acertify\x18( \x01(\v2\x19.trivet.v1.CertifyRequestH\x00R\acertify\x122\n" +
+	"\x06health\x18\a \x01(\v2\x18.trivet.v1.HealthRequestH\x00R\x06healthB\t\n" +
+	"\arequest\"\xc1\x04\n" +
 	"\tPeerReply\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x123\n" +
 	"\aforward\x18\x02 \x01(\v2\x17.trivet.v1.ForwardReplyH\x00R\aforward\x12:\n" +
@@ -11839,7 +12017,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"membership\x18\x14 \x01(\v2\x1a.trivet.v1.MembershipReplyH\x00R\n" +
 	"membership\x123\n" +
-	"\acertify\x18( \x01(\v2\x17.trivet.v1.CertifyReplyH\x00R\acertifyB\a\n" +
+	"\acertify\x18( \x01(\v2\x17.trivet.v1.CertifyReplyH\x00R\acertify\x120\n" +
+	"\x06health\x18\a \x01(\v2\x16.trivet.v1.HealthReplyH\x00R\x06healthB\a\n" +
 	"\x05reply\",\n" +
 	"\x0eForwardRequest\x12\x1a\n" +
 	"\bcommands\x18\x01 \x03(\fR\bcommands\"\x93\x01\n" +
@@ -11916,7 +12095,18 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04etcd\x18\x18 \x01(\tR\x04etcd\x125\n" +
 	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
 	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x122\n" +
-	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\"*\n" +
+	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\"\x0f\n" +
+	"\rHealthRequest\"\x81\x02\n" +
+	"\vHealthReply\x12+\n" +
+	"\x11occasional_micros\x18\x01 \x03(\x03R\x10occasionalMicros\x12+\n" +
+	"\x11persistent_micros\x18\x02 \x01(\x03R\x10persistentMicros\x12\x1b\n" +
+	"\tpeak_cpus\x18\x03 \x01(\x01R\bpeakCpus\x12\x18\n" +
+	"\aserving\x18\x04 \x01(\bR\aserving\x12\x12\n" +
+	"\x04slow\x18\x05 \x01(\bR\x04slow\x12\x18\n" +
+	"\astalled\x18\x06 \x01(\bR\astalled\x12\x1f\n" +
+	"\vhanded_over\x18\a \x01(\bR\n" +
+	"handedOver\x12\x12\n" +
+	"\x04busy\x18\b \x01(\bR\x04busy\"*\n" +
 	"\x0eCertifyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\"J\n" +
 	"\fCertifyReply\x12 \n" +
@@ -12027,7 +12217,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 125)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -12158,15 +12348,17 @@ var file_trivet_proto_goTypes = []any{
 	(*MemberRequest)(nil),         // 126: trivet.v1.MemberRequest
 	(*ActivitySample)(nil),        // 127: trivet.v1.ActivitySample
 	(*MemberReply)(nil),           // 128: trivet.v1.MemberReply
-	(*CertifyRequest)(nil),        // 129: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 130: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 131: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 132: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 133: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 134: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 135: trivet.v1.ConfiguredMember
-	nil,                           // 136: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 137: trivet.v1.ProgressRecord.PeersEntry
+	(*HealthRequest)(nil),         // 129: trivet.v1.HealthRequest
+	(*HealthReply)(nil),           // 130: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 131: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 132: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 133: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 134: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 135: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 136: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 137: trivet.v1.ConfiguredMember
+	nil,                           // 138: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 139: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -12299,10 +12491,10 @@ var file_trivet_proto_depIdxs = []int32{
 	109, // 127: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
 	109, // 128: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
 	11,  // 129: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	136, // 130: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	138, // 130: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
 	109, // 131: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
 	109, // 132: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	137, // 133: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	139, // 133: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
 	109, // 134: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
 	109, // 135: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
 	112, // 136: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
@@ -12312,33 +12504,35 @@ var file_trivet_proto_depIdxs = []int32{
 	122, // 140: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
 	126, // 141: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
 	124, // 142: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	131, // 143: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	133, // 144: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	129, // 145: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	117, // 146: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	119, // 147: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	121, // 148: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	123, // 149: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	128, // 150: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	125, // 151: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	132, // 152: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	134, // 153: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	130, // 154: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	32,  // 155: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 156: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 157: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	127, // 158: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	109, // 159: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	92,  // 160: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	12,  // 161: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 162: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	135, // 163: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	109, // 164: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	165, // [165:165] is the sub-list for method output_type
-	165, // [165:165] is the sub-list for method input_type
-	165, // [165:165] is the sub-list for extension type_name
-	165, // [165:165] is the sub-list for extension extendee
-	0,   // [0:165] is the sub-list for field type_name
+	133, // 143: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	135, // 144: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	131, // 145: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	129, // 146: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	117, // 147: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	119, // 148: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	121, // 149: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	123, // 150: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	128, // 151: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	125, // 152: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	134, // 153: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	136, // 154: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	132, // 155: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	130, // 156: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	32,  // 157: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 158: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 159: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	127, // 160: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	109, // 161: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	92,  // 162: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	12,  // 163: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 164: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	137, // 165: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	109, // 166: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	167, // [167:167] is the sub-list for method output_type
+	167, // [167:167] is the sub-list for method input_type
+	167, // [167:167] is the sub-list for extension type_name
+	167, // [167:167] is the sub-list for extension extendee
+	0,   // [0:167] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -12436,6 +12630,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Hash)(nil),
 		(*PeerRequest_Membership)(nil),
 		(*PeerRequest_Certify)(nil),
+		(*PeerRequest_Health)(nil),
 	}
 	file_trivet_proto_msgTypes[102].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
@@ -12447,6 +12642,7 @@ func file_trivet_proto_init() {
 		(*PeerReply_Hash)(nil),
 		(*PeerReply_Membership)(nil),
 		(*PeerReply_Certify)(nil),
+		(*PeerReply_Health)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -12454,7 +12650,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   125,
+			NumMessages:   127,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -35,6 +35,11 @@ groups:
         expr: max by (job) (increase(trivet_raft_leader_changes_total[15m])) >= 4
         labels: {severity: warning}
         annotations: {summary: "The leader changes frequently. Check disk latency, CPU load and the network."}
+      - alert: TrivetMemberSlow
+        expr: max_over_time(trivet_member_slow[2m]) == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.instance }} is much slower than the other members ({{ $labels.cause }}), and reports not ready."}
       - alert: TrivetDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(trivet_log_append_duration_seconds_bucket[5m]))) > 0.05
         for: 10m

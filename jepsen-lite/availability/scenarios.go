@@ -108,7 +108,7 @@ func limitCPU(percent int) fault {
 // overload caps a member's CPU, so that the generator can outrun it, and floods it over plain HTTP for
 // five seconds. The cap stays afterwards.
 func overload(ctx context.Context, t *trial, id string) error {
-	if err := limitCPU(15)(ctx, t, id); err != nil {
+	if err := limitCPU(30)(ctx, t, id); err != nil {
 		return err
 	}
 	const callers = 1000

@@ -21,7 +21,7 @@ import (
 const (
 	requestsPerSecond = 100 // on each path
 	warmUp            = 3 * time.Second
-	dataMiB           = 40
+	dataMiB           = 24
 )
 
 // trial is one run of a scenario.

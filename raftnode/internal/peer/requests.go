@@ -108,7 +108,7 @@ func (w *frameWriter) end() {
 	<-w.done
 }
 
-// Handler serves peer requests. Each call has its own goroutine, except for Confirm and
+// Handler serves peer requests. Each call has its own goroutine, except for Confirm, Health and
 // ReadIndexAtOnce, which must not block.
 type Handler interface {
 	// ReadIndexAtOnce returns nil if ReadIndex has to be asked.
@@ -116,6 +116,7 @@ type Handler interface {
 	Forward(ctx context.Context, from string, r *trivetpb.ForwardRequest) *trivetpb.ForwardReply
 	ReadIndex(ctx context.Context, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply
 	Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply
+	Health() *trivetpb.HealthReply
 	Promote(ctx context.Context, from string, r *trivetpb.PromoteRequest) *trivetpb.PromoteReply
 	Member(r *trivetpb.MemberRequest) *trivetpb.MemberReply
 	Membership(ctx context.Context, from string, r *trivetpb.MembershipRequest) *trivetpb.MembershipReply
@@ -150,6 +151,9 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 		switch q := req.Request.(type) {
 		case *trivetpb.PeerRequest_Confirm:
 			w.send(&trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Confirm{Confirm: s.Confirm(q.Confirm)}}, true)
+			continue
+		case *trivetpb.PeerRequest_Health:
+			w.send(&trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Health{Health: s.Health()}}, true)
 			continue
 		case *trivetpb.PeerRequest_ReadIndex:
 			if reply := s.ReadIndexAtOnce(caller, q.ReadIndex); reply != nil {

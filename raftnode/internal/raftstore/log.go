@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -54,6 +55,8 @@ type Log struct {
 	// an entry on. Either may be nil.
 	Configured func(l *raft.Log)
 	Truncated  func(from uint64)
+
+	inFlight atomic.Pointer[logWrite]
 
 	mu     sync.Mutex
 	broken error
@@ -209,7 +212,9 @@ func (g *Log) add(logs []*raft.Log) {
 func (g *Log) write(logs []*raft.Log) error {
 	stop := g.watch(len(logs))
 	start := time.Now()
+	g.inFlight.Store(&logWrite{start, Bytes(logs)})
 	err := g.Inner.StoreLogs(logs)
+	g.inFlight.Store(nil)
 	stop()
 	if err != nil {
 		err = fmt.Errorf("log in %s: %w", g.Where, err)
@@ -223,6 +228,28 @@ func (g *Log) write(logs []*raft.Log) error {
 		g.Counted(start, logs)
 	}
 	return nil
+}
+
+type logWrite struct {
+	start time.Time
+	bytes int
+}
+
+// WriteInFlight describes the write that is waiting for the disk, if there is one.
+func (g *Log) WriteInFlight() (took time.Duration, bytes int, ok bool) {
+	w := g.inFlight.Load()
+	if w == nil {
+		return 0, 0, false
+	}
+	return time.Since(w.start), w.bytes, true
+}
+
+// Bytes returns the size of the entries' data and metadata.
+func Bytes(logs []*raft.Log) (size int) {
+	for _, l := range logs {
+		size += len(l.Data) + len(l.Extensions)
+	}
+	return size
 }
 
 // Forget empties the cache, so that the next reads are from disk.

@@ -52,6 +52,8 @@ type Transport struct {
 
 	// Throttle, if set, may delay a leader's entries of this size. Set it before the port starts.
 	Throttle func(bytes int)
+	// StandsAside, if set, keeps raft from campaigning after a timeout while it returns true. Set it before raft starts.
+	StandsAside func() bool
 
 	appends *appendStreams
 	// heardCommit is the highest commit index that a leader has sent.
@@ -297,6 +299,10 @@ func (t *Transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raf
 }
 
 func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if t.StandsAside != nil && t.StandsAside() {
+		*resp = raft.RequestPreVoteResponse{Term: req.Term} // denied
+		return nil
+	}
 	return t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), req, resp) })
 }
 

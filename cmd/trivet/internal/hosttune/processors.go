@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"time"
+
+	"trivet/internal/cputime"
 )
 
 // GOMAXPROCS follows the number of CPUs that the member keeps busy. Whenever a goroutine becomes
@@ -39,7 +41,7 @@ func BoundProcessors(ctx context.Context, held func() bool) {
 	if os.Getenv("GOMAXPROCS") != "" {
 		return
 	}
-	if _, ok := processorTime(); !ok {
+	if _, ok := cputime.Used(); !ok {
 		return
 	}
 	runtime.GOMAXPROCS(available) // an earlier member in this process may have lowered it
@@ -79,7 +81,7 @@ type usage struct {
 }
 
 func readUsage() usage {
-	used, _ := processorTime()
+	used, _ := cputime.Used()
 	return usage{time.Now(), used, readWaits()}
 }
 

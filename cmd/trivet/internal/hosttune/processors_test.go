@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/cputime"
 )
 
 // lookAt lets so many looks pass that all see the same.
@@ -68,12 +70,12 @@ func TestProcessorsAreTakenWhereGoroutinesWait(t *testing.T) {
 
 // What the process takes is known here, or the number never changes.
 func TestProcessorTime(t *testing.T) {
-	before, ok := processorTime()
+	before, ok := cputime.Used()
 	if !ok {
 		t.Skip("not known on this system")
 	}
 	for began := time.Now(); ; {
-		if now, _ := processorTime(); now > before {
+		if now, _ := cputime.Used(); now > before {
 			return
 		}
 		require.Less(t, time.Since(began), time.Minute)

@@ -1,14 +1,14 @@
 //go:build unix
 
-package hosttune
+package cputime
 
 import (
 	"syscall"
 	"time"
 )
 
-// processorTime returns the process's total user and system CPU time.
-func processorTime() (time.Duration, bool) {
+// Used returns the process's total user and system CPU time.
+func Used() (time.Duration, bool) {
 	var u syscall.Rusage
 	err := syscall.Getrusage(syscall.RUSAGE_SELF, &u)
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), err == nil

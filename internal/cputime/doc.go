@@ -1,0 +1,2 @@
+// Package cputime reports the CPU time of this process.
+package cputime

@@ -1,0 +1,101 @@
+package health
+
+import (
+	"slices"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// Cause is what delays a member. Its values index HealthReply.OccasionalMicros.
+type Cause int
+
+const (
+	CPU Cause = iota
+	Disk
+	Network
+	causes
+)
+
+// slowestDiskBytesPerSecond discounts large writes, which a member that is catching up makes alone.
+const slowestDiskBytesPerSecond = 20 << 20
+
+// link is what a member knows about another voter.
+type link struct {
+	report     *trivetpb.HealthReply
+	age        int // of the report, in ticks
+	roundTrips [5]time.Duration
+	stalls     series
+}
+
+// Wrote records how long a log write took, or has taken so far.
+func (j *Judge) Wrote(took time.Duration, bytes int) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.disk.observe(took - time.Duration(bytes)*time.Second/slowestDiskBytesPerSecond)
+	j.diskIdleTicks = 0
+}
+
+// Woke records how long a runnable goroutine waited for a CPU.
+func (j *Judge) Woke(late time.Duration) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.cpu.observe(late)
+}
+
+// Probed records a voter's response. A nil report means that it is down, or of a release without probes.
+func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.HealthReply) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if len(report.GetOccasionalMicros()) < int(causes) {
+		delete(j.links, id)
+		return
+	}
+	l := j.links[id]
+	if l == nil {
+		l = new(link)
+		j.links[id] = l
+	}
+	l.report, l.age = report, 0
+	// Distance and a saturated link delay every probe. Packet loss delays only some, by much more.
+	copy(l.roundTrips[1:], l.roundTrips[:])
+	l.roundTrips[0] = roundTrip
+	sorted := l.roundTrips
+	slices.Sort(sorted[:])
+	l.stalls.observe(roundTrip - 3*sorted[len(sorted)/2])
+}
+
+// closeTick ends the current tick of every series.
+func (j *Judge) closeTick() {
+	if wait := j.cpu.current; wait >= j.tick { // a starved member misses ticks
+		j.cpu.tick()
+		j.cpu.observe(wait)
+	}
+	j.cpu.tick()
+	// A tick without a write says nothing about the disk, but old evidence must expire.
+	if j.diskIdleTicks == 0 || j.diskIdleTicks > memoryTicks {
+		j.disk.tick()
+	}
+	j.diskIdleTicks++
+	for id, l := range j.links {
+		l.stalls.tick()
+		if l.age++; l.age > windowTicks {
+			delete(j.links, id)
+		}
+	}
+}
+
+// delays applies a statistic to each cause. For the network, it takes the worst of the best links that
+// form a quorum with this member, so that a sick peer does not count against it.
+func (j *Judge) delays(statistic func(*series) time.Duration) (d [causes]time.Duration) {
+	d[CPU], d[Disk] = statistic(&j.cpu), statistic(&j.disk)
+	var stalls []time.Duration
+	for _, l := range j.links {
+		stalls = append(stalls, statistic(&l.stalls))
+	}
+	slices.Sort(stalls)
+	if needed := min(j.quorum-1, len(stalls)); needed > 0 {
+		d[Network] = stalls[needed-1]
+	}
+	return d
+}

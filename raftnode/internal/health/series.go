@@ -1,0 +1,37 @@
+package health
+
+import (
+	"slices"
+	"time"
+)
+
+const (
+	// A delay is persistent if it was reached in persistentTicks of the last windowTicks.
+	windowTicks, persistentTicks = 8, 5
+	// It is occasional if it was reached in occasionalTicks of the last memoryTicks.
+	memoryTicks, occasionalTicks = 32, 3
+)
+
+// series holds the longest delay of each recent tick.
+type series struct {
+	current time.Duration
+	past    [memoryTicks]time.Duration // newest first
+}
+
+func (s *series) observe(d time.Duration) { s.current = max(s.current, d) }
+
+func (s *series) tick() {
+	copy(s.past[1:], s.past[:])
+	s.past[0], s.current = s.current, 0
+}
+
+// reached returns the longest delay that occurred in at least count of the last ticks.
+func (s *series) reached(count, ticks int) time.Duration {
+	sorted := s.past
+	slices.Sort(sorted[:ticks])
+	return sorted[ticks-count]
+}
+
+func (s *series) persistent() time.Duration { return s.reached(persistentTicks, windowTicks) }
+func (s *series) occasional() time.Duration { return s.reached(occasionalTicks, memoryTicks) }
+func (s *series) latest() time.Duration     { return max(s.current, slices.Max(s.past[:windowTicks])) }

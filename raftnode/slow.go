@@ -1,0 +1,153 @@
+package raftnode
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+
+	"trivet/internal/cputime"
+	"trivet/raftnode/internal/health"
+	"trivet/raftnode/internal/peer"
+	"trivet/raftnode/internal/raftconf"
+	"trivet/trivetpb"
+)
+
+// This file feeds package health, and has a slow leader hand over. The verdict also affects readiness
+// (ready.go) and who campaigns (handover.go, deadleader.go, Transport.StandsAside), but never a vote, a
+// commit or a read. Nothing here may wait for the disk.
+
+// Rates per heartbeat timeout. Without a recent stall, there is one probe.
+const (
+	cpuSamples     = 8 // several within the 100 ms period of a container's CPU limit
+	frequentProbes = 40
+)
+
+// Impaired reports whether clients would do better at another member, because this one is slow or has
+// been unready for longer than an election takes. It is cheap enough to call for every request.
+func (n *Node) Impaired() bool { return n.impaired.Load() }
+
+// judgeHealth runs until the member stops.
+func (n *Node) judgeHealth() {
+	// Probes have their own connections, so that they do not wait behind large forwarded writes.
+	clients, probers := peer.NewClients(n.port), map[string]context.CancelFunc{}
+	usedBefore, _ := cputime.Used()
+	for before := time.Now(); n.sampleCPU(); {
+		n.keepProbers(clients, probers)
+		if took, bytes, writing := n.logs.WriteInFlight(); writing {
+			n.health.Wrote(took, bytes)
+		}
+		used, _ := cputime.Used()
+		reasons, _ := n.readinessWith(0, nil)
+		was := n.health.Verdict()
+		n.health.Tick(health.State{
+			Voters:       len(raftconf.Voters(n.configuration())),
+			Ready:        len(reasons) == 0,
+			Snapshotting: n.pressure.snapshot.Load() != nil || n.snaps.begun.Load() > n.store.Index(),
+			CPUs:         float64(used-usedBefore) / float64(time.Since(before)),
+		})
+		before, usedBefore = time.Now(), used
+
+		slow := n.health.Verdict()
+		n.impaired.Store(slow != nil || !n.health.Report().Serving)
+		if slow != nil && was == nil {
+			n.log.Warn("this member is much slower than a quorum; it reports not ready and declines leadership", "why", slow.String())
+			n.changed()
+		} else if slow == nil && was != nil {
+			n.log.Info("this member is no longer slower than a healthy quorum")
+		}
+	}
+}
+
+// sampleCPU measures for one tick how long goroutines wait for a CPU. It returns false if the member stops.
+func (n *Node) sampleCPU() bool {
+	interval := n.cfg.Timing.Heartbeat / cpuSamples
+	for end := time.Now().Add(n.cfg.Timing.Heartbeat); time.Now().Before(end); {
+		due := time.Now().Add(interval)
+		select {
+		case <-time.After(interval):
+		case <-n.ctx.Done():
+			return false
+		}
+		runtime.Gosched() // a timer's goroutine jumps the queue in which requests wait
+		n.health.Woke(time.Since(due))
+	}
+	return true
+}
+
+// keepProbers starts and stops goroutines so that one probes each other voter.
+func (n *Node) keepProbers(clients *peer.Clients, running map[string]context.CancelFunc) {
+	voters := n.otherVoters()
+	for id, stop := range running {
+		if !slices.Contains(voters, id) {
+			stop()
+			delete(running, id)
+		}
+	}
+	for _, id := range voters {
+		if running[id] == nil {
+			ctx, stop := context.WithCancel(n.ctx)
+			running[id] = stop
+			n.spawn(func() { n.probe(ctx, clients, id) })
+		}
+	}
+}
+
+func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
+	defer n.health.Probed(id, 0, nil)
+	for {
+		call, cancel := context.WithTimeout(ctx, n.cfg.Timing.RPC)
+		began := time.Now()
+		reply, err := clients.Call(call, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Health{Health: &trivetpb.HealthRequest{}}})
+		cancel()
+		if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
+			n.health.Probed(id, time.Since(began), reply.GetHealth())
+		}
+		interval := n.cfg.Timing.Heartbeat
+		if reply.GetHealth() != nil && n.health.ProbeOften() {
+			interval /= frequentProbes
+		}
+		select {
+		case <-time.After(interval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *Node) serveHealth() *trivetpb.HealthReply {
+	r := n.health.Report()
+	r.Serving = r.Serving && !n.leaving()
+	return r
+}
+
+// handOverWhenSlow runs until the member stops.
+func (n *Node) handOverWhenSlow() {
+	var attempted uint64 // the term of an attempt, which may succeed after it has timed out
+	for n.ctx.Err() == nil {
+		changed, term := n.changes(), n.leads()
+		if attempted != 0 && attempted != term {
+			attempted = 0
+			n.health.HandedOver()
+		}
+		var retry <-chan time.Time
+		if term != 0 && n.health.Verdict() != nil {
+			if n.health.MayHandOver() {
+				attempted = term
+				ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
+				if err := n.TransferLeadership(ctx, ""); err != nil {
+					n.log.Warn("this slow member cannot give up leadership yet", "error", err)
+				}
+				cancel()
+			}
+			retry = time.After(2 * n.cfg.Timing.Election) // each attempt pauses writes
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-n.ctx.Done():
+		}
+	}
+}
