@@ -29,6 +29,11 @@ func (v *virtualServer) lock(ctx context.Context, lease int64) chan error {
 	return done
 }
 
+func (v *virtualServer) unlock(t *testing.T, key string) {
+	_, err := v3lockpb.NewLockClient(v.conn).Unlock(v.ctx, &v3lockpb.UnlockRequest{Key: []byte(key)})
+	require.NoError(t, err)
+}
+
 func (v *virtualServer) exists(key string) bool {
 	synctest.Wait()
 	_, found, _ := v.member.data.Get([]byte(key))
@@ -91,6 +96,44 @@ func TestAbandonedWaiterLeavesTheQueue(t *testing.T) {
 		end(5)
 		end(4)
 		require.ErrorContains(t, <-expired, "expired")
+	})
+}
+
+func TestDelayedCampaignDoesNotAffectItsRetry(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		require.NoError(t, <-v.lock(v.ctx, 1))
+		_, err := pb.NewLeaseClient(v.conn).LeaseGrant(v.ctx, &pb.LeaseGrantRequest{ID: 2, TTL: 600})
+		require.NoError(t, err)
+		v.member.commits.Store(false)
+		ctx, cancel := context.WithTimeout(v.ctx, 50*time.Millisecond)
+		defer cancel()
+		_, err = v3electionpb.NewElectionClient(v.conn).Campaign(ctx, &v3electionpb.CampaignRequest{Name: []byte("l"), Lease: 2, Value: []byte("old")})
+		require.Error(t, err)
+
+		retry := v.lock(v.ctx, 2) // overtakes the first write
+		revision := v.member.data.Revision()
+		time.Sleep(requestTimeout)
+		require.Equal(t, revision, v.member.data.Revision())
+		v.unlock(t, "l/1")
+		require.NoError(t, <-retry)
+	})
+}
+
+func TestDelayedCleanupDoesNotRemoveAHolder(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		require.NoError(t, <-v.lock(v.ctx, 1))
+		retry := v.lock(v.ctx, 2)
+		// The first call arrives last, and its member learns only later that the client has left.
+		abandoned, giveUp := context.WithCancel(v.ctx)
+		v.lock(abandoned, 2)
+		v.member.commits.Store(false)
+		giveUp()
+		synctest.Wait()
+		v.member.commits.Store(true)
+		v.unlock(t, "l/1")
+		require.NoError(t, <-retry)
+		time.Sleep(requestTimeout)
+		require.True(t, v.exists("l/2"))
 	})
 }
 

@@ -65,16 +65,7 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 		}
 		lease = granted.ID
 	}
-	key, holder := fmt.Appendf(nil, "%s/%x", name, lease), firstInQueue(name)
-	holder.KeysOnly = true
-	// The client cannot cancel this write: without its outcome, the key could not be removed.
-	write, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), requestTimeout, errDefaultTimeout)
-	defer cancel()
-	queued, err := s.Txn(write, &pb.TxnRequest{Success: []*pb.RequestOp{
-		putRequest(key, value, lease),
-		{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key, KeysOnly: true}}},
-		{Request: &pb.RequestOp_RequestRange{RequestRange: holder}},
-	}})
+	queued, err := s.enqueue(ctx, name, lease, value)
 	if errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
 		err = rpctypes.ErrLeaseNotFound // etcd reports it with the code Unknown here
 	}
@@ -96,6 +87,32 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 	return own, header, nil
 }
 
+// enqueue writes the lease's key, and reads it and the holder's. The write is conditional, so that it has no
+// effect if the client has given up and its retry was applied first.
+func (s *Server) enqueue(ctx context.Context, name []byte, lease int64, value []byte) (*pb.TxnResponse, error) {
+	// The client cannot cancel a write: without its outcome, the key could not be removed.
+	write, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), requestTimeout, errDefaultTimeout)
+	defer cancel()
+	key, holder := fmt.Appendf(nil, "%s/%x", name, lease), firstInQueue(name)
+	holder.KeysOnly = true
+	get := rangeRequest(&pb.RangeRequest{Key: key, KeysOnly: true})
+	for revision := int64(0); ctx.Err() == nil; {
+		queued, err := s.Txn(write, &pb.TxnRequest{
+			Compare: modifiedAt(key, revision),
+			Success: []*pb.RequestOp{putRequest(key, value, lease), get, rangeRequest(holder)},
+			Failure: []*pb.RequestOp{get},
+		})
+		if err != nil || queued.Succeeded {
+			return queued, err
+		}
+		revision = 0
+		if found := queued.Responses[0].GetResponseRange().Kvs; len(found) > 0 {
+			revision = found[0].ModRevision
+		}
+	}
+	return nil, contextError(ctx)
+}
+
 // awaitTurn waits until own is the first key of its queue. It watches only the preceding key, so that a release
 // wakes one waiter.
 func (s *Server) awaitTurn(ctx context.Context, name []byte, own *mvccpb.KeyValue) (*pb.ResponseHeader, error) {
@@ -109,6 +126,8 @@ func (s *Server) awaitTurn(ctx context.Context, name []byte, own *mvccpb.KeyValu
 			return nil, err
 		case len(queue.Kvs) == 0 || queue.Kvs[0].CreateRevision != own.CreateRevision:
 			return nil, concurrency.ErrSessionExpired
+		case len(queue.Kvs) == 1 && queue.Kvs[0].ModRevision != own.ModRevision:
+			return s.reclaim(ctx, own)
 		case len(queue.Kvs) == 1:
 			return queue.Header, contextError(ctx)
 		}
@@ -116,6 +135,18 @@ func (s *Server) awaitTurn(ctx context.Context, name []byte, own *mvccpb.KeyValu
 			return nil, err
 		}
 	}
+}
+
+// reclaim rewrites a key that another call has taken over, so that a failure of that call no longer removes it.
+func (s *Server) reclaim(ctx context.Context, own *mvccpb.KeyValue) (*pb.ResponseHeader, error) {
+	resp, err := s.Txn(ctx, &pb.TxnRequest{
+		Compare: []*pb.Compare{{Key: own.Key, Target: pb.Compare_CREATE, TargetUnion: &pb.Compare_CreateRevision{CreateRevision: own.CreateRevision}}},
+		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: own.Key, Lease: own.Lease, IgnoreValue: true}}}},
+	})
+	if err == nil && !resp.Succeeded {
+		err = concurrency.ErrSessionExpired
+	}
+	return resp.GetHeader(), err
 }
 
 // awaitChange returns the first revision after the given one that changes the range, or 0 if it is no longer
@@ -147,7 +178,7 @@ func (s *Server) awaitChange(ctx context.Context, keys *trivetpb.KeyRange, after
 // therefore stays.
 func (s *Server) dequeue(own *mvccpb.KeyValue) {
 	remove := &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: own.Key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: own.ModRevision}}},
+		Compare: modifiedAt(own.Key, own.ModRevision),
 		Success: []*pb.RequestOp{deleteRequest(own.Key)},
 	}
 	done := make(chan struct{})
@@ -169,6 +200,14 @@ func (s *Server) dequeue(own *mvccpb.KeyValue) {
 	case <-done:
 	case <-time.After(dequeueWait):
 	}
+}
+
+func modifiedAt(key []byte, revision int64) []*pb.Compare {
+	return []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: revision}}}
+}
+
+func rangeRequest(r *pb.RangeRequest) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}
 }
 
 func putRequest(key, value []byte, lease int64) *pb.RequestOp {
