@@ -50,16 +50,19 @@ func Of(root fs.FS, pid string) (limit uint64) {
 		if len(fields) < 3 {
 			continue
 		}
-		mount, file := "sys/fs/cgroup", "memory.max"
+		// Above memory.high, which is systemd's MemoryHigh=, the kernel stalls a process instead of killing it.
+		mount, files := "sys/fs/cgroup", []string{"memory.max", "memory.high"}
 		switch {
 		case slices.Contains(strings.Split(fields[1], ","), "memory"):
-			mount, file = "sys/fs/cgroup/memory", "memory.limit_in_bytes"
+			mount, files = "sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}
 		case fields[1] != "":
 			continue
 		}
 		// Ancestors limit the process too, and a container may see its own cgroup at the mount point.
 		for group := path.Join(mount, path.Clean(fields[2])); strings.HasPrefix(group, mount); group = path.Dir(group) {
-			lower(read(group, file), 1)
+			for _, file := range files {
+				lower(read(group, file), 1)
+			}
 		}
 	}
 	return limit

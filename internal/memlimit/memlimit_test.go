@@ -13,6 +13,7 @@ func TestTheLeastLimitApplies(t *testing.T) {
 		"RAM":           {"proc/meminfo": "MemFree: 1 kB\nMemTotal:  262144 kB\n", "proc/7/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": "max\n"},
 		"v2, container": {"proc/7/cgroup": "0::/\n", "sys/fs/cgroup/memory.max": limit},
 		"v2, parent":    {"proc/7/cgroup": "0::/a/b\n", "sys/fs/cgroup/a/memory.max": limit, "sys/fs/cgroup/a/b/memory.max": "max\n"},
+		"v2, throttled": {"proc/7/cgroup": "0::/a\n", "sys/fs/cgroup/a/memory.high": limit, "sys/fs/cgroup/a/memory.max": "536870912\n"},
 		"v1, container": {"proc/7/cgroup": "4:memory:/docker/1\n", "sys/fs/cgroup/memory/memory.limit_in_bytes": limit},
 		"v1, host": {
 			"proc/7/cgroup": "5:cpu,cpuacct:/b\n4:memory:/a\n",
