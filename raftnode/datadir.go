@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"trivet/internal/atomicfile"
+	"trivet/internal/memberfiles"
 	"trivet/raftnode/internal/disk"
 )
 
@@ -25,8 +26,8 @@ import (
 // Making one is done in steps, each of which a crash may end:
 //
 //  1. member.json with "state":"new" and the folder's incarnation. Found at a
-//     start, everything else is removed and made again: the member has taken part
-//     in nothing, so it has promised nothing.
+//     start, the member's other files are removed and made again: it has taken part
+//     in nothing, so it has promised nothing. Any foreign file stops the start.
 //  2. Empty stores.
 //  3. member.json with "state":"formed" and the folders of all first members, once
 //     they have agreed on those (bootstrap.go). If the others have begun without
@@ -242,6 +243,11 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	}
 	if unclaimed && len(others) > 0 {
 		return nil, false, fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, others[0])
+	}
+	if foreign, err := memberfiles.Foreign(d.path); err != nil {
+		return nil, false, fmt.Errorf("data directory %s: %w", d.path, err)
+	} else if foreign != "" {
+		return nil, false, fmt.Errorf("data directory %s is not initialized, but holds %s, which this member did not create: move that elsewhere or, if it is the real data directory, specify it instead", d.path, foreign)
 	}
 	made := identity{Sized: true, Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
 	if id != nil {

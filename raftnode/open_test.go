@@ -242,6 +242,24 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 	}
 }
 
+func TestAnUnfinishedStartDeletesNoForeignFiles(t *testing.T) {
+	dir := written(t, 1, nil)
+	d := &dataDir{path: dir}
+	id, err := d.identity()
+	require.NoError(t, err)
+	id.State = stateNew
+	require.NoError(t, d.setIdentity(id))
+	for _, name := range []string{"backup.snapshot", "raft/raft", "raft/stable.db.bak", "snapshots/monday"} {
+		require.NoError(t, os.WriteFile(d.file(name), nil, 0o600))
+		_, err := openAlone(t, dir, nil)
+		require.ErrorContains(t, err, "holds "+name)
+		require.NoError(t, os.Remove(d.file(name)))
+	}
+	n, err := openAlone(t, dir, nil)
+	require.NoError(t, err)
+	closeNode(t, n)
+}
+
 func TestOpenRefusesAFolderInUse(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	n, err := openAlone(t, dir, nil)

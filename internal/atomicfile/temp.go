@@ -3,7 +3,7 @@ package atomicfile
 import (
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"time"
 )
 
@@ -13,20 +13,27 @@ const tempPrefix, tempSuffix = ".", ".part"
 // staleAfter is how long a temporary file must be unmodified before its writer is assumed to have crashed.
 const staleAfter = 24 * time.Hour
 
+// tempName also matches .RANDOM.part, which earlier releases created.
+var tempName = regexp.MustCompile(`^\.(.+\.)?\d{1,10}\.part$`)
+
 // IsTemp reports whether name, a file name without a directory, is that of a temporary file.
-func IsTemp(name string) bool {
-	return strings.HasPrefix(name, tempPrefix) && strings.HasSuffix(name, tempSuffix)
-}
+func IsTemp(name string) bool { return tempName.MatchString(name) }
 
 // RemoveStaleTemps removes the temporary files in dir that have not been modified for a day. Another process may
 // still be writing newer ones. It ignores errors, because a leftover only wastes space.
+//
+// The directory's own modification time must confirm the age, because a file server has another clock.
 func RemoveStaleTemps(dir string) {
+	parent, err := os.Stat(dir)
+	if err != nil {
+		return
+	}
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
 		if !IsTemp(e.Name()) {
 			continue
 		}
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > staleAfter {
+		if info, err := e.Info(); err == nil && min(time.Since(info.ModTime()), parent.ModTime().Sub(info.ModTime())) > staleAfter {
 			_ = os.Remove(filepath.Join(dir, e.Name()))
 		}
 	}

@@ -94,11 +94,11 @@ func TestMkdirAllSyncsParents(t *testing.T) {
 
 func TestOnlyStaleTempsAreRemoved(t *testing.T) {
 	dir := t.TempDir()
-	for name, age := range map[string]time.Duration{".a.1.part": 0, ".b.2.part": 2 * staleAfter, "c": 2 * staleAfter} {
+	for name, age := range map[string]time.Duration{".a.1.part": 0, ".b.2.part": 2 * staleAfter, "c": 2 * staleAfter, ".d.iso.part": 2 * staleAfter} {
 		path := filepath.Join(dir, name)
 		require.NoError(t, os.WriteFile(path, []byte(name), 0o600))
 		require.NoError(t, os.Chtimes(path, time.Time{}, time.Now().Add(-age)))
 	}
 	RemoveStaleTemps(dir)
-	require.Equal(t, map[string]string{"temp": ".a.1.part", "c": "c"}, contents(t, dir))
+	require.Equal(t, map[string]string{"temp": ".a.1.part", "c": "c", ".d.iso.part": ".d.iso.part"}, contents(t, dir))
 }

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"trivet/internal/fsspace"
 )
 
 // answerTime is how long Bytes waits for a file system. One on a machine that is gone may never answer.
@@ -63,4 +65,10 @@ func Usage(dir string) (bytes uint64) {
 		return nil
 	})
 	return bytes
+}
+
+// statfs returns zeros if the space is unknown.
+func statfs(dir string) (free, size uint64) {
+	s, _ := fsspace.Of(dir)
+	return s.FreeBytes, s.SizeBytes
 }

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -75,7 +74,7 @@ func (d *Dir) tidy(newest name) error {
 	}
 	for _, e := range entries {
 		folder := d.folder(e.Name())
-		if strings.HasSuffix(folder, unfinished) {
+		if unfinishedName.MatchString(e.Name()) {
 			d.log.Info("removing an unfinished snapshot", "path", folder)
 			if err := os.RemoveAll(folder); err != nil {
 				return err

@@ -320,3 +320,12 @@ func TestAllIsSyncedBeforeASnapshotHasItsName(t *testing.T) {
 	finish(t, sink, noise(stepBytes+1))
 	require.Equal(t, want, synced)
 }
+
+func TestOpenKeepsForeignTemporaryFiles(t *testing.T) {
+	foreign := filepath.Join(t.TempDir(), "copy.tmp")
+	require.NoError(t, os.WriteFile(foreign, nil, 0o600))
+	d, err := Open(filepath.Dir(foreign), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	d.Close()
+	require.FileExists(t, foreign)
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 )
 
@@ -12,6 +13,9 @@ const (
 	// unfinished ends the name of a folder that is being written.
 	unfinished = ".tmp"
 )
+
+// unfinishedName matches an unfinished snapshot or the probe of Open, but not an operator's file with that suffix.
+var unfinishedName = regexp.MustCompile(`^\d+(-\d+-\d+)?\.tmp$`)
 
 // name is that of a snapshot's folder, and its id for raft.
 type name struct {

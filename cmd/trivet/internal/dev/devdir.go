@@ -14,6 +14,7 @@ import (
 	"syscall"
 
 	"trivet/internal/atomicfile"
+	"trivet/internal/memberfiles"
 )
 
 // devDir is the directory of a local cluster. One `trivet dev` at a time locks it.
@@ -183,8 +184,16 @@ func (d *devDir) markRemoved(id string, removed bool) error {
 }
 
 // checkForeignFiles returns an error if the new cluster needs a name that is in use by a file or
-// directory of somebody else.
+// directory of somebody else, or if one would be deleted with the old cluster.
 func (d *devDir) checkForeignFiles() error {
+	for i := range d.state.Clear {
+		data := d.data(devID(i))
+		if foreign, err := memberfiles.Foreign(data); err != nil {
+			return fmt.Errorf("--fresh: %s: %w", data, err)
+		} else if foreign != "" {
+			return fmt.Errorf("--fresh would delete %s, which trivet dev did not create: move or delete it first", filepath.Join(data, foreign))
+		}
+	}
 	for i := d.state.Clear; i < d.state.Nodes; i++ {
 		for _, name := range []string{d.data(devID(i)), d.log(devID(i))} {
 			if _, err := os.Lstat(name); err == nil {

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"trivet/internal/fsspace"
 	"trivet/internal/sizing"
 )
 
@@ -85,8 +86,8 @@ func short(d time.Duration) time.Duration {
 // Space compares free disk space with what the live data needs. snapshotBytes is the member's
 // explicit setting, or 0.
 func Space(dir string, live uint64, snapshotBytes int64) []Finding {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(existing(dir), &s); err != nil {
+	s, err := fsspace.Of(existing(dir))
+	if err != nil {
 		return nil // Syncs says why
 	}
 	used := int64(0)
@@ -99,11 +100,11 @@ func Space(dir string, live uint64, snapshotBytes int64) []Finding {
 		return nil // what cannot be read counts as nothing
 	})
 	needed := int64(sizing.DiskFor(live)) + snapshotBytes - used
-	free := int64(s.Bavail) * int64(s.Bsize)
+	free := int64(s.FreeBytes)
 	findings := []Finding{judged("disk space", fmt.Sprintf("%s free; log and snapshots may need %s more", bytes(free), bytes(max(needed, 0))),
 		free < needed, "free space or use a larger disk: writes are refused as it fills up")}
-	if s.Files > 0 {
-		findings = append(findings, judged("inodes", fmt.Sprintf("%d free (at least 1000)", s.Ffree), s.Ffree < 1000, "delete small files on that file system"))
+	if s.Inodes > 0 {
+		findings = append(findings, judged("inodes", fmt.Sprintf("%d free (at least 1000)", s.FreeInodes), s.FreeInodes < 1000, "delete small files on that file system"))
 	}
 	return findings
 }
