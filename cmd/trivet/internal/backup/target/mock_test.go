@@ -276,3 +276,18 @@ func TestMultipartUploadRestartsAfterAConflict(t *testing.T) {
 	require.Equal(t, 2, m.begun)
 	require.Empty(t, m.uploads)
 }
+
+func TestUploadsOverPlainHTTPHaveALength(t *testing.T) {
+	newMock(t) // for its credentials
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Content-Length") == "" {
+			refuse(w, http.StatusLengthRequired, "MissingContentLength")
+		}
+	}))
+	defer srv.Close()
+	to, err := Open("s3://bucket", Options{Endpoint: srv.URL})
+	require.NoError(t, err)
+	for size := range 2 {
+		require.NoError(t, create(to, "o", make([]byte, size)))
+	}
+}

@@ -101,7 +101,8 @@ func (b *bucket) create(ctx context.Context, name string, r io.ReaderAt, size in
 	if err != nil {
 		return err
 	}
-	options := minio.PutObjectOptions{}
+	// Over plain HTTP, the library's streaming signature would send an empty body without a Content-Length.
+	options := minio.PutObjectOptions{DisableContentSha256: size == 0}
 	options.SetMatchETagExcept("*")
 	return b.try(ctx, func(ctx context.Context, w *watchdog) error {
 		_, err := b.core.PutObject(ctx, b.name, name, w.reader(r, 0, size), size, sum, "", options)
