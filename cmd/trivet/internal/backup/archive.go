@@ -22,6 +22,8 @@ type Archive struct {
 	keys   Keys
 	// superseded is set by Series.For if the backup continues in another archive, so that this one ends in a gap.
 	superseded bool
+	// history is set by Archives to the number of the latest generation up to this one that a rollback started.
+	history uint64
 }
 
 // directories returns every top-level directory as an Archive, ordered by cluster and generation.
@@ -39,14 +41,19 @@ func directories(ctx context.Context, t target.Target, keys Keys) ([]*Archive, e
 }
 
 // Archives returns the archives in a target, ordered by cluster and generation, including those without a snapshot.
-// It fails if there are none.
+// Those with only anchors, which failed backups leave behind, do not count. It fails if there are none.
 func Archives(ctx context.Context, t target.Target, keys Keys) ([]*Archive, error) {
 	all, err := directories(ctx, t, keys)
 	if err != nil {
 		return nil, err
 	}
 	var found []*Archive
-	for _, a := range all {
+	for i, a := range all {
+		if g := a.generation(); g.cause == causeRollback {
+			a.history = g.number
+		} else if i > 0 && g.cluster == all[i-1].generation().cluster {
+			a.history = all[i-1].history
+		}
 		// Unreadable directories such as lost+found are skipped. An unreadable archive is kept, and fails when it is
 		// used: skipping it could select an older one.
 		empty, err := a.empty(ctx)
@@ -69,8 +76,18 @@ func (a *Archive) empty(ctx context.Context) (bool, error) {
 	if fulls, err := a.Fulls(ctx); err != nil || len(fulls) > 0 {
 		return false, err
 	}
-	end, err := a.end(ctx)
-	return end.index == 0, err
+	reach, err := a.reach(ctx)
+	return reach == 0, err
+}
+
+// reach returns the index of the last entry whose data the archive holds or is known to have held.
+func (a *Archive) reach(ctx context.Context) (uint64, error) {
+	c, err := a.listSnapshots(ctx)
+	if err != nil {
+		return 0, err
+	}
+	logs, err := a.Logs(ctx, c.end)
+	return max(c.end, last(logs).Last), err
 }
 
 // list returns the objects in one of the archive's directories whose names parse and sort after the given name.

@@ -6,7 +6,7 @@
 //  1. Objects are never overwritten.
 //  2. An archive holds one history. A writer extends it only after finding the archive's last entry in the cluster's log.
 //  3. Nothing is reported as verified unless it was read back from the target.
-//  4. A restore uses any intact copy of the data, and fails rather than stop at a gap.
+//  4. A restore uses any intact copy of the data, and fails rather than stop at a gap or guess between two states.
 //
 // # Reading order
 //
@@ -17,6 +17,8 @@
 //	read.go      reading objects and classifying failures
 //	replay.go    applying the log to a snapshot
 //	restore.go   point-in-time restore
+//	cut.go       stopping inside a log entry
+//	clocks.go    detecting times that wrong clocks make ambiguous
 //	select.go    choosing among the archives in a target
 //	source.go    reading from the cluster
 //	history.go   proving that the cluster continues an archive

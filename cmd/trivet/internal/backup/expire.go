@@ -26,9 +26,12 @@ func (m *monitor) expire(ctx context.Context) error {
 	if m.cfg.Keep <= 0 {
 		return nil
 	}
-	oldest := time.Now().Add(-max(m.cfg.Keep, minRetention))
 	all, err := m.generations(ctx, m.cluster)
 	if err != nil {
+		return err
+	}
+	oldest, err := m.retainFrom(ctx, all)
+	if err != nil || oldest.IsZero() {
 		return err
 	}
 	covered := false // by a later archive
@@ -54,6 +57,34 @@ func (m *monitor) expire(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// snapshotSlack is how much later than scheduled a snapshot may plausibly be.
+const snapshotSlack = time.Hour
+
+// retainFrom returns the start of the retention period, or zero if the backups do not span that long.
+//
+// A clock that jumps ahead would expire everything, and the leader's is no safeguard, because it may be the same clock.
+// So the period must also be filled with snapshots. An implausibly long interval between two counts as snapshotSlack.
+func (m *monitor) retainFrom(ctx context.Context, all []*Archive) (time.Time, error) {
+	keep := max(m.cfg.Keep, minRetention)
+	next, age := time.Now(), time.Duration(0)
+	for _, a := range slices.Backward(all) {
+		fulls, err := a.Fulls(ctx)
+		if err != nil {
+			return time.Time{}, err
+		}
+		for _, f := range slices.Backward(fulls) {
+			interval := max(0, next.Sub(f.At))
+			if interval > m.cfg.FullEvery+snapshotSlack {
+				interval = snapshotSlack
+			}
+			if next, age = f.At, age+interval; age >= keep && time.Since(f.At) >= keep {
+				return f.At, nil
+			}
+		}
+	}
+	return time.Time{}, nil
 }
 
 // Expire removes the objects that are not needed to restore any time from oldest on. It first rereads the snapshot that

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Series is consecutive archives of one cluster that are separated only by gaps, oldest first. Nothing suggests a
+// Series is archives of one cluster that are separated only by gaps, oldest first. Nothing suggests a
 // rollback between them, so a point in time identifies one. Only the user can choose between two series.
 type Series []*Archive
 
@@ -43,7 +43,7 @@ func Select(ctx context.Context, all []*Archive, name string) ([]Series, error) 
 // follows reports whether a was started because of a gap after previous, and shows no sign of a rollback.
 func (a *Archive) follows(ctx context.Context, previous *Archive) (bool, error) {
 	g, p := a.generation(), previous.generation()
-	if g.cluster != p.cluster || g.cause != causeGap || g.number != p.number+1 {
+	if g.cluster != p.cluster || g.cause != causeGap || g.number == p.number || a.history != previous.history {
 		return false, nil
 	}
 	before, err := previous.Fulls(ctx)
@@ -55,6 +55,11 @@ func (a *Archive) follows(ctx context.Context, previous *Archive) (bool, error) 
 		return true, err
 	}
 	first := after[0]
+	if g.number > p.number+1 { // the archives in between were pruned, and one may have recorded a rollback
+		if reach, err := previous.reach(ctx); err != nil || reach > first.Index {
+			return false, err
+		}
+	}
 	revisionFell := slices.ContainsFunc(before, func(f Full) bool {
 		return f.Revision > first.Revision && (f.Index <= first.Index || f.At.Before(first.At))
 	})
@@ -70,21 +75,53 @@ func (s Series) For(ctx context.Context, m Moment) (*Archive, error) {
 	// the archive that reaches furthest among those that start early enough.
 	chosen, chosenEnd, seriesEnd := *s[0], uint64(0), uint64(0)
 	for _, a := range s {
-		fulls, err := a.Fulls(ctx)
+		early, err := a.goesBackTo(ctx, m)
 		if err != nil {
 			return nil, err
 		}
-		end, err := a.end(ctx)
+		end, err := a.reach(ctx)
 		if err != nil {
 			return nil, err
 		}
-		if end.index >= chosenEnd && slices.ContainsFunc(fulls, m.has) {
-			chosen, chosenEnd = *a, end.index
+		if early && end >= chosenEnd {
+			chosen, chosenEnd = *a, end
 		}
-		seriesEnd = max(seriesEnd, end.index)
+		seriesEnd = max(seriesEnd, end)
 	}
 	chosen.superseded = chosenEnd < seriesEnd
 	return &chosen, nil
+}
+
+// goesBackTo reports whether the archive has a snapshot that precedes m.
+func (a *Archive) goesBackTo(ctx context.Context, m Moment) (bool, error) {
+	fulls, err := a.Fulls(ctx)
+	for _, f := range fulls {
+		if precedes, err := a.precedes(ctx, f, m); precedes || err != nil {
+			return precedes, err
+		}
+	}
+	return false, err
+}
+
+// Rivals returns, for each later history that goes back to m, the archive to restore m from. It returns none unless s
+// starts with a cluster's first archive, whose name is also that of the whole cluster.
+func (s Series) Rivals(ctx context.Context, all []*Archive, m Moment) (rivals []*Archive, err error) {
+	later := slices.DeleteFunc(slices.Clone(all), func(a *Archive) bool {
+		return a.generation().cluster != s[0].Name || slices.Contains(s, a)
+	})
+	histories, err := Select(ctx, later, "")
+	for _, history := range histories {
+		a, err := history.For(ctx, m)
+		if err != nil {
+			return nil, err
+		}
+		if early, err := a.goesBackTo(ctx, m); err != nil {
+			return nil, err
+		} else if early {
+			rivals = append(rivals, a)
+		}
+	}
+	return rivals, err
 }
 
 // Newer returns the newest archive in all that is a later generation of the same cluster as s, or nil.

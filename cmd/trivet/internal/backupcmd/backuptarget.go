@@ -78,40 +78,49 @@ func (f *targetFlags) open(flag, name string) (target.Target, backup.Keys, error
 	return t, keys, nil
 }
 
-// series returns the archives that the flags select. It fails rather than guess between different histories.
-func (f *targetFlags) series(ctx context.Context, stderr io.Writer, from string) (backup.Series, error) {
+// series returns the archives that the flags select, and all archives. It fails rather than guess between histories.
+func (f *targetFlags) series(ctx context.Context, stderr io.Writer, from string) (backup.Series, []*backup.Archive, error) {
 	t, keys, err := f.open("from", from)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	all, err := backup.Archives(ctx, t, keys)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	var found []backup.Series
 	name := strings.TrimSuffix(f.archive, "/")
 	if name == "" {
 		name = strings.TrimSuffix(f.cluster, "/")
 		if found, err = backup.Select(ctx, all, name); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	} else if i := slices.IndexFunc(all, func(a *backup.Archive) bool { return a.Name == name }); i >= 0 {
 		found = []backup.Series{{all[i]}}
 	}
 	switch len(found) {
 	case 0:
-		return nil, fmt.Errorf("%s has no backup of %s: trivet backup list shows its archives", t, name)
+		return nil, nil, fmt.Errorf("%s has no backup of %s: trivet backup list shows its archives", t, name)
 	case 1:
 		if newer := found[0].Newer(all); newer != nil {
 			fmt.Fprintf(stderr, "trivet: warning: this cluster has a newer archive, %s\n", newer.Name)
 		}
-		return found[0], nil
+		return found[0], all, nil
 	}
 	var choices []string
 	for _, s := range found {
 		choices = append(choices, fmt.Sprintf("--cluster %s (%s)", s[0].Name, summarizeArchive(ctx, s[len(s)-1])))
 	}
-	return nil, cli.Failf(cli.ExitUsage, "%s has backups of several clusters or histories; choose one: %s", t, strings.Join(choices, ", "))
+	return nil, nil, cli.Failf(cli.ExitUsage, "%s has backups of several clusters or histories; choose one: %s", t, strings.Join(choices, ", "))
+}
+
+// severalHistories is the error for a --cluster that names more than one.
+func severalHistories(ctx context.Context, archives []*backup.Archive) error {
+	var choices []string
+	for _, a := range archives {
+		choices = append(choices, fmt.Sprintf("--archive %s (%s)", a.Name, summarizeArchive(ctx, a)))
+	}
+	return cli.Failf(cli.ExitUsage, "that cluster was rolled back and has several histories, so nothing was restored; choose one: %s", strings.Join(choices, ", "))
 }
 
 // summarizeArchive says how recent an archive is.

@@ -39,7 +39,7 @@ The exit status is 1 if verification fails.`,
 		ctx, stop := connect.Interruptible(cmd.Context())
 		defer stop()
 		stdout, stderr := cmd.OutOrStdout(), cmd.ErrOrStderr()
-		series, err := f.series(ctx, stderr, from)
+		series, _, err := f.series(ctx, stderr, from)
 		if err != nil {
 			return err
 		}

@@ -136,13 +136,20 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	}
 	ctx, stop := connect.Interruptible(cmd.Context())
 	defer stop()
-	series, err := f.series(ctx, cmd.ErrOrStderr(), f.from)
+	series, all, err := f.series(ctx, cmd.ErrOrStderr(), f.from)
 	if err != nil {
 		return err
 	}
 	archive, err := series.For(ctx, m)
 	if err != nil {
 		return err
+	}
+	if f.yes && f.archive == "" { // a warning would come too late
+		if rivals, err := series.Rivals(ctx, all, m); err != nil {
+			return err
+		} else if len(rivals) > 0 {
+			return severalHistories(ctx, append([]*backup.Archive{archive}, rivals...))
+		}
 	}
 	if len(series) > 1 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: using archive %s\n", archive.Name)
@@ -152,6 +159,9 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 		p := cli.NewProgress(cmd.ErrOrStderr(), "")
 		defer p.End()
 		r, err = archive.Restore(ctx, m, w, func(entries uint64) { p.Show("applied %d log entries", entries) })
+		if _, ambiguous := errors.AsType[*backup.AmbiguousError](err); ambiguous {
+			return cli.WithStatus(cli.ExitUsage, err)
+		}
 		return err
 	}
 	switch f.out {
@@ -189,9 +199,18 @@ func warnSkipped(w io.Writer, skipped []error) {
 	}
 }
 
-// notice explains how the restored state may differ from the requested one.
+// notice identifies the restored state, and explains how it may differ from the requested one.
 func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	warnSkipped(w, r.Skipped)
+	if f.out == "" || f.out == "-" || f.JSON { // otherwise standard output says it
+		fmt.Fprintf(w, "trivet: the backup has revision %d, with %d keys, as of %s\n", r.Revision, r.Keys, moment(r.At))
+	}
+	if r.CreatedAt != 0 {
+		fmt.Fprintf(w, "trivet: this includes an index that was created at revision %d; --index %d is the state before that\n", r.Revision, r.CreatedAt-1)
+	}
+	if r.DroppedAt != 0 {
+		fmt.Fprintf(w, "trivet: this includes an index that was dropped at revision %d; --index %d is the state after that\n", r.Revision, r.DroppedAt)
+	}
 	switch {
 	case m.Revision > r.Revision && r.Reached:
 		fmt.Fprintf(w, "trivet: the cluster passed revision %d within one atomic step; this is the state before that step, revision %d\n", m.Revision, r.Revision)
@@ -209,7 +228,9 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 	if err != nil {
 		return err
 	}
-	defer os.Remove(file.Name())
+	if os.Remove(file.Name()) != nil { // now if possible, so that a crash leaves no decrypted copy
+		defer os.Remove(file.Name())
+	}
 	defer file.Close()
 	if err := write(file); err != nil {
 		return err
