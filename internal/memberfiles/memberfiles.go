@@ -16,13 +16,13 @@ var own = regexp.MustCompile(`^(LOCK|(members?\.json|token-cache\.json|new-admin
 	`|snapshots(/\d+\.tmp|/permTest|/\d+-\d+-\d+(\.tmp)?(/meta\.json|/state\.bin)?)?)$`)
 
 // Foreign returns the relative path of a file or directory under dir that a member did not create, or "" if there is
-// none. It ignores lost+found.
+// none. It ignores lost+found and .DS_Store, which operating systems create.
 func Foreign(dir string) (foreign string, err error) {
 	err = fs.WalkDir(os.DirFS(dir), ".", func(path string, e fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return nil
-		case err != nil, path == ".", own.MatchString(path):
+		case err != nil, path == ".", e.Name() == ".DS_Store", own.MatchString(path):
 			return err
 		case path == "lost+found" && e.IsDir():
 			return fs.SkipDir
