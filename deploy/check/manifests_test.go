@@ -3,11 +3,13 @@
 package check
 
 import (
+	"bytes"
 	"os"
 	"reflect"
 	"regexp"
 	"testing"
 
+	admissionv1 "k8s.io/api/admissionregistration/v1"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
@@ -21,7 +23,7 @@ import (
 // A field that the API does not know, or has elsewhere, is an error and not ignored.
 func TestManifestsAreOfTheAPI(t *testing.T) {
 	scheme := runtime.NewScheme()
-	for _, add := range []func(*runtime.Scheme) error{appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme} {
+	for _, add := range []func(*runtime.Scheme) error{admissionv1.AddToScheme, appsv1.AddToScheme, corev1.AddToScheme, networkingv1.AddToScheme, policyv1.AddToScheme} {
 		if err := add(scheme); err != nil {
 			t.Fatal(err)
 		}
@@ -34,6 +36,14 @@ func TestManifestsAreOfTheAPI(t *testing.T) {
 	var recovery corev1.Pod
 	if _, _, err := decoder.Decode(text, nil, &recovery); err != nil {
 		t.Fatal(err)
+	}
+	if text, err = os.ReadFile("../kubernetes/rollout-policy.yaml"); err != nil {
+		t.Fatal(err)
+	}
+	for document := range bytes.SplitSeq(text, []byte("\n---\n")) {
+		if _, _, err := decoder.Decode(document, nil, nil); err != nil {
+			t.Error(err)
+		}
 	}
 	for _, variant := range []string{"open", "closed"} {
 		t.Run(variant, func(t *testing.T) {

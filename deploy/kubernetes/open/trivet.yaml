@@ -69,7 +69,8 @@ spec:
   serviceName: trivet-members
   # Scale by changing this number, not with kubectl scale. Remove a member from the cluster before you lower it.
   replicas: 3
-  # After a full stop, all start together: none is ready without a majority. Updates still go one by one.
+  # After a full stop, all start together: none is ready without a majority. Updates go one by one, but need
+  # ../rollout-policy.yaml to wait for every member that is down.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app.kubernetes.io/name: trivet}

@@ -1,0 +1,40 @@
+# Pauses a rolling update while a member is down. With podManagementPolicy: Parallel, the StatefulSet controller waits only
+# for higher ordinals, and it ignores the PodDisruptionBudget: it would stop trivet-2 although trivet-0 is down.
+#
+# Both objects are cluster-scoped, and cover the StatefulSet named trivet in every namespace. They need Kubernetes 1.30.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: trivet-rollout
+spec:
+  failurePolicy: Ignore
+  paramKind: {apiVersion: apps/v1, kind: StatefulSet}
+  matchConstraints:
+    objectSelector:
+      matchLabels: {app.kubernetes.io/name: trivet}
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
+  matchConditions:
+    - name: by-the-controller
+      expression: request.userInfo.username in ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+    - name: pod-is-ready
+      expression: oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+  variables:
+    - name: position
+      expression: int(oldObject.metadata.labels['apps.kubernetes.io/pod-index']) - params.spec.?ordinals.?start.orValue(0)
+    - name: replaced # as opposed to scaled away
+      expression: >-
+        oldObject.metadata.ownerReferences.exists(o, o.uid == params.metadata.uid) &&
+        variables.position >= 0 && variables.position < params.spec.replicas
+  validations:
+    - expression: "!variables.replaced || params.status.?readyReplicas.orValue(0) >= [params.spec.replicas, params.status.replicas].max()"
+      message: the rollout is paused until all Trivet members are ready
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: trivet-rollout
+spec:
+  policyName: trivet-rollout
+  paramRef: {name: trivet, parameterNotFoundAction: Allow} # in the pod's namespace
+  validationActions: [Deny]
