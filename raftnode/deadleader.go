@@ -139,10 +139,10 @@ func (n *Node) noteTimeout() {
 	}
 }
 
-// silent reports whether nothing was heard of the leader for a heartbeat timeout,
-// and for how long something has to go unheard of yet.
-func (n *Node) silent() (bool, time.Duration) {
-	left := n.cfg.Timing.Heartbeat - time.Since(n.raft.LastContact())
+// silent reports whether nothing was heard of the leader for a heartbeat timeout, or longer
+// during an overload, and how much of that time is left.
+func (n *Node) silent(leader string) (bool, time.Duration) {
+	left := max(n.cfg.Timing.Heartbeat, n.health.Patience(leader)) - time.Since(n.raft.LastContact())
 	return left <= 0, left
 }
 
@@ -151,7 +151,7 @@ func (n *Node) silent() (bool, time.Duration) {
 func (n *Node) deadLeader() (leader string, term uint64) {
 	s := &n.silence
 	s.mu.Lock()
-	if quiet, _ := n.silent(); !quiet {
+	if quiet, _ := n.silent(s.leader); !quiet {
 		s.passed = 0 // it was heard of since, whoever's timeout had passed
 	}
 	leader, term = s.leader, s.term
@@ -274,7 +274,7 @@ func (n *Node) serveLeaderDead(ctx context.Context, from string, r *trivetpb.Lea
 		var later <-chan time.Time
 		if r.Silent && !dead {
 			var left time.Duration
-			if dead, left = n.silent(); !dead {
+			if dead, left = n.silent(r.Leader); !dead {
 				later = time.After(left)
 			}
 		}

@@ -33,22 +33,19 @@ func (n *Node) Impaired() bool { return n.impaired.Load() }
 func (n *Node) judgeHealth() {
 	// Probes have their own connections, so that they do not wait behind large forwarded writes.
 	clients, probers := peer.NewClients(n.port), map[string]context.CancelFunc{}
-	usedBefore, _ := cputime.Used()
-	for before := time.Now(); n.sampleCPU(); {
+	for usage := newCPUMeter(); n.sampleCPU(); {
 		n.keepProbers(clients, probers)
 		if took, bytes, writing := n.logs.WriteInFlight(); writing {
 			n.health.Wrote(took, bytes)
 		}
-		used, _ := cputime.Used()
 		reasons, _ := n.readinessWith(0, nil)
 		was := n.health.Verdict()
 		n.health.Tick(health.State{
 			Voters:       len(raftconf.Voters(n.configuration())),
 			Ready:        len(reasons) == 0,
 			Snapshotting: n.pressure.snapshot.Load() != nil || n.snaps.begun.Load() > n.store.Index(),
-			CPUs:         float64(used-usedBefore) / float64(time.Since(before)),
+			CPUs:         usage.lap(),
 		})
-		before, usedBefore = time.Now(), used
 
 		slow := n.health.Verdict()
 		n.impaired.Store(slow != nil || !n.health.Report().Serving)
@@ -63,7 +60,7 @@ func (n *Node) judgeHealth() {
 
 // sampleCPU measures for one tick how long goroutines wait for a CPU. It returns false if the member stops.
 func (n *Node) sampleCPU() bool {
-	interval := n.cfg.Timing.Heartbeat / cpuSamples
+	interval, usage := n.cfg.Timing.Heartbeat/cpuSamples, newCPUMeter()
 	for end := time.Now().Add(n.cfg.Timing.Heartbeat); time.Now().Before(end); {
 		due := time.Now().Add(interval)
 		select {
@@ -72,9 +69,39 @@ func (n *Node) sampleCPU() bool {
 			return false
 		}
 		runtime.Gosched() // a timer's goroutine jumps the queue in which requests wait
-		n.health.Woke(time.Since(due))
+		n.health.Woke(time.Since(due), usage.lap())
 	}
 	return true
+}
+
+type cpuMeter struct {
+	at   time.Time
+	used time.Duration
+}
+
+func newCPUMeter() cpuMeter {
+	used, _ := cputime.Used()
+	return cpuMeter{time.Now(), used}
+}
+
+// lap returns the number of CPUs that the process used since the previous lap.
+func (m *cpuMeter) lap() float64 {
+	before := *m
+	*m = newCPUMeter()
+	return float64(m.used-before.used) / float64(max(m.at.Sub(before.at), 1))
+}
+
+// standsAside reports whether this member should not campaign after raft's timeout, because it is slow or
+// because an overload explains the leader's silence.
+func (n *Node) standsAside() bool {
+	if !n.running() {
+		return false
+	}
+	n.silence.mu.Lock()
+	leader, term := n.silence.leader, n.silence.term
+	n.silence.mu.Unlock()
+	mayStillLead := leader != "" && leader != n.cfg.ID && term == n.raft.CurrentTerm() && !n.liveness.dead(leader)
+	return n.health.Verdict() != nil || mayStillLead && time.Since(n.raft.LastContact()) < n.health.Patience(leader)
 }
 
 // keepProbers starts and stops goroutines so that one probes each other voter.

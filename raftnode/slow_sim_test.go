@@ -172,3 +172,30 @@ func TestSimNoMemberIsSlowWithoutAHealthyContrast(t *testing.T) {
 		}
 	}
 }
+
+func TestSimOverloadDelaysHeartbeatsWithoutAnElection(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.writeFor(2 * time.Second)
+		leader, term := s.leader(), s.leader().Term()
+		overloadFor := func(d time.Duration) {
+			for range d / time.Second {
+				leader.health.Woke(100*time.Millisecond, 1)
+				s.writeFor(time.Second)
+			}
+		}
+		overloadFor(time.Second)
+		s.delayLinks(func(from, _ string) time.Duration {
+			if from != leader.ID() {
+				return 0
+			}
+			return 700 * time.Millisecond
+		})
+		overloadFor(10 * time.Second)
+		require.Equal(t, term, leader.leads())
+
+		s.isolate(leader.ID())
+		overloadFor(4 * time.Second)
+		require.Zero(t, leader.leads(), "patience has a limit")
+		require.NotSame(t, leader, s.leader())
+	})
+}

@@ -10677,7 +10677,9 @@ type HealthReply struct {
 	// handed_over is true if the member recently gave up leadership because it was slow.
 	HandedOver bool `protobuf:"varint,7,opt,name=handed_over,json=handedOver,proto3" json:"handed_over,omitempty"`
 	// busy is true if the member has just waited for a CPU, which explains its late responses.
-	Busy          bool `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`
+	Busy bool `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`
+	// overloaded is true if the member waits for a CPU because of its own work. Its heartbeats may be late.
+	Overloaded    bool `protobuf:"varint,9,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10764,6 +10766,13 @@ func (x *HealthReply) GetHandedOver() bool {
 func (x *HealthReply) GetBusy() bool {
 	if x != nil {
 		return x.Busy
+	}
+	return false
+}
+
+func (x *HealthReply) GetOverloaded() bool {
+	if x != nil {
+		return x.Overloaded
 	}
 	return false
 }
@@ -12096,7 +12105,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
 	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x122\n" +
 	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\"\x0f\n" +
-	"\rHealthRequest\"\x81\x02\n" +
+	"\rHealthRequest\"\xa1\x02\n" +
 	"\vHealthReply\x12+\n" +
 	"\x11occasional_micros\x18\x01 \x03(\x03R\x10occasionalMicros\x12+\n" +
 	"\x11persistent_micros\x18\x02 \x01(\x03R\x10persistentMicros\x12\x1b\n" +
@@ -12106,7 +12115,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\astalled\x18\x06 \x01(\bR\astalled\x12\x1f\n" +
 	"\vhanded_over\x18\a \x01(\bR\n" +
 	"handedOver\x12\x12\n" +
-	"\x04busy\x18\b \x01(\bR\x04busy\"*\n" +
+	"\x04busy\x18\b \x01(\bR\x04busy\x12\x1e\n" +
+	"\n" +
+	"overloaded\x18\t \x01(\bR\n" +
+	"overloaded\"*\n" +
 	"\x0eCertifyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\"J\n" +
 	"\fCertifyReply\x12 \n" +

@@ -9138,6 +9138,16 @@ func (m *HealthReply) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Overloaded {
+		i--
+		if m.Overloaded {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.Busy {
 		i--
 		if m.Busy {
@@ -13612,6 +13622,9 @@ func (m *HealthReply) SizeVT() (n int) {
 		n += 2
 	}
 	if m.Busy {
+		n += 2
+	}
+	if m.Overloaded {
 		n += 2
 	}
 	n += len(m.unknownFields)
@@ -36226,6 +36239,26 @@ func (m *HealthReply) unmarshalVT(dAtA []byte, depth int) error {
 				}
 			}
 			m.Busy = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Overloaded", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Overloaded = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -36,13 +36,6 @@ func (j *Judge) Wrote(took time.Duration, bytes int) {
 	j.diskIdleTicks = 0
 }
 
-// Woke records how long a runnable goroutine waited for a CPU.
-func (j *Judge) Woke(late time.Duration) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.cpu.observe(late)
-}
-
 // Probed records a voter's response. A nil report means that it is down, or of a release without probes.
 func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.HealthReply) {
 	j.mu.Lock()

@@ -74,9 +74,9 @@ type Judge struct {
 	// These count consecutive ticks.
 	diskIdleTicks, unreadyTicks, slowTicks int
 
-	now                                      int // in ticks, like the following
-	hold                                     int
-	heldUntil, excusedUntil, noHandoverUntil int
+	now                                                       int // in ticks, like the following
+	hold                                                      int
+	heldUntil, excusedUntil, noHandoverUntil, overloadedUntil int
 }
 
 // New returns a Judge for ticks of this length. It ignores delays below a fifth of that.
@@ -233,6 +233,7 @@ func (j *Judge) Report() *trivetpb.HealthReply {
 		Slow:             j.Verdict() != nil,
 		Stalled:          j.stalled() && j.Verdict() == nil,
 		Busy:             j.busy(),
+		Overloaded:       j.overloaded(),
 		HandedOver:       j.now < j.noHandoverUntil,
 	}
 	for cause, d := range j.occasional {

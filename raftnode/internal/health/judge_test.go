@@ -51,7 +51,7 @@ func (c cluster) run(ticks int, machines ...machine) map[int]string {
 			if i < len(machines) {
 				m = machines[i]
 			}
-			if j.Woke(m.cpuWait); m.write > 0 {
+			if j.Woke(m.cpuWait, m.cpus); m.write > 0 {
 				j.Wrote(m.write, m.writeBytes)
 			}
 			j.Tick(State{Voters: len(c), Ready: true, Snapshotting: m.snapshotting, CPUs: m.cpus})
@@ -135,4 +135,16 @@ func TestEquallyErraticDisksAreNotSlow(t *testing.T) {
 			require.Empty(t, c.run(1, machines...), "%d%% of ticks stall", stallPercent)
 		}
 	}
+}
+
+func TestPatienceCoversOnlyTheLinksOfAnOverloadedMember(t *testing.T) {
+	c := newCluster(3)
+	c.run(2, starved)
+	require.Zero(t, c[1].Patience("0"))
+	c.run(2, machine{cpuWait: 200 * ms, cpus: 0.3})
+	require.NotZero(t, c[0].Patience("1"))
+	require.NotZero(t, c[1].Patience("0"))
+	require.Zero(t, c[1].Patience("2"))
+	c.run(windowTicks + 1)
+	require.Zero(t, c[1].Patience("0"))
 }

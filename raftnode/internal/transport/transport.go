@@ -22,6 +22,7 @@ import (
 //   - Servers are addressed by ID, and the peer port resolves the address when it dials. raft also uses the ID as the
 //     address in messages and votes, so a member can restart at another address.
 //   - Heartbeats bypass raft's main goroutine only when that is safe (raftstore/stable.go).
+//   - An overload extends the leader's lease (heartbeat.go).
 //   - A message cannot commit entries beyond its last one (boundCommit).
 //   - A message that directly follows the latest snapshot is checked against it (matchSnapshot).
 //   - Entries and snapshots that this member already has are acknowledged and skipped (applied.go).
@@ -54,8 +55,11 @@ type Transport struct {
 	Throttle func(bytes int)
 	// StandsAside, if set, keeps raft from campaigning after a timeout while it returns true. Set it before raft starts.
 	StandsAside func() bool
+	// Patience, if set, returns how long a follower's silence does not count against the lease. Set it before raft starts.
+	Patience func(id string) time.Duration
 
 	appends *appendStreams
+	beats   heartbeats
 	// heardCommit is the highest commit index that a leader has sent.
 	heardCommit atomic.Uint64
 
@@ -76,6 +80,7 @@ type Transport struct {
 func New(nt *raft.NetworkTransport, port *peer.Port, timeout time.Duration, stable *raftstore.Stable, log *raftstore.Log, logger *slog.Logger) *Transport {
 	t := &Transport{
 		appends:          &appendStreams{port: port, timeout: timeout, idle: map[raft.ServerID]*appendStream{}},
+		beats:            heartbeats{latest: map[raft.ServerID]*heartbeat{}},
 		log:              log,
 		logger:           logger,
 		NetworkTransport: nt,
@@ -167,6 +172,7 @@ func (t *Transport) Close() {
 	<-t.done
 	t.NetworkTransport.Close()
 	t.NetworkTransport.CloseStreams()
+	t.beats.senders.Wait()
 }
 
 // SetState provides the functions that return raft's state, the term that it leads, and the last index passed to the
@@ -254,7 +260,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 	}
 	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
 		boundCommit(req)
-		return t.NetworkTransport.AppendEntries(id, raft.ServerAddress(id), req, resp)
+		return t.heartbeat(id, req, resp)
 	}
 	for {
 		err := t.appends.append(id, req, resp)
