@@ -102,7 +102,8 @@ var may = map[string][]string{
 	"trivet/examples/pooldemo":                 {"trivet/client"},
 	// It sees the cluster as a user's service does: the API, the client, and of
 	// the schema the Hello by which members' connections are told apart.
-	"trivet/jepsen-lite/availability": {"trivet/client", "trivet/jepsen-lite/cluster", "trivet/jepsen-lite/nemesis", "trivet/jepsen-lite/service"},
+	"trivet/jepsen-lite/cgroup":       {},
+	"trivet/jepsen-lite/availability": {"trivet/jepsen-lite/cgroup", "trivet/client", "trivet/jepsen-lite/cluster", "trivet/jepsen-lite/nemesis", "trivet/jepsen-lite/service"},
 	"trivet/jepsen-lite/service":      {"trivet/client"},
 	"trivet/jepsen-lite": {"trivet/jepsen-lite/api", "trivet/jepsen-lite/availability", "trivet/jepsen-lite/check", "trivet/jepsen-lite/cluster", "trivet/jepsen-lite/history",
 		"trivet/jepsen-lite/monitor", "trivet/jepsen-lite/nemesis", "trivet/jepsen-lite/report", "trivet/jepsen-lite/workload"},

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"trivet/jepsen-lite/cgroup"
 	"trivet/jepsen-lite/nemesis"
 	"trivet/jepsen-lite/service"
 )
@@ -97,7 +98,11 @@ func fillDisk(_ context.Context, t *trial, id string) error {
 
 func limitCPU(percent int) fault {
 	return func(_ context.Context, t *trial, id string) error {
-		lift, err := t.cluster.LimitCPU(id, percent)
+		pid, err := t.cluster.PID(id)
+		if err != nil {
+			return err
+		}
+		lift, err := cgroup.LimitCPU(pid, percent)
 		if err == nil {
 			t.atEnd(lift)
 		}

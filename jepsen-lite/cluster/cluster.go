@@ -165,6 +165,9 @@ func (c *Cluster) placeInNamespaces() (err error) {
 	return nil
 }
 
+// PID returns the process ID of a running member.
+func (c *Cluster) PID(id string) (int, error) { return c.members[id].pid() }
+
 // ShrinkDisk leaves a member this much free space, as if another program had used the rest. It needs
 // Root without Volumes.
 func (c *Cluster) ShrinkDisk(id string, freeBytes int64) { c.root.disks[id].Leave(freeBytes) }

@@ -20,6 +20,9 @@ const (
 // slowestDiskBytesPerSecond discounts large writes, which a member that is catching up makes alone.
 const slowestDiskBytesPerSecond = 20 << 20
 
+// maxMissedTicks is how many ticks a starved member makes up for. One pause must not be persistent.
+const maxMissedTicks = 2
+
 // link is what a member knows about another voter.
 type link struct {
 	report     *trivetpb.HealthReply
@@ -60,7 +63,8 @@ func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.Heal
 
 // closeTick ends the current tick of every series.
 func (j *Judge) closeTick() {
-	if wait := j.cpu.current; wait >= j.tick { // a starved member misses ticks
+	wait := j.cpu.current
+	for range min(wait/j.tick, maxMissedTicks) {
 		j.cpu.tick()
 		j.cpu.observe(wait)
 	}

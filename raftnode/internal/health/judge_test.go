@@ -80,7 +80,7 @@ func TestPausesAreNotSlowness(t *testing.T) {
 	c := newCluster(3)
 	for range 20 {
 		require.Empty(t, c.run(1, machine{cpuWait: 5 * time.Second, write: 5 * time.Second}))
-		require.Empty(t, c.run(3))
+		require.Empty(t, c.run(4))
 	}
 }
 

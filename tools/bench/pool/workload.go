@@ -59,13 +59,13 @@ func keyValue(puts float64, randomKey func() int) workload {
 	}
 }
 
-// largePuts saturates the servers long before the load generator, which small requests do not.
-func largePuts(ctx context.Context, p *pool, n int) error {
+// puts overwrites a thousand keys.
+func puts(ctx context.Context, p *pool, n int) error {
 	p.options.Connections = 256 // so that the backlog reaches the servers
 	clients, err := p.openClients(ctx, n)
 	values := make([][]byte, 1000)
 	for i := range values {
-		values[i] = load.Value(16 << 10)
+		values[i] = load.Value(256)
 	}
 	p.next = func() load.Request {
 		return load.Request{Write: true, Do: func(ctx context.Context) error {

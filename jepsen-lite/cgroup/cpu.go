@@ -1,4 +1,5 @@
-package cluster
+// Package cgroup limits the CPU of processes under test.
+package cgroup
 
 import (
 	"errors"
@@ -7,13 +8,9 @@ import (
 	"path/filepath"
 )
 
-// LimitCPU confines a running member to a percentage of one CPU, like a container's limit, until
+// LimitCPU confines a process to a percentage of one CPU, like a container's limit, until
 // lift is called. It needs root and cgroups of either version.
-func (c *Cluster) LimitCPU(id string, percent int) (lift func() error, err error) {
-	pid, err := c.members[id].pid()
-	if err != nil {
-		return nil, err
-	}
+func LimitCPU(pid, percent int) (lift func() error, err error) {
 	write := func(dir, file, text string) error { return os.WriteFile(filepath.Join(dir, file), []byte(text), 0) }
 	parent, limit := "/sys/fs/cgroup/cpu", "cpu.cfs_quota_us"
 	if _, err := os.Stat(filepath.Join(parent, limit)); err != nil {
@@ -27,7 +24,7 @@ func (c *Cluster) LimitCPU(id string, percent int) (lift func() error, err error
 		return nil, err
 	}
 	lift = func() error {
-		_ = write(parent, "cgroup.procs", fmt.Sprint(pid)) // fails if the member has exited
+		_ = write(parent, "cgroup.procs", fmt.Sprint(pid)) // fails if the process has exited
 		return os.Remove(group)
 	}
 	// The quota is in microseconds of each period, which is 100 ms by default.
