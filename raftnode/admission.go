@@ -130,8 +130,9 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	if n.refuseOtherCluster(h, r) { // this member may have bootstrapped since the port checked
 		return
 	}
+	witness := k.Witnesses(h.From, h.Incarnation, h.ConfigIndex)
 	r.Seen = n.witness.seen(h.From)
-	if err := n.checkProgress(h.From, h.Seen); err != nil {
+	if err := n.checkProgress(h.From, evidence(witness, h.Seen)); err != nil {
 		r.Refused = err.Error()
 		return
 	}
@@ -149,7 +150,7 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 		}
 	case h.Forming:
 		n.answerForming(k, h, r)
-	default:
+	case witness:
 		if err := n.checkFork(h); err != nil {
 			r.Refused = err.Error()
 			n.fail(err)
@@ -160,9 +161,18 @@ func (n peerAdmission) Admit(h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	}
 }
 
+// evidence returns what a peer has seen of this member, or nil if the peer is no witness.
+func evidence(witness bool, seen *trivetpb.Progress) *trivetpb.Progress {
+	if !witness {
+		return nil
+	}
+	return seen
+}
+
 // answered takes the answer of a member that this one called in the given round (bootstrapper.round).
 func (n *Node) answered(id string, round uint64, r *trivetpb.HelloReply) error {
-	if err := n.checkProgress(id, r.Seen); err != nil {
+	witness := n.confs.Known().Witnesses(id, r.Incarnation, r.ConfigIndex)
+	if err := n.checkProgress(id, evidence(witness, r.Seen)); err != nil {
 		return err
 	}
 	fail := n.fail

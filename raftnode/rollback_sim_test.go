@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
 )
 
 // copyDisk returns a function that stops the member and puts back the disk as it is now.
@@ -134,5 +136,27 @@ func TestSimASnapshotOfAnotherHistoryDoesNotOverwriteCommittedEntries(t *testing
 		time.Sleep(10 * time.Second) // virtual
 		require.ErrorContains(s.t, returned.Err(), "the cluster has lost acknowledged writes")
 		require.Equal(s.t, before.Entries, s.members["n1"].disk.Clone().Entries)
+	})
+}
+
+func TestSimARemovedMemberIsNoWitness(t *testing.T) {
+	runSimWith(t, 1, 1, func(c *Config) { c.onApplied = nil }, func(s *sim) {
+		s.join("n2", s.leader(), true)
+		s.converge()
+		s.crash("n1")
+		rollBack := s.copyDisk("n1")
+		s.start("n1")
+		s.converge()
+		time.Sleep(3 * saveInterval) // virtual
+		s.crash("n2")
+		rollBack()
+		s.start("n1")
+		voter := s.leader()
+		_, err := voter.changeMembers(s.t.Context(), &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_REMOVE, Id: "n2"})
+		require.NoError(s.t, err)
+		removed := s.start("n2")
+		time.Sleep(10 * time.Second) // virtual
+		require.NoError(s.t, voter.Err())
+		require.True(s.t, NeverAgain(removed.Err()), "%v", removed.Err())
 	})
 }

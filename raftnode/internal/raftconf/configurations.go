@@ -126,6 +126,12 @@ func (k Known) Lets(id, folder string, claim uint64) bool {
 	return hasFolder(k.Newest, id, folder) || hasFolder(k.Certain, id, folder) || claim > k.Index
 }
 
+// Witnesses reports whether a peer's evidence of a rollback counts. It must be in the latest
+// configuration, or know of a later one. Removing a member gives up whatever only it holds.
+func (k Known) Witnesses(id, folder string, claim uint64) bool {
+	return k.NewestIndex == 0 || hasFolder(k.Newest, id, folder) || claim > k.NewestIndex
+}
+
 // Counts reports whether responses from a data directory count for a member in the latest
 // configuration. A member outside it only receives final messages.
 func (k Known) Counts(id, folder string) bool {
