@@ -2,6 +2,7 @@ package groupcommit
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"trivet/trivetpb"
 )
@@ -25,7 +26,7 @@ import (
 //     committed, a frame in a network) is refused, once the ack is there, and
 //     before that is applied as the first or told to be a repeat.
 //   - A command gets a new stamp only if it was certainly not applied under
-//     the old one: its session had ended before it first went out.
+//     the old one: its session had ended before it first went out, or it was deferred.
 //   - What went out once and may have been applied is never reported as not
 //     applied because of what somebody outside the state machine says, or
 //     because it happens to wait in the queue again (Command.maybe).
@@ -156,7 +157,7 @@ func (q *Queue) opened(r *trivetpb.Result) {
 		// Once more, with the next dispatch.
 	default:
 		// The state has no room for another. Who waits is told so.
-		for _, s := range q.queue {
+		for _, s := range slices.Concat(q.queue, q.deferred.queue) {
 			for i := s.from; i < s.to; i++ {
 				if c := &s.p.commands[i]; c.Kind == own && c.session == nil && c.state == queued {
 					q.conclude(s.p, i, r)

@@ -3,6 +3,7 @@ package groupcommit
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -87,7 +88,7 @@ func (q *Queue) Applied(l *raft.Log, results []*trivetpb.Result) (markerOf uint6
 				if q.expired(&s.p.commands[c], results[i]) {
 					back.segments = append(back.segments, segment{s.p, c, c + 1})
 				} else {
-					q.conclude(s.p, c, results[i])
+					q.settle(s.p, c, results[i])
 				}
 				i++
 			}
@@ -119,6 +120,7 @@ func (q *Queue) Skipped(index uint64) {
 // remove takes a batch out of those under way.
 func (q *Queue) remove(g *Batch) {
 	delete(q.entries, g.seq)
+	q.deferred.ended(g)
 	q.tellEmptied()
 	if g.tick != nil {
 		close(g.tick)
@@ -290,6 +292,7 @@ func (q *Queue) Forwarded(g *Batch, results []*trivetpb.Result, refused *trivetp
 	if g.epoch == q.epoch {
 		q.forwards--
 	}
+	q.deferred.ended(g)
 	back := &Batch{}
 	i := 0
 	for _, s := range g.segments {
@@ -311,7 +314,7 @@ func (q *Queue) Forwarded(g *Batch, results []*trivetpb.Result, refused *trivetp
 			if r == nil {
 				back.segments = append(back.segments, segment{s.p, c, c + 1})
 			} else {
-				q.conclude(s.p, c, r)
+				q.settle(s.p, c, r)
 			}
 			i++
 		}
@@ -355,14 +358,14 @@ func (q *Queue) Abandon(why *trivetpb.Problem) {
 	q.copying.Lock()
 	defer q.copying.Unlock()
 	q.closed, q.ended, q.lead = why, true, nil
-	for _, s := range q.queue {
+	for _, s := range slices.Concat(q.queue, q.deferred.queue) {
 		for c := s.from; c < s.to; c++ {
 			if s.p.commands[c].state == queued {
 				q.conclude(s.p, c, &trivetpb.Result{Problem: why})
 			}
 		}
 	}
-	q.queue = nil
+	q.queue, q.deferred = nil, deferredQueue{}
 	for _, g := range q.entries {
 		q.lose(g, "the member stopped while the write was in flight")
 	}

@@ -66,9 +66,10 @@ type Queue struct {
 	// entry, only StepDown and Abandon can touch its commands, so they wait for this. It is taken after mu.
 	copying sync.Mutex
 
-	mu    sync.Mutex
-	queue []segment
-	bytes fair.Ledger // of queued and in-flight commands, by Proposal.name
+	mu       sync.Mutex
+	queue    []segment
+	deferred deferredQueue
+	bytes    fair.Ledger // of queued and in-flight commands, by Proposal.name
 	// pending is how many commands that is.
 	pending int64
 	stale   int // segments in the queue whose proposal was given up
@@ -231,7 +232,7 @@ func (q *Queue) dispatchAll() time.Duration {
 			// leader of before.
 			q.forwardTo(leader)
 		}
-		if len(q.queue) == 0 {
+		if !q.hasNext() {
 			q.mu.Unlock()
 			return 0
 		}
@@ -303,16 +304,16 @@ func (q *Queue) forwardTo(leader string) {
 	q.epoch++
 }
 
-// take removes a batch from the front of the queue; nil if everything that
+// takeFrom removes at most limit commands from the front of a queue; nil if everything that
 // it found had been given up (more: look again), or has to wait for a session.
 // To be forwarded, it takes nothing that another member forwarded: that came
 // while this node was about to lead.
-func (q *Queue) take(forward bool) (g *Batch, more bool) {
+func (q *Queue) takeFrom(queue *[]segment, limit int, forward bool) (g *Batch, more bool) {
 	g = &Batch{}
 	emptied := 0
 	stop := false // the rest stays in the queue
-	for !stop && emptied < len(q.queue) {
-		s := &q.queue[emptied]
+	for !stop && emptied < len(*queue) {
+		s := &(*queue)[emptied]
 		from := s.from
 		if forward && s.p.hop {
 			for ; s.from < s.to; s.from++ {
@@ -326,7 +327,7 @@ func (q *Queue) take(forward bool) (g *Batch, more bool) {
 		for s.from < s.to && s.p.commands[s.from].state == queued {
 			c := &s.p.commands[s.from]
 			n := len(c.Data) + maxStampBytes
-			if g.count == maxBatchCommands || (g.count > 0 && g.bytes+n > maxBatchBytes) {
+			if g.count == limit || (g.count > 0 && g.bytes+n > maxBatchBytes) {
 				stop = true
 				break
 			}
@@ -349,8 +350,8 @@ func (q *Queue) take(forward bool) (g *Batch, more bool) {
 			emptied++
 		}
 	}
-	clear(q.queue[:emptied])
-	q.queue = q.queue[emptied:]
+	clear((*queue)[:emptied])
+	*queue = (*queue)[emptied:]
 	if len(q.queue) == 0 {
 		q.queue, q.stale = nil, 0
 	}
