@@ -59,13 +59,14 @@ type applier struct {
 	// indexChanges are the current command's; changedQueues names the queues that the entry changed.
 	indexChanges  []indexChange
 	changedQueues []string
+	// erased has the deleted keys that are still in the indexes.
+	erased []*keyindex.Chain
 	// expiring: keys that are deleted now are marked as expired. expires: the entry has an Expire
 	// command.
 	expiring, expires bool
-	// budget is the current command's. walked is how many keys earlier commands of the entry have
-	// looked at.
-	budget *budget
-	walked uint64
+	// budget is the current command's. walked and work are those of the entry's earlier commands.
+	budget       *budget
+	walked, work uint64
 	// ranged is how many keys the command's delete ranges have found.
 	ranged uint64
 
@@ -104,6 +105,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	}
 	a.begin()
 	if problem = a.try(c, result); problem == nil && (c.GetOp() != nil || a.settings.Level < LevelPools) {
+		a.unindexErased()
 		// Other commands that change keys have checked the room before, and cannot be undone.
 		problem = cmp.Or(a.violatesIndex(), a.overQuota(c.GetOp()), a.overLeases())
 	}
@@ -126,7 +128,8 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 func (a *applier) begin() {
 	a.mark, a.before, a.ranged = a.history.changes.n, a.totals, 0
 	a.walked += a.budget.walked
-	*a.budget = newBudget(a.settings.Level, a.walked)
+	a.work += a.budget.done()
+	*a.budget = newBudget(a.settings.Level, a.walked, a.work)
 	a.nextIDBefore = a.nextID
 	a.granted, a.indexChanges, a.enqueued = a.granted[:0], a.indexChanges[:0], 0
 }
@@ -140,6 +143,7 @@ func (a *applier) fail(result *trivetpb.Result, problem *trivetpb.Problem) {
 // commitChanges makes the changes since mark a revision, if there are any.
 func (a *applier) commitChanges() {
 	if a.history.changes.n > a.mark {
+		a.unindexErased()
 		a.commit(a.mark)
 		a.mark = a.history.changes.n
 	}

@@ -3,6 +3,7 @@ package store
 import (
 	"io"
 
+	"trivet/internal/sizing"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -13,8 +14,8 @@ import (
 type backupBounds struct {
 	// strict limits the retained history too, to mostChanges.
 	strict bool
-	// quota limits the live keys, as Stats.Bytes counts them. memory does too, and is what the
-	// process may use. 0 is for no limit.
+	// quota limits the live keys, as Stats.Bytes counts them. memory limits the leases, which even
+	// verification keeps. 0 is for no limit.
 	quota, memory uint64
 }
 
@@ -26,23 +27,12 @@ const mostChanges = MaxHistoryBytes / ItemOverheadBytes
 // jump, reaches it in the year 2112.
 const MaxBackupRevision = 1 << 52
 
-// check returns an error if the keys so far have more than the allowed bytes.
-func (b *backupBounds) check(bytes uint64) error {
-	switch {
-	case b.quota != 0 && bytes > b.quota:
-		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds more than the store's quota, %d bytes: raise the quota on all nodes, or restore another file", b.quota)
-	case b.memory != 0 && bytes > b.memory:
-		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds more than the %d bytes of memory that this node may use", b.memory)
-	}
-	return nil
-}
-
 // CheckBackup verifies a snapshot and checks that a RestoreCommit would accept it, without building
 // its state. memory is the process's memory limit, or 0 if unknown.
 //
-// It returns the errors of VerifySnapshot or a *trivetpb.Problem: QUOTA_EXCEEDED at the first key
-// beyond the quota or memory, or BAD_REQUEST if the cluster has not reached the file's level, which
-// is temporary in a new cluster.
+// It returns the errors of VerifySnapshot or a *trivetpb.Problem: QUOTA_EXCEEDED if the keys exceed
+// the memory or, below LevelRestore, the quota; BAD_REQUEST if the cluster has not reached the file's
+// level, which is temporary in a new cluster.
 func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	in, err := openSnapshot(r, Level)
 	if err != nil {
@@ -51,16 +41,21 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	s.mu.RLock()
 	settings := s.state.settings
 	s.mu.RUnlock()
-	in.bounds = backupBounds{strict: true, quota: settings.Quota(), memory: memory}
+	in.bounds = backupBounds{strict: true, quota: settings.restoreQuota(), memory: memory}
 	info, err := in.verify()
 	if err == nil && info.Header.Settings.Level > settings.Level {
-		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is of level %d, and the cluster has level %d until all members are of a version that knows a later one", info.Header.Settings.Level, settings.Level)
+		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is of level %d, and the cluster has level %d until all members are upgraded and, if the level is held, trivet cluster finalize is run", info.Header.Settings.Level, settings.Level)
+	}
+	if err == nil && memory != 0 && in.backup > memory {
+		needed, _ := sizing.RestoreNeeds(info.FileBytes, info.Bytes)
+		return nil, problemf(trivetpb.Code_QUOTA_EXCEEDED, beyondMemory+"; the restore needs %d MiB", memory, needed>>20+1)
 	}
 	return info, err
 }
 
 // readBackup reads a snapshot as a backup of keys: the newest version of each, and leases and
-// idempotency keys with their full time from the clock on. Everything else is checked and left out.
+// idempotency keys with their full time from the clock on. From LevelRestore, delays and key TTLs,
+// which nobody is expected to renew, keep their remaining time. Everything else is checked and left out.
 // It refuses a file whose level is higher than the state's, in the same words as a version that
 // knows no higher level, so that all members do the same.
 //
@@ -129,8 +124,11 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	st.clockMS = clockMS
 	in.rest.leases.m.Scan(func(id uint64, l lease) bool {
 		if !l.holds() {
-			keys := l.run.keys
-			l.deadlineMS = after(clockMS, l.ttlMS)
+			keys, leftMS := l.run.keys, l.ttlMS
+			if l.own && level >= LevelRestore {
+				leftMS = min(leftMS, l.deadlineMS-min(l.deadlineMS, in.header.ClockMs))
+			}
+			l.deadlineMS = after(clockMS, leftMS)
 			st.addLease(id, l)
 			added, _ := st.leases.get(id)
 			added.run.keys = keys
@@ -154,5 +152,13 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 // checkBounds checks what was read so far. Until the end of the file, the usage of in.rest is that of
 // its TTLs.
 func (in *snapshotReader) checkBounds() error {
-	return in.bounds.check(in.backup + in.rest.totals.usage(MaxLeases))
+	switch b, ttls := &in.bounds, in.rest.totals.usage(MaxLeases); {
+	case b.quota != 0 && in.backup+ttls > b.quota:
+		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds more than the store's quota, %d bytes: raise the quota on all nodes, or restore another file", b.quota)
+	case b.memory != 0 && ttls > b.memory:
+		return problemf(trivetpb.Code_QUOTA_EXCEEDED, beyondMemory, b.memory)
+	}
+	return nil
 }
+
+const beyondMemory = "the file holds more than the %d bytes of memory that this member may use"

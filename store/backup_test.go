@@ -181,3 +181,50 @@ func TestABackupAtTheEndOfAllRevisions(t *testing.T) {
 	_, err := New().CheckBackup(bytes.NewReader(fileAt(MaxBackupRevision, MaxBackupRevision)), 0)
 	require.NoError(t, err)
 }
+
+func restoreFile(t *testing.T, s *Store, clockMS uint64, file []byte) {
+	t.Helper()
+	_, err := s.CheckBackup(bytes.NewReader(file), 0)
+	require.NoError(t, err)
+	fine(t, s, clockMS, chunksOf(5, file)...)
+	require.EqualValues(t, len(file), s.UploadBytes())
+	fine(t, s, clockMS, restoreCommit(5, uint64(len(file))))
+}
+
+func TestAStoreRestoredOverItsQuotaServesReadsAndDeletes(t *testing.T) {
+	from, s := storeAt(t, LevelData), New()
+	do(t, from, putOp("a", documentOf(2000)), putOp("b", documentOf(2000)))
+	apply(t, s, quotaEntry(LevelRestore, 1000))
+	restoreFile(t, s, 1, snapshotOf(t, from).Bytes())
+	require.Equal(t, contents(view(t, from, 0)), contents(view(t, s, 0)))
+	refused(t, s, 1, trivetpb.Code_QUOTA_EXCEEDED, opCommand(putOp("c", "")))
+	fine(t, s, 1, opCommand(deleteOp("a")), opCommand(deleteOp("b")), opCommand(putOp("c", "")))
+}
+
+func TestAnUploadMayExceedFourGiB(t *testing.T) {
+	s := storeAt(t, LevelRestore)
+	s.state.upload = &upload{id: 1, size: MaxUploadBytes, deadlineMS: never}
+	require.Nil(t, apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{restoreChunk(1, MaxUploadBytes, []byte("x"))}})[0].Problem)
+}
+
+func TestDelaysAndKeyTTLsKeepTheirRemainingTime(t *testing.T) {
+	const ttl, saved = 60_000, 50_000
+	from, token, overdue := storeAt(t, LevelData), putOp("token", ""), putOp("overdue", "")
+	token.GetPut().TtlMs, overdue.GetPut().TtlMs = ttl, 1000
+	grant := &trivetpb.Command{Command: &trivetpb.Command_LeaseGrant{LeaseGrant: &trivetpb.LeaseGrant{TtlMs: ttl}}}
+	fine(t, from, 1000, opCommand(token), opCommand(overdue), opCommand(enqueueOp("q", "", ttl)), grant)
+	fine(t, from, 1000+saved, opCommand(putOp("k", "")))
+	for _, restoredAt := range []uint64{10, 1 << 30} {
+		for level, left := range map[uint64]uint64{LevelRestore - 1: ttl, LevelRestore: ttl - saved} {
+			s := storeAt(t, level)
+			restoreFile(t, s, restoredAt, snapshotOf(t, from).Bytes())
+			leasesAfter := func(ms uint64) uint64 {
+				fine(t, s, restoredAt+ms, &trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: &trivetpb.Expire{}}})
+				return s.Stats().Leases
+			}
+			require.EqualValues(t, 3, leasesAfter(left-1))
+			require.Equal(t, bit(left < ttl), leasesAfter(left), "a granted lease restarts, so that its holder can reconnect")
+			require.Len(t, receiveJobs(t, s, 1, 0).Jobs, 1)
+		}
+	}
+}

@@ -12,7 +12,7 @@ const MaxWalkedKeys = 1_000_000
 
 // All commands of an entry together delay everything else too. Once they have looked at entryWalk
 // keys, each further command may look at only leastWalk. One that needs more fails and is told to
-// try again: it will then be in another entry. This is part of the state machine as well.
+// try again: it will then be in another entry. This is part of the state machine below levelWork.
 const (
 	entryWalk = 2 * MaxWalkedKeys
 	leastWalk = 4096
@@ -27,13 +27,19 @@ type budget struct {
 	walked, most uint64
 	// stale is how many chains were passed that are not charged: see charge.
 	stale uint64
+	// work includes walked. If light is set, the command is deferred beyond lightWork.
+	work            uint64
+	light, deferred bool
 }
 
-// newBudget returns the budget of a command. walked is how many keys earlier commands of its entry
-// have looked at.
-func newBudget(level, walked uint64) budget {
-	if level < levelBounded {
+// newBudget returns the budget of a command. walked and work are those of the earlier commands of its
+// entry.
+func newBudget(level, walked, work uint64) budget {
+	switch {
+	case level < levelBounded:
 		return budget{}
+	case level >= levelWork:
+		return budget{most: MaxWalkedKeys, light: work >= entryWork}
 	}
 	return budget{most: min(MaxWalkedKeys, max(entryWalk-min(walked, entryWalk), leastWalk))}
 }
@@ -41,7 +47,7 @@ func newBudget(level, walked uint64) budget {
 // newBudget returns the budget of one read of the View (Do). A read delays nobody, so it may always
 // look at everything once, and beyond that at as much as a command.
 func (v *View) newBudget() budget {
-	b := newBudget(v.stats.Settings.Level, 0)
+	b := newBudget(v.stats.Settings.Level, 0, 0)
 	if b.most > 0 {
 		b.most += uint64(v.tree.Len() + v.newer.n)
 	}
@@ -55,13 +61,18 @@ func (b *budget) walk(keys uint64) bool {
 		return true
 	}
 	b.walked += keys
-	return b.most == 0 || b.walked <= b.most
+	b.work += keys
+	b.deferred = b.light && b.work > lightWork
+	return !b.deferred && (b.most == 0 || b.walked <= b.most)
 }
 
 // walkedTooFar returns the problem if too many keys were looked at.
 func (b *budget) walkedTooFar() *trivetpb.Problem {
 	if b.walk(0) {
 		return nil
+	}
+	if b.deferred {
+		return trivetpb.NewDeferral()
 	}
 	if b.most < MaxWalkedKeys {
 		return problemf(trivetpb.Code_OVERLOADED, "other requests are reading large ranges or documents: retry")

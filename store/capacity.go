@@ -13,7 +13,7 @@ const LevelCapacity = 7
 type Capacity struct {
 	// QuotaBytes lowers Settings.QuotaBytes, and HistoryBytes lowers MaxHistoryBytes.
 	QuotaBytes, HistoryBytes uint64
-	// MemoryBytes and DiskBytes are the smallest memory limit and disk size among the voters.
+	// MemoryBytes and DiskBytes are the smallest memory limit and disk size in the quorum of the largest voters.
 	MemoryBytes, DiskBytes uint64
 	// Automatic is set if the quota follows MemoryBytes and DiskBytes. The limits of the state
 	// outside the quota, such as leases and idempotency keys, then follow MemoryBytes too.
@@ -65,7 +65,7 @@ func (s Settings) quotaCause() string {
 	return ", limited by " + s.Capacity.LimitedBy + ": delete keys, or provide more"
 }
 
-// scaled returns a table's limit for the smallest voter.
+// scaled returns a table's limit for the voters' memory.
 func (st *state) scaled(full uint64) uint64 {
 	if c := &st.settings.Capacity; c.Automatic {
 		return sizing.Scale(full, c.MemoryBytes)

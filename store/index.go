@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
@@ -189,27 +190,54 @@ type indexChange struct {
 	old, new string
 }
 
-// reindex updates the indexes after v, which may be a tombstone, became the key's newest version.
+// reindex updates the indexes after the live version v became the key's newest.
 func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
 	parsed, valid := false, false
 	for _, x := range a.indexes {
 		if !x.covers(c.Key()) {
 			continue
 		}
-		values := absent
-		if v.Live() {
-			if !parsed {
-				if old := v.Prev(); old.Live() && string(old.Bytes()) == string(v.Bytes()) {
-					return
-				}
-				parsed, valid = true, a.document.Parse(v.Bytes())
+		if !parsed {
+			if old := v.Prev(); old.Live() && string(old.Bytes()) == string(v.Bytes()) {
+				return
 			}
-			values = x.valuesOf(&a.document, valid)
+			parsed, valid = true, a.document.Parse(v.Bytes())
+			a.budget.charge(documentWork(v.ValueLen(), 1, 0))
 		}
-		if old := a.setEntry(x, c, values); old != values {
-			a.indexChanges = append(a.indexChanges, indexChange{x, c, old, values})
+		a.budget.charge(documentWork(v.ValueLen(), 0, len(x.fields)))
+		a.changeEntry(x, c, x.valuesOf(&a.document, valid))
+	}
+}
+
+func (a *applier) changeEntry(x *index, c *keyindex.Chain, values string) {
+	if old := a.setEntry(x, c, values); old != values {
+		a.budget.charge(indexWork)
+		a.indexChanges = append(a.indexChanges, indexChange{x, c, old, values})
+	}
+}
+
+// unindexErased removes the entries of the keys that the command has deleted. It runs after the last
+// operation, so that a transaction that fails earlier pays nothing, and in the order of each index,
+// which avoids most cache misses.
+func (a *applier) unindexErased() {
+	if len(a.erased) == 0 {
+		return
+	}
+	var entries []indexEntry
+	for _, x := range a.indexes {
+		entries = entries[:0]
+		for _, c := range a.erased {
+			if x.covers(c.Key()) && !c.Newest().Live() {
+				entries = append(entries, indexEntry{x.values[c], c})
+			}
+		}
+		slices.SortFunc(entries, compareEntries)
+		a.indexChanges = slices.Grow(a.indexChanges, len(entries))
+		for _, e := range entries {
+			a.changeEntry(x, e.chain, absent)
 		}
 	}
+	a.erased = a.erased[:0]
 }
 
 func (a *applier) undoIndexChanges() {
@@ -217,7 +245,7 @@ func (a *applier) undoIndexChanges() {
 		change := a.indexChanges[i]
 		a.setEntry(change.index, change.chain, change.old)
 	}
-	a.indexChanges = a.indexChanges[:0]
+	a.indexChanges, a.erased = a.indexChanges[:0], a.erased[:0]
 }
 
 // violation returns the reason why the index rejects values that it already holds, or OK.

@@ -79,6 +79,7 @@ func (a *applier) buildStep(x *index) {
 			return false
 		}
 		keys++
+		a.budget.charge(indexWork + documentWork(v.ValueLen(), 1, len(x.fields)))
 		values := x.valuesOf(&a.document, a.document.Parse(v.Bytes()))
 		before := a.usage(a.totals)
 		a.setEntry(x, c, values)

@@ -84,6 +84,9 @@ func (a *applier) leaseRevoke(c *trivetpb.LeaseRevoke, result *trivetpb.Result) 
 	if p != nil {
 		return p
 	}
+	if p := a.budget.afford(uint64(l.run.keys.Len()) * deleteWork); p != nil {
+		return p
+	}
 	answerLease(result, c.Lease, l.ttlMS, a.endLease(c.Lease, l))
 	return nil
 }

@@ -45,7 +45,8 @@ import (
 //	   quota instead of MaxLeases (quota.go); undrain and holds (poolholds.go); limits that follow
 //	   the voters (capacity.go); resources shared among token names (shares.go); tokens bound to
 //	   certificates; the deletes of the compact revision
-//	8  not released yet
+//	8  expensive commands are deferred (work.go); restores ignore the quota and keep remaining
+//	   times (backup.go); jobs are charged for their retries (quota.go)
 
 // Level is the highest feature level that this version supports.
 const Level = 8
@@ -72,6 +73,10 @@ const LevelLineage = 7
 
 // LevelData is the first level that supports bounded counters, patches, queues and indexes.
 const LevelData = 7
+
+// LevelRestore is the first level at which a restore ignores the quota and MaxUploadBytes, and keeps
+// the remaining time of delays and key TTLs.
+const LevelRestore = 8
 
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a
 // version can read if it knows no higher level.

@@ -61,6 +61,7 @@ type modelBackup struct {
 	state    map[string]Item
 	revision uint64
 	rest     *modelRest
+	clock    uint64
 }
 
 func newModelRest() *modelRest {
@@ -461,7 +462,7 @@ func (m *model) nextDeadline() uint64 {
 }
 
 func (m *model) backup() *modelBackup {
-	return &modelBackup{maps.Clone(m.present()), m.revision, m.rest.clone()}
+	return &modelBackup{maps.Clone(m.present()), m.revision, m.rest.clone(), m.clock}
 }
 
 func (m *model) restoreCommit(c *trivetpb.RestoreCommit) *trivetpb.Result {
@@ -485,11 +486,14 @@ func (m *model) restoreCommit(c *trivetpb.RestoreCommit) *trivetpb.Result {
 			continue
 		}
 		rest.leases[id] = &modelLease{ttl: l.ttl, deadline: m.clock + l.ttl, own: l.own}
+		if l.own && m.settings.Level >= 8 {
+			rest.leases[id].deadline = m.clock + max(l.deadline, b.clock) - b.clock
+		}
 	}
 	for key, k := range b.rest.keys {
 		rest.keys[key] = &modelKey{k.fingerprint, m.clock + 600_000, k.result}
 	}
-	if q := m.settings.QuotaBytes; q > 0 && bytesOf(state) > q {
+	if q := m.settings.QuotaBytes; q > 0 && bytesOf(state) > q && m.settings.Level < 8 {
 		return fail(trivetpb.Code_QUOTA_EXCEEDED)
 	}
 	m.rest = rest

@@ -68,6 +68,7 @@ func (a *applier) patch(op *trivetpb.PatchOp, result *trivetpb.Result) *trivetpb
 
 // parse parses a document at the expense of the command's budget.
 func (a *applier) parse(d *jsondoc.Document, text []byte) *trivetpb.Problem {
+	a.budget.charge(documentWork(len(text), 1, 0))
 	if !a.budget.walk(uint64(len(text)) / parsedAsKey) {
 		return a.budget.walkedTooFar()
 	}
@@ -81,6 +82,7 @@ const validDocument = "valid JSON (UTF-8, no duplicate names, at most 32 levels 
 
 func (a *applier) increment(value []byte, add []*trivetpb.Increment) (_ []byte, sums []int64, _ *trivetpb.Problem) {
 	d := &a.document
+	a.budget.charge(documentWork(len(value), 0, 2*len(add)))
 	if p := a.parse(d, value); p != nil {
 		return nil, nil, p
 	}
@@ -170,7 +172,11 @@ func checkFieldCompare(c *trivetpb.Compare) *trivetpb.Problem {
 // type and an invalid document satisfy only NOT_EQUAL.
 func (r *reading) compareField(c *trivetpb.Compare) bool {
 	var found, operand []byte
-	if v := r.get(keyString(c.Key)); v != nil && r.budget.walk(uint64(v.ValueLen())/parsedAsKey) {
+	v := r.get(keyString(c.Key))
+	if v != nil {
+		r.budget.charge(documentWork(v.ValueLen(), 1, 1))
+	}
+	if v != nil && r.budget.walk(uint64(v.ValueLen())/parsedAsKey) {
 		var d jsondoc.Document
 		field, _ := jsondoc.ParsePointer(c.Field)
 		found, operand = scalar(&d, v.Bytes(), field), scalar(&d, c.Value, nil)

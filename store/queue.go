@@ -91,6 +91,7 @@ func (st *state) trackJobKey(key string, change int) string {
 	if !ok {
 		return ""
 	}
+	st.totals.retries.count(j, part, change)
 	q, ok := st.queues.Get(j.queue)
 	if !ok {
 		q = new(queue)

@@ -131,3 +131,26 @@ func TestAJobWakesOneWaiter(t *testing.T) {
 		require.Empty(t, s.jobWaiters.lines)
 	})
 }
+
+func TestRetriesDoNotIncreaseTheUsage(t *testing.T) {
+	for _, otherTTLs := range []int{0, MaxLeases} {
+		s := storeAt(t, levelRetryReserve)
+		s.state.totals.ttls = otherTTLs
+		do(t, s, enqueueOp("q", "1", 0), enqueueOp("q", "2", 0), enqueueOp("q", "3", 5000))
+		enqueued := s.Stats().Bytes
+		if otherTTLs == 0 {
+			info, err := VerifySnapshot(snapshotOf(t, s))
+			require.NoError(t, err)
+			require.Equal(t, []uint64{enqueued, enqueued}, []uint64{info.Bytes, restored(t, s).Stats().Bytes})
+		}
+		for _, j := range do(t, s, receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), Limit: 2})).GetReceive().Jobs {
+			nack := jobOp(trivetpb.JobOp_NACK, "q", string(j.Id), string(j.Receipt))
+			nack.GetJob().DelayMs = 5000
+			do(t, s, nack)
+		}
+		require.Equal(t, enqueued+uint64(2*(len("delayed")-len("jobs"))), s.Stats().Bytes)
+		setQuota(t, s, 1)
+		do(t, s, deleteRangeOp("queues/q/delayed/", "queues/q/delayed0"), deleteRangeOp("", ""))
+		require.Zero(t, s.Stats().Bytes)
+	}
+}

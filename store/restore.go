@@ -62,11 +62,13 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 	if err := in.readAll(func(*keyindex.Chain, *keyindex.Version) {}); err != nil {
 		return nil, in.explain(err)
 	}
+	all := in.rest.totals
+	all.bytes, all.retries = in.totals.bytes, in.totals.retries
 	return &SnapshotInfo{
 		Header:    in.header,
 		Format:    in.format,
 		Keys:      in.totals.keys,
-		Bytes:     in.totals.bytes + in.rest.usage(in.rest.totals), // the latter has no keys
+		Bytes:     in.rest.usage(all),
 		Versions:  in.versions,
 		Leases:    uint64(in.rest.leases.len()),
 		Answers:   in.rest.answerCount,

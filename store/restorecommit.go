@@ -40,8 +40,8 @@ func (st *state) prepare(entry *trivetpb.Entry) *prepared {
 }
 
 func (u *upload) prepare(clockMS uint64, s Settings) *prepared {
-	st, err := readBackup(u.file(), clockMS, s.Level, s.Quota())
-	return &prepared{of: u, level: s.Level, quota: s.Quota(), size: u.size, state: st, err: err}
+	st, err := readBackup(u.file(), clockMS, s.Level, s.restoreQuota())
+	return &prepared{of: u, level: s.Level, quota: s.restoreQuota(), size: u.size, state: st, err: err}
 }
 
 // restoreCommit replaces the state by the staged one, or leaves it as it is. In both cases nothing
@@ -50,7 +50,7 @@ func (u *upload) prepare(clockMS uint64, s Settings) *prepared {
 // For clients it is one large write, not a step into the past. The new revision is greater than any
 // in either state, and nothing before it is retained, so watchers and readers of an old revision
 // are told that it is compacted. Items are unchanged, including their revisions. Leases and
-// idempotency keys start their time again. Sessions and locks end, and with the locks their leases
+// idempotency keys continue as readBackup describes. Sessions and locks end, and with the locks their leases
 // and the keys attached to those, because their holders belong to the old state. The next lock
 // token is greater than all that were given out in either state, so that tokens always increase,
 // whatever the file says. API tokens stay as they are: who may do what is not for an old file to say.
@@ -64,7 +64,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	if u.size != c.Size {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%d bytes of the file are staged, and it has %d", u.size, c.Size)
 	}
-	if ready == nil || ready.of != u || ready.size != u.size || ready.level != a.settings.Level || ready.quota != a.settings.Quota() {
+	if ready == nil || ready.of != u || ready.size != u.size || ready.level != a.settings.Level || ready.quota != a.settings.restoreQuota() {
 		ready = u.prepare(a.clockMS, a.settings)
 	}
 	var refused *trivetpb.Problem
@@ -80,12 +80,10 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 		return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: %v", ready.err)
 	}
 	st := ready.state
-	if quota := a.settings.Quota(); quota != 0 && a.usage(st.totals) > quota {
+	if quota := a.settings.restoreQuota(); quota != 0 && a.usage(st.totals) > quota {
 		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds %d bytes, and the store's quota is %d", a.usage(st.totals), quota)
 	}
-	// This cluster knows every number issued since the file was written only if it wrote the file
-	// itself and has not been rolled back.
-	ownPast := st.seed == a.seed && st.lineage.Cluster == a.lineage.Cluster && st.revision <= a.revision && st.nextToken <= a.nextToken
+	ownPast := a.hasPast(st.seed, st.lineage.Cluster, st.revision, st.nextToken)
 	var target uint64
 	lineage := a.lineage
 	if !ownPast && c.UnixMicros != 0 {
@@ -105,6 +103,28 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 	st.keepAPITokens(a.state)
 	a.replace(st)
 	return nil
+}
+
+// hasPast reports whether this cluster knows every number issued since a file was written: it wrote
+// the file itself, and has not been rolled back.
+func (st *state) hasPast(seed uint64, cluster string, revision, nextToken uint64) bool {
+	return seed == st.seed && cluster == st.lineage.Cluster && revision <= st.revision && nextToken <= st.nextToken
+}
+
+// IsOwnPast reports whether a snapshot is an earlier state of this store, so that restoring it needs
+// no revision jump.
+func (s *Store) IsOwnPast(h *trivetpb.SnapshotHeader) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.state.hasPast(h.Seed, h.Cluster, h.Revision, h.NextToken)
+}
+
+// restoreQuota returns the quota that limits a restore; 0 for none.
+func (s Settings) restoreQuota() uint64 {
+	if s.Level >= LevelRestore {
+		return 0
+	}
+	return s.Quota()
 }
 
 // replace replaces the state in the middle of an entry. The changes of the entry's earlier commands

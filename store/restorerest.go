@@ -349,7 +349,7 @@ func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
 	switch {
 	case m == nil || validate.HasUnknown(m):
 		return "an upload has a field that is not known"
-	case checkChunk(&trivetpb.RestoreChunk{Data: m.Data}) != nil || u.size+uint64(len(m.Data)) > MaxUploadBytes:
+	case checkChunk(&trivetpb.RestoreChunk{Data: m.Data}) != nil || !in.rest.mayStage(u.size+uint64(len(m.Data))):
 		return "the size of an upload's chunk"
 	case m.Upload != u.id || m.DeadlineMs != u.deadlineMS || m.Offset != u.size:
 		return "an upload's chunk is not that after the one before"

@@ -13,8 +13,7 @@ import (
 const (
 	// MaxChunkBytes is the maximum size of a RestoreChunk. Empty chunks are rejected.
 	MaxChunkBytes = 4 << 20
-	// MaxUploadBytes is the largest file that can be restored through the log. Until then it is in
-	// the memory of every member, and in their snapshots.
+	// MaxUploadBytes is the largest file that can be restored below LevelRestore.
 	MaxUploadBytes = 4 << 30
 	// UploadMS is how long a staged upload is kept after its last chunk.
 	UploadMS = 60 * 1000
@@ -102,7 +101,7 @@ func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "there is no upload %d, or it was given up", c.Upload)
 	case c.Offset != u.size:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the chunk is for offset %d, and %d bytes are staged", c.Offset, u.size)
-	case uint64(len(c.Data)) > MaxUploadBytes-u.size:
+	case !a.mayStage(u.size + uint64(len(c.Data))):
 		p := problemf(trivetpb.Code_TOO_LARGE, "the file has more than %d bytes", uint64(MaxUploadBytes))
 		p.Limit = MaxUploadBytes
 		return p
@@ -110,6 +109,22 @@ func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 	u.add(c.Data)
 	u.deadlineMS = after(a.clockMS, UploadMS)
 	return nil
+}
+
+// mayStage reports whether an upload may have this size. From LevelRestore, its proposer checks that
+// it fits in the members' memory.
+func (st *state) mayStage(bytes uint64) bool {
+	return bytes <= MaxUploadBytes || st.settings.Level >= LevelRestore
+}
+
+// UploadBytes returns how much of a snapshot file is staged for a restore.
+func (s *Store) UploadBytes() uint64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if u := s.state.upload; u != nil {
+		return u.size
+	}
+	return 0
 }
 
 // restoreAbort drops an upload. If there is none, it was already dropped.

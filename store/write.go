@@ -72,7 +72,9 @@ func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
 	a.totals.sum -= hashOf(c.Key(), old)
 	a.history.changes.push(c, v)
 	a.addTombstone(c)
-	a.reindex(c, v)
+	if len(a.indexes) > 0 {
+		a.erased = append(a.erased, c)
+	}
 	a.jobKeyChanged(c, -1)
 }
 

@@ -1,0 +1,67 @@
+package store
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+func storeAt(t testing.TB, level uint64) *Store {
+	s := New()
+	apply(t, s, levelEntry(level))
+	return s
+}
+
+func documentOf(bytes int) string { return `{"n":0,"pad":"` + strings.Repeat("x", bytes) + `"}` }
+
+func TestASpentEntryDefersOnlyExpensiveCommands(t *testing.T) {
+	increment := &trivetpb.Increment{Field: "/n", Delta: 1}
+	for name, expensive := range map[string]*trivetpb.Op{
+		"increment":    patchOp("medium", "", increment),
+		"merge":        txnOp(putOp("undone", ""), patchOp("medium", `{"a":1}`)),
+		"comparison":   ifOp(fieldCompare("medium", "/n", trivetpb.Compare_EQUAL, "0")),
+		"range delete": deleteRangeOp("d/", "d0"),
+	} {
+		for _, level := range []uint64{levelWork - 1, levelWork} {
+			s := storeAt(t, level)
+			do(t, s, putOp("large", documentOf(1_000_000)), putOp("medium", documentOf(10_000)), putOp("small", documentOf(500)))
+			for i := range 100 {
+				do(t, s, putOp(fmt.Sprint("d/", i), "{}"))
+			}
+			e := entryOf(0, patchOp("large", "", increment), expensive, patchOp("small", "", increment), putOp("small", documentOf(100_000)))
+			e.Commands[1].IdempotencyKey, e.Commands[1].Fingerprint = []byte("k"), make([]byte, FingerprintBytes)
+			for i, r := range apply(t, s, e) {
+				if i == 1 && level == levelWork {
+					require.True(t, r.Problem.IsDeferral(), name)
+					require.EqualValues(t, 103, s.Stats().Keys, name)
+				} else {
+					require.Nil(t, r.Problem, "%s at level %d", name, level)
+				}
+			}
+			require.Greater(t, s.Work(), uint64(entryWork), "work counts toward snapshots at every level")
+			require.Equal(t, level < levelWork, fine(t, s, 0, e.Commands[1]).Replayed, name)
+		}
+	}
+}
+
+func TestIndexUpkeepIsWork(t *testing.T) {
+	const keys = 100
+	s := storeAt(t, levelWork)
+	do(t, s, putOp("plain", documentOf(1000)))
+	require.Zero(t, s.Work())
+	fine(t, s, 0, createIndex(indexSpec("pad", "d/", false, "/pad")))
+	for i := range keys {
+		do(t, s, putOp(fmt.Sprint("d/", i), documentOf(1000)))
+		require.Greater(t, s.Work(), indexWork+documentWork(1000, 1, 1))
+	}
+	refused(t, s, 0, trivetpb.Code_KEY_NOT_FOUND, opCommand(txnOp(deleteRangeOp("d/", "d0"), patchOp("missing", "{}"))))
+	aborted := s.Work()
+	requireDerivedSound(t, s.state)
+	do(t, s, deleteRangeOp("d/", "d0"))
+	require.Equal(t, aborted+keys*indexWork, s.Work(), "an aborted delete does not touch the index")
+	requireDerivedSound(t, s.state)
+}
