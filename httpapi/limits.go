@@ -35,7 +35,7 @@ const (
 
 	// HardMaxRestoreBytes is the largest allowed Config.MaxRestoreBytes. A snapshot that is being
 	// restored is in the memory of every member.
-	HardMaxRestoreBytes = store.MaxUploadBytes
+	HardMaxRestoreBytes = 1 << 40
 
 	// pageBytes limits the keys and values on one page of a range, before they are encoded. A page
 	// always has at least one item, if there is one.
@@ -73,8 +73,8 @@ type Config struct {
 	// MaxResponseBytes limits the buffers of responses that clients have yet to read, if larger than
 	// 16 KiB. Further ones fail. Default MaxHeldBytes, but at least 16 MiB.
 	MaxResponseBytes int64
-	// MaxRestoreBytes is the largest snapshot that can be restored. Default 4 GiB, which is also
-	// the maximum.
+	// MaxRestoreBytes is the largest snapshot that can be restored. By default, only the members'
+	// memory and disks limit it.
 	MaxRestoreBytes int64
 	// MaxHeaderBytes is the largest size of the request line and the headers together. It must
 	// leave room for two keys of maximal length in the query. Default 64 KiB, at least 32 KiB.

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -10,6 +11,7 @@ import (
 	"mime"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -45,8 +47,9 @@ const (
 	// restoreLevelPause is the pause between two checks whether the cluster has the file's level.
 	restoreLevelPause = 20 * time.Millisecond
 	// restoreCommitTimeout is the longest time for the commit, in which the members verify and
-	// decode the whole file.
-	restoreCommitTimeout = 2 * time.Minute
+	// decode the whole file. It grows by a second for every restoreBytesPerSecond of data.
+	restoreCommitTimeout  = 2 * time.Minute
+	restoreBytesPerSecond = 8 << 20
 	// restoreAbortTimeout is the longest time for discarding a failed upload at once. If that
 	// fails, the members discard it later by themselves.
 	restoreAbortTimeout = 5 * time.Second
@@ -63,6 +66,11 @@ type upload struct {
 	sent time.Time
 	// info describes the contents of the file.
 	info *store.SnapshotInfo
+	// room and maxBytes limit the file.
+	room     raftnode.RestoreRoom
+	maxBytes int64
+	// warning is returned with a success.
+	warning string
 }
 
 // putSnapshot serves PUT /v1/snapshot.
@@ -77,13 +85,13 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 		return p
 	}
 	if c.r.ContentLength > s.cfg.MaxRestoreBytes {
-		return s.snapshotTooLarge()
+		return snapshotTooLarge(s.cfg.MaxRestoreBytes)
 	}
 	if !s.restores.Take(c.name(), 1) {
 		return c.overloaded(refusedRestores, "a restore is already in progress on this member")
 	}
 	defer s.restores.Release(c.name(), 1)
-	u := &upload{c: c, id: randomID(), sent: time.Now()}
+	u := &upload{c: c, id: randomID(), sent: time.Now(), maxBytes: s.cfg.MaxRestoreBytes}
 	result, p := u.restore()
 	// The deadline that net/http set does not allow for such a long body.
 	c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout))
@@ -95,6 +103,9 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 	b = appendNumber(b, `,"keys":`, u.info.Keys)
 	b = appendNumber(b, `,"bytes":`, u.info.Bytes)
 	b = appendNumber(b, `,"leases":`, u.info.Leases)
+	if u.warning != "" {
+		b = strconv.AppendQuote(append(b, `,"warning":`...), u.warning)
+	}
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil
 }
@@ -113,8 +124,7 @@ func snapshotType(h http.Header) *trivetpb.Problem {
 	return nil
 }
 
-func (s *Server) snapshotTooLarge() *trivetpb.Problem {
-	limit := s.cfg.MaxRestoreBytes
+func snapshotTooLarge(limit int64) *trivetpb.Problem {
 	return tooLarge(int(limit), "the snapshot has more than %d bytes", limit)
 }
 
@@ -165,6 +175,9 @@ func (u *upload) stage() *trivetpb.Problem {
 		w.Close()
 	}
 	wait()
+	if p == nil && verdict == nil {
+		p = u.room.Check(u.info.FileBytes, u.info.Bytes)
+	}
 	if p == nil && verdict == nil && len(last) > 0 {
 		p = u.sendChunk(last)
 	}
@@ -182,25 +195,26 @@ func (u *upload) stage() *trivetpb.Problem {
 
 // stageChunks sends all chunks of the body but the last, and returns that one. It is empty if the
 // body's length was unknown and the body ended after a full chunk. Nothing is proposed if the body
-// does not begin like a snapshot.
+// does not begin like a snapshot. A file that cannot fit is only verified, to tell what it needs.
 func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Problem) {
-	for {
+	for size := int64(0); ; {
 		chunk, whole, p := u.read()
 		if p != nil {
 			return nil, p
 		}
-		if u.size == 0 {
+		if size == 0 {
 			header, err := store.ReadSnapshotHeader(bytes.NewReader(chunk))
 			if err != nil {
 				return nil, notASnapshot(err)
 			}
-			if p := u.awaitLevel(header.GetSettings().GetLevel()); p != nil {
+			if p := u.prepare(header); p != nil {
 				return nil, p
 			}
 		}
-		size := u.size + int64(len(chunk))
-		if size > u.c.srv.cfg.MaxRestoreBytes {
-			return nil, u.c.srv.snapshotTooLarge()
+		size += int64(len(chunk))
+		known := max(size, u.c.r.ContentLength)
+		if known > u.maxBytes {
+			return nil, snapshotTooLarge(u.maxBytes)
 		}
 		if _, err := verify.Write(chunk); err != nil {
 			return nil, badRequest("the snapshot is corrupt") // replaced by the result of the check, which says why
@@ -209,26 +223,34 @@ func (u *upload) stageChunks(verify *io.PipeWriter) (last []byte, _ *trivetpb.Pr
 			u.c.setReadDeadline(time.Time{})
 			return chunk, nil
 		}
+		if u.room.Check(uint64(known), 0) != nil {
+			continue
+		}
 		if p := u.sendChunk(chunk); p != nil {
 			return nil, p
 		}
 	}
 }
 
-// awaitLevel waits until the cluster has the file's level. The check uses the settings of the
+// prepare finds the limits of the restore.
+//
+// It also waits until the cluster has the file's level. The check uses the settings of the
 // cluster, which a member that has just started does not know yet, and a new cluster needs a few
 // seconds to reach the level of its version. Many new clusters begin with a backup of the same
 // version, so it is worth waiting. If the level is not reached in time, the check reports what is
 // missing.
-func (u *upload) awaitLevel(level uint64) *trivetpb.Problem {
+func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 	s := u.c.srv
 	u.c.setReadDeadline(time.Time{}) // this wait is not the caller's fault
 	ctx, cancel := context.WithTimeout(u.c.r.Context(), u.c.query.timeout)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
 	_, err := s.node.AwaitRead(ctx, raftnode.ReadOptions{})
-	data := s.node.Store()
-	if err == nil && level <= data.KnownLevel() {
+	if n, ok := s.node.(restorePreparer); ok && err == nil {
+		u.room, err = n.PrepareRestore(ctx, file)
+	}
+	data, level := s.node.Store(), file.GetSettings().GetLevel()
+	if hold := s.node.Status().HoldLevel; err == nil && level <= cmp.Or(hold, data.KnownLevel()) {
 		look := time.NewTicker(restoreLevelPause)
 		defer look.Stop()
 		for data.Level() < level && ctx.Err() == nil {
@@ -243,8 +265,15 @@ func (u *upload) awaitLevel(level uint64) *trivetpb.Problem {
 		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING}
 	case err != nil:
 		return s.problemOf(err, false)
+	case data.Level() < store.LevelRestore:
+		u.maxBytes = min(u.maxBytes, store.MaxUploadBytes)
 	}
 	return nil
+}
+
+// restorePreparer is the part of raftnode.Node that knows the members' resources.
+type restorePreparer interface {
+	PrepareRestore(context.Context, *trivetpb.SnapshotHeader) (raftnode.RestoreRoom, error)
 }
 
 // notASnapshot returns a problem with the store's description of what is wrong with the file.
@@ -317,7 +346,8 @@ func (u *upload) sendChunk(chunk []byte) *trivetpb.Problem {
 // first one was the reason.
 func (u *upload) commit() (*trivetpb.Result, *trivetpb.Problem) {
 	// Once the commit is proposed, it continues even if the caller disconnects.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.c.r.Context()), restoreCommitTimeout)
+	timeout := restoreCommitTimeout + time.Duration(u.info.Bytes/restoreBytesPerSecond)*time.Second
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.c.r.Context()), timeout)
 	defer cancel()
 	commit, p := u.newCommit(ctx)
 	if p != nil {
@@ -334,14 +364,19 @@ func (u *upload) commit() (*trivetpb.Result, *trivetpb.Problem) {
 	return result, p
 }
 
+const noJumpWarning = "the backup is from another cluster, and this one's feature level has no revision jumps, so revisions and " +
+	"fencing tokens may be issued twice: upgrade all members, run trivet cluster finalize, and restore again"
+
 // newCommit returns the commit command, with what the state machine needs for a revision jump.
 func (u *upload) newCommit(ctx context.Context) (*trivetpb.RestoreCommit, *trivetpb.Problem) {
 	s, file := u.c.srv, u.info.Header
 	commit := &trivetpb.RestoreCommit{Upload: u.id, Size: uint64(u.size)}
 	switch p := s.gate.AwaitLevel(ctx, store.LevelLineage, "revision jumps"); {
 	case p.GetCode() == trivetpb.Code_UPGRADING:
-		s.cfg.Logger.Warn("restoring without a revision jump, because not all members are upgraded; " +
-			"if the backup is from another cluster, restore it again after the upgrade")
+		if !s.node.Store().IsOwnPast(file) {
+			u.warning = noJumpWarning
+			s.cfg.Logger.Warn(u.warning)
+		}
 		return commit, nil
 	case p != nil:
 		return nil, p

@@ -107,7 +107,7 @@ func TestRestores(t *testing.T) {
 				return
 			}
 			require.Equal(t, 200, r.status, r.body)
-			require.JSONEq(t, `{"revision":9,"keys":3,"bytes":`+itoa(3<<20+3*(2+128))+`,"leases":0}`, r.body)
+			require.JSONEq(t, `{"revision":9,"keys":3,"bytes":`+itoa(3<<20+3*(2+128))+`,"leases":0,"warning":"`+noJumpWarning+`"}`, r.body)
 			require.Equal(t, "9", r.header.Get("Trivet-Revision"))
 			require.Equal(t, file, node.files[node.commits[0]])
 			require.Empty(t, node.aborts)
@@ -245,7 +245,7 @@ func TestRestoresThatAreRefused(t *testing.T) {
 	d.do("PUT", "/v1/snapshot", "x").requireProblem(t, trivetpb.Code_OVERLOADED)
 	d.srv.restores.Release("", 1)
 	require.Empty(t, node.commits)
-	_, err := New(node.soloNode, Config{MaxRestoreBytes: 5 << 30})
+	_, err := New(node.soloNode, Config{MaxRestoreBytes: HardMaxRestoreBytes + 1})
 	require.ErrorContains(t, err, "MaxRestoreBytes")
 	for range 100 {
 		id := randomID()
@@ -420,4 +420,14 @@ func TestRestoresWaitForTheLevel(t *testing.T) {
 	p := old.do("PUT", "/v1/snapshot?timeout=50ms", file).requireProblem(t, trivetpb.Code_BAD_REQUEST)
 	require.Contains(t, p.Detail, "the cluster has level 0 until all members")
 	require.Zero(t, old.node.index, "nothing is proposed")
+}
+
+func TestARestoreThatCannotJumpWarnsItsCaller(t *testing.T) {
+	from, to := openDoor(t, newSoloNode(), Config{}), openDoor(t, newSoloNode(), Config{})
+	from.node.put(t, "a", "1")
+	file := from.do("GET", "/v1/snapshot", "").body
+	require.Contains(t, to.do("PUT", "/v1/snapshot", file).body, `"warning":"the backup is from another cluster`)
+	own := from.do("PUT", "/v1/snapshot", file)
+	require.Equal(t, 200, own.status)
+	require.NotContains(t, own.body, "warning")
 }

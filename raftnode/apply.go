@@ -25,6 +25,8 @@ type fsm struct {
 	decoder trivetpb.Decoder
 	// deadline is the state's nearest one after the last entry.
 	deadline uint64
+	// staged is the state's UploadBytes after the last entry.
+	staged uint64
 	// written is the last snapshot. It belongs to the goroutine of raft that takes them.
 	written writtenSnapshot
 }
@@ -99,13 +101,24 @@ func (f *fsm) apply(l *raft.Log) {
 	if term != 0 {
 		f.n.markerApplied(term, l.Index)
 	}
-	f.n.snapshots.applied(len(l.Data))
+	f.countReplay(l)
 	// Nearly every write puts off the end of its session. keepTime finds a later deadline by itself, when its timer fires.
 	deadline, _ := f.n.store.NextDeadline()
 	if deadline < f.deadline {
 		f.n.wakeClock()
 	}
 	f.deadline = deadline
+}
+
+// countReplay counts the time to replay an entry toward the next snapshot.
+func (f *fsm) countReplay(l *raft.Log) {
+	staged := f.n.store.UploadBytes()
+	// A file that is being restored counts when its upload ends. Until then, every snapshot would contain it.
+	f.n.snapshots.applied(int(uint64(len(l.Data)) + f.n.store.Work() + f.staged - staged))
+	if staged < f.staged && f.n.stateBytes() >= diskSlack {
+		f.n.snapshots.dueAfter(1) // the quota depends on how well a restored state compresses
+	}
+	f.staged = staged
 }
 
 // Restore replaces the state by a snapshot, or leaves it as it is.
@@ -133,6 +146,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	stats := f.n.store.Stats()
 	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
 	f.n.diskSpace.setSaved(f.n.retainedBytes())
+	f.staged = f.n.store.UploadBytes()
 	index := stats.Index
 	f.n.compare.ring.record(index, stats.Hash)
 	f.n.committedConfiguration(meta.ConfigurationIndex, meta.Configuration, index)

@@ -3,6 +3,8 @@ package raftnode
 import (
 	"cmp"
 	"context"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,10 +19,10 @@ import (
 type Sizing struct {
 	// MemoryBytes is the memory that the member may use; 0 if unknown.
 	MemoryBytes uint64
-	// Quota selects whether Config.Quota is lowered to what the smallest voter can hold. It is
+	// Quota selects whether Config.Quota is lowered to what a quorum can hold. It is
 	// always lowered when disk space runs out.
 	Quota QuotaMode
-	// HistoryBytes limits the history, up to store.MaxHistoryBytes. 0 follows the smallest voter.
+	// HistoryBytes limits the history, up to store.MaxHistoryBytes. 0 follows the capacity.
 	HistoryBytes uint64
 }
 
@@ -31,7 +33,7 @@ const (
 	// QuotaDefault is QuotaAutomatic in a new cluster. One that was upgraded from a release without
 	// automatic quotas keeps QuotaFixed, because its workload may need more than the formula allows.
 	QuotaDefault QuotaMode = iota
-	// QuotaAutomatic follows the smallest voter's memory limit and disk size.
+	// QuotaAutomatic follows the memory limits and disk sizes of a quorum.
 	QuotaAutomatic
 	// QuotaFixed uses Config.Quota.
 	QuotaFixed
@@ -41,6 +43,8 @@ const (
 	capacityEvery = time.Second
 	// minLimitBytes is the least quota and history, so that a cluster can still coordinate.
 	minLimitBytes = 1 << 20
+	// smallHistoryBytes is the history of a member with 512 MiB of memory.
+	smallHistoryBytes = 24 << 20
 )
 
 // Upgraded reports whether the data directory was created by a release with fixed limits.
@@ -50,6 +54,42 @@ func (n *Node) Upgraded() bool { return !n.storage.sized }
 type voterResources struct {
 	id string
 	*trivetpb.Resources
+	ready bool
+}
+
+// askVoters returns the reports of all voters.
+func (n *Node) askVoters(ctx context.Context) []voterResources {
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	ids := raftconf.Voters(n.configuration())
+	voters := make([]voterResources, len(ids))
+	var wg sync.WaitGroup
+	for i, id := range ids {
+		wg.Go(func() {
+			r := n.askMember(ctx, id)
+			voters[i] = voterResources{id, r.GetResources(), r != nil && len(r.NotReady) == 0}
+		})
+	}
+	wg.Wait()
+	return voters
+}
+
+// machine is a member's memory limit and disk size in bytes. 0 limits nothing.
+type machine struct{ memory, disk uint64 }
+
+func machineOf(r *trivetpb.Resources) machine {
+	if r.GetDiskSizeBytes() < sizing.MinDisk {
+		return machine{memory: r.GetMemoryLimitBytes()}
+	}
+	return machine{r.MemoryLimitBytes, r.DiskSizeBytes}
+}
+
+func (m machine) capacity() uint64 { return sizing.Capacity(m.memory, m.disk) }
+
+// largest sorts s by descending size, and returns at most its first n elements.
+func largest[T any](s []T, n int, size func(T) uint64) []T {
+	slices.SortStableFunc(s, func(a, b T) int { return cmp.Compare(size(b), size(a)) })
+	return s[:min(n, len(s))]
 }
 
 // keepCapacity replicates changes of the voters' capacity while this member leads. Without Sizing,
@@ -82,16 +122,11 @@ func (n *Node) measureCapacity() store.Capacity {
 	if n.cfg.Sizing == nil {
 		return store.Capacity{}
 	}
-	ctx, cancel := context.WithTimeout(n.ctx, memberTimeout)
-	defer cancel()
-	ids := raftconf.Voters(n.configuration())
-	voters := make([]voterResources, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() { voters[i] = voterResources{id, n.askMember(ctx, id).GetResources()} })
-	}
-	wg.Wait()
+	return n.capacityOn(n.askVoters(n.ctx))
+}
 
+// capacityOn is planCapacity with this member's Sizing and state.
+func (n *Node) capacityOn(voters []voterResources) store.Capacity {
 	now, cfg := n.store.Stats(), *n.cfg.Sizing
 	// Only the initial members of a cluster bootstrapped by this release or a later one have an origin.
 	if cfg.Quota == QuotaDefault && (now.Settings.Capacity.Automatic || n.storage.origin != "") {
@@ -100,33 +135,35 @@ func (n *Node) measureCapacity() store.Capacity {
 	return planCapacity(cfg, now, voters)
 }
 
-// planCapacity returns the limits for a state on the given voters.
+// planCapacity returns the limits for a state on the largest quorum of the given voters. The others
+// drop out if the state outgrows them (shortage.go).
 func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Capacity {
 	was := now.Settings.Capacity
 	c := store.Capacity{Automatic: cfg.Quota == QuotaAutomatic}
-	var room uint64
-	var tightest string
-	full, usable := 0, 0
+	quorum := len(voters)/2 + 1
+	var machines []machine
+	var usable []voterResources
+	full := false
 	for _, v := range voters {
-		r := v.Resources
-		switch {
-		case r == nil: // it may be the smallest, and must be able to catch up
-			r = &trivetpb.Resources{MemoryLimitBytes: was.MemoryBytes, DiskSizeBytes: was.DiskBytes}
-		case r.DiskFull: // a failure, which a quorum of the others tolerates
-			full++
-		default:
-			usable++
-			if least := sizing.Least(room, r.DiskRoomBytes); least != room {
-				room, tightest = least, v.id
-			}
+		if v.Resources == nil { // a restart must not change the limits
+			machines = append(machines, machine{was.MemoryBytes, was.DiskBytes})
+			continue
 		}
-		c.MemoryBytes = sizing.Least(c.MemoryBytes, r.MemoryLimitBytes)
-		if r.DiskSizeBytes >= sizing.MinDisk {
-			c.DiskBytes = sizing.Least(c.DiskBytes, r.DiskSizeBytes)
+		machines = append(machines, machineOf(v.Resources))
+		if full = full || v.DiskFull; !v.DiskFull {
+			usable = append(usable, v)
 		}
 	}
+	for _, m := range largest(machines, quorum, machine.capacity) {
+		c.MemoryBytes, c.DiskBytes = sizing.Least(c.MemoryBytes, m.memory), sizing.Least(c.DiskBytes, m.disk)
+	}
+	var room uint64
+	var tightest string
+	for _, v := range largest(usable, quorum, func(v voterResources) uint64 { return cmp.Or(v.DiskRoomBytes, math.MaxUint64) }) {
+		room, tightest = v.DiskRoomBytes, v.id
+	}
 	c.DiskBytes = steady(was.DiskBytes, c.DiskBytes) // on ZFS, the size varies with other datasets
-	c.DiskFull = full > 0 && usable <= len(voters)/2
+	c.DiskFull = full && len(usable) < quorum
 
 	capacity := sizing.Capacity(c.MemoryBytes, c.DiskBytes)
 	lower := func(quota uint64, cause string) {
@@ -135,10 +172,10 @@ func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Ca
 		}
 	}
 	if c.Automatic && c.MemoryBytes > 0 {
-		lower(sizing.Capacity(c.MemoryBytes, 0), "the memory of the smallest voter")
+		lower(sizing.Capacity(c.MemoryBytes, 0), "the voters' memory")
 	}
 	if c.Automatic && c.DiskBytes > 0 {
-		lower(sizing.Capacity(0, c.DiskBytes), "the disk size of the smallest voter")
+		lower(sizing.Capacity(0, c.DiskBytes), "the voters' disk size")
 	}
 	if room > 0 {
 		// A fifth of a snapshot's space is for the history. With compressible data, room can exceed the disk.
@@ -151,7 +188,7 @@ func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Ca
 		lower(fits, cause)
 		capacity = min(capacity, fits)
 	}
-	history := steady(was.HistoryBytes, max(sizing.History(capacity, now.Bytes), minLimitBytes))
+	history := steady(was.HistoryBytes, planHistory(capacity, &now, voters))
 	c.HistoryBytes = min(cmp.Or(cfg.HistoryBytes, history), store.MaxHistoryBytes)
 	if room > 0 && c.HistoryBytes > room-min(room, now.Bytes) {
 		c.HistoryBytes = min(c.HistoryBytes, history) // an explicit limit does not fit on the disk
@@ -160,6 +197,20 @@ func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Ca
 		c.HistoryBytes = min(c.HistoryBytes, minLimitBytes)
 	}
 	return c
+}
+
+// planHistory returns the automatic history limit. Unlike the quota, it also fits a smaller machine that
+// can hold the live data, because a shorter history stops no writes.
+func planHistory(capacity uint64, now *store.Stats, voters []voterResources) uint64 {
+	history := sizing.History(capacity, now.Bytes)
+	for _, v := range voters {
+		if was := now.Settings.Capacity.HistoryBytes; v.Resources == nil && was != 0 {
+			history = min(history, max(was, smallHistoryBytes)) // it must be able to catch up
+		} else if own := machineOf(v.Resources).capacity(); own >= now.Bytes/2 {
+			history = min(history, sizing.History(own, now.Bytes))
+		}
+	}
+	return max(history, minLimitBytes)
 }
 
 // steady returns the previous value if the next is within 1/32 of it, so that noise in a

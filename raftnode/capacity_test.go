@@ -18,6 +18,7 @@ func TestPlanCapacity(t *testing.T) {
 	type report = trivetpb.Resources
 	large := &report{MemoryLimitBytes: 64 << 30, DiskSizeBytes: 1 << 40, DiskRoomBytes: 1 << 38}
 	small, crowded, full := &report{MemoryLimitBytes: 512 * MiB}, &report{DiskRoomBytes: 50 * MiB}, &report{DiskRoomBytes: 1, DiskFull: true}
+	compressed := &report{DiskSizeBytes: 1000 * MiB, DiskRoomBytes: 2200 * MiB}
 	auto, fixed := Sizing{Quota: QuotaAutomatic}, Sizing{Quota: QuotaFixed}
 	for name, c := range map[string]struct {
 		cfg                  Sizing
@@ -26,18 +27,22 @@ func TestPlanCapacity(t *testing.T) {
 		full                 bool
 	}{
 		"large machines":            {auto, [2]*report{large, large}, 0, 8192, 512, false},
-		"the smallest memory":       {auto, [2]*report{small, large}, 0, 96, 24, false},
-		"the smallest disk":         {auto, [2]*report{small, {DiskSizeBytes: 512 * MiB}}, 0, 80, 20, false},
-		"history goes first":        {auto, [2]*report{small, large}, 73, 96, 6, false},
-		"an upgraded cluster":       {Sizing{}, [2]*report{small, large}, 150, 8192, 6, false},
-		"explicit flags":            {Sizing{Quota: QuotaFixed, HistoryBytes: 99 * MiB}, [2]*report{small, large}, 0, 8192, 99, false},
-		"little free space":         {fixed, [2]*report{crowded, large}, 0, 40, 10, false},
-		"compressible data":         {fixed, [2]*report{{DiskSizeBytes: 1000 * MiB, DiskRoomBytes: 2200 * MiB}, large}, 2000, 2100, 12, false},
+		"one small member":          {auto, [2]*report{small, large}, 0, 8192, 24, false},
+		"one outgrown member":       {auto, [2]*report{small, large}, 300, 8192, 512, false},
+		"one crowded disk":          {fixed, [2]*report{crowded, large}, 0, 8192, 512, false},
+		"the quorum's memory":       {auto, [2]*report{small, {DiskSizeBytes: 512 * MiB}}, 0, 96, 24, false},
+		"the quorum's disk":         {auto, [2]*report{{MemoryLimitBytes: 256 * MiB}, {DiskSizeBytes: 512 * MiB}}, 0, 80, 20, false},
+		"history goes first":        {auto, [2]*report{small, small}, 73, 96, 6, false},
+		"an upgraded cluster":       {Sizing{}, [2]*report{small, small}, 150, 8192, 6, false},
+		"explicit flags":            {Sizing{Quota: QuotaFixed, HistoryBytes: 99 * MiB}, [2]*report{small, small}, 0, 8192, 99, false},
+		"little free space":         {fixed, [2]*report{crowded, crowded}, 0, 40, 10, false},
+		"a crowded disk is needed":  {fixed, [2]*report{crowded, nil}, 0, 40, 10, false},
+		"compressible data":         {fixed, [2]*report{compressed, compressed}, 2000, 2100, 12, false},
 		"one full disk":             {fixed, [2]*report{full, large}, 0, 8192, 512, false},
 		"a full disk in the quorum": {fixed, [2]*report{full, nil}, 0, 8192, 1, true},
 	} {
 		now := store.Stats{Bytes: c.data * MiB, Settings: store.Settings{QuotaBytes: sizing.MaxQuota}}
-		voters := []voterResources{{"n1", large}, {"n2", c.others[0]}, {"n3", c.others[1]}}
+		voters := []voterResources{{"n1", large, true}, {"n2", c.others[0], true}, {"n3", c.others[1], true}}
 		s := &now.Settings
 		s.Capacity = planCapacity(c.cfg, now, voters)
 		require.Equal(t, fmt.Sprint(c.quota, c.history, c.full), fmt.Sprint(s.Quota()/MiB, s.HistoryLimit()/MiB, s.Capacity.DiskFull), name)
@@ -45,8 +50,8 @@ func TestPlanCapacity(t *testing.T) {
 	}
 }
 
-func TestSimQuotaFollowsTheSmallestVoter(t *testing.T) {
-	memory := map[string]uint64{"n1": 1 << 30, "n2": 1 << 30, "n3": 512 << 20}
+func TestSimQuotaFollowsAQuorum(t *testing.T) {
+	memory := map[string]uint64{"n1": 1 << 30, "n2": 256 << 20, "n3": 512 << 20}
 	runSim(t, 3, func(c *Config) { c.Sizing = &Sizing{MemoryBytes: memory[c.ID], Quota: QuotaAutomatic} }, func(s *sim) {
 		quotaMiB := func() uint64 {
 			time.Sleep(10 * time.Second)

@@ -120,6 +120,8 @@ type Config struct {
 	// inFlight is most entries, and most forwards, that are under way at one
 	// time: see groupcommit.MaxInFlight.
 	inFlight int
+	// space, if it is set, replaces the free space and size of the data directory's file system.
+	space func() (free, size uint64)
 	// knownLevel, if it is set, makes this an earlier or a later version.
 	knownLevel *uint64
 	// firstLevel is a level that a new cluster has from its first marker on, as all

@@ -14,6 +14,7 @@ import (
 	"trivet/internal/atomicfile"
 	"trivet/internal/memberfiles"
 	"trivet/raftnode/internal/disk"
+	"trivet/store"
 )
 
 // The data folder of a member:
@@ -65,6 +66,8 @@ type identity struct {
 	Origin string `json:"origin,omitempty"`
 	// Sized is set in directories created by a release whose limits follow the machine (Node.Upgraded).
 	Sized bool `json:"sized,omitempty"`
+	// FirstLevel is the feature level of the release that created an initial member's directory; 0 before level 8.
+	FirstLevel uint64 `json:"first_level,omitempty"`
 	// RecoveredFrom are the clusters that this one is what was left of (Recover), the last
 	// one last. Members that join have it from those that let them in.
 	RecoveredFrom []string `json:"recovered_from,omitempty"`
@@ -267,7 +270,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		// It may have been let in as one that joins, without hearing of that (Config.Join): then it still wants its vote.
 		made.BecomesVoter = id != nil && id.BecomesVoter
 		made.Origin = originOf(c.InitialCluster, c.ClusterToken)
-		made.Cluster = made.Origin
+		made.Cluster, made.FirstLevel = made.Origin, store.Level
 		made.Peers = addresses(c.InitialCluster)
 	}
 	for _, name := range others { // of a member that has never run

@@ -27,6 +27,8 @@ type diskReading struct {
 	free, size uint64
 	// room is the largest state, with its history, that can be snapshotted; 0 if unknown.
 	room uint64
+	// spare is the space that is free or can be freed, beside the latest snapshot; 0 if unknown.
+	spare uint64
 	// low means that the margin is reached, and full that not even a snapshot would restore it.
 	low, full bool
 }
@@ -110,6 +112,7 @@ func (n *Node) checkDiskSpace(free, size, available uint64) {
 		next := n.diskSpace.nextSnapshot(state, latest)
 		compression := state - min(state, next)
 		r.room = max(1, (available-min(available, sizing.LogReserve))/2+compression)
+		r.spare = max(1, available-min(available, latest))
 		r.full = available < latest+next+2*sizing.SegmentBytes ||
 			free < diskSlack && n.diskSpace.last().low // nothing more could be freed
 		r.low = free+uint64(n.snaps.partial.Load()) < next+next/8+sizing.SegmentBytes+diskSlack
@@ -132,5 +135,7 @@ func (n *Node) checkDiskSpace(free, size, available uint64) {
 			n.log.Warn("cannot free disk space", "error", err)
 		}
 	}
-	n.snapshots.dueAfter(diskSlack)
+	if n.store.UploadBytes() == 0 { // or the snapshot would contain the upload
+		n.snapshots.dueAfter(diskSlack)
+	}
 }

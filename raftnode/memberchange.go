@@ -80,6 +80,11 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 		if step.do == nil {
 			continue // its folder is known now
 		}
+		if step.catchUp {
+			if p := n.checkPromotion(ctx, req.Id); p != nil {
+				return refuse(p)
+			}
+		}
 		if step.voters != nil {
 			if p := n.checkQuorum(ctx, step.voters); p != nil {
 				return refuse(p)

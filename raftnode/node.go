@@ -58,6 +58,7 @@ type Node struct {
 	introduce    introductions
 	space        func() (free, size uint64) // of the data folder's disk
 	diskSpace    diskSpace
+	shortage     atomic.Pointer[string] // see droppedOut
 	pressure     backpressure
 	health       *health.Judge
 	impaired     atomic.Bool

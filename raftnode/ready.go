@@ -42,6 +42,9 @@ func (n *Node) readinessWith(maxLag uint64, slow *health.Verdict) (reasons, publ
 	if slow != nil {
 		add("the member is slow", ": "+slow.String())
 	}
+	if why := n.droppedOut(); why != "" {
+		add("the member cannot hold the data", ": "+why)
+	}
 	if absent := n.absent(); len(absent) > 0 {
 		add("waiting for all initial members before bootstrapping", "; missing: "+strings.Join(absent, ", "))
 	}

@@ -28,7 +28,7 @@ func (n *Node) resources() *trivetpb.Resources {
 	d := n.diskSpace.last()
 	return &trivetpb.Resources{
 		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(),
-		DiskFreeBytes: d.free, DiskSizeBytes: d.size, DiskRoomBytes: d.room, DiskFull: d.full,
+		DiskFreeBytes: d.free, DiskSizeBytes: d.size, DiskRoomBytes: d.room, DiskFull: d.full, DiskSpareBytes: d.spare,
 	}
 }
 

@@ -11,7 +11,8 @@ import (
 
 // snapshotter decides when this member takes a snapshot: once it has applied a
 // given number of bytes since the last one. raft counts entries, of which one
-// may hold a command or a thousand.
+// may hold a command or a thousand. The bytes include the work of commands that
+// take longer than their size suggests (store.Store.Work).
 //
 // What a snapshot costs grows with the state, and not with what was written: one of
 // ten million keys takes ten seconds of a core. So a large one waits for as much log as

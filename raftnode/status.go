@@ -171,7 +171,7 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		StateHash:      s.Hash,
 		Leader:         n.leaderID(),
 		NotReady:       n.Ready(0),
-		Resigned:       n.leaving(),
+		Resigned:       n.leaving() || n.droppedOut() != "",
 		Level:          n.automaticLevel(),
 		SupportedLevel: n.store.KnownLevel(),
 		Progress:       n.progress(),

@@ -28,8 +28,9 @@ type storage struct {
 	where         string // of stable
 	snapshots     raft.SnapshotStore
 	snapWhere     string
-	// sized is that of member.json.
-	sized bool
+	// sized and firstLevel are those of member.json.
+	sized      bool
+	firstLevel uint64
 	// fresh is set if the stores were just made.
 	fresh bool
 	close func()
@@ -135,6 +136,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 		cluster:       id.Cluster,
 		origin:        id.Origin,
 		sized:         id.Sized,
+		firstLevel:    id.FirstLevel,
 		recoveredFrom: id.RecoveredFrom,
 
 		fresh:       fresh,

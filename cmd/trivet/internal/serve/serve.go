@@ -176,7 +176,7 @@ func (f *serveFlags) serve(ctx context.Context, stderr io.Writer) error {
 		Audit:           security.audit,
 		AllowedHosts:    strings.Join(f.allowedHosts(cfg.AdvertiseAPI), ","),
 		MaxValueBytes:   int(f.maxValue),
-		MaxRestoreBytes: f.restoreBytes(f.clientMemory()),
+		MaxRestoreBytes: int64(f.maxRestore.Size),
 		MaxHeldBytes:    f.buffers(),
 		MaxLockWaits:    f.maxLockWaits,
 		DisableFastPath: !f.httpFastPath,

@@ -51,10 +51,10 @@ func (s *autoSize) String() string {
 }
 
 func (f *sizingFlags) add(flags *pflag.FlagSet) {
-	flags.Var(&f.quota, "quota", "maximum size of live data, 0 for unlimited; auto follows the smallest voter's memory and disk, up to 8GiB; if unset, a cluster created by an earlier release keeps 8GiB; the leader's setting applies cluster-wide")
+	flags.Var(&f.quota, "quota", "maximum size of live data, 0 for unlimited; auto follows the memory and disks of a quorum, up to 8GiB; if unset, a cluster created by an earlier release keeps 8GiB; the leader's setting applies cluster-wide")
 	flags.DurationVar(&f.history, "history", 5*time.Minute, "retention time for old revisions; the leader's history settings apply cluster-wide")
 	flags.Uint64Var(&f.historyRevisions, "history-revisions", store.DefaultHistoryRevisions, "maximum number of old revisions")
-	flags.Var(&f.historyBytes, "history-bytes", "maximum size of old revisions, up to 512MiB; auto follows the smallest voter's memory and disk")
+	flags.Var(&f.historyBytes, "history-bytes", "maximum size of old revisions, up to 512MiB; auto follows the memory and disks of a quorum")
 	flags.BoolVar(&f.autoCompact, "auto-compact", true, "enforce --history and --history-revisions; if false, leave compaction to the clients, within --history-bytes")
 	flags.Var(&f.snapshotBytes, "snapshot-bytes", "log size that triggers a snapshot; auto is 256MiB, or less on a small machine; from 256MiB, it can grow to the size of the state")
 }
@@ -106,18 +106,6 @@ func (f *sizingFlags) clientMemory() uint64 {
 
 // buffers returns the limit in bytes of each budget for requests or responses in flight.
 func (f *sizingFlags) buffers() int64 { return int64(sizing.Scale(256<<20, f.clientMemory())) }
-
-// restoreBytes returns the size of the largest snapshot to restore. Every member holds the whole file in
-// memory, including its history, which the quota does not limit.
-func (f *sizingFlags) restoreBytes(memory uint64) int64 {
-	switch {
-	case f.maxRestore.fixed:
-		return int64(f.maxRestore.Size)
-	case f.quota.fixed:
-		return store.MaxUploadBytes
-	}
-	return int64(sizing.Least(store.MaxUploadBytes, memory/8*3))
-}
 
 // concurrent returns a limit on connections, requests or streams, which is full on a large machine.
 func (f *sizingFlags) concurrent(full int) int {

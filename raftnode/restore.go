@@ -1,0 +1,73 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+
+	"trivet/internal/sizing"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// RestoreRoom is the memory and disk space that the members had before a restore. The zero value
+// limits nothing.
+type RestoreRoom struct {
+	self       voterResources
+	voters     []voterResources
+	stateBytes uint64 // stays in memory until the restore is complete
+}
+
+// PrepareRestore returns the room for restoring the snapshot with the given header.
+//
+// If the snapshot is from another cluster, and this one is held below the level of the release that
+// bootstrapped it, the hold is left over from the lost cluster and protects no upgrade. PrepareRestore
+// then calls FinalizeUpgrade, and returns its errors.
+func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader) (RestoreRoom, error) {
+	known := n.store.KnownLevel()
+	if n.store.Level() < known && n.storage.firstLevel == known && !n.store.IsOwnPast(file) && n.checkUpgraded(ctx) == nil {
+		if err := n.FinalizeUpgrade(ctx); err != nil {
+			return RestoreRoom{}, err
+		}
+		if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil {
+			return RestoreRoom{}, err
+		}
+	}
+	return newRestoreRoom(n.store.Stats(), voterResources{id: n.cfg.ID, Resources: n.resources()}, n.askVoters(ctx)), nil
+}
+
+func newRestoreRoom(now store.Stats, self voterResources, voters []voterResources) RestoreRoom {
+	// Recent writes count as both live data and history, but are in memory once.
+	return RestoreRoom{self, voters, max(now.Bytes, now.HistoryBytes)}
+}
+
+// Check returns a QUOTA_EXCEEDED problem unless this member and a quorum can restore a file with the
+// given size and live data.
+func (r RestoreRoom) Check(fileBytes, dataBytes uint64) *trivetpb.Problem {
+	memory, disk := sizing.RestoreNeeds(fileBytes, dataBytes)
+	memory += r.stateBytes
+	lacks := func(v voterResources) string {
+		for _, d := range [...]demand{{memory, v.GetMemoryLimitBytes(), "memory"}, {disk, v.GetDiskSpareBytes(), "free disk space"}} {
+			if d.exceeds(0) {
+				return fmt.Sprintf("member %s has %d MiB of %s", v.id, d.has>>20, d.resource)
+			}
+		}
+		return ""
+	}
+	why, able := "", 0
+	for _, v := range r.voters {
+		if lack := lacks(v); lack != "" {
+			why = lack
+		} else if v.Resources != nil {
+			able++
+		}
+	}
+	if why == "" || able > len(r.voters)/2 {
+		if why = lacks(r.self); why == "" {
+			return nil
+		}
+		why += "; restore through a larger member"
+	}
+	return &trivetpb.Problem{Code: trivetpb.Code_QUOTA_EXCEEDED, Detail: fmt.Sprintf(
+		"the restore needs %d MiB of memory (%d MiB of it for the current data) and %d MiB of free disk space, but %s",
+		ceilMiB(memory), r.stateBytes>>20, ceilMiB(disk), why)}
+}

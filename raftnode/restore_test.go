@@ -1,0 +1,72 @@
+package raftnode
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
+	const MiB = 1 << 20
+	type report = trivetpb.Resources
+	enough, small, crowded := &report{MemoryLimitBytes: 512 * MiB, DiskSpareBytes: 400 * MiB}, &report{MemoryLimitBytes: 256 * MiB}, &report{DiskSpareBytes: 300 * MiB}
+	check := func(self, second, third *report) string {
+		voters := []voterResources{{"n1", self, true}, {"n2", second, true}, {"n3", third, true}}
+		return newRestoreRoom(store.Stats{Bytes: 50 * MiB}, voters[0], voters).Check(100*MiB, 200*MiB).GetDetail()
+	}
+	require.Empty(t, check(enough, small, enough))
+	require.Empty(t, check(enough, nil, nil), "a slow response refuses nothing")
+	require.Equal(t, "the restore needs 382 MiB of memory (50 MiB of it for the current data) and 328 MiB of free disk space, but member n3 has 300 MiB of free disk space",
+		check(enough, small, crowded))
+	require.Contains(t, check(enough, small, nil), "member n2 has 256 MiB of memory")
+	require.Contains(t, check(small, enough, enough), "restore through a larger member")
+}
+
+func TestSimAForeignBackupEndsOnlyALeftoverHold(t *testing.T) {
+	const held = store.LevelLineage - 1
+	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }), func(s *sim) {
+		n := s.leader()
+		s.awaitLevel(n, held)
+		levelAfter := func(file *trivetpb.SnapshotHeader) uint64 {
+			ctx, cancel := within(10 * time.Second)
+			defer cancel()
+			_, err := n.PrepareRestore(ctx, file)
+			require.NoError(s.t, err)
+			return n.store.Level()
+		}
+		view, err := n.store.View(0)
+		require.NoError(s.t, err)
+		defer view.Close()
+		var file bytes.Buffer
+		require.NoError(s.t, view.WriteSnapshot(&file))
+		own, err := store.ReadSnapshotHeader(&file)
+		require.NoError(s.t, err)
+		foreign := &trivetpb.SnapshotHeader{Seed: own.Seed + 1}
+
+		require.EqualValues(s.t, held, levelAfter(own))
+		n.storage.firstLevel--
+		require.EqualValues(s.t, held, levelAfter(foreign), "an upgrade can still be rolled back")
+		n.storage.firstLevel++
+		require.EqualValues(s.t, store.Level, levelAfter(foreign))
+	})
+}
+
+func TestSimAnUploadCausesNoSnapshotUntilItEnds(t *testing.T) {
+	runSim(t, 1, func(c *Config) { c.SnapshotBytes = 64 << 10 }, func(s *sim) {
+		n := s.leader()
+		snapshotAfter := func(c *trivetpb.Command) bool {
+			results, err := n.Propose(s.t.Context(), []*trivetpb.Command{c})
+			require.NoError(s.t, err)
+			require.Nil(s.t, results[0].Problem)
+			time.Sleep(time.Second) // virtual
+			return n.snaps.begun.Load() > 0
+		}
+		require.False(s.t, snapshotAfter(&trivetpb.Command{Command: &trivetpb.Command_RestoreChunk{RestoreChunk: &trivetpb.RestoreChunk{Upload: 1, Data: make([]byte, 100<<10)}}}))
+		require.True(s.t, snapshotAfter(&trivetpb.Command{Command: &trivetpb.Command_RestoreAbort{RestoreAbort: &trivetpb.RestoreAbort{Upload: 1}}}))
+	})
+}

@@ -1,0 +1,94 @@
+package raftnode
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+func TestOnlyAMemberThatAQuorumCanSpareIsShort(t *testing.T) {
+	type report = trivetpb.Resources
+	large, small, full := &report{MemoryLimitBytes: 1 << 30}, &report{MemoryLimitBytes: 512 << 20}, &report{DiskFull: true, DiskRoomBytes: 1}
+	for name, c := range map[string]struct {
+		member, other *report // the third voter is large
+		dataMiB       uint64
+		automatic     bool
+		want          string
+	}{
+		"the data fits":          {small, large, 90, true, ""},
+		"slightly smaller":       {small, large, 100, true, ""},
+		"too small":              {small, large, 110, true, "its memory is enough for 96 MiB of data, and the cluster holds 110 MiB"},
+		"a fixed quota":          {small, large, 110, false, ""},
+		"a quorum is as small":   {small, small, 110, true, ""},
+		"the quorum needs it":    {small, nil, 110, true, ""},
+		"others lack other room": {full, small, 110, true, "its free disk space is enough for 0 MiB of data, and the cluster holds 110 MiB"},
+	} {
+		now := store.Stats{Bytes: c.dataMiB << 20, Settings: store.Settings{Capacity: store.Capacity{Automatic: c.automatic}}}
+		voters := []voterResources{{"n1", c.member, true}, {"n2", c.other, c.other != nil}, {"n3", large, true}}
+		require.Equal(t, c.want, shortage(&now, c.member, dropOutMargin, func() []voterResources { return voters }), name)
+	}
+}
+
+// simDisks holds the used MiB of each member's disk of 1 GiB.
+type simDisks [3]atomic.Uint64
+
+func (d *simDisks) configure(c *Config) {
+	used := &d[c.ID[1]-'1']
+	c.Sizing, c.space = &Sizing{}, func() (free, size uint64) { return 1<<30 - used.Load()<<20, 1 << 30 }
+}
+
+func TestSimALeaderWithANearlyFullDiskDropsOutAndReturns(t *testing.T) {
+	var used simDisks
+	runSim(t, 3, used.configure, func(s *sim) {
+		sick := s.node("n1")
+		reasons := func() string {
+			time.Sleep(8 * capacityEvery) // virtual
+			return strings.Join(sick.Ready(0), "; ")
+		}
+		s.makeLead(sick)
+		require.Nil(s.t, simPut(sick, "a", strings.Repeat("x", 1<<20), time.Second))
+		used[0].Store(1024 - 150)
+		require.Contains(s.t, reasons(), "cannot hold the data: its free disk space")
+		require.NotEqual(s.t, "n1", s.leader().ID())
+		require.Nil(s.t, simPut(sick, "b", "", time.Second))
+		require.Error(s.t, s.leader().TransferLeadership(s.t.Context(), "n1"))
+		term := sick.Term()
+
+		used[0].Store(0)
+		require.Empty(s.t, reasons())
+
+		for i := range used {
+			used[i].Store(1024 - 150)
+		}
+		require.Empty(s.t, reasons(), "no member is better off")
+		require.Equal(s.t, trivetpb.Code_QUOTA_EXCEEDED, simPut(sick, "c", "", time.Second).GetCode())
+		require.Equal(s.t, term, sick.Term())
+	})
+}
+
+func TestSimAMemberThatCannotHoldTheDataIsNotPromoted(t *testing.T) {
+	var used simDisks
+	runSimWith(t, 1, 1, used.configure, func(s *sim) {
+		leader := s.leader()
+		for i := range 2 {
+			require.Nil(s.t, simPut(leader, fmt.Sprint(i), strings.Repeat("x", 1<<20), time.Second))
+		}
+		used[1].Store(1024 - 150)
+		s.join("n2", leader, true)
+		promote := func() error {
+			time.Sleep(5 * capacityEvery) // virtual
+			_, err := leader.changeMembers(s.t.Context(), &trivetpb.MembershipRequest{Change: trivetpb.MembershipRequest_PROMOTE, Id: "n2"})
+			return err
+		}
+		require.ErrorContains(s.t, promote(), "member n2 remains a replica: its free disk space")
+		used[1].Store(0)
+		require.NoError(s.t, promote())
+	})
+}
