@@ -88,6 +88,12 @@ func (c *call) begin() context.Context {
 	return c.deadline
 }
 
+// untilIsolated returns the context for a wait. It outlasts an outage for as long as any other request would, and
+// at least for the default timeout.
+func (c *call) untilIsolated(ctx context.Context) (context.Context, context.CancelFunc) {
+	return c.srv.gate.UntilIsolated(ctx, max(c.query.timeout, defaultTimeout))
+}
+
 // end releases what the request held, and counts the request in the metrics.
 func (c *call) end() {
 	c.ended = time.Now()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"trivet/internal/access"
+	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -37,7 +38,13 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 	defer func() { c.setWriteDeadline(time.Now().Add(s.cfg.WriteTimeout)) }() // the one that was set does not allow for the wait
 
 	watched := &trivetpb.KeyRange{Start: []byte(key), End: append([]byte(key), 0)}
-	for ctx := c.begin(); ; {
+	ctx := c.begin()
+	if o.Consistency != raftnode.Stale {
+		var stop context.CancelFunc
+		ctx, stop = s.gate.UntilIsolated(ctx, defaultTimeout) // the request's timeout is its wait
+		defer stop()
+	}
+	for {
 		// The watcher comes first, so that no change is missed between the two.
 		w, err := data.Watch(watched, 0)
 		if err != nil {
@@ -59,6 +66,8 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 			case <-ctx.Done():
 				if c.r.Context().Err() != nil {
 					p = s.problemOf(context.Canceled, false)
+				} else if gate.Isolated(ctx) {
+					p = gate.ErrIsolated
 				}
 			case <-s.stopping:
 				p = &trivetpb.Problem{Code: trivetpb.Code_DRAINING}

@@ -8,6 +8,7 @@ import (
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
+	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -163,6 +164,11 @@ func (a *acquisition) await() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	ctx, cancel := context.WithTimeout(a.c.r.Context(), a.wait)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
+	if a.c.id.given() { // any other request could neither leave the queue nor continue elsewhere
+		var stop context.CancelFunc
+		ctx, stop = a.c.untilIsolated(ctx)
+		defer stop()
+	}
 	go func() {
 		select {
 		case <-s.node.Done(): // a node that has failed never sees that the token holds the lock
@@ -189,6 +195,8 @@ func (a *acquisition) await() (*trivetpb.LockHolder, *trivetpb.Problem) {
 		return nil, s.problemOf(context.Canceled, true)
 	case s.life.Err() != nil, s.nodeStopped() != nil:
 		return nil, a.stopped()
+	case gate.Isolated(ctx):
+		return nil, stillWaiting("this member cannot reach a leader, and the request remains in the lock's queue: retry on another member with the same identity")
 	default:
 		return a.waitIsOver()
 	}

@@ -139,6 +139,8 @@ func (w *logWriter) follow(node logNode, next uint64, wait time.Duration) error 
 	ctx, cancel := context.WithTimeout(w.c.r.Context(), wait)
 	defer cancel()
 	defer context.AfterFunc(w.c.srv.life, cancel)()
+	ctx, stop := w.c.untilIsolated(ctx)
+	defer stop()
 	for !w.full() && node.AwaitApplied(ctx, next) == nil {
 		rest := time.NewTimer(logRest)
 		select {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/gate"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -124,12 +125,14 @@ func (d *drain) await(wait time.Duration) *trivetpb.Problem {
 	s := d.c.srv
 	over := time.NewTimer(wait)
 	defer over.Stop()
+	ctx, stop := d.c.untilIsolated(d.c.r.Context())
+	defer stop()
 	for {
 		changes, p := d.watch()
 		if p != nil {
 			return p
 		}
-		done, p := d.follow(changes, over.C)
+		done, p := d.follow(ctx, changes, over.C)
 		changes.close()
 		if p != nil || done {
 			d.c.revision = s.node.Store().Revision()
@@ -141,7 +144,7 @@ func (d *drain) await(wait time.Duration) *trivetpb.Problem {
 }
 
 // follow waits like await, but returns with done false if the watchers end before that.
-func (d *drain) follow(changes *drainChanges, over <-chan time.Time) (done bool, _ *trivetpb.Problem) {
+func (d *drain) follow(ctx context.Context, changes *drainChanges, over <-chan time.Time) (done bool, _ *trivetpb.Problem) {
 	s := d.c.srv
 	for {
 		if !changes.update(d) {
@@ -170,7 +173,10 @@ func (d *drain) follow(changes *drainChanges, over <-chan time.Time) (done bool,
 		case <-followers:
 		case <-over:
 			return true, nil
-		case <-d.c.r.Context().Done():
+		case <-ctx.Done():
+			if gate.Isolated(ctx) {
+				return true, stillWaiting("this member cannot reach a leader, but the drain continues: retry on another member to wait for it")
+			}
 			return true, s.problemOf(context.Canceled, true)
 		case <-s.stopping:
 			return true, stillWaiting("the member is stopping, but the drain continues: retry on another member to wait for it")

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/gate"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -40,6 +41,8 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 	}
 	ctx, cancel := context.WithTimeout(c.r.Context(), wait+c.query.timeout)
 	defer cancel()
+	ctx, stop := c.untilIsolated(ctx)
+	defer stop()
 	waiting, stopWaiting := context.WithTimeout(ctx, wait)
 	defer stopWaiting()
 	if wait > 0 {
@@ -74,6 +77,9 @@ func (s *Server) receive(c *call) *trivetpb.Problem {
 		}
 		if p := s.nodeStopped(); p != nil {
 			return p
+		}
+		if gate.Isolated(ctx) {
+			return gate.ErrIsolated
 		}
 	}
 	doc := c.newDocument(jsonType)

@@ -27,6 +27,7 @@ type Gate struct {
 	log          *slog.Logger
 	// unknownTokens limits the questions about tokens that this node does not know.
 	unknownTokens *rate.Limiter
+	waits         leaderWaits
 }
 
 // New returns the gate of a node. With requireToken, only callers with an API token pass.

@@ -45,6 +45,10 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 		} else if !data.HasJob(queue, receive.Ordered) {
 			break
 		}
+		if ctx.Err() != nil { // the worker has left, so the job goes to the next one
+			release(0)
+			return nil, g.Problem(ctx.Err(), false)
+		}
 		result, p := g.proposeOp(ctx, caller, op)
 		release(result.GetRevision())
 		if p != nil {

@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+func TestWaitsLeaveAnIsolatedMember(t *testing.T) {
+	for name, c := range map[string]struct {
+		method, path, body string
+		headers            []string
+		status             int // 0 if the request keeps waiting
+	}{
+		"receive":               {"POST", "/v1/queues/q/receive", `{"wait":"1m"}`, nil, http.StatusServiceUnavailable},
+		"receive, long timeout": {"POST", "/v1/queues/q/receive?timeout=1m", `{"wait":"1m"}`, nil, 0},
+		"key":                   {"GET", "/v1/kv/k?wait_revision=0&timeout=1m", "", nil, http.StatusServiceUnavailable},
+		"stale key":             {"GET", "/v1/kv/k?wait_revision=0&timeout=1m&consistency=stale", "", nil, 0},
+		"lock":                  {"POST", "/v1/locks/l", `{"wait":"1m"}`, []string{"Idempotency-Key: a"}, http.StatusGatewayTimeout},
+		"lock without identity": {"POST", "/v1/locks/l", `{"wait":"1m"}`, nil, 0},
+		"drain":                 {"POST", "/v1/pools/p/instances/i/drain?wait=1m", "", nil, http.StatusGatewayTimeout},
+		"log":                   {"GET", "/v1/log?wait=1m", "", nil, http.StatusOK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				d := newSharedDoor(t, Config{})
+				admin := d.node.withToken(t, 3, &trivetpb.APIToken{Name: "admin", Admin: true})
+				d.do("POST", "/v1/locks/l", "", admin)
+				d.do("PUT", "/v1/pools/p", "", admin)
+				d.do("PUT", "/v1/pools/p/instances/i", `{"address":"a:1"}`, admin)
+				d.do("PUT", "/v1/pools/p/followers/f", `{"revision":1}`, admin)
+				done := make(chan response, 1)
+				go func() { done <- d.do(c.method, c.path, c.body, append(c.headers, admin)...) }()
+				outage := func(length time.Duration) {
+					time.Sleep(2 * defaultTimeout)
+					d.node.leaderless.Store(true)
+					time.Sleep(length)
+					d.node.leaderless.Store(false)
+				}
+				outage(defaultTimeout - time.Second)
+				outage(defaultTimeout - time.Second)
+				require.Empty(t, done, "short outages do not end the wait")
+				outage(defaultTimeout + time.Second)
+				ended := len(done) > 0
+				r := <-done
+				require.Equal(t, c.status != 0, ended)
+				if ended {
+					require.Equal(t, c.status, r.status, r.body)
+				}
+			})
+		})
+	}
+}
