@@ -34,6 +34,9 @@ type call struct {
 	conn *countedConn
 	// response pays for the next response; it may be nil. It belongs to the handler's goroutine.
 	response *charge
+	// redirect is the error that sends the call to another member, or nil if that is not possible. It also belongs
+	// to the handler's goroutine.
+	redirect error
 
 	// These are only set for calls that net/http serves.
 	host   string // the client's address, without the port

@@ -98,6 +98,8 @@ func (s *Server) awaitRead(ctx context.Context, serializable bool) error {
 	o := raftnode.ReadOptions{Consistency: raftnode.Linearizable}
 	if serializable {
 		o.Consistency = raftnode.Stale
+	} else if err := s.redirectIfIsolated(ctx); err != nil {
+		return err
 	}
 	if _, limited := ctx.Deadline(); !limited && !serializable {
 		var cancel context.CancelFunc
@@ -137,6 +139,9 @@ func (s *Server) proposeAll(ctx context.Context, caller *access.Token, commands 
 				return nil, errorOf(own, p)
 			}
 		}
+	}
+	if err := s.redirectIfIsolated(ctx); err != nil {
+		return nil, err
 	}
 	gate.Sign(caller, commands)
 	results, p := s.gate.Propose(ctx, commands)

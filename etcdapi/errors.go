@@ -45,6 +45,9 @@ func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	if p.Code == trivetpb.Code_TIMEOUT && ctx.Err() != nil && context.Cause(ctx) != errDefaultTimeout {
 		return status.FromContextError(ctx.Err()).Err()
 	}
+	if p.Code == trivetpb.Code_NO_LEADER && p.Unknown { // "no leader" tells clients that a retry is safe
+		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
+	}
 	if err, ok := etcdErrors[p.Code]; ok {
 		return err
 	}

@@ -25,6 +25,8 @@ type fakeMember struct {
 	// Writes wait for commits to be set. While cutOff is set, there is no leader and only stale reads succeed.
 	commits, cutOff atomic.Bool
 	applying        sync.Mutex
+	// failNext is the result of the next write, if set.
+	failNext atomic.Pointer[trivetpb.Problem]
 }
 
 func (*fakeMember) ID() string            { return "n1" }
@@ -52,6 +54,9 @@ func (n *fakeMember) AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raf
 }
 
 func (n *fakeMember) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+	if p := n.failNext.Swap(nil); p != nil {
+		return slices.Repeat([]*trivetpb.Result{{Problem: p}}, len(commands)), nil
+	}
 	if err := until(ctx, func() bool { return n.commits.Load() && !n.cutOff.Load() }); err != nil {
 		// A real member also reports this in the results.
 		return slices.Repeat([]*trivetpb.Result{{Problem: &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT}}}, len(commands)), nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
@@ -72,6 +73,7 @@ func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.Una
 	if c.writer == nil && !c.request.grow(int64(proto.Size(request.(proto.Message)))) { // net/http counts it as it arrives
 		return nil, errTooManyCalls
 	}
+	c.redirect = errRedirect
 	if info.FullMethod == v3lockpb.Lock_Lock_FullMethodName || info.FullMethod == v3electionpb.Election_Campaign_FullMethodName {
 		err = s.runLong(ctx, c, func(ctx context.Context) (err error) {
 			response, err = handle(ctx, request)
@@ -83,6 +85,9 @@ func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.Una
 	limited, cancel := context.WithTimeoutCause(ctx, requestTimeout, errDefaultTimeout)
 	defer cancel()
 	if response, err = handle(limited, request); err != nil {
+		if err == rpctypes.ErrGRPCNoLeader && followsRedirects(ctx) { // nothing was applied; see errorOf
+			err = errRedirect
+		}
 		return nil, err
 	}
 	if _, ok := ctx.Deadline(); !ok {
@@ -110,6 +115,9 @@ func (s *Server) interceptStream(service any, stream grpc.ServerStream, info *gr
 		if _, err := s.caller(ctx); err != nil {
 			return err
 		}
+	}
+	if info.FullMethod == pb.Lease_LeaseKeepAlive_FullMethodName {
+		c.redirect = errRedirectRenewal
 	}
 	sendUncompressed(ctx)
 	return s.runLong(ctx, c, func(ctx context.Context) error { return handle(service, serverStream{stream, ctx, c}) })

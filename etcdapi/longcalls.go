@@ -85,9 +85,10 @@ func (s *Server) superviseLongCalls(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if leaderless++; s.hasLeader() {
+		if leaderless++; s.gate.ReachesLeader() {
 			leaderless = 0
 		}
+		s.isolated.Store(leaderless >= isolatedChecks)
 		tokens := s.gate.Tokens()
 		if tokens == checked && leaderless < leaderlessChecks {
 			continue

@@ -157,6 +157,8 @@ type Server struct {
 	starved atomic.Uint64
 	// caughtUp is set once the store is known to have everything committed before the member started.
 	caughtUp atomic.Bool
+	// isolated is set while the member has reached no leader for longer than an election takes.
+	isolated atomic.Bool
 
 	grpc     *grpc.Server
 	http     *http.Server

@@ -1,0 +1,63 @@
+package etcdapi
+
+import (
+	"context"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+)
+
+// etcd's Go client sends calls to its endpoints in rotation, including an isolated member. That member redirects
+// them with a status that the client retries at its next endpoint. Other clients would report the status, so their
+// calls keep waiting for a leader.
+
+var (
+	// errRedirect makes the client retry a unary call, even a write, so nothing may have been applied. After its last
+	// attempt, the client converts it to rpctypes.ErrNoLeader.
+	errRedirect = status.Error(codes.DeadlineExceeded, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
+	// errRedirectRenewal does the same for KeepAliveOnce, which gives up on any text that it knows.
+	errRedirectRenewal = status.Error(codes.Unavailable, "etcdserver: this member cannot reach a leader")
+)
+
+const (
+	// isolatedChecks is the number of consecutive checks without a leader from which calls are redirected. Until
+	// then they wait for an election.
+	isolatedChecks = 3
+	// clientAttempts is how often etcd's Go client tries a unary call by default.
+	clientAttempts = 100
+)
+
+// followsRedirects reports whether the call is from etcd's Go client, and has not asked to fail without a leader.
+func followsRedirects(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 && !needsLeader(ctx)
+}
+
+// redirectIfIsolated precedes each step of a call that needs a quorum. Only the first can be redirected.
+func (s *Server) redirectIfIsolated(ctx context.Context) error {
+	c := callOf(ctx)
+	if c == nil {
+		return nil
+	}
+	redirect := c.redirect
+	c.redirect = nil
+	if redirect == nil || !s.isolated.Load() || !followsRedirects(ctx) || s.gate.ReachesLeader() {
+		return nil
+	}
+	time.Sleep(redirectPause(ctx))
+	if s.gate.ReachesLeader() {
+		return nil
+	}
+	return redirect
+}
+
+// redirectPause makes the client's attempts last for requestTimeout, in case no member has a leader. Half of them
+// are kept for the last second, so that a call with a short deadline loses little time.
+func redirectPause(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= time.Second {
+		return time.Second / (clientAttempts / 2)
+	}
+	return (requestTimeout - time.Second) / (clientAttempts / 2)
+}
