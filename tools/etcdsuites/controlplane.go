@@ -171,9 +171,7 @@ func (c *controlPlaneRun) partition(ctx context.Context, offset int) error {
 	if c.store.Await(probe, member) == nil {
 		return errors.New("the isolated member serves linearizable reads")
 	}
-	// A third of the API server's calls now time out. Garbage collection needs several in a row and
-	// can take minutes, so it is checked afterwards.
-	if err := errors.Join(c.plane.Reconcile(ctx, fmt.Sprint("partition-", offset), 1), c.workload.Check(ctx)); err != nil {
+	if err := c.check(ctx); err != nil {
 		return fmt.Errorf("during the partition: %w", err)
 	}
 	heal()

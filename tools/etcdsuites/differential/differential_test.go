@@ -44,8 +44,8 @@ func start(t *testing.T, system, endpoints string) *target {
 	return connect(t, system, strings.Split(endpoints, ","), nil)
 }
 
-// launch starts a cluster that runs until the test ends.
-func launch(t *testing.T, cfg cluster.Config) *target {
+// startCluster starts a cluster that runs until the test ends.
+func startCluster(t *testing.T, cfg cluster.Config) *cluster.Cluster {
 	path, err := filepath.Abs(*binary)
 	if err != nil {
 		t.Fatal(err)
@@ -61,6 +61,12 @@ func launch(t *testing.T, cfg cluster.Config) *target {
 		}
 		c.Close()
 	})
+	return c
+}
+
+// launch starts a cluster and connects to it.
+func launch(t *testing.T, cfg cluster.Config) *target {
+	c := startCluster(t, cfg)
 	target := connect(t, cfg.System, c.Endpoints(), c.Credentials.TLS)
 	if cfg.System == "trivet" {
 		target.restartable = c

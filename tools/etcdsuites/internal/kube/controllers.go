@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 )
 
@@ -24,34 +23,15 @@ spec:
 // have adjusted the pods. Rounds count from 0.
 func (c *ControlPlane) CheckControllers(ctx context.Context, round int) error {
 	for age, pods := range []int{1, 2, 0}[:min(round+1, 3)] {
-		if err := c.Reconcile(ctx, fmt.Sprint("round-", round-age), pods); err != nil {
-			return err
+		name := fmt.Sprint("round-", round-age)
+		if err := Eventually(ctx, func() error { return c.deploy(ctx, name, pods) }); err != nil {
+			return fmt.Errorf("change Deployment %s: %w", name, err)
+		}
+		if err := Eventually(ctx, func() error { return c.checkPods(ctx, name, pods) }); err != nil {
+			return fmt.Errorf("reconcile Deployment %s: %w", name, err)
 		}
 	}
 	return nil
-}
-
-// Reconcile applies a Deployment, or deletes it if pods is 0, and waits until it has that many pods.
-func (c *ControlPlane) Reconcile(ctx context.Context, name string, pods int) error {
-	if err := Eventually(ctx, func() error { return c.deploy(ctx, name, pods) }); err != nil {
-		return fmt.Errorf("change Deployment %s: %w", name, err)
-	}
-	if err := Eventually(ctx, func() error { return c.checkPods(ctx, name, pods) }); err != nil {
-		return fmt.Errorf("reconcile Deployment %s: %w", name, err)
-	}
-	return nil
-}
-
-// readAtRandom reads the controllers' resources until ctx ends, as other clients of a real cluster would.
-// The API server has one round-robin client per resource. If that is otherwise idle, every retry of a
-// controller's sequence of three requests reaches a partitioned member at the same point.
-func (c *ControlPlane) readAtRandom(ctx context.Context) {
-	paths := []string{"/api/v1/pods", "/apis/apps/v1/replicasets", "/apis/apps/v1/deployments"}
-	for pause(ctx, retryInterval) {
-		ctx, cancel := context.WithTimeout(ctx, retryInterval)
-		_ = c.call(ctx, http.MethodGet, paths[rand.N(len(paths))], "", nil) // only the request matters
-		cancel()
-	}
 }
 
 // deploy applies a Deployment, or deletes it if pods is 0. It is idempotent.

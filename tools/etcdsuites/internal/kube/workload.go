@@ -37,7 +37,6 @@ func (c *ControlPlane) StartWorkload(ctx context.Context) *Workload {
 	ctx, cancel := context.WithCancel(ctx)
 	w := &Workload{plane: c, cancel: cancel, history: history{outcomes: make(map[string][]state)}}
 	w.wg.Go(func() { w.watch(ctx) })
-	w.wg.Go(func() { c.readAtRandom(ctx) })
 	for id := range writers {
 		w.wg.Go(func() { w.write(ctx, id) })
 	}
