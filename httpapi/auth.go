@@ -163,9 +163,6 @@ func (c *call) identify(text string, identities []string, ask bool) (p *trivetpb
 		found, p = c.srv.gate.IdentifyCertificate(identities, begin)
 	}
 	if p != nil {
-		if p.Code == trivetpb.Code_OVERLOADED {
-			return c.overloaded(refusedTokens, p.Detail)
-		}
 		return p
 	}
 	c.caller = found

@@ -336,26 +336,21 @@ func TestAdminsWhoWereRevokedElsewhere(t *testing.T) {
 	require.Equal(t, 401, d.do("DELETE", "/v1/cluster/members/n2", "", admin).status)
 }
 
-// A token that this node has not heard of may be new. Asking costs the cluster something, so only so
-// many are asked about.
-func TestUnknownTokensAreLimited(t *testing.T) { synctest.Test(t, testUnknownTokensAreLimited) }
-
-func testUnknownTokensAreLimited(t *testing.T) {
-	d := newSharedDoor(t, Config{})
-	node, good := d.node, d.shop
-	wrong, _ := access.Secret([32]byte{99})
-	before := len(node.asked)
-	limited := 0
-	for range gate.UnknownTokensAtOnce + 50 {
-		if r := d.do("GET", "/v1/status", "", "Authorization: Bearer "+wrong); r.status == 429 {
-			limited++
-		} else {
-			require.Equal(t, 401, r.status)
+func TestAFloodOfUnknownTokensIsPacedButGets401(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSharedDoor(t, Config{})
+		wrong, _ := access.Secret([32]byte{99})
+		took := func(requests int, authorization string, status int) time.Duration {
+			start := time.Now()
+			for range requests {
+				require.Equal(t, status, d.do("GET", "/v1/status", "", authorization).status)
+			}
+			return time.Since(start)
 		}
-	}
-	require.Positive(t, limited)
-	require.Equal(t, gate.UnknownTokensAtOnce+50-limited, len(node.asked)-before)
-	require.Equal(t, 200, d.do("GET", "/v1/status", "", good).status)
+		require.Zero(t, took(gate.UnknownTokensAtOnce, "Authorization: Bearer "+wrong, 401))
+		require.Zero(t, took(1, d.shop, 200))
+		require.Positive(t, took(50, "Authorization: Bearer "+wrong, 401))
+	})
 }
 
 // While members of an earlier version are there, no node can know a token. So a closed one tells no caller that

@@ -46,7 +46,7 @@ const (
 	refusedRestores    refusal = "restores"
 	refusedLogs        refusal = "logs"
 	refusedScrapes     refusal = "scrapes"
-	refusedTokens      refusal = "tokens"
+	refusedTokens      refusal = "tokens" // always 0; the series was released
 	refusedResponses   refusal = "responses"
 	refusedStreams     refusal = "streams"
 	refusedQueueWaits  refusal = "queue_waits"

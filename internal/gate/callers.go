@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"trivet/internal/access"
 	"trivet/raftnode"
@@ -11,11 +12,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// Each unknown token costs a request to the cluster, so these lookups share a rate limit. Known
-// tokens are unaffected.
+// An unknown token costs a read barrier. Beyond this rate, lookups wait for the next multiple of
+// unknownTokenInterval and share one. They are never rejected: a client needs its 401 to switch to a new token.
 const (
 	UnknownTokensPerSecond = 50
 	UnknownTokensAtOnce    = 200
+	unknownTokenInterval   = 50 * time.Millisecond
 )
 
 // Tokens returns this member's current view of the API tokens.
@@ -27,7 +29,7 @@ func (g *Gate) Open(tokens *store.APITokens) bool { return !g.requireToken && !t
 
 // Identify authenticates a secret. Both results are nil in an unsecured cluster. For an unknown
 // token it consults the cluster, using the context that ask returns; health checks pass nil to
-// avoid waiting. OVERLOADED means too many such lookups.
+// avoid waiting.
 func (g *Gate) Identify(secret string, ask func() context.Context) (*access.Token, *trivetpb.Problem) {
 	id, hash, err := access.ParseSecret(secret)
 	if err != nil {
@@ -83,7 +85,8 @@ func (g *Gate) boundTo(identities []string) (bound []*access.Token) {
 // refreshTokens catches up with the cluster, which may have a token that this member does not know yet.
 func (g *Gate) refreshTokens(ask func() context.Context) *trivetpb.Problem {
 	if !g.Open(g.Tokens()) && !g.unknownTokens.Allow() {
-		return &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: "too many requests with unknown tokens: check yours, and retry in a second"}
+		now := time.Now()
+		time.Sleep(now.Truncate(unknownTokenInterval).Add(unknownTokenInterval).Sub(now))
 	}
 	ctx := ask()
 	if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
