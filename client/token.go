@@ -89,9 +89,16 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 // TokenBind creates an API token without a secret, and binds it to a certificate identity: "CN=NAME",
 // "DNS=NAME" or "URI=URI". A request that has no token uses this one if its client certificate has
 // that name and was issued by a client CA of the member. An identity can be bound to one token at a
-// time, until [Client.TokenRevoke]. TokenBind requires an admin token.
+// time, until [Client.TokenRevoke]. Repeating the call renews the binding with t.TTL. TokenBind
+// requires an admin token.
 func (c *Client) TokenBind(ctx context.Context, identity string, t NewToken) (Token, error) {
 	return c.createToken(ctx, t, credentialJSON{Certificate: &identity})
+}
+
+// TokenRebind is like [Client.TokenBind], but also replaces the permissions of an existing binding
+// with the same name. Its clients are not interrupted.
+func (c *Client) TokenRebind(ctx context.Context, identity string, t NewToken) (Token, error) {
+	return c.createToken(ctx, t, credentialJSON{Certificate: &identity, Replace: true})
 }
 
 func (c *Client) createToken(ctx context.Context, t NewToken, credential credentialJSON) (created Token, _ error) {
@@ -220,6 +227,7 @@ type newTokenJSON struct {
 type credentialJSON struct {
 	Hash        string  `json:"hash,omitempty"`
 	Certificate *string `json:"certificate,omitempty"`
+	Replace     bool    `json:"replace,omitempty"`
 }
 
 // ruleJSON is the JSON form of a rule. One of the prefixes is set: as text, or as base64 if it is no

@@ -27,11 +27,12 @@ const (
 	tokenTTL
 	tokenHash
 	tokenCertificate
+	tokenReplace
 )
 
 var tokenFields = []string{
 	tokenName: "name", tokenRules: "rules", tokenAdmin: "admin", tokenMetrics: "metrics", tokenJoin: "join", tokenTTL: "ttl", tokenHash: "hash",
-	tokenCertificate: "certificate",
+	tokenCertificate: "certificate", tokenReplace: "replace",
 }
 
 // The indexes in ruleFields.
@@ -74,6 +75,8 @@ func tokenForm(create *trivetpb.TokenCreate) form {
 			token.Metrics, err = d.Bool()
 		case tokenJoin:
 			token.Join, err = d.Bool()
+		case tokenReplace:
+			create.Replace, err = d.Bool()
 		case tokenTTL:
 			create.TtlMs, err = d.duration(minTTL, maxTTL)
 		case tokenCertificate:
@@ -156,6 +159,12 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	token, p := c.proposeToken(&trivetpb.Command{Command: &trivetpb.Command_TokenCreate{TokenCreate: create}})
 	if p != nil {
 		return p
+	}
+	if token.Certificate != "" && max(token.DeadlineMs, token.CreatedMs)-token.CreatedMs != create.TtlMs {
+		// Below that level, the command has left the existing binding as it was.
+		if p := s.gate.AwaitLevel(c.begin(), store.LevelRebind, "changing the lifetime of a certificate binding"); p != nil {
+			return p
+		}
 	}
 	c.set("Location", tokensPrefix+access.FormatID(token.Id))
 	b := []byte{'{'}

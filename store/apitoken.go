@@ -35,6 +35,11 @@ const (
 	certificatesFeature = "certificate bindings"
 )
 
+// LevelRebind is the first level at which a certificate binding can be renewed or replaced.
+const LevelRebind = 8
+
+const rebindFeature = "replacing certificate bindings"
+
 // apiToken is an API token. Views have it too, so it is replaced and never changed.
 type apiToken struct {
 	*access.Token
@@ -72,6 +77,17 @@ func (t *APITokens) All() iter.Seq[*access.Token] {
 			t.tokens.Scan(func(_ uint64, found apiToken) bool { return yield(found.Token) })
 		}
 	}
+}
+
+// NextDeadlineMS returns when the next token other than a join token expires, on the replicated clock, or 0 if
+// none does.
+func (t *APITokens) NextDeadlineMS() (deadline uint64) {
+	for token := range t.All() {
+		if !token.Join && token.DeadlineMs != 0 && (deadline == 0 || token.DeadlineMs < deadline) {
+			deadline = token.DeadlineMs
+		}
+	}
+	return deadline
 }
 
 // Ever reports whether there has ever been a token in the cluster.
@@ -229,8 +245,14 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	if c.Token.Certificate != "" && a.settings.Level < levelCertificates {
 		return unknownBefore(certificatesFeature)
 	}
+	if c.Replace && a.settings.Level < LevelRebind {
+		return unknownBefore(rebindFeature)
+	}
 	id := access.IDOf(c.Token.Hash)
 	if found, ok := a.apiTokens.get(id); ok {
+		if a.settings.Level >= LevelRebind && found.Certificate != "" && found.Certificate == c.Token.Certificate && found.Name == c.Token.Name {
+			return a.rebind(found, c, result)
+		}
 		if !sameToken(found.APIToken, c.Token) {
 			if found.Certificate != "" {
 				return problemf(trivetpb.Code_PRECONDITION_FAILED, "%s is already bound to token %s: revoke it first", found.Certificate, access.FormatID(id))
@@ -246,15 +268,31 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	case a.apiTokens.len() >= MaxAPITokens:
 		return problemf(trivetpb.Code_OVERLOADED, "there are %d tokens, and may be no more: revoke some", a.apiTokens.len())
 	}
+	answerToken(result, a.issueToken(c))
+	return nil
+}
+
+// rebind renews or replaces a certificate binding in one step. Its ID and name stay, so its clients keep their
+// streams, sessions and leases.
+func (a *applier) rebind(old apiToken, c *trivetpb.TokenCreate, result *trivetpb.Result) *trivetpb.Problem {
+	if !c.Replace && !sameToken(old.APIToken, c.Token) {
+		return problemf(trivetpb.Code_PRECONDITION_FAILED, "%s is already bound to token %s with other permissions: use --replace to change them", old.Certificate, access.FormatID(old.Id))
+	}
+	a.removeAPIToken(old)
+	answerToken(result, a.issueToken(c))
+	return nil
+}
+
+// issueToken adds a token whose lifetime starts now.
+func (a *applier) issueToken(c *trivetpb.TokenCreate) apiToken {
 	m := proto.Clone(c.Token).(*trivetpb.APIToken)
-	m.Id, m.CreatedMs = id, a.clockMS
+	m.Id, m.CreatedMs = access.IDOf(m.Hash), a.clockMS
 	if c.TtlMs != 0 {
 		m.DeadlineMs = after(a.clockMS, c.TtlMs)
 	}
 	a.addAPIToken(m)
-	added, _ := a.apiTokens.get(id)
-	answerToken(result, added)
-	return nil
+	added, _ := a.apiTokens.get(m.Id)
+	return added
 }
 
 // sameToken reports whether a token was created as this one: the same secret, with the same name and rights.
@@ -339,6 +377,8 @@ func checkTokenCreate(c *trivetpb.TokenCreate) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "the token is missing")
 	case m.Id != 0 || m.CreatedMs != 0 || m.DeadlineMs != 0 || len(m.UsedBy) != 0:
 		return problemf(trivetpb.Code_BAD_REQUEST, "a new token has neither an id nor times")
+	case c.Replace && m.Certificate == "":
+		return problemf(trivetpb.Code_BAD_REQUEST, "only a certificate binding can be replaced: to rotate a secret, create another token with the same name")
 	case m.Join && c.TtlMs == 0:
 		return problemf(trivetpb.Code_BAD_REQUEST, "a join token needs a ttl")
 	}

@@ -430,3 +430,32 @@ func TestCertificateBindings(t *testing.T) {
 	}
 	require.Equal(t, "CN=web", restored(t, s).APITokens().Find(id).Certificate)
 }
+
+func TestBindingsAreRenewedAndReplacedInPlace(t *testing.T) {
+	s := withBinding(t)
+	bind := func(name string, ttlMS uint64, metrics, replace bool) *trivetpb.Command {
+		c := bindToken(name, "CN=web")
+		create := c.GetTokenCreate()
+		create.TtlMs, create.Token.Metrics, create.Replace = ttlMS, metrics, replace
+		return c
+	}
+	bound := func() *access.Token {
+		return restored(t, s).APITokens().Find(access.IDOf(access.IdentityHash("CN=web")))
+	}
+	fine(t, s, 0, bind("web", 5000, false, false))
+	require.Zero(t, bound().DeadlineMs, "older log entries replay as before")
+	refused(t, s, 0, trivetpb.Code_BAD_REQUEST, bind("web", 0, true, true))
+
+	level, _ := LevelOf(bind("web", 0, true, true))
+	apply(t, s, levelEntry(level))
+	fine(t, s, 0, bind("web", 5000, false, false))
+	fine(t, s, 4000, bind("web", 5000, false, false))
+	next, _ := s.NextDeadline()
+	require.Equal(t, []uint64{9000, 9000}, []uint64{bound().DeadlineMs, next})
+
+	refused(t, s, 4000, trivetpb.Code_PRECONDITION_FAILED, bind("web", 0, true, false))
+	refused(t, s, 4000, trivetpb.Code_PRECONDITION_FAILED, bind("other", 0, true, true))
+	fine(t, s, 4000, bind("web", 0, true, true))
+	require.True(t, bound().Metrics)
+	require.Zero(t, bound().DeadlineMs)
+}

@@ -107,6 +107,9 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 // LevelOf returns the level required to propose a valid command, and the name of the feature that
 // requires it. It returns 0 if every version supports the command.
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
+	if c.GetTokenCreate().GetReplace() {
+		return LevelRebind, rebindFeature
+	}
 	if jumps(c) {
 		return LevelLineage, revisionJumps
 	}

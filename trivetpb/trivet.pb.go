@@ -6130,7 +6130,9 @@ type TokenCreate struct {
 	// ttl_ms is the token's lifetime; 0 means unlimited.
 	TtlMs uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// first creates the token only if the cluster has never had one.
-	First         bool `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`
+	First bool `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"`
+	// replace allows a certificate binding of the same name to get other permissions. It needs level 8.
+	Replace       bool `protobuf:"varint,4,opt,name=replace,proto3" json:"replace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6182,6 +6184,13 @@ func (x *TokenCreate) GetTtlMs() uint64 {
 func (x *TokenCreate) GetFirst() bool {
 	if x != nil {
 		return x.First
+	}
+	return false
+}
+
+func (x *TokenCreate) GetReplace() bool {
+	if x != nil {
+		return x.Replace
 	}
 	return false
 }
@@ -11710,11 +11719,12 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05Right\x12\b\n" +
 	"\x04NONE\x10\x00\x12\b\n" +
 	"\x04READ\x10\x01\x12\t\n" +
-	"\x05WRITE\x10\x02\"e\n" +
+	"\x05WRITE\x10\x02\"\x7f\n" +
 	"\vTokenCreate\x12)\n" +
 	"\x05token\x18\x01 \x01(\v2\x13.trivet.v1.APITokenR\x05token\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x14\n" +
-	"\x05first\x18\x03 \x01(\bR\x05first\"\x1d\n" +
+	"\x05first\x18\x03 \x01(\bR\x05first\x12\x18\n" +
+	"\areplace\x18\x04 \x01(\bR\areplace\"\x1d\n" +
 	"\vTokenRevoke\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\"*\n" +
 	"\bTokenUse\x12\x0e\n" +

@@ -84,6 +84,17 @@ func TestBoundCertificatesAuthenticateOnBothPorts(t *testing.T) {
 		_, err = etcd.Put(ctx, "other", "v")
 		require.ErrorIs(t, err, rpctypes.ErrPermissionDenied)
 		require.Equal(t, http.StatusOK, putAsJSON())
+
+		watch := etcd.Watch(ctx, "web/k", clientv3.WithCreatedNotify())
+		require.True(t, (<-watch).Created)
+		require.Equal(t, id, admin("token create shop --write web/ --write other --replace --certificate "+identity))
+		_, err = etcd.Txn(ctx).Then(clientv3.OpPut("other", "v"), clientv3.OpPut("web/k", "v")).Commit()
+		require.NoError(t, err)
+		require.Len(t, (<-watch).Events, 1)
+		admin("token create shop --write other --replace --certificate " + identity)
+		admin("put web/k secret")
+		require.True(t, (<-watch).Canceled)
+
 		admin("token revoke " + id)
 		rejected("none is bound")
 	}
@@ -95,6 +106,9 @@ func TestBoundCertificatesAuthenticateOnBothPorts(t *testing.T) {
 		_, err := withToken.TokenBind(ctx, identity, client.NewToken{Name: "shop", Metrics: true})
 		require.NoError(t, err)
 	}
+	rebound, err := withToken.TokenRebind(ctx, "CN=web", client.NewToken{Name: "shop", Admin: true})
+	require.NoError(t, err)
+	require.True(t, rebound.Admin)
 	rejected("ambiguous")
 	_, err = dial(member.Member, "").TokenSelf(ctx)
 	require.ErrorIs(t, err, client.ErrUnauthenticated)

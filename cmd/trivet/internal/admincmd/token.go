@@ -82,6 +82,7 @@ type newTokenJSON struct {
 	Hash    string     `json:"hash,omitempty"`
 
 	Certificate string `json:"certificate,omitempty"`
+	Replace     bool   `json:"replace,omitempty"`
 }
 
 func newTokenCreate() *cobra.Command {
@@ -97,7 +98,8 @@ token, create another with that name, deploy it, and revoke the old one.
 
 With --certificate, the token has no secret and its ID is printed. It applies to
 requests without a token whose client certificate has that name and was issued
-by the members' --client-ca.`,
+by the members' --client-ca. Repeat the command to renew the binding, and add
+--replace to change its permissions.`,
 		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
   trivet token create web --read "" --none secrets/ --write carts/ --lock carts/
   trivet token create prometheus --metrics
@@ -126,7 +128,9 @@ by the members' --client-ca.`,
 	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
 	flags.StringVar(&t.TTL, "ttl", "", "token lifetime, such as 720h or 90d (default: no expiry)")
 	flags.StringVar(&t.Certificate, "certificate", "", "bind the token to client certificates with this identity: CN=NAME, DNS=NAME or URI=URI")
+	flags.BoolVar(&t.Replace, "replace", false, "with --certificate: change the permissions of an existing binding")
 	cli.NotFromEnv(cmd, "certificate")
+	cli.NotFromEnv(cmd, "replace")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		t.Name = strings.TrimSpace(args[0])
