@@ -150,6 +150,9 @@ func TestMetricsAreClean(t *testing.T) {
 	d.do("POST", "/v1/queues/q/jobs", `{"json":1}`)
 	d.do("PUT", "/v1/indexes/price", priceIndex)
 	require.True(t, d.srv.watching.Take("shop", d.srv.watching.Limit()))
+	for _, token := range []string{`"ttl":"2h"`, `"ttl":"1h"`, `"ttl":"1m","join":true`, `"admin":true`} {
+		d.do("POST", "/v1/tokens", `{"name":"a",`+token+"}")
+	}
 	// A second server in the process has figures of its own.
 	other := openDoor(t, newSoloNode(), Config{})
 	body := d.do("GET", "/metrics", "").body
@@ -163,6 +166,7 @@ func TestMetricsAreClean(t *testing.T) {
 		require.Contains(t, body, "# HELP "+f.name+" "+f.help)
 	}
 	require.Contains(t, body, `trivet_build_info{goversion="go1`)
+	require.Contains(t, body, "trivet_token_remaining_seconds 3600\n")
 	require.Contains(t, body, "go_goroutines ")
 	require.Contains(t, body, "process_open_fds ")
 	require.NotContains(t, body, "/v1/kv/a\"", "a route is a template")

@@ -66,6 +66,12 @@ func newNodeCollector(s *Server) *nodeCollector {
 				emit(float64(s.cfg.Certificate.Certificate().Leaf.NotAfter.Unix()))
 			}
 		})
+	row(prometheus.GaugeValue, "trivet_token_remaining_seconds", "Time until the next API token expires, excluding join tokens; absent if none does.",
+		func(_ *nodeFigures, emit func(float64, ...string)) {
+			if deadline, clock := s.gate.Tokens().NextDeadlineMS(), s.node.Store().ClockMS(); deadline != 0 {
+				emit(float64(deadline-min(deadline, clock)) / 1000)
+			}
+		})
 	row(prometheus.GaugeValue, "trivet_heavy_user_ratio", "Fraction of a resource's limit that a token name holds; only for heavy users of a nearly exhausted resource.",
 		func(_ *nodeFigures, emit func(float64, ...string)) {
 			for _, u := range s.heavyUsers() {

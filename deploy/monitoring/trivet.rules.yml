@@ -104,6 +104,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "The certificate of {{ $labels.instance }} expires within two weeks."}
+      - alert: TrivetTokenExpires
+        expr: min by (job) (trivet_token_remaining_seconds) < 7 * 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "An API token of {{ $labels.job }} expires within a week."}
       # Remove this rule if you do not use trivet backup run.
       - alert: TrivetBackupAbsent
         expr: absent(trivet_backup_covered_timestamp_seconds)

@@ -36,7 +36,8 @@ and, if needed, a remedy.
 
   host      fsync latency, free space, resource pressure, and limits on CPU,
             memory and open files
-  cluster   health, capacity, versions, connectivity, latency and clock skew
+  cluster   health, capacity, versions, connectivity, latency, clock skew, and
+            tokens that expire within a week
 
 The disk checks use --data (TRIVET_DATA), which need not be initialized. Run
 this command as the member's user.
@@ -175,6 +176,12 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	add("versions", strings.Join(versions, ", "), len(versions) > 1, "finish the upgrade: new features stay disabled until all members support them")
 	if memory > 0 || disk >= sizing.MinDisk {
 		findings = append(findings, doctor.Capacity(live, quota, memory, disk))
+	}
+	for _, n := range s.Nodes {
+		if n.Health == healthOK {
+			findings = append(findings, examineTokens(ctx, c, n.Endpoint, timeout)...)
+			break
+		}
 	}
 	return append(findings, examineAddresses(ctx, c, members)...), live
 }
