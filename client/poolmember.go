@@ -354,6 +354,8 @@ func (m *PoolMember) renew() (again bool) {
 		m.mu.Lock()
 		m.renewed(sent, &doc)
 		m.mu.Unlock()
+	case errors.Is(err, ErrDenied):
+		m.p.c.cfg.Logger.Warn("trivet: the renewal was rejected; without a valid token, the instance drops out of its pool", "error", err)
 	case errors.Is(err, ErrPoolNotFound):
 		m.mu.Lock()
 		m.token, m.lease = 0, 0

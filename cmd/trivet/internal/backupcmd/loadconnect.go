@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"trivet/client"
@@ -65,7 +66,10 @@ func (f *loadFlags) trivet(ctx context.Context, native *client.Client) (*clientv
 	if err != nil {
 		return nil, err
 	}
-	cfg := clientv3.Config{DialTimeout: f.Timeout, Token: f.Token, TLS: f.TLS, Logger: zap.NewNop()}
+	cfg := clientv3.Config{DialTimeout: f.Timeout, TLS: f.TLS, Logger: zap.NewNop()}
+	if f.Token != "" {
+		cfg.DialOptions = []grpc.DialOption{grpc.WithPerRPCCredentials(tokenSource(f.CurrentToken))}
+	}
 	for _, m := range cluster.Members {
 		if m.Etcd != "" && m.Healthy {
 			cfg.Endpoints = append(cfg.Endpoints, m.Etcd)
@@ -76,6 +80,15 @@ func (f *loadFlags) trivet(ctx context.Context, native *client.Client) (*clientv
 	}
 	return clientv3.New(cfg)
 }
+
+// tokenSource authenticates each gRPC call with the current token, so that a migration outlasts a rotation.
+type tokenSource func() string
+
+func (token tokenSource) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{rpctypes.TokenFieldNameGRPC: token()}, nil
+}
+
+func (tokenSource) RequireTransportSecurity() bool { return false }
 
 // route holds a cluster's TLS configuration, which may be nil, and the names of the flags that set it.
 type route struct {

@@ -28,6 +28,8 @@ type Credentials struct {
 	// TLS is nil if neither a CA nor a certificate is given. Without a CA the system's are used.
 	TLS    *tls.Config
 	loaded bool // by Flags.LoadCredentials
+	// reloaded is the last valid content of tokenFile. It is nil unless the token is from a file that can be read again.
+	reloaded *atomic.Pointer[string]
 }
 
 func (c *Credentials) addFlags(cmd *cobra.Command) {
@@ -99,6 +101,10 @@ func (c *Credentials) load(warnings io.Writer) error {
 			return fmt.Errorf("--token-file: %w", err)
 		}
 		c.Token = token
+		if _, ok := rereadToken(c.tokenFile); ok {
+			c.reloaded = new(atomic.Pointer[string])
+			c.reloaded.Store(&token)
+		}
 		if warning := Exposure(c.tokenFile); warning != "" {
 			fmt.Fprintln(warnings, "trivet:", warning)
 		}
@@ -107,6 +113,18 @@ func (c *Credentials) load(warnings io.Writer) error {
 		return errors.New("this is a join token, for trivet serve --join-token-file: use an API token from trivet token create")
 	}
 	return nil
+}
+
+// CurrentToken returns the token for the next request. It reloads the token file, and keeps the last valid token
+// while the file is being replaced. It is safe for concurrent use.
+func (c *Credentials) CurrentToken() string {
+	if c.reloaded == nil {
+		return c.Token
+	}
+	if token, ok := rereadToken(c.tokenFile); ok {
+		c.reloaded.Store(&token)
+	}
+	return *c.reloaded.Load()
 }
 
 // Show sets the client certificate. It does nothing if certificate is nil.

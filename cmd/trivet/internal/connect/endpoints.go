@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/url"
@@ -32,6 +33,8 @@ type Flags struct {
 	Endpoints []string
 	Timeout   time.Duration
 	JSON      bool
+	// Logger receives the client's log. If it is nil, that is discarded.
+	Logger *slog.Logger
 }
 
 func AddClusterFlags(cmd *cobra.Command) *Flags {
@@ -171,14 +174,19 @@ func (f *Flags) Open(cmd *cobra.Command, discover bool) (*client.Client, context
 
 func (f *Flags) newClient(ctx context.Context, urls []string, discover bool) (*client.Client, error) {
 	f.Endpoints = urls
-	c, err := client.Open(ctx, client.Config{
+	cfg := client.Config{
 		Endpoints:        f.Endpoints,
 		Token:            f.Token,
 		TLS:              f.TLS,
 		Timeout:          f.Timeout,
 		DisableDiscovery: !discover,
 		DisableSessions:  !discover,
-	})
+		Logger:           f.Logger,
+	}
+	if f.reloaded != nil {
+		cfg.Token, cfg.TokenFile = "", f.tokenFile
+	}
+	c, err := client.Open(ctx, cfg)
 	if err != nil {
 		return nil, cli.Failf(cli.ExitUsage, "%s", strings.TrimPrefix(err.Error(), "trivet: open: "))
 	}

@@ -30,7 +30,7 @@ var Dialer = dial.New(context.Background())
 // RawClient sends plain HTTP requests to members.
 type RawClient struct {
 	HTTP  *http.Client
-	token string
+	token func() string
 	// tlsOnly: the token is not sent over plain HTTP (see shows in client/credentials.go).
 	tlsOnly bool
 	// ContentType is the media type of request bodies. Empty means JSON.
@@ -38,7 +38,7 @@ type RawClient struct {
 }
 
 func NewRawClient(by Credentials) *RawClient {
-	return &RawClient{token: by.Token, tlsOnly: by.TLS != nil && access.IsSecret(by.Token), HTTP: &http.Client{
+	return &RawClient{token: by.CurrentToken, tlsOnly: by.TLS != nil && access.IsSecret(by.Token), HTTP: &http.Client{
 		// It uses no proxy from the environment, because the members are usually on this machine or
 		// near it. It reuses no connections: on a reused one, a write error would not show whether
 		// the request was sent.
@@ -64,8 +64,8 @@ func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) 
 	if len(body) > 0 {
 		req.Header.Set("Content-Type", cmp.Or(c.ContentType, "application/json"))
 	}
-	if c.token != "" && (req.URL.Scheme == "https" || !c.tlsOnly) {
-		req.Header.Set("Authorization", "Bearer "+c.token)
+	if token := c.token(); token != "" && (req.URL.Scheme == "https" || !c.tlsOnly) {
+		req.Header.Set("Authorization", "Bearer "+token)
 	}
 	resp, err := c.HTTP.Do(req)
 	if err != nil {

@@ -45,6 +45,15 @@ func ReadTokenFile(path string) (string, error) {
 	return token, nil
 }
 
+// rereadToken reads a token file again, unless it is a pipe, which would block.
+func rereadToken(path string) (token string, ok bool) {
+	if !isFile(path) {
+		return "", false
+	}
+	token, err := ReadTokenFile(path)
+	return token, err == nil
+}
+
 // Exposure returns a warning if a token file is world-readable, and "" otherwise. This is not an
 // error, because container secrets are often mounted that way.
 func Exposure(path string) string {

@@ -55,3 +55,17 @@ func TestKeepSecret(t *testing.T) {
 		require.Equal(t, c.after, info.Mode())
 	}
 }
+
+func TestCurrentTokenFollowsItsFile(t *testing.T) {
+	first, _ := access.Secret([32]byte{1})
+	second, _ := access.Secret([32]byte{2})
+	path := filepath.Join(t.TempDir(), "token")
+	require.NoError(t, os.WriteFile(path, []byte(first), 0o600))
+	fromFile, fromFlag := Credentials{tokenFile: path}, Credentials{tokenFile: path, Token: first}
+	require.NoError(t, fromFile.load(t.Output()))
+	require.NoError(t, fromFlag.load(t.Output()))
+	for _, content := range []string{second + "\r\n", "", first[:30]} {
+		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
+		require.Equal(t, []string{second, first}, []string{fromFile.CurrentToken(), fromFlag.CurrentToken()})
+	}
+}

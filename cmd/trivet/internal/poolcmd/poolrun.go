@@ -3,6 +3,7 @@ package poolcmd
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -74,6 +75,7 @@ this one, CMD is terminated and the exit status is 1.`,
 		if err != nil {
 			return cli.Failf(cli.ExitUsage, "%v", err)
 		}
+		f.Logger = slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), nil))
 		c, ctx, end, err := f.Open(cmd, true)
 		if err != nil {
 			return err
