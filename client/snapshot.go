@@ -49,6 +49,9 @@ type RestoreResult struct {
 	Revision uint64
 	// Keys, Bytes and Leases are the size of the snapshot.
 	Keys, Bytes, Leases uint64
+	// Warning is not empty if the cluster may issue revisions and fencing tokens again that the
+	// snapshot's cluster issued after the snapshot.
+	Warning string
 }
 
 // SnapshotRestore replaces the whole state of the cluster with a snapshot, on all nodes in one
@@ -59,7 +62,7 @@ type RestoreResult struct {
 // damaged, the error is ErrBadRequest. The restore is not sent again if its outcome is unknown
 // (ErrUnknown): the cluster may have the state of the snapshot then, or may get it yet.
 //
-// There is no time limit but ctx, a minute without any progress, and five minutes after everything
+// There is no time limit but ctx, a minute without any progress, and five minutes plus one per GiB after everything
 // was sent.
 func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progress func(bytes int64)) (RestoreResult, error) {
 	const op = "restore a snapshot"
@@ -84,6 +87,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 				Keys     *uint64 `json:"keys"`
 				Bytes    uint64  `json:"bytes"`
 				Leases   uint64  `json:"leases"`
+				Warning  string  `json:"warning"`
 			}
 			if err := decodeJSON(a, &doc); err != nil {
 				return err
@@ -91,7 +95,7 @@ func (c *Client) SnapshotRestore(ctx context.Context, file io.ReadSeeker, progre
 			if doc.Revision == 0 || doc.Keys == nil {
 				return missing("revision or keys")
 			}
-			result = RestoreResult{Revision: doc.Revision, Keys: *doc.Keys, Bytes: doc.Bytes, Leases: doc.Leases}
+			result = RestoreResult{Revision: doc.Revision, Keys: *doc.Keys, Bytes: doc.Bytes, Leases: doc.Leases, Warning: doc.Warning}
 			return nil
 		},
 	}

@@ -67,7 +67,7 @@ func (u *upload) Read(p []byte) (int, error) {
 		return n, err
 	}
 	if u.n == u.size {
-		u.stall.Reset(uploadAnswerTimeout)
+		u.stall.Reset(uploadAnswerTimeout + time.Duration(u.size>>30)*time.Minute) // and a minute per GiB
 	} else {
 		u.stall.Reset(uploadIdle)
 	}

@@ -13,6 +13,7 @@ import (
 	"trivet/cmd/trivet/internal/backup"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/sizing"
 )
 
 func newBackupVerify() *cobra.Command {
@@ -23,7 +24,8 @@ func newBackupVerify() *cobra.Command {
 		Use:   "verify --from TARGET",
 		Short: "Verify that a backup can be restored",
 		Long: `Load the newest snapshot and check that replaying the log from the previous one
-yields the same state. Then restore the latest state in memory.
+yields the same state. Then restore the latest state in memory, and print how
+much memory and disk space a cluster needs for it.
 
 The results are recorded in the backup if it is writable. A running trivet
 backup run sees them, and takes a new snapshot if one is needed.
@@ -103,10 +105,19 @@ func verifyArchive(ctx context.Context, stdout, stderr io.Writer, v *backup.Veri
 	last, err := v.Latest(ctx)
 	if err == nil {
 		warnSkipped(stderr, slices.DeleteFunc(last.Skipped, known))
-		_, err = fmt.Fprintf(stdout, "the last state, revision %d of %s, can be restored\n", last.Revision, last.At.Format(time.RFC3339))
+		_, err = fmt.Fprintf(stdout, "the last state, revision %d of %s, can be restored\n%s", last.Revision, last.At.Format(time.RFC3339), restoreNeeds(last))
 	}
 	if err != nil && !known(err) {
 		failures = append(failures, err)
 	}
 	return errors.Join(failures...)
+}
+
+// restoreNeeds describes the resources that restoring a state takes.
+func restoreNeeds(r backup.Restored) string {
+	mib := func(bytes uint64) uint64 { return (bytes + 1<<20 - 1) >> 20 }
+	memory, disk := sizing.RestoreNeeds(r.FileBytes, r.DataBytes)
+	return fmt.Sprintf(`it has %d MiB of data in a snapshot of %d MiB, for which trivet restore needs temporary space (--spool)
+an empty member needs %d MiB of memory and %d MiB of disk space to restore it, and over %d MiB and %d MiB to accept more data under --quota auto
+`, mib(r.DataBytes), mib(r.FileBytes), mib(memory), mib(disk), mib(max(memory, sizing.MemoryFor(r.DataBytes))), mib(max(disk, sizing.DiskFor(r.DataBytes))))
 }

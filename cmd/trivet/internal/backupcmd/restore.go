@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime/debug"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -40,7 +42,7 @@ entire state, as trivet snapshot restore does.
 --to takes a revision or a time, which is local unless it has a time zone. The
 default is the latest state in the backup. If a gap makes the requested state
 unreachable, the command fails and shows how to restore the state before the
-gap.`,
+gap. If a wrong clock makes the time ambiguous, it fails and lists the choices.`,
 		Example: `  trivet restore --from /mnt/backups --to 2026-12-24T15:04:05Z -o state.snapshot
   trivet restore --from s3://backups --to "2026-12-24 16:04" -o state.snapshot
   trivet restore --from s3://backups/trivet --revision 48211`,
@@ -226,15 +228,18 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 	}
 	file, err := os.CreateTemp(f.spool, "trivet-restore-*.part")
 	if err != nil {
-		return err
+		return fmt.Errorf("cannot create a temporary file for the snapshot (see --spool): %w", err)
 	}
 	if os.Remove(file.Name()) != nil { // now if possible, so that a crash leaves no decrypted copy
 		defer os.Remove(file.Name())
 	}
 	defer file.Close()
-	if err := write(file); err != nil {
+	if err := write(file); errors.Is(err, syscall.ENOSPC) {
+		return fmt.Errorf("%w: nothing was restored; choose a larger directory with --spool", err)
+	} else if err != nil {
 		return err
 	}
+	debug.FreeOSMemory() // a member on this machine is about to need as much as the rebuilt state took
 	if err := check(); err != nil {
 		return err
 	}
@@ -268,6 +273,9 @@ func replaceState(cmd *cobra.Command, f *connect.Flags, file *os.File, name stri
 	p.End()
 	if err != nil {
 		return cli.WithStatus(cli.ExitUnserved, err)
+	}
+	if r.Warning != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: warning: %s\n", r.Warning)
 	}
 	return cli.AfterWrite(printRestored(cmd.OutOrStdout(), f.JSON, r))
 }
