@@ -6,6 +6,8 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -26,6 +28,7 @@ type Dialer struct {
 
 	mu      sync.Mutex
 	lookups map[string]*lookup // the latest for each host
+	turns   map[string]int     // counts the dials of each HOST:PORT
 }
 
 // lookup is one resolution of a name. addrs and err are set before done is closed.
@@ -60,7 +63,29 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err}
 	}
-	return d.connectAny(ctx, network, addrs, port)
+	return d.connectAny(ctx, network, d.rotate(address, addrs), port)
+}
+
+// rotate starts each dial at another address, because a hung process still accepts connections. It
+// keeps the resolver's choice between IPv4 and IPv6, since the other family may not be routable.
+func (d *Dialer) rotate(address string, addrs []string) []string {
+	var starts []int
+	for i, addr := range addrs {
+		if strings.Contains(addr, ":") == strings.Contains(addrs[0], ":") {
+			starts = append(starts, i)
+		}
+	}
+	if len(starts) < 2 {
+		return addrs
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.turns == nil || len(d.turns) >= maxHosts {
+		d.turns = map[string]int{}
+	}
+	turn := d.turns[address] % len(starts)
+	d.turns[address] = turn + 1
+	return slices.Concat(addrs[starts[turn]:], addrs[:starts[turn]])
 }
 
 // Resolving reports whether connections to host are waiting for a name server.
