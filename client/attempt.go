@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"trivet/client/internal/failover"
 	"trivet/client/internal/h1"
 	"trivet/internal/tlsconn"
 )
@@ -34,10 +35,12 @@ type request struct {
 	upload *upload
 	// write says that the request may change something.
 	write bool
-	// stays says that a read may go to the node of the last one (see stay). It is for batches, which count as in flight at their node.
-	stays bool
-	// readKind selects the latencies by which the node for a read is chosen.
-	readKind readKind
+	// batchSize is the approximate size of a batch's body, and 0 for other requests.
+	batchSize int
+	// local: it is a read that needs no confirmation. probe: it uses the connection for health checks.
+	local, probe bool
+	exchangeState
+	failedAttempts int // for CallInfo
 	// identified: it has an idempotency key or seqs of a session. However often it arrives, it is
 	// applied once, and each time answered as the first time.
 	// idempotent: applying it again changes nothing more.
@@ -94,6 +97,34 @@ type request struct {
 	decode func(*answer) error
 }
 
+// exchangeState describes a request's current or last exchange.
+type exchangeState struct {
+	tracker  *h1.SendTracker // nil on the fast path
+	link     *h1.Link
+	watchdog h1.Watchdog
+	// sharedConn is the connection of a stream over HTTP/2.
+	sharedConn net.Conn
+	// responded is when the response began, by Client.now. received is the size of its body.
+	responded time.Duration
+	received  int
+}
+
+func (r *request) latencyKind() failover.Kind {
+	switch {
+	case r.write:
+		return failover.Write
+	case r.local:
+		return failover.LocalRead
+	}
+	return failover.ConfirmedRead
+}
+
+// brief reports whether the request is repeatable, and a healthy member responds to it at once.
+func (r *request) brief() bool {
+	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkEvery == 0 && r.nodeTimeout <= readTimeout &&
+		max(r.batchSize, len(r.body)) <= h1.Chunk
+}
+
 // repeatable reports whether the request may be sent again, whether or not it was applied.
 func (r *request) repeatable() bool { return !r.write || r.identified || r.idempotent }
 
@@ -108,8 +139,8 @@ type answer struct {
 }
 
 var (
-	// errSlow ends an attempt because the node did not begin to answer in time.
-	errSlow = errors.New("timed out waiting for response headers")
+	// errSlow ends an attempt because no bytes have moved for too long.
+	errSlow = errors.New("timed out waiting for the member")
 )
 
 const (
@@ -148,44 +179,66 @@ func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.
 	return e
 }
 
-// exchange sends the request to one node and decodes the answer, within limit.
+// exchange sends the request to one node and decodes the response. It fails after limit without progress.
 func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.Duration) *Error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	r.exchangeState = exchangeState{tracker: &h1.SendTracker{OnConn: r.onConn}}
+	if r.checkEvery > 0 && c.ownTransport != nil && c.members.Shared(n) {
+		// A long poll on a new connection would not know its member. This leaves a connection to a
+		// known and ready member for net/http to reuse.
+		for failed := range 3 {
+			if state, _ := c.ready(ctx, n, new(request), c.members.Timeout(n, failover.Write, failed, probeTimeout)); state == failover.Ready {
+				break
+			}
+		}
+	}
 	if r.upload != nil {
 		defer r.upload.watch(func() { cancel(errSlow) })()
 	} else if limit += r.grace; limit < timeLeft(ctx) {
-		defer time.AfterFunc(limit, func() { cancel(errSlow) }).Stop()
+		r.watchdog = h1.NewWatchdog(limit, func() { cancel(errSlow) })
+		defer r.watchdog.Stop()
 	}
 	if r.checkEvery > 0 {
-		defer c.monitor(ctx, n, r.checkEvery, cancel)()
+		defer c.monitor(ctx, n, r, cancel)()
 	}
 	resp, e := c.send(ctx, n, r, limit-r.grace)
 	if e != nil {
 		return e
 	}
 	defer resp.Body.Close()
+	resp.Body = r.watchdog.Body(resp.Body)
 	return c.receive(r, n, resp)
 }
 
 // send sends the request to one node, tells it how much time is left, and returns the answer as
 // soon as its headers have arrived. Its body can be read until ctx ends.
 func (c *Client) send(ctx context.Context, n *node, r *request, left time.Duration) (*http.Response, *Error) {
-	watched := &h1.SendTracker{OnConn: r.onConn}
+	watched, traced, transport := r.tracker, ctx, c.transport
+	if watched == nil {
+		watched = new(h1.SendTracker)
+	}
 	if c.ownTransport != nil {
-		ctx = watched.Watch(ctx)
+		if traced = watched.Watch(ctx); r.probe {
+			transport = c.healthTransport
+		}
 	} else if r.onConn != nil && !r.onConn() {
 		return nil, r.noAnswer(n, true, errWithdrawn)
 	}
 	body := h1.NewBody(r.body)
+	body.Watchdog = r.watchdog
 	if r.upload != nil {
 		if err := r.upload.rewind(); err != nil {
 			return nil, localFailure(r.op, "reading the file", err)
 		}
 		body.Upload = r.upload
 	}
-	resp, err := c.transport.RoundTrip(c.httpRequest(ctx, n, r, body, left))
+	resp, err := transport.RoundTrip(c.httpRequest(traced, n, r, body, left))
 	body.Detach()
+	if err != nil && watched.TakeRetired() && watched.NothingSent() {
+		return c.send(ctx, n, r, left)
+	}
+	r.link = watched.Link()
 	if err == nil && resp == nil {
 		err = errors.New("the Transport returned neither a response nor an error")
 	}
@@ -215,6 +268,7 @@ func (c *Client) send(ctx context.Context, n *node, r *request, left time.Durati
 		}
 		return nil, r.noAnswer(n, certain, err)
 	}
+	c.noteResponder(n, r, resp)
 	return resp, nil
 }
 
@@ -229,10 +283,10 @@ func timeLeft(ctx context.Context) time.Duration {
 
 // httpRequest makes the request for one node.
 func (c *Client) httpRequest(ctx context.Context, n *node, r *request, body *h1.Body, left time.Duration) *http.Request {
-	u := *n.base
+	u := *n.Base
 	// Path and RawPath must both be set: net/url sends RawPath unchanged, with nothing cleaned,
 	// only if it is an encoding of Path.
-	u.RawPath = n.base.EscapedPath() + r.path
+	u.RawPath = n.Base.EscapedPath() + r.path
 	u.Path, _ = url.PathUnescape(u.RawPath)
 	u.RawQuery = r.queryWithin(left, nil).String()
 
@@ -291,6 +345,7 @@ func serverTimeout(left time.Duration) string {
 
 // receive reads the response to its end, so that the connection can be used again, and decodes it.
 func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
+	r.responded = c.now()
 	a := &answer{status: resp.StatusCode, header: resp.Header}
 	a.mediaType = resp.Header.Get("Content-Type")
 	if a.mediaType != protobufType {
@@ -310,7 +365,12 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 		buf = new(bytes.Buffer)
 	}
 	var err error
-	if a.body, err = h1.ReadAtMost(buf, resp.Body, resp.ContentLength, c.cfg.MaxResponseBytes); err != nil {
+	a.body, err = h1.ReadAtMost(buf, resp.Body, resp.ContentLength, c.cfg.MaxResponseBytes)
+	r.received = buf.Len()
+	if errors.Is(err, errSlow) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return r.brokenOff(n, err)
+	}
+	if err != nil {
 		e := r.badResponse(n, a, err)
 		e.Retryable = !errors.Is(err, h1.ErrTooLarge)
 		return e
@@ -327,7 +387,7 @@ func (c *Client) receive(r *request, n *node, resp *http.Response) *Error {
 		if e := r.problem(n, a); e != nil {
 			c.noteRefusal(r, e)
 			if e.Code == codeHTTPSRequired {
-				c.members.useHTTPS(n)
+				c.members.UseHTTPS(n)
 				c.relearn() // the others may have changed, too
 			}
 			a.noteRevision()
@@ -367,8 +427,8 @@ func (r *request) newError(certain bool) *Error {
 // noAnswer is the error of an attempt without an answer.
 func (r *request) noAnswer(n *node, certain bool, err error) *Error {
 	e := r.newError(certain)
-	e.Code, e.Node, e.Retryable = codeUnavailable, n.url, !tlsconn.WillNotPass(err)
-	if e.Detail = tlsconn.Explain(n.base.Hostname(), err, time.Now()); e.Detail == "" {
+	e.Code, e.Node, e.Retryable = codeUnavailable, n.URL, !tlsconn.WillNotPass(err)
+	if e.Detail = tlsconn.Explain(n.Base.Hostname(), err, time.Now()); e.Detail == "" {
 		e.Detail = "no answer: " + err.Error()
 	}
 	e.causes = []error{err}
@@ -436,5 +496,5 @@ func nodeName(n *node, h http.Header) string {
 	if name := h.Get("Trivet-Node"); name != "" {
 		return name
 	}
-	return n.url
+	return n.URL
 }

@@ -44,6 +44,8 @@ type batch struct {
 	size     int  // estimate of the body's size
 	deadline time.Time
 	ctx      batchContext
+	// connected is when the last request got its connection, by Client.now.
+	connected time.Duration
 	// session is the one that the writes have their seqs from; nil if they have none.
 	session *session
 	// maxPart is how many calls go in one request; 0 for all.
@@ -62,11 +64,12 @@ var errWithdrawn = errors.New("a call was canceled before it was sent")
 // is closed, or answerGrace after the last of the calls' deadlines.
 func (b *batch) send() {
 	c, ctx := b.batcher.c, &b.ctx
+	ctx.values = b.calls[0].values
 	ctx.begin(c, b.deadline.Add(answerGrace))
 	defer ctx.end()
 	r := &request{
 		op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType,
-		write: b.batcher.write, nodeTimeout: batchTimeout, stays: true, readKind: b.batcher.fresh.kind(),
+		write: b.batcher.write, nodeTimeout: batchTimeout, batchSize: b.size, local: b.batcher.fresh.class != linearizable,
 	}
 	if !b.batcher.write {
 		r.query = b.batcher.fresh.query(c.Revision())
@@ -116,27 +119,30 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		}
 		limit := time.Until(b.deadline)
 		r.grace = answerGrace
-		if p := c.members.timeoutFor(n, b.batcher.write, timeout); r.repeatable() && p < limit {
-			limit, r.grace = p, 0
+		if r.repeatable() && timeout < limit {
+			limit, r.grace = timeout, 0
 		}
 		b.encode(part)
 		var worst *Error
 		r.body = b.body
-		r.onConn = func() bool { return markSent(part) }
+		r.onConn = func() bool {
+			b.connected = c.now()
+			return markSent(part)
+		}
 		counted := true
 		r.decode = func(a *answer) (err error) {
 			// First of all, because decode wakes the callers, which may call again at once.
-			n.inFlight.Add(-1)
+			n.InFlight.Add(-1)
 			counted = false
 			worst, err = b.decode(r, n, a, len(part))
 			return err
 		}
 		began := time.Now()
-		n.inFlight.Add(1)
+		n.InFlight.Add(1)
 		var late *time.Timer
 		if !b.batcher.write {
-			late = time.AfterFunc(max(lateAfter, lateFactor*n.estimate()), func() {
-				n.distance[r.readKind].noteLate()
+			late = time.AfterFunc(c.members.LateAfter(n, r.latencyKind()), func() {
+				c.members.Late(n, r.latencyKind())
 				b.batcher.markLate(b)
 			})
 		}
@@ -146,17 +152,19 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 			late.Stop()
 		}
 		if counted {
-			n.inFlight.Add(-1)
+			n.InFlight.Add(-1)
+		}
+		if e == nil && worst == nil && r.brief() && c.members.Observe(n, r.latencyKind(), r.responded-b.connected) {
+			r.link.Retire()
+		}
+		if e == nil || e.timedOut() || ctx.Err() != nil {
+			b.batcher.resize(len(part), len(r.body)+r.received, time.Since(began), b.deadline.Sub(began))
 		}
 		r.body = nil
 		b.releaseBody()
 		if e == nil {
 			if b.session != nil {
 				b.session.noteContact(began)
-			} else if !b.batcher.write {
-				took := time.Since(began)
-				n.noteLatency(took)
-				n.distance[r.readKind].note(took)
 			}
 			if worst != nil {
 				b.batcher.dispatch() // the other calls are done
@@ -174,7 +182,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 			a.maybeSent = a.maybeSent || !e.unsent()
 			a.failed(e)
 		}
-		if len(b.calls) == 1 || !b.splittable(r, e) {
+		if len(b.calls) == 1 || !b.splittable(r, e, len(part)) {
 			return e
 		}
 		if len(part) > 1 {
@@ -221,11 +229,11 @@ func (e *Error) unsent() bool { return e.Status == 0 && e.Outcome == NotApplied 
 // splittable reports whether smaller parts of the batch may succeed although it failed as one
 // request: the request or its answer was too large, or something is wrong with one of its calls.
 // Sent in smaller parts, that call alone gets the error.
-func (b *batch) splittable(r *request, e *Error) bool {
+func (b *batch) splittable(r *request, e *Error, calls int) bool {
 	if e.Outcome == NotApplied && e.Status == http.StatusRequestEntityTooLarge {
 		b.batcher.mu.Lock()
 		defer b.batcher.mu.Unlock()
-		b.batcher.maxBytes = max(min(b.batcher.maxBytes, len(b.body)/2), minBatchBytes)
+		b.batcher.window = max(min(b.batcher.window, calls/2), 1)
 		return true
 	}
 	return (e.Outcome == NotApplied && e.Status == http.StatusBadRequest) || (r.repeatable() && errors.Is(e, h1.ErrTooLarge))
@@ -333,7 +341,7 @@ func (b *batch) decode(r *request, n *node, a *answer, asked int) (*Error, error
 	}
 	name := a.header.Get("Trivet-Node")
 	if name == "" {
-		name = n.url
+		name = n.URL
 	}
 	var worst *Error
 	final := slices.Grow(b.final[:0], asked)

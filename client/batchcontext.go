@@ -18,6 +18,8 @@ type batchContext struct {
 	client   *Client
 	deadline time.Time
 	timer    *time.Timer
+	// values supplies the values, such as a trace, but not the cancellation. It may be nil.
+	values context.Context
 
 	mu       sync.Mutex
 	cause    error        // of cancel
@@ -79,7 +81,13 @@ func (x *batchContext) context() context.Context {
 
 func (x *batchContext) Deadline() (time.Time, bool) { return x.deadline, true }
 func (x *batchContext) Done() <-chan struct{}       { return x.context().Done() }
-func (x *batchContext) Value(key any) any           { return x.context().Value(key) }
+
+func (x *batchContext) Value(key any) any {
+	if value := x.context().Value(key); value != nil || x.values == nil {
+		return value
+	}
+	return x.values.Value(key)
+}
 
 // Err returns what a context of context.WithDeadline would.
 func (x *batchContext) Err() error {

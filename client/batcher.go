@@ -14,7 +14,7 @@ import (
 // and one for each read freshness, and each keeps only a few batches in flight. A call is sent
 // immediately if another batch is allowed, and otherwise joins the next batch.
 //
-// The member is chosen when a batch is sent (members.order), so an unresponsive member delays only
+// The member is chosen when a batch is sent (members.Order), so an unresponsive member delays only
 // the batches already sent to it.
 
 const (
@@ -25,9 +25,6 @@ const (
 	batchBytes = 1 << 20
 	// batchLists limits a batch of lists, whose answers have up to partBytes each.
 	batchLists = 64
-	// minBatchBytes is the smallest limit that a batcher adopts for a server that refuses larger
-	// batches.
-	minBatchBytes = 16 << 10
 
 	// queueCalls and queueBytes limit what waits in a batcher. That is a second's work or more: a
 	// call that comes then is better off failing at once.
@@ -46,12 +43,8 @@ const (
 	// itself, and the client works on one half while the cluster has the other.
 	halfCalls = 96
 
-	// A batch of reads is late once it has taken longer than lateAfter, and lateFactor times as
-	// long as its node usually takes. A late batch no longer counts as in flight, so it delays no
-	// other call. Late or not, there are at most batchesPerNode batches for each node that accepts
-	// them.
-	lateAfter      = 20 * time.Millisecond
-	lateFactor     = 5
+	// An overdue batch of reads no longer counts as in flight, so it delays no other call. Late or
+	// not, there are at most batchesPerNode batches for each node that accepts them.
 	batchesPerNode = 2
 )
 
@@ -66,8 +59,8 @@ type batcher struct {
 	// waiting and bytes count only the former.
 	queue          []*call
 	waiting, bytes int
-	// maxBytes is batchBytes, or less if the server has refused a batch as too large.
-	maxBytes int
+	// window limits the calls in a batch after batches were too slow or too large.
+	window int
 	// maxCalls is batchCalls, or batchLists for lists; spread is spreadCalls or spreadLists.
 	maxCalls, spread int
 	// senders is the number of goroutines that send batches; inFlight holds their batches.
@@ -76,7 +69,7 @@ type batcher struct {
 }
 
 func newBatcher(c *Client, write bool, fresh freshness) *batcher {
-	br := &batcher{c: c, write: write, fresh: fresh, maxBytes: batchBytes, maxCalls: batchCalls, spread: spreadCalls}
+	br := &batcher{c: c, write: write, fresh: fresh, window: batchCalls, maxCalls: batchCalls, spread: spreadCalls}
 	if fresh.lists {
 		br.maxCalls, br.spread = batchLists, spreadLists
 	}
@@ -86,6 +79,13 @@ func newBatcher(c *Client, write bool, fresh freshness) *batcher {
 // do queues the call and waits for it. If it returns nil, the call has a result, and must be freed
 // after that is used.
 func (br *batcher) do(ctx context.Context, a *call) *Error {
+	if br.c.cfg.OnCall != nil {
+		return br.doObserved(ctx, a)
+	}
+	return br.queueAndWait(ctx, a)
+}
+
+func (br *batcher) queueAndWait(ctx context.Context, a *call) *Error {
 	if ctx.Err() != nil {
 		return a.cancelError(context.Cause(ctx), NotApplied)
 	}
@@ -97,7 +97,10 @@ func (br *batcher) do(ctx context.Context, a *call) *Error {
 	if !ok {
 		deadline, a.noDeadline = time.Now().Add(br.c.cfg.Timeout), true
 	}
-	a.deadline = deadline
+	a.began, a.deadline = br.c.now(), deadline
+	if br.c.cfg.Transport != nil {
+		a.values = ctx
+	}
 	e := br.submit(a)
 	if e == nil {
 		e = a.wait(ctx)
@@ -118,6 +121,7 @@ func (br *batcher) submit(a *call) *Error {
 	if br.waiting >= queueCalls || (br.waiting > 0 && br.bytes+len(a.wire) > queueBytes) {
 		waiting, bytes := br.waiting, br.bytes
 		br.mu.Unlock()
+		br.c.cfg.Logger.Debug("trivet: refusing a call because the queue is full", "calls", waiting, "bytes", bytes)
 		return a.overloaded(fmt.Sprintf("client queue is full with %d calls and %d bytes", waiting, bytes))
 	}
 	deadline, noDeadline := a.deadline, a.noDeadline // read now: once the call is queued, others may change them
@@ -165,7 +169,10 @@ func (br *batcher) uncount(a *call) {
 // maySend reports whether one more batch may be sent while this many senders are busy. The caller
 // must hold mu.
 func (br *batcher) maySend(senders int) bool {
-	nodes := br.c.members.batchNodes(br.write)
+	nodes := 1 // the leader
+	if !br.write {
+		nodes = br.c.members.Readers()
+	}
 	if senders >= batchesPerNode*nodes {
 		return false
 	}
@@ -201,6 +208,10 @@ func (br *batcher) take(completed *batch) *batch {
 		br.senders--
 		return nil
 	}
+	if br.backlogged() {
+		slices.Reverse(br.queue)
+		defer func() { slices.Reverse(br.queue) }()
+	}
 	size, n, most := 0, 0, br.mostCalls()
 	b := &batch{batcher: br, calls: make([]*call, 0, min(br.waiting, most))}
 	for _, a := range br.queue {
@@ -208,7 +219,7 @@ func (br *batcher) take(completed *batch) *batch {
 			n++ // canceled
 			continue
 		}
-		if len(b.calls) == most || (len(b.calls) > 0 && size+len(a.wire) > br.maxBytes) {
+		if len(b.calls) == most || (len(b.calls) > 0 && size+len(a.wire) > batchBytes) {
 			break
 		}
 		n++
@@ -238,9 +249,9 @@ func (br *batcher) mostCalls() int {
 		callers += len(b.calls)
 	}
 	if !br.write || callers < 2*halfCalls {
-		return br.maxCalls
+		return min(br.maxCalls, br.window)
 	}
-	return min((callers+1)/2, br.maxCalls)
+	return min((callers+1)/2, br.maxCalls, br.window)
 }
 
 // markLate marks a batch in flight as late, so that waiting calls need not wait for it.

@@ -13,11 +13,15 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/client/internal/failover"
 	"trivet/trivetpb"
 )
 
 // answerGets answers a batch of gets, none of whose keys exists.
 func answerGets(r *http.Request) (calls int, resp *http.Response) {
+	if r.URL.Path == readyPath {
+		return 0, &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}
+	}
 	body, _ := io.ReadAll(r.Body)
 	var req trivetpb.BatchRequest
 	if err := req.UnmarshalVT(body); err != nil {
@@ -125,7 +129,7 @@ func TestALateBatchDelaysNoOther(t *testing.T) {
 			}
 			return nil, io.ErrUnexpectedEOF
 		})
-		c.members.near.Store(2)
+
 		var wg sync.WaitGroup
 		get := func() {
 			wg.Go(func() {
@@ -137,7 +141,7 @@ func TestALateBatchDelaysNoOther(t *testing.T) {
 		began := time.Now()
 		get()
 		get() // beside a batch with a single call
-		time.Sleep(lateAfter / 2)
+		time.Sleep(failover.MinLate / 2)
 		hang = false
 		done := make(chan time.Duration)
 		go func() {
@@ -145,7 +149,7 @@ func TestALateBatchDelaysNoOther(t *testing.T) {
 			require.ErrorIs(t, err, ErrNotFound)
 			done <- time.Since(began)
 		}()
-		require.Equal(t, lateAfter, <-done)
+		require.Equal(t, failover.MinLate, <-done)
 		close(release)
 		wg.Wait()
 		require.NoError(t, c.Close())

@@ -24,15 +24,18 @@ func (b *batch) exchangeDirectly(n *node, r *request, limit time.Duration) (_ *E
 	c, x := b.batcher.c, new(h1.Exchange)
 	b.ctx.interrupts(x)
 	if wait := limit + r.grace; wait < time.Until(b.ctx.deadline) {
-		defer time.AfterFunc(wait, func() { x.Interrupt(errSlow) }).Stop()
+		x.Watchdog = h1.NewWatchdog(wait, func() { x.Interrupt(errSlow) })
+		defer x.Watchdog.Stop()
 	}
 	resp, err := x.Do(c.batchConns, &h1.Post{
-		Base: n.base, Path: r.path, Query: r.queryWithin(limit, make(queryOf, 0, 4)),
+		Base: n.Base, Path: r.path, Query: r.queryWithin(limit, make(queryOf, 0, 4)),
 		Header: c.headerFor(n, r, make([]h1.Field, 0, 4)), Body: r.body, OnConn: r.onConn,
 	})
+	r.exchangeState = exchangeState{link: x.Link}
 	switch err {
 	case nil:
 		defer resp.Body.Close()
+		c.noteResponder(n, r, resp)
 		return c.receive(r, n, resp), true
 	case h1.ErrUseTransport:
 		return nil, false

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"trivet/client/internal/failover"
 )
 
 // How a cache knows how fresh it is.
@@ -272,7 +274,7 @@ func (c *Client) changesSince(ctx context.Context, keys KeyRange, after uint64, 
 	r := w.request()
 	r.query.add("follow", "false")
 	// A node that hangs must not use up the time in which an answer is useful.
-	r.nodeTimeout = min(max(within/2, minReadTimeout), readTimeout)
+	r.nodeTimeout = min(max(within/2, failover.MinStall), readTimeout)
 	var asked time.Duration
 	r.onConn = func() bool { // called before the first byte of an attempt is sent
 		asked = c.now()

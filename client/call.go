@@ -26,6 +26,9 @@ type call struct {
 	// noDeadline is set, and sweepTimeouts ends the call.
 	deadline   time.Time
 	noDeadline bool
+	began      time.Duration // by Client.now
+	// values is the caller's context if there is a Config.Transport to read it.
+	values context.Context
 
 	state atomic.Uint32
 	// unsending is held to change state from sent back to notSent, and while cancel makes the ticket
@@ -131,7 +134,7 @@ func (a *call) free() {
 		wire = nil
 	}
 	a.key, a.keys, a.wire = "", KeyRange{}, wire
-	a.deadline, a.noDeadline = time.Time{}, false
+	a.deadline, a.noDeadline, a.values = time.Time{}, false, nil
 	a.session, a.seq, a.unknown, a.maybeSent, a.noRoomAt = nil, 0, false, false, 0
 	if a.past.Load() != nil {
 		a.past.Store(nil)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"trivet/client/internal/failover"
 	"trivet/client/internal/h1"
 )
 
@@ -16,7 +17,12 @@ import (
 type Client struct {
 	cfg         Config
 	credentials credentials
-	members     *members
+	start       time.Time
+	members     *failover.Set
+	connGroups  h1.Groups
+	// currentTimeline is never nil.
+	currentTimeline   atomic.Pointer[timeline]
+	warnedUnreachable atomic.Bool
 	// transport carries all requests that have no transport of their own below. ownTransport is the
 	// same one if the client made it, and nil if it is Config.Transport. batchConns carry the
 	// batches that may be sent again; nil if the connections are made by the caller
@@ -45,7 +51,7 @@ type Client struct {
 	undos           undos
 	idleSenders     chan *batcher
 	idleSenderCount atomic.Int32
-	// recycled is when idle connections were last closed, in nanoseconds since members.start.
+	// recycled is when idle connections were last closed, in nanoseconds since start.
 	recycled atomic.Int64
 
 	// ctx ends with Close, and so does everything that runs in the background, except undos.
@@ -78,7 +84,7 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	}
 	c := &Client{
 		cfg:         cfg,
-		members:     newMembers(endpoints),
+		start:       time.Now(),
 		learn:       make(chan struct{}, 1),
 		idleSenders: make(chan *batcher),
 		updateTurns: newUpdateTurns(),
@@ -86,6 +92,8 @@ func Open(ctx context.Context, cfg Config) (*Client, error) {
 	if err := c.credentials.open(&cfg); err != nil {
 		return nil, fmt.Errorf("trivet: open: TokenFile: %w", err)
 	}
+	c.members = failover.NewSet(endpoints, failover.Prober{Go: c.background, Probe: c.checkHealth, Unhealthy: c.unhealthy})
+	c.currentTimeline.Store(new(timeline))
 	c.sessions.c = c
 	c.watchGroups.maxBytes, c.watchGroups.ahead = maxFeedBytes, feedAhead
 	c.batchers.writes, c.batchers.reads = newBatcher(c, true, freshness{}), newBatcher(c, false, freshness{})
@@ -149,7 +157,7 @@ func (c *Client) Close() error {
 func (c *Client) Revision() uint64 { return c.timeline().revision.Load() }
 
 // now returns the time since the client was opened, by the monotonic clock.
-func (c *Client) now() time.Duration { return time.Since(c.members.start) }
+func (c *Client) now() time.Duration { return time.Since(c.start) }
 
 // begin starts a call. The returned context ends with the caller's, with Close, and after
 // Config.Timeout if the caller's has no deadline. If begin succeeds, end must be called once.

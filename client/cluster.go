@@ -89,7 +89,7 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	op := "status of " + nodeURL
 	u, err := parseEndpoint(nodeURL)
 	if !strings.Contains(nodeURL, "://") {
-		u, err = parseEndpoint(c.members.scheme() + "://" + nodeURL)
+		u, err = parseEndpoint(c.members.Scheme() + "://" + nodeURL)
 	}
 	if err != nil {
 		return Status{}, refusal(op, trivetpb.Code_BAD_REQUEST, "%v", err)
@@ -110,10 +110,10 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		return Status{}, r.contextError(err, &attemptLog{})
 	}
 	defer end()
-	e := c.attempt(ctx, c.members.at(u), r, maxServerTimeout)
+	e := c.attempt(ctx, c.members.At(u), r, maxServerTimeout)
 	if e != nil && e.Retryable && (e.Code == codeHTTPSRequired || e.Code == codeUnauthenticated) {
 		// The client knows how to ask this node now.
-		e = c.attempt(ctx, c.members.at(u), r, maxServerTimeout)
+		e = c.attempt(ctx, c.members.At(u), r, maxServerTimeout)
 	}
 	if e != nil {
 		var past attemptLog
@@ -144,6 +144,7 @@ type memberJSON struct {
 	Role          string `json:"role"`
 	Leader        bool   `json:"leader"`
 	Healthy       bool   `json:"healthy"`
+	Reason        string `json:"reason"` // why it is not ready
 	AppliedIndex  uint64 `json:"applied_index"`
 	Lag           uint64 `json:"lag"`
 	LastContactMS *int64 `json:"last_contact_ms"` // null for never

@@ -59,7 +59,8 @@ type Config struct {
 	DisableFastPath bool
 	// Transport, if non-nil, replaces the client's own connections, for example with an in-process
 	// handler. It must send each request at most once. To support Watch, it must return a response
-	// as soon as the headers arrive and stream the body. Close does not close it.
+	// as soon as the headers arrive and stream the body. Close does not close it. A batch carries the
+	// context values of its first call.
 	//
 	// The client cannot tell whether a Transport has sent any data, so the outcome of a failed
 	// write is unknown unless the error is a *net.OpError from dialing.
@@ -79,6 +80,11 @@ type Config struct {
 	// Logger receives failures that the client handles itself at debug level, and likely
 	// misconfigurations as warnings. If it is nil, nothing is logged.
 	Logger *slog.Logger
+	// OnCall, if non-nil, is called after each call with the call's context, for metrics and traces.
+	// Methods such as Update, List and Lock may make several calls, and renewals are reported too.
+	// Watches, cache hits and Status are not. OnCall runs on the calling goroutine, so it must be fast
+	// and safe for concurrent use. It must not use the Client.
+	OnCall func(context.Context, CallInfo)
 }
 
 var defaultEndpoints = []string{"http://127.0.0.1:7071", "http://127.0.0.1:7072", "http://127.0.0.1:7073"}

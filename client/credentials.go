@@ -45,7 +45,7 @@ func newCredential(token string) *credential {
 // never sent over plain HTTP, where others could read it: a closed node refuses plain HTTP anyway, and an
 // open one asks for no token.
 func (c *Client) shows(t *credential, n *node) bool {
-	return t != nil && (c.cfg.TLS == nil || n.base.Scheme != "http" || !t.ofCluster)
+	return t != nil && (c.cfg.TLS == nil || n.Base.Scheme != "http" || !t.ofCluster)
 }
 
 // credentials has the client's present token.

@@ -2,18 +2,14 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net/url"
 	"strings"
 	"time"
 
-	"trivet/client/internal/h1"
+	"trivet/client/internal/failover"
 )
 
 const (
-	// refreshEvery is the age at which the members are learned again. That finds a leader that has
-	// changed without any failure. Nothing is asked while there are no calls.
-	refreshEvery = 10 * time.Second
 	// learnPause is the pause between two rounds of learning, however many calls fail.
 	learnPause = 100 * time.Millisecond
 	// learnTimeout is how long one node may take to describe the cluster. For that it asks all
@@ -24,7 +20,7 @@ const (
 // refresh has the members learned again if they are old, or if no leader is known. It does not wait
 // for that.
 func (c *Client) refresh() {
-	if age, led := c.members.age(); age > refreshEvery || (!led && age > learnPause) {
+	if c.members.Outdated() {
 		c.relearn()
 	}
 	if c.credentials.due() {
@@ -39,7 +35,7 @@ func (c *Client) refresh() {
 const recycleEvery = time.Minute
 
 func (c *Client) recycle() {
-	now := int64(time.Since(c.members.start))
+	now := int64(time.Since(c.start))
 	last := c.recycled.Load()
 	if c.ownTransport != nil && time.Duration(now-last) > recycleEvery && c.recycled.CompareAndSwap(last, now) {
 		if c.batchConns != nil {
@@ -54,26 +50,6 @@ func (c *Client) relearn() {
 	select {
 	case c.learn <- struct{}{}:
 	default: // already asked for
-	}
-}
-
-// note records what an attempt says about the node.
-func (c *Client) note(n *node, e *Error) {
-	if (e == nil || e.Status != 0) && n.silence.Load() != 0 {
-		n.silence.Store(0)
-	}
-	switch {
-	case e == nil:
-		c.members.trust(n)
-	case errors.Is(e, h1.ErrTooLarge):
-		// That is not the node's fault.
-	case e.Code == codeUnavailable, e.Code == codeBadResponse, e.Code == codeWrongCluster, e.Code == "draining":
-		c.members.avoid(n)
-		c.relearn()
-		c.recheck(n)
-	case e.Code == "no_leader":
-		c.relearn()
-		c.recheck(n)
 	}
 }
 
@@ -99,7 +75,7 @@ func (c *Client) discover() {
 // learnMembers asks one node after the other about the cluster, until one names members that can be
 // reached. If none does, nothing changes.
 func (c *Client) learnMembers() {
-	for _, n := range c.members.order(false) {
+	for _, n := range c.members.Order(failover.ConfirmedRead, false) {
 		var doc clusterJSON
 		r := clusterRequest(&doc)
 		ctx, cancel := context.WithTimeout(c.ctx, learnTimeout)
@@ -109,13 +85,13 @@ func (c *Client) learnMembers() {
 			return
 		}
 		if e == nil && c.adopt(n, &doc) {
-			c.members.trust(n)
 			return
 		}
 		if e != nil {
-			c.cfg.Logger.Debug("trivet: member discovery failed", "node", n.url, "error", e)
+			c.cfg.Logger.Debug("trivet: member discovery failed", "node", n.URL, "error", e)
 			if e.Code == codeUnavailable {
-				c.members.avoid(n)
+				r.link.RetireGroup()
+				c.members.Failed(n, failover.Silent)
 			}
 		}
 	}
@@ -128,27 +104,19 @@ func (c *Client) adopt(n *node, doc *clusterJSON) bool {
 		// Most likely the endpoints belong to two clusters. To alternate between the two would be
 		// worse than to stay with either.
 		c.cfg.Logger.Warn("trivet: ignoring the member list from a different cluster",
-			"node", n.url, "cluster", doc.Cluster, "own", known.id())
+			"node", n.URL, "cluster", doc.Cluster, "own", known.id())
 		return false
 	}
-	var addresses []*url.URL
-	var healthy []bool
-	leader := -1
+	var members []failover.Member
 	for _, m := range doc.Members {
-		u := memberURL(n.given, m.API)
-		if u == nil {
-			continue
+		if u := memberURL(n.Given, m.API); u != nil {
+			members = append(members, failover.Member{URL: u, Leader: m.Leader || (m.ID == doc.Leader && m.ID != ""), Healthy: m.Healthy && m.Reason == ""})
 		}
-		if m.Leader || (m.ID == doc.Leader && m.ID != "") {
-			leader = len(addresses)
-		}
-		addresses = append(addresses, u)
-		healthy = append(healthy, m.Healthy)
 	}
-	if len(addresses) == 0 {
+	if len(members) == 0 {
 		return false
 	}
-	c.members.replace(addresses, healthy, leader)
+	c.members.Replace(n, members)
 	return true
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"trivet/client/internal/failover"
 )
 
 // These tests run in virtual time.
@@ -78,7 +80,7 @@ func TestReadsStayInTheirZoneUntilItsMemberIsBusy(t *testing.T) {
 			require.Greater(t, z.farShare(), 0.25, "%v bounded", bounded)
 
 			z.nearDelay.Store(0)
-			offer(100, 2*maxLatencyAge, get)
+			offer(100, time.Minute, get)
 			z.farShare()
 			offer(200, 10*time.Second, get)
 			require.Less(t, z.farShare(), 0.05, "%v bounded, after recovery", bounded)
@@ -96,8 +98,8 @@ func TestAHungMemberInTheOwnZoneDelaysFewReads(t *testing.T) {
 			began := time.Now()
 			_, err := c.Get(t.Context(), "k")
 			assert.ErrorIs(t, err, ErrNotFound)
-			assert.Less(t, time.Since(began), 2*minReadTimeout)
-			if time.Since(began) > 2*lateAfter {
+			assert.Less(t, time.Since(began), 2*failover.MinStall)
+			if time.Since(began) > 2*failover.MinLate {
 				delayed.Add(1)
 			}
 		}

@@ -55,11 +55,11 @@
 //     sent or a member rejected them with the outcome not_applied. This covers snapshot restores,
 //     and all writes if sessions are disabled or unavailable.
 //
-// A member initially has one second to respond. For reads, the timeout is 20 times its usual
-// latency, but at least 250 ms. Calls with shorter deadlines fail if their member hangs, and once
-// their waits add up to the timeout, later calls use another member. For watches and lock requests,
-// which may legitimately wait, the client checks the member's health and moves the request to a
-// healthy member if necessary.
+// An attempt ends when no bytes have moved for a second. If another member or connection may do
+// better, the first attempt gets ten times the usual latency instead, but at least 200 ms. Retries
+// use another connection, and later calls avoid a member that has failed or is repeatedly slow. For
+// watches and lock requests, which may legitimately wait, the client checks the member's health and
+// moves the request to a healthy member if necessary.
 //
 // # Unknown outcomes
 //
@@ -116,6 +116,6 @@ package client
 //	batch.go                 the shared request; encode.go and results.go have its protobuf
 //	session.go, resolve.go   deduplication of writes, and unknown outcomes
 //	retry.go, attempt.go     the retry policy, and one request to one member
-//	members.go, nearest.go   the choice of member, informed by discover.go and health.go
+//	internal/failover        the choice of member, informed by discover.go and health.go
 //	internal/h1, stream.go   connections for requests and for watches
 //	timeline.go              the check that a response comes from the right cluster

@@ -163,7 +163,7 @@ const (
 	// codeIndexFailed: the build that AwaitIndex waited for has failed.
 	codeIndexFailed = "index_failed"
 	// codeUnauthenticated and codeHTTPSRequired are codes of the API. The client does something about
-	// both: see credentials.go, and members.useHTTPS.
+	// both: see credentials.go, and members.UseHTTPS.
 	codeUnauthenticated = "unauthenticated"
 	codeHTTPSRequired   = "https_required"
 	// codeTimeout is also a code of the API. The client uses it for the caller's deadline too.

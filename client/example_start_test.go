@@ -3,8 +3,11 @@ package client_test
 import (
 	"context"
 	"errors"
+	"expvar"
 	"fmt"
 	"log"
+	"log/slog"
+	"time"
 
 	"trivet/client"
 )
@@ -47,4 +50,31 @@ func Example_outcome() {
 	// Output:
 	// written: true somebody was first: false
 	// written: false somebody was first: true
+}
+
+// Count calls by operation, and log slow ones.
+func ExampleCallInfo() {
+	urls, err := emptied()
+	if err != nil {
+		log.Fatal(err)
+	}
+	var calls expvar.Map
+	cfg := client.Config{Endpoints: urls}
+	cfg.OnCall = func(ctx context.Context, call client.CallInfo) {
+		calls.Add(call.Op, 1) // an expvar.Map
+		if call.Duration > time.Second {
+			slog.WarnContext(ctx, "slow call", "call", call.Description, "retries", call.FailedAttempts, "queued", call.Queued, "error", call.Err)
+		}
+	}
+	ctx := context.Background()
+	c, err := client.Open(ctx, cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	_, _ = c.Put(ctx, "greeting", []byte("hello"))
+	_, _ = c.Get(ctx, "greeting")
+	_, _ = c.LeaseGrant(ctx, time.Second)
+	fmt.Println(&calls)
+	// Output: {"POST /v1/leases": 1, "get": 1, "put": 1}
 }

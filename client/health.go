@@ -5,283 +5,113 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"sync"
 	"time"
 
+	"trivet/client/internal/failover"
 	"trivet/client/internal/h1"
 )
 
-// Most requests are answered at once, and are sent to another node if the first takes too long. But
-// some rightly have no answer for a while: a lock is held by another holder, or a watch has no
-// change to report. A node that hangs looks the same, and so does one that is cut off from the
-// others and never hears of a change.
-//
-// So the client asks the node of such a request whether it serves (GET /readyz): now and then while
-// a call waits for a lock, and for watches if nothing arrives or there is another reason for doubt.
-// If the node does not serve and another one does, the request moves there. If none does, it stays:
-// no other node is better, and its own may be the first to recover.
+// This file supplies package failover with the outcomes of requests and with health checks.
+
+type node = failover.Node
 
 const (
-	// firstCheck is how long a request waits before the first health check of its node, and the
-	// pause before the second. Each later pause is twice as long, up to maxCheckPause.
-	firstCheck    = 250 * time.Millisecond
-	maxCheckPause = 5 * time.Second
-	// A node has firstCheckTimeout to answer the first check, and checkTimeout for later ones. A
-	// request that has just come probably waits for something that is free, and should move soon;
-	// one that has waited for long may lose its position in a queue by moving.
-	firstCheckTimeout = time.Second
-	checkTimeout      = 2 * time.Second
-	// confirmAfter is when a node that says it does not serve is asked a second time: after an
-	// election, not all members learn of the new leader at the same moment.
-	confirmAfter = 300 * time.Millisecond
-	// quietFor is how long a stream may be silent before its node is checked, and the shortest time
-	// between two checks for that reason.
-	quietFor = 3 * time.Second
+	probeTimeout = time.Second
+	// firstCheck is how long a long poll waits before its node is probed, and maxCheckPause the
+	// longest pause between its probes.
+	firstCheck    = failover.MinProbePause
+	maxCheckPause = failover.MaxProbePause
 )
 
-// errElsewhere ends a request at a node that does not serve, because another node does.
+// errElsewhere ends a request at a member that cannot serve it, because another one can.
 var errElsewhere = errors.New("member is unavailable; switching to a healthy one")
 
-// health is the state of a node's health checks.
-type health struct {
-	mu sync.Mutex
-	// pending is the check in progress, shared by all goroutines that need its result; nil if there
-	// is none.
-	pending *healthCheck
-	// dependents are the streams from this node that could be moved to another. checking says that
-	// a goroutine is finding out whether they should be.
-	dependents map[*dependent]struct{}
-	checking   bool
-	// quietCheck is when the node was last checked because a stream was silent.
-	quietCheck time.Time
-}
-
-// dependent is a stream that comes from a node.
-type dependent struct{ move func(cause error) }
-
-// healthCheck is one health check. state may be read once done is closed.
-type healthCheck struct {
-	done  chan struct{}
-	state healthState
-}
-
-type healthState int
-
-const (
-	serving healthState = iota
-	// notServing: it says so itself, most likely because it knows no leader.
-	notServing
-	// silent: it does not answer.
-	silent
-)
-
-// healthOf checks whether the node serves, and waits for the answer for at most timeout.
-func (c *Client) healthOf(ctx context.Context, n *node, timeout time.Duration) healthState {
-	h := &n.health
-	h.mu.Lock()
-	check := h.pending
-	if check == nil {
-		check = &healthCheck{done: make(chan struct{})}
-		if c.background(func() { c.runCheck(n, check) }) != nil {
-			h.mu.Unlock()
-			return serving // the client is closed: nothing will be sent anywhere
+// noteFailure records what a failed attempt says about its node and its connection.
+func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error, took time.Duration) {
+	ended := (ctx.Err() != nil || timeLeft(ctx) <= 0) && e.Code == codeUnavailable
+	switch {
+	case errors.Is(e, h1.ErrTooLarge), ended && timeLeft(ctx) > 0, r.checkEvery > 0 && (ended || e.timedOut()):
+		// The caller's limit, the caller's cancellation, or a wait during which nothing happened.
+	case ended && took < failover.MinStall, e.timedOut() && took < failover.MinSlow:
+		c.members.Doubt(n) // the deadline may have been too short for any member
+	case e.timedOut(), e.Code == codeUnavailable, e.Code == codeBadResponse, e.Code == codeWrongCluster, e.Code == "draining", e.Code == "no_leader":
+		state := failover.NotReady
+		if e.Code == codeUnavailable {
+			state = failover.Silent
 		}
-		h.pending = check
-	}
-	h.mu.Unlock()
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case <-check.done:
-		return check.state
-	case <-timer.C:
-		return silent
-	case <-ctx.Done():
-		return serving // the caller no longer wants to know
+		r.link.RetireGroup()
+		if conn := r.sharedConn; conn != nil && (errors.Is(e, errElsewhere) || errors.Is(e, errSlow) || e.Code == "no_leader") {
+			_ = c.background(func() { conn.Close() }) // TLS may block
+		}
+		c.members.Failed(n, state)
+		c.relearn()
 	}
 }
 
-// runCheck carries out a health check.
-func (c *Client) runCheck(n *node, check *healthCheck) {
-	ctx, cancel := context.WithTimeout(c.ctx, checkTimeout)
-	check.state = c.ready(ctx, n)
-	cancel()
-	n.health.mu.Lock()
-	n.health.pending = nil
-	n.health.mu.Unlock()
-	close(check.done)
+// timedOut reports whether the client or the member gave up waiting.
+func (e *Error) timedOut() bool {
+	return e.Code == codeTimeout || e.Code == "not_fresh" || errors.Is(e, errSlow)
 }
 
-// ready sends GET /readyz. It uses a separate connection, because the requests that wait may occupy
-// all others. Only the status that nodes use for it means "not serving": a proxy may not know the
-// path and answer anything else.
-func (c *Client) ready(ctx context.Context, n *node) healthState {
-	r := &request{op: "readiness of " + n.url, method: http.MethodGet, path: readyPath}
-	resp, err := c.healthRoundTripper().RoundTrip(c.httpRequest(ctx, n, r, h1.NewBody(nil), checkTimeout))
-	if err != nil || resp == nil {
-		return silent
+// noteResponder records which member a request's connection leads to.
+func (c *Client) noteResponder(n *node, r *request, resp *http.Response) {
+	member := resp.Header.Get("Trivet-Node")
+	c.connGroups.Join(r.link, n.URL, member)
+	c.members.Responded(n, member)
+}
+
+// checkHealth uses a separate connection, because waiting requests may occupy all others.
+func (c *Client) checkHealth(n *node) (failover.State, string) {
+	if c.members.Unreachable() && !c.warnedUnreachable.Swap(true) {
+		c.cfg.Logger.Warn("trivet: the members' advertised addresses are unreachable; using Endpoints. Set DisableDiscovery if they lead to a proxy or load balancer",
+			"advertised", n.URL)
+	}
+	return c.ready(c.ctx, n, &request{probe: true}, probeTimeout)
+}
+
+// ready sends r as GET /readyz. Only 503 means "not ready": a proxy may not know the path.
+func (c *Client) ready(ctx context.Context, n *node, r *request, timeout time.Duration) (_ failover.State, member string) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	r.method, r.path = http.MethodGet, readyPath
+	resp, e := c.send(ctx, n, r, timeout)
+	if e != nil {
+		return failover.Silent, ""
 	}
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, h1.MaxAnswerHeader))
-	if resp.StatusCode == http.StatusServiceUnavailable {
-		return notServing
+	if _, e := c.timelineOf(r, n, resp); e != nil || resp.StatusCode == http.StatusServiceUnavailable {
+		r.link.Retire()
+		return failover.NotReady, ""
 	}
-	if _, e := c.timelineOf(r, n, resp); e != nil {
-		return notServing
-	}
-	return serving
+	return failover.Ready, resp.Header.Get("Trivet-Node")
 }
 
-// healthRoundTripper returns what health checks are sent over.
-func (c *Client) healthRoundTripper() http.RoundTripper {
-	if c.healthTransport == nil {
-		return c.transport
+// unhealthy implements failover.Prober.Unhealthy.
+func (c *Client) unhealthy(n *node) (ids []string) {
+	var doc clusterJSON
+	r := clusterRequest(&doc)
+	r.probe = true
+	if c.attempt(c.ctx, n, r, learnTimeout) != nil || doc.Leader == "" {
+		return nil
 	}
-	return c.healthTransport
-}
-
-// compare reports whether the node serves and, if it does not, whether another one does.
-func (c *Client) compare(ctx context.Context, n *node, timeout time.Duration) (serves, better bool) {
-	state := c.healthOf(ctx, n, timeout)
-	if state == serving {
-		return true, false
-	}
-	better = c.anotherServes(ctx, n)
-	if better && state == notServing {
-		sleep(ctx, confirmAfter)
-		serves = c.healthOf(ctx, n, timeout) == serving
-	}
-	return serves, better && !serves && ctx.Err() == nil
-}
-
-// anotherServes asks all other nodes at once, and returns when the first says yes.
-func (c *Client) anotherServes(ctx context.Context, than *node) bool {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	others := c.members.order(false)
-	answers := make(chan bool, len(others))
-	asked := 0
-	for _, n := range others {
-		if n == than {
-			continue
-		}
-		if c.background(func() { answers <- c.healthOf(ctx, n, firstCheckTimeout) == serving && ctx.Err() == nil }) == nil {
-			asked++
+	for _, m := range doc.Members {
+		if !m.Healthy || m.Reason != "" {
+			ids = append(ids, m.ID)
 		}
 	}
-	for range asked {
-		if <-answers {
-			return true
-		}
-	}
-	return false
+	return ids
 }
 
-// sleep returns false if the context ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-// monitor checks the node of a waiting request until ctx ends or stop is called. It calls move,
-// once, if the request should wait at another node. Two checks are at most every apart.
-func (c *Client) monitor(ctx context.Context, n *node, every time.Duration, move func(cause error)) (stop func()) {
-	if c.members.alone() {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	// Most answers arrive before that, and so need no goroutine.
-	first := time.AfterFunc(firstCheck, func() {
-		_ = c.background(func() {
-			timeout := firstCheckTimeout
-			for pause := firstCheck; ctx.Err() == nil; pause = min(2*pause, every) {
-				if _, better := c.compare(ctx, n, timeout); better {
-					move(errElsewhere)
-					return
-				}
-				timeout = checkTimeout
-				sleep(ctx, pause)
-			}
-		})
-	})
-	return func() {
-		first.Stop()
-		cancel()
-	}
-}
-
-// dependOn registers a stream from the node. move is called, at most once, if the stream should
-// come from another node; recheck finds that out.
-func (n *node) dependOn(move func(cause error)) (stop func()) {
-	d := &dependent{move}
-	h := &n.health
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.dependents == nil {
-		h.dependents = map[*dependent]struct{}{}
-	}
-	h.dependents[d] = struct{}{}
-	return func() {
-		h.mu.Lock()
-		defer h.mu.Unlock()
-		delete(h.dependents, d)
-	}
-}
-
-// recheckQuiet is recheck for a node whose stream is silent: either nothing has changed, or the
-// node hangs.
-func (c *Client) recheckQuiet(n *node) {
-	h := &n.health
-	h.mu.Lock()
-	soon := time.Since(h.quietCheck) < quietFor
-	if !soon {
-		h.quietCheck = time.Now()
-	}
-	h.mu.Unlock()
-	if !soon {
-		c.recheck(n)
-	}
-}
-
-// recheck finds out, in the background, whether the streams from a node should move to another one,
-// and moves them. As long as the node does not serve and no other does, it goes on checking.
-func (c *Client) recheck(n *node) {
-	h := &n.health
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.checking || len(h.dependents) == 0 || c.members.alone() {
-		return
-	}
-	h.checking = c.background(func() { c.moveDependents(n) }) == nil
-}
-
-func (c *Client) moveDependents(n *node) {
-	h := &n.health
-	for pause := firstCheck; ; pause = min(2*pause, maxCheckPause) {
-		serves, better := c.compare(c.ctx, n, firstCheckTimeout)
-		h.mu.Lock()
-		if serves || better || len(h.dependents) == 0 || c.ctx.Err() != nil {
-			var moving []*dependent
-			if better {
-				for d := range h.dependents {
-					moving = append(moving, d)
-				}
-				clear(h.dependents)
-			}
-			h.checking = false
-			h.mu.Unlock()
-			for _, d := range moving {
-				d.move(errElsewhere)
-			}
-			return
-		}
-		h.mu.Unlock()
-		sleep(c.ctx, pause)
-	}
+// monitor cancels a long poll if it should wait at another member. It ends with ctx.
+func (c *Client) monitor(ctx context.Context, n *node, r *request, cancel context.CancelCauseFunc) (stop func() bool) {
+	every, tracker := r.checkEvery, r.tracker
+	// Most responses arrive before the first check.
+	return time.AfterFunc(firstCheck, func() {
+		context.AfterFunc(ctx, c.members.Monitor(n, &failover.Wait{
+			Member: tracker.Link().Member(), Every: every, Move: func() { cancel(errElsewhere) },
+			PatientAt: time.Now().Add(probeTimeout), // by then, moving may cost its place in a queue
+		}))
+		c.members.Doubt(n)
+	}).Stop
 }

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"trivet/client/internal/h1"
-
 	"github.com/stretchr/testify/require"
+
+	"trivet/client/internal/h1"
 )
 
 func TestKeyPath(t *testing.T) {
@@ -33,7 +33,7 @@ func TestKeyPath(t *testing.T) {
 	} {
 		require.Equal(t, want, keyPath(key))
 		c := &Client{}
-		n := &node{base: &url.URL{Scheme: "http", Host: "h", Path: "/a b", RawPath: "/a%20b"}}
+		n := &node{Base: &url.URL{Scheme: "http", Host: "h", Path: "/a b", RawPath: "/a%20b"}}
 		req := c.httpRequest(t.Context(), n, &request{method: "GET", path: keyPath(key)}, h1.NewBody(nil), time.Second)
 		require.Equal(t, "/a%20b"+want+"?timeout=900ms", req.URL.RequestURI())
 		require.Equal(t, "/a b"+kvPrefix+key, req.URL.Path)

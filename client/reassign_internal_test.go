@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/client/internal/failover"
 	"trivet/trivetpb"
 )
 
@@ -64,7 +65,7 @@ func newMovingWrite(t *testing.T) *movingWrite {
 		r := &request{op: "batch", method: http.MethodPost, path: batchPath, contentType: protobufType, write: true}
 		b.ctx.begin(c, b.deadline)
 		defer b.ctx.end()
-		return b.attempt(c.members.order(true)[0], r, time.Hour)
+		return b.attempt(c.members.Order(failover.Write, false)[0], r, time.Hour)
 	}
 	return w
 }

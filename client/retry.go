@@ -28,7 +28,10 @@ const (
 
 // do carries out a call. It tries the nodes, round after round, as long as the last failure allows
 // it (verdict) and ctx has not ended. The error is nil or an *Error.
-func (c *Client) do(ctx context.Context, r *request) error {
+func (c *Client) do(ctx context.Context, r *request) (err error) {
+	if c.cfg.OnCall != nil {
+		defer func(ctx context.Context, start time.Time) { c.observe(ctx, r, start, err) }(ctx, time.Now())
+	}
 	begin := c.begin
 	switch {
 	case r.runsCallerCode:
@@ -103,7 +106,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 		otherNodes, answered, otherClusters := false, false, true
 		var gone *Error // of a node that has compacted its own log
 	nodes:
-		for _, n := range c.members.orderStaying(r.write, r.stays && round == 0, r.readKind) {
+		for _, n := range c.members.Order(r.latencyKind(), r.batchSize > 0 && round == 0) {
 			began := time.Now()
 			switch {
 			case ctx.Err() != nil:
@@ -111,16 +114,21 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			case hasTimeout && began.Sub(called) >= c.cfg.Timeout:
 				return r.contextError(context.DeadlineExceeded, &past)
 			}
-			e := c.attempt(ctx, n, r, timeout)
-			switch {
-			case ctx.Err() != nil && c.endedByCaller(n, r, e, time.Since(began)):
-				// The caller gave up early; that says nothing about the node.
-			case r.longPoll && e != nil && errors.Is(e, errSlow):
-			default:
-				c.note(n, e)
+			limit := timeout
+			if r.brief() {
+				limit = c.members.Timeout(n, r.latencyKind(), past.attempts, timeout)
 			}
+			r.exchangeState = exchangeState{responded: -1}
+			e := c.attempt(ctx, n, r, limit)
 			if e == nil {
+				if r.responded >= 0 || r.batchSize == 0 { // a canceled batch sends nothing
+					c.members.Succeeded(n)
+				}
 				return nil
+			}
+			c.noteFailure(ctx, n, r, e, time.Since(began))
+			if limit < timeout && e.timedOut() && time.Since(began) > limit/2 {
+				c.members.TimedOut(n, r.latencyKind())
 			}
 			if d := time.Since(began); d > 2*timeout || (r.longPoll && d > readTimeout/2) || errors.Is(e, errElsewhere) {
 				called = time.Now() // the attempt was well under way
@@ -141,6 +149,7 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			if v == final {
 				return r.failure(ctx, e, &past)
 			}
+			r.failedAttempts++
 			c.cfg.Logger.Debug("trivet: an attempt failed", "attempt", past.attempts, "error", e)
 			switch v {
 			case anywhere:
@@ -164,18 +173,6 @@ func (c *Client) run(ctx context.Context, r *request) error {
 			return past.error(past.last)
 		}
 	}
-}
-
-// endedByCaller reports whether an attempt ended only because the caller gave it too little time,
-// so that it says nothing against the node.
-func (c *Client) endedByCaller(n *node, r *request, e *Error, waited time.Duration) bool {
-	switch {
-	case e == nil || e.Status != 0:
-		return false // the node has answered
-	case r.longPoll:
-		return true // there may have been nothing to answer, and the node's health is checked separately
-	}
-	return !c.members.hangs(n, r.write, waited)
 }
 
 // timeoutIn returns how long a node may take in a round.
@@ -381,4 +378,16 @@ func (c *Client) retryPause(ctx context.Context, round int, asked time.Duration)
 	// Leave time for one more attempt.
 	d = max(min(d, max(left/2, asked)), time.Millisecond)
 	return sleep(ctx, d)
+}
+
+// sleep returns false if the context ended first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

@@ -281,10 +281,10 @@ func TestTheNodeGetsLessTimeThanTheCallerHas(t *testing.T) {
 			get   string
 		}{
 			{0, "9900ms", "900ms"},
-			{time.Second, "900ms", "900ms"},
+			{time.Second, "900ms", "180ms"}, // its latency is known now
 			{100 * time.Millisecond, "90ms", "90ms"},
 			{time.Millisecond, "1ms", "1ms"},
-			{time.Hour, "60000ms", "900ms"},
+			{time.Hour, "60000ms", "180ms"},
 		} {
 			ctx, cancel := t.Context(), context.CancelFunc(func() {})
 			if tt.given != 0 {

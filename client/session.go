@@ -584,7 +584,7 @@ func (s *sessions) close() {
 	s.current, s.retired = nil, nil
 	s.mu.Unlock()
 	timeout := closeTimeout
-	if s.c.members.silent() {
+	if s.c.members.Down() {
 		timeout = unreachableCloseTimeout
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)

@@ -171,6 +171,9 @@ func TestARestoreThatMayBeAppliedIsNotRepeated(t *testing.T) {
 		var bodies []string
 		var answers []func(r *http.Request) (*http.Response, error)
 		s := transportFunc(func(r *http.Request) (*http.Response, error) {
+			if r.URL.Path == "/readyz" {
+				return response(r, 200, "text/plain", "ready"), nil
+			}
 			answer := answers[0]
 			answers = answers[1:]
 			return answer(r)

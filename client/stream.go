@@ -8,10 +8,12 @@ import (
 	"mime"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"trivet/client/internal/failover"
 	"trivet/client/internal/h1"
 	"trivet/internal/tlsconn"
 )
@@ -20,13 +22,12 @@ import (
 // with the Client, with the context that it was opened with, and if nothing arrives for longer than
 // idle.
 type stream struct {
-	timeline   *timeline
-	header     http.Header
-	body       io.ReadCloser
-	idle       time.Duration
-	timer      *time.Timer
-	quietTimer *time.Timer // checks the node's health while nothing arrives
-	ctx        context.Context
+	timeline *timeline
+	header   http.Header
+	body     io.ReadCloser
+	idle     time.Duration
+	timer    *time.Timer
+	ctx      context.Context
 	// abort ends the stream with a reason; end ends it without one.
 	abort func(cause error)
 	end   func()
@@ -65,13 +66,6 @@ func (c *Client) openStream(ctx context.Context, n *node, r *request, timeout, i
 	s.header, s.body = resp.Header, resp.Body
 	s.timer = time.AfterFunc(idle, func() { cancel(errIdle) })
 	s.timer.Stop()
-	s.quietTimer = time.AfterFunc(idle, func() {
-		if ctx.Err() == nil { // the stream may have been closed since the timer fired
-			c.recheckQuiet(n)
-			s.quietTimer.Reset(quietFor)
-		}
-	})
-	s.quietTimer.Stop()
 	return s, nil
 }
 
@@ -107,10 +101,8 @@ func (r *request) brokenOff(n *node, err error) *Error {
 // Read reads what has arrived. The error is errIdle if nothing did for too long.
 func (s *stream) Read(p []byte) (int, error) {
 	s.timer.Reset(s.idle)
-	s.quietTimer.Reset(quietFor)
 	n, err := s.body.Read(p)
 	s.timer.Stop()
-	s.quietTimer.Stop()
 	if cause := context.Cause(s.ctx); err != nil && err != io.EOF && (cause == errIdle || cause == errElsewhere) {
 		err = cause
 	}
@@ -119,7 +111,6 @@ func (s *stream) Read(p []byte) (int, error) {
 
 func (s *stream) close() {
 	s.timer.Stop()
-	s.quietTimer.Stop()
 	s.end()
 	s.body.Close()
 }
@@ -229,14 +220,7 @@ func (s *streams) close() {
 // turn waits until this goroutine may make the first connection to a node; it does not wait if
 // there is one. done must be called afterwards. The error is the context's.
 func (s *streams) turn(ctx context.Context, n *node) (done func(), err error) {
-	address := n.base.Host
-	if n.base.Port() == "" {
-		port := "80"
-		if n.base.Scheme == "https" {
-			port = "443"
-		}
-		address = net.JoinHostPort(n.base.Hostname(), port)
-	}
+	address := failover.HostPort(n.Base)
 	s.mu.Lock()
 	turn := s.turns[address]
 	if turn == nil {
@@ -244,7 +228,7 @@ func (s *streams) turn(ctx context.Context, n *node) (done func(), err error) {
 		s.turns[address] = turn
 	}
 	for _, a := range s.open {
-		if a == address && n.http2.Load() == http2Proven {
+		if a == address && n.HTTP2.Load() == http2Proven {
 			s.mu.Unlock()
 			return func() {}, nil
 		}
@@ -268,7 +252,7 @@ func (c *Client) sendStream(ctx context.Context, n *node, r *request, left time.
 	over := sync.OnceFunc(func() { c.streams.active.Add(-1) })
 	var resp *http.Response
 	var e *Error
-	if alone || !n.triesHTTP2(c.members.start) {
+	if alone || !c.triesHTTP2(n) {
 		resp, e = c.send(ctx, n, r, left)
 	} else {
 		resp, e = c.sendOverHTTP2(ctx, n, r, left)
@@ -288,10 +272,10 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 		return nil, r.noAnswer(n, true, err)
 	}
 	defer done()
-	if !n.triesHTTP2(c.members.start) { // another watch has found out meanwhile
+	if !c.triesHTTP2(n) { // another watch has found out meanwhile
 		return c.send(ctx, n, r, left)
 	}
-	proven := n.http2.Load() == http2Proven
+	proven := n.HTTP2.Load() == http2Proven
 	began := time.Now()
 	trial, cancel := context.WithCancelCause(ctx)
 	answered := func() bool { return true }
@@ -300,9 +284,11 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 		// all the time: the rest is for HTTP/1.1.
 		answered = time.AfterFunc(left/2, func() { cancel(errSlow) }).Stop
 	}
+	trial = httptrace.WithClientTrace(trial, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) { r.sharedConn = info.Conn }})
 	resp, err := c.streams.transport.RoundTrip(c.httpRequest(trial, n, r, h1.NewBody(nil), left))
 	if err == nil && answered() {
-		n.http2.Store(http2Proven)
+		n.HTTP2.Store(http2Proven)
+		c.noteResponder(n, r, resp)
 		resp.Body = &closingBody{resp.Body, func() { cancel(nil) }}
 		return resp, nil
 	}
@@ -312,7 +298,7 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 	}
 	cancel(nil)
 	if proven {
-		n.http2.Store(0) // find out again
+		n.HTTP2.Store(0) // find out again
 	}
 	left -= time.Since(began)
 	if proven || ctx.Err() != nil || isDialError(err) || tlsconn.WillNotPass(err) || left <= 0 {
@@ -323,8 +309,8 @@ func (c *Client) sendOverHTTP2(ctx context.Context, n *node, r *request, left ti
 	}
 	resp, e := c.send(ctx, n, r, left)
 	if e == nil {
-		c.cfg.Logger.Debug("trivet: member does not support HTTP/2", "node", n.url, "error", err)
-		n.http2.Store(int64(time.Since(c.members.start)+http1For) + http2Proven)
+		c.cfg.Logger.Debug("trivet: member does not support HTTP/2", "node", n.URL, "error", err)
+		n.HTTP2.Store(int64(time.Since(c.start)+http1For) + http2Proven)
 	}
 	return resp, e
 }
@@ -343,11 +329,11 @@ func (b *closingBody) Close() error {
 
 // http2Proven is the value of node.http2 after an answer over HTTP/2. A greater value is for a node
 // that has failed to give one: it says until when not to try again, as nanoseconds since
-// members.start plus http2Proven. 0 is for not known.
+// start plus http2Proven. 0 is for not known.
 const http2Proven = 1
 
 // triesHTTP2 reports whether to use HTTP/2 with the node.
-func (n *node) triesHTTP2(start time.Time) bool {
-	until := n.http2.Load()
-	return until <= http2Proven || until < int64(time.Since(start))
+func (c *Client) triesHTTP2(n *node) bool {
+	until := n.HTTP2.Load()
+	return until <= http2Proven || until < int64(c.now())
 }

@@ -58,7 +58,7 @@ func (tl *timeline) noteRevision(revision uint64) {
 }
 
 // timeline returns the client's current timeline.
-func (c *Client) timeline() *timeline { return c.members.timeline.Load() }
+func (c *Client) timeline() *timeline { return c.currentTimeline.Load() }
 
 // timelineOf returns the timeline of an answer, or an error if the answer is from another cluster.
 // What a write did there is unknown; but one with a session did nothing, because another cluster
@@ -79,7 +79,7 @@ func (c *Client) timelineOf(r *request, n *node, resp *http.Response) (*timeline
 	e.Code, e.Status, e.Retryable = codeWrongCluster, resp.StatusCode, true
 	e.Node = nodeName(n, resp.Header)
 	e.Detail = fmt.Sprintf("the member at %s belongs to cluster %s, which was not recovered or restored from this client's cluster %s: "+
-		"check the endpoints, or open a new client to use that cluster", n.url, shown(told), shown(c.timeline().id()))
+		"check the endpoints, or open a new client to use that cluster", n.URL, shown(told), shown(c.timeline().id()))
 	return nil, e
 }
 
@@ -125,7 +125,7 @@ func (c *Client) followRecovery(cluster, ancestors string, revision uint64) *tim
 	next.cluster.Store(&cluster)
 	next.noteAncestors(ancestors)
 	next.noteRevision(revision)
-	c.members.timeline.Store(next)
+	c.currentTimeline.Store(next)
 	// Writes that have a seq keep their session, which the new cluster may know. New writes get a
 	// new session, which it certainly knows.
 	c.sessions.rotate()

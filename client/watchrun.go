@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"trivet/client/internal/failover"
 	"trivet/trivetpb"
 )
 
@@ -88,13 +89,17 @@ rounds:
 		var asked time.Duration
 		otherNodes := false
 	nodes:
-		for _, n := range w.c.members.order(false) {
+		for _, n := range w.c.members.Order(failover.ConfirmedRead, false) {
 			if ctx.Err() != nil {
 				return w.request().contextError(context.Cause(ctx), &past)
 			}
 			r := w.request()
 			began := time.Now()
-			e, how := w.follow(ctx, n, r, r.timeoutIn(round), visit)
+			timeout := r.timeoutIn(round)
+			if w.synced && w.c.members.Shared(n) {
+				timeout = w.c.members.Timeout(n, failover.ConfirmedRead, past.attempts, timeout)
+			}
+			e, how := w.follow(ctx, n, r, timeout, visit)
 			switch how {
 			case stopped:
 				return nil
@@ -109,10 +114,10 @@ rounds:
 				// Whatever the error says, the real reason is this: the cluster was recovered, and
 				// a revision from before means another change now, or none yet.
 				e = r.newError(true)
-				e.Code, e.Node, e.Detail = trivetpb.Code_COMPACTED.Info().Name, n.url, errOtherTimeline.Error()
+				e.Code, e.Node, e.Detail = trivetpb.Code_COMPACTED.Info().Name, n.URL, errOtherTimeline.Error()
 			}
 			if ctx.Err() == nil {
-				w.c.note(n, e)
+				w.c.noteFailure(ctx, n, r, e, time.Since(began))
 			}
 			past.add(r, e)
 			if w.onFailure != nil {
@@ -190,7 +195,7 @@ func (w *watch) follow(ctx context.Context, n *node, r *request, timeout time.Du
 		return e, brokeOff
 	}
 	defer s.close()
-	defer n.dependOn(s.abort)()
+	defer w.c.members.Monitor(n, &failover.Wait{Member: s.header.Get("Trivet-Node"), Every: maxCheckPause, Move: func() { s.abort(errElsewhere) }})()
 	if w.timeline == nil {
 		w.timeline = s.timeline
 	} else if w.timeline != s.timeline {
@@ -223,7 +228,7 @@ func (w *watch) follow(ctx context.Context, n *node, r *request, timeout time.Du
 		switch {
 		case errors.Is(err, errFrameTooLong):
 			e := r.newError(true)
-			e.Code, e.Detail, e.Node = trivetpb.Code_TOO_LARGE.Info().Name, "a frame is larger than MaxResponseBytes", n.url
+			e.Code, e.Detail, e.Node = trivetpb.Code_TOO_LARGE.Info().Name, "a frame is larger than MaxResponseBytes", n.URL
 			e.Limit = uint64(in.limit)
 			return e, brokeOff
 		case errors.As(err, &senseless):
@@ -239,7 +244,7 @@ func (w *watch) follow(ctx context.Context, n *node, r *request, timeout time.Du
 			return e, brokeOff
 		}
 		if f.leaderless() {
-			w.c.recheck(n)
+			w.c.members.Doubt(n)
 		}
 		before := w.next
 		frame, err := w.apply(&f)

@@ -13,6 +13,8 @@ type Body struct {
 	mu     sync.Mutex
 	r      bytes.Reader
 	Upload io.Reader // if set, it is read instead of r
+	// Watchdog is told of the progress of a long body.
+	Watchdog Watchdog
 }
 
 // NewBody returns a body with this data. net/http can rewind some types of bodies, and repeats
@@ -28,6 +30,9 @@ func (b *Body) Read(p []byte) (int, error) {
 	defer b.mu.Unlock()
 	if b.Upload != nil {
 		return b.Upload.Read(p)
+	}
+	if b.r.Size() > Chunk {
+		b.Watchdog.moved()
 	}
 	return b.r.Read(p)
 }

@@ -83,6 +83,7 @@ type nodeConns struct {
 type conn struct {
 	conns *Conns
 	node  *nodeConns
+	link  Link
 	// conn is for reading and writing; raw is the connection below TLS, or the same without TLS.
 	conn, raw net.Conn
 	// unwatch stops waiting for the end of Conns.ctx.
@@ -102,6 +103,10 @@ func (cs *Conns) take(node *url.URL) *conn {
 		c := cs.takeAny(address{node.Scheme, node.Host})
 		if c == nil || c.conn == nil {
 			return c
+		}
+		if !c.link.usable() {
+			c.abort()
+			continue
 		}
 		if idle := time.Since(c.used); idle < checkAfter || (idle < idleTimeout && !stale(c.raw)) {
 			return c

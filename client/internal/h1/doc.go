@@ -7,7 +7,7 @@
 // body.go (bodies of requests and answers), conns.go (connections for batches, without net/http's
 // goroutines), exchange.go (one request over them), head.go (plain heads, without net/http),
 // connbuffer.go (the memory that answers are read into), stale_unix.go (has the other end closed an idle
-// connection?).
+// connection?), progress.go (stalled transfers), link.go (connections that must not be reused).
 //
 // Tests: sent_test.go, conns_test.go, head_test.go.
 package h1

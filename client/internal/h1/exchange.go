@@ -56,6 +56,10 @@ type Field struct{ Name, Value string }
 // The zero value is ready for one use. Any goroutine may call Interrupt at any time; everything else belongs
 // to the one that calls Do.
 type Exchange struct {
+	// Watchdog is told of progress. Do sets Link once it has a connection.
+	Watchdog Watchdog
+	Link     *Link
+
 	mu    sync.Mutex
 	cause error
 	// c is the connection from when the request has got it until the answer is closed. stopDial is set
@@ -85,7 +89,7 @@ func (x *Exchange) Do(cs *Conns, p *Post) (*http.Response, error) {
 		x.release(true)
 		return nil, ErrRefused
 	}
-	x.sent = true
+	x.sent, x.Link, c.limit.watchdog = true, &c.link, x.Watchdog
 	resp, err := c.exchange(p)
 	if err != nil {
 		x.release(false)
@@ -234,7 +238,7 @@ func (c *conn) exchange(p *Post) (*http.Response, error) {
 	return nil, fmt.Errorf("more than %d informational responses", maxInterim)
 }
 
-// write writes the request in one piece.
+// write writes the request in one piece, or a long one in chunks that count as progress.
 func (c *conn) write(p *Post) error {
 	out, size := &c.out, requestHead+len(p.Body)
 	if size > maxKeptRequest {
@@ -242,14 +246,22 @@ func (c *conn) write(p *Post) error {
 		defer PutBuffer(out)
 	}
 	out.Grow(size)
-	_, err := c.conn.Write(append(p.appendHead(out.AvailableBuffer()), p.Body...))
+	rest := append(p.appendHead(out.AvailableBuffer()), p.Body...)
+	for ; len(rest) > Chunk; rest = rest[Chunk:] {
+		if _, err := c.conn.Write(rest[:Chunk]); err != nil {
+			return err
+		}
+		c.limit.watchdog.moved()
+	}
+	_, err := c.conn.Write(rest)
 	return err
 }
 
 // limitedReader reads at most left more bytes.
 type limitedReader struct {
-	conn net.Conn
-	left int64
+	conn     net.Conn
+	left     int64
+	watchdog Watchdog
 }
 
 var errHeaderTooLarge = fmt.Errorf("response headers exceed %d bytes", MaxAnswerHeader)
@@ -260,5 +272,6 @@ func (l *limitedReader) Read(p []byte) (int, error) {
 	}
 	n, err := l.conn.Read(p[:min(int64(len(p)), l.left)])
 	l.left -= int64(n)
+	l.watchdog.moved()
 	return n, err
 }

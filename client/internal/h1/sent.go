@@ -18,6 +18,7 @@ type countedConn struct {
 	net.Conn
 	begun  atomic.Int64
 	sealed atomic.Bool
+	link   Link
 }
 
 // Write writes p, unless the connection is sealed. It first counts the write and then checks the
@@ -47,6 +48,8 @@ type SendTracker struct {
 	before []int64
 	// blind: the attempt got a connection that does not count. refused: OnConn has refused one.
 	blind, refused bool
+	// retired: the last connection was retired, and nothing was written to it.
+	retired bool
 	// OnConn is asked about each connection before anything is written to it. If it returns false,
 	// nothing is. May be nil.
 	OnConn func() bool
@@ -71,6 +74,10 @@ func (s *SendTracker) Watch(ctx context.Context) context.Context {
 			s.blind = true
 			return
 		}
+		if s.retired = !cc.link.usable(); s.retired {
+			cc.seal()
+			return
+		}
 		s.conns = append(s.conns, cc)
 		s.before = append(s.before, cc.begun.Load())
 		if s.OnConn != nil && !s.OnConn() {
@@ -78,6 +85,26 @@ func (s *SendTracker) Watch(ctx context.Context) context.Context {
 			cc.seal()
 		}
 	}})
+}
+
+// Link returns the attempt's connection, or nil if it has none.
+func (s *SendTracker) Link() *Link {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.conns) == 0 {
+		return nil
+	}
+	return &s.conns[len(s.conns)-1].link
+}
+
+// TakeRetired reports, once, whether the request failed because net/http chose a retired connection.
+// That connection is now closed, and the request should be repeated.
+func (s *SendTracker) TakeRetired() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	retired := s.retired
+	s.retired = false
+	return retired
 }
 
 // Refused reports whether OnConn has refused a connection. Nothing was sent over it then.

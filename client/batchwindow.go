@@ -1,0 +1,43 @@
+package client
+
+import (
+	"slices"
+	"time"
+
+	"trivet/client/internal/h1"
+)
+
+// Two rules keep an overloaded queue useful. Without them, the wait grows to the callers' timeout,
+// and then every call expires while it is being executed.
+
+const (
+	// maxBatchTime is the time that a batch should take at most. It is below batchTimeout.
+	maxBatchTime = 750 * time.Millisecond
+	// A batch of up to smallBatchCalls and h1.Chunk bytes is not slow because of its size.
+	smallBatchCalls = 256
+)
+
+// resize adjusts the window after a request, so that a batch takes a third of its callers' time.
+func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
+	target := min(left/3, maxBatchTime)
+	br.mu.Lock()
+	defer br.mu.Unlock()
+	switch {
+	case took <= target/2:
+		br.window = max(br.window, 2*calls)
+	case took <= target, calls <= smallBatchCalls && bytes <= h1.Chunk:
+		br.window = max(br.window, calls+calls/4+1)
+	default:
+		br.window = max(min(br.window, calls/2), 1)
+	}
+}
+
+// backlogged reports whether the oldest waiting call has used half of its time. The newest calls
+// then go first, because they can still succeed. The caller must hold mu.
+func (br *batcher) backlogged() bool {
+	if br.waiting <= br.mostCalls() && br.bytes <= batchBytes {
+		return false // all fit into one batch
+	}
+	i := slices.IndexFunc(br.queue, func(a *call) bool { return a.wire != nil })
+	return i >= 0 && br.c.now()-br.queue[i].began > time.Until(br.queue[i].deadline)
+}

@@ -1,0 +1,58 @@
+package client
+
+import (
+	"context"
+	"strings"
+	"time"
+)
+
+// CallInfo describes a finished call for Config.OnCall.
+type CallInfo struct {
+	// Op names the operation. It never contains a key, so it can be a metric label. A batched call is
+	// get, put, delete, delete_range, add, count, list, txn, touch, patch, enqueue, job or receive.
+	// Any other call has its method and route, such as "POST /v1/locks".
+	Op string
+	// Description is the call as errors name it, such as `put "carts/7"`.
+	Description string
+	Start       time.Time
+	Duration    time.Duration
+	// FailedAttempts counts the attempts that failed in a way that could be retried.
+	FailedAttempts int
+	// Queued is the number of calls that were waiting for a batch when this one arrived.
+	Queued int
+	// Err is nil if the cluster executed the call, including a batched Get that found no key.
+	Err error
+}
+
+var opNames = [...]string{
+	getCall: "get", putCall: "put", deleteCall: "delete", deleteRangeCall: "delete_range", addCall: "add", countCall: "count",
+	listCall: "list", txnCall: "txn", touchCall: "touch", patchCall: "patch", enqueueCall: "enqueue", jobCall: "job",
+	receiveCall: "receive", otherCall: "other",
+}
+
+// doObserved is batcher.do with Config.OnCall.
+func (br *batcher) doObserved(ctx context.Context, a *call) *Error {
+	info := CallInfo{Op: opNames[a.kind], Description: a.name(), Start: time.Now()}
+	br.mu.Lock()
+	info.Queued = br.waiting
+	br.mu.Unlock()
+	e := br.queueAndWait(ctx, a)
+	info.Duration = time.Since(info.Start)
+	if past := a.past.Load(); past != nil {
+		info.FailedAttempts = past.attempts
+	}
+	if e != nil {
+		info.Err = e
+	}
+	br.c.cfg.OnCall(ctx, info)
+	return e
+}
+
+// observe reports an unbatched call to Config.OnCall.
+func (c *Client) observe(ctx context.Context, r *request, start time.Time, err error) {
+	route := strings.SplitN(r.path, "/", 4)
+	c.cfg.OnCall(ctx, CallInfo{
+		Op: r.method + " " + strings.Join(route[:min(len(route), 3)], "/"), Description: r.op,
+		Start: start, Duration: time.Since(start), FailedAttempts: r.failedAttempts, Err: err,
+	})
+}

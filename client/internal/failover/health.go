@@ -1,0 +1,192 @@
+package failover
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// State is the outcome of a node's last request or probe.
+type State int
+
+const (
+	Ready    State = iota
+	NotReady       // it responds, but cannot serve
+	Silent         // it does not respond
+)
+
+// The bounds of the pause between two probes of a node.
+const MinProbePause, MaxProbePause = 250 * time.Millisecond, 2 * time.Second
+
+// A Prober sends a Set's health checks. Its functions must time out by themselves.
+type Prober struct {
+	// Go runs a function in the background, or fails if the client is closed.
+	Go func(func()) error
+	// Probe returns the node's state, and the ID of the member that responded.
+	Probe func(*Node) (State, string)
+	// Unhealthy returns the IDs of the members that a member with a leader considers unhealthy.
+	Unhealthy func(*Node) []string
+}
+
+type health struct {
+	state   State
+	changed time.Time // when it last became ready or stopped being ready
+	waits   map[*Wait]struct{}
+
+	timer        *time.Timer // of the next or running probe; nil if there is none
+	due, probed  time.Time
+	failedProbes int // in a row
+}
+
+func (h *health) setState(state State) {
+	if (state == Ready) != (h.state == Ready) {
+		h.changed, h.failedProbes = time.Now(), 0
+	}
+	h.state = state
+}
+
+// Responded records which member has responded at the node's address.
+func (s *Set) Responded(n *Node, member string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if member != "" && member != n.member {
+		n.member, n.shared = member, n.member != ""
+	}
+}
+
+// Succeeded records a successful request.
+func (s *Set) Succeeded(n *Node) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n.reached, n.failing = true, false
+	n.setState(Ready)
+}
+
+// Failed records a failed request. Other nodes are preferred until the backoff has ended and a probe
+// has succeeded.
+func (s *Set) Failed(n *Node, state State) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for kind := range n.latency {
+		if n.state == Ready { // one outage counts once
+			n.latency[kind].backoff.Start(time.Now())
+		}
+	}
+	n.failing = true
+	n.setState(state)
+	if s.leader == n {
+		s.leader = nil
+	}
+	// If no advertised address has worked yet, probes try the others instead of calls.
+	if slices.Contains(s.members, n) && !slices.ContainsFunc(s.members, func(m *Node) bool { return m.reached }) {
+		for _, m := range s.members {
+			m.setState(max(m.state, NotReady))
+		}
+	}
+	if len(n.waits) > 0 {
+		s.scheduleProbe(n, 0)
+	}
+}
+
+// Doubt probes a node soon. It is for evidence that may not be the node's fault.
+func (s *Set) Doubt(n *Node) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.all) > 1 || len(n.waits) > 0 {
+		s.scheduleProbe(n, 0)
+	}
+}
+
+// A Wait is a watch or a long poll. Its silence proves nothing, so its node is probed.
+type Wait struct {
+	// Member is the ID of the member that serves it, if known.
+	Member string
+	// Every is the longest pause between probes.
+	Every time.Duration
+	// After PatientAt, unless it is zero, one unanswered probe is not enough to move the wait.
+	PatientAt time.Time
+	// Move is called at most once, if the member cannot serve and another one can. It must not block.
+	Move func()
+}
+
+// Monitor probes the node until stop is called or the wait is moved.
+func (s *Set) Monitor(n *Node, w *Wait) (stop func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n.waits == nil {
+		n.waits = map[*Wait]struct{}{}
+	}
+	n.waits[w] = struct{}{}
+	s.scheduleProbe(n, w.Every)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(n.waits, w)
+	}
+}
+
+// scheduleProbe ensures a probe within the delay, or as soon as the pause allows.
+func (s *Set) scheduleProbe(n *Node, delay time.Duration) {
+	pause := MinProbePause
+	if n.state != Ready {
+		pause = min(max(pause, n.probed.Sub(n.changed)/4), MaxProbePause)
+	}
+	delay = max(delay, time.Until(n.probed.Add(pause)))
+	if due := time.Now().Add(delay); n.timer == nil || due.Before(n.due) && n.timer.Stop() {
+		n.due, n.timer = due, time.AfterFunc(delay, func() { _ = s.prober.Go(func() { s.probe(n) }) })
+	}
+}
+
+// probe updates the node's state, and moves the waits that another member would serve better.
+func (s *Set) probe(n *Node) {
+	began := time.Now()
+	state, member := s.prober.Probe(n)
+	s.mu.Lock()
+	if n.setState(state); state == Ready {
+		n.reached = true
+	} else {
+		n.failedProbes++
+	}
+	// Members do not all learn of a new leader at once, so "not ready" needs confirmation.
+	confirmed := n.failedProbes > 1
+	waits, nodes := slices.Collect(maps.Keys(n.waits)), slices.Clone(s.all)
+	s.mu.Unlock()
+
+	moves := func(*Wait) bool { return false }
+	switch {
+	case state != Ready && len(waits) > 0 && s.anotherReady(n, nodes):
+		moves = func(w *Wait) bool {
+			return confirmed || state == Silent && (w.PatientAt.IsZero() || began.Before(w.PatientAt))
+		}
+	case state == Ready && member != "" && slices.ContainsFunc(waits, func(w *Wait) bool { return w.Member != "" && w.Member != member }):
+		// A load balancer sent the probe to another member.
+		unhealthy := s.prober.Unhealthy(n)
+		moves = func(w *Wait) bool { return slices.Contains(unhealthy, w.Member) }
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n.timer, n.probed = nil, time.Now()
+	for w := range n.waits {
+		switch {
+		case moves(w):
+			delete(n.waits, w)
+			w.Move()
+		case state == Ready:
+			s.scheduleProbe(n, w.Every)
+		default:
+			s.scheduleProbe(n, 0)
+		}
+	}
+}
+
+// anotherReady probes the other nodes concurrently, until one is ready.
+func (s *Set) anotherReady(than *Node, nodes []*Node) bool {
+	states := make(chan State, len(nodes))
+	for _, n := range nodes {
+		if n == than || s.prober.Go(func() { state, _ := s.prober.Probe(n); states <- state }) != nil {
+			states <- Silent
+		}
+	}
+	return slices.ContainsFunc(nodes, func(*Node) bool { return <-states == Ready })
+}

@@ -1,0 +1,113 @@
+package failover
+
+import (
+	"cmp"
+	"time"
+)
+
+// A Kind separates requests whose latencies are not comparable: a linearizable read in the client's
+// zone takes as long as a weaker one in another.
+type Kind uint8
+
+const (
+	ConfirmedRead Kind = iota
+	LocalRead
+	Write
+	kinds
+)
+
+const (
+	// A batch is late after lateFactor times the typical latency, and at least MinLate. If it also
+	// takes MinSlow, it counts against its node.
+	lateFactor = 5
+	MinLate    = 20 * time.Millisecond
+	MinSlow    = 50 * time.Millisecond
+	// maxSlowness is exceeded by two slow responses among about twenty.
+	maxSlowness = 1.5
+	// A first attempt has stalled after stallFactor times the typical latency, and at least MinStall.
+	stallFactor = 10
+	MinStall    = 200 * time.Millisecond
+)
+
+// latency describes a node's responses to one kind of request.
+type latency struct {
+	// fastest is a minimum that rises slowly, and typical an average that discounts outliers. Both
+	// are 0 if unknown.
+	fastest, typical time.Duration
+	slowness         float64 // a decaying count of slow responses
+	late             bool    // a response is overdue
+	// Other nodes are preferred during backoff. A distant node gets no reads during remeasure.
+	backoff, remeasure Backoff
+}
+
+// bestLatency returns the lowest typical latency of the responsive nodes, or 0.
+func bestLatency(nodes []*Node, kind Kind) (best time.Duration) {
+	for _, n := range nodes {
+		if l := &n.latency[kind]; l.typical > 0 && !l.late && n.state == Ready {
+			best = min(cmp.Or(best, l.typical), l.typical)
+		}
+	}
+	return best
+}
+
+// Observe records the time to the first byte of a successful response. It reports whether the node
+// is slow and a new connection might reach a faster member.
+func (s *Set) Observe(n *Node, kind Kind, took time.Duration) (reconnect bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := &n.latency[kind]
+	took, l.late = max(took, time.Microsecond), false
+	l.fastest, l.typical = cmp.Or(l.fastest, took), cmp.Or(l.typical, took)
+	expected := l.typical
+	if kind != Write {
+		expected = cmp.Or(bestLatency(s.all, kind), expected)
+	}
+	l.fastest = min(took, l.fastest+(took-l.fastest)/64)
+	l.typical += (min(took, 2*l.typical) - l.typical) / 8
+	l.slowness = max(l.slowness*31/32, 0.01)
+	if took < max(MinSlow, lateFactor*expected) {
+		return false
+	}
+	if l.slowness++; l.slowness <= maxSlowness {
+		return false
+	}
+	l.backoff.Start(time.Now())
+	return !s.direct(n)
+}
+
+// LateAfter returns when a batch at the node is overdue.
+func (s *Set) LateAfter(n *Node, kind Kind) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(MinLate, lateFactor*n.latency[kind].typical)
+}
+
+// Late records an overdue response. Until its next one, the node makes no other node distant.
+func (s *Set) Late(n *Node, kind Kind) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n.latency[kind].late = true
+}
+
+// Timeout returns how long a short, repeatable request waits for its response after the given number
+// of failed attempts. It is less than limit only while a retry is likely to do better.
+func (s *Set) Timeout(n *Node, kind Kind, failed int, limit time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	typical := cmp.Or(n.latency[kind].typical, bestLatency(s.all, kind))
+	switch {
+	case n.shared && failed < sharedTries:
+	case failed > 0, typical == 0, len(s.members) == 1, kind == Write && n == s.leader:
+		return limit
+	}
+	return min(limit, max(MinStall, stallFactor*typical))
+}
+
+// TimedOut records that a shortened timeout expired. It raises the estimate, which would otherwise
+// never learn that the whole cluster has become slower.
+func (s *Set) TimedOut(n *Node, kind Kind) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := &n.latency[kind]
+	l.typical = max(l.typical, time.Millisecond) * 5 / 4
+}

@@ -1,0 +1,192 @@
+package failover
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"net"
+	"net/url"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A Node is an address to send requests to. It may lead to several members, through a load balancer
+// or a name with several IP addresses.
+type Node struct {
+	Base *url.URL
+	URL  string // Base as text
+	// Given is the URL as configured or advertised. It differs from Base after UseHTTPS.
+	Given *url.URL
+	// InFlight counts the client's batches at the node. HTTP2 belongs to the client's streams.
+	InFlight atomic.Int32
+	HTTP2    atomic.Int64
+
+	// The rest is guarded by Set.mu.
+	member  string // the last one to respond
+	shared  bool   // different members have responded
+	reached bool   // a request or a probe has succeeded
+	failing bool   // the last request has failed
+	latency [kinds]latency
+	health
+}
+
+// A Set holds the nodes of one client. It is safe for concurrent use.
+type Set struct {
+	prober Prober
+	start  time.Time
+	offset int          // keeps clients that started together from reading from the same member
+	usable atomic.Int32 // see Readers
+
+	mu   sync.Mutex
+	turn int
+	// endpoints are configured, and members are discovered. all has both, without duplicates.
+	endpoints, members, all []*Node
+	leader                  *Node // nil if unknown
+	discovered              time.Time
+	https                   map[string]bool // by HOST:PORT
+}
+
+// NewSet returns a Set of at least one endpoint.
+func NewSet(endpoints []*url.URL, prober Prober) *Set {
+	s := &Set{prober: prober, start: time.Now(), offset: rand.IntN(1 << 16), https: map[string]bool{}}
+	for _, u := range endpoints {
+		s.endpoints = append(s.endpoints, s.add(u))
+	}
+	return s
+}
+
+// At returns the node of a URL, which need not be in the set.
+func (s *Set) At(u *url.URL) *Node {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.at(u)
+}
+
+func (s *Set) at(given *url.URL) *Node {
+	u := *given
+	if u.Scheme == "http" && s.https[HostPort(given)] {
+		u.Scheme, u.Host = "https", HostPort(given)
+	}
+	text := u.String()
+	if i := slices.IndexFunc(s.all, func(n *Node) bool { return n.URL == text }); i >= 0 {
+		return s.all[i]
+	}
+	return &Node{Base: &u, URL: text, Given: given}
+}
+
+func (s *Set) add(u *url.URL) *Node {
+	n := s.at(u)
+	if !slices.Contains(s.all, n) {
+		s.all = append(s.all, n)
+	}
+	return n
+}
+
+func (s *Set) prune() {
+	s.all = slices.DeleteFunc(s.all, func(n *Node) bool {
+		return !slices.Contains(s.members, n) && !slices.Contains(s.endpoints, n)
+	})
+}
+
+// UseHTTPS permanently switches an address to TLS after it has refused plain HTTP. This lets
+// operators secure a cluster member by member while it is in use.
+func (s *Set) UseHTTPS(refused *Node) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.https[HostPort(refused.Base)] = true
+	for _, list := range [][]*Node{s.members, s.endpoints} {
+		for i, n := range list {
+			if list[i] = s.add(n.Given); s.leader == n {
+				s.leader = list[i]
+			}
+		}
+	}
+	s.prune()
+}
+
+// HostPort returns a URL's host and port, including a default port.
+func HostPort(u *url.URL) string {
+	port := "80"
+	if u.Scheme == "https" {
+		port = "443"
+	}
+	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+}
+
+// Scheme returns the scheme of the first endpoint.
+func (s *Set) Scheme() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.endpoints[0].Base.Scheme
+}
+
+// A Member is an entry of a member list.
+type Member struct {
+	URL             *url.URL
+	Leader, Healthy bool
+}
+
+// Replace adopts the member list that source has reported.
+func (s *Set) Replace(source *Node, members []Member) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.members, s.leader, s.discovered = nil, nil, time.Now()
+	// An isolated member reports all others as unhealthy. Believing it would send every request to
+	// it, including the next discovery.
+	led := slices.ContainsFunc(members, func(m Member) bool { return m.Leader })
+	if !led {
+		source.setState(NotReady)
+	}
+	for _, m := range members {
+		n := s.add(m.URL)
+		s.members = append(s.members, n)
+		if m.Leader {
+			s.leader = n
+		} else if led && !m.Healthy {
+			n.setState(max(n.state, NotReady))
+		}
+	}
+	s.prune()
+}
+
+// Outdated reports whether the members should be discovered again.
+func (s *Set) Outdated() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maxAge := 10 * time.Second
+	if s.leader == nil {
+		maxAge = 100 * time.Millisecond
+	} else if s.leader.latency[Write].slowness > maxSlowness {
+		maxAge = 500 * time.Millisecond // it may have handed over
+	}
+	return time.Since(s.discovered) > maxAge
+}
+
+// Shared reports whether the node is known to lead to several members.
+func (s *Set) Shared(n *Node) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return n.shared
+}
+
+// direct reports whether every connection to the node leads to the same member.
+func (s *Set) direct(n *Node) bool { return !n.shared && slices.Contains(s.members, n) }
+
+// Down reports whether every node failed when it was last tried.
+func (s *Set) Down() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !slices.ContainsFunc(s.all, func(n *Node) bool { return !n.failing && !s.fallback(n) })
+}
+
+// Unreachable reports whether an endpoint works, although no advertised address ever has.
+func (s *Set) Unreachable() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !slices.ContainsFunc(s.members, func(n *Node) bool { return n.reached || n.state != Silent }) &&
+		slices.ContainsFunc(s.all, func(n *Node) bool { return n.state == Ready && s.fallback(n) })
+}
+
+// fallback reports whether the node is an endpoint that the members have superseded.
+func (s *Set) fallback(n *Node) bool { return len(s.members) > 0 && !slices.Contains(s.members, n) }
