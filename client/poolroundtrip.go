@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptrace"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -38,6 +40,9 @@ type destination struct {
 
 // RoundTrip implements http.RoundTripper.
 func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if leavesPool(r) {
+		return t.base.RoundTrip(r)
+	}
 	var key string
 	if t.key != nil {
 		key = t.key(r)
@@ -52,10 +57,16 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		resp, err := t.send(r, body, to)
+		// http.Client.Timeout may cancel a request just before its context expires.
+		if canceled := r.Context().Err() != nil && timeLeft(r.Context()) > 0; !canceled {
+			t.mu.Lock()
+			to.target.record(err != nil || resp.StatusCode == http.StatusServiceUnavailable)
+			t.mu.Unlock()
+		}
 		if err == nil {
 			return resp, nil
 		}
-		failure = fmt.Errorf("instance %s of pool %s: %w", to.Address, t.p.name, err)
+		failure = roundTripError{fmt.Errorf("instance %s of pool %s: %w", to.Address, t.p.name, err)}
 		if r.Context().Err() != nil {
 			return nil, failure
 		}
@@ -72,6 +83,26 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, failure
 		}
 	}
+}
+
+// leavesPool reports whether the request follows a redirect to another host than the original one.
+func leavesPool(r *http.Request) bool {
+	first := r
+	for first.Response != nil && first.Response.Request != nil {
+		first = first.Response.Request
+	}
+	// An instance builds absolute redirects from the Host header.
+	return !strings.EqualFold(r.URL.Hostname(), first.URL.Hostname()) && !strings.EqualFold(r.URL.Host, first.Host)
+}
+
+// roundTripError keeps the Timeout method of its cause, which url.Error does not unwrap to find.
+type roundTripError struct{ error }
+
+func (e roundTripError) Unwrap() error { return e.error }
+
+func (e roundTripError) Timeout() bool {
+	cause, ok := errors.AsType[net.Error](e.error)
+	return ok && cause.Timeout()
 }
 
 // await waits for a destination. failure is the error of the previous attempt, if any.
@@ -107,7 +138,7 @@ func (t *PoolTransport) await(r *http.Request, key string, began time.Time, fail
 		if r.Context().Err() != nil {
 			err = fmt.Errorf("%w: %w", err, context.Cause(r.Context()))
 		}
-		return nil, err
+		return nil, roundTripError{err}
 	}
 }
 
@@ -204,10 +235,7 @@ func (t *PoolTransport) send(r *http.Request, body *routebody.Outgoing, to *dest
 	resp.Request = r
 	tracked := &trackedBody{resp.Body, done}
 	if conn, ok := resp.Body.(io.Writer); ok { // the connection was upgraded
-		resp.Body = struct {
-			io.ReadCloser
-			io.Writer
-		}{tracked, conn}
+		resp.Body = upgradedBody{tracked, conn}
 	} else if resp.Body == http.NoBody {
 		done()
 	} else {
@@ -234,4 +262,18 @@ func (b *trackedBody) Read(p []byte) (int, error) {
 func (b *trackedBody) Close() error {
 	defer b.done()
 	return b.ReadCloser.Close()
+}
+
+// upgradedBody is the connection after a 101 response.
+type upgradedBody struct {
+	io.ReadCloser
+	io.Writer
+}
+
+// CloseWrite lets httputil.ReverseProxy forward a half-close.
+func (b upgradedBody) CloseWrite() error {
+	if conn, ok := b.Writer.(interface{ CloseWrite() error }); ok {
+		return conn.CloseWrite()
+	}
+	return fmt.Errorf("CloseWrite: %w", http.ErrNotSupported)
 }

@@ -4,11 +4,16 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"trivet/client/internal/failover"
 )
 
 const (
 	// targetBackoff is how long an instance is avoided after a connection to it has failed.
 	targetBackoff = time.Second
+	// maxFailures is how many requests in a row must fail before an instance is avoided for longer.
+	// Occasional errors must not concentrate the load on a few instances.
+	maxFailures = 3
 	// maxCompared bounds the number of instances that are compared for one request.
 	maxCompared = 16
 )
@@ -18,6 +23,10 @@ type target struct {
 	instanceView
 	inFlight int
 	failedAt time.Time
+	// failures counts consecutive failed requests. From maxFailures on, the instance gets one request
+	// per backoff, until one succeeds.
+	failures int
+	backoff  failover.Backoff
 	// removed is canceled once the instance is no longer used, which retries requests that hang there.
 	removed context.Context
 	remove  context.CancelFunc
@@ -63,6 +72,9 @@ func (ts *targets) update(id string, in instanceView) {
 	}
 	if t.removed == nil || t.removed.Err() != nil {
 		t.removed, t.remove = context.WithCancel(context.Background())
+	}
+	if t.State != in.State || !t.lostAt.IsZero() {
+		t.failures = 0 // it has probably restarted
 	}
 	t.instanceView, t.lostAt = in, time.Time{}
 	ts.byID[id] = t
@@ -110,14 +122,28 @@ func (ts *targets) failed(t *target, unreachable bool) {
 	}
 }
 
+// record counts the outcome of a request.
+func (t *target) record(failed bool) {
+	if !failed {
+		t.failures = 0
+	} else if t.failures++; t.failures == maxFailures {
+		t.backoff.Start(time.Now())
+	}
+}
+
 // pick returns the best instance for a request without a key, or nil if there is none.
 func (ts *targets) pick() *target {
-	healthy := func(t *target) bool { return time.Since(t.failedAt) >= targetBackoff }
-	if t := leastLoaded(ts.local, healthy); t != nil {
-		return t
+	now := time.Now()
+	healthy := func(t *target) bool {
+		return now.Sub(t.failedAt) >= targetBackoff && (t.failures < maxFailures || !t.backoff.Active(now))
 	}
-	if t := leastLoaded(ts.all, healthy); t != nil {
-		return t
+	for _, candidates := range [][]*target{ts.local, ts.all} {
+		if t := leastLoaded(candidates, healthy); t != nil {
+			if t.failures >= maxFailures {
+				t.backoff.Start(now)
+			}
+			return t
+		}
 	}
 	return leastLoaded(ts.all, func(t *target) bool { return time.Since(t.failedAt) >= routeRetry })
 }

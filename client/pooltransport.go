@@ -44,7 +44,10 @@ type TransportOptions struct {
 // A request is retried if no connection could be made. An idempotent request (GET, HEAD, OPTIONS, or
 // one with an Idempotency-Key header) is also retried, twice at most, if its connection breaks or its
 // instance is replaced before responding. That requires Request.GetBody if there is a body. Responses
-// are never retried, whatever their status.
+// are never retried, whatever their status. Redirects to another host bypass the pool.
+//
+// After three errors, timeouts or 503 responses in a row, requests without a key avoid an instance
+// if there is another. One request tries it after a second, and then after up to 30 seconds.
 //
 // The transport is a follower of the pool, so drains wait until its response bodies have been read or
 // closed. It keeps its last view while Trivet is unreachable. It needs permission to read the pool.

@@ -63,8 +63,8 @@ func (m *PoolMember) notifyChanged() {
 	m.changed = make(chan struct{})
 }
 
-// followKeys is Watch with Initial and WithResync, until the context ends. If the cluster refuses the
-// token, it waits for another one and begins again, as after a loss of the history.
+// followKeys is Watch with Initial and WithResync, until the context ends. After any error it begins
+// again, as after a loss of the history. If the cluster refuses the token, it first waits for another.
 func (c *Client) followKeys(ctx context.Context, keys KeyRange) iter.Seq[WatchFrame] {
 	return func(yield func(WatchFrame) bool) {
 		for {
@@ -75,7 +75,18 @@ func (c *Client) followKeys(ctx context.Context, keys KeyRange) iter.Seq[WatchFr
 					return
 				}
 			}
-			if !errors.Is(failed, ErrDenied) || !c.credentials.awaitOther(ctx, shown) || !yield(WatchFrame{Kind: FrameReset}) {
+			if ctx.Err() != nil || errors.Is(failed, ErrClosed) {
+				return
+			}
+			c.cfg.Logger.Warn("trivet: a pool's watch failed; keeping the last view and retrying", "error", failed)
+			if errors.Is(failed, ErrDenied) {
+				if !c.credentials.awaitOther(ctx, shown) {
+					return
+				}
+			} else if !sleep(ctx, time.Second) {
+				return
+			}
+			if !yield(WatchFrame{Kind: FrameReset}) {
 				return
 			}
 		}
