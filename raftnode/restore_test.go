@@ -21,7 +21,7 @@ func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 	}
 	require.Empty(t, check(enough, small, enough))
 	require.Empty(t, check(enough, nil, nil), "a slow response refuses nothing")
-	require.Equal(t, "the restore needs 382 MiB of memory (50 MiB of it for the current data) and 328 MiB of free disk space, but member n3 has 300 MiB of free disk space",
+	require.Equal(t, "the restore needs 407 MiB of memory (50 MiB of it for the current data) and 328 MiB of free disk space, but member n3 has 300 MiB of free disk space",
 		check(enough, small, crowded))
 	require.Contains(t, check(enough, small, nil), "member n2 has 256 MiB of memory")
 	require.Contains(t, check(small, enough, enough), "restore through a larger member")

@@ -34,10 +34,10 @@ func MemoryFor(data uint64) uint64 { return baseMemory + copies*data }
 func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+copies*data) }
 
 // RestoreNeeds returns the least memory and disk space with which an empty member can restore a
-// snapshot file that holds the given live data. Memory holds the file and the new state; the disk
-// holds the file in the log, and then a snapshot of the new state.
+// snapshot file that holds the given live data. Memory holds the file and the new state, whose
+// allocations are rounded up; the disk holds the file in the log, and then a snapshot of the new state.
 func RestoreNeeds(fileBytes, dataBytes uint64) (memory, disk uint64) {
-	return idleMemory + fileBytes + dataBytes, 2*SegmentBytes + fileBytes + min(fileBytes, dataBytes)
+	return idleMemory + fileBytes + dataBytes + dataBytes/8, 2*SegmentBytes + fileBytes + min(fileBytes, dataBytes)
 }
 
 // Capacity returns the live data that a member can hold, the inverse of MemoryFor and DiskFor. It
