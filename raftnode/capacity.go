@@ -172,10 +172,10 @@ func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Ca
 		}
 	}
 	if c.Automatic && c.MemoryBytes > 0 {
-		lower(sizing.Capacity(c.MemoryBytes, 0), "the voters' memory")
+		lower(sizing.Capacity(c.MemoryBytes, 0), "the memory of the voters")
 	}
 	if c.Automatic && c.DiskBytes > 0 {
-		lower(sizing.Capacity(0, c.DiskBytes), "the voters' disk size")
+		lower(sizing.Capacity(0, c.DiskBytes), "the disk size of the voters")
 	}
 	if room > 0 {
 		// A fifth of a snapshot's space is for the history. With compressible data, room can exceed the disk.
