@@ -116,6 +116,11 @@ jepsen: ## inject faults into a real cluster for a minute and check the client h
 availability: trivet ## print what a service sees while each fault stays in place; needs root and HAProxy (ARGS="--scenarios disk")
 	$(GO) run ./jepsen-lite availability --binary $(BIN)/trivet --seed $(SEED) $(ARGS)
 
+.PHONY: availability-sim
+availability-sim: SEEDS = 0+24
+availability-sim: ## check the same in virtual time, over many seeds (SEEDS=FIRST+COUNT)
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run TestAvailability ./raftnode
+
 .PHONY: jepsen-long
 jepsen-long: ## run jepsen in rounds for DURATION; violations are saved in jepsen-report
 	$(GO) run ./jepsen-lite --duration $(DURATION) --seed $(SEED) --wall-clocks --report jepsen-report

@@ -44,6 +44,7 @@ func newListener(l net.Listener, s *Server) *listener {
 
 // run accepts connections until the listener is closed. It waits for a free slot before each one.
 func (l *listener) run() {
+	var queue backlog
 	for {
 		select {
 		case l.srv.connSlots <- struct{}{}:
@@ -58,6 +59,11 @@ func (l *listener) run() {
 			if !l.pass(accepted{err: err}) {
 				return
 			}
+			continue
+		}
+		if queue.abandoned(queuedState(nc)) {
+			_ = nc.Close()
+			<-l.srv.connSlots
 			continue
 		}
 		surplus := l.srv.conns.Add(1) > int64(l.srv.cfg.MaxConns)

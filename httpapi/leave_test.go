@@ -6,7 +6,9 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -90,4 +92,20 @@ func TestLeavingEnds(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	d.srv.Leave(ctx, time.Hour)
+}
+
+func TestImpairedMemberServesAndThenClosesOlderConnections(t *testing.T) {
+	for _, row := range []struct {
+		impaired bool
+		age      time.Duration
+		want     string
+	}{{false, time.Hour, ""}, {true, 0, ""}, {true, time.Second, "close"}} {
+		d := openDoor(t, newSoloNode(), Config{}, func(s *Server) { s.impaired = func() bool { return row.impaired } })
+		synctest.Test(t, func(t *testing.T) {
+			w := httptest.NewRecorder()
+			c := &call{srv: d.srv, w: w, conn: &conn{accepted: time.Now().Add(-row.age)}}
+			c.writeHead(http.StatusOK)
+			require.Equal(t, row.want, w.Header().Get("Connection"))
+		})
+	}
 }

@@ -82,7 +82,7 @@ func scenarios() []scenario {
 		sweep("shop-64", "Shop", sql, 64, shopMix),
 		secure,
 		zones,
-		{name: "overload", title: "puts beyond saturation, with a tenth of a CPU per member, 16 clients", measure: (*bench).overload, others: "http", clients: 16, workload: puts, turns: 1},
+		{name: "overload", title: "puts beyond saturation, with a tenth of a CPU per member, 16 clients", measure: (*bench).overload, others: "http", clients: 16, workload: flood, turns: 1},
 		{name: "closed", title: "closed loop on one client", measure: (*bench).closedLoop, others: all, clients: 1, workload: reads, turns: 2},
 		{name: "large", title: "memory and failover", measure: (*bench).large, others: "etcd", turns: 3},
 	}

@@ -59,20 +59,10 @@ func keyValue(puts float64, randomKey func() int) workload {
 	}
 }
 
-// puts overwrites a thousand keys.
-func puts(ctx context.Context, p *pool, n int) error {
-	p.options.Connections = 256 // so that the backlog reaches the servers
-	clients, err := p.openClients(ctx, n)
-	values := make([][]byte, 1000)
-	for i := range values {
-		values[i] = load.Value(256)
-	}
-	p.next = func() load.Request {
-		return load.Request{Write: true, Do: func(ctx context.Context) error {
-			return clients[rand.IntN(n)].Put(ctx, load.Key(rand.IntN(len(values))), values[rand.IntN(len(values))])
-		}}
-	}
-	return err
+// flood is puts over enough connections that the backlog reaches the servers.
+func flood(ctx context.Context, p *pool, n int) error {
+	p.options.Connections = 256
+	return keyValue(1, uniformKeys)(ctx, p, n)
 }
 
 func (p *pool) openClients(ctx context.Context, n int) (clients []systems.Client, _ error) {

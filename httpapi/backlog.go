@@ -1,0 +1,26 @@
+package httpapi
+
+import "time"
+
+// An HTTP/1.1 client that times out closes its connection and opens another. In an overload, the kernel's
+// accept queue fills with such connections. Serving them makes each later one time out too, long after the
+// load has dropped, so they are closed without a handshake or a response.
+
+const (
+	// staleAfter is how long a connection must have waited in the queue.
+	staleAfter = 250 * time.Millisecond
+	// staleRun is how many in a row are served regardless. A client that has closed only its sending half
+	// looks the same as one that has left, and must survive a pause of the member.
+	staleRun = 32
+)
+
+// backlog recognizes abandoned connections as they are accepted.
+type backlog struct{ stale int }
+
+// abandoned takes the results of queuedState.
+func (b *backlog) abandoned(waited time.Duration, closed bool) bool {
+	if b.stale++; waited < staleAfter {
+		b.stale = 0
+	}
+	return closed && b.stale > staleRun
+}

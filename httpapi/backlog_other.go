@@ -1,0 +1,10 @@
+//go:build !linux
+
+package httpapi
+
+import (
+	"net"
+	"time"
+)
+
+func queuedState(net.Conn) (waited time.Duration, closed bool) { return 0, false }
