@@ -93,7 +93,7 @@ func TestBoundCertificatesAuthenticateOnBothPorts(t *testing.T) {
 		require.Len(t, (<-watch).Events, 1)
 		admin("token create shop --write other --replace --certificate " + identity)
 		admin("put web/k secret")
-		require.True(t, (<-watch).Canceled)
+		require.Empty(t, (<-watch).Events, "the watch ends with its permission")
 
 		admin("token revoke " + id)
 		rejected("none is bound")
