@@ -91,7 +91,7 @@ rolling: ## restart all members one by one under load, ROUNDS times; BINARY_OLD=
 		$(GO) test -count=1 -timeout 30m -v -run 'TestRollingRestart' ./cmd/trivet
 
 .PHONY: operator
-operator: ## run random operator actions (wipe, roll back, recover, restore, corrupt a backup) under a live client (SEED=1 ROUNDS=1)
+operator: ## run random operator actions and faults under a live client, then restore a full cluster; small disks need root (SEED=1 ROUNDS=1)
 	TRIVET_OPERATOR_SEED=$(SEED) ROUNDS=$(ROUNDS) $(GO) test -vet=off -count=1 -timeout 60m -v -run TestOperatorActions ./cmd/trivet
 
 .PHONY: soak

@@ -1,13 +1,11 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -20,7 +18,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/store"
 )
 
 // TestOperatorActions applies operator actions and mistakes in random order to real processes,
@@ -29,7 +26,8 @@ import (
 //  1. there is never a second cluster beside a live one;
 //  2. no revision, lease ID or fencing token is issued twice, and watches and caches resynchronize;
 //  3. an older copy of a data directory is refused, and no acknowledged write is lost to it;
-//  4. a backup that reports healthy restores exactly one history.
+//  4. a backup that reports healthy restores exactly one history, at the point that was asked for;
+//  5. whatever a cluster held restores into a new one with the same configuration.
 //
 // `make operator SEED=N ROUNDS=M` runs it.
 func TestOperatorActions(t *testing.T) {
@@ -46,6 +44,7 @@ func TestOperatorActions(t *testing.T) {
 	t.Cleanup(o.logOnFailure)
 	o.growFrom(0)
 	o.load = startOperatorLoad(t, o.urls())
+	o.seedData()
 	o.startArchiver()
 	o.check()
 
@@ -61,13 +60,22 @@ func TestOperatorActions(t *testing.T) {
 		{"restart the archiver", o.startArchiver},
 		{"lose an object", func() { o.damage(os.Remove) }},
 		{"corrupt an object", func() { o.damage(flipAByte) }},
+		{"prune a one-off backup, and fail another", o.pruneAndFailOneOffs},
+		{"lead with a clock that is ahead", func() { o.leadWithWrongClock(2 * time.Hour) }},
+		{"lead with a clock that is behind", func() { o.leadWithWrongClock(-2 * time.Hour) }},
+		{"archive with a clock that is ahead", o.archiveWithWrongClock},
+		{"hold the feature level", o.holdLevel},
+		{"move to small disks", o.shrinkDisks},
 	}
-	for range rounds {
+	for round := range rounds {
 		for _, i := range o.rnd.Perm(len(actions)) {
 			t.Logf("seed %d: %s", seed, actions[i].name)
 			actions[i].do()
 			o.check()
 		}
+		t.Logf("seed %d: fill the quota, and restore into a new cluster", seed)
+		o.loseFullCluster(round)
+		o.check()
 	}
 }
 
@@ -79,6 +87,8 @@ type operator struct {
 	archiver *process
 	clusters []string // every cluster ID so far; the last one is current
 	backups  []operatorBackup
+
+	smallDisks bool
 }
 
 // operatorBackup is a snapshot file restored from the archive, and what it must hold.
@@ -146,7 +156,7 @@ func (o *operator) growFrom(first int) {
 }
 
 func (o *operator) join(i int) {
-	require.NoError(o.t, os.RemoveAll(o.data(i)))
+	o.emptyData(i)
 	o.start(i)
 	o.await(i)
 	require.Equal(o.t, o.cluster(), o.clusterOf(i), "n%d bootstrapped a second cluster", i+1)
@@ -177,12 +187,11 @@ func (o *operator) copyData(i int) (rollBack func()) {
 		defer o.await(i)
 		defer o.start(i)
 	}
-	out, err := exec.Command("cp", "-R", o.data(i), old).CombinedOutput() // keeps the log sparse
-	require.NoError(o.t, err, "%s", out)
+	o.run("cp", "-R", o.data(i), old) // keeps the log sparse
 	return func() {
 		o.kill(o.nodes[i])
-		require.NoError(o.t, os.RemoveAll(o.data(i)))
-		require.NoError(o.t, os.Rename(old, o.data(i)))
+		o.emptyData(i)
+		o.run("cp", "-R", old+"/.", o.data(i))
 	}
 }
 
@@ -213,14 +222,19 @@ func (o *operator) rollBackAll() {
 	o.growFrom(i)
 }
 
+// replaceCluster bootstraps an empty cluster, into which the caller restores a checkpoint.
+func (o *operator) replaceCluster(at checkpoint) {
+	o.kill(o.nodes[:]...)
+	o.emptyData(0)
+	o.growFrom(0)
+	o.load.rewind(at)
+}
+
 func (o *operator) restoreTwice() {
 	backup := o.backups[o.rnd.IntN(len(o.backups))]
 	for range 2 {
 		o.load.awaitWrites(10)
-		o.kill(o.nodes[:]...)
-		require.NoError(o.t, os.RemoveAll(o.data(0)))
-		o.growFrom(0)
-		o.load.rewind(backup.at)
+		o.replaceCluster(backup.at)
 		o.must("snapshot", "restore", backup.file, "--yes")
 		o.load.verify()
 	}
@@ -260,10 +274,7 @@ func (o *operator) restoreLatest(at checkpoint) (ok bool, output string) {
 	if status != 0 {
 		return false, output
 	}
-	data, err := os.ReadFile(file)
-	require.NoError(o.t, err)
-	state := store.New()
-	require.NoError(o.t, state.Restore(bytes.NewReader(data)))
+	state := o.readSnapshot(file)
 	at.require(o.t, "the backup", func(key string) bool {
 		_, found, _ := state.Get([]byte(key))
 		return found
