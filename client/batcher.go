@@ -61,6 +61,8 @@ type batcher struct {
 	waiting, bytes int
 	// window limits the calls in a batch after batches were too slow or too large.
 	window int
+	// fastest is a slowly rising minimum of the time that a batch takes.
+	fastest time.Duration
 	// maxCalls is batchCalls, or batchLists for lists; spread is spreadCalls or spreadLists.
 	maxCalls, spread int
 	// senders is the number of goroutines that send batches; inFlight holds their batches.

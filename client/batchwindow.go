@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -14,7 +15,7 @@ const (
 	// maxBatchTime is the time that a batch should take at most. It is below batchTimeout.
 	maxBatchTime = 750 * time.Millisecond
 	// A batch of up to smallBatchCalls and h1.Chunk bytes is not slow because of its size.
-	smallBatchCalls = 256
+	smallBatchCalls = 128
 )
 
 // resize adjusts the window after a request, so that a batch takes a third of its callers' time.
@@ -22,7 +23,9 @@ func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
 	target := min(left/3, maxBatchTime)
 	br.mu.Lock()
 	defer br.mu.Unlock()
-	switch {
+	// Smaller batches cannot shorten the round trip to a distant cluster.
+	br.fastest = min(took, cmp.Or(br.fastest, took)+took/1024)
+	switch took -= br.fastest; {
 	case took <= target/2:
 		br.window = max(br.window, 2*calls)
 	case took <= target, calls <= smallBatchCalls && bytes <= h1.Chunk:

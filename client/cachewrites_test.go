@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"context"
+	"io"
+	"net/http"
 	"testing"
 	"time"
 
@@ -163,4 +165,37 @@ func TestACacheIsNotReadBeyondItsMaxAge(t *testing.T) {
 		_, err = k.Get(short, "k/1")
 		requireError(t, err, client.NotApplied, client.ErrUnavailable)
 	})
+}
+
+// laggingBody delays each read of a response.
+type laggingBody struct{ io.ReadCloser }
+
+func (b laggingBody) Read(p []byte) (int, error) {
+	defer time.Sleep(5 * time.Millisecond)
+	return b.ReadCloser.Read(p)
+}
+
+func TestACacheReadDoesNotWaitForLaterWrites(t *testing.T) {
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		c := open(t, client.Config{Endpoints: cluster.Endpoints(), Transport: transportFunc(func(r *http.Request) (*http.Response, error) {
+			resp, err := cluster.Transport().RoundTrip(r)
+			if err == nil && r.Method == http.MethodGet {
+				resp.Body = laggingBody{resp.Body}
+			}
+			return resp, err
+		})})
+		cache, err := c.Cache(t.Context(), client.Prefix("k"))
+		require.NoError(t, err)
+		read := make(chan error, 1)
+		for i := range 100 {
+			_, err := c.Put(t.Context(), "k", nil)
+			require.NoError(t, err)
+			if i == 0 {
+				go func() { _, err := cache.Get(t.Context(), "k"); read <- err }()
+			}
+			time.Sleep(time.Millisecond)
+		}
+		require.Len(t, read, 1)
+		require.NoError(t, <-read)
+	}, trivettest.Nodes(1))
 }

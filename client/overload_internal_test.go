@@ -97,3 +97,18 @@ func TestALoadThatMeetsItsDeadlinesIsNotRefused(t *testing.T) {
 		}
 	})
 }
+
+func TestThroughputSurvivesTwiceTheSaturationRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := openOverLimitedCluster(t)
+		defer c.Close()
+		var served atomic.Int32
+		offer(2000, 15*time.Second, func() {
+			if errors.Is(getWithin(c, time.Second), ErrNotFound) {
+				served.Add(1)
+			}
+		})
+		require.Greater(t, served.Load(), int32(12_000))
+		offer(500, time.Second, func() { assert.ErrorIs(t, getWithin(c, time.Second), ErrNotFound) })
+	})
+}

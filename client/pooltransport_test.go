@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -33,6 +34,8 @@ type pipeService struct {
 	conns    chan net.Conn
 	closed   chan struct{}
 	received atomic.Int64
+	// sick makes /busy and /hang fail.
+	sick atomic.Bool
 	// proceed ends one request to /slow.
 	proceed chan struct{}
 }
@@ -55,6 +58,17 @@ func (s *pipeService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/crash":
 		s.server.Close()
+	case "/busy", "/hang":
+		if s.sick.Load() {
+			if w.WriteHeader(http.StatusServiceUnavailable); r.URL.Path == "/hang" {
+				<-r.Context().Done()
+			}
+		}
+	case "/redirect":
+		http.Redirect(w, r, r.URL.Query().Get("to"), http.StatusFound)
+	case "/upgrade":
+		w.Header()["Connection"], w.Header()["Upgrade"] = []string{"Upgrade"}, []string{"echo"}
+		w.WriteHeader(http.StatusSwitchingProtocols)
 	case "/abort":
 		panic(http.ErrAbortHandler)
 	case "/slow":
@@ -281,5 +295,58 @@ func TestARequestDoesNotCrashAllInstances(t *testing.T) {
 		c.call("GET", "/crash", nil)
 		require.NotContains(t, c.call("GET", "/", nil), "no instance")
 		require.Len(t, c.spread(), 2)
+	})
+}
+
+func TestTransportAvoidsAFailingInstanceUntilItRecovers(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		local := n.start(p, 1, client.Instance{Zone: "east"})
+		n.start(p, 2, client.Instance{})
+		for _, path := range []string{"/busy", "/hang"} {
+			c := n.caller(p, "east")
+			c.Timeout = 500 * time.Millisecond
+			local.sick.Store(true)
+			c.call("GET", path, nil)
+			require.Equal(t, "i1", c.call("GET", "/", nil), "after a single failure")
+			local.received.Store(0)
+			for range 100 {
+				c.call("GET", path, nil)
+				time.Sleep(100 * time.Millisecond)
+			}
+			require.Less(t, local.received.Load(), int64(8), path)
+			time.Sleep(10 * time.Second)
+			require.Equal(t, map[string]int{"i1": 200}, c.spread())
+		}
+	})
+}
+
+func TestTransportKeepsTheConventionsOfNetHTTP(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, _ *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		n.start(p, 1, client.Instance{Zone: "east"})
+		n.services.Store("other:80", n.start(p, 2, client.Instance{}))
+		c := n.caller(p, "east")
+		require.Equal(t, "i1", c.call("GET", "/redirect?to=/", nil))
+		require.Equal(t, "i2 forged", c.call("GET", "/redirect?to=http://other/redirect?to=/", nil))
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		r, _ := http.NewRequestWithContext(ctx, "GET", "http://b/slow", nil)
+		_, err := c.Do(r)
+		require.True(t, os.IsTimeout(err), err)
+
+		resp, err := c.Get("http://b/upgrade")
+		require.NoError(t, err)
+		defer resp.Body.Close()
+		require.Implements(t, new(interface{ CloseWrite() error }), resp.Body)
+	})
+}
+
+func TestTransportFollowsThePoolAfterAWatchError(t *testing.T) {
+	withNetwork(t, client.PoolSettings{}, func(t *testing.T, cluster *trivettest.Cluster, p *client.Pool, n *pipeNetwork) {
+		failed := cluster.Fail(0, trivettest.Respond(http.StatusNotFound), trivettest.To("/v1/watch"))
+		c := n.caller(p, "")
+		<-failed
+		n.start(p, 1, client.Instance{})
+		require.Equal(t, "i1", c.call("GET", "/", nil))
 	})
 }

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"io"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -250,4 +251,17 @@ func count(key string) func(tx *client.Tx) error {
 		}
 		return tx.Put(key, []byte(strconv.Itoa(n+1)))
 	}
+}
+
+func TestUpdateReportsTheFunctionsErrorIfItCannotValidate(t *testing.T) {
+	c := open(t, client.Config{Endpoints: endpoints(t)})
+	ctx, cancel := context.WithCancel(within(t))
+	defer cancel()
+	_, err := c.Update(ctx, func(tx *client.Tx) error {
+		_, _ = tx.Get("a")
+		_, _ = tx.Get("b")
+		cancel()
+		return io.ErrNoProgress
+	})
+	requireError(t, err, client.NotApplied, context.Canceled, io.ErrNoProgress)
 }

@@ -98,3 +98,10 @@ func TestTheBackupNameServerOnlyReplacesASlowOne(t *testing.T) {
 		}
 	})
 }
+
+func TestDialsRotateWithinThePreferredFamily(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := fakeDialer(t, answer(0, nil, "a", "::1", "b"))
+		require.Equal(t, []string{"a:1", "b:1", "a:1"}, []string{attempt(d), attempt(d), attempt(d)})
+	})
+}
