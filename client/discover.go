@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -109,11 +110,11 @@ func (c *Client) adopt(n *node, doc *clusterJSON) bool {
 	}
 	var members []failover.Member
 	for _, m := range doc.Members {
-		if u := memberURL(n.Given, m.API); u != nil {
-			members = append(members, failover.Member{URL: u, Leader: m.Leader || (m.ID == doc.Leader && m.ID != ""), Healthy: m.Healthy && m.Reason == ""})
-		}
+		members = append(members, failover.Member{
+			URL: memberURL(n.Given, m.API), Leader: m.Leader || (m.ID == doc.Leader && m.ID != ""), Healthy: m.Healthy && m.Reason == "",
+		})
 	}
-	if len(members) == 0 {
+	if !slices.ContainsFunc(members, func(m failover.Member) bool { return m.URL != nil }) {
 		return false
 	}
 	c.members.Replace(n, members)

@@ -123,15 +123,22 @@ func (s *Set) Scheme() string {
 
 // A Member is an entry of a member list.
 type Member struct {
-	URL             *url.URL
+	URL             *url.URL // nil if it is unknown
 	Leader, Healthy bool
 }
+
+// maxKept bounds the members that incomplete lists accumulate.
+const maxKept = 64
 
 // Replace adopts the member list that source has reported.
 func (s *Set) Replace(source *Node, members []Member) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.members, s.leader, s.discovered = nil, nil, time.Now()
+	s.leader, s.discovered = nil, time.Now()
+	// A member may lack the addresses of peers that it cannot reach. Such a list removes no node.
+	if len(s.members) > maxKept || !slices.ContainsFunc(members, func(m Member) bool { return m.URL == nil }) {
+		s.members = nil
+	}
 	// An isolated member reports all others as unhealthy. Believing it would send every request to
 	// it, including the next discovery.
 	led := slices.ContainsFunc(members, func(m Member) bool { return m.Leader })
@@ -139,8 +146,13 @@ func (s *Set) Replace(source *Node, members []Member) {
 		source.setState(NotReady)
 	}
 	for _, m := range members {
+		if m.URL == nil {
+			continue
+		}
 		n := s.add(m.URL)
-		s.members = append(s.members, n)
+		if !slices.Contains(s.members, n) {
+			s.members = append(s.members, n)
+		}
 		if m.Leader {
 			s.leader = n
 		} else if led && !m.Healthy {

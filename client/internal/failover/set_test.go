@@ -115,3 +115,13 @@ func TestOnlyWaitsAtAnUnhealthyMemberBehindABalancerMove(t *testing.T) {
 		require.Equal(t, "c", <-moved)
 	})
 }
+
+func TestOnlyACompleteListRemovesMembers(t *testing.T) {
+	withSet(t, func(t *testing.T, f *fixture) {
+		f.endpoints = f.endpoints[:1]
+		f.Replace(f.a, []Member{{URL: f.a.Base}, {}, {}})
+		require.Len(t, f.Order(Write, false), 3)
+		f.Replace(f.a, []Member{{URL: f.a.Base}, {URL: f.b.Base}})
+		require.Len(t, f.Order(Write, false), 2)
+	})
+}
