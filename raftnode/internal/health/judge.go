@@ -93,6 +93,7 @@ func (j *Judge) Tick(s State) {
 	defer j.mu.Unlock()
 	j.now++
 	j.quorum = s.Voters/2 + 1
+	diskRecovered := j.disk.current < j.floor
 	j.closeTick()
 	j.persistent, j.occasional = j.delays((*series).persistent), j.delays((*series).occasional)
 	j.cpus += (s.CPUs - j.cpus) / 3
@@ -119,6 +120,7 @@ func (j *Judge) Tick(s State) {
 		} else if j.now >= j.heldUntil {
 			j.verdict.Store(nil)
 		}
+	case found == nil, found.Cause == Disk && diskRecovered: // one long stall can fill the window
 	case j.slowTicks >= snapshotTicks, j.slowTicks >= confirmTicks && j.now > j.excusedUntil:
 		if j.now > j.heldUntil+maxHoldTicks {
 			j.hold = 0

@@ -84,6 +84,12 @@ func TestPausesAreNotSlowness(t *testing.T) {
 	}
 }
 
+func TestDiskStallThatHasEndedIsNotSlowness(t *testing.T) {
+	c := newCluster(3)
+	require.Empty(t, c.run(6, machine{write: time.Second}))
+	require.Empty(t, c.run(100, machine{}))
+}
+
 func TestLargeWritesAreNotSlowness(t *testing.T) {
 	require.Empty(t, newCluster(3).run(100, machine{write: 200 * ms, writeBytes: 8 << 20}))
 }
@@ -97,7 +103,7 @@ func TestSnapshotIsAnExcuseForALimitedTime(t *testing.T) {
 
 func TestRareWritesRevealASlowDiskAndIdlenessForgetsIt(t *testing.T) {
 	c, idle := newCluster(3), machine{}
-	for range 5 {
+	for range 6 {
 		c.run(1, machine{write: 200 * ms})
 		c.run(7, idle, idle, idle)
 	}
