@@ -66,7 +66,7 @@ type identity struct {
 	Origin string `json:"origin,omitempty"`
 	// Sized is set in directories created by a release whose limits follow the machine (Node.Upgraded).
 	Sized bool `json:"sized,omitempty"`
-	// FirstLevel is the feature level of the release that created an initial member's directory; 0 before level 8.
+	// FirstLevel is the feature level of the release that created the directory; 0 before level 8.
 	FirstLevel uint64 `json:"first_level,omitempty"`
 	// RecoveredFrom are the clusters that this one is what was left of (Recover), the last
 	// one last. Members that join have it from those that let them in.
@@ -252,7 +252,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	} else if foreign != "" {
 		return nil, false, fmt.Errorf("data directory %s is not initialized, but holds %s, which this member did not create: move that elsewhere or, if it is the real data directory, specify it instead", d.path, foreign)
 	}
-	made := identity{Sized: true, Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
+	made := identity{Sized: true, FirstLevel: store.Level, Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
 	if id != nil {
 		made.Incarnation = id.Incarnation
 	}
@@ -270,7 +270,7 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 		// It may have been let in as one that joins, without hearing of that (Config.Join): then it still wants its vote.
 		made.BecomesVoter = id != nil && id.BecomesVoter
 		made.Origin = originOf(c.InitialCluster, c.ClusterToken)
-		made.Cluster, made.FirstLevel = made.Origin, store.Level
+		made.Cluster = made.Origin
 		made.Peers = addresses(c.InitialCluster)
 	}
 	for _, name := range others { // of a member that has never run

@@ -24,7 +24,9 @@ type RestoreRoom struct {
 // then calls FinalizeUpgrade, and returns its errors.
 func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader) (RestoreRoom, error) {
 	known := n.store.KnownLevel()
-	if n.store.Level() < known && n.storage.firstLevel == known && !n.store.IsOwnPast(file) && n.checkUpgraded(ctx) == nil {
+	// A member that joined does not know which release bootstrapped the cluster, but an empty one has nothing to roll back.
+	isNew := n.storage.firstLevel == known && (n.storage.joinedAt == 1 || n.store.Revision() == 1)
+	if n.store.Level() < known && isNew && !n.store.IsOwnPast(file) && n.checkUpgraded(ctx) == nil {
 		if err := n.FinalizeUpgrade(ctx); err != nil {
 			return RestoreRoom{}, err
 		}

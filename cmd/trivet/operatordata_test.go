@@ -97,7 +97,7 @@ func (o *operator) loseFullCluster(round int) {
 	o.awaitCovered()
 	o.kill(o.archiver)
 	o.replaceCluster(at)
-	o.must("restore", "--from", o.path("target"), "--cluster", lost, "--yes")
+	o.must("restore", "--from", o.path("target"), "--cluster", lost, "--yes", "--endpoints", o.url(1)) // a member that joined
 	got, after := o.contents()
 	require.Equal(o.t, want, got)
 	for key := range before {
