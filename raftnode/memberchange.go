@@ -430,6 +430,7 @@ func (n *Node) askMember(ctx context.Context, id string) *trivetpb.MemberReply {
 	if err != nil {
 		return nil
 	}
+	n.heard(id, reply.GetMember()) // so that this member can name the others to its clients once it is isolated
 	return reply.GetMember()
 }
 

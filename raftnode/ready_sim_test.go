@@ -69,3 +69,16 @@ func TestSimAStrayHeartbeatDoesNotMakeAPartitionedMemberReady(t *testing.T) {
 		require.Equal(s.t, []string{"cannot reach the leader"}, public)
 	})
 }
+
+func TestSimIsolatedMemberKnowsItsPeersAddresses(t *testing.T) {
+	runSim(t, 3, func(c *Config) { c.AdvertiseAPI = "http://" + c.ID }, func(s *sim) {
+		s.writeFor(2*witnessInterval + time.Second)
+		leader := s.leader()
+		s.isolate(leader.ID())
+		status, err := leader.Cluster(s.t.Context())
+		require.NoError(t, err)
+		for _, m := range status.Members {
+			require.Equal(t, "http://"+m.ID, m.API)
+		}
+	})
+}
