@@ -23,7 +23,7 @@ func TestVariablesLoseNothing(t *testing.T) {
 	lost, err := os.OpenFile(os.Getenv("LOST"), os.O_APPEND|os.O_WRONLY, 0)
 	require.NoError(t, err)
 	defer lost.Close()
-	samples := map[string]string{"bool": "true", "int": "1", "uint": "1", "uint64": "1", "duration": "2s", "size": "1MiB", "mix": "get"}
+	samples := map[string]string{"bool": "true", "int": "1", "int64": "1", "uint": "1", "uint64": "1", "duration": "2s", "size": "1MiB", "mix": "get"}
 	seen := 0
 	for line := range strings.Lines(string(released)) {
 		command, flag, ok := strings.Cut(strings.TrimSpace(line), ": --")
