@@ -40,7 +40,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 // full reports whether the store has reached its quota.
 func (s *Server) full() bool {
 	data := s.node.Store().Stats()
-	return data.Settings.Quota() != 0 && data.Bytes >= data.Settings.Quota()
+	return data.Settings.Quota() != 0 && data.Bytes-data.RetryBytes >= data.Settings.Quota()
 }
 
 // Alarm reports NOSPACE while the store is at its quota. The alarm clears automatically, so disarming it has no

@@ -197,7 +197,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	state("trivet_history_revisions", "Revisions retained in the history.", func(s *store.Stats) uint64 { return s.HistoryRevisions })
 	state("trivet_history_bytes", "Size of the retained history.", func(s *store.Stats) uint64 { return s.HistoryBytes })
 	state("trivet_keys", "Live keys.", func(s *store.Stats) uint64 { return s.Keys })
-	state("trivet_data_bytes", "Size of live data, as counted against the quota.", func(s *store.Stats) uint64 { return s.Bytes })
+	state("trivet_data_bytes", "Size of live data. The quota limits it, apart from what retries of jobs add.", func(s *store.Stats) uint64 { return s.Bytes })
 	state("trivet_history_limit_bytes", "Maximum size of the history.", func(s *store.Stats) uint64 { return s.Settings.HistoryLimit() })
 	state("trivet_quota_bytes", "Maximum size of live data; 0 for no limit.", func(s *store.Stats) uint64 { return s.Settings.Quota() })
 	state("trivet_leases", "Leases, including those of locks and of keys with a TTL.", func(s *store.Stats) uint64 { return s.Leases })

@@ -179,7 +179,8 @@ func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Ca
 	}
 	if room > 0 {
 		// A fifth of a snapshot's space is for the history. With compressible data, room can exceed the disk.
-		reserve := sizing.Least(room, c.DiskBytes/2) / 5
+		// Retries are outside the quota, but need space too.
+		reserve := min(room, sizing.Least(room, c.DiskBytes/2)/5+now.RetryBytes)
 		fits := steady(was.QuotaBytes, max(room-reserve, minLimitBytes))
 		cause := "the free disk space of member " + tightest
 		if fits == was.QuotaBytes {

@@ -107,3 +107,10 @@ func TestSimADiskThatStaysWithoutFreeSpaceIsFull(t *testing.T) {
 		require.False(s.t, n.diskSpace.last().full)
 	})
 }
+
+func TestRetriesCountTowardTheDiskSpace(t *testing.T) {
+	voters := []voterResources{{"n1", &trivetpb.Resources{DiskRoomBytes: 50 << 20}, true}}
+	for retries, quota := range map[uint64]uint64{0: 40 << 20, 10 << 20: 30 << 20, 60 << 20: minLimitBytes} {
+		require.Equal(t, quota, planCapacity(Sizing{}, store.Stats{Bytes: 2 * retries, RetryBytes: retries}, voters).QuotaBytes)
+	}
+}

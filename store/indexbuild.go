@@ -81,10 +81,10 @@ func (a *applier) buildStep(x *index) {
 		keys++
 		a.budget.charge(indexWork + documentWork(v.ValueLen(), 1, len(x.fields)))
 		values := x.valuesOf(&a.document, a.document.Parse(v.Bytes()))
-		before := a.usage(a.totals)
+		before := a.charged(a.totals)
 		a.setEntry(x, c, values)
 		x.cursor, x.failure = c.Key(), x.violation(values)
-		if quota := a.settings.Quota(); quota != 0 && a.usage(a.totals) > max(quota, before) {
+		if quota := a.settings.Quota(); quota != 0 && a.charged(a.totals) > max(quota, before) {
 			x.failure = trivetpb.Code_QUOTA_EXCEEDED
 		}
 		return x.failure == trivetpb.Code_OK

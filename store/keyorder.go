@@ -111,9 +111,6 @@ func (k *keyOrder) finishKey() error {
 		ends = l.holds()
 	}
 	indexed := k.in.indexKey(k.chain, k.last, ends)
-	if j, part, ok := parseJobKey(k.chain.Key()); ok {
-		k.in.totals.retries.count(j, part, +1)
-	}
 	k.in.totals.keys++
 	k.in.totals.bytes += bytes
 	k.in.totals.sum += keepHash(k.chain.Key(), k.last)

@@ -46,7 +46,7 @@ import (
 //	   the voters (capacity.go); resources shared among token names (shares.go); tokens bound to
 //	   certificates; the deletes of the compact revision
 //	8  expensive commands are deferred (work.go); restores ignore the quota and keep remaining
-//	   times (backup.go); jobs are charged for their retries (quota.go); certificate bindings are
+//	   times (backup.go); retries of jobs are outside the quota (quota.go); certificate bindings are
 //	   renewed and replaced in place (apitoken.go)
 
 // Level is the highest feature level that this version supports.

@@ -291,8 +291,8 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 	}
 	// Partitions without an owner have no keys yet. Those must find room later, whatever else is in
 	// the store then.
-	if quota := a.settings.Quota(); quota != 0 && a.usage(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
-		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.usage(a.totals), quota)
+	if quota := a.settings.Quota(); quota != 0 && a.charged(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
+		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota)
 	}
 	if key := a.keyInTheWay(c.Name); key != "" {
 		return problemf(trivetpb.Code_POOL_CONFLICT, "there is a key %q, where the pool's own keys would be: delete it, or give the pool another name", key)

@@ -132,25 +132,57 @@ func TestAJobWakesOneWaiter(t *testing.T) {
 	})
 }
 
-func TestRetriesDoNotIncreaseTheUsage(t *testing.T) {
-	for _, otherTTLs := range []int{0, MaxLeases} {
-		s := storeAt(t, levelRetryReserve)
-		s.state.totals.ttls = otherTTLs
-		do(t, s, enqueueOp("q", "1", 0), enqueueOp("q", "2", 0), enqueueOp("q", "3", 5000))
-		enqueued := s.Stats().Bytes
-		if otherTTLs == 0 {
-			info, err := VerifySnapshot(snapshotOf(t, s))
-			require.NoError(t, err)
-			require.Equal(t, []uint64{enqueued, enqueued}, []uint64{info.Bytes, restored(t, s).Stats().Bytes})
+// fillWith applies operations until the quota refuses one, and returns how many it accepted.
+func fillWith(t *testing.T, s *Store, op func(i int) *trivetpb.Op) int {
+	for i := range 1000 {
+		if p := apply(t, s, entryOf(0, op(i)))[0].Problem; p != nil {
+			require.Equal(t, trivetpb.Code_QUOTA_EXCEEDED, p.Code)
+			return i
 		}
-		for _, j := range do(t, s, receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q"), Limit: 2})).GetReceive().Jobs {
+	}
+	require.FailNow(t, "the quota refuses nothing")
+	return 0
+}
+
+func TestAnUpgradeKeepsTheRoomForJobs(t *testing.T) {
+	backlog := func(level uint64) (jobs int, bytes uint64) {
+		s := storeAt(t, level)
+		setQuota(t, s, 20_000)
+		require.Equal(t, level, s.Level())
+		return fillWith(t, s, func(int) *trivetpb.Op { return enqueueOp("q", "1", 0) }), s.Stats().Bytes
+	}
+	require.Equal(t, fmt.Sprint(backlog(LevelData)), fmt.Sprint(backlog(Level)))
+}
+
+func TestFailedJobsTakeNoRoomFromOtherWrites(t *testing.T) {
+	const jobs = 40
+	put := func(i int) *trivetpb.Op { return putOp(fmt.Sprint("k", i), "") }
+	room := func(level uint64, otherTTLs int, fail bool) int {
+		s := storeAt(t, level)
+		setQuota(t, s, 20_000)
+		for range jobs {
+			do(t, s, enqueueOp("q", "1", 0))
+		}
+		for i := 0; fail && i < jobs; i++ {
+			j := do(t, s, receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q")})).GetReceive().Jobs[0]
 			nack := jobOp(trivetpb.JobOp_NACK, "q", string(j.Id), string(j.Receipt))
 			nack.GetJob().DelayMs = 5000
 			do(t, s, nack)
 		}
-		require.Equal(t, enqueued+uint64(2*(len("delayed")-len("jobs"))), s.Stats().Bytes)
-		setQuota(t, s, 1)
-		do(t, s, deleteRangeOp("queues/q/delayed/", "queues/q/delayed0"), deleteRangeOp("", ""))
-		require.Zero(t, s.Stats().Bytes)
+		refused(t, s, 0, trivetpb.Code_KEY_NOT_FOUND, opCommand(txnOp(deleteRangeOp("", ""), touchOp("missing"))))
+		require.Equal(t, s.state.totals, restored(t, s).state.totals)
+		s.state.totals.ttls += otherTTLs
+		return fillWith(t, s, put)
 	}
+	for _, otherTTLs := range []int{0, MaxLeases} {
+		require.Equal(t, room(LevelData, otherTTLs, false), room(Level, otherTTLs, true))
+		require.Zero(t, room(LevelData, otherTTLs, true), "old entries replay as before")
+	}
+}
+
+func TestAttemptsWithoutJobsCountTowardTheQuota(t *testing.T) {
+	s := storeAt(t, Level)
+	setQuota(t, s, 20_000)
+	fillWith(t, s, func(i int) *trivetpb.Op { return putOp(fmt.Sprint("queues/q/tries/", i), "1") })
+	require.LessOrEqual(t, s.Stats().Bytes, uint64(20_000))
 }

@@ -11,44 +11,55 @@ import (
 // automatic quota, fewer are free on small machines.
 const TTLOverheadBytes = 256
 
-// usage returns the bytes that count toward the quota.
-func (st *state) usage(t totals) uint64 {
-	if st.settings.Level >= levelRetryReserve {
-		t.bytes += uint64(max(t.retries.bytes, 0))
-		t.ttls += max(t.retries.ttls, 0)
-	}
-	return st.stored(t)
-}
-
-// stored is usage without the retryReserve.
-func (st *state) stored(t totals) uint64 { return t.usage(int(st.scaled(MaxLeases))) }
+// usage returns the size of the live data.
+func (st *state) usage(t totals) uint64 { return t.usage(int(st.scaled(MaxLeases))) }
 
 func (t totals) usage(freeTTLs int) uint64 {
 	return t.bytes + t.indexBytes + uint64(max(t.ttls-freeTTLs, 0))*TTLOverheadBytes
 }
 
-const levelRetryReserve = 8
+const levelRetryAllowance = 8
 
-// retryReserve is what the jobs would add if each failed and was delayed: a tries/ key and a lease.
-// Retries are never refused, so the quota charges for them from the enqueue.
-type retryReserve struct {
-	bytes int64
-	ttls  int
+// retryTotals counts the keys of jobs for retryAllowance.
+type retryTotals struct {
+	jobs, tried, delayed int
+	// mostBytes is what the jobs' keys would grow by if all were retried, triedBytes what they grew by.
+	mostBytes, triedBytes int64
 }
 
 // count records that a job's key was created (+1) or deleted (-1).
-func (r *retryReserve) count(j job, part jobPart, change int) {
-	tries := int64(change * (len(queuePrefix) + len(j.queue) + len("/tries/") + len(j.id) + len("1") + ItemOverheadBytes))
+func (r *retryTotals) count(j job, part jobPart, change int) {
+	// A retry adds the key tries/ID, and replaces jobs/ID by delayed/ID.
+	const fixed = len(queuePrefix+"/tries/"+"1") + ItemOverheadBytes + len("delayed") - len("jobs")
+	bytes := int64(change * (fixed + len(j.queue) + len(j.id)))
 	switch part {
 	case partData:
-		r.bytes += tries
-		r.ttls += change
+		r.jobs += change
+		r.mostBytes += bytes
 	case partTries:
-		r.bytes -= tries
-	case partTaken, partDelayed:
-		r.ttls -= change
+		r.tried += change
+		r.triedBytes += bytes
+	case partDelayed:
+		r.delayed += change
 	}
 }
+
+// retryAllowance returns the part of the usage that failed attempts have added. They are never
+// refused, so it is allowed beyond the quota, or an outage of the workers would stop all other writes.
+// Clients can write these keys too, so it is limited to one key and one TTL per job.
+//
+// Charging for it at the enqueue instead would refuse backlogs that fit at lower levels.
+func (st *state) retryAllowance(t totals) uint64 {
+	r, undelayed := t.retries, t
+	if r.tried == 0 || st.settings.Level < levelRetryAllowance {
+		return 0
+	}
+	undelayed.ttls -= min(r.jobs, r.tried, r.delayed)
+	return uint64(min(r.mostBytes, r.triedBytes)) + st.usage(t) - st.usage(undelayed)
+}
+
+// charged returns the bytes that count toward the quota.
+func (st *state) charged(t totals) uint64 { return st.usage(t) - st.retryAllowance(t) }
 
 // overQuota rejects a command that increases the usage beyond the quota. Deleting and shrinking are
 // therefore always possible, and a transaction is judged as a whole.
@@ -58,14 +69,14 @@ func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 		return nil
 	}
 	now.ttls -= a.endingOrphans()
-	if a.usage(now) <= max(quota, a.usage(a.before)) || a.stored(now) <= a.stored(a.before) {
+	if a.charged(now) <= quota || a.usage(now) <= a.usage(a.before) {
 		return nil
 	}
-	return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.usage(now), quota, a.settings.quotaCause())
+	return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.settings.quotaCause())
 }
 
 // drainsQueue reports whether workers need the operation to empty a queue in a full store. It can
-// exceed the quota by a receipt per job in flight.
+// exceed the quota by two small keys and a lease per job.
 func drainsQueue(op *trivetpb.Op) bool {
 	return op.GetReceive() != nil || op.GetJob().GetAction() == trivetpb.JobOp_NACK
 }

@@ -62,13 +62,11 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 	if err := in.readAll(func(*keyindex.Chain, *keyindex.Version) {}); err != nil {
 		return nil, in.explain(err)
 	}
-	all := in.rest.totals
-	all.bytes, all.retries = in.totals.bytes, in.totals.retries
 	return &SnapshotInfo{
 		Header:    in.header,
 		Format:    in.format,
 		Keys:      in.totals.keys,
-		Bytes:     in.rest.usage(all),
+		Bytes:     in.totals.bytes + in.rest.usage(in.rest.totals), // the latter has no keys
 		Versions:  in.versions,
 		Leases:    uint64(in.rest.leases.len()),
 		Answers:   in.rest.answerCount,
