@@ -1,11 +1,19 @@
 package groupcommit
 
-import "trivet/trivetpb"
+import (
+	"cmp"
+	"slices"
+
+	"trivet/trivetpb"
+)
 
 // The state machine defers the expensive commands of an entry that has done enough work
 // (store/work.go). They wait on the member that their caller uses, so that they occupy no forward.
 // Their batches take turns with ordinary ones, and their proposals with each other, so any other write
 // waits for about one such entry, however many commands are deferred.
+//
+// Only the first command of an entry is sure to be applied. So the proposal that has waited longest
+// for a result goes first, and a batch that made no progress is followed by a single command.
 
 // deferredQueue holds deferred commands. It is used under Queue.mu.
 type deferredQueue struct {
@@ -15,7 +23,8 @@ type deferredQueue struct {
 	limit int
 	// inFlight is the one batch of deferred commands that has no outcome yet, or nil.
 	inFlight *Batch
-	hadTurn  bool // the last batch was from this queue
+	hadTurn  bool   // the last batch was from this queue
+	turns    uint64 // the last Proposal.turn
 }
 
 // hasNext reports whether any commands may be sent.
@@ -29,10 +38,8 @@ func (q *Queue) take(forward bool) (g *Batch, more bool) {
 	if d.hadTurn = d.ready() && (!d.hadTurn || len(q.queue) == 0); !d.hadTurn {
 		return q.takeFrom(&q.queue, maxBatchCommands, forward)
 	}
+	slices.SortStableFunc(d.queue, func(a, b segment) int { return cmp.Compare(a.p.turn, b.p.turn) })
 	d.inFlight, more = q.takeFrom(&d.queue, min(max(d.limit, 1), maxBatchCommands), forward)
-	if len(d.queue) > 1 {
-		d.queue = append(d.queue[1:], d.queue[0])
-	}
 	return d.inFlight, more
 }
 
@@ -43,9 +50,19 @@ func (d *deferredQueue) ended(g *Batch) {
 	}
 }
 
+// goesFirst reports whether the leader puts a deferred command at the front of its own queue. It does so
+// for one that was forwarded alone, which might otherwise arrive second every time.
+func goesFirst(p *Proposal, r *trivetpb.Result) bool {
+	return p.hop && len(p.commands) == 1 && r.Problem.IsDeferral()
+}
+
 // settle concludes a command with its result from the state machine, or queues it if it was deferred.
 func (q *Queue) settle(p *Proposal, i int, r *trivetpb.Result) {
 	c, d := &p.commands[i], &q.deferred
+	if p.turn == 0 || !r.Problem.IsDeferral() {
+		d.turns++
+		p.turn = d.turns
+	}
 	if !r.Problem.IsDeferral() || p.hop || p.gaveUp || q.ended || c.state == concluded {
 		q.conclude(p, i, r)
 		return

@@ -54,9 +54,9 @@ func TestDeferredCommandsEndUnapplied(t *testing.T) {
 	d.lead(3)
 	timedOut, _ := d.submit(commandsOf(1, 30), false)
 	stopped, _ := d.submit(commandsOf(1, 30), false)
-	forwarded, _ := d.submit(commandsOf(1, 30), true)
+	forwarded, _ := d.submit(commandsOf(2, 30), true)
 	d.dispatchAll()
-	d.commitWith(0, 6, deferring(3, 0))
+	d.commitWith(0, 6, deferring(4, 0))
 	require.True(t, forwarded.results[0].Problem.IsDeferral(), "its origin proposes it again")
 
 	done, cancel := context.WithCancel(t.Context())
@@ -78,4 +78,42 @@ func TestADeferredCommandThatMayHaveACopyKeepsItsIdentity(t *testing.T) {
 	d.commitWith(0, 6, deferring(1, 0))
 	d.dispatchAll()
 	require.Equal(t, d.command(t, 0, 0).Seq, d.command(t, 1, 0).Seq)
+}
+
+func TestEveryDeferredProposalGetsItsTurn(t *testing.T) {
+	for callers := 2; callers <= 12; callers++ {
+		d := newFakeQueue()
+		d.leaderIs = "n2"
+		proposals, since := make([]*Proposal, callers), make([]int, callers)
+		for entry := range 20 * callers {
+			for i, p := range proposals {
+				if p == nil || p.open == 0 {
+					proposals[i], _ = d.submit(commandsOf(1, 30), false)
+					since[i] = entry
+				}
+				require.LessOrEqual(t, entry-since[i], 3*callers, "caller %d of %d starves", i, callers)
+			}
+			d.dispatchAll()
+			// Each command fills an entry, and its first attempt comes after another member's.
+			g, applied := d.sent[entry], 0
+			if g == d.deferred.inFlight {
+				applied = 1
+			}
+			d.Forwarded(g, deferring(g.count, applied), nil, nil)
+		}
+	}
+}
+
+func TestAFollowerThatAlwaysArrivesSecondMakesProgress(t *testing.T) {
+	d := newFakeQueue()
+	d.lead(3)
+	d.submit(commandsOf(1, 30), false)
+	forwarded, _ := d.submit(commandsOf(1, 30), true)
+	d.dispatchAll()
+	d.submit(commandsOf(1, 30), false)
+	d.commitWith(0, 6, deferring(2, 1))
+	d.dispatchAll()
+	d.commitWith(1, 7, deferring(2, 1))
+	require.Zero(t, forwarded.open)
+	require.Nil(t, forwarded.results[0].Problem)
 }

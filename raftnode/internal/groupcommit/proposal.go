@@ -24,6 +24,7 @@ type Proposal struct {
 	results  []*trivetpb.Result // by command; nil while open
 	open     int                // commands without a result
 	gaveUp   bool               // nobody reads the results any more
+	turn     uint64             // its position in the deferredQueue
 }
 
 // Command is one command of a proposal.
