@@ -162,7 +162,7 @@ func (u *upload) stage() *trivetpb.Problem {
 	var verdict error
 	wait := inParallel(func() {
 		defer r.Close()
-		if u.info, verdict = u.c.srv.node.Store().CheckBackup(r, memlimit.Own()); verdict == nil {
+		if u.info, verdict = u.c.srv.node.Store().CheckBackup(r, memlimit.Max()); verdict == nil {
 			// The check must read to the end of the file. If it stopped early, this reads the rest,
 			// so that the writer is not blocked.
 			_, verdict = io.Copy(io.Discard, r)

@@ -24,6 +24,9 @@ type Sizing struct {
 	Quota QuotaMode
 	// HistoryBytes limits the history, up to store.MaxHistoryBytes. 0 follows the capacity.
 	HistoryBytes uint64
+	// MaxMemoryBytes is the memory that the member cannot exceed, whereas MemoryBytes may be a soft
+	// limit; 0 if unknown. It limits restores.
+	MaxMemoryBytes uint64
 }
 
 // QuotaMode selects how the quota is chosen.

@@ -27,7 +27,7 @@ func (n *Node) resources() *trivetpb.Resources {
 	metrics.Read(memory)
 	d := n.diskSpace.last()
 	return &trivetpb.Resources{
-		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(),
+		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(), MemoryMaxBytes: n.cfg.Sizing.MaxMemoryBytes,
 		DiskFreeBytes: d.free, DiskSizeBytes: d.size, DiskRoomBytes: d.room, DiskFull: d.full, DiskSpareBytes: d.spare,
 	}
 }

@@ -48,7 +48,7 @@ func (r RestoreRoom) Check(fileBytes, dataBytes uint64) *trivetpb.Problem {
 	memory, disk := sizing.RestoreNeeds(fileBytes, dataBytes)
 	memory += r.stateBytes
 	lacks := func(v voterResources) string {
-		for _, d := range [...]demand{{memory, v.GetMemoryLimitBytes(), "memory"}, {disk, v.GetDiskSpareBytes(), "free disk space"}} {
+		for _, d := range [...]demand{{memory, v.GetMemoryMaxBytes(), "memory"}, {disk, v.GetDiskSpareBytes(), "free disk space"}} {
 			if d.exceeds(0) {
 				return fmt.Sprintf("member %s has %d MiB of %s", v.id, d.has>>20, d.resource)
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/sizing"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -14,7 +15,7 @@ import (
 func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 	const MiB = 1 << 20
 	type report = trivetpb.Resources
-	enough, small, crowded := &report{MemoryLimitBytes: 512 * MiB, DiskSpareBytes: 400 * MiB}, &report{MemoryLimitBytes: 256 * MiB}, &report{DiskSpareBytes: 300 * MiB}
+	enough, small, crowded := &report{MemoryMaxBytes: 512 * MiB, DiskSpareBytes: 400 * MiB}, &report{MemoryMaxBytes: 256 * MiB}, &report{DiskSpareBytes: 300 * MiB}
 	check := func(self, second, third *report) string {
 		voters := []voterResources{{"n1", self, true}, {"n2", second, true}, {"n3", third, true}}
 		return newRestoreRoom(store.Stats{Bytes: 50 * MiB}, voters[0], voters).Check(100*MiB, 200*MiB).GetDetail()
@@ -25,6 +26,17 @@ func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 		check(enough, small, crowded))
 	require.Contains(t, check(enough, small, nil), "member n2 has 256 MiB of memory")
 	require.Contains(t, check(small, enough, enough), "restore through a larger member")
+	soft := &report{MemoryLimitBytes: 256 * MiB, MemoryMaxBytes: 512 * MiB}
+	require.Empty(t, check(soft, soft, soft), "a soft limit refuses nothing")
+}
+
+func TestAFullIncompressibleStoreRestoresOverItself(t *testing.T) {
+	for quota := uint64(16 << 20); quota <= sizing.MaxQuota; quota *= 2 {
+		history := sizing.History(quota, 0)
+		file := quota + history
+		self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: sizing.MemoryFor(quota), DiskSpareBytes: sizing.DiskFor(quota) - file}, true}
+		require.Nil(t, newRestoreRoom(store.Stats{Bytes: quota, HistoryBytes: history}, self, []voterResources{self}).Check(file, quota))
+	}
 }
 
 func TestSimAForeignBackupEndsOnlyALeftoverHold(t *testing.T) {

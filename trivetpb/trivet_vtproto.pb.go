@@ -5748,6 +5748,11 @@ func (m *Resources) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.MemoryMaxBytes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MemoryMaxBytes))
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.DiskSpareBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DiskSpareBytes))
 		i--
@@ -12132,6 +12137,9 @@ func (m *Resources) SizeVT() (n int) {
 	}
 	if m.DiskSpareBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.DiskSpareBytes))
+	}
+	if m.MemoryMaxBytes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.MemoryMaxBytes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -27538,6 +27546,25 @@ func (m *Resources) unmarshalVT(dAtA []byte, depth int) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.DiskSpareBytes |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MemoryMaxBytes", wireType)
+			}
+			m.MemoryMaxBytes = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.MemoryMaxBytes |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -20,12 +20,17 @@ import (
 func Own() uint64 { return own() }
 
 var own = sync.OnceValue(func() uint64 {
-	limit := Of(os.DirFS("/"), "self")
+	limit := Max()
 	if soft := debug.SetMemoryLimit(-1); soft != math.MaxInt64 {
 		limit = sizing.Least(limit, uint64(soft))
 	}
 	return limit
 })
+
+// Max is Own without GOMEMLIMIT, which a process can exceed.
+func Max() uint64 { return hard() }
+
+var hard = sync.OnceValue(func() uint64 { return Of(os.DirFS("/"), "self") })
 
 // Of returns the least of the RAM and the cgroup limits of a Linux process, or 0 if none is known.
 // root contains proc and sys.

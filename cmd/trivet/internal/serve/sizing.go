@@ -76,7 +76,7 @@ func (f *sizingFlags) apply(cfg *raftnode.Config) error {
 		cfg.History, cfg.HistoryRevisions = 100*365*24*time.Hour, math.MaxUint32
 	}
 	cfg.SnapshotBytes = int64(f.snapshotBytes.Size)
-	cfg.Quota, cfg.Sizing = sizing.MaxQuota, &raftnode.Sizing{MemoryBytes: memlimit.Own(), HistoryBytes: uint64(f.historyBytes.Size)}
+	cfg.Quota, cfg.Sizing = sizing.MaxQuota, &raftnode.Sizing{MemoryBytes: memlimit.Own(), MaxMemoryBytes: memlimit.Max(), HistoryBytes: uint64(f.historyBytes.Size)}
 	switch {
 	case f.quota.fixed:
 		cfg.Quota, cfg.Sizing.Quota = uint64(f.quota.Size), raftnode.QuotaFixed
