@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"trivet/internal/sizing"
@@ -30,7 +31,7 @@ func (d demand) exceeds(margin float64) bool {
 // a member at its limit from dropping out repeatedly.
 const dropOutMargin = 1.0 / 8
 
-// demands returns what a state needs of a member.
+// demands returns what a state needs of a member, the most urgent first.
 func demands(now *store.Stats, r *trivetpb.Resources) [3]demand {
 	// Without an automatic quota, the operator has waived the formula's reserves.
 	memory := demand{now.Bytes, sizing.Capacity(r.GetMemoryLimitBytes(), 0), "memory"}
@@ -54,7 +55,10 @@ func shortage(now *store.Stats, member *trivetpb.Resources, margin float64, vote
 		}
 		all, able := voters(), 0
 		for _, v := range all {
-			if v.ready && !demands(now, v.Resources)[kind].exceeds(0) {
+			// A voter with a more urgent shortage may be dropping out at the same moment.
+			its := demands(now, v.Resources)
+			leaving := slices.ContainsFunc(its[:kind], func(d demand) bool { return d.exceeds(dropOutMargin) })
+			if v.ready && !leaving && !its[kind].exceeds(0) {
 				able++
 			}
 		}

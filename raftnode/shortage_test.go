@@ -92,3 +92,19 @@ func TestSimAMemberThatCannotHoldTheDataIsNotPromoted(t *testing.T) {
 		require.NoError(s.t, promote())
 	})
 }
+
+func TestDifferentShortagesLeaveAQuorumReady(t *testing.T) {
+	now := store.Stats{Bytes: 500 << 20}
+	voters := []voterResources{
+		{"large", &trivetpb.Resources{}, true},
+		{"small", &trivetpb.Resources{MemoryLimitBytes: 512 << 20}, true},
+		{"crowded", &trivetpb.Resources{DiskRoomBytes: 100 << 20}, true},
+	}
+	var out []string
+	for _, v := range voters { // all decide on the same reports
+		if shortage(&now, v.Resources, dropOutMargin, func() []voterResources { return voters }) != "" {
+			out = append(out, v.id)
+		}
+	}
+	require.Equal(t, []string{"crowded"}, out)
+}
