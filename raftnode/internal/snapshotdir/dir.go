@@ -76,7 +76,11 @@ func (d *Dir) tidy(newest name) error {
 		folder := d.folder(e.Name())
 		if unfinishedName.MatchString(e.Name()) {
 			d.log.Info("removing an unfinished snapshot", "path", folder)
-			if err := os.RemoveAll(folder); err != nil {
+			remove := os.Remove // the probe of Open
+			if e.IsDir() {
+				remove = removeFiles
+			}
+			if err := remove(folder); err != nil {
 				return err
 			}
 			continue

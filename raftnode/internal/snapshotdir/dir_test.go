@@ -329,3 +329,22 @@ func TestOpenKeepsForeignTemporaryFiles(t *testing.T) {
 	d.Close()
 	require.FileExists(t, foreign)
 }
+
+func TestRemovingASnapshotKeepsForeignFilesInIt(t *testing.T) {
+	d := open(t, t.TempDir())
+	dirs := []string{d.folder(take(t, d, 1, nil)), d.folder("3-1-1" + unfinished)}
+	for _, dir := range dirs {
+		require.NoError(t, os.MkdirAll(dir, 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, stateName), nil, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "state.bin.gz"), nil, 0o600))
+	}
+	take(t, d, 2, nil)
+	id := take(t, d, 3, nil)
+	require.NoError(t, d.RemovePrevious())
+	d.Close()
+	requireNewest(t, open(t, d.path), id, nil)
+	for _, dir := range dirs {
+		require.FileExists(t, filepath.Join(dir, "state.bin.gz"))
+		require.NoFileExists(t, filepath.Join(dir, stateName))
+	}
+}

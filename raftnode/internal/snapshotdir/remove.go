@@ -2,6 +2,7 @@ package snapshotdir
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -29,11 +30,22 @@ func (d *Dir) removeOld(keep int) error {
 // remove removes a folder. Its space is given back a little at a time (disk.Shrink), unless somebody still reads it, as for a slow follower.
 func (d *Dir) remove(id string) error {
 	state, unopened := disk.OpenToRemove(filepath.Join(d.folder(id), stateName))
-	err := os.RemoveAll(d.folder(id))
+	err := removeFiles(d.folder(id))
 	if unopened == nil && (err != nil || !d.shrink(id, state)) {
 		state.Close()
 	}
 	return err
+}
+
+// removeFiles removes a snapshot's files, and then its directory unless an operator has left something else there.
+func removeFiles(dir string) error {
+	for _, name := range []string{metaName, stateName, ""} {
+		// ErrExist also matches "directory not empty".
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+	}
+	return nil
 }
 
 // shrink begins to shrink the state of a removed snapshot, or returns false. Nobody can begin to read that any more.

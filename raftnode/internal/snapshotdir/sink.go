@@ -113,7 +113,7 @@ func (s *Sink) Cancel() error {
 	s.ended = true
 	s.state.file.Close()
 	if s.err != nil { // the disk may be full, and the log needs the space at once
-		return os.RemoveAll(s.dir.folder(s.ID() + unfinished))
+		return removeFiles(s.dir.folder(s.ID() + unfinished))
 	}
 	s.err = errCancelled
 	return s.dir.remove(s.ID() + unfinished)
