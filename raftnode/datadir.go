@@ -14,6 +14,7 @@ import (
 	"trivet/internal/atomicfile"
 	"trivet/internal/memberfiles"
 	"trivet/raftnode/internal/disk"
+	"trivet/raftnode/internal/raftstore"
 	"trivet/store"
 )
 
@@ -207,6 +208,29 @@ func (d *dataDir) others() ([]string, error) {
 	return names, nil
 }
 
+// foreign returns the relative path of something that an unfinished start cannot have left, or "". Such a start takes no
+// snapshot and sees no election, so traces of either were copied here from a real data directory.
+func (d *dataDir) foreign() (string, error) {
+	if name, err := memberfiles.Foreign(d.path); name != "" || err != nil {
+		return name, err
+	}
+	if snapshots, _ := fs.Glob(os.DirFS(d.path), "snapshots/*-*-*"); len(snapshots) > 0 {
+		return snapshots[0], nil
+	}
+	const name = "raft/stable.db"
+	db, err := disk.OpenBolt(d.file(name), false)
+	if errors.Is(err, fs.ErrPermission) {
+		return "", err
+	} else if err != nil {
+		return "", nil // a crash may have left it missing or incomplete
+	}
+	defer db.Close()
+	if stable, err := raftstore.NewStable(db, name, func(error) {}); err != nil || stable.Term > 1 {
+		return name, err
+	}
+	return "", nil
+}
+
 // claim decides which member of which cluster this folder is, and whether it
 // has to be made. The second result is true if it has.
 func (d *dataDir) claim(c *Config) (*identity, bool, error) {
@@ -247,10 +271,10 @@ func (d *dataDir) claim(c *Config) (*identity, bool, error) {
 	if unclaimed && len(others) > 0 {
 		return nil, false, fmt.Errorf("data directory %s holds %s but no member.json: it is corrupt, or not a data directory", d.path, others[0])
 	}
-	if foreign, err := memberfiles.Foreign(d.path); err != nil {
+	if foreign, err := d.foreign(); err != nil {
 		return nil, false, fmt.Errorf("data directory %s: %w", d.path, err)
 	} else if foreign != "" {
-		return nil, false, fmt.Errorf("data directory %s is not initialized, but holds %s, which this member did not create: move that elsewhere or, if it is the real data directory, specify it instead", d.path, foreign)
+		return nil, false, fmt.Errorf("data directory %s is not initialized, but holds %s, which this member did not create: move that elsewhere or, if it is the real data, use the whole directory that it came from, including member.json", d.path, foreign)
 	}
 	made := identity{Sized: true, FirstLevel: store.Level, Format: identityFormat, ID: c.ID, LogStore: cmp.Or(c.LogStore, LogStoreWAL), TLSOnly: c.PeerTLS != nil}
 	if id != nil {

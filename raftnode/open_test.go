@@ -242,13 +242,38 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestAnUnfinishedStartDeletesNoForeignFiles(t *testing.T) {
-	dir := written(t, 1, nil)
-	d := &dataDir{path: dir}
-	id, err := d.identity()
+// unfinishedDir returns the data directory of a member that stopped while it waited for another initial member.
+func unfinishedDir(t *testing.T) string {
+	absent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	id.State = stateNew
-	require.NoError(t, d.setIdentity(id))
+	defer absent.Close()
+	dir := t.TempDir()
+	n, err := openAlone(t, dir, func(c *Config) {
+		c.InitialCluster = append(c.InitialCluster, Peer{ID: "n2", Addr: absent.Addr().String()})
+	})
+	require.NoError(t, err)
+	closeNode(t, n)
+	return dir
+}
+
+func TestAnUnfinishedStartDeletesNoCopiedData(t *testing.T) {
+	original := written(t, 1, nil)
+	require.NoError(t, os.Mkdir(filepath.Join(original, "snapshots", "2-3-4"), 0o700))
+	for name, file := range map[string]string{"raft": "stable.db", "snapshots": "2-3-4"} {
+		dir := unfinishedDir(t)
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, name)))
+		require.NoError(t, os.Rename(filepath.Join(original, name), filepath.Join(dir, name)))
+		_, err := openAlone(t, dir, nil)
+		require.ErrorContains(t, err, "holds "+filepath.Join(name, file))
+		_, err = os.Stat(filepath.Join(dir, name, file))
+		require.NoError(t, err)
+	}
+}
+
+func TestAnUnfinishedStartDeletesNoForeignFiles(t *testing.T) {
+	dir := unfinishedDir(t)
+	d := &dataDir{path: dir}
+	require.NoError(t, os.Mkdir(d.file("lost+found"), 0))
 	for _, name := range []string{"backup.snapshot", "raft/raft", "raft/stable.db.bak", "snapshots/monday"} {
 		require.NoError(t, os.WriteFile(d.file(name), nil, 0o600))
 		_, err := openAlone(t, dir, nil)
@@ -284,11 +309,8 @@ func TestOpenRefusesAPortInUse(t *testing.T) {
 
 // A crash while a folder is made leaves one that is made again.
 func TestOpenMakesAnUnfinishedFolderAgain(t *testing.T) {
-	dir := written(t, 1, nil)
-	path := filepath.Join(dir, "member.json")
-	b, err := os.ReadFile(path)
-	require.NoError(t, err)
-	require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(b), `"ready"`, `"new"`, 1)), 0o600))
+	dir := unfinishedDir(t)
+	require.NoError(t, os.Truncate(filepath.Join(dir, "raft", "stable.db"), 5000))
 	n, err := openAlone(t, dir, nil)
 	require.NoError(t, err)
 	defer closeNode(t, n)
