@@ -3,6 +3,7 @@ package raftnode
 import (
 	"bytes"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -66,6 +67,29 @@ func TestSimAForeignBackupEndsOnlyALeftoverHold(t *testing.T) {
 		n.storage.firstLevel++
 		require.EqualValues(s.t, store.Level, levelAfter(foreign))
 	})
+}
+
+func TestSimAMemberThatJoinedEndsTheHoldOnlyOfAnEmptyCluster(t *testing.T) {
+	const held = store.LevelLineage - 1
+	dir := &dataDir{path: t.TempDir()}
+	joiner, _, err := dir.claim(&Config{ID: "n2", Join: func(JoinRequest) (Joined, error) { return Joined{}, nil }})
+	require.NoError(t, err)
+	for writes, want := range []uint64{store.Level, held} {
+		runSim(t, 1, func(c *Config) { c.HoldLevel, c.firstLevel = held, 0 }, func(s *sim) {
+			n := s.leader()
+			s.awaitLevel(n, held)
+			for range writes {
+				require.Nil(s.t, simPut(n, "k", "v", time.Second))
+			}
+			synctest.Wait()
+			n.storage.firstLevel, n.storage.joinedAt = joiner.FirstLevel, 2
+			ctx, cancel := within(10 * time.Second)
+			defer cancel()
+			_, err := n.PrepareRestore(ctx, &trivetpb.SnapshotHeader{Seed: 1})
+			require.NoError(s.t, err)
+			require.Equal(s.t, want, n.store.Level())
+		})
+	}
 }
 
 func TestSimAnUploadCausesNoSnapshotUntilItEnds(t *testing.T) {
