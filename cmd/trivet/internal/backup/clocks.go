@@ -110,6 +110,14 @@ func appendTurns(times []anchor, entries []logstream.Entry, at time.Time) []anch
 	return times
 }
 
+const (
+	// leaderSkew is how much healthy clocks may differ. States that close to the requested time are not ambiguous: the
+	// first is restored, because it has no later write by any of the clocks.
+	leaderSkew = 10 * time.Second
+	// suspectPeriod is how long after a pause in the log any step back casts doubt on all of that pause.
+	suspectPeriod = 24 * time.Hour
+)
+
 // matchTime returns the positions in a timeline whose state may have been current at the given time, in order.
 func matchTime(times []anchor, at time.Time) (matches []int) {
 	for i, t := range times {
@@ -119,15 +127,21 @@ func matchTime(times []anchor, at time.Time) (matches []int) {
 			matches = append(matches, i)
 		}
 	}
+	distant := func(t anchor) bool { return t.at.Sub(at).Abs() > leaderSkew }
+	if len(matches) > 1 && !slices.ContainsFunc(times[matches[0]+1:last(matches)+1], distant) {
+		return matches[:1]
+	}
 	if len(matches) != 1 || matches[0]+1 == len(times) {
 		return matches
 	}
 	// If the clock was wrong at that very time, the log jumps over it, and steps back by as much before or afterwards.
 	match := matches[0]
 	before, after := times[match].at, times[match+1].at
+	times = append(slices.Clip(times), anchor{at: time.Now()}) // a clock that is still ahead has yet to step back
 	for i := range len(times) - 1 {
 		switch step := times[i].at.Sub(times[i+1].at); {
 		case step < maxClockSkew || step > after.Sub(before):
+		case times[i].at.Sub(after) > suspectPeriod && after.Sub(at) > step+maxClockSkew:
 		case i < match && !times[i].at.After(at):
 			return []int{i, match}
 		case i > match && !times[i+1].at.Before(at):

@@ -49,15 +49,26 @@ func TestAWrongClockNeverYieldsAnotherState(t *testing.T) {
 	scenario(t, "a repeated hour", func(t *testing.T, w *work) {
 		w.start()
 		time.Sleep(time.Second)
-		w.write(5)
-		at := time.Now().Add(-2 * time.Second)
-		time.Sleep(time.Hour - 5*time.Second)
+		w.write(30)
+		at := time.Now().Add(-27 * time.Second)
+		time.Sleep(time.Hour - 30*time.Second)
 		w.c.ahead = -time.Hour
 		w.write(20)
 		require.NoError(t, w.stop())
 		_, err := w.restore(Moment{Time: at})
 		require.ErrorContains(t, err, "--index 5 (")
-		require.ErrorContains(t, err, "--index 10 (")
+		require.ErrorContains(t, err, "--index 35 (")
+	})
+	scenario(t, "a clock that is still ahead", func(t *testing.T, w *work) {
+		w.backUp(5)
+		w.c.ahead = 2 * time.Hour
+		w.backUp(20)
+		_, err := w.restore(Moment{Time: time.Now().Add(-5 * time.Second)})
+		require.ErrorContains(t, err, "--index 6 (")
+		require.ErrorContains(t, err, "--index 26 (")
+		r, err := w.restore(Moment{Time: w.c.entries[19].At})
+		require.NoError(t, err, "a time by that clock")
+		require.EqualValues(t, 20, r.Index)
 	})
 	scenario(t, "a one-off backup that is dated too early", func(t *testing.T, w *work) {
 		w.backUp(20)
@@ -68,6 +79,33 @@ func TestAWrongClockNeverYieldsAnotherState(t *testing.T) {
 		r, err := w.restore(Moment{Time: at})
 		require.NoError(t, err)
 		require.EqualValues(t, 10, r.Index)
+	})
+}
+
+func TestHarmlessClockStepsLeaveATimeUnambiguous(t *testing.T) {
+	scenario(t, "skew between leaders", func(t *testing.T, w *work) {
+		w.backUp(20)
+		w.c.ahead = -5 * time.Second
+		w.backUp(20)
+		for _, e := range w.c.entries[15:20] {
+			r, err := w.restore(Moment{Time: e.At})
+			require.NoError(t, err)
+			require.Equal(t, e.Index, r.Index)
+		}
+	})
+	scenario(t, "a wrong clock days after an idle night", func(t *testing.T, w *work) {
+		w.backUp(5)
+		night := time.Now().Add(4 * time.Hour)
+		time.Sleep(8 * time.Hour)
+		w.backUp(5)
+		time.Sleep(72 * time.Hour)
+		w.c.ahead = time.Hour
+		w.backUp(5)
+		w.c.ahead = 0
+		w.backUp(5)
+		r, err := w.restore(Moment{Time: night})
+		require.NoError(t, err)
+		require.EqualValues(t, 6, r.Index)
 	})
 }
 
@@ -167,5 +205,21 @@ func TestAClockJumpExpiresNothing(t *testing.T) {
 		require.Subset(t, w.to.names(), before)
 		time.Sleep(6 * time.Hour)
 		require.Less(t, time.Since(w.contents().fulls[0].At), 26*time.Hour, "expiry resumes")
+	})
+}
+
+func TestABackupThatRunsOnceADayExpires(t *testing.T) {
+	scenario(t, "but not because of a clock jump", func(t *testing.T, w *work) {
+		const day = 24 * time.Hour
+		w.cfg.Keep = 3 * day
+		for range 8 {
+			time.Sleep(day)
+			w.backUp(5)
+		}
+		before := w.contents().fulls
+		require.Equal(t, 4*day, time.Since(before[0].At).Round(day))
+		time.Sleep(365 * day)
+		w.backUp(5)
+		require.Subset(t, w.contents().fulls, before[1:])
 	})
 }

@@ -65,21 +65,25 @@ const snapshotSlack = time.Hour
 // retainFrom returns the start of the retention period, or zero if the backups do not span that long.
 //
 // A clock that jumps ahead would expire everything, and the leader's is no safeguard, because it may be the same clock.
-// So the period must also be filled with snapshots. An implausibly long interval between two counts as snapshotSlack.
+// So the period must also be filled with snapshots. The latest implausibly long interval between two counts as
+// snapshotSlack. Earlier ones count as up to a day, so that a backup that is stopped every night still expires.
 func (m *monitor) retainFrom(ctx context.Context, all []*Archive) (time.Time, error) {
 	keep := max(m.cfg.Keep, minRetention)
-	next, age := time.Now(), time.Duration(0)
+	next, age, outage := time.Now(), time.Duration(0), snapshotSlack
 	for _, a := range slices.Backward(all) {
 		fulls, err := a.Fulls(ctx)
 		if err != nil {
 			return time.Time{}, err
 		}
 		for _, f := range slices.Backward(fulls) {
-			interval := max(0, next.Sub(f.At))
-			if interval > m.cfg.FullEvery+snapshotSlack {
-				interval = snapshotSlack
+			interval := next.Sub(f.At)
+			if interval < 0 {
+				continue // a clock that jumps repeatedly must not count the same period twice
 			}
-			if next, age = f.At, age+interval; age >= keep && time.Since(f.At) >= keep {
+			if interval > m.cfg.FullEvery+snapshotSlack {
+				interval, outage = min(interval, outage), 24*time.Hour
+			}
+			if next, age = f.At, age+interval; age >= keep {
 				return f.At, nil
 			}
 		}
