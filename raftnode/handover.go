@@ -87,8 +87,6 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	}
 	if to != "" {
 		voters = []string{to}
-	} else if healthy := slices.DeleteFunc(slices.Clone(voters), n.health.PeerIsSlow); len(healthy) > 0 {
-		voters = healthy
 	}
 	if len(voters) == 0 {
 		return fmt.Errorf("transferring leadership: %w: this is the only voter", ErrNotVoter)
@@ -138,8 +136,13 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 	// One that is far behind is let catch up first, with nobody waiting.
 	var ranked []string
 	for {
+		// A slow voter becomes eligible again when the quorum needs it.
+		eligible := slices.DeleteFunc(slices.Clone(voters), n.health.PeerIsSlow)
+		if len(eligible) == 0 {
+			eligible = voters
+		}
 		var gone int
-		ranked, gone = n.rankVoters(ctx, term, voters)
+		ranked, gone = n.rankVoters(ctx, term, eligible)
 		if len(ranked) > 0 || n.leads() != term {
 			break
 		}

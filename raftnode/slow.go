@@ -42,6 +42,7 @@ func (n *Node) judgeHealth() {
 		was := n.health.Verdict()
 		n.health.Tick(health.State{
 			Voters:       len(raftconf.Voters(n.configuration())),
+			Replica:      !n.votes(),
 			Ready:        len(reasons) == 0,
 			Snapshotting: n.pressure.snapshot.Load() != nil || n.snaps.begun.Load() > n.store.Index(),
 			CPUs:         usage.lap(),
@@ -146,7 +147,7 @@ func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
 
 func (n *Node) serveHealth() *trivetpb.HealthReply {
 	r := n.health.Report()
-	r.Serving = r.Serving && !n.leaving()
+	r.Serving = r.Serving && !n.leaving() && n.droppedOut() == "" // without the grace period for elections
 	return r
 }
 

@@ -199,3 +199,57 @@ func TestSimOverloadDelaysHeartbeatsWithoutAnElection(t *testing.T) {
 		require.NotSame(t, leader, s.leader())
 	})
 }
+
+func TestSimSlowMemberAndFullMemberDoNotBothDropOut(t *testing.T) {
+	// With these delays, both members reach their verdicts at about the same time.
+	for phase := 4 * time.Second; phase <= 5*time.Second; phase += capacityEvery / 2 {
+		var used simDisks
+		runSim(t, 3, used.configure, func(s *sim) {
+			s.makeLead(s.node("n3"))
+			require.Nil(t, simPut(s.leader(), "a", strings.Repeat("x", 1<<20), time.Second))
+			s.writeFor(2 * time.Second)
+			time.AfterFunc(3*time.Second, func() { used[0].Store(1024 - 150) })
+			time.AfterFunc(phase, func() { s.delaySyncs("n2", 60*time.Millisecond) })
+			var both time.Duration
+			for range 110 {
+				s.writeFor(100 * time.Millisecond)
+				if len(s.node("n1").Ready(0)) > 0 && len(s.node("n2").Ready(0)) > 0 {
+					both += 100 * time.Millisecond
+				}
+			}
+			require.LessOrEqual(s.t, both, 600*time.Millisecond, "only until the next probe and tick")
+		})
+	}
+}
+
+func TestSimLeaderResignsToASlowMemberIfTheOtherFallsSilent(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.writeFor(2 * time.Second)
+		leader, sick, other := s.leader(), s.followers()[0], s.followers()[1]
+		s.delaySyncs(sick.ID(), 60*time.Millisecond)
+		require.Len(t, s.writeFor(3*time.Second), 1)
+		s.isolate(other.ID())
+		ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Second)
+		defer cancel()
+		require.NoError(t, leader.Resign(ctx))
+	})
+}
+
+func TestSimReplicasBehindALossyLinkStayReady(t *testing.T) {
+	runSimWith(t, 3, 2, nil, func(s *sim) {
+		s.join("n4", s.leader(), true)
+		s.join("n5", s.leader(), true)
+		s.writeFor(2 * time.Second)
+		rnd := newRandom(1)
+		s.delayLinks(func(_, to string) time.Duration {
+			if to != "n4" && to != "n5" {
+				return 0
+			}
+			return 10*time.Millisecond + retransmission(rnd, 10)
+		})
+		require.Empty(t, s.writeFor(15*time.Second))
+
+		s.delaySyncs("n4", 200*time.Millisecond)
+		require.Equal(t, map[string]string{"n4": "disk"}, s.writeFor(6*time.Second))
+	})
+}

@@ -51,7 +51,8 @@ func (v *Verdict) String() string {
 // State is the member's situation during a tick.
 type State struct {
 	// Voters includes this member, if it is one.
-	Voters int
+	Voters  int
+	Replica bool
 	// Ready disregards the verdict.
 	Ready        bool
 	Snapshotting bool
@@ -69,6 +70,7 @@ type Judge struct {
 	links          map[string]*link // those with a recent report
 	cpus, peakCPUs float64
 	quorum         int
+	replica        bool
 	// persistent and occasional are this member's delays at the last tick.
 	persistent, occasional [causes]time.Duration
 	// These count consecutive ticks.
@@ -92,7 +94,7 @@ func (j *Judge) Tick(s State) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.now++
-	j.quorum = s.Voters/2 + 1
+	j.quorum, j.replica = s.Voters/2+1, s.Replica
 	diskRecovered := j.disk.current < j.floor
 	j.closeTick()
 	j.persistent, j.occasional = j.delays((*series).persistent), j.delays((*series).occasional)
@@ -148,6 +150,8 @@ func (j *Judge) compare() *Verdict {
 		case len(theirs) < j.quorum || delay < ratio*theirs[j.quorum-1]:
 		case cause == CPU && 3*j.cpus >= peakCPUs: // overloaded, not starved: its successor would be too
 		case cause != CPU && delay < ratio*j.occasional[CPU]: // the measurement includes waits for a CPU
+		case j.replica && (cause == Network || cause == CPU && j.cpus >= minWorkingCPUs):
+			// All replicas may share a link or be smaller than the voters, and no quorum rule keeps one ready.
 		default:
 			return &Verdict{cause, delay, theirs[j.quorum-1]}
 		}
@@ -194,12 +198,12 @@ func (j *Judge) HandedOver() {
 	j.noHandoverUntil = j.now + handoverTicks
 }
 
-// ProbeOften reports whether any member has just seen a stall. All then probe at the same higher rate, so
+// ProbeOften reports whether any voter has just seen a stall. All voters then probe at the same higher rate, so
 // that their measurements are comparable.
 func (j *Judge) ProbeOften() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.stalled() || j.anyPeer((*trivetpb.HealthReply).GetStalled)
+	return !j.replica && (j.stalled() || j.anyPeer((*trivetpb.HealthReply).GetStalled))
 }
 
 // stalled reports a recent stall that has no known explanation.

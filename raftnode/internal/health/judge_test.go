@@ -17,6 +17,7 @@ type machine struct {
 	writeBytes     int
 	cpus           float64
 	snapshotting   bool
+	replica        bool
 }
 
 var (
@@ -54,7 +55,7 @@ func (c cluster) run(ticks int, machines ...machine) map[int]string {
 			if j.Woke(m.cpuWait, m.cpus); m.write > 0 {
 				j.Wrote(m.write, m.writeBytes)
 			}
-			j.Tick(State{Voters: len(c), Ready: true, Snapshotting: m.snapshotting, CPUs: m.cpus})
+			j.Tick(State{Voters: len(c), Replica: m.replica, Ready: true, Snapshotting: m.snapshotting, CPUs: m.cpus})
 			if v := j.Verdict(); v != nil {
 				causes[i] = v.CauseName()
 			}
@@ -66,6 +67,12 @@ func (c cluster) run(ticks int, machines ...machine) map[int]string {
 func TestStarvedMemberIsSlowButAnOverloadedOneIsNot(t *testing.T) {
 	require.Equal(t, map[int]string{0: "cpu"}, newCluster(3).run(8, starved))
 	require.Empty(t, newCluster(3).run(1000, machine{cpuWait: 200 * ms, write: 400 * ms, cpus: 2}))
+}
+
+func TestSmallReplicaIsSlowOnlyIfItHardlyRuns(t *testing.T) {
+	large := machine{cpuWait: ms, write: ms, cpus: 4}
+	require.Empty(t, newCluster(3).run(100, machine{replica: true, cpuWait: 90 * ms, cpus: 0.5}, large, large))
+	require.Equal(t, map[int]string{0: "cpu"}, newCluster(3).run(100, machine{replica: true, cpuWait: 90 * ms, cpus: 0.01}, large, large))
 }
 
 func TestOnlyAMinorityCanBeSlow(t *testing.T) {
