@@ -89,7 +89,7 @@ func (c *Client) TokenCreate(ctx context.Context, t NewToken) (secret string, cr
 // TokenBind creates an API token without a secret, and binds it to a certificate identity: "CN=NAME",
 // "DNS=NAME" or "URI=URI". A request that has no token uses this one if its client certificate has
 // that name and was issued by a client CA of the member. An identity can be bound to one token at a
-// time, until [Client.TokenRevoke]. Repeating the call renews the binding with t.TTL. TokenBind
+// time, until [Client.TokenRevoke]. Repeating the call renews the binding if t.TTL is set. TokenBind
 // requires an admin token.
 func (c *Client) TokenBind(ctx context.Context, identity string, t NewToken) (Token, error) {
 	return c.createToken(ctx, t, credentialJSON{Certificate: &identity})

@@ -160,7 +160,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	if token.Certificate != "" && max(token.DeadlineMs, token.CreatedMs)-token.CreatedMs != create.TtlMs {
+	if token.Certificate != "" && create.TtlMs != 0 && max(token.DeadlineMs, token.CreatedMs)-token.CreatedMs != create.TtlMs {
 		// Below that level, the command has left the existing binding as it was.
 		if p := s.gate.AwaitLevel(c.begin(), store.LevelRebind, "changing the lifetime of a certificate binding"); p != nil {
 			return p

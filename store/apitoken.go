@@ -278,8 +278,11 @@ func (a *applier) rebind(old apiToken, c *trivetpb.TokenCreate, result *trivetpb
 	if !c.Replace && !sameToken(old.APIToken, c.Token) {
 		return problemf(trivetpb.Code_PRECONDITION_FAILED, "%s is already bound to token %s with other permissions: use --replace to change them", old.Certificate, access.FormatID(old.Id))
 	}
-	a.removeAPIToken(old)
-	answerToken(result, a.issueToken(c))
+	if c.Replace || c.TtlMs != 0 { // a forgotten TTL must not remove the expiry
+		a.removeAPIToken(old)
+		old = a.issueToken(c)
+	}
+	answerToken(result, old)
 	return nil
 }
 

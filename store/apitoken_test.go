@@ -450,6 +450,7 @@ func TestBindingsAreRenewedAndReplacedInPlace(t *testing.T) {
 	apply(t, s, levelEntry(level))
 	fine(t, s, 0, bind("web", 5000, false, false))
 	fine(t, s, 4000, bind("web", 5000, false, false))
+	fine(t, s, 4000, bind("web", 0, false, false))
 	next, _ := s.NextDeadline()
 	require.Equal(t, []uint64{9000, 9000}, []uint64{bound().DeadlineMs, next})
 
