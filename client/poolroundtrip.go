@@ -67,7 +67,7 @@ func (t *PoolTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return resp, nil
 		}
 		failure = roundTripError{fmt.Errorf("instance %s of pool %s: %w", to.Address, t.p.name, err)}
-		if r.Context().Err() != nil {
+		if r.Context().Err() != nil || timeLeft(r.Context()) <= 0 {
 			return nil, failure
 		}
 		t.mu.Lock()

@@ -145,6 +145,10 @@ func (ts *targets) pick() *target {
 			return t
 		}
 	}
+	// The failure is common to all. With long backoffs, the first to recover would get the whole load.
+	for _, t := range ts.all {
+		t.backoff = failover.Backoff{}
+	}
 	return leastLoaded(ts.all, func(t *target) bool { return time.Since(t.failedAt) >= routeRetry })
 }
 
