@@ -39,6 +39,8 @@ type request struct {
 	batchSize int
 	// local: it is a read that needs no confirmation. probe: it uses the connection for health checks.
 	local, probe bool
+	// patient: it gets the full timeout, however fast other requests are.
+	patient bool
 	exchangeState
 	failedAttempts int // for CallInfo
 	// identified: it has an idempotency key or seqs of a session. However often it arrives, it is
@@ -122,7 +124,7 @@ func (r *request) latencyKind() failover.Kind {
 // brief reports whether the request is repeatable, and a healthy member responds to it at once.
 func (r *request) brief() bool {
 	return (r.write || r.batchSize > 0) && r.repeatable() && r.checkEvery == 0 && r.nodeTimeout <= readTimeout &&
-		max(r.batchSize, len(r.body)) <= h1.Chunk
+		max(r.batchSize, len(r.body)) <= h1.Chunk && !r.patient
 }
 
 // repeatable reports whether the request may be sent again, whether or not it was applied.
@@ -185,13 +187,8 @@ func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.D
 	defer cancel(nil)
 	r.exchangeState = exchangeState{tracker: &h1.SendTracker{OnConn: r.onConn}}
 	if r.checkEvery > 0 && c.ownTransport != nil && c.members.Shared(n) {
-		// A long poll on a new connection would not know its member. This leaves a connection to a
-		// known and ready member for net/http to reuse.
-		for failed := range 3 {
-			if state, _ := c.ready(ctx, n, new(request), c.members.Timeout(n, failover.Write, failed, probeTimeout)); state == failover.Ready {
-				break
-			}
-		}
+		c.preconnect(ctx, n)
+		limit = min(limit, timeLeft(ctx))
 	}
 	if r.upload != nil {
 		defer r.upload.watch(func() { cancel(errSlow) })()

@@ -73,6 +73,8 @@ func (b *batch) send() {
 	}
 	if !b.batcher.write {
 		r.query = b.batcher.fresh.query(c.Revision())
+		// A scan takes as long as its range is large, and each retry starts it again.
+		r.patient = c.members.Readers() == 1 && slices.ContainsFunc(b.calls, func(a *call) bool { return a.kind == countCall || a.kind == listCall })
 	}
 	if b.batcher.fresh.lists {
 		r.header = http.Header{"Trivet-Part-Bytes": {partBytes}}
@@ -160,6 +162,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 		if e == nil || e.timedOut() || ctx.Err() != nil {
 			b.batcher.resize(len(part), len(r.body)+r.received, time.Since(began), b.deadline.Sub(began))
 		}
+		size := len(r.body)
 		r.body = nil
 		b.releaseBody()
 		if e == nil {
@@ -182,7 +185,7 @@ func (b *batch) attempt(n *node, r *request, timeout time.Duration) *Error {
 			a.maybeSent = a.maybeSent || !e.unsent()
 			a.failed(e)
 		}
-		if len(b.calls) == 1 || !b.splittable(r, e, len(part)) {
+		if len(b.calls) == 1 || !b.splittable(r, e, len(part), size) {
 			return e
 		}
 		if len(part) > 1 {
@@ -229,11 +232,12 @@ func (e *Error) unsent() bool { return e.Status == 0 && e.Outcome == NotApplied 
 // splittable reports whether smaller parts of the batch may succeed although it failed as one
 // request: the request or its answer was too large, or something is wrong with one of its calls.
 // Sent in smaller parts, that call alone gets the error.
-func (b *batch) splittable(r *request, e *Error, calls int) bool {
+func (b *batch) splittable(r *request, e *Error, calls, bytes int) bool {
 	if e.Outcome == NotApplied && e.Status == http.StatusRequestEntityTooLarge {
 		b.batcher.mu.Lock()
 		defer b.batcher.mu.Unlock()
 		b.batcher.window = max(min(b.batcher.window, calls/2), 1)
+		b.batcher.maxBytes = max(min(b.batcher.maxBytes, bytes/2), minBatchBytes)
 		return true
 	}
 	return (e.Outcome == NotApplied && e.Status == http.StatusBadRequest) || (r.repeatable() && errors.Is(e, h1.ErrTooLarge))

@@ -25,6 +25,8 @@ const (
 	batchBytes = 1 << 20
 	// batchLists limits a batch of lists, whose answers have up to partBytes each.
 	batchLists = 64
+	// minBatchBytes is the lowest limit that a batcher adopts after a batch was too large.
+	minBatchBytes = 16 << 10
 
 	// queueCalls and queueBytes limit what waits in a batcher. That is a second's work or more: a
 	// call that comes then is better off failing at once.
@@ -61,6 +63,8 @@ type batcher struct {
 	waiting, bytes int
 	// window limits the calls in a batch after batches were too slow or too large.
 	window int
+	// maxBytes is batchBytes, or less if a batch was refused as too large.
+	maxBytes int
 	// fastest is a slowly rising minimum of the time that a batch takes.
 	fastest time.Duration
 	// maxCalls is batchCalls, or batchLists for lists; spread is spreadCalls or spreadLists.
@@ -71,7 +75,7 @@ type batcher struct {
 }
 
 func newBatcher(c *Client, write bool, fresh freshness) *batcher {
-	br := &batcher{c: c, write: write, fresh: fresh, window: batchCalls, maxCalls: batchCalls, spread: spreadCalls}
+	br := &batcher{c: c, write: write, fresh: fresh, window: batchCalls, maxBytes: batchBytes, maxCalls: batchCalls, spread: spreadCalls}
 	if fresh.lists {
 		br.maxCalls, br.spread = batchLists, spreadLists
 	}
@@ -211,8 +215,8 @@ func (br *batcher) take(completed *batch) *batch {
 		return nil
 	}
 	if br.backlogged() {
-		slices.Reverse(br.queue)
-		defer func() { slices.Reverse(br.queue) }()
+		newestFirst(br.queue)
+		defer func() { oldestFirst(br.queue) }()
 	}
 	size, n, most := 0, 0, br.mostCalls()
 	b := &batch{batcher: br, calls: make([]*call, 0, min(br.waiting, most))}
@@ -221,7 +225,7 @@ func (br *batcher) take(completed *batch) *batch {
 			n++ // canceled
 			continue
 		}
-		if len(b.calls) == most || (len(b.calls) > 0 && size+len(a.wire) > batchBytes) {
+		if len(b.calls) == most || (len(b.calls) > 0 && size+len(a.wire) > br.maxBytes) {
 			break
 		}
 		n++

@@ -28,7 +28,12 @@ func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
 	switch took -= br.fastest; {
 	case took <= target/2:
 		br.window = max(br.window, 2*calls)
-	case took <= target, calls <= smallBatchCalls && bytes <= h1.Chunk:
+	case took > target && calls <= smallBatchCalls && bytes <= h1.Chunk:
+		// The round trip itself has become longer, even if the batch waited for the others in flight.
+		own := (br.fastest + took) / time.Duration(max(br.senders, 1))
+		br.fastest += max(own-br.fastest, 0) / 4
+		fallthrough
+	case took <= target:
 		br.window = max(br.window, calls+calls/4+1)
 	default:
 		br.window = max(min(br.window, calls/2), 1)
@@ -38,9 +43,35 @@ func (br *batcher) resize(calls, bytes int, took, left time.Duration) {
 // backlogged reports whether the oldest waiting call has used half of its time. The newest calls
 // then go first, because they can still succeed. The caller must hold mu.
 func (br *batcher) backlogged() bool {
-	if br.waiting <= br.mostCalls() && br.bytes <= batchBytes {
+	if br.waiting <= br.mostCalls() && br.bytes <= br.maxBytes {
 		return false // all fit into one batch
 	}
 	i := slices.IndexFunc(br.queue, func(a *call) bool { return a.wire != nil })
 	return i >= 0 && br.c.now()-br.queue[i].began > time.Until(br.queue[i].deadline)
+}
+
+// keepsPlace reports whether newer calls must not overtake the call. If it expired, a queue worker
+// would stall or repeat finished work.
+func (a *call) keepsPlace() bool { return a.kind == receiveCall || a.kind == jobCall || a.endsJob }
+
+// newestFirst moves the calls that keep their place to the front, and reverses the others.
+func newestFirst(queue []*call) {
+	var kept []*call
+	others := slices.DeleteFunc(queue, func(a *call) bool {
+		if a.keepsPlace() {
+			kept = append(kept, a)
+		}
+		return a.keepsPlace()
+	})
+	slices.Reverse(kept)
+	copy(queue[len(others):], kept)
+	slices.Reverse(queue)
+}
+
+// oldestFirst restores the order of the calls that newestFirst has reversed.
+func oldestFirst(queue []*call) {
+	for len(queue) > 0 && queue[0].keepsPlace() {
+		queue = queue[1:]
+	}
+	slices.Reverse(queue)
 }

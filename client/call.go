@@ -17,6 +17,8 @@ type call struct {
 	kind   callKind
 	// write says that it may change something.
 	write bool
+	// endsJob is set for a transaction that acknowledges a job.
+	endsJob bool
 	// key or keys is what the call is about.
 	key  string
 	keys KeyRange
@@ -117,7 +119,7 @@ func (c *Client) newCall(kind callKind, write bool) *call {
 	if a == nil {
 		a = &call{client: c, ready: make(chan struct{}, 1)}
 	}
-	a.kind, a.write = kind, write
+	a.kind, a.write, a.endsJob = kind, write, false
 	return a
 }
 

@@ -11,8 +11,10 @@ import (
 )
 
 const (
-	// learnPause is the pause between two rounds of learning, however many calls fail.
-	learnPause = 100 * time.Millisecond
+	// learnPause is the pause between two rounds of learning, however many calls fail. While they keep
+	// failing it grows to maxLearnPause, because each round makes a member contact all others.
+	learnPause    = 100 * time.Millisecond
+	maxLearnPause = time.Second
 	// learnTimeout is how long one node may take to describe the cluster. For that it asks all
 	// other members.
 	learnTimeout = 2 * time.Second
@@ -56,20 +58,21 @@ func (c *Client) relearn() {
 
 // discover learns the members each time that it is asked to, until the client is closed.
 func (c *Client) discover() {
+	var busySince, last time.Time
 	for {
 		select {
 		case <-c.learn:
 		case <-c.ctx.Done():
 			return
 		}
+		if time.Since(last) > 2*learnPause {
+			busySince = time.Now()
+		}
 		c.learnMembers()
-		timer := time.NewTimer(learnPause)
-		select {
-		case <-timer.C:
-		case <-c.ctx.Done():
-			timer.Stop()
+		if !sleep(c.ctx, min(max(time.Since(busySince)/4, learnPause), maxLearnPause)) {
 			return
 		}
+		last = time.Now()
 	}
 }
 

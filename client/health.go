@@ -39,9 +39,12 @@ func (c *Client) noteFailure(ctx context.Context, n *node, r *request, e *Error,
 		if e.Code == codeUnavailable {
 			state = failover.Silent
 		}
-		r.link.RetireGroup()
-		if conn := r.sharedConn; conn != nil && (errors.Is(e, errElsewhere) || errors.Is(e, errSlow) || e.Code == "no_leader") {
-			_ = c.background(func() { conn.Close() }) // TLS may block
+		// Reconnecting to a member that responds would only add TLS handshakes to its load.
+		if responds := e.Code == codeTimeout || e.Code == "not_fresh" || e.Code == "no_leader"; !responds || !c.members.Direct(n) {
+			r.link.RetireGroup()
+			if conn := r.sharedConn; conn != nil && (errors.Is(e, errElsewhere) || errors.Is(e, errSlow) || e.Code == "no_leader") {
+				_ = c.background(func() { conn.Close() }) // TLS may block
+			}
 		}
 		c.members.Failed(n, state)
 		c.relearn()
@@ -81,10 +84,24 @@ func (c *Client) ready(ctx context.Context, n *node, r *request, timeout time.Du
 	defer resp.Body.Close()
 	_, _ = io.Copy(io.Discard, io.LimitReader(resp.Body, h1.MaxAnswerHeader))
 	if _, e := c.timelineOf(r, n, resp); e != nil || resp.StatusCode == http.StatusServiceUnavailable {
-		r.link.Retire()
+		if e != nil || !c.members.Direct(n) {
+			r.link.Retire()
+		}
 		return failover.NotReady, ""
 	}
 	return failover.Ready, resp.Header.Get("Trivet-Node")
+}
+
+// preconnect tries to leave a connection to a known and ready member for net/http to reuse. A long
+// poll on a new connection through a load balancer would not know its member.
+func (c *Client) preconnect(ctx context.Context, n *node) {
+	ctx, cancel := context.WithTimeout(ctx, min(probeTimeout, timeLeft(ctx)/2))
+	defer cancel()
+	for failed := 0; failed < 3 && ctx.Err() == nil; failed++ {
+		if state, _ := c.ready(ctx, n, new(request), c.members.Timeout(n, failover.Write, failed, probeTimeout/2)); state == failover.Ready {
+			return
+		}
+	}
 }
 
 // unhealthy implements failover.Prober.Unhealthy.

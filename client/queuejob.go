@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -143,6 +144,12 @@ func (j *Job) OpDone() Op {
 	op := j.q.jobOp(trivetpb.JobOp_ACK, j.id, j.receipt, 0)
 	op.job = j
 	return op
+}
+
+// endsJob reports whether the transaction acknowledges a job.
+func (t *Txn) endsJob() bool {
+	ends := func(op Op) bool { return op.kind == opJob || op.txn != nil && op.txn.endsJob() }
+	return slices.ContainsFunc(t.branch(true), ends) || slices.ContainsFunc(t.branch(false), ends)
 }
 
 // finishJobs stops extending the jobs that a committed transaction has acknowledged.

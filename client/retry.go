@@ -104,7 +104,8 @@ func (c *Client) run(ctx context.Context, r *request) error {
 		timeout := r.timeoutIn(round)
 		var asked time.Duration
 		otherNodes, answered, otherClusters := false, false, true
-		var gone *Error // of a node that has compacted its own log
+		var gone *Error   // of a node that has compacted its own log
+		var tooSlow *node // a shared node is listed repeatedly, but the request may just need more time
 	nodes:
 		for _, n := range c.members.Order(r.latencyKind(), r.batchSize > 0 && round == 0) {
 			began := time.Now()
@@ -113,6 +114,8 @@ func (c *Client) run(ctx context.Context, r *request) error {
 				return r.contextError(context.Cause(ctx), &past)
 			case hasTimeout && began.Sub(called) >= c.cfg.Timeout:
 				return r.contextError(context.DeadlineExceeded, &past)
+			case n == tooSlow:
+				continue
 			}
 			limit := timeout
 			if r.brief() {
@@ -127,8 +130,12 @@ func (c *Client) run(ctx context.Context, r *request) error {
 				return nil
 			}
 			c.noteFailure(ctx, n, r, e, time.Since(began))
-			if limit < timeout && e.timedOut() && time.Since(began) > limit/2 {
-				c.members.TimedOut(n, r.latencyKind())
+			if e.timedOut() && time.Since(began) > limit/2 {
+				if limit < timeout {
+					c.members.TimedOut(n, r.latencyKind())
+				} else {
+					tooSlow = n
+				}
 			}
 			if d := time.Since(began); d > 2*timeout || (r.longPoll && d > readTimeout/2) || errors.Is(e, errElsewhere) {
 				called = time.Now() // the attempt was well under way

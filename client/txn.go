@@ -93,6 +93,7 @@ func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) 
 	}
 	a.key = t.writtenKey() // for Resolve
 	a.encodeOp(t.proto(), p.guards)
+	a.endsJob = t.endsJob()
 	if e := br.do(ctx, a); e != nil {
 		if e.ticket != nil {
 			e.ticket.setOps(slices.Concat(t.then, t.elseOps))

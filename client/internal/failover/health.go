@@ -50,7 +50,7 @@ func (s *Set) Responded(n *Node, member string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if member != "" && member != n.member {
-		n.member, n.shared = member, n.member != ""
+		n.member, n.shared = member, n.shared || n.member != ""
 	}
 }
 

@@ -96,7 +96,7 @@ func (s *Set) Timeout(n *Node, kind Kind, failed int, limit time.Duration) time.
 	defer s.mu.Unlock()
 	typical := cmp.Or(n.latency[kind].typical, bestLatency(s.all, kind))
 	switch {
-	case n.shared && failed < sharedTries:
+	case n.shared && failed < sharedTries && typical > 0:
 	case failed > 0, typical == 0, len(s.members) == 1, kind == Write && n == s.leader:
 		return limit
 	}

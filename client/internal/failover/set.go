@@ -136,7 +136,8 @@ func (s *Set) Replace(source *Node, members []Member) {
 	defer s.mu.Unlock()
 	s.leader, s.discovered = nil, time.Now()
 	// A member may lack the addresses of peers that it cannot reach. Such a list removes no node.
-	if len(s.members) > maxKept || !slices.ContainsFunc(members, func(m Member) bool { return m.URL == nil }) {
+	complete := !slices.ContainsFunc(members, func(m Member) bool { return m.URL == nil })
+	if complete || len(s.members) > maxKept {
 		s.members = nil
 	}
 	// An isolated member reports all others as unhealthy. Believing it would send every request to
@@ -145,11 +146,14 @@ func (s *Set) Replace(source *Node, members []Member) {
 	if !led {
 		source.setState(NotReady)
 	}
+	listed := map[*Node]bool{}
 	for _, m := range members {
 		if m.URL == nil {
 			continue
 		}
 		n := s.add(m.URL)
+		// A member that replaces another at the same address must not look like a load balancer forever.
+		n.shared, listed[n] = listed[n] || n.shared && !complete, true
 		if !slices.Contains(s.members, n) {
 			s.members = append(s.members, n)
 		}
@@ -169,7 +173,7 @@ func (s *Set) Outdated() bool {
 	maxAge := 10 * time.Second
 	if s.leader == nil {
 		maxAge = 100 * time.Millisecond
-	} else if s.leader.latency[Write].slowness > maxSlowness {
+	} else if l := &s.leader.latency[Write]; l.slowness > maxSlowness && l.backoff.Active(time.Now()) {
 		maxAge = 500 * time.Millisecond // it may have handed over
 	}
 	return time.Since(s.discovered) > maxAge
@@ -182,7 +186,13 @@ func (s *Set) Shared(n *Node) bool {
 	return n.shared
 }
 
-// direct reports whether every connection to the node leads to the same member.
+// Direct reports whether every connection to the node leads to the same member.
+func (s *Set) Direct(n *Node) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.direct(n)
+}
+
 func (s *Set) direct(n *Node) bool { return !n.shared && slices.Contains(s.members, n) }
 
 // Down reports whether every node failed when it was last tried.

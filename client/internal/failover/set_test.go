@@ -125,3 +125,26 @@ func TestOnlyACompleteListRemovesMembers(t *testing.T) {
 		require.Len(t, f.Order(Write, false), 2)
 	})
 }
+
+func TestAReplacedMemberIsNotMistakenForABalancer(t *testing.T) {
+	withSet(t, func(t *testing.T, f *fixture) {
+		f.Responded(f.a, "old")
+		f.Responded(f.a, "new")
+		f.Replace(f.a, []Member{{f.a.Base, true, true}, {f.b.Base, false, true}, {f.b.Base, false, true}})
+		require.False(t, f.Shared(f.a))
+		f.Responded(f.b, "b")
+		require.True(t, f.Shared(f.b), "two members advertise it")
+	})
+}
+
+func TestDiscoverySlowsDownAfterTheLastSlowWrite(t *testing.T) {
+	withSet(t, func(t *testing.T, f *fixture) {
+		for _, took := range []time.Duration{time.Millisecond, time.Second, time.Second} {
+			f.Observe(f.a, Write, took)
+		}
+		time.Sleep(600 * time.Millisecond)
+		require.True(t, f.Outdated())
+		time.Sleep(5 * time.Second)
+		require.False(t, f.Outdated())
+	})
+}
