@@ -134,6 +134,7 @@ func (n *Node) noteTimeout() {
 	defer s.mu.Unlock()
 	if leader != "" {
 		s.leader, s.term = leader, term
+		n.resetElectionTimeout()
 	} else if s.term == term && n.raft.State() == raft.Candidate {
 		s.passed = term
 	}

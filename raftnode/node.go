@@ -80,6 +80,8 @@ type Node struct {
 
 	transferring chan struct{} // taken by the transfer of leadership under way
 
+	reloadMu sync.Mutex // for reloadRaft
+
 	signalMu sync.Mutex
 	signal   chan struct{} // closed at the next change of leader
 

@@ -54,7 +54,7 @@ func (n *Node) judgeHealth() {
 			n.log.Warn("this member is much slower than a quorum; it reports not ready and declines leadership", "why", slow.String())
 			n.changed()
 		} else if slow == nil && was != nil {
-			n.log.Info("this member is no longer slower than a healthy quorum")
+			n.log.Info("this member no longer stands aside: it has recovered, or the quorum needs it")
 		}
 	}
 }

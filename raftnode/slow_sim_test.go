@@ -253,3 +253,22 @@ func TestSimReplicasBehindALossyLinkStayReady(t *testing.T) {
 		require.Equal(t, map[string]string{"n4": "disk"}, s.writeFor(6*time.Second))
 	})
 }
+
+func TestSimQuorumWithAVerySlowDiskElectsALeader(t *testing.T) {
+	for _, write := range []time.Duration{400 * time.Millisecond, 1200 * time.Millisecond} {
+		for rank := range 2 {
+			t.Run(fmt.Sprint(write, "/", rank), func(t *testing.T) {
+				runSim(t, 3, nil, func(s *sim) {
+					s.converge()
+					followers := s.followers()
+					s.delaySyncs(followers[rank].ID(), write)
+					defer s.delaySyncs(followers[rank].ID(), 0)
+					s.crash(s.leader().ID())
+					healthy := followers[1-rank]
+					require.Nil(t, simPut(healthy, "k", "v", 30*write))
+					require.Equal(t, TimingLAN.Election, healthy.raft.ReloadableConfig().ElectionTimeout)
+				})
+			})
+		}
+	}
+}

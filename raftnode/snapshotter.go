@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"trivet/store"
 )
 
@@ -253,12 +255,11 @@ func (n *Node) snapshotLast(ctx context.Context) {
 // snapshot takes one now, and drops the log before it but for a quarter of
 // SnapshotBytes, so that a follower that was away shortly needs no snapshot.
 func (n *Node) snapshot() error {
-	rc := n.raft.ReloadableConfig()
-	rc.TrailingLogs = max(1, n.logs.Trailing(n.cfg.SnapshotBytes/4)) // a backup compares the last entry with its archive
+	trailing := max(1, n.logs.Trailing(n.cfg.SnapshotBytes/4)) // a backup compares the last entry with its archive
 	if n.diskSpace.last().low {
-		rc.TrailingLogs = 1
+		trailing = 1
 	}
-	if err := n.raft.ReloadConfig(rc); err != nil {
+	if err := n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing }); err != nil {
 		return err
 	}
 	done := make(chan error, 1)

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"runtime"
 	"sync"
+	"time"
 
 	"trivet/raftnode/internal/logentry"
 
@@ -36,6 +37,8 @@ type Stable struct {
 	inner raft.StableStore
 	where string
 	fail  func(error)
+	// Voted, if set, is called with the time that it takes to write a term and a vote. Set it before Start.
+	Voted func(took time.Duration)
 
 	// voteTerm is the term of a vote whose candidate is not known yet; raft's
 	// main goroutine writes and reads it.
@@ -173,6 +176,9 @@ func (s *Stable) Set(key, value []byte) error {
 		}
 		key, value = keyVoteTerm, append(binary.BigEndian.AppendUint64(nil, s.voteTerm), value...)
 		s.voteTerm = 0
+		if began := time.Now(); s.Voted != nil {
+			defer func() { s.Voted(2 * time.Since(began)) }()
+		}
 	}
 	b := binary.BigEndian.AppendUint32(nil, crc32.Checksum(value, logentry.Castagnoli))
 	if err := s.inner.Set(key, append(b, value...)); err != nil {

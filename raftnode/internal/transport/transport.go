@@ -55,6 +55,8 @@ type Transport struct {
 	Throttle func(bytes int)
 	// StandsAside, if set, keeps raft from campaigning after a timeout while it returns true. Set it before raft starts.
 	StandsAside func() bool
+	// Voted, if set, is called with the time that each granted vote took. Set it before raft starts.
+	Voted func(took time.Duration)
 	// Patience, if set, returns how long a follower's silence does not count against the lease. Set it before raft starts.
 	Patience func(id string) time.Duration
 
@@ -301,7 +303,16 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, _ raft.ServerAddress
 }
 
 func (t *Transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.askVoter(func() error { return t.NetworkTransport.RequestVote(id, raft.ServerAddress(id), req, resp) })
+	send := func() error { return t.NetworkTransport.RequestVote(id, raft.ServerAddress(id), req, resp) }
+	began := time.Now()
+	err := t.askVoter(send)
+	if state := t.state.Load(); err != nil && time.Since(began) >= t.appends.timeout && state != nil && (*state)() == raft.Candidate {
+		err = t.askVoter(send) // the voter may still be syncing its vote
+	}
+	if err == nil && resp.Granted && t.Voted != nil {
+		t.Voted(time.Since(began))
+	}
+	return err
 }
 
 func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {

@@ -1,0 +1,36 @@
+package raftnode
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// A voter syncs the term and its vote before it responds. If a quorum needs a voter whose disk takes longer
+// for that than the election timeout, every round would end before its votes arrive. So the timeout follows
+// the slowest vote until there is a leader.
+
+// voteTook is called with the duration of a vote that this member cast or received.
+func (n *Node) voteTook(d time.Duration) {
+	if n.running() && n.leaderID() == "" {
+		_ = n.reloadRaft(func(rc *raft.ReloadableConfig) { // a longer timeout is always valid
+			rc.ElectionTimeout = max(rc.ElectionTimeout, min(d+d/2, 2*n.cfg.Timing.RPC))
+		})
+	}
+}
+
+func (n *Node) resetElectionTimeout() {
+	_ = n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.ElectionTimeout = n.cfg.Timing.Election }) // Open has validated it
+}
+
+// reloadRaft changes raft's settings atomically.
+func (n *Node) reloadRaft(change func(*raft.ReloadableConfig)) error {
+	n.reloadMu.Lock()
+	defer n.reloadMu.Unlock()
+	rc := n.raft.ReloadableConfig()
+	was := rc
+	if change(&rc); rc == was {
+		return nil
+	}
+	return n.raft.ReloadConfig(rc)
+}
