@@ -16,7 +16,7 @@ type CallInfo struct {
 	Description string
 	Start       time.Time
 	Duration    time.Duration
-	// FailedAttempts counts the attempts that failed in a way that could be retried.
+	// FailedAttempts counts the requests that failed on the way, including a final one of a batched call.
 	FailedAttempts int
 	// Queued is the number of calls that were waiting for a batch when this one arrived.
 	Queued int

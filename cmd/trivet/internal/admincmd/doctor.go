@@ -166,7 +166,13 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	add("voters", fmt.Sprintf("%d (should be an odd number, and all of them running)", voters), gone != "" || voters%2 == 0, strings.TrimPrefix(gone+"; ", "; ")+oddVoters(voters))
 	for _, n := range s.Nodes {
 		if n.Health == healthNotReady {
-			add("readiness of "+n.name(), strings.Join(n.Reasons, "; "), true, "check its log and its connections to the other members")
+			reasons, remedy := strings.Join(n.Reasons, "; "), "check its log and its connections to the other members"
+			if strings.Contains(reasons, "the member is slow") {
+				remedy = "check its machine for CPU or IOPS limits, other programs and packet loss; it returns by itself"
+			} else if strings.Contains(reasons, "cannot hold the data") {
+				remedy = "give it more memory or disk space, or delete keys"
+			}
+			add("readiness of "+n.name(), reasons, true, remedy)
 		}
 		if low := n.lowDisk(); low != "" {
 			add("disk of "+n.name(), low, true, "!free space, or use a larger disk")

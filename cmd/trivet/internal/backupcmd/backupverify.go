@@ -118,6 +118,7 @@ func restoreNeeds(r backup.Restored) string {
 	mib := func(bytes uint64) uint64 { return (bytes + 1<<20 - 1) >> 20 }
 	memory, disk := sizing.RestoreNeeds(r.FileBytes, r.DataBytes)
 	return fmt.Sprintf(`it has %d MiB of data in a snapshot of %d MiB, for which trivet restore needs temporary space (--spool)
-an empty member needs %d MiB of memory and %d MiB of disk space to restore it, and over %d MiB and %d MiB to accept more data under --quota auto
+an empty member needs %d MiB of memory and %d MiB of disk space to restore it
+to accept more data under --quota auto, it needs over %d MiB of memory and %d MiB of disk space
 `, mib(r.DataBytes), mib(r.FileBytes), mib(memory), mib(disk), mib(max(memory, sizing.MemoryFor(r.DataBytes))), mib(max(disk, sizing.DiskFor(r.DataBytes))))
 }
