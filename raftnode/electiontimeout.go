@@ -12,9 +12,11 @@ import (
 
 // voteTook is called with the duration of a vote that this member cast or received.
 func (n *Node) voteTook(d time.Duration) {
-	if n.running() && n.leaderID() == "" {
+	if n.running() {
 		_ = n.reloadRaft(func(rc *raft.ReloadableConfig) { // a longer timeout is always valid
-			rc.ElectionTimeout = max(rc.ElectionTimeout, min(d+d/2, 2*n.cfg.Timing.RPC))
+			if n.leaderID() == "" { // checked under the lock, so that the reset comes last
+				rc.ElectionTimeout = max(rc.ElectionTimeout, min(d+d/2, 2*n.cfg.Timing.RPC))
+			}
 		})
 	}
 }
