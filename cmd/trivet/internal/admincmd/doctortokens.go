@@ -33,7 +33,7 @@ func examineTokens(ctx context.Context, c *connect.RawClient, endpoint string, t
 		}
 		remedy := "create a token with the same name, replace the token files, and run trivet token revoke " + t.ID
 		if t.Certificate != "" {
-			remedy = "to renew it, repeat trivet token create with --certificate " + t.Certificate
+			remedy = "to renew it, repeat trivet token create with --certificate " + t.Certificate + " and a new --ttl"
 		}
 		found := fmt.Sprintf("%s expires in %v (at least 7 days)", t.ID, remaining.Round(time.Second))
 		findings = append(findings, doctor.Finding{What: "token " + t.Name, Level: doctor.Warning, Found: found, Remedy: remedy})

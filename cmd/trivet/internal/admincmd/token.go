@@ -98,8 +98,8 @@ token, create another with that name, deploy it, and revoke the old one.
 
 With --certificate, the token has no secret and its ID is printed. It applies to
 requests without a token whose client certificate has that name and was issued
-by the members' --client-ca. Repeat the command to renew the binding, and add
---replace to change its permissions.`,
+by the members' --client-ca. Repeat the command with --ttl to renew the binding,
+and add --replace to change its permissions.`,
 		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
   trivet token create web --read "" --none secrets/ --write carts/ --lock carts/
   trivet token create prometheus --metrics
