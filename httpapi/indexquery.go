@@ -99,7 +99,11 @@ func (d *decoder) position() ([]byte, *strictjson.Error) {
 
 func (d *document) appendIndexPage(revision uint64, page store.IndexPage) {
 	d.buf.b = append(appendNumber(d.buf.b, `{"revision":`, revision), `,"items":`...)
-	d.appendArray(len(page.Items), func(b []byte, i int) []byte { return appendItem(b, page.Items[i], d.c.valueForm) })
+	form := d.c.valueForm
+	if form == jsonValues {
+		form = validDocuments // only those have index entries
+	}
+	d.appendArray(len(page.Items), func(b []byte, i int) []byte { return appendItem(b, page.Items[i], form) })
 	if page.Next != nil {
 		d.buf.b = appendNext(d.buf.b, page.Next)
 	}

@@ -18,6 +18,8 @@ const (
 	jsonValues
 	// noValues omits values.
 	noValues
+	// validDocuments is jsonValues for values that are known to be valid.
+	validDocuments
 )
 
 // parseValueForm parses ?values=.
@@ -41,7 +43,7 @@ func (f valueForm) unless(keysOnly bool) valueForm {
 
 // appendValue appends a value as the field value, value64 or json.
 func appendValue(b, value []byte, form valueForm) []byte {
-	if form != jsonValues || !jsondoc.Valid(value) {
+	if form != validDocuments && (form != jsonValues || !jsondoc.Valid(value)) {
 		return strictjson.AppendBytes(b, "value", value)
 	}
 	b = append(b, `"json":`...)

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"runtime"
+	"slices"
 
 	"trivet/internal/jsondoc"
 	"trivet/store/internal/keyindex"
@@ -129,6 +130,9 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 		if len(page.Items) == cmp.Or(q.Limit, DefaultRangeItems) || len(page.Items) > 0 && size > maxPageBytes {
 			page.Next = append(append(binary.AppendUvarint(x.positionTag(), uint64(len(last.values))), last.values...), last.chain.Key()...)
 			return false
+		}
+		if len(page.Items) == 1 {
+			page.Items = slices.Grow(page.Items, min(cmp.Or(q.Limit, DefaultRangeItems), 32)-1)
 		}
 		page.Items, last = append(page.Items, itemOf(e.chain.Key(), found)), e
 		return true

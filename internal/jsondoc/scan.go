@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math"
 	"slices"
+	"sync"
 )
 
 // MaxDepth is the maximum nesting of objects and arrays.
@@ -33,7 +34,16 @@ type node struct {
 }
 
 // Valid reports whether text is a valid document.
-func Valid(text []byte) bool { return new(Document).Parse(text) }
+func Valid(text []byte) bool {
+	d := documents.Get().(*Document)
+	valid := d.Parse(text)
+	if d.text = nil; cap(d.nodes) <= 1024 {
+		documents.Put(d)
+	}
+	return valid
+}
+
+var documents = sync.Pool{New: func() any { return new(Document) }}
 
 // Parse reports whether text is a valid document. If so, d refers to text until the next call.
 func (d *Document) Parse(text []byte) bool {
@@ -150,6 +160,16 @@ func (d *Document) duplicates(first int) bool {
 	}
 	d.names = names
 	defer clear(names)
+	if len(names) <= 16 { // most names differ in length, so this is cheaper than sorting
+		for i, name := range names {
+			for _, earlier := range names[:i] {
+				if bytes.Equal(earlier, name) {
+					return true
+				}
+			}
+		}
+		return false
+	}
 	slices.SortFunc(names, bytes.Compare)
 	for i := 1; i < len(names); i++ {
 		if bytes.Equal(names[i-1], names[i]) {

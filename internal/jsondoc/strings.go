@@ -8,12 +8,24 @@ import (
 	"unicode/utf8"
 )
 
+// plain marks the bytes that need no attention in a string.
+var plain = func() (is [256]bool) {
+	for c := ' '; c < utf8.RuneSelf; c++ {
+		is[c] = c != '"' && c != '\\'
+	}
+	return is
+}()
+
 // scanString returns the offset after the string at i.
 func scanString(text []byte, i int) int {
 	if at(text, i) != '"' {
 		return invalid
 	}
 	for i++; i < len(text); {
+		if plain[text[i]] {
+			i++
+			continue
+		}
 		size := 1
 		switch c := text[i]; {
 		case c == '"':
