@@ -6458,7 +6458,11 @@ type IndexField struct {
 	Field string          `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
 	Type  IndexField_Type `protobuf:"varint,2,opt,name=type,proto3,enum=trivet.v1.IndexField_Type" json:"type,omitempty"`
 	// fold_ascii ignores the case of A to Z in TEXT.
-	FoldAscii     bool `protobuf:"varint,3,opt,name=fold_ascii,json=foldAscii,proto3" json:"fold_ascii,omitempty"`
+	FoldAscii bool `protobuf:"varint,3,opt,name=fold_ascii,json=foldAscii,proto3" json:"fold_ascii,omitempty"`
+	// default is the JSON value that is indexed for a missing or null field. From level 8.
+	Default string `protobuf:"bytes,4,opt,name=default,proto3" json:"default,omitempty"`
+	// each gives every distinct element of an array its own entry. From level 8.
+	Each          bool `protobuf:"varint,5,opt,name=each,proto3" json:"each,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6514,6 +6518,20 @@ func (x *IndexField) GetFoldAscii() bool {
 	return false
 }
 
+func (x *IndexField) GetDefault() string {
+	if x != nil {
+		return x.Default
+	}
+	return ""
+}
+
+func (x *IndexField) GetEach() bool {
+	if x != nil {
+		return x.Each
+	}
+	return false
+}
+
 type IndexDrop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -6561,7 +6579,9 @@ func (x *IndexDrop) GetName() string {
 // Expire processes a bounded number of elapsed deadlines, earliest first, and one step of an index
 // build. Only the leader proposes it.
 type Expire struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// build_keys makes the step of an index build smaller than the maximum, which 0 means. From level 8.
+	BuildKeys     uint32 `protobuf:"varint,1,opt,name=build_keys,json=buildKeys,proto3" json:"build_keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6594,6 +6614,13 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
 	return file_trivet_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *Expire) GetBuildKeys() uint32 {
+	if x != nil {
+		return x.BuildKeys
+	}
+	return 0
 }
 
 // RestoreChunk stages a part of a snapshot file. offset 0 begins the upload.
@@ -11747,21 +11774,25 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x16\n" +
 	"\x06unique\x18\x03 \x01(\bR\x06unique\x12-\n" +
-	"\x06fields\x18\x04 \x03(\v2\x15.trivet.v1.IndexFieldR\x06fields\"\xa7\x01\n" +
+	"\x06fields\x18\x04 \x03(\v2\x15.trivet.v1.IndexFieldR\x06fields\"\xd5\x01\n" +
 	"\n" +
 	"IndexField\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12.\n" +
 	"\x04type\x18\x02 \x01(\x0e2\x1a.trivet.v1.IndexField.TypeR\x04type\x12\x1d\n" +
 	"\n" +
-	"fold_ascii\x18\x03 \x01(\bR\tfoldAscii\"4\n" +
+	"fold_ascii\x18\x03 \x01(\bR\tfoldAscii\x12\x18\n" +
+	"\adefault\x18\x04 \x01(\tR\adefault\x12\x12\n" +
+	"\x04each\x18\x05 \x01(\bR\x04each\"4\n" +
 	"\x04Type\x12\b\n" +
 	"\x04TEXT\x10\x00\x12\v\n" +
 	"\aDECIMAL\x10\x01\x12\v\n" +
 	"\aBOOLEAN\x10\x02\x12\b\n" +
 	"\x04TIME\x10\x03\"\x1f\n" +
 	"\tIndexDrop\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\b\n" +
-	"\x06Expire\"R\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"'\n" +
+	"\x06Expire\x12\x1d\n" +
+	"\n" +
+	"build_keys\x18\x01 \x01(\rR\tbuildKeys\"R\n" +
 	"\fRestoreChunk\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
