@@ -757,7 +757,7 @@ func (x SnapshotIndex_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotIndex_State.Descriptor instead.
 func (SnapshotIndex_State) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{87, 0}
 }
 
 type HelloReply_Code int32
@@ -813,7 +813,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{97, 0}
 }
 
 type MembershipRequest_Change int32
@@ -880,7 +880,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{124, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -4316,6 +4316,7 @@ type Command struct {
 	//	*Command_Advance
 	//	*Command_IndexCreate
 	//	*Command_IndexDrop
+	//	*Command_QuotaSet
 	Command isCommand_Command `protobuf_oneof:"command"`
 	// session is the id of an open session, 0 for none.
 	Session uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
@@ -4633,6 +4634,15 @@ func (x *Command) GetIndexDrop() *IndexDrop {
 	return nil
 }
 
+func (x *Command) GetQuotaSet() *QuotaSet {
+	if x != nil {
+		if x, ok := x.Command.(*Command_QuotaSet); ok {
+			return x.QuotaSet
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSession() uint64 {
 	if x != nil {
 		return x.Session
@@ -4802,6 +4812,10 @@ type Command_IndexDrop struct {
 	IndexDrop *IndexDrop `protobuf:"bytes,42,opt,name=index_drop,json=indexDrop,proto3,oneof"`
 }
 
+type Command_QuotaSet struct {
+	QuotaSet *QuotaSet `protobuf:"bytes,45,opt,name=quota_set,json=quotaSet,proto3,oneof"`
+}
+
 func (*Command_Op) isCommand_Command() {}
 
 func (*Command_Marker) isCommand_Command() {}
@@ -4859,6 +4873,8 @@ func (*Command_Advance) isCommand_Command() {}
 func (*Command_IndexCreate) isCommand_Command() {}
 
 func (*Command_IndexDrop) isCommand_Command() {}
+
+func (*Command_QuotaSet) isCommand_Command() {}
 
 // Guard requires that a lock, or a pool's partition, is held with the given fencing token.
 type Guard struct {
@@ -6576,6 +6592,60 @@ func (x *IndexDrop) GetName() string {
 	return ""
 }
 
+// QuotaSet limits the size of the keys with a prefix. It requires level 8.
+type QuotaSet struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prefix []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// limit_bytes is the new limit, or 0 to remove it.
+	LimitBytes    uint64 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaSet) Reset() {
+	*x = QuotaSet{}
+	mi := &file_trivet_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaSet) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaSet) ProtoMessage() {}
+
+func (x *QuotaSet) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaSet.ProtoReflect.Descriptor instead.
+func (*QuotaSet) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *QuotaSet) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *QuotaSet) GetLimitBytes() uint64 {
+	if x != nil {
+		return x.LimitBytes
+	}
+	return 0
+}
+
 // Expire processes a bounded number of elapsed deadlines, earliest first, and one step of an index
 // build. Only the leader proposes it.
 type Expire struct {
@@ -6588,7 +6658,7 @@ type Expire struct {
 
 func (x *Expire) Reset() {
 	*x = Expire{}
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6600,7 +6670,7 @@ func (x *Expire) String() string {
 func (*Expire) ProtoMessage() {}
 
 func (x *Expire) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[72]
+	mi := &file_trivet_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6613,7 +6683,7 @@ func (x *Expire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expire.ProtoReflect.Descriptor instead.
 func (*Expire) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{72}
+	return file_trivet_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Expire) GetBuildKeys() uint32 {
@@ -6636,7 +6706,7 @@ type RestoreChunk struct {
 
 func (x *RestoreChunk) Reset() {
 	*x = RestoreChunk{}
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6648,7 +6718,7 @@ func (x *RestoreChunk) String() string {
 func (*RestoreChunk) ProtoMessage() {}
 
 func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[73]
+	mi := &file_trivet_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6661,7 +6731,7 @@ func (x *RestoreChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreChunk.ProtoReflect.Descriptor instead.
 func (*RestoreChunk) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{73}
+	return file_trivet_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RestoreChunk) GetUpload() uint64 {
@@ -6703,7 +6773,7 @@ type RestoreCommit struct {
 
 func (x *RestoreCommit) Reset() {
 	*x = RestoreCommit{}
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6715,7 +6785,7 @@ func (x *RestoreCommit) String() string {
 func (*RestoreCommit) ProtoMessage() {}
 
 func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[74]
+	mi := &file_trivet_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6728,7 +6798,7 @@ func (x *RestoreCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreCommit.ProtoReflect.Descriptor instead.
 func (*RestoreCommit) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{74}
+	return file_trivet_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RestoreCommit) GetUpload() uint64 {
@@ -6768,7 +6838,7 @@ type RestoreAbort struct {
 
 func (x *RestoreAbort) Reset() {
 	*x = RestoreAbort{}
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6780,7 +6850,7 @@ func (x *RestoreAbort) String() string {
 func (*RestoreAbort) ProtoMessage() {}
 
 func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[75]
+	mi := &file_trivet_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6793,7 +6863,7 @@ func (x *RestoreAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreAbort.ProtoReflect.Descriptor instead.
 func (*RestoreAbort) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{75}
+	return file_trivet_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RestoreAbort) GetUpload() uint64 {
@@ -6824,7 +6894,7 @@ type Marker struct {
 
 func (x *Marker) Reset() {
 	*x = Marker{}
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6836,7 +6906,7 @@ func (x *Marker) String() string {
 func (*Marker) ProtoMessage() {}
 
 func (x *Marker) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[76]
+	mi := &file_trivet_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6849,7 +6919,7 @@ func (x *Marker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Marker.ProtoReflect.Descriptor instead.
 func (*Marker) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{76}
+	return file_trivet_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Marker) GetTerm() uint64 {
@@ -6906,7 +6976,7 @@ type Settings struct {
 
 func (x *Settings) Reset() {
 	*x = Settings{}
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6918,7 +6988,7 @@ func (x *Settings) String() string {
 func (*Settings) ProtoMessage() {}
 
 func (x *Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[77]
+	mi := &file_trivet_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6931,7 +7001,7 @@ func (x *Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Settings.ProtoReflect.Descriptor instead.
 func (*Settings) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{77}
+	return file_trivet_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Settings) GetHistoryMs() uint64 {
@@ -6985,7 +7055,7 @@ type Capacity struct {
 
 func (x *Capacity) Reset() {
 	*x = Capacity{}
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6997,7 +7067,7 @@ func (x *Capacity) String() string {
 func (*Capacity) ProtoMessage() {}
 
 func (x *Capacity) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[78]
+	mi := &file_trivet_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7010,7 +7080,7 @@ func (x *Capacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capacity.ProtoReflect.Descriptor instead.
 func (*Capacity) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{78}
+	return file_trivet_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Capacity) GetQuotaBytes() uint64 {
@@ -7083,7 +7153,7 @@ type Resources struct {
 
 func (x *Resources) Reset() {
 	*x = Resources{}
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7095,7 +7165,7 @@ func (x *Resources) String() string {
 func (*Resources) ProtoMessage() {}
 
 func (x *Resources) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[79]
+	mi := &file_trivet_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7108,7 +7178,7 @@ func (x *Resources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resources.ProtoReflect.Descriptor instead.
 func (*Resources) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{79}
+	return file_trivet_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Resources) GetMemoryBytes() uint64 {
@@ -7184,6 +7254,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Instance
 	//	*SnapshotRecord_Token
 	//	*SnapshotRecord_Index
+	//	*SnapshotRecord_Quota
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7191,7 +7262,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7203,7 +7274,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[80]
+	mi := &file_trivet_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7216,7 +7287,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{80}
+	return file_trivet_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SnapshotRecord) GetRecord() isSnapshotRecord_Record {
@@ -7343,6 +7414,15 @@ func (x *SnapshotRecord) GetIndex() *SnapshotIndex {
 	return nil
 }
 
+func (x *SnapshotRecord) GetQuota() *SnapshotQuota {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Quota); ok {
+			return x.Quota
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -7399,6 +7479,10 @@ type SnapshotRecord_Index struct {
 	Index *SnapshotIndex `protobuf:"bytes,13,opt,name=index,proto3,oneof"`
 }
 
+type SnapshotRecord_Quota struct {
+	Quota *SnapshotQuota `protobuf:"bytes,15,opt,name=quota,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Version) isSnapshotRecord_Record() {}
@@ -7424,6 +7508,78 @@ func (*SnapshotRecord_Instance) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Token) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Index) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Quota) isSnapshotRecord_Record() {}
+
+// SnapshotQuota is the quota of a prefix.
+type SnapshotQuota struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Prefix     []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	LimitBytes uint64                 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
+	UsedBytes  uint64                 `protobuf:"varint,3,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
+	// uncounted is the first key that used_bytes does not include yet, or empty if it includes all.
+	Uncounted     []byte `protobuf:"bytes,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotQuota) Reset() {
+	*x = SnapshotQuota{}
+	mi := &file_trivet_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotQuota) ProtoMessage() {}
+
+func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotQuota.ProtoReflect.Descriptor instead.
+func (*SnapshotQuota) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *SnapshotQuota) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *SnapshotQuota) GetLimitBytes() uint64 {
+	if x != nil {
+		return x.LimitBytes
+	}
+	return 0
+}
+
+func (x *SnapshotQuota) GetUsedBytes() uint64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *SnapshotQuota) GetUncounted() []byte {
+	if x != nil {
+		return x.Uncounted
+	}
+	return nil
+}
 
 // SnapshotHeader comes first.
 type SnapshotHeader struct {
@@ -7455,7 +7611,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7467,7 +7623,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[81]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7480,7 +7636,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{81}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -7603,7 +7759,7 @@ type SnapshotVersion struct {
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7615,7 +7771,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7628,7 +7784,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -7706,7 +7862,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7718,7 +7874,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7731,7 +7887,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -7771,7 +7927,7 @@ type SnapshotLease struct {
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7783,7 +7939,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7796,7 +7952,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -7875,7 +8031,7 @@ type SnapshotIndex struct {
 
 func (x *SnapshotIndex) Reset() {
 	*x = SnapshotIndex{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7887,7 +8043,7 @@ func (x *SnapshotIndex) String() string {
 func (*SnapshotIndex) ProtoMessage() {}
 
 func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7900,7 +8056,7 @@ func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotIndex.ProtoReflect.Descriptor instead.
 func (*SnapshotIndex) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotIndex) GetSpec() *IndexSpec {
@@ -7971,7 +8127,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7983,7 +8139,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7996,7 +8152,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -8032,7 +8188,7 @@ type SnapshotWaiter struct {
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8044,7 +8200,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8057,7 +8213,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -8097,7 +8253,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8109,7 +8265,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8122,7 +8278,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -8187,7 +8343,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8199,7 +8355,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8212,7 +8368,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -8284,7 +8440,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8296,7 +8452,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8309,7 +8465,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -8361,7 +8517,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8373,7 +8529,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8386,7 +8542,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -8455,7 +8611,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8467,7 +8623,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8480,7 +8636,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -8549,7 +8705,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8561,7 +8717,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8574,7 +8730,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -8615,7 +8771,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8627,7 +8783,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8640,7 +8796,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -8759,7 +8915,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8771,7 +8927,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8784,7 +8940,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -8887,7 +9043,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8899,7 +9055,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8912,7 +9068,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -8966,7 +9122,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8978,7 +9134,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8991,7 +9147,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -9058,7 +9214,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9070,7 +9226,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9083,7 +9239,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -9137,7 +9293,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9149,7 +9305,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9162,7 +9318,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -9223,7 +9379,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9235,7 +9391,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9248,7 +9404,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -9310,7 +9466,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9322,7 +9478,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9335,7 +9491,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -9528,7 +9684,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9540,7 +9696,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9553,7 +9709,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -9736,7 +9892,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9748,7 +9904,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9761,7 +9917,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -9787,7 +9943,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9799,7 +9955,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9812,7 +9968,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -9855,7 +10011,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9867,7 +10023,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9880,7 +10036,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -9902,7 +10058,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9914,7 +10070,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9927,7 +10083,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -9961,7 +10117,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9973,7 +10129,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9986,7 +10142,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -10006,7 +10162,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10018,7 +10174,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10031,7 +10187,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -10055,7 +10211,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10067,7 +10223,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10080,7 +10236,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -10113,7 +10269,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10125,7 +10281,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10138,7 +10294,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -10166,7 +10322,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10178,7 +10334,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10191,7 +10347,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -10242,7 +10398,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10254,7 +10410,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10267,7 +10423,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -10305,7 +10461,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10317,7 +10473,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10330,7 +10486,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -10379,7 +10535,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10391,7 +10547,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10404,7 +10560,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -10514,7 +10670,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10526,7 +10682,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10539,7 +10695,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -10677,7 +10833,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10689,7 +10845,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10702,7 +10858,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 type HealthReply struct {
@@ -10731,7 +10887,7 @@ type HealthReply struct {
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10743,7 +10899,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10756,7 +10912,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -10834,7 +10990,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10846,7 +11002,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10859,7 +11015,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -10880,7 +11036,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10892,7 +11048,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10905,7 +11061,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -10937,7 +11093,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10949,7 +11105,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10962,7 +11118,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -10997,7 +11153,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11009,7 +11165,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11022,7 +11178,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -11062,7 +11218,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11074,7 +11230,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11087,7 +11243,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -11169,7 +11325,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11181,7 +11337,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11194,7 +11350,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -11258,7 +11414,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11270,7 +11426,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11283,7 +11439,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -11603,7 +11759,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bprefixes\x18\x05 \x03(\fR\bprefixes\"R\n" +
 	"\x05Entry\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
-	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\"\xe5\x0e\n" +
+	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\"\x99\x0f\n" +
 	"\aCommand\x12\x1f\n" +
 	"\x02op\x18\x01 \x01(\v2\r.trivet.v1.OpH\x00R\x02op\x12+\n" +
 	"\x06marker\x18\x02 \x01(\v2\x11.trivet.v1.MarkerH\x00R\x06marker\x128\n" +
@@ -11639,7 +11795,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\aadvance\x18( \x01(\v2\x12.trivet.v1.AdvanceH\x00R\aadvance\x129\n" +
 	"\findex_create\x18) \x01(\v2\x14.trivet.v1.IndexSpecH\x00R\vindexCreate\x125\n" +
 	"\n" +
-	"index_drop\x18* \x01(\v2\x14.trivet.v1.IndexDropH\x00R\tindexDrop\x12\x18\n" +
+	"index_drop\x18* \x01(\v2\x14.trivet.v1.IndexDropH\x00R\tindexDrop\x122\n" +
+	"\tquota_set\x18- \x01(\v2\x13.trivet.v1.QuotaSetH\x00R\bquotaSet\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x04 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03ack\x18\x05 \x01(\x04R\x03ack\x12(\n" +
@@ -11789,7 +11946,11 @@ const file_trivet_proto_rawDesc = "" +
 	"\aBOOLEAN\x10\x02\x12\b\n" +
 	"\x04TIME\x10\x03\"\x1f\n" +
 	"\tIndexDrop\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"'\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"C\n" +
+	"\bQuotaSet\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1f\n" +
+	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
+	"limitBytes\"'\n" +
 	"\x06Expire\x12\x1d\n" +
 	"\n" +
 	"build_keys\x18\x01 \x01(\rR\tbuildKeys\"R\n" +
@@ -11839,7 +12000,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x0fdisk_room_bytes\x18\x05 \x01(\x04R\rdiskRoomBytes\x12\x1b\n" +
 	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\x12(\n" +
 	"\x10disk_spare_bytes\x18\a \x01(\x04R\x0ediskSpareBytes\x12(\n" +
-	"\x10memory_max_bytes\x18\b \x01(\x04R\x0ememoryMaxBytes\"\xba\x05\n" +
+	"\x10memory_max_bytes\x18\b \x01(\x04R\x0ememoryMaxBytes\"\xec\x05\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.trivet.v1.SnapshotHeaderH\x00R\x06header\x126\n" +
 	"\aversion\x18\x02 \x01(\v2\x1a.trivet.v1.SnapshotVersionH\x00R\aversion\x120\n" +
@@ -11854,8 +12015,16 @@ const file_trivet_proto_rawDesc = "" +
 	" \x01(\v2\x17.trivet.v1.SnapshotPoolH\x00R\x04pool\x129\n" +
 	"\binstance\x18\v \x01(\v2\x1b.trivet.v1.SnapshotInstanceH\x00R\binstance\x12+\n" +
 	"\x05token\x18\f \x01(\v2\x13.trivet.v1.APITokenH\x00R\x05token\x120\n" +
-	"\x05index\x18\r \x01(\v2\x18.trivet.v1.SnapshotIndexH\x00R\x05indexB\b\n" +
-	"\x06record\"\xdc\x03\n" +
+	"\x05index\x18\r \x01(\v2\x18.trivet.v1.SnapshotIndexH\x00R\x05index\x120\n" +
+	"\x05quota\x18\x0f \x01(\v2\x18.trivet.v1.SnapshotQuotaH\x00R\x05quotaB\b\n" +
+	"\x06record\"\x85\x01\n" +
+	"\rSnapshotQuota\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1f\n" +
+	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
+	"limitBytes\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\x12\x1c\n" +
+	"\tuncounted\x18\x04 \x01(\fR\tuncounted\"\xdc\x03\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12)\n" +
@@ -12280,7 +12449,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 129)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -12367,61 +12536,63 @@ var file_trivet_proto_goTypes = []any{
 	(*IndexSpec)(nil),             // 82: trivet.v1.IndexSpec
 	(*IndexField)(nil),            // 83: trivet.v1.IndexField
 	(*IndexDrop)(nil),             // 84: trivet.v1.IndexDrop
-	(*Expire)(nil),                // 85: trivet.v1.Expire
-	(*RestoreChunk)(nil),          // 86: trivet.v1.RestoreChunk
-	(*RestoreCommit)(nil),         // 87: trivet.v1.RestoreCommit
-	(*RestoreAbort)(nil),          // 88: trivet.v1.RestoreAbort
-	(*Marker)(nil),                // 89: trivet.v1.Marker
-	(*Settings)(nil),              // 90: trivet.v1.Settings
-	(*Capacity)(nil),              // 91: trivet.v1.Capacity
-	(*Resources)(nil),             // 92: trivet.v1.Resources
-	(*SnapshotRecord)(nil),        // 93: trivet.v1.SnapshotRecord
-	(*SnapshotHeader)(nil),        // 94: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 95: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 96: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 97: trivet.v1.SnapshotLease
-	(*SnapshotIndex)(nil),         // 98: trivet.v1.SnapshotIndex
-	(*SnapshotLock)(nil),          // 99: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 100: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 101: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 102: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 103: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 104: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 105: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 106: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 107: trivet.v1.Hello
-	(*HelloReply)(nil),            // 108: trivet.v1.HelloReply
-	(*Progress)(nil),              // 109: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 110: trivet.v1.ProgressRecord
-	(*AppendRequest)(nil),         // 111: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 112: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 113: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 114: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 115: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 116: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 117: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 118: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 119: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 120: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 121: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 122: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 123: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 124: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 125: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 126: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 127: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 128: trivet.v1.MemberReply
-	(*HealthRequest)(nil),         // 129: trivet.v1.HealthRequest
-	(*HealthReply)(nil),           // 130: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 131: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 132: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 133: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 134: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 135: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 136: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 137: trivet.v1.ConfiguredMember
-	nil,                           // 138: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 139: trivet.v1.ProgressRecord.PeersEntry
+	(*QuotaSet)(nil),              // 85: trivet.v1.QuotaSet
+	(*Expire)(nil),                // 86: trivet.v1.Expire
+	(*RestoreChunk)(nil),          // 87: trivet.v1.RestoreChunk
+	(*RestoreCommit)(nil),         // 88: trivet.v1.RestoreCommit
+	(*RestoreAbort)(nil),          // 89: trivet.v1.RestoreAbort
+	(*Marker)(nil),                // 90: trivet.v1.Marker
+	(*Settings)(nil),              // 91: trivet.v1.Settings
+	(*Capacity)(nil),              // 92: trivet.v1.Capacity
+	(*Resources)(nil),             // 93: trivet.v1.Resources
+	(*SnapshotRecord)(nil),        // 94: trivet.v1.SnapshotRecord
+	(*SnapshotQuota)(nil),         // 95: trivet.v1.SnapshotQuota
+	(*SnapshotHeader)(nil),        // 96: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 97: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 98: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 99: trivet.v1.SnapshotLease
+	(*SnapshotIndex)(nil),         // 100: trivet.v1.SnapshotIndex
+	(*SnapshotLock)(nil),          // 101: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 102: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 103: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 104: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 105: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 106: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 107: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 108: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 109: trivet.v1.Hello
+	(*HelloReply)(nil),            // 110: trivet.v1.HelloReply
+	(*Progress)(nil),              // 111: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 112: trivet.v1.ProgressRecord
+	(*AppendRequest)(nil),         // 113: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 114: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 115: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 116: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 117: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 118: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 119: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 120: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 121: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 122: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 123: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 124: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 125: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 126: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 127: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 128: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 129: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 130: trivet.v1.MemberReply
+	(*HealthRequest)(nil),         // 131: trivet.v1.HealthRequest
+	(*HealthReply)(nil),           // 132: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 133: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 134: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 135: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 136: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 137: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 138: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 139: trivet.v1.ConfiguredMember
+	nil,                           // 140: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 141: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -12492,7 +12663,7 @@ var file_trivet_proto_depIdxs = []int32{
 	13,  // 65: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
 	57,  // 66: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
 	15,  // 67: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	89,  // 68: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	90,  // 68: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
 	59,  // 69: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
 	60,  // 70: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
 	61,  // 71: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
@@ -12503,10 +12674,10 @@ var file_trivet_proto_depIdxs = []int32{
 	66,  // 76: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
 	67,  // 77: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
 	68,  // 78: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	85,  // 79: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	86,  // 80: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	87,  // 81: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	88,  // 82: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	86,  // 79: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	87,  // 80: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	88,  // 81: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	89,  // 82: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
 	69,  // 83: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
 	70,  // 84: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
 	71,  // 85: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
@@ -12520,82 +12691,84 @@ var file_trivet_proto_depIdxs = []int32{
 	81,  // 93: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
 	82,  // 94: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
 	84,  // 95: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
-	58,  // 96: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	76,  // 97: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	7,   // 98: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	8,   // 99: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	75,  // 100: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	83,  // 101: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
-	9,   // 102: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
-	90,  // 103: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	91,  // 104: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
-	94,  // 105: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	95,  // 106: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	96,  // 107: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	106, // 108: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	97,  // 109: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	99,  // 110: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	101, // 111: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	102, // 112: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	103, // 113: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	104, // 114: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	105, // 115: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	75,  // 116: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	98,  // 117: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	90,  // 118: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	82,  // 119: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 120: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 121: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	31,  // 122: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	100, // 123: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	31,  // 124: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	32,  // 125: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	69,  // 126: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	109, // 127: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	109, // 128: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	11,  // 129: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	138, // 130: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	109, // 131: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	109, // 132: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	139, // 133: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	109, // 134: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	109, // 135: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	112, // 136: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	116, // 137: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	118, // 138: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	120, // 139: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	122, // 140: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	126, // 141: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	124, // 142: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	133, // 143: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	135, // 144: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	131, // 145: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	129, // 146: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	117, // 147: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	119, // 148: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	121, // 149: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	123, // 150: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	128, // 151: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	125, // 152: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	134, // 153: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	136, // 154: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	132, // 155: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	130, // 156: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	32,  // 157: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 158: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 159: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	127, // 160: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	109, // 161: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	92,  // 162: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	12,  // 163: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 164: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	137, // 165: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	109, // 166: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	167, // [167:167] is the sub-list for method output_type
-	167, // [167:167] is the sub-list for method input_type
-	167, // [167:167] is the sub-list for extension type_name
-	167, // [167:167] is the sub-list for extension extendee
-	0,   // [0:167] is the sub-list for field type_name
+	85,  // 96: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
+	58,  // 97: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	76,  // 98: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	7,   // 99: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	8,   // 100: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	75,  // 101: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	83,  // 102: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
+	9,   // 103: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
+	91,  // 104: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	92,  // 105: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
+	96,  // 106: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	97,  // 107: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	98,  // 108: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	108, // 109: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	99,  // 110: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	101, // 111: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	103, // 112: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	104, // 113: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	105, // 114: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	106, // 115: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	107, // 116: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	75,  // 117: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	100, // 118: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	95,  // 119: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
+	91,  // 120: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	82,  // 121: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 122: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 123: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	31,  // 124: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	102, // 125: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	31,  // 126: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	32,  // 127: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	69,  // 128: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	111, // 129: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	111, // 130: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	11,  // 131: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	140, // 132: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	111, // 133: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	111, // 134: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	141, // 135: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	111, // 136: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	111, // 137: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	114, // 138: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	118, // 139: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	120, // 140: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	122, // 141: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	124, // 142: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	128, // 143: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	126, // 144: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	135, // 145: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	137, // 146: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	133, // 147: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	131, // 148: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	119, // 149: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	121, // 150: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	123, // 151: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	125, // 152: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	130, // 153: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	127, // 154: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	136, // 155: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	138, // 156: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	134, // 157: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	132, // 158: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	32,  // 159: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 160: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 161: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	129, // 162: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	111, // 163: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	93,  // 164: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	12,  // 165: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 166: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	139, // 167: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	111, // 168: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	169, // [169:169] is the sub-list for method output_type
+	169, // [169:169] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -12666,9 +12839,10 @@ func file_trivet_proto_init() {
 		(*Command_Advance)(nil),
 		(*Command_IndexCreate)(nil),
 		(*Command_IndexDrop)(nil),
+		(*Command_QuotaSet)(nil),
 	}
 	file_trivet_proto_msgTypes[56].OneofWrappers = []any{}
-	file_trivet_proto_msgTypes[80].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[81].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
 		(*SnapshotRecord_Clock)(nil),
@@ -12682,8 +12856,9 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Instance)(nil),
 		(*SnapshotRecord_Token)(nil),
 		(*SnapshotRecord_Index)(nil),
+		(*SnapshotRecord_Quota)(nil),
 	}
-	file_trivet_proto_msgTypes[101].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[103].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -12695,7 +12870,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Certify)(nil),
 		(*PeerRequest_Health)(nil),
 	}
-	file_trivet_proto_msgTypes[102].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[104].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -12713,7 +12888,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   127,
+			NumMessages:   129,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
