@@ -1268,8 +1268,10 @@ type PutOp struct {
 	TtlMs uint64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	// keep_value and keep_lease leave the value, or the lease, as it is. The key must exist.
 	// They exclude what they keep: value, or lease and ttl_ms.
-	KeepValue     bool `protobuf:"varint,7,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
-	KeepLease     bool `protobuf:"varint,8,opt,name=keep_lease,json=keepLease,proto3" json:"keep_lease,omitempty"`
+	KeepValue bool `protobuf:"varint,7,opt,name=keep_value,json=keepValue,proto3" json:"keep_value,omitempty"`
+	KeepLease bool `protobuf:"varint,8,opt,name=keep_lease,json=keepLease,proto3" json:"keep_lease,omitempty"`
+	// expires_at_ms deletes the key at a Unix time, instead of a lease or a TTL (level 8).
+	ExpiresAtMs   uint64 `protobuf:"varint,9,opt,name=expires_at_ms,json=expiresAtMs,proto3" json:"expires_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1358,6 +1360,13 @@ func (x *PutOp) GetKeepLease() bool {
 		return x.KeepLease
 	}
 	return false
+}
+
+func (x *PutOp) GetExpiresAtMs() uint64 {
+	if x != nil {
+		return x.ExpiresAtMs
+	}
+	return 0
 }
 
 // DeleteOp deletes one key, or all keys of a range.
@@ -1694,8 +1703,10 @@ func (x *AddOp) GetTtlMs() uint64 {
 
 // TouchOp restarts a key's TTL. It creates no revision and no event.
 type TouchOp struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// ttl_ms, if not 0, replaces the TTL. A key without one is rewritten to get it (level 8).
+	TtlMs         uint64 `protobuf:"varint,2,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1735,6 +1746,13 @@ func (x *TouchOp) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *TouchOp) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
 }
 
 // PatchOp changes parts of a JSON document. The key must exist, and keeps its lease.
@@ -1895,7 +1913,9 @@ type EnqueueOp struct {
 	Queue []byte                 `protobuf:"bytes,1,opt,name=queue,proto3" json:"queue,omitempty"`
 	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	// delay_ms is the time until the job becomes ready; 0 for none.
-	DelayMs       uint64 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	DelayMs uint64 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	// run_at_ms delays the job until a Unix time, instead of delay_ms (level 8).
+	RunAtMs       uint64 `protobuf:"varint,15,opt,name=run_at_ms,json=runAtMs,proto3" json:"run_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1947,6 +1967,13 @@ func (x *EnqueueOp) GetValue() []byte {
 func (x *EnqueueOp) GetDelayMs() uint64 {
 	if x != nil {
 		return x.DelayMs
+	}
+	return 0
+}
+
+func (x *EnqueueOp) GetRunAtMs() uint64 {
+	if x != nil {
+		return x.RunAtMs
 	}
 	return 0
 }
@@ -4233,7 +4260,9 @@ type Entry struct {
 	// the greater of this and the state's own, so it never goes back.
 	ClockMs uint64 `protobuf:"varint,1,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`
 	// commands succeed or fail independently.
-	Commands      []*Command `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
+	Commands []*Command `protobuf:"bytes,2,rep,name=commands,proto3" json:"commands,omitempty"`
+	// unix_ms is a time that the clocks of a majority of voters had reached; 0 if unknown (level 8).
+	UnixMs        uint64 `protobuf:"varint,3,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4280,6 +4309,13 @@ func (x *Entry) GetCommands() []*Command {
 		return x.Commands
 	}
 	return nil
+}
+
+func (x *Entry) GetUnixMs() uint64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
 }
 
 // Command is one step of the state machine.
@@ -7920,7 +7956,9 @@ type SnapshotLease struct {
 	// instances and follower entries have one from level 7.
 	Owner string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
 	// delay marks the lease of a delayed job, which becomes ready when the lease ends. From level 7.
-	Delay         bool `protobuf:"varint,8,opt,name=delay,proto3" json:"delay,omitempty"`
+	Delay bool `protobuf:"varint,8,opt,name=delay,proto3" json:"delay,omitempty"`
+	// dated means that deadline_ms is a Unix time (format 7).
+	Dated         bool `protobuf:"varint,9,opt,name=dated,proto3" json:"dated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8007,6 +8045,13 @@ func (x *SnapshotLease) GetOwner() string {
 func (x *SnapshotLease) GetDelay() bool {
 	if x != nil {
 		return x.Delay
+	}
+	return false
+}
+
+func (x *SnapshotLease) GetDated() bool {
+	if x != nil {
+		return x.Dated
 	}
 	return false
 }
@@ -10051,7 +10096,9 @@ type ReadIndexReply struct {
 	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	Index uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// problem is set if the member is not the leader or could not confirm its leadership.
-	Problem       *Problem `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	Problem *Problem `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`
+	// unix_ms is as in Entry.
+	UnixMs        uint64 `protobuf:"varint,4,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10105,6 +10152,13 @@ func (x *ReadIndexReply) GetProblem() *Problem {
 		return x.Problem
 	}
 	return nil
+}
+
+func (x *ReadIndexReply) GetUnixMs() uint64 {
+	if x != nil {
+		return x.UnixMs
+	}
+	return 0
 }
 
 // ConfirmRequest asks a voter whether term is still its current one.
@@ -10880,7 +10934,9 @@ type HealthReply struct {
 	// busy is true if the member has just waited for a CPU, which explains its late responses.
 	Busy bool `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`
 	// overloaded is true if the member waits for a CPU because of its own work. Its heartbeats may be late.
-	Overloaded    bool `protobuf:"varint,9,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	Overloaded bool `protobuf:"varint,9,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
+	// unix_micros is the member's wall clock.
+	UnixMicros    int64 `protobuf:"varint,10,opt,name=unix_micros,json=unixMicros,proto3" json:"unix_micros,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10976,6 +11032,13 @@ func (x *HealthReply) GetOverloaded() bool {
 		return x.Overloaded
 	}
 	return false
+}
+
+func (x *HealthReply) GetUnixMicros() int64 {
+	if x != nil {
+		return x.UnixMicros
+	}
+	return 0
 }
 
 // CertifyRequest requests an API certificate from a member with the CA key.
@@ -11491,7 +11554,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03job\x18\n" +
 	" \x01(\v2\x10.trivet.v1.JobOpH\x00R\x03job\x120\n" +
 	"\areceive\x18\v \x01(\v2\x14.trivet.v1.ReceiveOpH\x00R\areceiveB\x04\n" +
-	"\x02op\"\xeb\x01\n" +
+	"\x02op\"\x8f\x02\n" +
 	"\x05PutOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -11502,7 +11565,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"keep_value\x18\a \x01(\bR\tkeepValue\x12\x1d\n" +
 	"\n" +
-	"keep_lease\x18\b \x01(\bR\tkeepLease\"\x98\x01\n" +
+	"keep_lease\x18\b \x01(\bR\tkeepLease\x12\"\n" +
+	"\rexpires_at_ms\x18\t \x01(\x04R\vexpiresAtMs\"\x98\x01\n" +
 	"\bDeleteOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x12\x12\n" +
@@ -11540,9 +11604,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03max\x18\x04 \x01(\x12H\x01R\x03max\x88\x01\x01\x12\x15\n" +
 	"\x06ttl_ms\x18\x05 \x01(\x04R\x05ttlMsB\x06\n" +
 	"\x04_minB\x06\n" +
-	"\x04_max\"\x1b\n" +
+	"\x04_max\"2\n" +
 	"\aTouchOp\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\"\xbe\x01\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x15\n" +
+	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\"\xbe\x01\n" +
 	"\aPatchOp\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05merge\x18\x02 \x01(\fR\x05merge\x12&\n" +
@@ -11555,11 +11620,12 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03min\x18\x03 \x01(\x12H\x00R\x03min\x88\x01\x01\x12\x15\n" +
 	"\x03max\x18\x04 \x01(\x12H\x01R\x03max\x88\x01\x01B\x06\n" +
 	"\x04_minB\x06\n" +
-	"\x04_max\"R\n" +
+	"\x04_max\"n\n" +
 	"\tEnqueueOp\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x19\n" +
-	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\"\xd3\x01\n" +
+	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\x12\x1a\n" +
+	"\trun_at_ms\x18\x0f \x01(\x04R\arunAtMs\"\xd3\x01\n" +
 	"\x05JobOp\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.trivet.v1.JobOp.ActionR\x06action\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\fR\x05queue\x12\x0e\n" +
@@ -11756,10 +11822,11 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05items\x18\x02 \x03(\v2\x0f.trivet.v1.ItemR\x05items\x12\x14\n" +
 	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\tR\x04next\x12\x1a\n" +
-	"\bprefixes\x18\x05 \x03(\fR\bprefixes\"R\n" +
+	"\bprefixes\x18\x05 \x03(\fR\bprefixes\"k\n" +
 	"\x05Entry\x12\x19\n" +
 	"\bclock_ms\x18\x01 \x01(\x04R\aclockMs\x12.\n" +
-	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\"\x99\x0f\n" +
+	"\bcommands\x18\x02 \x03(\v2\x12.trivet.v1.CommandR\bcommands\x12\x17\n" +
+	"\aunix_ms\x18\x03 \x01(\x04R\x06unixMs\"\x99\x0f\n" +
 	"\aCommand\x12\x1f\n" +
 	"\x02op\x18\x01 \x01(\v2\r.trivet.v1.OpH\x00R\x02op\x12+\n" +
 	"\x06marker\x18\x02 \x01(\v2\x11.trivet.v1.MarkerH\x00R\x06marker\x128\n" +
@@ -12056,7 +12123,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\aexpired\x18\t \x01(\bR\aexpired\"F\n" +
 	"\rSnapshotClock\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
-	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xbd\x01\n" +
+	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xd3\x01\n" +
 	"\rSnapshotLease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x1f\n" +
@@ -12066,7 +12133,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04lock\x18\x05 \x01(\fR\x04lock\x12\x12\n" +
 	"\x04pool\x18\x06 \x01(\fR\x04pool\x12\x14\n" +
 	"\x05owner\x18\a \x01(\tR\x05owner\x12\x14\n" +
-	"\x05delay\x18\b \x01(\bR\x05delay\"\xc6\x02\n" +
+	"\x05delay\x18\b \x01(\bR\x05delay\x12\x14\n" +
+	"\x05dated\x18\t \x01(\bR\x05dated\"\xc6\x02\n" +
 	"\rSnapshotIndex\x12(\n" +
 	"\x04spec\x18\x01 \x01(\v2\x14.trivet.v1.IndexSpecR\x04spec\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.trivet.v1.SnapshotIndex.StateR\x05state\x12\x16\n" +
@@ -12257,11 +12325,12 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\"&\n" +
 	"\x10ReadIndexRequest\x12\x12\n" +
-	"\x04term\x18\x01 \x01(\x04R\x04term\"h\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\"\x81\x01\n" +
 	"\x0eReadIndexReply\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12,\n" +
-	"\aproblem\x18\x03 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\"$\n" +
+	"\aproblem\x18\x03 \x01(\v2\x12.trivet.v1.ProblemR\aproblem\x12\x17\n" +
+	"\aunix_ms\x18\x04 \x01(\x04R\x06unixMs\"$\n" +
 	"\x0eConfirmRequest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\"\"\n" +
 	"\fConfirmReply\x12\x12\n" +
@@ -12325,7 +12394,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
 	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x122\n" +
 	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\"\x0f\n" +
-	"\rHealthRequest\"\xa1\x02\n" +
+	"\rHealthRequest\"\xc2\x02\n" +
 	"\vHealthReply\x12+\n" +
 	"\x11occasional_micros\x18\x01 \x03(\x03R\x10occasionalMicros\x12+\n" +
 	"\x11persistent_micros\x18\x02 \x01(\x03R\x10persistentMicros\x12\x1b\n" +
@@ -12338,7 +12407,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04busy\x18\b \x01(\bR\x04busy\x12\x1e\n" +
 	"\n" +
 	"overloaded\x18\t \x01(\bR\n" +
-	"overloaded\"*\n" +
+	"overloaded\x12\x1f\n" +
+	"\vunix_micros\x18\n" +
+	" \x01(\x03R\n" +
+	"unixMicros\"*\n" +
 	"\x0eCertifyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\"J\n" +
 	"\fCertifyReply\x12 \n" +
