@@ -18,6 +18,10 @@ func (a *applier) apply(index uint64, entry *trivetpb.Entry) []*trivetpb.Result 
 	a.first = a.history.changes.n
 	a.sweptTo = a.compactRevision
 	a.named = a.namedBefore
+	if a.settings.Level >= LevelDated {
+		a.unixMS, a.mark = min(entry.UnixMs, MaxUnixMS), a.first
+		a.expireDated()
+	}
 	for i, c := range entry.Commands {
 		results[i] = &each[i]
 		a.left = len(entry.Commands) - i
@@ -45,6 +49,8 @@ type applier struct {
 	store    *Store
 	replaced bool // by a restore or a jump: watchers cannot continue
 	ready    *prepared
+	// unixMS is the entry's Unix time, or 0 if unknown. It may be earlier than the previous entry's.
+	unixMS uint64
 	// first is where the entry's changes begin in the history, mark where those of the current
 	// command begin. before is the totals at that point.
 	first, mark int
@@ -53,7 +59,7 @@ type applier struct {
 	nextIDBefore     uint64
 	granted, orphans []uint64
 	// renewals are the leases that the current command renews if it succeeds.
-	renewals []uint64
+	renewals []renewal
 	// enqueued counts the job IDs that the current command has drawn.
 	enqueued uint64
 	// indexChanges are the current command's; changedQueues names the queues that the entry changed.
@@ -98,6 +104,9 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	if first != nil {
 		replay(result, first)
 		return
+	}
+	if problem == nil && !a.expireNamed(c.GetOp()) {
+		problem = trivetpb.NewDeferral()
 	}
 	if problem != nil {
 		result.Revision, result.Problem = a.revision, problem
@@ -163,6 +172,11 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 		return p
 	}
 	if op, ok := c.Command.(*trivetpb.Command_Op); ok {
+		if a.settings.Level < LevelDated {
+			if what := datedIn(op.Op); what != "" {
+				return unknownBefore(what)
+			}
+		}
 		if p := check(op.Op, boundsAt(a.settings.Level), 0); p != nil {
 			return p
 		}

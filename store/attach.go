@@ -12,6 +12,8 @@ import (
 // its ttl, or none.
 func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Problem) {
 	switch {
+	case op.ExpiresAtMs != 0:
+		return a.grantUntil(op.ExpiresAtMs, false), nil
 	case op.TtlMs != 0:
 		// From levelShares on, the limit is checked when the command has ended (overLeases).
 		if a.settings.Level < levelShares {
@@ -79,6 +81,9 @@ func (a *applier) moveLease(key string, from, to uint64) {
 	if from != 0 {
 		l, _ := a.leases.get(from) // it exists, because it has a key
 		l.run.keys.Delete(key)
+		if l.expires() {
+			a.datedKeys.Delete(key)
+		}
 		if l.own {
 			a.orphans = append(a.orphans, from)
 		}
@@ -86,6 +91,9 @@ func (a *applier) moveLease(key string, from, to uint64) {
 	if to != 0 {
 		l, _ := a.leases.get(to) // leaseFor has found it
 		l.run.keys.Set(key, struct{}{})
+		if l.expires() {
+			a.datedKeys.Set(key, &l.run.due)
+		}
 	}
 }
 

@@ -128,13 +128,16 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 			if l.own && level >= LevelRestore {
 				leftMS = min(leftMS, l.deadlineMS-min(l.deadlineMS, in.header.ClockMs))
 			}
-			l.deadlineMS = after(clockMS, leftMS)
+			if !l.dated {
+				l.deadlineMS = after(clockMS, leftMS)
+			}
 			st.addLease(id, l)
 			added, _ := st.leases.get(id)
 			added.run.keys = keys
 		}
 		return true
 	})
+	st.loadDatedKeys()
 	in.rest.pools.m.Scan(func(_ string, p *pool) bool {
 		st.addPool(newPool(p.name, p.id, p.settings)) // its instances belong to the old state
 		return true

@@ -139,11 +139,11 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 	case *trivetpb.Op_Add:
 		return checkAdd(op.Add, l)
 	case *trivetpb.Op_Touch:
-		return checkKey(op.Touch.Key)
+		return cmp.Or(checkKey(op.Touch.Key), checkPeriod("ttl", op.Touch.TtlMs))
 	case *trivetpb.Op_Patch:
 		return checkPatch(op.Patch, l)
 	case *trivetpb.Op_Enqueue:
-		return checkEnqueue(op.Enqueue, l)
+		return cmp.Or(checkEnqueue(op.Enqueue, l), checkDate("run_at", op.Enqueue.RunAtMs, op.Enqueue.DelayMs != 0, "delay"))
 	case *trivetpb.Op_Job:
 		return checkJob(op.Job)
 	case *trivetpb.Op_Receive:
@@ -162,7 +162,7 @@ func checkKept(op *trivetpb.PutOp) *trivetpb.Problem {
 	case op.KeepLease && op.Lease|op.TtlMs != 0:
 		return problemf(trivetpb.Code_BAD_REQUEST, "either a lease or a ttl or keep_lease, not two of them")
 	}
-	return nil
+	return checkDate("expires_at", op.ExpiresAtMs, op.KeepLease || op.Lease|op.TtlMs != 0, "lease, ttl or keep_lease")
 }
 
 func checkKey(key []byte) *trivetpb.Problem {

@@ -32,10 +32,7 @@ func (a *applier) expire() {
 			if deleted += keys; ended > 0 && deleted > MaxExpiredKeys {
 				return
 			}
-			a.expiring = true
-			a.endLease(id, l)
-			a.expiring = false
-			a.commitChanges()
+			a.expireLease(id)
 		case dueWaiter:
 			w, _ := a.waiters.get(id)
 			a.leaveQueue(id, w)
@@ -58,4 +55,14 @@ func (a *applier) expire() {
 			}
 		}
 	}
+}
+
+// expireLease ends a lease at a revision of its own, and returns the number of its keys.
+func (a *applier) expireLease(id uint64) int {
+	l, _ := a.leases.get(id)
+	a.expiring = true
+	keys := a.endLease(id, l)
+	a.expiring = false
+	a.commitChanges()
+	return int(keys)
 }

@@ -28,6 +28,8 @@ type lease struct {
 	own bool
 	// delay marks the own lease of a delayed job, which becomes ready when the lease ends.
 	delay bool
+	// dated marks an own lease whose deadline is a Unix time. It has no TTL.
+	dated bool
 	// run belongs to the writer, and stays the same while the lease lives.
 	run *leaseRun
 	// owner is the name of the API token that made the lease, if any. The leases of locks, instances
@@ -46,7 +48,7 @@ func (l *lease) hash(id uint64) uint64 {
 	if l.pool != "" {
 		return mix(hashLease, id, l.ttlMS<<1, l.deadlineMS, textHash(l.pool), l.instance) + ownerHash(id, l.owner)
 	}
-	return mix(hashLease, id, bit(l.delay)<<63|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
+	return mix(hashLease, id, bit(l.delay)<<63|bit(l.dated)<<62|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
 }
 
 // holds reports whether a lock or an instance depends on the lease. A restored backup has neither.
@@ -71,6 +73,9 @@ func (a *applier) leaseKeepAlive(c *trivetpb.LeaseKeepAlive, result *trivetpb.Re
 	l, p := a.findLease(c.Lease)
 	if p != nil {
 		return p
+	}
+	if l.dated {
+		return problemf(trivetpb.Code_NO_TTL, "the lease ends at a fixed time, and cannot be renewed")
 	}
 	a.renew(c.Lease, l)
 	answerLease(result, c.Lease, l.ttlMS, 0)
@@ -136,7 +141,9 @@ func tooManyLeases(n int) *trivetpb.Problem {
 
 // grant makes a lease. The caller must have checked the limit.
 func (st *state) grant(l lease) (id uint64) {
-	id, l.deadlineMS = st.drawID(), after(st.clockMS, l.ttlMS)
+	if id = st.drawID(); !l.dated {
+		l.deadlineMS = after(st.clockMS, l.ttlMS)
+	}
 	st.addLease(id, l)
 	return id
 }
@@ -160,23 +167,28 @@ func (st *state) countLease(l *lease, n int64) {
 func (st *state) addLease(id uint64, l lease) {
 	l.run = &leaseRun{due: due{deadlineMS: l.deadlineMS, kind: dueLease, id: id}}
 	st.leases.set(id, l)
-	st.dues.push(&l.run.due)
+	st.heapOf(&l).push(&l.run.due)
 	st.countLease(&l, 1)
 	st.totals.rest += l.hash(id)
 }
 
-func (st *state) renew(id uint64, l lease) {
+func (st *state) renew(id uint64, l lease) { st.renewFor(id, l, l.ttlMS) }
+
+func (st *state) renewFor(id uint64, l lease, ttlMS uint64) {
 	st.totals.rest -= l.hash(id)
-	l.deadlineMS = after(st.clockMS, l.ttlMS)
+	l.ttlMS, l.deadlineMS = ttlMS, after(st.clockMS, ttlMS)
 	st.totals.rest += l.hash(id)
-	l.run.due.deadlineMS = l.deadlineMS
+	if l.run.due.deadlineMS = l.deadlineMS; l.deadlineMS < l.run.due.at {
+		st.dues.remove(&l.run.due)
+		st.dues.push(&l.run.due)
+	}
 	st.leases.set(id, l)
 }
 
 // dropLease removes a lease that has no keys.
 func (st *state) dropLease(id uint64, l lease) {
 	st.totals.rest -= l.hash(id)
-	st.dues.remove(&l.run.due)
+	st.heapOf(&l).remove(&l.run.due)
 	st.countLease(&l, -1)
 	st.leases.remove(id)
 }

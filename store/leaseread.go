@@ -6,6 +6,9 @@ type LeaseInfo struct {
 	// RemainingMS is the time until the lease expires. It is 0 if the lease is due but no Expire
 	// command has deleted it yet.
 	RemainingMS uint64
+	// ExpiresAtMS is the Unix time at which the lease of an expires_at or run_at ends. TTLMS and RemainingMS
+	// are 0 if it is set.
+	ExpiresAtMS uint64
 	// Keys is the number of keys attached to it.
 	Keys uint64
 	// Lock is the name of the lock held by the lease; empty if there is none.
@@ -29,6 +32,9 @@ func (s *Store) Lease(id uint64) (LeaseInfo, bool) {
 }
 
 func (st *state) leaseInfo(id uint64, l lease) LeaseInfo {
+	if l.dated {
+		return LeaseInfo{ID: id, ExpiresAtMS: l.deadlineMS, Keys: uint64(l.run.keys.Len())}
+	}
 	if l.own || l.holds() {
 		l.owner = ""
 	}

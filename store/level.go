@@ -91,8 +91,10 @@ func formatOf(level uint64) uint32 {
 		return 4 // 4 added pools
 	case level < LevelLineage:
 		return 5 // 5 added API tokens
+	case level < LevelDated:
+		return 6 // 6 added the lineage, indexes and delayed jobs
 	}
-	return 6 // 6 added the lineage, indexes and delayed jobs
+	return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
 }
 
 // Level returns the state's level.
@@ -110,6 +112,9 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if c.GetTokenCreate().GetReplace() {
 		return LevelRebind, rebindFeature
+	}
+	if what := datedIn(c.GetOp()); what != "" {
+		return LevelDated, what
 	}
 	if jumps(c) {
 		return LevelLineage, revisionJumps

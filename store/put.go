@@ -16,7 +16,7 @@ func (a *applier) put(op *trivetpb.PutOp, result *trivetpb.Result) *trivetpb.Pro
 		}
 	}
 	lease := op.Lease
-	if lease|op.TtlMs != 0 {
+	if lease|op.TtlMs|op.ExpiresAtMs != 0 {
 		var p *trivetpb.Problem
 		if lease, p = a.leaseFor(op, key); p != nil {
 			return p

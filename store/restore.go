@@ -119,6 +119,7 @@ func readState(r io.Reader, level uint64) (*state, error) {
 	st.compactRevision, st.settings = in.header.CompactRevision, in.settings
 	in.loadIndexes(st)
 	st.loadQueues()
+	st.loadDatedKeys()
 	return st, nil
 }
 

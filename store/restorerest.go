@@ -167,11 +167,12 @@ func (in *restReader) accountFine(name string) bool {
 func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	limited := !m.GetOwn() || in.rest.settings.Level < LevelData
 	switch {
-	case m == nil || validate.HasUnknown(m), m.Delay && limited:
+	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < LevelDated):
 		return "a lease has a field that is not known"
 	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // callers may choose it
 		return "a lease's id is not after the one before"
-	case !in.ttlFine(m.TtlMs) || !in.deadlineFine(m.DeadlineMs, m.TtlMs):
+	case m.Dated && (m.TtlMs != 0 || m.DeadlineMs == 0 || m.DeadlineMs > MaxUnixMS),
+		!m.Dated && (!in.ttlFine(m.TtlMs) || !in.deadlineFine(m.DeadlineMs, m.TtlMs)):
 		return "a lease's ttl or deadline"
 	case len(m.Lock) > MaxLockNameBytes || (m.Own && len(m.Lock) > 0):
 		return "a lease's lock"
@@ -184,7 +185,7 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	}
 	in.lastLease = m.Id
 	in.leases[bit(len(m.Lock) > 0)] += int(bit(limited))
-	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, delay: m.Delay, owner: m.Owner}
+	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, delay: m.Delay, dated: m.Dated, owner: m.Owner}
 	in.rest.addLease(m.Id, l)
 	if in.keep != keepAll && l.lock != "" {
 		l, _ = in.rest.leases.get(m.Id)

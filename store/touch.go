@@ -1,8 +1,12 @@
 package store
 
-import "trivet/trivetpb"
+import (
+	"cmp"
 
-// touch restarts the TTL of a key, and returns the key's item.
+	"trivet/trivetpb"
+)
+
+// touch restarts or replaces the TTL of a key, and returns the key's item.
 func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb.Problem {
 	c := a.table.Find(keyString(op.Key))
 	v := c.Newest()
@@ -10,11 +14,21 @@ func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb
 		return problemf(trivetpb.Code_KEY_NOT_FOUND, "the key does not exist or has expired")
 	}
 	l, _ := a.leases.get(v.Lease())
-	if !l.own {
+	l.ttlMS = cmp.Or(op.TtlMs, l.ttlMS)
+	switch {
+	case l.own && !l.dated:
+		if p := a.renewAtCommit(v.Lease(), l); p != nil {
+			return p
+		}
+	case op.TtlMs != 0 && (l.dated || v.Lease() == 0):
+		if p := a.writable(c.Key(), c); p != nil {
+			return p
+		}
+		v = a.write(c.Key(), c, v.Bytes(), a.grantTTL(op.TtlMs, l.delay))
+	case l.dated:
+		return problemf(trivetpb.Code_NO_TTL, "the key expires at a fixed time; touch it with a ttl to replace that")
+	default:
 		return problemf(trivetpb.Code_NO_TTL, "the key was not written with a ttl; if it has a lease, renew the lease")
-	}
-	if p := a.renewAtCommit(v.Lease(), l); p != nil {
-		return p
 	}
 	touched := &trivetpb.TouchResult{Item: &trivetpb.Item{}, TtlMs: l.ttlMS}
 	v.Fill(touched.Item, c.Key())
@@ -22,7 +36,9 @@ func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb
 	return a.budget.item(c.Key(), v)
 }
 
-// renewAtCommit renews a lease if the command succeeds. A renewal cannot be undone, so it has to wait
+type renewal struct{ lease, ttlMS uint64 }
+
+// renewAtCommit renews a lease for l.ttlMS if the command succeeds. A renewal cannot be undone, so it has to wait
 // for the last step that can fail. The caller must be allowed to use the lease, which other keys may
 // share.
 func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
@@ -34,14 +50,14 @@ func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
 			return p
 		}
 	}
-	a.renewals = append(a.renewals, id)
+	a.renewals = append(a.renewals, renewal{id, l.ttlMS})
 	return nil
 }
 
 func (a *applier) commitRenewals() {
-	for _, id := range a.renewals {
-		if l, ok := a.leases.get(id); ok { // the command may have deleted its key
-			a.renew(id, l)
+	for _, r := range a.renewals {
+		if l, ok := a.leases.get(r.lease); ok && !l.dated { // the command may have deleted its key
+			a.renewFor(r.lease, l, r.ttlMS)
 		}
 	}
 	a.renewals = a.renewals[:0]

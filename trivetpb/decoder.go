@@ -54,6 +54,7 @@ type txnMessages struct {
 // The tags of the fields that are decoded here, from their numbers in trivet.proto.
 const (
 	entryClock   = 1<<3 | varint
+	entryUnix    = 3<<3 | varint
 	entryCommand = 2<<3 | delimited
 
 	commandOp      = 1<<3 | delimited
@@ -100,7 +101,7 @@ func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	for rest := data; len(rest) > 0; {
 		var tag byte
 		switch tag, _, _, rest = nextField(rest); tag {
-		case entryClock:
+		case entryClock, entryUnix:
 		case entryCommand:
 			n++
 		default:
@@ -111,8 +112,12 @@ func (d *Decoder) Entry(data []byte) (*Entry, error) {
 	d.entry = Entry{Commands: d.commandLists.next(n)}
 	for len(data) > 0 {
 		tag, number, content, rest := nextField(data)
-		if data = rest; tag == entryClock {
+		switch data = rest; tag {
+		case entryClock:
 			d.entry.ClockMs = number
+			continue
+		case entryUnix:
+			d.entry.UnixMs = number
 			continue
 		}
 		c, err := d.Command(content)

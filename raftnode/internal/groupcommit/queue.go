@@ -47,6 +47,8 @@ type Config struct {
 	Forward func(leader string, g *Batch)
 	// Leader returns the leader's ID according to raft.
 	Leader func() string
+	// UnixMS returns the Unix time for a new entry, or 0 to leave it out. It may be nil.
+	UnixMS func() uint64
 	// TokenName returns the name that commands with this API token are charged to.
 	TokenName func(id uint64) string
 	// Made is called with each new entry's command count and size, possibly concurrently.
@@ -371,9 +373,10 @@ func (q *Queue) entry(g *Batch, clockMS uint64) raft.Log {
 	const (
 		tagClock   = 1 << 3     // field 1, a varint
 		tagCommand = 2<<3 | 0x2 // field 2, delimited
+		tagUnix    = 3 << 3     // field 3, a varint
 	)
 	// As large as it becomes: it is kept in the cache of entries for long.
-	size := 1 + binary.MaxVarintLen64
+	size := 2 * (1 + binary.MaxVarintLen64)
 	for _, s := range g.segments {
 		for i := s.from; i < s.to; i++ {
 			c := &s.p.commands[i]
@@ -390,6 +393,11 @@ func (q *Queue) entry(g *Batch, clockMS uint64) raft.Log {
 			data = binary.AppendUvarint(data, uint64(len(c.Data)+c.stampBytes()))
 			data = append(data, c.Data...)
 			data = c.appendStamp(data)
+		}
+	}
+	if q.UnixMS != nil {
+		if now := q.UnixMS(); now != 0 {
+			data = binary.AppendUvarint(append(data, tagUnix), now)
 		}
 	}
 	q.Made(g.count, len(data))

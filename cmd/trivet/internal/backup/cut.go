@@ -38,7 +38,7 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 	if err != nil {
 		return false, applyError(e, err)
 	}
-	if c.state.Revision()+maxRevisions(entry) <= c.to.Revision {
+	if !c.state.MayBeOverdue(entry.UnixMs) && c.state.Revision()+maxRevisions(entry) <= c.to.Revision {
 		_, err := c.state.Apply(e.Index, entry)
 		return false, err
 	}
@@ -84,10 +84,10 @@ func (c *cutter) included(index uint64, entry *trivetpb.Entry, results []*trivet
 	return len(results)
 }
 
-// maxRevisions returns an upper bound on how far an entry advances the revision.
+// maxRevisions returns an upper bound on how far an entry advances the revision, if nothing is overdue before it.
 func maxRevisions(entry *trivetpb.Entry) uint64 {
 	for _, command := range entry.Commands {
-		if command.GetOp() == nil {
+		if level, _ := store.LevelOf(command); command.GetOp() == nil || level >= store.LevelDated {
 			return 1 << 62 // lease expiry, a restore or a revision jump
 		}
 	}
@@ -108,7 +108,7 @@ func (c *cutter) cut(e logstream.Entry, commands int) error {
 	if err != nil {
 		return err
 	}
-	first := &trivetpb.Entry{ClockMs: entry.ClockMs, Commands: entry.Commands[:commands]}
+	first := &trivetpb.Entry{ClockMs: entry.ClockMs, UnixMs: entry.UnixMs, Commands: entry.Commands[:commands]}
 	if _, err := again.Apply(e.Index, first); err != nil {
 		return err
 	}

@@ -1,0 +1,198 @@
+package store
+
+import (
+	"iter"
+	"slices"
+
+	"trivet/trivetpb"
+)
+
+// A dated lease ends at a Unix time instead of after a TTL. It implements expires_at and run_at. The
+// time comes with each entry (Entry.UnixMs) and is not kept, so a wrong one has no lasting effect beyond
+// what it expired.
+//
+// No command sees an overdue key. Every entry begins by ending some overdue leases, which normally are
+// all. During a backlog, a command first expires the keys that it names, or is deferred if it names too
+// many. Reads do the same through Overdue. Either way a key is deleted at a revision, not hidden, so
+// counts, indexes and watches agree.
+//
+// The constants are part of the state machine and must never change.
+const (
+	// LevelDated is the first level at which entries carry the Unix time.
+	LevelDated = 8
+	// MaxUnixMS is the end of the year 9999, the last that RFC 3339 can express.
+	MaxUnixMS = 253_402_300_799_999
+
+	// datedPerEntry limits the keys that an entry expires before its commands.
+	datedPerEntry = 512
+	// datedPerRange limits the dated keys that are examined in all ranges of a command or read.
+	datedPerRange = 256
+)
+
+// grantUntil is grantTTL for a Unix time.
+func (a *applier) grantUntil(unixMS uint64, delay bool) uint64 {
+	return a.grantOwn(lease{deadlineMS: unixMS, dated: true, delay: delay})
+}
+
+// expires reports whether the lease's keys are in state.datedKeys. Nothing waits for a delay to end.
+func (l *lease) expires() bool { return l.dated && !l.delay }
+
+func (st *state) heapOf(l *lease) *dueHeap {
+	if l.dated {
+		return &st.dates
+	}
+	return &st.dues
+}
+
+// loadDatedKeys derives datedKeys for a state that was read from a snapshot.
+func (st *state) loadDatedKeys() {
+	for _, d := range st.dates.of {
+		if l, _ := st.leases.get(d.id); l.expires() {
+			for _, key := range l.run.keys.Keys() {
+				st.datedKeys.Set(key, d)
+			}
+		}
+	}
+}
+
+// nextDate returns the earliest deadline of a dated lease. Such deadlines never move.
+func (st *state) nextDate() uint64 {
+	if len(st.dates.of) == 0 {
+		return never
+	}
+	return st.dates.of[0].deadlineMS
+}
+
+// NextDate returns the Unix time in milliseconds of the earliest expires_at or run_at, or false if there
+// is none. Any entry of that time ends it. It does not lock.
+func (s *Store) NextDate() (unixMS uint64, ok bool) {
+	next := s.nextDate.Load()
+	return next, next != never
+}
+
+// mayBeDue reports whether a deadline has passed, or might have because the time is unknown.
+func mayBeDue(deadlineMS, unixMS uint64) bool {
+	return deadlineMS != never && (unixMS == 0 || deadlineMS <= unixMS)
+}
+
+// expireDated ends the earliest overdue leases.
+func (a *applier) expireDated() {
+	for keys := 0; keys < datedPerEntry && a.nextDate() <= a.unixMS; {
+		keys += max(1, a.expireLease(a.dates.of[0].id))
+	}
+}
+
+// expireNamed expires the overdue keys that op could see, and reports whether none is left.
+func (a *applier) expireNamed(op *trivetpb.Op) bool {
+	if op == nil || !mayBeDue(a.nextDate(), a.unixMS) {
+		return true
+	}
+	keys, all := a.overdue(a.unixMS, op)
+	if a.unixMS == 0 {
+		return len(keys) == 0
+	}
+	for _, key := range keys {
+		if d, ok := a.datedKeys.Get(key); ok {
+			a.expireLease(d.id)
+		}
+	}
+	return all || a.nextDate() > a.unixMS
+}
+
+// overdue returns the overdue keys that op names, and whether these are certainly all.
+func (st *state) overdue(unixMS uint64, op *trivetpb.Op) (keys []string, all bool) {
+	examined := 0
+	for key, r := range namedKeys(op) {
+		if r == nil {
+			if d, ok := st.datedKeys.Get(keyString(key)); ok && mayBeDue(d.deadlineMS, unixMS) {
+				keys = append(keys, string(key))
+			}
+			continue
+		}
+		st.datedKeys.Ascend(keyString(r.Start), func(key string, d *due) bool {
+			if len(r.End) > 0 && key >= keyString(r.End) {
+				return false
+			}
+			if examined++; examined <= datedPerRange && mayBeDue(d.deadlineMS, unixMS) {
+				keys = append(keys, key)
+			}
+			return examined <= datedPerRange
+		})
+	}
+	return keys, examined <= datedPerRange
+}
+
+// MayBeOverdue reports whether anything may be overdue at a Unix time, where 0 is an unknown one. It does
+// not lock.
+func (s *Store) MayBeOverdue(unixMS uint64) bool { return mayBeDue(s.nextDate.Load(), unixMS) }
+
+// Overdue returns the keys that op names and that are overdue at a Unix time, and whether these are
+// certainly all. A command that names them deletes them.
+func (s *Store) Overdue(unixMS uint64, op *trivetpb.Op) (keys []string, all bool) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if !mayBeDue(s.state.nextDate(), unixMS) {
+		return nil, true
+	}
+	return s.state.overdue(unixMS, op)
+}
+
+// namedKeys yields each key or range that op compares, reads or writes, in both branches of transactions.
+func namedKeys(op *trivetpb.Op) iter.Seq2[[]byte, *trivetpb.KeyRange] {
+	return func(yield func([]byte, *trivetpb.KeyRange) bool) { yieldNamed(op, yield) }
+}
+
+func yieldNamed(op *trivetpb.Op, yield func([]byte, *trivetpb.KeyRange) bool) bool {
+	switch op := op.GetOp().(type) {
+	case *trivetpb.Op_Put:
+		return yield(op.Put.GetKey(), nil)
+	case *trivetpb.Op_Delete:
+		return yield(op.Delete.GetKey(), op.Delete.GetRange())
+	case *trivetpb.Op_Get:
+		return yield(op.Get.GetKey(), nil)
+	case *trivetpb.Op_Range:
+		return yield(nil, op.Range.GetRange())
+	case *trivetpb.Op_Add:
+		return yield(op.Add.GetKey(), nil)
+	case *trivetpb.Op_Touch:
+		return yield(op.Touch.GetKey(), nil)
+	case *trivetpb.Op_Patch:
+		return yield(op.Patch.GetKey(), nil)
+	case *trivetpb.Op_Txn:
+		stops := func(inner *trivetpb.Op) bool { return !yieldNamed(inner, yield) }
+		return !slices.ContainsFunc(op.Txn.GetIf(), func(c *trivetpb.Compare) bool { return !yield(c.GetKey(), c.GetRange()) }) &&
+			!slices.ContainsFunc(op.Txn.GetThen(), stops) && !slices.ContainsFunc(op.Txn.GetElse(), stops)
+	}
+	return true
+}
+
+// datedIn returns what in the operation needs LevelDated; "" if nothing does.
+func datedIn(op *trivetpb.Op) string {
+	switch {
+	case op.GetPut().GetExpiresAtMs() != 0:
+		return "expires_at"
+	case op.GetEnqueue().GetRunAtMs() != 0:
+		return "run_at"
+	case op.GetTouch().GetTtlMs() != 0:
+		return "a touch with a ttl"
+	}
+	for _, ops := range [...][]*trivetpb.Op{op.GetTxn().GetThen(), op.GetTxn().GetElse()} {
+		for _, inner := range ops {
+			if what := datedIn(inner); what != "" {
+				return what
+			}
+		}
+	}
+	return ""
+}
+
+// checkDate checks an optional Unix time, and that it is not combined with what it replaces.
+func checkDate(name string, unixMS uint64, combined bool, others string) *trivetpb.Problem {
+	switch {
+	case unixMS > MaxUnixMS:
+		return problemf(trivetpb.Code_BAD_REQUEST, "%s is after the year 9999", name)
+	case unixMS != 0 && combined:
+		return problemf(trivetpb.Code_BAD_REQUEST, "%s cannot be used with %s", name, others)
+	}
+	return nil
+}
