@@ -1931,6 +1931,8 @@ type EnqueueOp struct {
 	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	// delay_ms is the time until the job becomes ready; 0 for none.
 	DelayMs uint64 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	// Jobs with the same group run one at a time, in order. From level 8.
+	Group []byte `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
 	// run_at_ms delays the job until a Unix time, instead of delay_ms (level 8).
 	RunAtMs       uint64 `protobuf:"varint,15,opt,name=run_at_ms,json=runAtMs,proto3" json:"run_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1988,6 +1990,13 @@ func (x *EnqueueOp) GetDelayMs() uint64 {
 	return 0
 }
 
+func (x *EnqueueOp) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
 func (x *EnqueueOp) GetRunAtMs() uint64 {
 	if x != nil {
 		return x.RunAtMs
@@ -2002,8 +2011,13 @@ type JobOp struct {
 	Queue  []byte                 `protobuf:"bytes,2,opt,name=queue,proto3" json:"queue,omitempty"`
 	Id     []byte                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	// receipt is required for ACK, NACK and EXTEND, which fail with JOB_LOST unless it is current.
-	Receipt       []byte `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	DelayMs       uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	Receipt []byte `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	DelayMs uint64 `protobuf:"varint,5,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
+	// The following fields are for NACK, from level 8. error says why the attempt failed, dead ends the
+	// job's attempts, and refund does not count this one.
+	Error         []byte `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
+	Dead          bool   `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
+	Refund        bool   `protobuf:"varint,8,opt,name=refund,proto3" json:"refund,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2073,7 +2087,28 @@ func (x *JobOp) GetDelayMs() uint64 {
 	return 0
 }
 
-// ReceiveOp takes the ready jobs with the lowest IDs. It does not wait, and can be neither part of a
+func (x *JobOp) GetError() []byte {
+	if x != nil {
+		return x.Error
+	}
+	return nil
+}
+
+func (x *JobOp) GetDead() bool {
+	if x != nil {
+		return x.Dead
+	}
+	return false
+}
+
+func (x *JobOp) GetRefund() bool {
+	if x != nil {
+		return x.Refund
+	}
+	return false
+}
+
+// ReceiveOp takes the next ready jobs. It does not wait, and can be neither part of a
 // transaction nor have an idempotency key.
 type ReceiveOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3419,7 +3454,10 @@ type Job struct {
 	Attempt uint64 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Receipt []byte `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	// lease is the lease of the visibility timeout. Renewing it extends the job.
-	Lease         uint64 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"`
+	Lease uint64 `protobuf:"varint,5,opt,name=lease,proto3" json:"lease,omitempty"`
+	Group []byte `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
+	// suspect is set if the job is delivered alone after a visibility timeout: it may crash its worker.
+	Suspect       bool `protobuf:"varint,7,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3487,6 +3525,20 @@ func (x *Job) GetLease() uint64 {
 		return x.Lease
 	}
 	return 0
+}
+
+func (x *Job) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *Job) GetSuspect() bool {
+	if x != nil {
+		return x.Suspect
+	}
+	return false
 }
 
 // IndexResult is the result of index_create and index_drop.
@@ -7694,8 +7746,12 @@ type SnapshotHeader struct {
 	// From format 6.
 	CompactDeletes        [][]byte `protobuf:"bytes,20,rep,name=compact_deletes,json=compactDeletes,proto3" json:"compact_deletes,omitempty"`
 	CompactDeletesUnknown bool     `protobuf:"varint,21,opt,name=compact_deletes_unknown,json=compactDeletesUnknown,proto3" json:"compact_deletes_unknown,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// ready_revisions and ready_unix_ms are parallel, and date the revisions at which jobs became ready.
+	// From format 7.
+	ReadyRevisions []uint64 `protobuf:"varint,40,rep,packed,name=ready_revisions,json=readyRevisions,proto3" json:"ready_revisions,omitempty"`
+	ReadyUnixMs    []uint64 `protobuf:"varint,41,rep,packed,name=ready_unix_ms,json=readyUnixMs,proto3" json:"ready_unix_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SnapshotHeader) Reset() {
@@ -7824,6 +7880,20 @@ func (x *SnapshotHeader) GetCompactDeletesUnknown() bool {
 		return x.CompactDeletesUnknown
 	}
 	return false
+}
+
+func (x *SnapshotHeader) GetReadyRevisions() []uint64 {
+	if x != nil {
+		return x.ReadyRevisions
+	}
+	return nil
+}
+
+func (x *SnapshotHeader) GetReadyUnixMs() []uint64 {
+	if x != nil {
+		return x.ReadyUnixMs
+	}
+	return nil
 }
 
 // SnapshotVersion is one retained version of a key. A key's versions come
@@ -11673,18 +11743,22 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03min\x18\x03 \x01(\x12H\x00R\x03min\x88\x01\x01\x12\x15\n" +
 	"\x03max\x18\x04 \x01(\x12H\x01R\x03max\x88\x01\x01B\x06\n" +
 	"\x04_minB\x06\n" +
-	"\x04_max\"n\n" +
+	"\x04_max\"\x84\x01\n" +
 	"\tEnqueueOp\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x19\n" +
-	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\x12\x1a\n" +
-	"\trun_at_ms\x18\x0f \x01(\x04R\arunAtMs\"\xd3\x01\n" +
+	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\x12\x14\n" +
+	"\x05group\x18\x04 \x01(\fR\x05group\x12\x1a\n" +
+	"\trun_at_ms\x18\x0f \x01(\x04R\arunAtMs\"\x95\x02\n" +
 	"\x05JobOp\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.trivet.v1.JobOp.ActionR\x06action\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\fR\x05queue\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\fR\x02id\x12\x18\n" +
 	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\x19\n" +
-	"\bdelay_ms\x18\x05 \x01(\x04R\adelayMs\">\n" +
+	"\bdelay_ms\x18\x05 \x01(\x04R\adelayMs\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\fR\x05error\x12\x12\n" +
+	"\x04dead\x18\a \x01(\bR\x04dead\x12\x16\n" +
+	"\x06refund\x18\b \x01(\bR\x06refund\">\n" +
 	"\x06Action\x12\a\n" +
 	"\x03ACK\x10\x00\x12\b\n" +
 	"\x04NACK\x10\x01\x12\n" +
@@ -11808,13 +11882,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\fR\x02id\"G\n" +
 	"\rReceiveResult\x12\"\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x0e.trivet.v1.JobR\x04jobs\x12\x12\n" +
-	"\x04dead\x18\x02 \x01(\rR\x04dead\"u\n" +
+	"\x04dead\x18\x02 \x01(\rR\x04dead\"\xa5\x01\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\x04R\aattempt\x12\x18\n" +
 	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\x14\n" +
-	"\x05lease\x18\x05 \x01(\x04R\x05lease\"'\n" +
+	"\x05lease\x18\x05 \x01(\x04R\x05lease\x12\x14\n" +
+	"\x05group\x18\x06 \x01(\fR\x05group\x12\x18\n" +
+	"\asuspect\x18\a \x01(\bR\asuspect\"'\n" +
 	"\vIndexResult\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\"V\n" +
 	"\tTxnResult\x12\x1c\n" +
@@ -12152,7 +12228,7 @@ const file_trivet_proto_rawDesc = "" +
 	"limitBytes\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\x12\x1c\n" +
-	"\tuncounted\x18\x04 \x01(\fR\tuncounted\"\xdc\x03\n" +
+	"\tuncounted\x18\x04 \x01(\fR\tuncounted\"\xa9\x04\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12)\n" +
@@ -12171,7 +12247,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\acluster\x18\v \x01(\tR\acluster\x12\x1c\n" +
 	"\tancestors\x18\f \x03(\tR\tancestors\x12'\n" +
 	"\x0fcompact_deletes\x18\x14 \x03(\fR\x0ecompactDeletes\x126\n" +
-	"\x17compact_deletes_unknown\x18\x15 \x01(\bR\x15compactDeletesUnknown\"\xfb\x01\n" +
+	"\x17compact_deletes_unknown\x18\x15 \x01(\bR\x15compactDeletesUnknown\x12'\n" +
+	"\x0fready_revisions\x18( \x03(\x04R\x0ereadyRevisions\x12\"\n" +
+	"\rready_unix_ms\x18) \x03(\x04R\vreadyUnixMs\"\xfb\x01\n" +
 	"\x0fSnapshotVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12'\n" +
