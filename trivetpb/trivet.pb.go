@@ -393,6 +393,8 @@ const (
 	Compare_LEASE           Compare_Target = 4
 	// FIELD compares a field of a JSON document with the JSON scalar in value. From level 7.
 	Compare_FIELD Compare_Target = 5
+	// TIME is like FIELD, but compares RFC 3339 strings as instants. From level 8.
+	Compare_TIME Compare_Target = 6
 )
 
 // Enum value maps for Compare_Target.
@@ -404,6 +406,7 @@ var (
 		3: "MOD_REVISION",
 		4: "LEASE",
 		5: "FIELD",
+		6: "TIME",
 	}
 	Compare_Target_value = map[string]int32{
 		"VALUE":           0,
@@ -412,6 +415,7 @@ var (
 		"MOD_REVISION":    3,
 		"LEASE":           4,
 		"FIELD":           5,
+		"TIME":            6,
 	}
 )
 
@@ -2317,9 +2321,7 @@ type Compare struct {
 	// or_missing treats an empty range as one missing key. Otherwise any comparison holds for it.
 	OrMissing bool `protobuf:"varint,7,opt,name=or_missing,json=orMissing,proto3" json:"or_missing,omitempty"`
 	// field is a JSON Pointer through objects, for FIELD. Empty selects the whole document.
-	Field string `protobuf:"bytes,8,opt,name=field,proto3" json:"field,omitempty"`
-	// type, if TIME or DECIMAL, compares a FIELD as an index of that type does. From level 8.
-	Type          IndexField_Type `protobuf:"varint,9,opt,name=type,proto3,enum=trivet.v1.IndexField_Type" json:"type,omitempty"`
+	Field         string `protobuf:"bytes,8,opt,name=field,proto3" json:"field,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2408,13 +2410,6 @@ func (x *Compare) GetField() string {
 		return x.Field
 	}
 	return ""
-}
-
-func (x *Compare) GetType() IndexField_Type {
-	if x != nil {
-		return x.Type
-	}
-	return IndexField_TEXT
 }
 
 // Problem describes why an operation failed.
@@ -11786,7 +11781,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"\x06EXISTS\x10\x02\x12\n" +
 	"\n" +
-	"\x06ABSENT\x10\x03\"\xa9\x04\n" +
+	"\x06ABSENT\x10\x03\"\x83\x04\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05range\x18\x02 \x01(\v2\x13.trivet.v1.KeyRangeR\x05range\x121\n" +
@@ -11796,15 +11791,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05value\x18\x06 \x01(\fR\x05value\x12\x1d\n" +
 	"\n" +
 	"or_missing\x18\a \x01(\bR\torMissing\x12\x14\n" +
-	"\x05field\x18\b \x01(\tR\x05field\x12.\n" +
-	"\x04type\x18\t \x01(\x0e2\x1a.trivet.v1.IndexField.TypeR\x04type\"]\n" +
+	"\x05field\x18\b \x01(\tR\x05field\"g\n" +
 	"\x06Target\x12\t\n" +
 	"\x05VALUE\x10\x00\x12\v\n" +
 	"\aVERSION\x10\x01\x12\x13\n" +
 	"\x0fCREATE_REVISION\x10\x02\x12\x10\n" +
 	"\fMOD_REVISION\x10\x03\x12\t\n" +
 	"\x05LEASE\x10\x04\x12\t\n" +
-	"\x05FIELD\x10\x05\"\x82\x01\n" +
+	"\x05FIELD\x10\x05\x12\b\n" +
+	"\x04TIME\x10\x06\"\x82\x01\n" +
 	"\bRelation\x12\t\n" +
 	"\x05EQUAL\x10\x00\x12\r\n" +
 	"\tNOT_EQUAL\x10\x01\x12\b\n" +
@@ -12832,155 +12827,154 @@ var file_trivet_proto_depIdxs = []int32{
 	14,  // 23: trivet.v1.Compare.range:type_name -> trivet.v1.KeyRange
 	4,   // 24: trivet.v1.Compare.target:type_name -> trivet.v1.Compare.Target
 	5,   // 25: trivet.v1.Compare.relation:type_name -> trivet.v1.Compare.Relation
-	9,   // 26: trivet.v1.Compare.type:type_name -> trivet.v1.IndexField.Type
-	0,   // 27: trivet.v1.Problem.code:type_name -> trivet.v1.Code
-	31,  // 28: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
-	0,   // 29: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
-	30,  // 30: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
-	33,  // 31: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
-	34,  // 32: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
-	35,  // 33: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
-	36,  // 34: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
-	37,  // 35: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
-	44,  // 36: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
-	45,  // 37: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
-	46,  // 38: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
-	47,  // 39: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
-	48,  // 40: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
-	49,  // 41: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
-	38,  // 42: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
-	39,  // 43: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
-	40,  // 44: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
-	41,  // 45: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
-	43,  // 46: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
-	13,  // 47: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
-	13,  // 48: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
-	13,  // 49: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
-	13,  // 50: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
-	13,  // 51: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
-	42,  // 52: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
-	32,  // 53: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
-	31,  // 54: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
-	75,  // 55: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
-	51,  // 56: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
-	15,  // 57: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
-	58,  // 58: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
-	32,  // 59: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
-	6,   // 60: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
-	54,  // 61: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
-	13,  // 62: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
-	30,  // 63: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
-	13,  // 64: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
-	13,  // 65: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
-	13,  // 66: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
-	57,  // 67: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
-	15,  // 68: trivet.v1.Command.op:type_name -> trivet.v1.Op
-	90,  // 69: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
-	59,  // 70: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
-	60,  // 71: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
-	61,  // 72: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
-	62,  // 73: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
-	63,  // 74: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
-	64,  // 75: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
-	65,  // 76: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
-	66,  // 77: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
-	67,  // 78: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
-	68,  // 79: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
-	86,  // 80: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
-	87,  // 81: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
-	88,  // 82: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
-	89,  // 83: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
-	69,  // 84: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
-	70,  // 85: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
-	71,  // 86: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
-	72,  // 87: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
-	73,  // 88: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
-	74,  // 89: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
-	77,  // 90: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
-	78,  // 91: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
-	79,  // 92: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
-	80,  // 93: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
-	81,  // 94: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
-	82,  // 95: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
-	84,  // 96: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
-	85,  // 97: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
-	58,  // 98: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
-	76,  // 99: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
-	7,   // 100: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
-	8,   // 101: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
-	75,  // 102: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
-	83,  // 103: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
-	9,   // 104: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
-	91,  // 105: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
-	92,  // 106: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
-	96,  // 107: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	97,  // 108: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	98,  // 109: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	108, // 110: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	99,  // 111: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	101, // 112: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	103, // 113: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	104, // 114: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	105, // 115: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	106, // 116: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	107, // 117: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
-	75,  // 118: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	100, // 119: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	95,  // 120: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
-	91,  // 121: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	82,  // 122: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 123: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 124: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	31,  // 125: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	102, // 126: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	31,  // 127: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	32,  // 128: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	69,  // 129: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	111, // 130: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	111, // 131: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	11,  // 132: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	140, // 133: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	111, // 134: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	111, // 135: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	141, // 136: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	111, // 137: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	111, // 138: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	114, // 139: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	118, // 140: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	120, // 141: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	122, // 142: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	124, // 143: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	128, // 144: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	126, // 145: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	135, // 146: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	137, // 147: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	133, // 148: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	131, // 149: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	119, // 150: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	121, // 151: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	123, // 152: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	125, // 153: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	130, // 154: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	127, // 155: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	136, // 156: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	138, // 157: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	134, // 158: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	132, // 159: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	32,  // 160: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 161: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 162: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	129, // 163: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	111, // 164: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	93,  // 165: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	12,  // 166: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 167: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	139, // 168: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	111, // 169: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	170, // [170:170] is the sub-list for method output_type
-	170, // [170:170] is the sub-list for method input_type
-	170, // [170:170] is the sub-list for extension type_name
-	170, // [170:170] is the sub-list for extension extendee
-	0,   // [0:170] is the sub-list for field type_name
+	0,   // 26: trivet.v1.Problem.code:type_name -> trivet.v1.Code
+	31,  // 27: trivet.v1.Problem.holder:type_name -> trivet.v1.LockHolder
+	0,   // 28: trivet.v1.Problem.reason:type_name -> trivet.v1.Code
+	30,  // 29: trivet.v1.Result.problem:type_name -> trivet.v1.Problem
+	33,  // 30: trivet.v1.Result.put:type_name -> trivet.v1.PutResult
+	34,  // 31: trivet.v1.Result.delete:type_name -> trivet.v1.DeleteResult
+	35,  // 32: trivet.v1.Result.get:type_name -> trivet.v1.GetResult
+	36,  // 33: trivet.v1.Result.range:type_name -> trivet.v1.RangeResult
+	37,  // 34: trivet.v1.Result.add:type_name -> trivet.v1.AddResult
+	44,  // 35: trivet.v1.Result.txn:type_name -> trivet.v1.TxnResult
+	45,  // 36: trivet.v1.Result.lease:type_name -> trivet.v1.LeaseResult
+	46,  // 37: trivet.v1.Result.lock:type_name -> trivet.v1.LockResult
+	47,  // 38: trivet.v1.Result.session:type_name -> trivet.v1.SessionResult
+	48,  // 39: trivet.v1.Result.pool:type_name -> trivet.v1.PoolResult
+	49,  // 40: trivet.v1.Result.token:type_name -> trivet.v1.TokenResult
+	38,  // 41: trivet.v1.Result.touch:type_name -> trivet.v1.TouchResult
+	39,  // 42: trivet.v1.Result.patch:type_name -> trivet.v1.PatchResult
+	40,  // 43: trivet.v1.Result.job:type_name -> trivet.v1.JobResult
+	41,  // 44: trivet.v1.Result.receive:type_name -> trivet.v1.ReceiveResult
+	43,  // 45: trivet.v1.Result.index:type_name -> trivet.v1.IndexResult
+	13,  // 46: trivet.v1.PutResult.prev:type_name -> trivet.v1.Item
+	13,  // 47: trivet.v1.DeleteResult.prev:type_name -> trivet.v1.Item
+	13,  // 48: trivet.v1.GetResult.item:type_name -> trivet.v1.Item
+	13,  // 49: trivet.v1.RangeResult.items:type_name -> trivet.v1.Item
+	13,  // 50: trivet.v1.TouchResult.item:type_name -> trivet.v1.Item
+	42,  // 51: trivet.v1.ReceiveResult.jobs:type_name -> trivet.v1.Job
+	32,  // 52: trivet.v1.TxnResult.results:type_name -> trivet.v1.Result
+	31,  // 53: trivet.v1.LockResult.holder:type_name -> trivet.v1.LockHolder
+	75,  // 54: trivet.v1.TokenResult.token:type_name -> trivet.v1.APIToken
+	51,  // 55: trivet.v1.BatchRequest.ops:type_name -> trivet.v1.BatchOp
+	15,  // 56: trivet.v1.BatchOp.op:type_name -> trivet.v1.Op
+	58,  // 57: trivet.v1.BatchOp.guards:type_name -> trivet.v1.Guard
+	32,  // 58: trivet.v1.BatchResponse.results:type_name -> trivet.v1.Result
+	6,   // 59: trivet.v1.WatchFrame.type:type_name -> trivet.v1.WatchFrame.Type
+	54,  // 60: trivet.v1.WatchFrame.events:type_name -> trivet.v1.WatchEvent
+	13,  // 61: trivet.v1.WatchFrame.items:type_name -> trivet.v1.Item
+	30,  // 62: trivet.v1.WatchFrame.problem:type_name -> trivet.v1.Problem
+	13,  // 63: trivet.v1.WatchEvent.item:type_name -> trivet.v1.Item
+	13,  // 64: trivet.v1.WatchEvent.prev:type_name -> trivet.v1.Item
+	13,  // 65: trivet.v1.RangePage.items:type_name -> trivet.v1.Item
+	57,  // 66: trivet.v1.Entry.commands:type_name -> trivet.v1.Command
+	15,  // 67: trivet.v1.Command.op:type_name -> trivet.v1.Op
+	90,  // 68: trivet.v1.Command.marker:type_name -> trivet.v1.Marker
+	59,  // 69: trivet.v1.Command.lease_grant:type_name -> trivet.v1.LeaseGrant
+	60,  // 70: trivet.v1.Command.lease_keep_alive:type_name -> trivet.v1.LeaseKeepAlive
+	61,  // 71: trivet.v1.Command.lease_revoke:type_name -> trivet.v1.LeaseRevoke
+	62,  // 72: trivet.v1.Command.lock_acquire:type_name -> trivet.v1.LockAcquire
+	63,  // 73: trivet.v1.Command.lock_keep_alive:type_name -> trivet.v1.LockKeepAlive
+	64,  // 74: trivet.v1.Command.lock_release:type_name -> trivet.v1.LockRelease
+	65,  // 75: trivet.v1.Command.lock_cancel:type_name -> trivet.v1.LockCancel
+	66,  // 76: trivet.v1.Command.session_open:type_name -> trivet.v1.SessionOpen
+	67,  // 77: trivet.v1.Command.session_keep_alive:type_name -> trivet.v1.SessionKeepAlive
+	68,  // 78: trivet.v1.Command.session_close:type_name -> trivet.v1.SessionClose
+	86,  // 79: trivet.v1.Command.expire:type_name -> trivet.v1.Expire
+	87,  // 80: trivet.v1.Command.restore_chunk:type_name -> trivet.v1.RestoreChunk
+	88,  // 81: trivet.v1.Command.restore_commit:type_name -> trivet.v1.RestoreCommit
+	89,  // 82: trivet.v1.Command.restore_abort:type_name -> trivet.v1.RestoreAbort
+	69,  // 83: trivet.v1.Command.pool_put:type_name -> trivet.v1.PoolPut
+	70,  // 84: trivet.v1.Command.pool_delete:type_name -> trivet.v1.PoolDelete
+	71,  // 85: trivet.v1.Command.pool_join:type_name -> trivet.v1.PoolJoin
+	72,  // 86: trivet.v1.Command.pool_drain:type_name -> trivet.v1.PoolDrain
+	73,  // 87: trivet.v1.Command.pool_leave:type_name -> trivet.v1.PoolLeave
+	74,  // 88: trivet.v1.Command.pool_release:type_name -> trivet.v1.PoolRelease
+	77,  // 89: trivet.v1.Command.token_create:type_name -> trivet.v1.TokenCreate
+	78,  // 90: trivet.v1.Command.token_revoke:type_name -> trivet.v1.TokenRevoke
+	79,  // 91: trivet.v1.Command.token_use:type_name -> trivet.v1.TokenUse
+	80,  // 92: trivet.v1.Command.compact:type_name -> trivet.v1.Compact
+	81,  // 93: trivet.v1.Command.advance:type_name -> trivet.v1.Advance
+	82,  // 94: trivet.v1.Command.index_create:type_name -> trivet.v1.IndexSpec
+	84,  // 95: trivet.v1.Command.index_drop:type_name -> trivet.v1.IndexDrop
+	85,  // 96: trivet.v1.Command.quota_set:type_name -> trivet.v1.QuotaSet
+	58,  // 97: trivet.v1.Command.guards:type_name -> trivet.v1.Guard
+	76,  // 98: trivet.v1.APIToken.rules:type_name -> trivet.v1.AccessRule
+	7,   // 99: trivet.v1.AccessRule.kind:type_name -> trivet.v1.AccessRule.Kind
+	8,   // 100: trivet.v1.AccessRule.right:type_name -> trivet.v1.AccessRule.Right
+	75,  // 101: trivet.v1.TokenCreate.token:type_name -> trivet.v1.APIToken
+	83,  // 102: trivet.v1.IndexSpec.fields:type_name -> trivet.v1.IndexField
+	9,   // 103: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
+	91,  // 104: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
+	92,  // 105: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
+	96,  // 106: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	97,  // 107: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	98,  // 108: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	108, // 109: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	99,  // 110: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	101, // 111: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	103, // 112: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	104, // 113: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	105, // 114: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	106, // 115: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	107, // 116: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	75,  // 117: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
+	100, // 118: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	95,  // 119: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
+	91,  // 120: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	82,  // 121: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 122: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 123: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	31,  // 124: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	102, // 125: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	31,  // 126: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	32,  // 127: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	69,  // 128: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	111, // 129: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	111, // 130: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	11,  // 131: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	140, // 132: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	111, // 133: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	111, // 134: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	141, // 135: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	111, // 136: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	111, // 137: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	114, // 138: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	118, // 139: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	120, // 140: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	122, // 141: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	124, // 142: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	128, // 143: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	126, // 144: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	135, // 145: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	137, // 146: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	133, // 147: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	131, // 148: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	119, // 149: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	121, // 150: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	123, // 151: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	125, // 152: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	130, // 153: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	127, // 154: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	136, // 155: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	138, // 156: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	134, // 157: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	132, // 158: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	32,  // 159: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 160: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 161: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	129, // 162: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	111, // 163: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	93,  // 164: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	12,  // 165: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 166: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	139, // 167: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	111, // 168: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	169, // [169:169] is the sub-list for method output_type
+	169, // [169:169] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
