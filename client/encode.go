@@ -21,7 +21,7 @@ const (
 
 	getKey                                                       = 1
 	putKey, putValue, putLease, putPrev, putPrecondition, putTTL = 1, 2, 3, 4, 5, 6
-	putKeepLease                                                 = 8
+	putKeepLease, putExpiresAt                                   = 8, 9
 	preconditionKind, preconditionRevision                       = 1, 2
 )
 
@@ -59,6 +59,7 @@ func appendPut(b []byte, key string, value []byte, p *params) []byte {
 			options = protoout.Close(protoout.Uint(protoout.Uint(inner, preconditionKind, uint64(c.Kind)), preconditionRevision, c.ModRevision), start)
 		}
 		options = protoout.Bool(protoout.Uint(options, putTTL, uint64(p.ttl.Milliseconds())), putKeepLease, p.keepLease)
+		options = protoout.Uint(options, putExpiresAt, p.expiresAtMS)
 	}
 	b = appendOpHead(b, opPutField, protoout.SizeContent(len(key))+protoout.SizeContent(len(value))+len(options))
 	return append(protoout.Content(protoout.Content(b, putKey, key), putValue, value), options...)
@@ -139,6 +140,7 @@ func (op *Op) proto() *trivetpb.Op {
 		p := op.params
 		return &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{
 			Key: []byte(op.key), Value: op.value, Lease: p.lease, Prev: p.prev, TtlMs: uint64(p.ttl.Milliseconds()), KeepLease: p.keepLease,
+			ExpiresAtMs: p.expiresAtMS,
 		}}}
 	case opGet:
 		return &trivetpb.Op{Op: &trivetpb.Op_Get{Get: &trivetpb.GetOp{Key: []byte(op.key)}}}

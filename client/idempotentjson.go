@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 	"unicode/utf8"
+
+	"trivet/internal/units"
 )
 
 // The JSON documents of writes in a request of their own (idempotent.go): a txn, and the results.
@@ -92,6 +94,7 @@ type opJSON struct {
 	rangeOptionsJSON
 	txnJSON
 
+	ExpiresAt string          `json:"expires_at,omitempty"`
 	KeepLease bool            `json:"keep_lease,omitempty"`
 	Min       *int64          `json:"min,omitempty"`
 	Max       *int64          `json:"max,omitempty"`
@@ -137,6 +140,9 @@ func (op *Op) json() opJSON {
 			j.Lease = leaseInJSON(op.lease)
 		}
 		j.TTL, j.KeepLease = durationText(uint64(op.ttl.Milliseconds())), op.keepLease
+		j.ExpiresAt = units.FormatDeadline(op.expiresAtMS)
+	case opTouch:
+		j.TTL = durationText(op.message.GetTouch().TtlMs)
 	case opAdd:
 		j.Delta, j.Min, j.Max, j.TTL = &op.delta, op.min, op.max, durationText(uint64(op.ttl.Milliseconds()))
 	case opPatch:

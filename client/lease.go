@@ -25,6 +25,8 @@ type LeaseInfo struct {
 	Lease
 	// Remaining is the time until the lease expires, or 0 if expiry is imminent.
 	Remaining time.Duration
+	// ExpiresAt is set, and TTL is 0, if the lease ends at a fixed time. See [WithExpiresAt].
+	ExpiresAt time.Time
 	// KeyCount is the number of attached keys.
 	KeyCount uint64
 	// Lock is the name of the lock held with this lease, if any.
@@ -232,6 +234,7 @@ type leaseJSON struct {
 	Lease     uint64       `json:"lease"`
 	TTL       durationJSON `json:"ttl"`
 	Remaining durationJSON `json:"remaining"`
+	ExpiresAt time.Time    `json:"expires_at"`
 	KeyCount  uint64       `json:"key_count"`
 	Lock      string       `json:"lock"`
 	Lock64    []byte       `json:"lock64"`
@@ -251,7 +254,7 @@ func (j *leaseJSON) lease() (Lease, error) {
 func (j *leaseJSON) info() (LeaseInfo, error) {
 	lease, err := j.lease()
 	info := LeaseInfo{
-		Lease: lease, Remaining: time.Duration(j.Remaining), KeyCount: j.KeyCount, Lock: j.Lock, Pool: j.Pool,
+		Lease: lease, Remaining: time.Duration(j.Remaining), ExpiresAt: j.ExpiresAt, KeyCount: j.KeyCount, Lock: j.Lock, Pool: j.Pool,
 		Keys: mergeKeys(j.Keys, j.Keys64), MoreKeys: j.More,
 	}
 	if len(j.Lock64) > 0 {

@@ -127,9 +127,9 @@ func (op *Op) writtenKey() string {
 // check refuses what no server accepts. The operation is in so many transactions.
 func (op *Op) check(call string, txns int) *Error {
 	switch op.kind {
-	case opPut, opAdd:
+	case opPut, opAdd, opTouch:
 		return firstOf(checkKey(call, op.key), op.checkLease(call))
-	case opDelete, opGet, opTouch, opPatch:
+	case opDelete, opGet, opPatch:
 		return checkKey(call, op.key)
 	case opEnqueue, opJob, opReceive:
 		return nil // see Queue.op

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"trivet/internal/units"
 	"trivet/trivetpb"
 )
 
@@ -21,8 +22,8 @@ type (
 	// TxnOption is an option for Txn.Commit: WithGuard, WithOwnership or WithIdempotencyKey or, for
 	// a Txn that only reads, a Freshness.
 	TxnOption interface{ toTxn(*params) }
-	// PutOption is an option for Put: IfRevision, IfAbsent, IfExists, WithLease, WithTTL, KeepLease,
-	// WithPrev, WithGuard, WithOwnership or WithIdempotencyKey.
+	// PutOption is an option for Put: IfRevision, IfAbsent, IfExists, WithLease, WithTTL, WithExpiresAt,
+	// KeepLease, WithPrev, WithGuard, WithOwnership or WithIdempotencyKey.
 	PutOption interface{ toPut(*params) }
 	// DeleteOption is an option for Delete: IfRevision, IfExists, WithPrev, WithGuard,
 	// WithOwnership or WithIdempotencyKey.
@@ -35,7 +36,7 @@ type (
 	WatchOption interface{ toWatch(*params) }
 	// LockOption is an option for Lock: WithTTL, WithWait, WithOwner or LeaveWithConnection.
 	LockOption interface{ toLock(*params) }
-	// OpPutOption is an option for OpPut: WithLease, WithTTL, KeepLease or WithPrev.
+	// OpPutOption is an option for OpPut: WithLease, WithTTL, WithExpiresAt, KeepLease or WithPrev.
 	OpPutOption interface{ toOpPut(*params) }
 	// OpWriteOption is an option for OpDelete and OpDeleteRange: WithPrev.
 	OpWriteOption interface{ toOpWrite(*params) }
@@ -248,14 +249,28 @@ func WithResync() FollowOption {
 // revoked. Writing the key without this option detaches it. The write fails with [ErrLeaseNotFound]
 // if the lease does not exist. If both WithLease and WithTTL are given, the last one wins.
 func WithLease(id uint64) LeaseOption {
-	return LeaseOption{func(p *params) { p.lease, p.hasLease, p.ttl, p.hasTTL, p.keepLease = id, true, 0, false, false }}
+	return LeaseOption{func(p *params) { p.forgetExpiry(); p.lease, p.hasLease = id, true }}
+}
+
+// WithExpiresAt deletes the key at t unless it is overwritten. Unlike a TTL, the time holds across outages
+// and restores: no linearizable read or condition sees the key once the clocks of a majority of voters
+// have reached it. A time in the past expires the key at once; the zero time is an error. It replaces an
+// earlier WithLease, WithTTL or KeepLease, and needs feature level 8.
+func WithExpiresAt(t time.Time) LeaseOption {
+	ms, _ := units.DeadlineMS(t) // checkLease rejects 0
+	return LeaseOption{func(p *params) { p.forgetExpiry(); p.expiresAtMS, p.hasExpiresAt = ms, true }}
+}
+
+func (p *params) forgetExpiry() {
+	p.lease, p.ttl, p.expiresAtMS = 0, 0, 0
+	p.hasLease, p.hasTTL, p.hasExpiresAt, p.keepLease = false, false, false, false
 }
 
 // KeepLease makes a put preserve the key's lease and remaining TTL. The write fails with
 // [ErrNotFound] if the key does not exist, so it cannot revive an expired key. Of KeepLease,
 // WithLease and WithTTL, the last one wins.
 func KeepLease() LeaseOption {
-	return LeaseOption{func(p *params) { p.lease, p.hasLease, p.ttl, p.hasTTL, p.keepLease = 0, false, 0, false, true }}
+	return LeaseOption{func(p *params) { p.forgetExpiry(); p.keepLease = true }}
 }
 
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after
@@ -265,7 +280,7 @@ func KeepLease() LeaseOption {
 // For Lock, it sets how long the lock remains held after its last renewal. The default is 10
 // seconds.
 func WithTTL(ttl time.Duration) TTLOption {
-	return TTLOption{func(p *params) { p.ttl, p.hasTTL, p.lease, p.hasLease, p.keepLease = ttl, true, 0, false, false }}
+	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = ttl, true }}
 }
 
 // WithWait limits the wait for a lock to d. If d is 0, the lock is acquired only if it is free.
@@ -346,6 +361,8 @@ type params struct {
 
 	hasLease, hasTTL bool
 	keepLease        bool
+	hasExpiresAt     bool
+	expiresAtMS      uint64
 	lease            uint64
 	ttl              time.Duration
 

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"trivet/internal/units"
 	"trivet/trivetpb"
 )
 
@@ -109,6 +110,8 @@ func (p *params) addLease(op string, q *queryOf) *Error {
 		q.add("lease", leaseText(p.lease))
 	case p.hasTTL:
 		q.add("ttl", p.ttl.String())
+	case p.hasExpiresAt:
+		q.add("expires_at", units.FormatDeadline(p.expiresAtMS))
 	case p.keepLease:
 		q.add("keep_lease", "true")
 	}
@@ -120,6 +123,8 @@ func (p *params) checkLease(op string) *Error {
 	switch {
 	case p.hasLease && p.lease == 0:
 		return refusal(op, trivetpb.Code_BAD_REQUEST, "lease ID must not be 0")
+	case p.hasExpiresAt && p.expiresAtMS == 0:
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "the expiry time is unset, or not between the years 1970 and 9999")
 	case p.hasTTL:
 		return checkTTL(op, p.ttl)
 	}

@@ -77,11 +77,11 @@ func (s *Server) may(ctx context.Context, caller *access.Token, check func(*acce
 // read authorizes the caller, waits until the local store is fresh enough, and calls do. It then
 // authorizes the caller again, and a failure takes precedence over do's error; see gate.May. If do returns
 // needMemory, read waits for that memory and calls it again.
-func (s *Server) read(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem, serializable bool, do func() error) error {
+func (s *Server) read(ctx context.Context, caller *access.Token, check func(*access.Token) *trivetpb.Problem, op *trivetpb.Op, serializable bool, do func() error) error {
 	if err := s.may(ctx, caller, check); err != nil {
 		return err
 	}
-	if err := s.awaitRead(ctx, serializable); err != nil {
+	if err := s.awaitRead(ctx, op, serializable); err != nil {
 		return err
 	}
 	err := do()
@@ -93,8 +93,9 @@ func (s *Server) read(ctx context.Context, caller *access.Token, check func(*acc
 	return cmp.Or(s.may(ctx, caller, check), err)
 }
 
-// awaitRead waits until the local store can serve a linearizable read. A serializable read may be stale.
-func (s *Server) awaitRead(ctx context.Context, serializable bool) error {
+// awaitRead waits until the local store can serve a linearizable read of op, which may be nil.
+// A serializable read may be stale.
+func (s *Server) awaitRead(ctx context.Context, op *trivetpb.Op, serializable bool) error {
 	o := raftnode.ReadOptions{Consistency: raftnode.Linearizable}
 	if serializable {
 		o.Consistency = raftnode.Stale
@@ -106,8 +107,12 @@ func (s *Server) awaitRead(ctx context.Context, serializable bool) error {
 		ctx, cancel = context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 	}
-	if _, err := s.node.AwaitRead(ctx, o); err != nil {
+	proof, err := s.node.AwaitRead(ctx, o)
+	if err != nil {
 		return errorOf(ctx, s.gate.Problem(err, false))
+	}
+	if p := s.gate.AwaitExpiry(ctx, proof, op); p != nil {
+		return errorOf(ctx, p)
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb
 	defer func() { s.audit(ctx, pb.Maintenance_MoveLeader_FullMethodName, caller, err) }()
 	if err == nil {
 		// The empty read catches up with a revocation at another member.
-		err = s.read(ctx, caller, (*access.Token).ForAdmin, false, func() error { return nil })
+		err = s.read(ctx, caller, (*access.Token).ForAdmin, nil, false, func() error { return nil })
 	}
 	if err != nil {
 		return nil, err

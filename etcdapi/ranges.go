@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
+	"trivet/internal/gate"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -30,7 +31,7 @@ func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 	}
 	var resp *pb.RangeResponse
 	check := func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) }
-	err = s.read(ctx, caller, check, r.Serializable, func() (err error) {
+	err = s.read(ctx, caller, check, gate.Reading(keyRange(r.Key, r.RangeEnd)), r.Serializable, func() (err error) {
 		if len(r.RangeEnd) == 0 && r.Revision <= 0 && !filtered(r) {
 			resp = s.getOne(r)
 			return nil
@@ -218,7 +219,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 		err = s.may(ctx, caller, check)
 	}
 	if err == nil {
-		err = s.awaitRead(ctx, r.Serializable)
+		err = s.awaitRead(ctx, gate.Reading(keyRange(r.Key, r.RangeEnd)), r.Serializable)
 	}
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 		return nil, errorOf(ctx, p)
 	}
 	var result *trivetpb.Result
-	err := s.read(ctx, caller, func(t *access.Token) *trivetpb.Problem { return t.Op(op) }, serializable, func() error {
+	err := s.read(ctx, caller, func(t *access.Token) *trivetpb.Problem { return t.Op(op) }, op, serializable, func() error {
 		v, err := s.node.Store().View(0)
 		if err != nil {
 			return errorOf(ctx, s.gate.Problem(err, false))

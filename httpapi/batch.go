@@ -291,6 +291,9 @@ func (b *batchRun) proposePart(c *call, from, to int) {
 func (b *batchRun) awaitReads(c *call, freshness raftnode.ReadOptions) {
 	p := c.awaitRead(freshness)
 	b.store = c.srv.node.Store()
+	if p == nil && c.srv.gate.MayBeOverdue(c.proof) {
+		b.awaitExpiry(c)
+	}
 	if p == nil && slices.ContainsFunc(b.reads, func(place int) bool { return b.ops[place].Op.GetGet() == nil }) {
 		var err error
 		if b.view, err = c.openView(0); err != nil {

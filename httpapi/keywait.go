@@ -22,7 +22,7 @@ func (c *call) awaitKey(key string, since uint64, o raftnode.ReadOptions) (chang
 	if o.Consistency != raftnode.Stale {
 		o.MinRevision = max(o.MinRevision, since) // this node may be behind the one that told it
 	}
-	if p := c.awaitRead(o); p != nil {
+	if p := c.awaitKeyRead(o, key); p != nil {
 		return false, p
 	}
 	// The token may have been revoked in the meantime, and the wait would reveal when the key changes.

@@ -54,7 +54,7 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	var ok bool
 	if revision == 0 {
 		if !waits {
-			if p := c.awaitRead(freshness); p != nil {
+			if p := c.awaitKeyRead(freshness, key); p != nil {
 				return p
 			}
 		}
@@ -171,6 +171,12 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if put.KeepLease && c.query.has("lease", "ttl") {
 		return badRequest("keep_lease cannot be used with lease or ttl")
 	}
+	if put.ExpiresAtMs, p = c.query.deadline("expires_at"); p != nil {
+		return p
+	}
+	if put.ExpiresAtMs != 0 && (put.KeepLease || c.query.has("lease", "ttl")) {
+		return badRequest("expires_at cannot be used with lease, ttl or keep_lease")
+	}
 	if put.Prev, p = c.query.bool("prev"); p != nil {
 		return p
 	}
@@ -237,10 +243,14 @@ func (s *Server) postKey(c *call) *trivetpb.Problem {
 	}
 	op := &trivetpb.Op{}
 	if touch {
-		if c.query.has("add", "min", "max", "ttl") {
-			return badRequest("touch cannot be used with add, min, max or ttl: it restarts the TTL that the key has")
+		if c.query.has("add", "min", "max") {
+			return badRequest("touch cannot be used with add, min or max")
 		}
-		op.Op = &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: []byte(key)}}
+		ttl, p := c.query.ttl("ttl")
+		if p != nil {
+			return p
+		}
+		op.Op = &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: []byte(key), TtlMs: ttl}}
 	} else {
 		add, p := parseAdd(&c.query, key)
 		if p != nil {

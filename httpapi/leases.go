@@ -6,6 +6,8 @@ import (
 	"strconv"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/gate"
+	"trivet/internal/units"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -184,7 +186,10 @@ func (s *Server) listLeases(c *call) *trivetpb.Problem {
 func appendLeaseFields(b []byte, l *store.LeaseInfo) []byte {
 	b = appendNumber(b, `"lease":`, l.ID)
 	b = appendDuration(b, `,"ttl":`, l.TTLMS)
-	b = appendDuration(b, `,"remaining":`, l.RemainingMS)
+	b = appendDuration(b, `,"remaining":`, gate.RemainingMS(l))
+	if l.ExpiresAtMS != 0 {
+		b = appendText(append(b, ','), "expires_at", units.FormatDeadline(l.ExpiresAtMS))
+	}
 	b = appendNumber(b, `,"key_count":`, l.Keys)
 	if l.Lock != "" {
 		b = strictjson.AppendBytes(append(b, ','), "lock", l.Lock)

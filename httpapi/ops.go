@@ -46,6 +46,7 @@ const (
 	fieldMaxCreateRevision
 	fieldJSON
 	fieldKeepLease
+	fieldExpiresAt
 	fieldMin
 	fieldMax
 	fieldAdd
@@ -62,7 +63,7 @@ var opFields = []string{
 	fieldLimit: "limit", fieldKeysOnly: "keys_only", fieldCountOnly: "count_only", fieldDelta: "delta",
 	fieldIfMatch: "if_match", fieldIfNoneMatch: "if_none_match",
 	fieldIf: "if", fieldThen: "then", fieldElse: "else",
-	fieldTTL: "ttl", fieldGuard: "guard", fieldSeq: "seq",
+	fieldTTL: "ttl", fieldExpiresAt: "expires_at", fieldGuard: "guard", fieldSeq: "seq",
 	fieldAll: "all", fieldSort: "sort", fieldOrder: "order", fieldRevision: "revision",
 	fieldMinModRevision: "min_mod_revision", fieldMaxModRevision: "max_mod_revision",
 	fieldMinCreateRevision: "min_create_revision", fieldMaxCreateRevision: "max_create_revision",
@@ -84,13 +85,13 @@ var (
 
 // opForms has the fields of each kind of operation.
 var opForms = map[string]strictjson.FieldSet{
-	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldKeepLease, fieldPrev) | keyFields | valueFields | batchOnly,
+	"put":    strictjson.Fields(fieldOp, fieldLease, fieldTTL, fieldExpiresAt, fieldKeepLease, fieldPrev) | keyFields | valueFields | batchOnly,
 	"delete": strictjson.Fields(fieldOp, fieldPrev) | keyFields | rangeFields | batchOnly,
 	"get":    strictjson.Fields(fieldOp) | keyFields,
 	"range":  strictjson.Fields(fieldOp, fieldLimit, fieldKeysOnly, fieldCountOnly, fieldRevision) | rangeFields | ofItems,
 	"add":    strictjson.Fields(fieldOp, fieldDelta, fieldMin, fieldMax, fieldTTL) | keyFields | ofWrites,
 	"txn":    strictjson.Fields(fieldOp, fieldIf, fieldThen, fieldElse) | ofWrites,
-	"touch":  strictjson.Fields(fieldOp) | keyFields | ofWrites,
+	"touch":  strictjson.Fields(fieldOp, fieldTTL) | keyFields | ofWrites,
 	"patch":  strictjson.Fields(fieldOp, fieldJSON, fieldAdd, fieldIfMatch) | keyFields | ofWrites,
 
 	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay) | valueFields | ofWrites,
@@ -105,7 +106,7 @@ var opForms = map[string]strictjson.FieldSet{
 type opValues struct {
 	op                           string
 	bytes                        [fieldEnd64 + 1][]byte
-	lease, ttlMS                 uint64
+	lease, ttlMS, expiresAtMS    uint64
 	delta                        int64
 	ifMatch                      uint64
 	prev, ifNoneMatch, keepLease bool
@@ -179,6 +180,8 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 		err = d.decodeTxnField(place, v.txn)
 	case fieldJSON:
 		v.json, err = d.document()
+	case fieldExpiresAt:
+		v.expiresAtMS, err = d.deadline()
 	case fieldKeepLease:
 		v.keepLease, err = d.Bool()
 	case fieldMin:
@@ -270,7 +273,7 @@ func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op
 		}
 		return &trivetpb.Op{Op: &trivetpb.Op_Add{Add: &trivetpb.AddOp{Key: key, Delta: v.delta, Min: v.min, Max: v.max, TtlMs: v.ttlMS}}}, ""
 	case "touch":
-		return &trivetpb.Op{Op: &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: key}}}, ""
+		return &trivetpb.Op{Op: &trivetpb.Op_Touch{Touch: &trivetpb.TouchOp{Key: key, TtlMs: v.ttlMS}}}, ""
 	case "patch":
 		return v.buildPatch(seen, key)
 	case "txn":
@@ -316,7 +319,7 @@ func (v *opValues) buildPut(seen strictjson.FieldSet, key []byte) (*trivetpb.Op,
 		put   trivetpb.PutOp
 	}{}
 	m.put.Key, m.put.Value, m.put.Lease, m.put.TtlMs, m.put.Prev, m.put.Precondition = key, value, v.lease, v.ttlMS, v.prev, pre
-	m.put.KeepLease = v.keepLease
+	m.put.KeepLease, m.put.ExpiresAtMs = v.keepLease, v.expiresAtMS
 	m.opPut.Put, m.op.Op = &m.put, &m.opPut
 	return &m.op, wrong
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
+	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -205,7 +206,7 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	if p := c.mayReadRange(rq.keys); p != nil {
 		return p
 	}
-	v, p := c.view(rq.freshness, rq.revision)
+	v, p := c.viewFor(gate.Reading(rq.keys), rq.freshness, rq.revision)
 	if p != nil {
 		return p
 	}

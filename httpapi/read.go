@@ -94,7 +94,16 @@ func (c *call) setFreshness() {
 // view waits until the store is as fresh as requested, and returns a view of it, at an old revision
 // if one is given. The caller must close it.
 func (c *call) view(o raftnode.ReadOptions, revision uint64) (*store.View, *trivetpb.Problem) {
-	if p := c.awaitRead(o); p != nil {
+	return c.viewFor(nil, o, revision)
+}
+
+// viewFor is view for an operation, which must not see overdue keys in the present.
+func (c *call) viewFor(op *trivetpb.Op, o raftnode.ReadOptions, revision uint64) (*store.View, *trivetpb.Problem) {
+	p := c.awaitRead(o)
+	if p == nil && revision == 0 {
+		p = c.awaitExpiry(op)
+	}
+	if p != nil {
 		return nil, p
 	}
 	v, err := c.openView(revision)

@@ -274,7 +274,7 @@ func (c *call) readTxn(op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivet
 	if p := c.mayDo(op); p != nil {
 		return nil, p
 	}
-	v, p := c.view(freshness, 0)
+	v, p := c.viewFor(op, freshness, 0)
 	if p != nil {
 		return nil, p
 	}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -168,6 +169,9 @@ func (c *call) openWatch(wq *watchQuery) (*store.Watcher, *store.View, *trivetpb
 	from := wq.from
 	var items *store.View
 	if wq.initial {
+		if p := c.awaitExpiry(gate.Reading(wq.keys)); p != nil {
+			return nil, nil, p
+		}
 		v, err := c.openView(0)
 		if err != nil {
 			return nil, nil, c.srv.problemOf(err, false)

@@ -23,8 +23,8 @@ type fsm struct {
 	// decoder's entries alias the log's, which nobody ever changes: raft, the cache and
 	// the connections to followers read them too. store.Apply keeps nothing of one.
 	decoder trivetpb.Decoder
-	// deadline is the state's nearest one after the last entry.
-	deadline uint64
+	// deadline and date are the state's nearest ones after the last entry.
+	deadline, date uint64
 	// staged is the state's UploadBytes after the last entry.
 	staged uint64
 	// written is the last snapshot. It belongs to the goroutine of raft that takes them.
@@ -89,6 +89,7 @@ func (f *fsm) apply(l *raft.Log) {
 	}
 	stats := f.n.store.Stats()
 	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
+	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
 	hash := stats.Hash
 	f.n.compare.ring.record(l.Index, hash)
 	if f.n.cfg.onApplied != nil {
@@ -104,10 +105,11 @@ func (f *fsm) apply(l *raft.Log) {
 	f.countReplay(l)
 	// Nearly every write puts off the end of its session. keepTime finds a later deadline by itself, when its timer fires.
 	deadline, _ := f.n.store.NextDeadline()
-	if deadline < f.deadline {
+	date, _ := f.n.store.NextDate()
+	if deadline < f.deadline || date < f.date {
 		f.n.wakeClock()
 	}
-	f.deadline = deadline
+	f.deadline, f.date = deadline, date
 }
 
 // countReplay counts the time to replay an entry toward the next snapshot.
@@ -145,6 +147,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	}
 	stats := f.n.store.Stats()
 	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
+	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
 	f.n.diskSpace.setSaved(f.n.retainedBytes())
 	f.staged = f.n.store.UploadBytes()
 	index := stats.Index

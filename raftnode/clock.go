@@ -1,9 +1,12 @@
 package raftnode
 
 import (
+	"math"
 	"time"
 
 	"trivet/raftnode/internal/groupcommit"
+	"trivet/raftnode/internal/raftconf"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -45,16 +48,15 @@ func (n *Node) keepTime() {
 	for {
 		wait := make(<-chan time.Time)
 		if lead := n.proposer.Leading(); lead != nil {
-			if deadline, ok := n.store.NextDeadline(); ok {
-				due, now := nextTick(n.store.ClockMS(), deadline)+1, lead.Now() // when that millisecond is over
-				if now >= due {
-					if n.tick(lead) {
-						continue // look again: there may be more to end
-					}
-					due = now + tickLeast
+			ms := n.untilTick(lead)
+			if ms == 0 {
+				if n.tick(lead) {
+					continue // there may be more to end
 				}
-				timer := time.NewTimer(time.Duration(due-now) * time.Millisecond)
-				wait = timer.C
+				ms = tickLeast
+			}
+			if ms != math.MaxUint64 {
+				wait = time.After(time.Duration(ms) * time.Millisecond)
 			}
 		}
 		select {
@@ -64,6 +66,36 @@ func (n *Node) keepTime() {
 			return
 		}
 	}
+}
+
+// untilTick returns the milliseconds until keepTime has to look again: 0 if an entry is due, and the
+// maximum if nothing has a deadline.
+func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
+	ms := uint64(math.MaxUint64)
+	if deadline, ok := n.store.NextDeadline(); ok {
+		due := nextTick(n.store.ClockMS(), deadline) + 1 // when that millisecond is over
+		ms = due - min(due, lead.Now())
+	}
+	if date, ok := n.store.NextDate(); ok {
+		ms = min(ms, date-min(date, n.unixMS()), tickLeast) // wall clocks can jump
+	}
+	return ms
+}
+
+// unixMS returns the time that a majority of voters has reached, for expires_at and run_at. It is 0 if
+// that is unknown, or if some member may not support it.
+func (n *Node) unixMS() uint64 {
+	if !n.dated.Load() {
+		return 0
+	}
+	return min(n.clocks.Majority(raftconf.Voters(n.configuration()), n.cfg.ID, n.wallClock()), store.MaxUnixMS)
+}
+
+func (n *Node) wallClock() time.Time {
+	if n.cfg.clockSkew != nil {
+		return time.Now().Add(n.cfg.clockSkew())
+	}
+	return time.Now()
 }
 
 // wakeClock has keepTime look again.

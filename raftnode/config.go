@@ -116,6 +116,7 @@ type Config struct {
 	storage   *storage
 	onApplied func(index, hash uint64)
 	onLeading func(term uint64)
+	clockSkew func() time.Duration
 	onEntry   func(index uint64, entry *trivetpb.Entry)
 	// inFlight is most entries, and most forwards, that are under way at one
 	// time: see groupcommit.MaxInFlight.

@@ -45,7 +45,7 @@ func (n *Node) committed() (readIndex, error) {
 	if lead == nil {
 		return readIndex{}, errNotLeading
 	}
-	ri := readIndex{term: lead.Term, asked: time.Now(), index: max(n.raft.CommitIndex(), lead.Start)}
+	ri := readIndex{term: lead.Term, asked: time.Now(), index: max(n.raft.CommitIndex(), lead.Start), unixMS: n.unixMS()}
 	if n.raft.CurrentTerm() != lead.Term {
 		return readIndex{}, errNotLeading
 	}
@@ -94,7 +94,7 @@ func (n *Node) readIndexAtOnce(from peer.Caller, r *trivetpb.ReadIndexRequest) *
 		return nil
 	}
 	n.counters.confirmedByAsker.Add(1)
-	return &trivetpb.ReadIndexReply{Term: ri.term, Index: ri.index}
+	return &trivetpb.ReadIndexReply{Term: ri.term, Index: ri.index, UnixMs: ri.unixMS}
 }
 
 // serveReadIndex answers a follower after a round.
@@ -103,7 +103,7 @@ func (n *Node) serveReadIndex(ctx context.Context, _ *trivetpb.ReadIndexRequest)
 	if err != nil {
 		return &trivetpb.ReadIndexReply{Problem: &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: err.Error()}}
 	}
-	return &trivetpb.ReadIndexReply{Term: ri.term, Index: ri.index}
+	return &trivetpb.ReadIndexReply{Term: ri.term, Index: ri.index, UnixMs: ri.unixMS}
 }
 
 // confirm is a round: it asks voters whether T is their current term. It asks as

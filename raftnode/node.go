@@ -17,6 +17,7 @@ import (
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/transport"
+	"trivet/raftnode/internal/wallclock"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -61,6 +62,8 @@ type Node struct {
 	shortage     atomic.Pointer[string] // see droppedOut
 	pressure     backpressure
 	health       *health.Judge
+	clocks       wallclock.Clocks
+	dated        atomic.Bool // the state has store.LevelDated; read without the store's lock
 	impaired     atomic.Bool
 
 	silence silence

@@ -69,12 +69,16 @@ type Proof struct {
 	Staleness time.Duration
 	// Proven is false if no confirmation has succeeded since the member started.
 	Proven bool
+	// UnixMS is the cluster's time during a Linearizable read, or 0 if unknown. Keys that expire by then
+	// may still be in the store: see Store.Overdue.
+	UnixMS uint64
 }
 
 // readIndex is what a round proves: a state that has applied index holds every
 // write acknowledged before asked.
 type readIndex struct {
 	term, index uint64
+	unixMS      uint64
 	asked       time.Time
 }
 
@@ -97,14 +101,14 @@ func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 		return Proof{}, &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "this member's state has diverged"}
 	}
 	if o.Consistency == Linearizable {
-		asked, err := n.confirmRead(ctx)
+		proof, err := n.confirmRead(ctx)
 		if err == nil {
 			err = n.awaitRevision(ctx, o.MinRevision)
 		}
 		if err != nil {
 			return Proof{}, err
 		}
-		return Proof{Consistency: Linearizable, AsOf: asked, Proven: true}, nil
+		return proof, nil
 	}
 	// The revision first: a proof grows older while it is waited for.
 	if err := n.awaitRevision(ctx, o.MinRevision); err != nil {
@@ -124,11 +128,7 @@ func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 	if o.Consistency != Bounded || (p.Proven && p.Staleness <= o.MaxStaleness) {
 		return p, nil
 	}
-	asked, err := n.confirmRead(ctx)
-	if err != nil {
-		return Proof{}, err
-	}
-	return Proof{Consistency: Linearizable, AsOf: asked, Proven: true}, nil
+	return n.confirmRead(ctx)
 }
 
 // awaitState refuses a read before the member has applied anything. It may have a log, and does
@@ -169,9 +169,8 @@ func (n *Node) awaitRevision(ctx context.Context, revision uint64) error {
 	return nil
 }
 
-// confirmRead waits until the local state is proven to be as of now, and returns
-// when the confirmation was asked for, which is not before the call.
-func (n *Node) confirmRead(ctx context.Context) (asked time.Time, err error) {
+// confirmRead waits until the local state is proven to be as of now.
+func (n *Node) confirmRead(ctx context.Context) (Proof, error) {
 	for {
 		signal := n.changes()
 		var ri readIndex
@@ -186,16 +185,16 @@ func (n *Node) confirmRead(ctx context.Context) (asked time.Time, err error) {
 		}
 		if err == nil {
 			n.proved(ri.asked)
-			return ri.asked, nil
+			return Proof{Consistency: Linearizable, AsOf: ri.asked, Proven: true, UnixMS: ri.unixMS}, nil
 		}
 		if failed := n.stopped(); failed != nil {
-			return asked, failed
+			return Proof{}, failed
 		}
 		if ctx.Err() != nil {
 			if n.leaderID() == "" {
-				return asked, &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the read timed out waiting for a leader"}
+				return Proof{}, &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the read timed out waiting for a leader"}
 			}
-			return asked, &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: fmt.Sprintf("the read timed out waiting for the leader's confirmation (%v)", err)}
+			return Proof{}, &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: fmt.Sprintf("the read timed out waiting for the leader's confirmation (%v)", err)}
 		}
 		// A read changes nothing: it may be tried again in any case.
 		n.awaitChange(ctx, signal)
@@ -253,5 +252,5 @@ func (n *Node) ask(ctx context.Context, _ int) (readIndex, error) {
 		return readIndex{}, r.Problem
 	}
 	n.commits.learn(leader, r.GetTerm(), r.GetIndex())
-	return readIndex{term: r.GetTerm(), index: r.GetIndex(), asked: asked}, nil
+	return readIndex{term: r.GetTerm(), index: r.GetIndex(), unixMS: r.GetUnixMs(), asked: asked}, nil
 }

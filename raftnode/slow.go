@@ -133,6 +133,9 @@ func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
 		if err == nil || errors.Is(err, syscall.ECONNREFUSED) {
 			n.health.Probed(id, time.Since(began), reply.GetHealth())
 		}
+		if wall := reply.GetHealth().GetUnixMicros(); wall != 0 && time.Since(began) < n.cfg.Timing.RPC {
+			n.clocks.Observe(id, time.UnixMicro(wall), time.Since(began))
+		}
 		interval := n.cfg.Timing.Heartbeat
 		if reply.GetHealth() != nil && n.health.ProbeOften() {
 			interval /= frequentProbes
@@ -148,6 +151,7 @@ func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
 func (n *Node) serveHealth() *trivetpb.HealthReply {
 	r := n.health.Report()
 	r.Serving = r.Serving && !n.leaving() && n.droppedOut() == "" // without the grace period for elections
+	r.UnixMicros = n.wallClock().UnixMicro()
 	return r
 }
 

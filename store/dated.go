@@ -166,6 +166,42 @@ func yieldNamed(op *trivetpb.Op, yield func([]byte, *trivetpb.KeyRange) bool) bo
 	return true
 }
 
+// snapshotDates has the deadline of each dated key and job in a snapshot.
+type snapshotDates struct{ keys, jobs []uint64 }
+
+// dates may be called once the snapshot is verified.
+func (in *snapshotReader) dates() *snapshotDates {
+	if len(in.rest.dates.of) == 0 {
+		return nil
+	}
+	dates := new(snapshotDates)
+	for _, d := range in.rest.dates.of {
+		list := &dates.keys
+		if l, _ := in.rest.leases.get(d.id); l.delay {
+			list = &dates.jobs
+		}
+		keys, _ := in.attached.Get(d.id)
+		for range keys {
+			*list = append(*list, d.deadlineMS)
+		}
+	}
+	return dates
+}
+
+// Overdue returns how many keys are past their expires_at at a Unix time, and how many jobs past their run_at.
+func (info *SnapshotInfo) Overdue(unixMS uint64) (keys, jobs uint64) {
+	if info.dates == nil {
+		return 0, 0
+	}
+	count := func(deadlines []uint64) (n uint64) {
+		for _, deadline := range deadlines {
+			n += bit(deadline <= unixMS)
+		}
+		return n
+	}
+	return count(info.dates.keys), count(info.dates.jobs)
+}
+
 // datedIn returns what in the operation needs LevelDated; "" if nothing does.
 func datedIn(op *trivetpb.Op) string {
 	switch {

@@ -29,6 +29,8 @@ type SnapshotInfo struct {
 	Leases, Answers uint64
 	// FileBytes is the size of the file.
 	FileBytes uint64
+
+	dates *snapshotDates // nil if there are none
 }
 
 // ReadSnapshotHeader reads only the header, from the beginning of r. It does not check anything
@@ -71,6 +73,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Leases:    uint64(in.rest.leases.len()),
 		Answers:   in.rest.answerCount,
 		FileBytes: in.file.bytes,
+		dates:     in.dates(),
 	}, nil
 }
 

@@ -234,7 +234,7 @@ func examineAddresses(ctx context.Context, c *connect.RawClient, members []*memb
 				if err != nil {
 					f.Level, f.Found, f.Remedy = doctor.Problem, m.API+": "+err.Error(), "check the member's log, and restart it if it is hung"
 				} else if off.Abs() > maxClockOff {
-					f.Level, f.Found, f.Remedy = doctor.Warning, fmt.Sprintf("clock skew is %v (at most %v)", off, maxClockOff), "synchronize the clocks with NTP: certificates and logs depend on them"
+					f.Level, f.Found, f.Remedy = doctor.Warning, fmt.Sprintf("clock skew is %v (at most %v)", off, maxClockOff), "synchronize the clocks with NTP: expires_at, run_at, certificates and logs depend on them"
 				}
 			}
 		})

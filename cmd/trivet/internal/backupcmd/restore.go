@@ -258,6 +258,9 @@ func replaceState(cmd *cobra.Command, f *connect.Flags, file *os.File, name stri
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
+	if keys, jobs := info.Overdue(uint64(time.Now().UnixMilli())); keys+jobs > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: overdue in this backup: %d keys, which will be deleted at once, and %d jobs, which will be ready at once\n", keys, jobs)
+	}
 	if !yes {
 		if err := confirm(cmd, name, info); err != nil {
 			return err

@@ -224,11 +224,12 @@ func printLease(f *connect.Flags, out, table io.Writer, l client.LeaseInfo) erro
 	}
 	doc := struct {
 		leaseJSON
-		Remaining string  `json:"remaining"`
-		KeyCount  uint64  `json:"key_count"`
-		Lock      *string `json:"lock,omitempty"`
-		Lock64    []byte  `json:"lock64,omitempty"`
-	}{leaseJSON: leaseJSON{l.ID, l.TTL.String()}, Remaining: l.Remaining.String(), KeyCount: l.KeyCount}
+		Remaining string    `json:"remaining"`
+		ExpiresAt time.Time `json:"expires_at,omitzero"`
+		KeyCount  uint64    `json:"key_count"`
+		Lock      *string   `json:"lock,omitempty"`
+		Lock64    []byte    `json:"lock64,omitempty"`
+	}{leaseJSON: leaseJSON{l.ID, l.TTL.String()}, Remaining: l.Remaining.String(), ExpiresAt: l.ExpiresAt, KeyCount: l.KeyCount}
 	if l.Lock != "" {
 		doc.Lock, doc.Lock64 = connect.TextOrBytes([]byte(l.Lock))
 	}

@@ -9,6 +9,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/units"
 )
 
 // NewPut returns the put command.
@@ -16,6 +17,7 @@ func NewPut() *cobra.Command {
 	var ifAbsent, keepLease bool
 	var ifRevision, lease uint64
 	var ttl time.Duration
+	var expiresAt string
 	cmd := &cobra.Command{
 		Use:   "put KEY [VALUE]",
 		Short: "Write a value",
@@ -26,6 +28,7 @@ means that the key must not exist, like --if-absent. --guard writes only while a
 lock is held (see trivet lock).
 
 --ttl deletes the key after 1s to ten years unless it is overwritten first.
+A TTL pauses during an outage; --expires-at names a time that holds regardless.
 --lease deletes it when the lease expires (see trivet lease). --keep-lease
 preserves the TTL or lease of an existing key, which a put otherwise removes.
 
@@ -36,7 +39,8 @@ the lease does not exist; 3 if the write was not applied for another reason; and
   trivet put config/app.json < app.json
   trivet put leader "$HOSTNAME" --if-absent
   trivet put greeting hi --if-revision 7
-  trivet put session/42 ann --ttl 30d`,
+  trivet put session/42 ann --ttl 30d
+  trivet put invitation/7 bob --expires-at 2040-01-31T12:00:00Z`,
 		Args: cli.Takes(1, 2),
 	}
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "write only if this is still the key's mod_revision")
@@ -44,9 +48,10 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 	cmd.MarkFlagsMutuallyExclusive("if-revision", "if-absent")
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this time")
 	cmd.Flags().Uint64Var(&lease, "lease", 0, "attach the key to this lease")
-	cmd.MarkFlagsMutuallyExclusive("ttl", "lease")
+	cmd.Flags().StringVar(&expiresAt, "expires-at", "", "delete the key at this RFC 3339 `time`")
+	cmd.MarkFlagsMutuallyExclusive("ttl", "lease", "expires-at")
 	cmd.Flags().BoolVar(&keepLease, "keep-lease", false, "preserve the TTL or lease of the key, which must exist")
-	for _, other := range []string{"ttl", "lease", "if-absent"} {
+	for _, other := range []string{"ttl", "lease", "expires-at", "if-absent"} {
 		cmd.MarkFlagsMutuallyExclusive("keep-lease", other)
 	}
 	guard := connect.AddGuardFlag(cmd)
@@ -64,6 +69,13 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 		}
 		if cmd.Flags().Changed("lease") {
 			options = append(options, client.WithLease(lease))
+		}
+		if cmd.Flags().Changed("expires-at") {
+			ms, err := units.ParseDeadline(expiresAt)
+			if err != nil {
+				return cli.Failf(cli.ExitUsage, "--expires-at %w", err)
+			}
+			options = append(options, client.WithExpiresAt(time.UnixMilli(int64(ms))))
 		}
 		if keepLease {
 			options = append(options, client.KeepLease())

@@ -14,15 +14,19 @@ import (
 func NewTouch() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "touch KEY",
-		Short: "Restart a key's TTL",
+		Short: "Restart or replace a key's TTL",
 		Long: `Restart the TTL of a key that was written with --ttl. The value and revision do
 not change, and watchers see no event. --json also prints the item.
+
+--ttl replaces the TTL. A key that has an expiry time, or never expires, gets it
+at a new revision.
 
 The exit status is 1 if the key does not exist or has no TTL of its own.`,
 		Example: `  trivet put logins/42 ann --ttl 30m
   trivet touch logins/42`,
 		Args: cli.Takes(1, 1),
 	}
+	ttl := cmd.Flags().Duration("ttl", 0, "the new TTL")
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -39,7 +43,12 @@ The exit status is 1 if the key does not exist or has no TTL of its own.`,
 			return err
 		}
 		defer end()
-		r, err := c.Touch(ctx, args[0], options...)
+		var r client.TouchResult
+		if cmd.Flags().Changed("ttl") {
+			r, err = c.TouchFor(ctx, args[0], *ttl, options...)
+		} else {
+			r, err = c.Touch(ctx, args[0], options...)
+		}
 		if err != nil {
 			return err
 		}

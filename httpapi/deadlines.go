@@ -1,0 +1,72 @@
+package httpapi
+
+import (
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/gate"
+	"trivet/internal/units"
+	"trivet/raftnode"
+	"trivet/trivetpb"
+)
+
+// deadline returns a parameter that is a time, in Unix milliseconds; 0 if it is not given.
+func (q *query) deadline(name string) (uint64, *trivetpb.Problem) {
+	text, ok := q.get(name)
+	if !ok {
+		return 0, nil
+	}
+	ms, err := units.ParseDeadline(text)
+	if err != nil {
+		return 0, badRequest("parameter %s %v", name, err)
+	}
+	return ms, nil
+}
+
+// deadline decodes a string that is a time, and returns Unix milliseconds.
+func (d *decoder) deadline() (uint64, *strictjson.Error) {
+	text, wrong := d.Text()
+	if wrong != nil {
+		return 0, wrong
+	}
+	ms, err := units.ParseDeadline(text)
+	if err != nil {
+		return 0, d.Fail("%v", err)
+	}
+	return ms, nil
+}
+
+// awaitExpiry follows awaitRead, and waits until op can see no overdue key.
+func (c *call) awaitExpiry(op *trivetpb.Op) *trivetpb.Problem {
+	if op == nil || !c.srv.gate.MayBeOverdue(c.proof) {
+		return nil
+	}
+	return c.srv.gate.AwaitExpiry(c.begin(), c.proof, op)
+}
+
+// awaitKeyRead is awaitRead and awaitExpiry for one key.
+func (c *call) awaitKeyRead(o raftnode.ReadOptions, key string) *trivetpb.Problem {
+	if p := c.awaitRead(o); p != nil || !c.srv.gate.MayBeOverdue(c.proof) {
+		return p
+	}
+	return c.awaitExpiry(gate.Reading(&trivetpb.KeyRange{Start: []byte(key), End: []byte(key + "\x00")}))
+}
+
+// awaitExpiry waits until no read of the batch can see an overdue key. Gets share their wait and go first,
+// so that they do not fail because of a large range.
+func (b *batchRun) awaitExpiry(c *call) {
+	gets := &trivetpb.TxnOp{}
+	for _, place := range b.reads {
+		if op := b.ops[place].Op; op.GetGet() != nil {
+			gets.Then = append(gets.Then, op)
+		}
+	}
+	ofGets := c.awaitExpiry(&trivetpb.Op{Op: &trivetpb.Op_Txn{Txn: gets}})
+	for _, place := range b.reads {
+		p := ofGets
+		if op := b.ops[place].Op; op.GetGet() == nil {
+			p = c.awaitExpiry(op)
+		}
+		if p != nil {
+			b.results[place] = &trivetpb.Result{Problem: p}
+		}
+	}
+}
