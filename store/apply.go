@@ -59,7 +59,7 @@ type applier struct {
 	nextIDBefore     uint64
 	granted, orphans []uint64
 	// renewals are the leases that the current command renews if it succeeds.
-	renewals []renewal
+	renewals []leaseRenewal
 	// enqueued counts the job IDs that the current command has drawn.
 	enqueued uint64
 	// indexChanges are the current command's; changedQueues names the queues that the entry changed.

@@ -36,7 +36,7 @@ func (a *applier) touch(op *trivetpb.TouchOp, result *trivetpb.Result) *trivetpb
 	return a.budget.item(c.Key(), v)
 }
 
-type renewal struct{ lease, ttlMS uint64 }
+type leaseRenewal struct{ lease, ttlMS uint64 }
 
 // renewAtCommit renews a lease for l.ttlMS if the command succeeds. A renewal cannot be undone, so it has to wait
 // for the last step that can fail. The caller must be allowed to use the lease, which other keys may
@@ -50,7 +50,7 @@ func (a *applier) renewAtCommit(id uint64, l lease) *trivetpb.Problem {
 			return p
 		}
 	}
-	a.renewals = append(a.renewals, renewal{id, l.ttlMS})
+	a.renewals = append(a.renewals, leaseRenewal{id, l.ttlMS})
 	return nil
 }
 
