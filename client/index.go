@@ -1,6 +1,8 @@
 package client
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -10,7 +12,8 @@ import (
 )
 
 // IndexSpec defines an index on the JSON documents under a key prefix. The cluster maintains it on
-// every write. A document whose indexed field is missing or null has no entry.
+// every write. A document whose indexed field is missing or null has no entry, unless the field has a
+// Default.
 type IndexSpec struct {
 	// Prefix selects the keys. It must not overlap pools/ or queues/.
 	Prefix string
@@ -29,6 +32,12 @@ type IndexField struct {
 	Type IndexType
 	// FoldASCII makes a text field ignore the case of A to Z.
 	FoldASCII bool
+	// Default, unless nil, is indexed for a missing or null field, also for uniqueness. It is a value as
+	// in a [Query], and is returned as a string, json.Number or bool. Documents are not changed.
+	Default any
+	// Each makes an entry for every distinct element of an array of up to 64 values. One field of an
+	// index can have it, and queries must fix that field with Equal.
+	Each bool
 }
 
 // IndexType determines which values a field accepts and how they sort.
@@ -53,7 +62,8 @@ const (
 	IndexBuilding IndexState = "building"
 	// IndexReady means that the index can be queried.
 	IndexReady IndexState = "ready"
-	// IndexFailed means that the build has failed. Drop the index and create it again.
+	// IndexFailed means that the build has failed. Correct what [Client.IndexReport] lists, and create
+	// the index again.
 	IndexFailed IndexState = "failed"
 )
 
@@ -64,10 +74,11 @@ type IndexInfo struct {
 	State IndexState
 	// Failure is the reason why the build failed, or empty.
 	Failure string
-	// Entries counts the indexed documents, and Skipped those that are invalid, oversized or have a
-	// field of the wrong type. Bytes is the index's share of the quota.
-	Entries, Skipped, Bytes uint64
-	// While the index is building, it has scanned Scanned of the Total keys under its prefix.
+	// Documents counts the keys that have entries, and Skipped those that are invalid, oversized or have
+	// a field of the wrong type. Bytes is the index's share of the quota.
+	Entries, Documents, Skipped, Bytes uint64
+	// Total counts the keys under the prefix, and Scanned those that a running build has reached. Older
+	// members report Total only during a build.
 	Scanned, Total uint64
 }
 
@@ -81,7 +92,9 @@ func (c *Client) CreateIndex(ctx context.Context, name string, spec IndexSpec) (
 }
 
 // DeclareIndex creates an index, which the cluster builds in the background. It succeeds if an
-// identical index exists, and returns [ErrIndexConflict] if the name has another definition or there
+// identical index exists, and rebuilds that if it has failed.
+//
+// It returns [ErrIndexConflict] if the name has another definition or there
 // are too many indexes. On a secured cluster it requires an admin token.
 func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) error {
 	r, e := indexRequest("create", http.MethodPut, name)
@@ -94,7 +107,13 @@ func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) 
 		if e := checkField(r.op, f.Field); e != nil {
 			return e
 		}
-		field := indexFieldJSON{Field: f.Field, Type: f.Type}
+		field := indexFieldJSON{Field: f.Field, Type: f.Type, Each: f.Each}
+		if f.Default != nil {
+			var err error
+			if field.Default, err = json.Marshal(f.Default); err != nil {
+				return refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the default of field %s: %v", shown(f.Field), err)
+			}
+		}
 		if f.Type == "" {
 			field.Type = IndexText
 		}
@@ -220,17 +239,19 @@ type indexSpecJSON struct {
 }
 
 type indexFieldJSON struct {
-	Field string    `json:"field"`
-	Type  IndexType `json:"type"`
-	Fold  string    `json:"fold,omitempty"`
+	Field   string          `json:"field"`
+	Type    IndexType       `json:"type"`
+	Fold    string          `json:"fold,omitempty"`
+	Default json.RawMessage `json:"default,omitempty"`
+	Each    bool            `json:"each,omitempty"`
 }
 
 type indexJSON struct {
 	indexSpecJSON
-	Name, Error             string
-	State                   IndexState
-	Entries, Skipped, Bytes uint64
-	Scanned, Total          uint64
+	Name, Error               string
+	State                     IndexState
+	Entries, Skipped, Bytes   uint64
+	Scanned, Total, Documents uint64
 }
 
 func decodeIndex(a *answer, info *IndexInfo) error {
@@ -248,11 +269,16 @@ func decodeIndex(a *answer, info *IndexInfo) error {
 func (j *indexJSON) info() IndexInfo {
 	info := IndexInfo{Name: j.Name, State: j.State, Failure: j.Error, Entries: j.Entries, Skipped: j.Skipped, Bytes: j.Bytes}
 	info.Prefix, info.Unique, info.Scanned, info.Total = string(j.Prefix64), j.Unique, j.Scanned, j.Total
+	info.Documents = cmp.Or(j.Documents, j.Entries) // older members have one entry per document
 	if j.Prefix != nil {
 		info.Prefix = *j.Prefix
 	}
 	for _, f := range j.Fields {
-		info.Fields = append(info.Fields, IndexField{f.Field, f.Type, f.Fold == "ascii"})
+		field := IndexField{Field: f.Field, Type: f.Type, FoldASCII: f.Fold == "ascii", Each: f.Each}
+		d := json.NewDecoder(bytes.NewReader(f.Default))
+		d.UseNumber()
+		_ = d.Decode(&field.Default) // fails only if there is none
+		info.Fields = append(info.Fields, field)
 	}
 	return info
 }

@@ -19,6 +19,11 @@ func TestAUniqueIndexIsCreatedEnforcedAndDropped(t *testing.T) {
 		info, err := c.CreateIndex(ctx, "email", spec)
 		requireError(t, err, client.NotApplied, client.ErrIndexFailed)
 		require.NotEmpty(t, info.Failure)
+		report, err := c.IndexReport(ctx, "email", 0)
+		require.NoError(t, err)
+		require.Equal(t, []client.DuplicateGroup{{Keys: []string{"users/1", "users/2"}, Count: 2}}, report.Duplicates)
+		_, err = c.IndexReport(ctx, "missing", 0)
+		requireError(t, err, client.NotApplied, client.ErrIndexNotFound)
 		_, err = c.QueryPage(ctx, "email", client.Query{})
 		requireError(t, err, client.NotApplied, client.ErrIndexNotReady)
 		for _, existed := range []bool{true, false} {
@@ -35,7 +40,7 @@ func TestAUniqueIndexIsCreatedEnforcedAndDropped(t *testing.T) {
 		for range 2 {
 			info, err = c.CreateIndex(ctx, "email", spec)
 			require.NoError(t, err)
-			require.Equal(t, client.IndexInfo{Name: "email", IndexSpec: spec, State: client.IndexReady, Entries: 1, Bytes: info.Bytes}, info)
+			require.Equal(t, client.IndexInfo{Name: "email", IndexSpec: spec, State: client.IndexReady, Entries: 1, Documents: 1, Total: 2, Bytes: info.Bytes}, info)
 		}
 		list, err := c.Indexes(ctx)
 		require.NoError(t, err)
@@ -58,10 +63,13 @@ func TestAQuerySpansPages(t *testing.T) {
 		_, err := c.CreateIndex(ctx, "n", client.IndexSpec{Prefix: "d/", Fields: []client.IndexField{{Field: "/n", Type: client.IndexDecimal}}})
 		require.NoError(t, err)
 		require.Equal(t, keys, listedKeys(t, c.Query(ctx, "n", client.Query{})))
+		require.Equal(t, keys[5:], listedKeys(t, c.Query(ctx, "n", client.Query{Offset: 5})))
+		require.Equal(t, keys[3:5], listedKeys(t, c.Query(ctx, "n", client.Query{In: client.AnyOf([]int{4, 3})})))
+		require.Empty(t, listedKeys(t, c.Query(ctx, "n", client.Query{In: client.AnyOf[int](nil)})))
 		require.Equal(t, keys[:1], listedKeys(t, c.Query(ctx, "n", client.Query{Start: 0, End: 0.5})))
 		require.Equal(t, []string{keys[8], keys[7]}, listedKeys(t, c.Query(ctx, "n", client.Query{End: 9, Reverse: true, Limit: 2})))
 
-		docs, q := client.JSON[struct{ N int }](c, "d/"), client.Query{Start: 1097, Limit: 2}
+		docs, q := client.JSON[struct{ N int }](c, "d/"), client.Query{Start: 1097, Limit: 2, Count: true}
 		page, err := docs.QueryPage(ctx, "n", q)
 		require.NoError(t, err)
 		require.Len(t, page.Items, 2)
@@ -70,6 +78,7 @@ func TestAQuerySpansPages(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []client.Document[struct{ N int }]{{Key: "1099", Value: struct{ N int }{1099}, Item: mustGet(t, c, "d/1099")}}, page.Items)
 		require.Empty(t, page.Next)
+		require.EqualValues(t, 3, page.Count)
 
 		_, err = client.JSON[struct{}](c, "other/").QueryPage(ctx, "n", q)
 		requireError(t, err, client.NotApplied, client.ErrBadRequest)

@@ -17,9 +17,13 @@ import (
 // Values are encoded by encoding/json and must suit their field's type: a string, a number or
 // json.Number, a bool, or a time.Time.
 type Query struct {
-	// Equal fixes the leading fields of the index.
+	// Equal fixes the leading fields of the index. It must include a field with Each.
 	Equal []any
-	// Start (inclusive) and End (exclusive) bound the next field. Nil is no bound.
+	// In lists up to 1,000 accepted values of the next field, which then does not affect the order.
+	// Nil is no restriction, and an empty slice matches nothing: see [AnyOf].
+	In []any
+	// Start (inclusive) and End (exclusive) bound the next field. Nil is no bound. For a time, a date
+	// such as "2030-01-31" means midnight in UTC.
 	Start, End any
 	// Reverse returns the results in descending order.
 	Reverse bool
@@ -29,6 +33,20 @@ type Query struct {
 	// After continues behind an earlier page of the same query. It is that page's Next, and never
 	// expires.
 	After string
+	// Offset skips results, in logarithmic time. With In, it takes linear time and is limited to 10,000.
+	// It cannot be combined with After.
+	Offset int
+	// Count requests Page.Count, which takes logarithmic time.
+	Count bool
+}
+
+// AnyOf converts values for Query.In. The result is never nil, so an empty list matches nothing.
+func AnyOf[T any](values []T) []any {
+	in := make([]any, len(values))
+	for i, value := range values {
+		in[i] = value
+	}
+	return in
 }
 
 // Page is one page of the results of a query.
@@ -38,6 +56,8 @@ type Page[T any] struct {
 	Next string
 	// Revision is the revision that the page reflects.
 	Revision uint64
+	// Count is the number of all matches, regardless of After, Offset and Limit, if Query.Count is set.
+	Count uint64
 }
 
 // QueryPage returns one page of a query, which ends early after 4 MiB. It returns
@@ -49,8 +69,8 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 	if e = firstOf(e, p.addFreshness(r.op, c.Revision(), &r.query)); e != nil {
 		return Page[Item]{}, e
 	}
-	if q.Limit < 0 {
-		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "Limit must not be negative")
+	if q.Limit < 0 || q.Offset < 0 {
+		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "Limit and Offset must not be negative")
 	}
 	var err error
 	r.body, err = json.Marshal(struct {
@@ -60,7 +80,11 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 		Reverse bool   `json:"reverse,omitempty"`
 		Limit   int    `json:"limit,omitempty"`
 		After   string `json:"after,omitempty"`
-	}{q.Equal, q.Start, q.End, q.Reverse, min(q.Limit, pageItems), q.After})
+		// Members that do not know these fields reject them.
+		In     []any `json:"in,omitzero"`
+		Offset int   `json:"offset,omitempty"`
+		Count  bool  `json:"count,omitempty"`
+	}{q.Equal, q.Start, q.End, q.Reverse, min(q.Limit, pageItems), q.After, q.In, q.Offset, q.Count})
 	if err != nil {
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the query: %v", err)
 	}
@@ -85,7 +109,7 @@ func queryPageOf(a *answer) (Page[Item], error) {
 		if err != nil {
 			return Page[Item]{}, err
 		}
-		page := Page[Item]{Items: make([]Item, 0, p.n), Next: p.next, Revision: p.revision}
+		page := Page[Item]{Items: make([]Item, 0, p.n), Next: p.next, Revision: p.revision, Count: p.count}
 		p.each(func(it Item) bool {
 			page.Items = append(page.Items, it)
 			return true
@@ -93,9 +117,9 @@ func queryPageOf(a *answer) (Page[Item], error) {
 		return page, nil
 	}
 	var doc struct {
-		Revision uint64
-		Items    []itemJSON
-		Next     string
+		Revision, Count uint64
+		Items           []itemJSON
+		Next            string
 	}
 	if err := decodeJSON(a, &doc); err != nil {
 		return Page[Item]{}, err
@@ -104,7 +128,7 @@ func queryPageOf(a *answer) (Page[Item], error) {
 		return Page[Item]{}, missing("revision")
 	}
 	items, err := itemsJSON(doc.Items).items(false)
-	return Page[Item]{items, doc.Next, doc.Revision}, err
+	return Page[Item]{items, doc.Next, doc.Revision, doc.Count}, err
 }
 
 // Query returns an iterator over the results of a query. Pages are fetched on demand, and each reads
@@ -126,7 +150,7 @@ func (c *Client) Query(ctx context.Context, index string, q Query, opts ...Fresh
 			if page.Next == "" || q.Limit > 0 && len(page.Items) >= q.Limit {
 				return
 			}
-			q.After, q.Limit = page.Next, max(q.Limit-len(page.Items), 0)
+			q.After, q.Offset, q.Limit = page.Next, 0, max(q.Limit-len(page.Items), 0)
 		}
 	}
 }
@@ -163,7 +187,7 @@ func (v View[T]) QueryPage(ctx context.Context, index string, q Query, opts ...F
 	if err != nil {
 		return Page[Document[T]]{}, err
 	}
-	return Page[Document[T]]{docs, raw.Next, raw.Revision}, nil
+	return Page[Document[T]]{docs, raw.Next, raw.Revision, raw.Count}, nil
 }
 
 func (v View[T]) checkWithin(index, key string) error {

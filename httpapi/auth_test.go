@@ -92,6 +92,7 @@ var everyCall = []struct {
 	{"PUT", "/v1/indexes/{index}", "/v1/indexes/i", priceIndex, nil, "admin"},
 	{"GET", "/v1/indexes", "/v1/indexes", "", nil, "admin"},
 	{"GET", "/v1/indexes/{index}", "/v1/indexes/i", "", []*trivetpb.AccessRule{rule(access.Keys, "items/", access.Read)}, ""},
+	{"GET", "/v1/indexes/{index}/report", "/v1/indexes/i/report", "", []*trivetpb.AccessRule{rule(access.Keys, "items/", access.Read)}, ""},
 	{"POST", "/v1/indexes/{index}/query", "/v1/indexes/i/query", "", []*trivetpb.AccessRule{rule(access.Keys, "items/", access.Read)}, ""},
 	{"DELETE", "/v1/indexes/{index}", "/v1/indexes/i", "", nil, "admin"},
 	{"POST", "/v1/sessions", "/v1/sessions", "", nil, "token"},

@@ -96,6 +96,7 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 		{"POST", queue + "/receive", oneOf(r, "", `{"wait":"1s"}`)},
 		{"POST", job + oneOf(r, "/ack", "/nack", "/extend"), `{"receipt":"` + n + `"}`},
 		oneOf(r, []string{"POST", job + "/retry", ""}, []string{"DELETE", job, ""}),
+		{"GET", "/v1/indexes/i/report", ""},
 		{"POST", "/v1/indexes/i/query", oneOf(r, "", `{"equal":[1]}`, `{"start":"a"}`)},
 		oneOf(r, []string{"PUT", "/v1/indexes/i", priceIndex}, []string{"DELETE", "/v1/indexes/i", ""}),
 		{"GET", "/v1/kv?prefix=" + oneOf(r, "", name) + oneOf(r, "", "&count_only=true", "&delimiter=1", "&revision="+revision), ""},

@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// indexDocumentBytes limits an index definition or query. The longest prefix or position fits.
+// indexDocumentBytes limits an index definition. The longest prefix fits.
 const indexDocumentBytes = 64 << 10
 
 // The indexes in specFields.
@@ -30,9 +30,11 @@ const (
 	columnField = iota
 	columnType
 	columnFold
+	columnDefault
+	columnEach
 )
 
-var columnFields = []string{columnField: "field", columnType: "type", columnFold: "fold"}
+var columnFields = []string{columnField: "field", columnType: "type", columnFold: "fold", columnDefault: "default", columnEach: "each"}
 
 var columnTypes = map[string]trivetpb.IndexField_Type{
 	"text":    trivetpb.IndexField_TEXT,
@@ -107,6 +109,12 @@ func (d *decoder) decodeColumn(column *trivetpb.IndexField) *strictjson.Error {
 			column.Type, err = named(d, columnTypes, "text, decimal, boolean or time")
 		case columnFold:
 			column.FoldAscii, err = named(d, columnFolds, "ascii or none")
+		case columnDefault:
+			var text []byte
+			text, err = d.document()
+			column.Default = string(text)
+		case columnEach:
+			column.Each, err = d.Bool()
 		}
 		return err
 	})
@@ -216,19 +224,26 @@ func appendIndex(b []byte, info store.IndexInfo) []byte {
 		if column.FoldAscii {
 			b = append(b, `,"fold":"ascii"`...)
 		}
+		if column.Default != "" {
+			b = append(append(b, `,"default":`...), column.Default...)
+		}
+		if column.Each {
+			b = append(b, `,"each":true`...)
+		}
 		b = append(b, '}')
 	}
 	b = appendText(append(b, "],"...), "state", indexState(info.State))
 	switch info.State {
 	case trivetpb.SnapshotIndex_BUILDING:
 		b = appendNumber(b, `,"scanned":`, info.Scanned)
-		b = appendNumber(b, `,"total":`, info.Total)
 	case trivetpb.SnapshotIndex_FAILED:
 		b = appendText(append(b, ','), "error", info.Error)
 	}
 	b = appendNumber(b, `,"entries":`, info.Entries)
 	b = appendNumber(b, `,"skipped":`, info.Skipped)
-	return append(appendNumber(b, `,"bytes":`, info.Bytes), '}')
+	b = appendNumber(b, `,"bytes":`, info.Bytes)
+	b = appendNumber(b, `,"documents":`, info.Documents)
+	return append(appendNumber(b, `,"total":`, info.Total), '}')
 }
 
 // indexState returns the name of a state in responses and metrics.

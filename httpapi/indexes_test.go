@@ -23,7 +23,7 @@ func TestIndexLifecycle(t *testing.T) {
 		d.node.put(t, fmt.Sprintf("items/%04d", i), fmt.Sprintf(`{"kind":"book","price":%d}`, i))
 	}
 	d.expect("GET /v1/indexes", "", 200, `{"indexes":[]}`)
-	d.expect("PUT /v1/indexes/price", priceIndex, 202, strings.Trim(priceIndex, "{}")+`,"state":"building","scanned":1000,"total":1500`)
+	d.expect("PUT /v1/indexes/price", priceIndex, 202, strings.Trim(priceIndex, "{}")+`,"state":"building","scanned":1000,…"documents":1000,"total":1500`)
 	d.expect("GET /metrics", "", 200, `trivet_index_build_remaining_keys{index="price"} 500`)
 	d.expect("POST /v1/indexes/price/query", "", 409, "index_not_ready")
 	d.node.advance(t, time.Second)
@@ -38,13 +38,17 @@ func TestIndexLifecycle(t *testing.T) {
 	require.NotContains(t, last.body, "next")
 	require.Equal(t, "stale", last.header.Get("Trivet-Consistency"))
 
+	d.expect("POST /v1/indexes/price/query", `{"in":["book","pen"],"start":1000,"offset":499,"count":true}`, 200, `[{"key":"items/1499"…"count":500}`)
+	d.expect("POST /v1/indexes/price/query", `{"in":[],"count":true}`, 200, `"items":[],"count":0}`)
+	d.expect("POST /v1/indexes/price/query", `{"in":[`+strings.Repeat(`"",`, 1000)+`""]}`, 400, "maximum of 1000")
+
 	var binary trivetpb.RangePage
 	require.NoError(t, binary.UnmarshalVT([]byte(d.expect("POST /v1/indexes/price/query", fmt.Sprintf(query, ""), 200, "", "Accept: "+protobuf).body)))
 	require.Equal(t, page.Next, binary.Next)
 	require.Len(t, binary.Items, 2)
 	require.Equal(t, `{"kind":"book","price":11}`, string(binary.Items[1].Value))
 
-	for _, body := range []string{`{"equal":[1]}`, `{"equal":["a",1,2]}`, `{"after":"!"}`, `{"after":"AAAA"}`, `{"limit":10001}`} {
+	for _, body := range []string{`{"equal":[1]}`, `{"equal":["a",1,2]}`, `{"after":"!"}`, `{"after":"AAAA"}`, `{"limit":10001}`, `{"offset":-1}`, `{"in":null}`} {
 		d.expect("POST /v1/indexes/price/query", body, 400, "")
 	}
 	d.expect("DELETE /v1/indexes/price", "", 200, `{"deleted":true}`)
@@ -71,6 +75,8 @@ func TestUniqueViolations(t *testing.T) {
 	d.node.put(t, "users/1", `{"email":"a@x"}`, "users/2", `{"email":"A@x"}`)
 	d.expect("PUT /v1/indexes/email", emailIndex, 202, `"state":"failed","error":"`)
 	d.expect("GET /metrics", "", 200, `trivet_index_state{index="email",state="failed"} 1`)
+	d.expect("GET /v1/indexes/email/report", "", 200, `"duplicates":{"count":1,"items":[{"count":2,"items":[{"key":"users/1"},{"key":"users/2"}]}]}`)
+	d.expect("GET /v1/indexes/email/report?limit=1001", "", 400, "limit")
 	d.expect("DELETE /v1/kv/users/2", "", 200, "")
 	d.expect("DELETE /v1/indexes/email", "", 200, "")
 	d.expect("PUT /v1/indexes/email", emailIndex, 202, `"fold":"ascii"}],"state":"ready"`)
@@ -93,7 +99,7 @@ func TestIndexRequiresReadOnItsWholePrefix(t *testing.T) {
 	}})
 	d.expect("GET /v1/indexes/price", "", 200, "", token)
 	d.expect("POST /v1/indexes/price/query", "", 200, "", token)
-	for _, request := range []string{"GET /v1/indexes/email", "POST /v1/indexes/email/query"} {
+	for _, request := range []string{"GET /v1/indexes/email", "GET /v1/indexes/email/report", "POST /v1/indexes/email/query"} {
 		require.NotContains(t, d.expect(request, "", 403, "", token).body, "users/")
 	}
 }

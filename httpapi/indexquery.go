@@ -2,12 +2,16 @@ package httpapi
 
 import (
 	"encoding/base64"
+	"math"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/protoout"
 	"trivet/store"
 	"trivet/trivetpb"
 )
+
+// indexQueryBytes limits a query. It has room for store.MaxInValues values of 1 KiB.
+const indexQueryBytes = 1 << 20
 
 // The indexes in indexQueryFields.
 const (
@@ -17,10 +21,14 @@ const (
 	queryReverse
 	queryLimit
 	queryAfter
+	queryIn
+	queryOffset
+	queryCount
 )
 
 var indexQueryFields = []string{
 	queryEqual: "equal", queryStart: "start", queryEnd: "end", queryReverse: "reverse", queryLimit: "limit", queryAfter: "after",
+	queryIn: "in", queryOffset: "offset", queryCount: "count",
 }
 
 // queryIndex serves POST /v1/indexes/{index}/query. Like a read-only transaction, it ignores the
@@ -29,7 +37,7 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	if p := c.refuseGuards(); p != nil {
 		return p
 	}
-	q, p := c.readIndexQuery()
+	q, count, p := c.readIndexQuery()
 	if p != nil {
 		return p
 	}
@@ -49,23 +57,25 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	c.set("Vary", "Accept")
 	doc := c.newDocument(negotiate(c.r.Header, jsonType, protobuf))
 	if doc.mediaType == protobuf {
-		doc.appendProtoIndexPage(v.Revision(), page)
+		doc.appendProtoIndexPage(v.Revision(), page, count)
 	} else {
-		doc.appendIndexPage(v.Revision(), page)
+		doc.appendIndexPage(v.Revision(), page, count)
 	}
 	doc.end()
 	return nil
 }
 
-func (c *call) readIndexQuery() (q store.IndexQuery, p *trivetpb.Problem) {
-	_, p = c.readForm(indexDocumentBytes, form{fields: indexQueryFields, read: func(d *decoder, place int) (err *strictjson.Error) {
+func (c *call) readIndexQuery() (q store.IndexQuery, count bool, p *trivetpb.Problem) {
+	_, p = c.readForm(indexQueryBytes, form{fields: indexQueryFields, read: func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case queryEqual:
-			err = d.Array(func() *strictjson.Error {
-				value, err := d.document()
-				q.Equal = append(q.Equal, value)
-				return err
-			})
+			q.Equal, err = d.queryValues()
+		case queryIn:
+			q.In, err = d.queryValues()
+		case queryOffset:
+			q.Offset, err = d.Uint(math.MaxInt64)
+		case queryCount:
+			count, err = d.Bool()
 		case queryStart:
 			q.Start, err = d.document()
 		case queryEnd:
@@ -81,7 +91,21 @@ func (c *call) readIndexQuery() (q store.IndexQuery, p *trivetpb.Problem) {
 		}
 		return err
 	}})
-	return q, p
+	return q, count, p
+}
+
+// queryValues decodes an array of values. The result is not nil.
+func (d *decoder) queryValues() ([][]byte, *strictjson.Error) {
+	values := [][]byte{}
+	err := d.Array(func() *strictjson.Error {
+		if len(values) == store.MaxInValues {
+			return d.Fail("exceeds the maximum of %d values", store.MaxInValues)
+		}
+		value, err := d.document()
+		values = append(values, value)
+		return err
+	})
+	return values, err
 }
 
 // position decodes what appendNext encoded. An empty string yields nil, for the first page.
@@ -97,26 +121,32 @@ func (d *decoder) position() ([]byte, *strictjson.Error) {
 	return position, nil
 }
 
-func (d *document) appendIndexPage(revision uint64, page store.IndexPage) {
+func (d *document) appendIndexPage(revision uint64, page store.IndexPage, count bool) {
 	d.buf.b = append(appendNumber(d.buf.b, `{"revision":`, revision), `,"items":`...)
 	form := d.c.valueForm
 	if form == jsonValues {
 		form = validDocuments // only those have index entries
 	}
 	d.appendArray(len(page.Items), func(b []byte, i int) []byte { return appendItem(b, page.Items[i], form) })
+	if count {
+		d.buf.b = appendNumber(d.buf.b, `,"count":`, page.Count)
+	}
 	if page.Next != nil {
 		d.buf.b = appendNext(d.buf.b, page.Next)
 	}
 	d.buf.b = append(d.buf.b, '}', '\n')
 }
 
-// appendProtoIndexPage appends a RangePage without a count.
-func (d *document) appendProtoIndexPage(revision uint64, page store.IndexPage) {
+// appendProtoIndexPage appends a RangePage.
+func (d *document) appendProtoIndexPage(revision uint64, page store.IndexPage, count bool) {
 	d.buf.b = protoout.Uint(d.buf.b, pageRevision, revision)
 	for i := range page.Items {
 		if d.buf.b = appendItemField(d.buf.b, pageItems, &page.Items[i], false); !d.spill() {
 			return
 		}
+	}
+	if count {
+		d.buf.b = protoout.Uint(d.buf.b, pageCount, page.Count)
 	}
 	d.buf.b = protoout.Content(d.buf.b, pageNext, base64.RawURLEncoding.EncodeToString(page.Next))
 }

@@ -73,7 +73,7 @@ func dataRows(row func(kind prometheus.ValueType, name, help string, collect fun
 			}
 		}, "index")
 	}
-	perIndex("trivet_index_entries", "Documents in the index.", func(i store.IndexInfo) float64 { return float64(i.Entries) })
+	perIndex("trivet_index_entries", "Entries in the index: one per document, or per array element.", func(i store.IndexInfo) float64 { return float64(i.Entries) })
 	perIndex("trivet_index_skipped_documents", "Values under the index's prefix that are invalid, mistyped or too large to index.",
 		func(i store.IndexInfo) float64 { return float64(i.Skipped) })
 	perIndex("trivet_index_bytes", "Bytes that the index counts toward the quota.", func(i store.IndexInfo) float64 { return float64(i.Bytes) })

@@ -103,6 +103,9 @@ func (s *Server) resources() []*resource {
 			http.MethodPut:    {s.createIndex, nil, needsAdmin},
 			http.MethodDelete: {s.dropIndex, nil, needsAdmin},
 		}},
+		{path: "/v1/indexes/{index}/report", methods: map[string]method{
+			http.MethodGet: {s.reportIndex, with(readParams, "limit"), needsRule},
+		}},
 		{path: "/v1/indexes/{index}/query", methods: map[string]method{
 			http.MethodPost: {s.queryIndex, with(readParams, "values"), needsRule},
 		}},

@@ -82,7 +82,9 @@ type Server struct {
 	// connSlots has one slot for each open connection, including those that are only told that
 	// there are too many. conns is their number.
 	connSlots chan struct{}
-	conns     atomic.Int64
+	// reportSlot is held while an index report is computed.
+	reportSlot chan struct{}
+	conns      atomic.Int64
 	// local counts the requests in the same process.
 	local localCalls
 	// leaving is set by Leave, draining by Drain. Neither is ever reset.
@@ -113,6 +115,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		crossOrigin: http.NewCrossOriginProtection(),
 		hosts:       hosts,
 		budgets:     newBudgets(cfg),
+		reportSlot:  make(chan struct{}, 1),
 		connSlots:   make(chan struct{}, cfg.MaxConns+max(cfg.MaxConns/8, 1)),
 
 		refusedTLS: rate.Sometimes{Interval: 10 * time.Second},

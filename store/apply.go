@@ -73,8 +73,8 @@ type applier struct {
 	// budget is the current command's. walked and work are those of the entry's earlier commands.
 	budget       *budget
 	walked, work uint64
-	// ranged is how many keys the command's delete ranges have found.
-	ranged uint64
+	// ranged is how many keys the command's delete ranges have found; see also limitArrayEntries.
+	ranged, rangedEntries uint64
 
 	// caller is the token of the current command; see findCaller.
 	caller *access.Token
@@ -135,7 +135,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 }
 
 func (a *applier) begin() {
-	a.mark, a.before, a.ranged = a.history.changes.n, a.totals, 0
+	a.mark, a.before, a.ranged, a.rangedEntries = a.history.changes.n, a.totals, 0, 0
 	a.walked += a.budget.walked
 	a.work += a.budget.done()
 	*a.budget = newBudget(a.settings.Level, a.walked, a.work)
@@ -193,6 +193,9 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 	if a.settings.Level < LevelData && ofIndexes(c) {
 		return unknownBefore("indexes")
 	}
+	if a.settings.Level < levelIndexOptions && usesIndexOptions(c) {
+		return unknownBefore(indexOptionsFeature)
+	}
 	if p := checkPlain(c, longestTTL(a.settings.Level)); p != nil {
 		return p
 	}
@@ -220,7 +223,7 @@ func (a *applier) plain(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.
 	case *trivetpb.Command_Marker:
 		a.marker(c.Marker)
 	case *trivetpb.Command_Expire:
-		a.expire()
+		a.expire(c.Expire.GetBuildKeys())
 	case *trivetpb.Command_Compact:
 		return a.compactTo(c.Compact.Revision)
 	case *trivetpb.Command_Advance:

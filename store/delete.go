@@ -69,6 +69,9 @@ func (a *applier) deleteRange(op *trivetpb.DeleteOp, answer *trivetpb.DeleteResu
 			return len(found) < step && uint64(len(found)) < left
 		})
 		for _, h := range found {
+			if p := a.limitArrayEntries(h.chain); p != nil {
+				return p
+			}
 			if p := a.deleteOne(op, answer, h.chain, h.v); p != nil {
 				return p
 			}

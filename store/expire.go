@@ -1,5 +1,7 @@
 package store
 
+import "cmp"
+
 // Limits on the work of one Expire command, so that it delays other writes only briefly. A lease is
 // always deleted completely. They are part of the state machine and must never change.
 const (
@@ -13,10 +15,10 @@ const (
 //
 // Each lease with keys ends at a revision of its own. So a watcher sees the keys of one lease
 // deleted together, whatever else was due.
-func (a *applier) expire() {
+func (a *applier) expire(buildKeys uint32) {
 	a.expires = true
 	if x := a.building(); x != nil {
-		a.buildStep(x)
+		a.buildStep(x, int(min(cmp.Or(buildKeys, buildStepKeys), buildStepKeys)))
 	}
 	due := a.clockMS
 	deleted := 0

@@ -1,18 +1,18 @@
 package store
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/cespare/xxhash/v2"
-	"github.com/tidwall/btree"
-
 	"trivet/internal/jsondoc"
+	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
+
+// levelIndexOptions adds defaults, entries for array elements, smaller build steps, the rebuild of a
+// failed index and the charge for packed entries.
+const levelIndexOptions = 8
 
 // Limits of indexes. Apply enforces them, so they must never change.
 const (
@@ -20,10 +20,23 @@ const (
 	MaxIndexesPerKey  = 8
 	MaxIndexNameBytes = 128
 	MaxIndexFields    = 4
-	// MaxIndexedBytes limits the indexed values of one document together.
+	// MaxIndexedBytes limits the values of one entry together.
 	MaxIndexedBytes = 1024
-	// IndexEntryOverheadBytes is what the quota charges for an entry beside its key and values.
+	// MaxIndexedElements limits an indexed array, and MaxIndexedArrayBytes the values of all its entries.
+	MaxIndexedElements   = 64
+	MaxIndexedArrayBytes = 8 << 10
+	// MaxDeletedArrayEntries limits the entries for array elements that a command's range deletes remove.
+	MaxDeletedArrayEntries = 1024 * MaxIndexedElements * MaxIndexesPerKey
+	// IndexEntryOverheadBytes is the most that the quota charges for an entry beside its key and values.
 	IndexEntryOverheadBytes = 128
+)
+
+// From levelIndexOptions, an entry is charged twice its values, which covers a half-empty page, and
+// packedEntryBytes. One of a document above reparsedBytes is also charged cachedEntryBytes.
+const (
+	packedEntryBytes = 24
+	cachedEntryBytes = 48
+	reparsedBytes    = 1024
 )
 
 // index is a declared index. Its entries are derived from the documents: they are not keys, and a
@@ -31,20 +44,13 @@ const (
 type index struct {
 	*indexDefinition
 	indexStatus
-	entries *btree.BTreeG[indexEntry]
-	// values has the values of each entry, or unindexable, so that no change parses the old document.
-	// It belongs to the writer, and is never iterated.
-	values map[*keyindex.Chain]string
+	// entries does not keep its chains alive: see the invariant of package indextree.
+	entries *indextree.Tree
+	// cached has the values of documents above reparsedBytes, unless they are absent. Smaller documents
+	// are parsed again when they change. It belongs to the writer, and is never iterated.
+	cached map[*keyindex.Chain]string
 	// frozen is a copy of the index for Views; nil until one needs it.
 	frozen *index
-}
-
-// indexDefinition is immutable.
-type indexDefinition struct {
-	spec   *trivetpb.IndexSpec
-	prefix string
-	fields []jsondoc.Pointer
-	digest uint64
 }
 
 // indexStatus is the replicated part of an index that changes.
@@ -56,48 +62,35 @@ type indexStatus struct {
 	indexTotals
 }
 
-type indexTotals struct{ count, skipped, bytes, checksum uint64 }
-
-// indexEntry sorts by the encoded values of a document's fields, then by key.
-type indexEntry struct {
-	values string
-	// chain is nil in a search's pivot, which sorts before all entries with its values.
-	chain *keyindex.Chain
+type indexTotals struct {
+	recordedTotals
+	// documents counts the keys with entries. packedBytes never exceeds bytes, so an upgrade cannot
+	// fill a store. Both are maintained at every level.
+	documents, packedBytes uint64
 }
 
-func compareEntries(a, b indexEntry) int {
-	if order := strings.Compare(a.values, b.values); order != 0 {
-		return order
+// recordedTotals is the part of indexTotals in snapshots and the hash.
+type recordedTotals struct{ count, skipped, bytes, checksum uint64 }
+
+// charge returns the index's share of the quota.
+func (t *indexTotals) charge(level uint64) uint64 {
+	if level < levelIndexOptions {
+		return t.bytes
 	}
-	if a.chain == nil || b.chain == nil {
-		return cmp.Compare(bit(a.chain != nil), bit(b.chain != nil))
-	}
-	return strings.Compare(a.chain.Key(), b.chain.Key())
+	return t.packedBytes
 }
 
-// Two results of valuesOf stand for documents without an entry. No encoding contains only 0xff.
-const (
-	// absent means that the key or one of the fields is missing, or that a field is null.
-	absent = ""
-	// unindexable means that the document is invalid, or a value has the wrong type or size.
-	unindexable = "\xff"
-)
+// chargeIndexes recomputes the indexes' share of the quota.
+func (st *state) chargeIndexes() {
+	st.totals.indexBytes = 0
+	for _, x := range st.indexes {
+		st.totals.indexBytes += x.charge(st.settings.Level)
+	}
+}
 
 // newIndex returns an empty index that is being built. It retains the spec, which must be valid.
 func newIndex(spec *trivetpb.IndexSpec) *index {
-	def := &indexDefinition{spec: spec, prefix: string(spec.Prefix)}
-	def.digest = mix(hashIndex, textHash(spec.Name), textHash(def.prefix), bit(spec.Unique))
-	for _, f := range spec.Fields {
-		field, _ := jsondoc.ParsePointer(f.Field)
-		def.fields = append(def.fields, field)
-		def.digest = mix(hashIndex, def.digest, textHash(f.Field), uint64(f.Type), bit(f.FoldAscii))
-	}
-	less := func(a, b indexEntry) bool { return compareEntries(a, b) < 0 }
-	return &index{
-		indexDefinition: def,
-		entries:         btree.NewBTreeGOptions(less, btree.Options{NoLocks: true}),
-		values:          map[*keyindex.Chain]string{},
-	}
+	return &index{indexDefinition: newDefinition(spec), entries: indextree.New(), cached: map[*keyindex.Chain]string{}}
 }
 
 func (x *index) hash() uint64 {
@@ -110,162 +103,183 @@ func (x *index) covers(key string) bool {
 		(x.state == trivetpb.SnapshotIndex_READY || x.state == trivetpb.SnapshotIndex_BUILDING && key <= x.cursor)
 }
 
-// valuesOf returns the encoded values of a parsed document, absent or unindexable.
-func (def *indexDefinition) valuesOf(d *jsondoc.Document, valid bool) string {
-	if !valid {
-		return unindexable
+// indexed is what an index holds for a key. The zero value is nothing.
+type indexed struct {
+	values string // from valuesOf
+	cached bool
+}
+
+// indexSource parses a version at most once for all indexes.
+type indexSource struct {
+	version  *keyindex.Version
+	document *jsondoc.Document
+	budget   *budget
+
+	parsed, valid bool
+}
+
+// compute returns what x must hold for the live version.
+func (s *indexSource) compute(x *index) indexed {
+	size := s.version.ValueLen()
+	s.budget.charge(documentWork(size, int(bit(!s.parsed)), len(x.fields)))
+	if !s.parsed {
+		s.parsed, s.valid = true, s.document.Parse(s.version.Bytes())
 	}
-	var buffer [128]byte
-	encoded, complete := buffer[:0], true
-	for i, field := range def.fields {
-		value := d.Get(field)
-		if value == nil || jsondoc.IsNull(value) {
-			complete = false
-		} else if encoded, valid = appendValue(encoded, def.spec.Fields[i], value); !valid {
-			return unindexable
-		}
-	}
+	values := x.valuesOf(s.document, s.valid)
+	return indexed{values, values != absent && size > reparsedBytes}
+}
+
+// held returns what x holds for a key that was last indexed at this version.
+func (s *indexSource) held(x *index, c *keyindex.Chain) (held indexed) {
 	switch {
-	case len(encoded) > MaxIndexedBytes+2*len(def.fields): // the terminator of a text is free
-		return unindexable
-	case !complete:
-		return absent
-	}
-	return string(encoded)
-}
-
-func appendValue(encoded []byte, f *trivetpb.IndexField, value []byte) ([]byte, bool) {
-	switch f.Type {
-	case trivetpb.IndexField_DECIMAL:
-		return jsondoc.AppendDecimal(encoded, value)
-	case trivetpb.IndexField_BOOLEAN:
-		return jsondoc.AppendBoolean(encoded, value)
-	case trivetpb.IndexField_TIME:
-		return jsondoc.AppendTime(encoded, value)
-	}
-	return jsondoc.AppendText(encoded, value, f.FoldAscii)
-}
-
-// add counts a key's values, or uncounts them if sign is -1.
-func (t *indexTotals) add(key, values string, sign int64) {
-	switch n := uint64(sign); values {
-	case absent:
-	case unindexable:
-		t.skipped += n
+	case !s.version.Live():
+	case s.version.ValueLen() > reparsedBytes:
+		held.values, held.cached = x.cached[c]
 	default:
+		held = s.compute(x)
+	}
+	return held
+}
+
+func (a *applier) newSource(v *keyindex.Version) indexSource {
+	return indexSource{version: v, document: &a.document, budget: a.budget}
+}
+
+func (a *applier) oldSource(v *keyindex.Version) indexSource {
+	return indexSource{version: v, document: &a.oldDocument, budget: a.budget}
+}
+
+// add counts a key, or uncounts it if sign is -1.
+func (t *indexTotals) add(def *indexDefinition, key string, held indexed, sign int64) {
+	n := uint64(sign)
+	if held.values == unindexable {
+		t.skipped += n
+	} else if held.values != absent {
+		t.documents += n
+	}
+	for values := range def.entriesIn(held.values) {
+		bytes := uint64(len(key) + len(values) + IndexEntryOverheadBytes)
 		t.count += n
-		t.bytes += n * uint64(len(key)+len(values)+IndexEntryOverheadBytes)
-		t.checksum += n * mix(hashIndexEntry, xxhash.Sum64String(key), xxhash.Sum64String(values))
+		t.bytes += n * bytes
+		t.packedBytes += n * min(bytes, uint64(2*len(values))+packedEntryBytes+bit(held.cached)*cachedEntryBytes)
+		t.checksum += n * mix(hashIndexEntry, textHash(key), textHash(values))
 	}
 }
 
-// setEntry gives a key new values in an index, and returns the old ones.
-func (st *state) setEntry(x *index, c *keyindex.Chain, values string) (old string) {
-	if old = x.values[c]; old == values {
-		return old
+// setEntries replaces what an index holds for a key.
+func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) {
+	st.totals.indexBytes -= x.charge(st.settings.Level)
+	x.add(x.indexDefinition, c.Key(), old, -1)
+	x.add(x.indexDefinition, c.Key(), new, +1)
+	st.totals.indexBytes += x.charge(st.settings.Level)
+	for values := range x.entriesIn(old.values) {
+		x.entries.Delete(indextree.Entry{Values: values, Chain: c})
 	}
-	st.totals.indexBytes -= x.bytes
-	x.add(c.Key(), old, -1)
-	x.add(c.Key(), values, +1)
-	st.totals.indexBytes += x.bytes
-	if old != absent && old != unindexable {
-		x.entries.Delete(indexEntry{old, c})
+	for values := range x.entriesIn(new.values) {
+		x.entries.Insert(indextree.Entry{Values: values, Chain: c})
 	}
-	if values != absent && values != unindexable {
-		x.entries.Set(indexEntry{values, c})
-	}
-	if values == absent {
-		delete(x.values, c)
-	} else {
-		x.values[c] = values
+	if new.cached {
+		x.cached[c] = new.values
+	} else if old.cached {
+		delete(x.cached, c)
 	}
 	x.frozen, st.frozenIndexes = nil, nil
-	return old
 }
 
 // indexChange records a change of the current command, to check and undo it.
 type indexChange struct {
 	index    *index
 	chain    *keyindex.Chain
-	old, new string
+	old, new indexed
 }
 
 // reindex updates the indexes after the live version v became the key's newest.
 func (a *applier) reindex(c *keyindex.Chain, v *keyindex.Version) {
-	parsed, valid := false, false
+	if len(a.indexes) == 0 {
+		return
+	}
+	old, new := a.oldSource(v.Prev()), a.newSource(v)
 	for _, x := range a.indexes {
 		if !x.covers(c.Key()) {
 			continue
 		}
-		if !parsed {
-			if old := v.Prev(); old.Live() && string(old.Bytes()) == string(v.Bytes()) {
-				return
-			}
-			parsed, valid = true, a.document.Parse(v.Bytes())
-			a.budget.charge(documentWork(v.ValueLen(), 1, 0))
+		if !new.parsed && v.Prev().Live() && string(v.Prev().Bytes()) == string(v.Bytes()) {
+			return
 		}
-		a.budget.charge(documentWork(v.ValueLen(), 0, len(x.fields)))
-		a.changeEntry(x, c, x.valuesOf(&a.document, valid))
+		a.changeEntries(indexChange{x, c, old.held(x, c), new.compute(x)})
 	}
 }
 
-func (a *applier) changeEntry(x *index, c *keyindex.Chain, values string) {
-	if old := a.setEntry(x, c, values); old != values {
-		a.budget.charge(indexWork)
-		a.indexChanges = append(a.indexChanges, indexChange{x, c, old, values})
+func (a *applier) changeEntries(change indexChange) {
+	if x := change.index; change.old != change.new {
+		a.budget.charge(indexWork * max(1, x.countEntries(change.old.values), x.countEntries(change.new.values)))
+		a.setEntries(x, change.chain, change.old, change.new)
+		a.indexChanges = append(a.indexChanges, change)
 	}
 }
 
-// unindexErased removes the entries of the keys that the command has deleted. It runs after the last
-// operation, so that a transaction that fails earlier pays nothing, and in the order of each index,
-// which avoids most cache misses.
+// unindexErased removes the entries of the keys that the command has deleted, and cannot write again.
+// It runs after the last operation, so that a transaction that fails earlier pays nothing, and in the
+// order of the values, which avoids most cache misses.
 func (a *applier) unindexErased() {
 	if len(a.erased) == 0 {
 		return
 	}
-	var entries []indexEntry
-	for _, x := range a.indexes {
-		entries = entries[:0]
-		for _, c := range a.erased {
-			if x.covers(c.Key()) && !c.Newest().Live() {
-				entries = append(entries, indexEntry{x.values[c], c})
+	first := len(a.indexChanges)
+	for _, c := range a.erased {
+		old := a.oldSource(c.Newest().Prev())
+		for _, x := range a.indexes {
+			if x.covers(c.Key()) {
+				a.indexChanges = append(a.indexChanges, indexChange{index: x, chain: c, old: old.held(x, c)})
 			}
 		}
-		slices.SortFunc(entries, compareEntries)
-		a.indexChanges = slices.Grow(a.indexChanges, len(entries))
-		for _, e := range entries {
-			a.changeEntry(x, e.chain, absent)
+	}
+	changes := a.indexChanges[first:]
+	slices.SortFunc(changes, func(a, b indexChange) int {
+		return indextree.Compare(indextree.Entry{Values: a.old.values, Chain: a.chain}, indextree.Entry{Values: b.old.values, Chain: b.chain})
+	})
+	a.indexChanges, a.erased = a.indexChanges[:first], a.erased[:0]
+	for _, change := range changes {
+		a.changeEntries(change)
+	}
+}
+
+// limitArrayEntries counts the entries for array elements that deleting a live key of a range removes.
+func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
+	old := a.oldSource(c.Newest())
+	for _, x := range a.indexes {
+		if x.each >= 0 && x.covers(c.Key()) {
+			a.rangedEntries += x.countEntries(old.held(x, c).values)
 		}
 	}
-	a.erased = a.erased[:0]
+	if a.rangedEntries <= MaxDeletedArrayEntries {
+		return nil
+	}
+	p := problemf(trivetpb.Code_TOO_LARGE, "the keys have more than %d index entries for array elements: delete smaller ranges", MaxDeletedArrayEntries)
+	p.Limit = MaxDeletedArrayEntries
+	return p
 }
 
 func (a *applier) undoIndexChanges() {
-	for i := len(a.indexChanges) - 1; i >= 0; i-- {
-		change := a.indexChanges[i]
-		a.setEntry(change.index, change.chain, change.old)
+	for _, change := range slices.Backward(a.indexChanges) {
+		a.setEntries(change.index, change.chain, change.new, change.old)
 	}
 	a.indexChanges, a.erased = a.indexChanges[:0], a.erased[:0]
 }
 
-// violation returns the reason why the index rejects values that it already holds, or OK.
-func (x *index) violation(values string) trivetpb.Code {
+// violation returns the reason why the index rejects a document that it already holds, or OK.
+func (x *index) violation(held indexed) trivetpb.Code {
 	switch {
-	case !x.spec.Unique || values == absent:
+	case !x.spec.Unique:
 		return trivetpb.Code_OK
-	case values == unindexable:
+	case held.values == unindexable:
 		return trivetpb.Code_NOT_INDEXABLE
 	}
-	equal := 0
-	x.entries.Ascend(indexEntry{values: values}, func(e indexEntry) bool {
-		if e.values != values {
-			return false
+	cursor := x.entries.Cursor()
+	for values := range x.entriesIn(held.values) {
+		if second := x.entries.Rank(indextree.Entry{Values: values}) + 1; second < x.entries.Len() && cursor.At(second).Values == values {
+			return trivetpb.Code_NOT_UNIQUE
 		}
-		equal++
-		return equal < 2
-	})
-	if equal > 1 {
-		return trivetpb.Code_NOT_UNIQUE
 	}
 	return trivetpb.Code_OK
 }
@@ -277,7 +291,7 @@ func (a *applier) violatesIndex() *trivetpb.Problem {
 		if reason := change.index.violation(change.new); reason != trivetpb.Code_OK {
 			name, why := change.index.spec.Name, indexFailures[reason]
 			if reason == trivetpb.Code_NOT_INDEXABLE {
-				why = change.index.whyUnindexable(change.chain.Newest().Bytes())
+				why = change.index.whyOmitted(change.chain.Newest().Bytes())
 			}
 			p := problemf(trivetpb.Code_BAD_REQUEST, "unique index %q rejects key %q: %s", name, change.chain.Key(), why)
 			p.Reason, p.Index = reason, name
@@ -285,29 +299,6 @@ func (a *applier) violatesIndex() *trivetpb.Problem {
 		}
 	}
 	return nil
-}
-
-// whyUnindexable explains why valuesOf returns unindexable for a document.
-func (def *indexDefinition) whyUnindexable(text []byte) string {
-	var d jsondoc.Document
-	if !d.Parse(text) {
-		return "the value is not " + validDocument
-	}
-	for i, f := range def.spec.Fields {
-		if value := d.Get(def.fields[i]); value != nil && !jsondoc.IsNull(value) {
-			if _, ok := appendValue(nil, f, value); !ok {
-				return fmt.Sprintf("field %q must be %s", f.Field, fieldTypes[f.Type])
-			}
-		}
-	}
-	return fmt.Sprintf("the indexed fields exceed %d bytes", MaxIndexedBytes)
-}
-
-var fieldTypes = [...]string{
-	trivetpb.IndexField_TEXT:    "a string",
-	trivetpb.IndexField_DECIMAL: "a number or numeric string of at most 38 digits",
-	trivetpb.IndexField_BOOLEAN: "true or false",
-	trivetpb.IndexField_TIME:    `an RFC 3339 time such as "2026-01-02T03:04:05Z"`,
 }
 
 var indexFailures = map[trivetpb.Code]string{

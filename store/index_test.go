@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -48,19 +49,23 @@ func queryKeys(t testing.TB, v *View, name string, q IndexQuery) (keys []string)
 // requireDerivedSound compares the indexes, queues and TTL count with a rebuild.
 func requireDerivedSound(t require.TestingT, st *state) {
 	again := newState()
-	again.tree, again.table = st.tree, st.table
+	again.tree, again.table, again.settings = st.tree, st.table, st.settings
 	for _, x := range st.indexes {
 		rebuilt := newIndex(x.spec)
 		var d jsondoc.Document
 		st.tree.Scan(func(c *keyindex.Chain) bool {
 			if v := c.Newest(); v.Live() && x.covers(c.Key()) {
-				again.setEntry(rebuilt, c, x.valuesOf(&d, d.Parse(v.Bytes())))
+				source := indexSource{version: v, document: &d}
+				again.setEntries(rebuilt, c, indexed{}, source.compute(x))
 			}
 			return true
 		})
 		require.Equal(t, rebuilt.indexTotals, x.indexTotals)
-		require.True(t, slices.Equal(rebuilt.entries.Items(), x.entries.Items()), x.spec.Name)
-		require.EqualValues(t, x.count+x.skipped, len(x.values))
+		want, got, same := rebuilt.entries.Cursor(), x.entries.Cursor(), rebuilt.entries.Len() == x.entries.Len()
+		for i := range x.entries.Len() {
+			same = same && want.At(i) == got.At(i) // the same chain, so the key tree keeps it alive
+		}
+		require.True(t, same && maps.Equal(rebuilt.cached, x.cached), x.spec.Name)
 		require.True(t, x.frozen == nil || x.frozen.indexStatus == x.indexStatus)
 	}
 	st.leases.m.Scan(func(_ uint64, l lease) bool { again.totals.ttls += int(bit(l.own)); return true })

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -22,30 +23,43 @@ func findIndex(indexes []*index, name string) (int, bool) {
 	return slices.BinarySearchFunc(indexes, name, func(x *index, name string) int { return strings.Compare(x.spec.Name, name) })
 }
 
-// createIndex adds an index and runs the first step of its build, so that an index on few keys is
-// enforced at once. Expire commands run the other steps.
+// createIndex adds an index, or replaces a failed one, and runs the first step of its build, so that
+// an index on few keys is enforced at once. Expire commands run the other steps.
 func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result) *trivetpb.Problem {
 	i, exists := findIndex(a.indexes, spec.Name)
-	if exists && !proto.Equal(a.indexes[i].spec, spec) {
-		return problemf(trivetpb.Code_INDEX_CONFLICT, "index %q exists with another definition: drop it, or choose another name", spec.Name)
-	}
-	if !exists {
-		x := newIndex(proto.CloneOf(spec))
+	x, changed := newIndex(proto.CloneOf(spec)), true
+	switch {
+	case !exists:
 		all := slices.Insert(slices.Clone(a.indexes), i, x)
 		if p := checkIndexCount(all); p != nil {
 			return p
 		}
 		a.indexes = all
-		a.buildStep(x)
+	case !a.indexes[i].equal(x.indexDefinition):
+		return problemf(trivetpb.Code_INDEX_CONFLICT, "index %q exists with another definition: create the new one under another name, and move the queries to it", spec.Name)
+	case a.indexes[i].state == trivetpb.SnapshotIndex_FAILED && a.settings.Level >= levelIndexOptions:
+		a.indexes[i] = x
+	default:
+		changed = false
 	}
-	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: !exists}}
+	if changed {
+		a.buildStep(x, buildStepKeys)
+	}
+	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: changed}}
 	return nil
+}
+
+const indexOptionsFeature = "index fields with default or each"
+
+// usesIndexOptions reports whether the command needs levelIndexOptions.
+func usesIndexOptions(c *trivetpb.Command) bool {
+	return slices.ContainsFunc(c.GetIndexCreate().GetFields(), hasOptions) || c.GetExpire().GetBuildKeys() != 0
 }
 
 func (a *applier) dropIndex(name string, result *trivetpb.Result) {
 	i, exists := findIndex(a.indexes, name)
 	if exists {
-		a.totals.indexBytes -= a.indexes[i].bytes
+		a.totals.indexBytes -= a.indexes[i].charge(a.settings.Level)
 		a.indexes, a.frozenIndexes = slices.Delete(a.indexes, i, i+1), nil
 	}
 	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: exists}}
@@ -62,8 +76,8 @@ func (st *state) building() *index {
 }
 
 // buildStep indexes the next keys after the cursor. It counts only live keys, because members differ
-// in how many tombstones they still hold.
-func (a *applier) buildStep(x *index) {
+// in how many tombstones they still hold. A key with several entries counts once for each.
+func (a *applier) buildStep(x *index, maxKeys int) {
 	x.frozen, a.frozenIndexes = nil, nil
 	keys, bytes, done := 0, 0, true
 	a.tree.Ascend(max(x.prefix, x.cursor+"\x00"), func(c *keyindex.Chain) bool {
@@ -74,16 +88,17 @@ func (a *applier) buildStep(x *index) {
 		if !v.Live() {
 			return true
 		}
-		if bytes += v.ValueLen(); keys == buildStepKeys || keys > 0 && bytes > buildStepBytes {
+		if bytes += v.ValueLen(); keys >= maxKeys || keys > 0 && bytes > maxKeys*buildStepBytes/buildStepKeys {
 			done = false
 			return false
 		}
-		keys++
-		a.budget.charge(indexWork + documentWork(v.ValueLen(), 1, len(x.fields)))
-		values := x.valuesOf(&a.document, a.document.Parse(v.Bytes()))
-		before := a.charged(a.totals)
-		a.setEntry(x, c, values)
-		x.cursor, x.failure = c.Key(), x.violation(values)
+		source, before := a.newSource(v), a.charged(a.totals)
+		held := source.compute(x)
+		entries := max(1, x.countEntries(held.values))
+		keys += int(entries)
+		a.budget.charge(indexWork * entries)
+		a.setEntries(x, c, indexed{}, held)
+		x.cursor, x.failure = c.Key(), x.violation(held)
 		if quota := a.settings.Quota(); quota != 0 && a.charged(a.totals) > max(quota, before) {
 			x.failure = trivetpb.Code_QUOTA_EXCEEDED
 		}
@@ -91,9 +106,9 @@ func (a *applier) buildStep(x *index) {
 	})
 	switch {
 	case x.failure != trivetpb.Code_OK:
-		a.totals.indexBytes -= x.bytes
-		x.state, x.indexTotals, x.values = trivetpb.SnapshotIndex_FAILED, indexTotals{}, nil
-		x.entries.Clear()
+		a.totals.indexBytes -= x.charge(a.settings.Level)
+		x.state, x.indexTotals, x.cached = trivetpb.SnapshotIndex_FAILED, indexTotals{}, nil
+		x.entries = indextree.New()
 	case done:
 		x.state, x.cursor = trivetpb.SnapshotIndex_READY, ""
 	}
@@ -136,12 +151,21 @@ func checkIndexSpec(spec *trivetpb.IndexSpec) *trivetpb.Problem {
 	if len(spec.Fields) == 0 || len(spec.Fields) > MaxIndexFields {
 		return problemf(trivetpb.Code_BAD_REQUEST, "an index must have 1 to %d fields", MaxIndexFields)
 	}
-	for _, f := range spec.Fields {
+	for i, f := range spec.Fields {
 		if p := checkMember(f.Field); p != nil {
 			return p
 		}
 		if f.FoldAscii && f.Type != trivetpb.IndexField_TEXT {
 			return problemf(trivetpb.Code_BAD_REQUEST, "field %q: only text can be folded", f.Field)
+		}
+		if len(f.Default) > MaxIndexedBytes {
+			return problemf(trivetpb.Code_BAD_REQUEST, "field %q: the default exceeds %d bytes", f.Field, MaxIndexedBytes)
+		}
+		if _, ok := encodeValue(f, keyBytes(f.Default)); !ok && f.Default != "" {
+			return problemf(trivetpb.Code_BAD_REQUEST, "field %q: the default must be %s", f.Field, fieldTypes[f.Type])
+		}
+		if f.Each && slices.ContainsFunc(spec.Fields[:i], (*trivetpb.IndexField).GetEach) {
+			return problemf(trivetpb.Code_BAD_REQUEST, `field %q: only one field of an index can have "each"`, f.Field)
 		}
 	}
 	return checkIndexName(spec.Name)

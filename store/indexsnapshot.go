@@ -3,7 +3,9 @@ package store
 import (
 	"slices"
 	"strings"
+	"sync"
 
+	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/validate"
 	"trivet/trivetpb"
@@ -24,14 +26,16 @@ func (v *View) writeIndexes(out *recordWriter) {
 type indexLoad struct {
 	// found counts all keys, and must match the record.
 	found indexTotals
-	// kept has the keys of the new state.
-	kept []indexEntry
+	// kept and entries have the keys of the new state.
+	kept    indexTotals
+	entries indextree.Builder
 }
 
 func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 	st := in.rest
 	switch {
-	case m == nil || validate.AnyUnknown(m.ProtoReflect()) || validate.KnownIndexSpec(m.Spec) != nil || st.settings.Level < LevelData:
+	case m == nil || validate.AnyUnknown(m.ProtoReflect()) || validate.KnownIndexSpec(m.Spec) != nil || st.settings.Level < LevelData,
+		st.settings.Level < levelIndexOptions && slices.ContainsFunc(m.Spec.GetFields(), hasOptions):
 		return "an index has an unknown field"
 	case checkIndexSpec(m.Spec) != nil:
 		return "an index has an invalid definition"
@@ -42,7 +46,7 @@ func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 		return "an index has an invalid state"
 	}
 	x := newIndex(m.Spec)
-	x.indexStatus = indexStatus{m.State, keyString(m.Cursor), m.Failure, indexTotals{m.Entries, m.Skipped, m.Bytes, m.Checksum}}
+	x.indexStatus = indexStatus{m.State, keyString(m.Cursor), m.Failure, indexTotals{recordedTotals: recordedTotals{m.Entries, m.Skipped, m.Bytes, m.Checksum}}}
 	st.indexes, in.indexLoads = append(st.indexes, x), append(in.indexLoads, indexLoad{})
 	if checkIndexCount(st.indexes) != nil {
 		return "there are too many indexes"
@@ -53,20 +57,23 @@ func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 // indexKey adds a live key to the indexes that cover it, and returns the size of its entries. dropped
 // says that a restore deletes the key.
 func (in *restReader) indexKey(c *keyindex.Chain, v *keyindex.Version, dropped bool) (bytes uint64) {
-	parsed, valid := false, false
+	source, level := indexSource{version: v, document: &in.rest.document}, in.rest.settings.Level
 	for i, x := range in.rest.indexes {
 		if !x.covers(c.Key()) {
 			continue
 		}
-		if !parsed {
-			parsed, valid = true, in.rest.document.Parse(v.Bytes())
-		}
-		load, values := &in.indexLoads[i], x.valuesOf(&in.rest.document, valid)
-		bytes -= load.found.bytes
-		load.found.add(c.Key(), values, +1)
-		bytes += load.found.bytes
-		if values != absent && (in.keep == keepAll || in.keep == keepBackup && !dropped) {
-			load.kept = append(load.kept, indexEntry{values, c})
+		load, held := &in.indexLoads[i], source.compute(x)
+		bytes -= load.found.charge(level)
+		load.found.add(x.indexDefinition, c.Key(), held, +1)
+		bytes += load.found.charge(level)
+		if in.keep == keepAll || in.keep == keepBackup && !dropped {
+			load.kept.add(x.indexDefinition, c.Key(), held, +1)
+			for values := range x.entriesIn(held.values) {
+				load.entries.Add(indextree.Entry{Values: values, Chain: c})
+			}
+			if held.cached {
+				x.cached[c] = held.values
+			}
 		}
 	}
 	return bytes
@@ -74,29 +81,28 @@ func (in *restReader) indexKey(c *keyindex.Chain, v *keyindex.Version, dropped b
 
 func (in *restReader) verifyIndexes() error {
 	for i, x := range in.rest.indexes {
-		if in.indexLoads[i].found != x.indexTotals {
+		found := in.indexLoads[i].found
+		if found.recordedTotals != x.recordedTotals {
 			return corruptf("index %q does not match the documents", x.spec.Name)
 		}
-		in.rest.totals.indexBytes += x.bytes
+		x.indexTotals = found
 	}
+	in.rest.chargeIndexes()
 	return nil
 }
 
 // loadIndexes moves the verified indexes into st, with the entries of the keys that were kept.
 func (in *restReader) loadIndexes(st *state) {
-	st.indexes, st.totals.indexBytes = in.rest.indexes, 0
-	for i, x := range st.indexes {
-		kept := in.indexLoads[i].kept
-		in.indexLoads[i].kept = nil
-		slices.SortFunc(kept, compareEntries)
-		x.indexTotals, x.values = indexTotals{}, make(map[*keyindex.Chain]string, len(kept))
-		for _, e := range kept {
-			x.add(e.chain.Key(), e.values, +1)
-			x.values[e.chain] = e.values
-			if e.values != unindexable {
-				x.entries.Load(e)
+	st.indexes = in.rest.indexes
+	const sorters = 2 // each needs 32 bytes per entry
+	var sorting sync.WaitGroup
+	for first := range min(sorters, len(st.indexes)) {
+		sorting.Go(func() {
+			for i := first; i < len(st.indexes); i += sorters {
+				st.indexes[i].indexTotals, st.indexes[i].entries = in.indexLoads[i].kept, in.indexLoads[i].entries.Tree()
 			}
-		}
-		st.totals.indexBytes += x.bytes
+		})
 	}
+	sorting.Wait()
+	st.chargeIndexes()
 }

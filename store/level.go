@@ -125,6 +125,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if c.GetTokenCreate().GetToken().GetCertificate() != "" {
 		return levelCertificates, certificatesFeature
 	}
+	if usesIndexOptions(c) {
+		return levelIndexOptions, indexOptionsFeature
+	}
 	if ofIndexes(c) {
 		return LevelData, "indexes"
 	}

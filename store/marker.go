@@ -45,4 +45,5 @@ func (a *applier) raiseLevel(level uint64) {
 	if before < levelDetailUncounted && a.settings.Level >= levelDetailUncounted {
 		a.recount()
 	}
+	a.chargeIndexes()
 }

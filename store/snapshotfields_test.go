@@ -48,6 +48,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"frozenIndexes":    "a copy of indexes",
 			"queues":           "the keys under queues/",
 			"document":         "scratch space",
+			"oldDocument":      "scratch space",
 			"jobKey":           "scratch space",
 			"pins":             "open Views, no state",
 			"watches":          "who watches, no state",

@@ -62,6 +62,6 @@ func TestIndexUpkeepIsWork(t *testing.T) {
 	aborted := s.Work()
 	requireDerivedSound(t, s.state)
 	do(t, s, deleteRangeOp("d/", "d0"))
-	require.Equal(t, aborted+keys*indexWork, s.Work(), "an aborted delete does not touch the index")
+	require.Equal(t, aborted+keys*(indexWork+documentWork(len(documentOf(1000)), 1, 1)), s.Work(), "an aborted delete does not touch the index")
 	requireDerivedSound(t, s.state)
 }

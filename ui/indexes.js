@@ -10,7 +10,7 @@ const url = path => '/v1/indexes' + path + (fresh.stale ? '?consistency=stale' :
 
 // All indexes with their build progress, and a query form for the selected one.
 export function open(main) {
-  const indexes = table('Indexes', ['Index', 'Prefix', 'Fields', 'State', 'Entries', 'Skipped', 'Size']);
+  const indexes = table('Indexes', ['Index', 'Prefix', 'Fields', 'State', 'Indexed', 'Skipped', 'Size']);
   const note = h('p', { class: 'soft note', role: 'status' }), failure = h('p', { class: 'said', role: 'status' }), detail = h('div');
   main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), !admin() && nameForm('index'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
   let shown;
@@ -28,12 +28,12 @@ export function open(main) {
       indexes.update(all, x => JSON.stringify([x, x === index]), x => [
         h('a', { href: '/ui/indexes?' + new URLSearchParams({ index: x.name }), 'aria-current': x === index && 'true' }, x.name),
         h('span', { class: 'mono' }, x.prefix ?? atob(x.prefix64)),
-        x.fields.map(f => `${f.field} (${f.type}${f.fold ? ', case-insensitive' : ''})`).join(', ') + (x.unique ? ' · unique' : ''),
-        state(x), num(x.entries), h('span', { class: x.skipped > 0 && 'warn' }, num(x.skipped)), size(x.bytes)]);
+        x.fields.map(f => `${f.field} (${f.type}${f.fold ? ', case-insensitive' : ''}${f.each ? ', each element' : ''}${'default' in f ? ', default ' + JSON.stringify(f.default) : ''})`).join(', ') + (x.unique ? ' · unique' : ''),
+        state(x), x.documents == null ? num(x.entries) : `${num(x.documents)} of ${some(x.total, 'document')}`, h('span', { class: x.skipped > 0 && 'warn' }, num(x.skipped)), size(x.bytes)]);
       text(note, wanted && !index ? `Index ${wanted} does not exist.` : all.length ? '' : 'There are no indexes. Create one with trivet index create.');
       text(failure, index?.error ? `${index.name}: ${index.error}` : '');
-      const definition = index?.state === 'ready' && JSON.stringify([index.name, index.fields]);
-      if (definition !== shown) detail.replaceChildren(...(definition ? [queryForm(index)] : []));
+      const definition = index && JSON.stringify([index.name, index.fields, index.state]);
+      if (definition !== shown) detail.replaceChildren(...(index?.state === 'ready' ? [queryForm(index)] : []), ...(index ? [report(index)] : []));
       shown = definition;
     } catch (e) { if (!signal.aborted) text(note, e.message); }
   }, 1000);
@@ -42,6 +42,27 @@ export function open(main) {
 function state(x) {
   if (x.state !== 'building') return h('span', { class: x.state === 'failed' && 'warn' }, x.state);
   return [h('progress', { value: x.scanned, max: x.total || 1, 'aria-label': `Build of ${x.name}` }), ` building: ${num(x.scanned)} of ${some(x.total, 'key')}`];
+}
+
+// report lists omitted documents and duplicates. It may read every document, so it runs only on request.
+function report({ name }) {
+  const findings = table('Report', ['Key', 'Problem']), note = h('p', { class: 'soft note', role: 'status' });
+  const button = h('button', { name: 'report', onclick: run }, 'Check all documents');
+  async function run() {
+    button.disabled = true;
+    text(note, 'Checking…');
+    try {
+      const path = url(`/${encodeURIComponent(name)}/report`);
+      const { duplicates, skipped, incomplete } = await call(path + (fresh.stale ? '&' : '?') + 'timeout=60s', { timeout: 65000 });
+      const rows = [...duplicates.items, ...skipped.items, ...incomplete.items];
+      findings.update(rows, JSON.stringify, it => it.items
+        ? [it.items.flatMap(key => [keyLink(key), ' ']), `${num(it.count)} documents have equal values`] : [keyLink(it), it.reason]);
+      text(note, `${some(duplicates.count, 'group')} of duplicates, ${num(skipped.count)} skipped, ${num(incomplete.count)} incomplete.` +
+        (rows.length < duplicates.count + skipped.count + incomplete.count ? ' Up to 100 of each are listed.' : ''));
+    } catch (e) { text(note, e.message); }
+    button.disabled = false;
+  }
+  return h('section', { class: 'spaced' }, h('h2', {}, 'Omitted documents and duplicates'), button, note, findings.el);
 }
 
 // scalar converts input to a field's type. Decimals stay strings, which keeps every digit.
@@ -70,7 +91,7 @@ function queryForm({ name, fields }) {
     for (const bound of [start, end]) { bound.disabled = !field; bound.placeholder = field ? examples[field.type] : ''; }
   }
   function read() {
-    const n = fixed(), q = { equal: fields.slice(0, n).map((f, i) => scalar(f, equal[i].value)), reverse: reverse.selectedIndex === 1, limit: pageSize };
+    const n = fixed(), q = { equal: fields.slice(0, n).map((f, i) => scalar(f, equal[i].value)), reverse: reverse.selectedIndex === 1, limit: pageSize, count: true };
     if (equal.slice(n).some(e => e.value)) throw new Error(`Enter a value for ${fields[n].field} too: an index matches its fields in order.`);
     for (const bound of [start, end]) if (fields[n] && bound.value) q[bound.name] = scalar(fields[n], bound.value);
     return q;
@@ -84,7 +105,7 @@ function queryForm({ name, fields }) {
       items.push(...page.items.map(it => ({ key: it.key, key64: it.key64, revision: it.mod_revision, text: preview(it) })));
       query.after = page.next;
       results.update(items, JSON.stringify, it => [keyLink(it), h('span', { class: 'mono' }, it.text)]);
-      text(note, items.length ? (page.next ? 'The first ' : '') + some(items.length, 'document') + '.' : 'No document matches.');
+      text(note, items.length ? (page.next ? `The first ${num(items.length)} of ` : '') + some(page.count, 'document') + '.' : 'No document matches.');
       more.hidden = !page.next;
     } catch (e) { if (!signal.aborted) text(note, e.message); }
   }

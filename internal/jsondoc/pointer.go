@@ -1,6 +1,7 @@
 package jsondoc
 
 import (
+	"iter"
 	"strings"
 	"unicode/utf8"
 )
@@ -49,4 +50,18 @@ func (d *Document) find(n int, p Pointer) int {
 		}
 	}
 	return n
+}
+
+// Elements yields the text of each element of an array in a valid document.
+func Elements(array []byte) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		d := Document{text: array}
+		for i := d.skipSpace(1); i < len(array)-1; {
+			end := d.value(i, 0)
+			if !yield(array[i:end]) {
+				return
+			}
+			i = d.skipSpace(d.skipSpace(end) + 1)
+		}
+	}
 }

@@ -77,6 +77,9 @@ func TestQueryingAnIndex(t *testing.T) {
 	const rows = `document.querySelectorAll('[aria-label=Results] tbody tr')`
 	p := open(t, c.url(2)+"/ui/indexes?index=kind")
 	p.until(`document.querySelector('.said')?.textContent.includes('items/01') && !document.querySelector('form')`)
+	p.until(`document.querySelector('[name=report]').click() ?? true`)
+	p.until(`/items.09.*70 documents have equal values/.test(document.querySelector('[aria-label=Report]').textContent)`)
+	p.until(`document.body.textContent.includes('70 of 70 documents')`)
 	p.until(`document.querySelector('a[href$="index=price"]').click() ?? true`)
 	p.until(`document.querySelector('form') !== null`)
 	run := func(kind, equalPrice, start, end string) {

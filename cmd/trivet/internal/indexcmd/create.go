@@ -1,10 +1,12 @@
 package indexcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -21,21 +23,27 @@ func newCreate() *cobra.Command {
 		Short: "Create an index and wait until it is built",
 		Long: `Create an index on the JSON documents under a prefix, and wait until the existing
 ones are indexed. Writes continue during the build. Repeating the command with
-the same definition has no effect.
+the same definition has no effect, except that it rebuilds a failed index.
 
 FIELD is a JSON Pointer such as /address/city. TYPE is text (the default),
 text-fold (ignores the case of A to Z), decimal, boolean or time (RFC 3339).
-A document whose field is missing or null has no entry.
+A document whose field is missing or null has no entry, unless the field has a
+--default. With --each, every distinct element of an array has an entry.
 
 The exit status is 1 if the name has another definition or the build fails, for
-example on duplicates in a unique index. Drop a failed index before retrying.`,
+example on duplicates in a unique index. trivet index report lists them all.`,
 		Example: `  trivet index create email --prefix users/ --field /email:text-fold --unique
-  trivet index create price --prefix items/ --field /kind --field /price:decimal`,
+  trivet index create price --prefix items/ --field /kind --field /price:decimal
+  trivet index create tag --prefix items/ --field /tags --each /tags`,
 		Args: cli.TakesNames(1, 1),
 	}
 	cmd.Flags().StringVar(&spec.Prefix, "prefix", "", "key prefix of the documents")
 	fields := cmd.Flags().StringArray("field", nil, "indexed field, given as FIELD[:TYPE] (up to four, in sort order)")
 	cmd.Flags().BoolVar(&spec.Unique, "unique", false, "reject documents that have the same values as another")
+	defaults := cmd.Flags().StringArray("default", nil, "value to index for a missing or null field, given as FIELD=VALUE")
+	arrays := cmd.Flags().StringArray("each", nil, "indexed field that is an array of up to 64 values")
+	cli.NotFromEnv(cmd, "default")
+	cli.NotFromEnv(cmd, "each")
 	noWait := cmd.Flags().Bool("no-wait", false, "do not wait for the build")
 	for _, name := range []string{"prefix", "field"} {
 		_ = cmd.MarkFlagRequired(name) // fails only if there is no such flag
@@ -50,6 +58,9 @@ example on duplicates in a unique index. Drop a failed index before retrying.`,
 			}
 			spec.Fields = append(spec.Fields, field)
 		}
+		if err := setOptions(spec.Fields, *defaults, *arrays); err != nil {
+			return err
+		}
 		name := args[0]
 		if err := c.DeclareIndex(ctx, name, spec); err != nil {
 			return err
@@ -60,15 +71,19 @@ example on duplicates in a unique index. Drop a failed index before retrying.`,
 		}
 		switch {
 		case errors.Is(err, client.ErrIndexFailed):
-			return cli.PartlyDone{Err: err, Done: "remove it with trivet index drop"}
+			return cli.PartlyDone{Err: err, Done: cmp.Or(reportHint(ctx, c, info), "remove it with trivet index drop")}
 		case err != nil:
 			return cli.Failf(cli.ExitUnknown, "%w; the index was created and its build continues: see trivet index status", cli.InnerError{Err: err})
 		case asJSON:
 			err = printJSON(cmd.OutOrStdout(), info)
 		default:
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "index %s is %s: %d entries, %d skipped\n", connect.Printable(name), info.State, info.Entries, info.Skipped)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "index %s is %s: %d entries, %d skipped, %s documents indexed\n",
+				connect.Printable(name), info.State, info.Entries, info.Skipped, coverage(info))
 		}
 		warnIfNothingMatches(ctx, cmd.ErrOrStderr(), c, info)
+		if hint := reportHint(ctx, c, info); hint != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the index omits documents:", hint)
+		}
 		return cli.AfterWrite(err)
 	})
 }
@@ -111,4 +126,26 @@ func parseField(text string) (client.IndexField, error) {
 		return f, cli.Failf(cli.ExitUsage, "--field: unknown type %q: use text, text-fold, decimal, boolean or time; a name with a colon needs a type too", f.Type)
 	}
 	return f, nil
+}
+
+// setOptions applies --default and --each.
+func setOptions(fields []client.IndexField, defaults, arrays []string) (err error) {
+	for _, text := range defaults {
+		name, value, ok := strings.Cut(text, "=")
+		i := slices.IndexFunc(fields, func(f client.IndexField) bool { return ok && f.Field == cli.Pointer(name) })
+		if i < 0 {
+			return cli.Failf(cli.ExitUsage, "--default: %q is not FIELD=VALUE for a field given with --field", text)
+		}
+		if fields[i].Default, err = valueOf(fields, i, value); err != nil {
+			return err
+		}
+	}
+	for _, name := range arrays {
+		i := slices.IndexFunc(fields, func(f client.IndexField) bool { return f.Field == cli.Pointer(name) })
+		if i < 0 {
+			return cli.Failf(cli.ExitUsage, "--each: %q is not a field given with --field", name)
+		}
+		fields[i].Each = true
+	}
+	return nil
 }

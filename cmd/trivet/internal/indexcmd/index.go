@@ -26,10 +26,10 @@ can require their values to be unique. The cluster maintains it on every write.`
   trivet index query email ann@example.com`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, list, status, query or drop", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, list, status, report, query or drop", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newCreate(), newList(), newStatus(), newQuery(), newDrop())
+	cmd.AddCommand(newCreate(), newList(), newStatus(), newReport(), newQuery(), newDrop())
 	return cmd
 }
 
@@ -69,10 +69,10 @@ func newList() *cobra.Command {
 			return nil
 		}
 		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "NAME\tPREFIX\tFIELDS\tUNIQUE\tSTATE\tENTRIES\tSKIPPED\tSIZE")
+		fmt.Fprintln(table, "NAME\tPREFIX\tFIELDS\tUNIQUE\tSTATE\tENTRIES\tSKIPPED\tSIZE\tDOCUMENTS")
 		for _, i := range indexes {
-			fmt.Fprintf(table, "%s\t%s\t%s\t%t\t%s\t%d\t%d\t%v\n",
-				connect.Printable(i.Name), connect.Printable(i.Prefix), fieldsText(i.Fields), i.Unique, i.State, i.Entries, i.Skipped, units.Size(i.Bytes))
+			fmt.Fprintf(table, "%s\t%s\t%s\t%t\t%s\t%d\t%d\t%v\t%s\n",
+				connect.Printable(i.Name), connect.Printable(i.Prefix), fieldsText(i.Fields), i.Unique, i.State, i.Entries, i.Skipped, units.Size(i.Bytes), coverage(i))
 		}
 		return table.Flush()
 	})
@@ -106,6 +106,10 @@ The exit status is 1 if the index does not exist.`,
 			fmt.Fprintf(table, "error:\t%s\n", connect.Printable(i.Failure))
 		}
 		fmt.Fprintf(table, "entries:\t%d\nskipped:\t%d\nsize:\t%v\n", i.Entries, i.Skipped, units.Size(i.Bytes))
+		fmt.Fprintf(table, "indexed:\t%s documents\n", coverage(i))
+		if hint := reportHint(ctx, c, i); hint != "" {
+			fmt.Fprintf(table, "omitted:\t%s\n", hint)
+		}
 		return table.Flush()
 	})
 }
@@ -136,13 +140,27 @@ The exit status is 1 if the index does not exist.`,
 	})
 }
 
-// fieldsText formats fields in the syntax of --field.
+// coverage returns how many documents are indexed, such as "3 of 140".
+func coverage(i client.IndexInfo) string {
+	if i.Total == 0 { // also from an older member
+		return fmt.Sprint(i.Documents)
+	}
+	return fmt.Sprintf("%d of %d", i.Documents, i.Total)
+}
+
+// fieldsText formats fields in the syntax of --field, followed by their options.
 func fieldsText(fields []client.IndexField) string {
 	var texts []string
 	for _, f := range fields {
 		text := f.Field + ":" + string(f.Type)
 		if f.FoldASCII {
 			text = f.Field + ":" + textFold
+		}
+		if f.Each {
+			text += "(each)"
+		}
+		if f.Default != nil {
+			text += fmt.Sprintf("(default=%v)", f.Default)
 		}
 		texts = append(texts, connect.Printable(text))
 	}
@@ -152,13 +170,15 @@ func fieldsText(fields []client.IndexField) string {
 // printJSON prints an index in the format of the HTTP API.
 func printJSON(out io.Writer, i client.IndexInfo) error {
 	type fieldJSON struct {
-		Field string           `json:"field"`
-		Type  client.IndexType `json:"type"`
-		Fold  string           `json:"fold,omitempty"`
+		Field   string           `json:"field"`
+		Type    client.IndexType `json:"type"`
+		Fold    string           `json:"fold,omitempty"`
+		Default any              `json:"default,omitempty"`
+		Each    bool             `json:"each,omitempty"`
 	}
 	var fields []fieldJSON
 	for _, f := range i.Fields {
-		field := fieldJSON{Field: f.Field, Type: f.Type}
+		field := fieldJSON{Field: f.Field, Type: f.Type, Default: f.Default, Each: f.Each}
 		if f.FoldASCII {
 			field.Fold = "ascii"
 		}
@@ -166,17 +186,18 @@ func printJSON(out io.Writer, i client.IndexInfo) error {
 	}
 	prefix, prefix64 := connect.TextOrBytes([]byte(i.Prefix))
 	return connect.NewJSON(out).Encode(struct {
-		Name     string            `json:"name"`
-		Prefix   *string           `json:"prefix,omitempty"`
-		Prefix64 []byte            `json:"prefix64,omitempty"`
-		Unique   bool              `json:"unique"`
-		Fields   []fieldJSON       `json:"fields"`
-		State    client.IndexState `json:"state"`
-		Error    string            `json:"error,omitempty"`
-		Scanned  uint64            `json:"scanned,omitempty"`
-		Total    uint64            `json:"total,omitempty"`
-		Entries  uint64            `json:"entries"`
-		Skipped  uint64            `json:"skipped"`
-		Bytes    uint64            `json:"bytes"`
-	}{i.Name, prefix, prefix64, i.Unique, fields, i.State, i.Failure, i.Scanned, i.Total, i.Entries, i.Skipped, i.Bytes})
+		Name      string            `json:"name"`
+		Prefix    *string           `json:"prefix,omitempty"`
+		Prefix64  []byte            `json:"prefix64,omitempty"`
+		Unique    bool              `json:"unique"`
+		Fields    []fieldJSON       `json:"fields"`
+		State     client.IndexState `json:"state"`
+		Error     string            `json:"error,omitempty"`
+		Scanned   uint64            `json:"scanned,omitempty"`
+		Total     uint64            `json:"total"`
+		Documents uint64            `json:"documents"`
+		Entries   uint64            `json:"entries"`
+		Skipped   uint64            `json:"skipped"`
+		Bytes     uint64            `json:"bytes"`
+	}{i.Name, prefix, prefix64, i.Unique, fields, i.State, i.Failure, i.Scanned, i.Total, i.Documents, i.Entries, i.Skipped, i.Bytes})
 }

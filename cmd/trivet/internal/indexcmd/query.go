@@ -20,23 +20,29 @@ func newQuery() *cobra.Command {
 		Use:   "query NAME [VALUE...]",
 		Short: "List documents by their indexed fields",
 		Long: `List the documents whose leading indexed fields equal the VALUEs, in index order.
---start and --end bound the next field. The output is that of trivet list.
+--in accepts several values for the next field, which then does not affect the
+order. --start and --end bound the field after those; a date alone means
+midnight in UTC. The output is that of trivet list.
 
 If --limit cuts the results short, the --after token for the next page is
 printed to standard error. It never expires.
 
 The exit status is 1 if the index does not exist or is not ready.`,
 		Example: `  trivet index query email ann@example.com
-  trivet index query price books --start 9.99 --end 20 --limit 50`,
+  trivet index query price books --start 9.99 --end 20 --limit 50
+  trivet index query price --in books --in games --count`,
 		Args: cli.Takes(1, 5),
 	}
+	in := cmd.Flags().StringArray("in", nil, "accepted value of the next field (repeat for up to 1000)")
+	cmd.Flags().IntVar(&q.Offset, "offset", 0, "number of documents to skip")
+	cmd.Flags().BoolVar(&q.Count, "count", false, "print only the number of all matches")
 	start := cmd.Flags().String("start", "", "lowest value of the next field, inclusive")
 	end := cmd.Flags().String("end", "", "highest value of the next field, exclusive")
 	cmd.Flags().BoolVar(&q.Reverse, "reverse", false, "list in descending order")
 	cmd.Flags().IntVar(&q.Limit, "limit", 0, "maximum number of documents (default: all)")
 	cmd.Flags().StringVar(&q.After, "after", "", "continue with the token of an earlier page")
 	keysOnly := cmd.Flags().Bool("keys-only", false, "omit values")
-	for _, name := range []string{"start", "end", "after"} {
+	for _, name := range []string{"start", "end", "after", "in", "offset", "count"} {
 		cli.NotFromEnv(cmd, name)
 	}
 	read := connect.AddReadFlags(cmd)
@@ -53,19 +59,37 @@ The exit status is 1 if the index does not exist or is not ready.`,
 			return err
 		}
 		for _, text := range args[1:] {
-			value, err := valueOf(index, len(q.Equal), text)
+			value, err := valueOf(index.Fields, len(q.Equal), text)
 			if err != nil {
 				return err
 			}
 			q.Equal = append(q.Equal, value)
 		}
+		for _, text := range *in {
+			value, err := valueOf(index.Fields, len(q.Equal), text)
+			if err != nil {
+				return err
+			}
+			q.In = append(q.In, value)
+		}
+		bounded := len(q.Equal) + min(len(q.In), 1)
 		if cmd.Flags().Changed("start") {
-			q.Start, err = valueOf(index, len(q.Equal), *start)
+			q.Start, err = valueOf(index.Fields, bounded, *start)
 		}
 		if cmd.Flags().Changed("end") && err == nil {
-			q.End, err = valueOf(index, len(q.Equal), *end)
+			q.End, err = valueOf(index.Fields, bounded, *end)
 		}
 		if err != nil {
+			return err
+		}
+		if q.Count {
+			q.Limit = 1
+			page, err := c.QueryPage(ctx, index.Name, q, freshness...)
+			if err == nil && asJSON {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "{\"count\":%d}\n", page.Count)
+			} else if err == nil {
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), page.Count)
+			}
 			return err
 		}
 		out := bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10) // Flush reports any error
@@ -87,18 +111,18 @@ The exit status is 1 if the index does not exist or is not ready.`,
 				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: more results follow: continue with --after", page.Next)
 				return nil
 			}
-			q.After, q.Limit = page.Next, max(q.Limit-len(page.Items), 0)
+			q.After, q.Offset, q.Limit = page.Next, 0, max(q.Limit-len(page.Items), 0)
 		}
 	})
 }
 
 // valueOf converts an argument to the JSON value for a field. The member validates decimals and times.
-func valueOf(index client.IndexInfo, field int, text string) (any, error) {
-	if field >= len(index.Fields) {
-		return nil, cli.Failf(cli.ExitUsage, "no field is left for the value %q: the index has %s", text, fieldsText(index.Fields))
+func valueOf(fields []client.IndexField, field int, text string) (any, error) {
+	if field >= len(fields) {
+		return nil, cli.Failf(cli.ExitUsage, "no field is left for the value %q: the index has %s", text, fieldsText(fields))
 	}
-	switch f := index.Fields[field]; f.Type {
-	case client.IndexText:
+	switch f := fields[field]; f.Type {
+	case client.IndexText, "":
 		return text, nil
 	case client.IndexBoolean:
 		b, err := strconv.ParseBool(strings.TrimSpace(text))

@@ -1,0 +1,138 @@
+package indexcmd
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func newReport() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "report NAME",
+		Short: "List the documents that an index omits, and duplicates",
+		Long: `Check all documents against an index, even one whose build has failed, and list:
+
+  duplicates  groups with equal values in a unique index
+  skipped     invalid documents, and fields of the wrong type or size
+  incomplete  documents with a field that is missing, null or an empty array
+
+The report changes nothing and does not block writes.`,
+		Example: "  trivet index report email",
+		Args:    cli.TakesNames(1, 1),
+	}
+	limit := cmd.Flags().Int("limit", 100, "maximum length of each list, up to 1000")
+	cli.NotFromEnv(cmd, "limit")
+	return action(cmd, func(ctx context.Context, c *client.Client, args []string, asJSON bool) error {
+		r, err := c.IndexReport(ctx, args[0], *limit)
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			return printReportJSON(cmd.OutOrStdout(), r)
+		}
+		out := bufio.NewWriter(cmd.OutOrStdout())
+		fmt.Fprintf(out, "documents: %d\n", r.Total)
+		section := func(title string, count uint64, lines []string) {
+			fmt.Fprintf(out, "%s: %d\n", title, count)
+			for _, line := range lines {
+				fmt.Fprintln(out, " ", line)
+			}
+			if more := count - uint64(len(lines)); more > 0 {
+				fmt.Fprintf(out, "  and %d more\n", more)
+			}
+		}
+		section("groups of duplicates", r.DuplicateCount, duplicateLines(r.Duplicates))
+		section("skipped", r.SkippedCount, omittedLines(r.Skipped))
+		section("incomplete", r.IncompleteCount, omittedLines(r.Incomplete))
+		return out.Flush()
+	})
+}
+
+func omittedLines(keys []client.OmittedKey) (lines []string) {
+	for _, k := range keys {
+		lines = append(lines, connect.Printable(k.Key)+": "+connect.Printable(k.Reason))
+	}
+	return lines
+}
+
+func duplicateLines(groups []client.DuplicateGroup) (lines []string) {
+	for _, g := range groups {
+		var keys []string
+		for _, key := range g.Keys {
+			keys = append(keys, connect.Printable(key))
+		}
+		if more := g.Count - uint64(len(keys)); more > 0 {
+			keys = append(keys, fmt.Sprintf("and %d more", more))
+		}
+		lines = append(lines, strings.Join(keys, ", ")+" have equal values")
+	}
+	return lines
+}
+
+// reportHint points to the report if it has findings, with an example if that is quickly found.
+func reportHint(ctx context.Context, c *client.Client, i client.IndexInfo) string {
+	hint := "see trivet index report " + connect.Printable(i.Name)
+	switch {
+	case i.Total == 0: // also from a member that has no reports
+		return ""
+	case i.State == client.IndexFailed || i.Skipped > 0:
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		r, _ := c.IndexReport(ctx, i.Name, 1) // the hint is useful without it
+		if examples := append(duplicateLines(r.Duplicates), omittedLines(r.Skipped)...); len(examples) > 0 {
+			return examples[0] + "; " + hint
+		}
+	case i.State == client.IndexBuilding || i.Documents == i.Total:
+		return ""
+	}
+	return hint
+}
+
+type findingsJSON[T any] struct {
+	Count uint64 `json:"count"`
+	Items []T    `json:"items"`
+}
+
+func findingsOf[From, To any](count uint64, list []From, convert func(From) To) findingsJSON[To] {
+	findings := findingsJSON[To]{count, make([]To, len(list))}
+	for i, found := range list {
+		findings.Items[i] = convert(found)
+	}
+	return findings
+}
+
+// printReportJSON prints a report in the format of the HTTP API.
+func printReportJSON(out io.Writer, r client.IndexReport) error {
+	type keyJSON struct {
+		Key    *string `json:"key,omitempty"`
+		Key64  []byte  `json:"key64,omitempty"`
+		Reason string  `json:"reason,omitempty"`
+	}
+	type keysJSON = findingsJSON[keyJSON]
+	omitted := func(k client.OmittedKey) keyJSON {
+		key, key64 := connect.TextOrBytes([]byte(k.Key))
+		return keyJSON{key, key64, k.Reason}
+	}
+	group := func(g client.DuplicateGroup) keysJSON {
+		return findingsOf(g.Count, g.Keys, func(key string) keyJSON { return omitted(client.OmittedKey{Key: key}) })
+	}
+	return connect.NewJSON(out).Encode(struct {
+		Revision   uint64                 `json:"revision"`
+		Total      uint64                 `json:"total"`
+		Skipped    keysJSON               `json:"skipped"`
+		Incomplete keysJSON               `json:"incomplete"`
+		Duplicates findingsJSON[keysJSON] `json:"duplicates"`
+	}{
+		r.Revision, r.Total, findingsOf(r.SkippedCount, r.Skipped, omitted),
+		findingsOf(r.IncompleteCount, r.Incomplete, omitted), findingsOf(r.DuplicateCount, r.Duplicates, group),
+	})
+}

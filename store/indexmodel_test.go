@@ -1,0 +1,273 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+// article is a document in which nil is missing or null. The indexes default Rank to 2.
+type article struct {
+	Tags   []int  `json:"tags"`
+	Author *int   `json:"author,omitempty"`
+	Rank   *int   `json:"rank"`
+	Pad    string `json:"pad"`
+}
+
+func decimalIndex(name string, unique bool, fields ...string) *trivetpb.IndexSpec {
+	spec := indexSpec(name, "a/", unique, fields...)
+	for _, f := range spec.Fields {
+		f.Type, f.Each = trivetpb.IndexField_DECIMAL, f.Field == "/tags"
+		if f.Field == "/rank" {
+			f.Default = "2"
+		}
+	}
+	return spec
+}
+
+func (a article) values(f *trivetpb.IndexField) []int {
+	switch {
+	case f.Each:
+		return a.Tags
+	case f.Default != "":
+		return []int{*cmp.Or(a.Rank, new(2))}
+	case a.Author != nil:
+		return []int{*a.Author}
+	}
+	return nil
+}
+
+func checkRandomQuery(t *testing.T, r *rand.Rand, v *View, spec *trivetpb.IndexSpec, model map[string]article) {
+	q, want, fields := IndexQuery{Reverse: r.IntN(2) == 0, Limit: 1 + r.IntN(20)}, slices.Sorted(maps.Keys(model)), spec.Fields
+	keep := func(f *trivetpb.IndexField, accept func(int) bool) {
+		want = slices.DeleteFunc(want, func(key string) bool { return !slices.ContainsFunc(model[key].values(f), accept) })
+	}
+	for ; slices.ContainsFunc(fields, (*trivetpb.IndexField).GetEach) || len(fields) > 0 && r.IntN(4) == 0; fields = fields[1:] {
+		value := r.IntN(4)
+		q.Equal = append(q.Equal, fmt.Append(nil, value))
+		keep(fields[0], func(n int) bool { return n == value })
+	}
+	if len(fields) > 0 && r.IntN(2) == 0 {
+		in := r.Perm(5)[:r.IntN(5)]
+		q.In = [][]byte{}
+		for _, n := range in {
+			q.In = append(q.In, fmt.Append(nil, n), fmt.Appendf(nil, `"%d.0"`, n))
+		}
+		keep(fields[0], func(n int) bool { return slices.Contains(in, n) })
+		fields = fields[1:]
+	}
+	if start, end := r.IntN(3), 1+r.IntN(4); len(fields) > 0 && r.IntN(2) == 0 {
+		q.Start, q.End = fmt.Append(nil, start), fmt.Append(nil, end)
+		keep(fields[0], func(n int) bool { return start <= n && n < end })
+	}
+	for _, f := range slices.Backward(fields) {
+		keep(f, func(int) bool { return true })
+		slices.SortStableFunc(want, func(a, b string) int { return slices.Compare(model[a].values(f), model[b].values(f)) })
+	}
+	if q.Reverse {
+		slices.Reverse(want)
+	}
+	count := len(want)
+	q.Offset = uint64(r.IntN(2) * r.IntN(count+2))
+	for want = want[min(int(q.Offset), count):]; ; {
+		page, p := v.Query(spec.Name, q)
+		require.Nil(t, p)
+		require.EqualValues(t, count, page.Count)
+		require.Len(t, page.Items, min(q.Limit, len(want)))
+		for _, item := range page.Items {
+			require.Equal(t, want[0], item.Key)
+			want = want[1:]
+		}
+		require.Equal(t, len(want) == 0, page.Next == nil)
+		if q.After, q.Offset = page.Next, 0; q.After == nil {
+			return
+		}
+	}
+}
+
+func TestIndexQueriesMatchTheModel(t *testing.T) {
+	r, s, model := rand.New(rand.NewPCG(3, 4)), storeAt(t, Level), map[string]article{}
+	specs := []*trivetpb.IndexSpec{
+		decimalIndex("plain", false, "/author", "/rank"), decimalIndex("first", false, "/tags", "/author", "/rank"), decimalIndex("middle", false, "/rank", "/tags", "/author"),
+	}
+	for round := range 40 {
+		for range 30 {
+			key, a := fmt.Sprint("a/", r.IntN(200)), article{Pad: strings.Repeat("x", r.IntN(2)*reparsedBytes)}
+			for range r.IntN(5) {
+				a.Tags = append(a.Tags, r.IntN(4))
+			}
+			for _, field := range []**int{&a.Author, &a.Rank} {
+				if n := r.IntN(5); n < 4 {
+					*field = &n
+				}
+			}
+			text, _ := json.MarshalIndent(a, "", " ")
+			switch r.IntN(10) {
+			case 0:
+				do(t, s, deleteRangeOp(key, key+"1"))
+				maps.DeleteFunc(model, func(k string, _ article) bool { return key <= k && k < key+"1" })
+			case 1:
+				do(t, s, putOp(key, a.Pad))
+				delete(model, key)
+			case 2:
+				refused(t, s, 0, trivetpb.Code_KEY_NOT_FOUND, opCommand(txnOp(putOp(key, string(text)), patchOp("missing", "{}"))))
+			default:
+				do(t, s, putOp(key, string(text)))
+				model[key] = a
+			}
+		}
+		if round%10 == 9 {
+			s = restored(t, s)
+		}
+		for _, spec := range specs {
+			fine(t, s, 0, createIndex(spec))
+			for range 10 {
+				checkRandomQuery(t, r, view(t, s, 0), spec, model)
+			}
+		}
+		requireDerivedSound(t, s.state)
+	}
+}
+
+func tagsUpTo(n int) string {
+	text, _ := json.Marshal(rand.Perm(n))
+	return `{"tags":` + string(text) + `}`
+}
+
+func TestIndexOptionsHaveLimits(t *testing.T) {
+	s, bad := storeAt(t, Level), trivetpb.Code_BAD_REQUEST
+	for _, field := range []string{"/tags", "/rank"} {
+		c := createIndex(decimalIndex("x", false, field))
+		level, _ := LevelOf(c)
+		require.EqualValues(t, levelIndexOptions, level)
+		refused(t, dataStore(t), 0, bad, c)
+	}
+	require.Contains(t, refused(t, s, 0, bad, createIndex(decimalIndex("x", false, "/tags", "/tags"))).Detail, "only one")
+	spec := decimalIndex("x", true, "/tags", "/rank")
+	fine(t, s, 0, createIndex(spec))
+	for _, spec.Fields[1].Default = range []string{"null", `"two"`, "[2]", "{", "2." + strings.Repeat("0", MaxIndexedBytes)} {
+		require.Contains(t, refused(t, s, 0, bad, createIndex(spec)).Detail, "the default")
+	}
+	spec.Fields[1].Default = "3"
+	require.NotContains(t, refused(t, s, 0, trivetpb.Code_INDEX_CONFLICT, createIndex(spec)).Detail, "drop")
+	spec.Fields[1].Default = `"2.0"`
+	require.False(t, fine(t, s, 0, createIndex(spec)).GetIndex().Changed)
+
+	wide := decimalIndex("wide", true, "/tags")
+	wide.Fields[0].Default, wide.Fields = "7", append(wide.Fields, &trivetpb.IndexField{Field: "/pad"})
+	fine(t, s, 0, createIndex(wide), opCommand(putOp("a/1", tagsUpTo(MaxIndexedElements))), opCommand(putOp("a/2", `{"tags":[99,99]}`)), opCommand(putOp("a/3", `{"pad":""}`)))
+	fine(t, s, 0, opCommand(putOp("a/4", `{"tags":[ ],"pad":""}`)))
+	for value, why := range map[string]string{
+		tagsUpTo(MaxIndexedElements + 1): "at most 64", `{"tags":1}`: "an array", `{"tags":[null]}`: "an array", `{"tags":[{"a":[1]}]}`: "an array",
+		`{"tags":[98,99],"rank":2}`: "same values", `{"tags":[7],"rank":1,"pad":""}`: "same values",
+		`{"rank":1,"pad":"` + strings.Repeat("x", 200) + `",` + tagsUpTo(50)[1:]: "8192 in all",
+	} {
+		require.Contains(t, refused(t, s, 0, bad, opCommand(putOp("a/5", value))).Detail, why)
+	}
+	one := [][]byte{[]byte("1")}
+	for why, q := range map[string]IndexQuery{
+		"each element": {In: one}, "restricts 3": {Equal: one, In: one, End: one[0]}, "cannot be combined": {Equal: one, Offset: 1, After: one[0]},
+		"maximum is 1000": {Equal: one, In: slices.Repeat(one, MaxInValues+1)}, "is 10000": {Equal: one, In: one, Offset: MaxInOffset + 1},
+		"must be a number": {Equal: one, In: [][]byte{[]byte("null")}},
+	} {
+		_, p := view(t, s, 0).Query("x", q)
+		require.Contains(t, p.GetDetail(), why)
+	}
+}
+
+func TestIndexedArraysCountByEntry(t *testing.T) {
+	s, keys := storeAt(t, Level), MaxDeletedArrayEntries/MaxIndexedElements+1
+	puts := make([]*trivetpb.Op, keys)
+	for i := range puts {
+		puts[i] = putOp(fmt.Sprintf("a/%04d", i), tagsUpTo(MaxIndexedElements))
+	}
+	do(t, s, puts...)
+	fine(t, s, 0, createIndex(decimalIndex("x", false, "/tags")))
+	small := expire()
+	small.GetExpire().BuildKeys = 100
+	fine(t, s, 0, small)
+	require.EqualValues(t, 16+2, s.state.indexes[0].documents)
+	for s.state.building() != nil {
+		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
+	}
+	require.EqualValues(t, MaxDeletedArrayEntries, do(t, s, deleteRangeOp("a/", "a0"))[0].Problem.GetLimit())
+	require.Nil(t, do(t, s, deleteRangeOp("a/", "a/01"))[0].Problem)
+}
+
+func TestIndexChargeNeverGrowsWithTheLevel(t *testing.T) {
+	for _, c := range []struct{ value, pad, before, after int }{{10, 0, 143, 48}, {10, reparsedBytes, 143, 96}, {500, 0, 633, 633}} {
+		s := dataStore(t)
+		do(t, s, putOp("a/1", fmt.Sprintf(`{"v":"%*s"}%*s`, c.value, "", c.pad, "")))
+		plain := s.Stats().Bytes
+		fine(t, s, 0, createIndex(indexSpec("v", "a/", false, "/v")))
+		charged := func(want int, s *Store) {
+			info, _ := view(t, s, 0).Index("v")
+			file, err := VerifySnapshot(snapshotOf(t, s))
+			require.NoError(t, err)
+			require.Equal(t, slices.Repeat([]uint64{uint64(want)}, 4), []uint64{info.Bytes, s.Stats().Bytes - plain, restored(t, s).Stats().Bytes - plain, file.Bytes - plain})
+		}
+		charged(c.before, s)
+		backup := snapshotOf(t, s).Bytes()
+		apply(t, s, levelEntry(levelIndexOptions))
+		charged(c.after, s)
+		fine(t, s, 0, uploadAll(1, backup, 1<<20)...)
+		charged(c.after, s)
+		fine(t, s, 0, dropIndex("v"))
+		require.Equal(t, plain, s.Stats().Bytes)
+	}
+}
+
+func TestIndexReportExplainsAFailedBuild(t *testing.T) {
+	s, create := dataStore(t), createIndex(indexSpec("e", "u/", true, "/e"))
+	for i, value := range append([]string{`{"e":"a"}`, "{}", "{}", "{}", `{"e":"a"}`, `{"e":1}`, `{"e":"c"}`}, slices.Repeat([]string{`{"e":"b"}`}, 12)...) {
+		do(t, s, putOp(fmt.Sprintf("u/%02d", i), value))
+	}
+	fine(t, s, 0, create)
+	r, err := view(t, s, 0).ReportIndex(t.Context(), "e", 2)
+	require.NoError(t, err)
+	incomplete := []OmittedKey{{"u/01", `field "/e" is missing or null`}, {"u/02", `field "/e" is missing or null`}}
+	require.Equal(t, IndexReport{
+		Total: 19, Skipped: []OmittedKey{{"u/05", `field "/e" must be a string`}}, SkippedCount: 1, Incomplete: incomplete, IncompleteCount: 3, DuplicateCount: 2,
+		Duplicates: []DuplicateGroup{{[]string{"u/00", "u/04"}, 2}, {strings.Fields("u/07 u/08 u/09 u/10 u/11 u/12 u/13 u/14 u/15 u/16"), 12}},
+	}, r)
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err = view(t, s, 0).ReportIndex(canceled, "e", 2)
+	require.ErrorIs(t, err, context.Canceled)
+
+	do(t, s, deleteRangeOp("u/04", "u0"))
+	require.False(t, fine(t, s, 0, create).GetIndex().Changed, "old entries replay as before")
+	apply(t, s, levelEntry(levelIndexOptions))
+	require.True(t, fine(t, s, 0, create).GetIndex().Changed)
+	require.Equal(t, []string{"u/00"}, queryKeys(t, view(t, s, 0), "e", IndexQuery{}))
+	r, err = view(t, s, 0).ReportIndex(t.Context(), "e", 2)
+	require.NoError(t, err)
+	require.Equal(t, IndexReport{Total: 4, Incomplete: incomplete, IncompleteCount: 3}, r)
+}
+
+func TestIndexReportFindsRepeatsInLittleMemory(t *testing.T) {
+	r := rand.New(rand.NewPCG(5, 6))
+	for range 200 {
+		var numbers, want []uint64
+		seen := map[uint64]int{}
+		for range r.IntN(100) {
+			n := r.Uint64N(1<<r.IntN(8)) - 2
+			numbers = append(numbers, n)
+			if seen[n]++; seen[n] == 2 {
+				want = append(want, n)
+			}
+		}
+		slices.Sort(want)
+		require.Equal(t, want, slices.Collect(repeatedIn(slices.Values(numbers), 8)))
+	}
+}

@@ -1,0 +1,231 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"runtime"
+	"slices"
+
+	"trivet/store/internal/indextree"
+	"trivet/store/internal/keyindex"
+	"trivet/trivetpb"
+)
+
+// Limits of a query with In, which merges a range for each value.
+const (
+	MaxInValues = 1000
+	MaxInOffset = 10_000
+)
+
+// IndexQuery selects a page of an index. Values are JSON scalars.
+type IndexQuery struct {
+	// Equal fixes the leading fields. It must include a field with Each.
+	Equal [][]byte
+	// In, unless nil, lists the accepted values of the next field, which then does not affect the order.
+	In [][]byte
+	// Start (inclusive) and End (exclusive) bound the next field; nil for no bound. For a time, a date
+	// alone means midnight in UTC.
+	Start, End []byte
+	Reverse    bool
+	// Limit is the maximum number of items; 0 means DefaultRangeItems.
+	Limit int
+	// Offset is the number of results to skip. It cannot be combined with After.
+	Offset uint64
+	// After is the Next of the previous page. It never expires.
+	After []byte
+}
+
+// IndexPage is a page of documents in index order, with ties in key order. It holds at most
+// 4 MiB of keys and values, or one item.
+type IndexPage struct {
+	Items []Item
+	// Next is nil on the last page.
+	Next []byte
+	// Count is the number of all matches, regardless of After, Offset and Limit.
+	Count uint64
+}
+
+const maxPageBytes = 4 << 20
+
+// Query reads a page of an index. The View must be of the revision that was current when it was
+// opened. The items' bytes must not be modified.
+func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Problem) {
+	defer runtime.KeepAlive(v) // its key tree keeps the entries' chains alive
+	x, p := v.currentIndex(name)
+	if p != nil {
+		return page, p
+	}
+	if x.state != trivetpb.SnapshotIndex_READY {
+		return page, problemf(trivetpb.Code_INDEX_NOT_READY, "index %q: %s", name, cmp.Or(v.failureText(x), "the build is in progress; retry when it is ready"))
+	}
+	if p := x.checkQuery(q); p != nil {
+		return page, p
+	}
+	m, p := x.match(q)
+	if p != nil {
+		return page, p
+	}
+	page.Count = m.count
+	m.skip(q.Offset)
+	limit, size := cmp.Or(q.Limit, DefaultRangeItems), 0
+	page.Items = slices.Grow(page.Items, min(limit, int(m.count)))
+	var last indextree.Entry
+	for ; len(m.spans) > 0 && len(page.Items) < limit; m.skip(1) {
+		e := m.spans[0].first
+		found := v.at(e.Chain)
+		if size += len(e.Chain.Key()) + found.ValueLen(); len(page.Items) > 0 && size > maxPageBytes {
+			break
+		}
+		page.Items, last = append(page.Items, itemOf(e.Chain.Key(), found)), e
+	}
+	if len(m.spans) > 0 {
+		page.Next = append(append(binary.AppendUvarint(x.positionTag(q), uint64(len(last.Values))), last.Values...), last.Chain.Key()...)
+	}
+	return page, nil
+}
+
+func (x *index) checkQuery(q IndexQuery) *trivetpb.Problem {
+	const bad = trivetpb.Code_BAD_REQUEST
+	switch used := len(q.Equal) + int(bit(q.In != nil)+bit(q.Start != nil || q.End != nil)); {
+	case q.Limit < 0 || q.Limit > MaxRangeItems:
+		return problemf(bad, "the limit is %d; the maximum is %d", q.Limit, MaxRangeItems)
+	case used > len(x.fields):
+		return problemf(bad, "the query restricts %d fields, but index %q has %d", used, x.spec.Name, len(x.fields))
+	case len(q.Equal) <= x.each:
+		return problemf(bad, `index %q has an entry for each element of %q, so "equal" must give one value for that field`, x.spec.Name, x.spec.Fields[x.each].Field)
+	case q.Offset > 0 && len(q.After) > 0:
+		return problemf(bad, `"offset" cannot be combined with "after": send it only for the first page`)
+	case len(q.In) > MaxInValues:
+		return problemf(bad, `"in" has %d values; the maximum is %d`, len(q.In), MaxInValues)
+	case q.In != nil && q.Offset > MaxInOffset:
+		return problemf(bad, `the offset is %d; the maximum with "in" is %d: continue with "after" instead`, q.Offset, MaxInOffset)
+	}
+	return nil
+}
+
+// positionTag starts each Next, so that a position in another index or order is recognized.
+func (x *index) positionTag(q IndexQuery) []byte {
+	return binary.BigEndian.AppendUint32(nil, uint32(x.digest+bit(q.In != nil)*uint64(1+len(q.Equal))))
+}
+
+// resumeAt returns the entry whose rank divides the earlier pages from the rest.
+func (x *index) resumeAt(q IndexQuery) (e indextree.Entry, _ *trivetpb.Problem) {
+	if len(q.After) == 0 {
+		return e, nil
+	}
+	position, ours := bytes.CutPrefix(q.After, x.positionTag(q))
+	size, n := binary.Uvarint(position)
+	if !ours || n <= 0 || size > uint64(min(len(position)-n, indextree.MaxValuesBytes)) {
+		return e, problemf(trivetpb.Code_BAD_REQUEST, `"after" is not the "next" of a page of index %q with this query`, x.spec.Name)
+	}
+	key := string(position[n:][size:])
+	if !q.Reverse {
+		key += "\x00"
+	}
+	return indextree.Entry{Values: string(position[n:][:size]), Chain: keyindex.NewChain(key)}, nil
+}
+
+// bounds encodes a query. Its matches lie between prefix+start and prefix+end for one of the prefixes.
+func (x *index) bounds(q IndexQuery) (prefixes []string, start, end string, p *trivetpb.Problem) {
+	encode := func(field int, text []byte) string {
+		f := x.spec.Fields[field]
+		encoded, ok := encodeValue(f, text)
+		if !ok {
+			p = problemf(trivetpb.Code_BAD_REQUEST, "the value for field %q must be %s", f.Field, fieldTypes[f.Type])
+		}
+		return encoded[:min(len(encoded), indextree.MaxValuesBytes)] // longer than any entry, so the order is the same
+	}
+	equal, next := "", len(q.Equal)
+	for i, text := range q.Equal {
+		equal += encode(i, text)
+	}
+	if q.In == nil {
+		prefixes = []string{equal}
+	} else {
+		for _, text := range q.In {
+			prefixes = append(prefixes, equal+encode(next, text))
+		}
+		slices.Sort(prefixes)
+		prefixes, next = slices.Compact(prefixes), next+1
+	}
+	bound := func(text []byte, open string) string {
+		if text == nil {
+			return open
+		}
+		if x.spec.Fields[next].Type == trivetpb.IndexField_TIME && len(text) == len(`"2006-01-02"`) {
+			text = slices.Concat(text[:len(text)-1], []byte("T00:00:00Z"), text[len(text)-1:])
+		}
+		return encode(next, text)
+	}
+	start, end = bound(q.Start, ""), bound(q.End, "\xff") // no value's encoding starts with 0xff
+	return prefixes, start, end, p
+}
+
+// matches iterates over a query's results.
+type matches struct {
+	// spans is sorted by first entry. None is empty.
+	spans []*entrySpan
+	step  int // -1 in reverse, otherwise 1
+	count uint64
+}
+
+// entrySpan is a range of adjacent entries.
+type entrySpan struct {
+	cursor     indextree.Cursor
+	rank, left int
+	// first is the entry at rank, without the leading bytes that do not affect the order.
+	first     indextree.Entry
+	unordered int
+}
+
+func (x *index) match(q IndexQuery) (m matches, _ *trivetpb.Problem) {
+	prefixes, start, end, p := x.bounds(q)
+	resume, invalid := x.resumeAt(q)
+	if p = cmp.Or(p, invalid); p != nil {
+		return m, p
+	}
+	m.step = 1 - 2*int(bit(q.Reverse))
+	for _, prefix := range prefixes {
+		from, to := x.entries.Rank(indextree.Entry{Values: prefix + start}), x.entries.Rank(indextree.Entry{Values: prefix + end})
+		m.count += uint64(max(to-from, 0))
+		if q.In == nil {
+			prefix = "" // a position has all fields
+		}
+		if resume.Chain != nil {
+			if at := x.entries.Rank(indextree.Entry{Values: prefix + resume.Values, Chain: resume.Chain}); q.Reverse {
+				to = min(to, at)
+			} else {
+				from = max(from, at)
+			}
+		}
+		s := &entrySpan{cursor: x.entries.Cursor(), rank: from, left: to - from, unordered: len(prefix)}
+		if q.Reverse {
+			s.rank = to - 1
+		}
+		m.add(s)
+	}
+	return m, nil
+}
+
+func (m *matches) add(s *entrySpan) {
+	if s.left <= 0 {
+		return
+	}
+	s.first = s.cursor.At(s.rank)
+	s.first.Values = s.first.Values[s.unordered:]
+	i, _ := slices.BinarySearchFunc(m.spans, s, func(a, b *entrySpan) int { return m.step * indextree.Compare(a.first, b.first) })
+	m.spans = slices.Insert(m.spans, i, s)
+}
+
+// skip drops n results. With a single span it takes logarithmic time.
+func (m *matches) skip(n uint64) {
+	for n > 0 && len(m.spans) > 0 {
+		s, dropped := m.spans[0], 1
+		if m.spans = slices.Delete(m.spans, 0, 1); len(m.spans) == 0 {
+			dropped = int(min(n, uint64(s.left)))
+		}
+		s.rank, s.left, n = s.rank+m.step*dropped, s.left-dropped, n-uint64(dropped)
+		m.add(s)
+	}
+}

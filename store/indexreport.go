@@ -1,0 +1,152 @@
+package store
+
+import (
+	"context"
+	"iter"
+	"math"
+	"runtime"
+	"slices"
+
+	"trivet/internal/jsondoc"
+	"trivet/trivetpb"
+)
+
+// IndexReport lists the documents that an index omits or cannot accept. The counts are complete even
+// if the lists are truncated.
+type IndexReport struct {
+	// Total counts the keys with the index's prefix.
+	Total uint64
+	// Skipped documents are invalid, or have a field of the wrong type or size. Incomplete ones have a
+	// field that is missing, null or an empty array.
+	Skipped, Incomplete           []OmittedKey
+	SkippedCount, IncompleteCount uint64
+	// Duplicates has the groups of documents that violate a unique index.
+	Duplicates     []DuplicateGroup
+	DuplicateCount uint64
+}
+
+// OmittedKey is a key without an entry.
+type OmittedKey struct{ Key, Reason string }
+
+// DuplicateGroup describes Count documents with equal values. Keys has the first ten.
+type DuplicateGroup struct {
+	Keys  []string
+	Count uint64
+}
+
+const duplicateGroupKeys = 10
+
+// ReportIndex checks the documents against the definition of an index in any state. Each list has at
+// most limit elements. It takes linear time, and 8 bytes per key for a unique index that is not ready.
+// The error is that of ctx, or a *trivetpb.Problem as from Query.
+func (v *View) ReportIndex(ctx context.Context, name string, limit int) (IndexReport, error) {
+	x, p := v.currentIndex(name)
+	if p != nil {
+		return IndexReport{}, p
+	}
+	r := IndexReport{Total: v.Count(PrefixRange(x.spec.Prefix))}
+	documents := func(yield func(Item, string) bool) {
+		var d jsondoc.Document
+		bytes := 0
+		for item := range v.Range(PrefixRange(x.spec.Prefix), RangeOptions{}) {
+			if ctx.Err() != nil || !yield(item, x.valuesOf(&d, d.Parse(item.Value))) {
+				return
+			}
+			if bytes += len(item.Value) + ItemOverheadBytes; bytes > 64<<10 {
+				bytes = 0
+				runtime.Gosched() // requests go first on a busy CPU
+			}
+		}
+	}
+	r.findOmitted(x, documents, uint64(limit))
+	if x.spec.Unique && x.state != trivetpb.SnapshotIndex_READY {
+		r.findDuplicates(x, documents, limit)
+	}
+	return r, ctx.Err()
+}
+
+func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], limit uint64) {
+	incomplete := r.Total - x.documents - x.skipped
+	for item, values := range documents {
+		if x.state == trivetpb.SnapshotIndex_READY && r.SkippedCount >= min(limit, x.skipped) && r.IncompleteCount >= min(limit, incomplete) {
+			r.SkippedCount, r.IncompleteCount = x.skipped, incomplete
+			return
+		}
+		list, count := &r.Skipped, &r.SkippedCount
+		if values == absent {
+			list, count = &r.Incomplete, &r.IncompleteCount
+		} else if values != unindexable {
+			continue
+		}
+		if *count++; *count <= limit {
+			*list = append(*list, OmittedKey{item.Key, x.whyOmitted(item.Value)})
+		}
+	}
+}
+
+func (r *IndexReport) findDuplicates(x *index, documents iter.Seq2[Item, string], limit int) {
+	hashes := func(yield func(uint64) bool) {
+		for _, values := range documents {
+			for entry := range x.entriesIn(values) {
+				if !yield(textHash(entry)) {
+					return
+				}
+			}
+		}
+	}
+	listed := map[uint64]bool{}
+	for hash := range repeatedIn(hashes, int(r.Total)+1<<17) {
+		if r.DuplicateCount++; len(listed) < limit {
+			listed[hash] = true
+		}
+	}
+	if len(listed) == 0 {
+		return
+	}
+	groups := map[string]int{}
+	for item, values := range documents {
+		for entry := range x.entriesIn(values) {
+			i, ok := groups[entry]
+			if !ok {
+				if !listed[textHash(entry)] || len(groups) == limit {
+					continue
+				}
+				i, r.Duplicates = len(groups), append(r.Duplicates, DuplicateGroup{})
+				groups[entry] = i
+			}
+			g := &r.Duplicates[i]
+			if g.Count++; g.Count <= duplicateGroupKeys {
+				g.Keys = append(g.Keys, item.Key)
+			}
+		}
+	}
+	r.Duplicates = slices.DeleteFunc(r.Duplicates, func(g DuplicateGroup) bool { return g.Count < 2 }) // hash collisions
+}
+
+// repeatedIn yields the numbers that occur more than once, in order. It holds at most room numbers (8 or
+// more), and makes a pass for each interval that fits.
+func repeatedIn(numbers iter.Seq[uint64], room int) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		held := make([]uint64, 0, room)
+		for from, to := uint64(0), uint64(0); to != math.MaxUint64; from = to + 1 {
+			held, to = held[:0], math.MaxUint64
+			for n := range numbers {
+				if n < from || n > to {
+					continue
+				}
+				if held = append(held, n); len(held) == room {
+					slices.Sort(held)
+					to = held[room/2]
+					first, _ := slices.BinarySearch(held, to)
+					held = held[:first+1+int(bit(held[first+1] == to))] // two copies prove a repetition
+				}
+			}
+			slices.Sort(held)
+			for i := 1; i < len(held); i++ {
+				if held[i] == held[i-1] && (i == 1 || held[i] != held[i-2]) && !yield(held[i]) {
+					return
+				}
+			}
+		}
+	}
+}

@@ -1,0 +1,208 @@
+package store
+
+import (
+	"encoding/binary"
+	"fmt"
+	"iter"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"trivet/internal/jsondoc"
+	"trivet/trivetpb"
+)
+
+// indexDefinition maps documents to the values of their entries. It is immutable.
+type indexDefinition struct {
+	spec   *trivetpb.IndexSpec
+	prefix string
+	fields []jsondoc.Pointer
+	// defaults has the encoded default of each field, or "".
+	defaults []string
+	// each is the position of the field with an entry for each element, or -1.
+	each   int
+	digest uint64
+}
+
+// newDefinition retains the spec, which must be valid.
+func newDefinition(spec *trivetpb.IndexSpec) *indexDefinition {
+	def := &indexDefinition{spec: spec, prefix: string(spec.Prefix), each: slices.IndexFunc(spec.Fields, (*trivetpb.IndexField).GetEach)}
+	def.digest = mix(hashIndex, textHash(spec.Name), textHash(def.prefix), bit(spec.Unique))
+	for _, f := range spec.Fields {
+		field, _ := jsondoc.ParsePointer(f.Field)
+		fallback, _ := encodeValue(f, keyBytes(f.Default))
+		def.fields, def.defaults = append(def.fields, field), append(def.defaults, fallback)
+		def.digest = mix(hashIndex, def.digest, textHash(f.Field), uint64(f.Type), bit(f.FoldAscii))
+		if hasOptions(f) {
+			def.digest = mix(hashIndex, def.digest, textHash(fallback), bit(f.Each))
+		}
+	}
+	return def
+}
+
+func hasOptions(f *trivetpb.IndexField) bool { return f.GetDefault() != "" || f.GetEach() }
+
+// equal compares defaults by value, because clients spell the same number or time differently.
+func (def *indexDefinition) equal(other *indexDefinition) bool {
+	a, b := proto.CloneOf(def.spec), proto.CloneOf(other.spec)
+	for _, f := range slices.Concat(a.Fields, b.Fields) {
+		f.Default = ""
+	}
+	return proto.Equal(a, b) && slices.Equal(def.defaults, other.defaults)
+}
+
+// Two results of valuesOf stand for documents without an entry. No encoding starts with 0xff.
+const (
+	// absent means that the key is missing, or that a field is missing, null or an empty array.
+	absent = ""
+	// unindexable means that the document is invalid, or a value has the wrong type or size.
+	unindexable = "\xff"
+)
+
+// valuesOf returns the values of a parsed document's entries (see entriesIn), absent or unindexable.
+func (def *indexDefinition) valuesOf(d *jsondoc.Document, valid bool) string {
+	if !valid {
+		return unindexable
+	}
+	var buffer [128]byte
+	var elements []string
+	encoded, complete, gap := buffer[:0], true, 0
+	for i, f := range def.spec.Fields {
+		switch value := d.Get(def.fields[i]); {
+		case value == nil || jsondoc.IsNull(value):
+			encoded, complete = append(encoded, def.defaults[i]...), complete && f.Default != ""
+		case f.Each:
+			elements, valid = encodeElements(f, value)
+			gap, complete = len(encoded), complete && len(elements) > 0
+		default:
+			encoded, valid = appendValue(encoded, f, value)
+		}
+		if !valid {
+			return unindexable
+		}
+	}
+	limit := MaxIndexedBytes + 2*len(def.fields) // the terminator of a text is free
+	switch {
+	case len(encoded) > limit:
+		return unindexable
+	case !complete:
+		return absent
+	case def.each < 0:
+		return string(encoded)
+	case elements == nil:
+		elements = []string{""} // encoded has the default
+	}
+	var list []byte
+	total := 0
+	for _, element := range elements {
+		size := len(encoded) + len(element)
+		if total += size - 2*len(def.fields); size > limit || total > MaxIndexedArrayBytes {
+			return unindexable
+		}
+		list = binary.BigEndian.AppendUint16(list, uint16(size))
+		list = append(append(append(list, encoded[:gap]...), element...), encoded[gap:]...)
+	}
+	return string(list)
+}
+
+// entriesIn yields the values of each entry in a result of valuesOf. In an index on an array, each is
+// preceded by its length in two bytes.
+func (def *indexDefinition) entriesIn(values string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for rest := values; rest != absent && rest != unindexable; {
+			size := len(rest)
+			if def.each >= 0 {
+				size, rest = int(rest[0])<<8|int(rest[1]), rest[2:]
+			}
+			if !yield(rest[:size]) {
+				return
+			}
+			rest = rest[size:]
+		}
+	}
+}
+
+func (def *indexDefinition) countEntries(values string) (n uint64) {
+	for range def.entriesIn(values) {
+		n++
+	}
+	return n
+}
+
+// encodeElements returns the distinct elements of an array in order.
+func encodeElements(f *trivetpb.IndexField, array []byte) (elements []string, ok bool) {
+	if array[0] != '[' {
+		return nil, false
+	}
+	var buffer [128]byte
+	for element := range jsondoc.Elements(array) {
+		encoded, ok := appendValue(buffer[:0], f, element)
+		if !ok || len(elements) == MaxIndexedElements {
+			return nil, false
+		}
+		elements = append(elements, string(encoded))
+	}
+	slices.Sort(elements)
+	return slices.Compact(elements), true
+}
+
+// encodeValue encodes a JSON text that may be invalid.
+func encodeValue(f *trivetpb.IndexField, text []byte) (string, bool) {
+	var d jsondoc.Document
+	if !d.Parse(text) {
+		return "", false
+	}
+	var buffer [128]byte
+	encoded, ok := appendValue(buffer[:0], f, d.Get(nil))
+	return string(encoded), ok
+}
+
+func appendValue(encoded []byte, f *trivetpb.IndexField, value []byte) ([]byte, bool) {
+	switch f.Type {
+	case trivetpb.IndexField_DECIMAL:
+		return jsondoc.AppendDecimal(encoded, value)
+	case trivetpb.IndexField_BOOLEAN:
+		return jsondoc.AppendBoolean(encoded, value)
+	case trivetpb.IndexField_TIME:
+		return jsondoc.AppendTime(encoded, value)
+	}
+	return jsondoc.AppendText(encoded, value, f.FoldAscii)
+}
+
+// whyOmitted explains why valuesOf returns absent or unindexable for a document.
+func (def *indexDefinition) whyOmitted(text []byte) string {
+	var d jsondoc.Document
+	if !d.Parse(text) {
+		return "the value is not " + validDocument
+	}
+	incomplete := def.valuesOf(&d, true) == absent
+	for i, f := range def.spec.Fields {
+		switch value := d.Get(def.fields[i]); {
+		case value == nil || jsondoc.IsNull(value):
+			if incomplete && f.Default == "" {
+				return fmt.Sprintf("field %q is missing or null", f.Field)
+			}
+		case f.Each:
+			if elements, ok := encodeElements(f, value); !ok {
+				return fmt.Sprintf("field %q must be an array of at most %d values, each %s", f.Field, MaxIndexedElements, fieldTypes[f.Type])
+			} else if incomplete && len(elements) == 0 {
+				return fmt.Sprintf("field %q is an empty array", f.Field)
+			}
+		default:
+			if _, ok := appendValue(nil, f, value); !ok {
+				return fmt.Sprintf("field %q must be %s", f.Field, fieldTypes[f.Type])
+			}
+		}
+	}
+	if def.each >= 0 {
+		return fmt.Sprintf("the indexed fields exceed %d bytes in one entry, or %d in all", MaxIndexedBytes, MaxIndexedArrayBytes)
+	}
+	return fmt.Sprintf("the indexed fields exceed %d bytes", MaxIndexedBytes)
+}
+
+var fieldTypes = [...]string{
+	trivetpb.IndexField_TEXT:    "a string",
+	trivetpb.IndexField_DECIMAL: "a number or numeric string of at most 38 digits",
+	trivetpb.IndexField_BOOLEAN: "true or false",
+	trivetpb.IndexField_TIME:    `an RFC 3339 time such as "2026-01-02T03:04:05Z"`,
+}

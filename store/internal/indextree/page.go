@@ -1,0 +1,109 @@
+package indextree
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+	"strings"
+	"unsafe"
+
+	"trivet/store/internal/keyindex"
+)
+
+// MaxValuesBytes is the maximum length of a stored entry's Values.
+const MaxValuesBytes = keyindex.MaxRefNumber / builderPageEntries
+
+// Entry sorts by its values, then by key. A key may have several entries.
+type Entry struct {
+	Values string
+	// Chain is nil in a search's pivot, which sorts before all entries with its values.
+	Chain *keyindex.Chain
+}
+
+// Compare returns the order of two entries.
+func Compare(a, b Entry) int {
+	if order := strings.Compare(a.Values, b.Values); order != 0 || a.Chain == b.Chain {
+		return order
+	}
+	switch {
+	case a.Chain == nil:
+		return -1
+	case b.Chain == nil:
+		return +1
+	}
+	return cmp.Compare(a.Chain.Key(), b.Chain.Key())
+}
+
+// page is a list of entries in two allocations without pointers.
+type page struct {
+	// refs has each entry's chain, and the end of its values in text.
+	refs []keyindex.Ref
+	text []byte
+}
+
+func (p *page) start(i int) int {
+	if i == 0 {
+		return 0
+	}
+	return p.refs[i-1].Number()
+}
+
+// at returns an entry whose values are valid until the page changes.
+func (p *page) at(i int) Entry {
+	values := p.text[p.start(i):p.refs[i].Number()]
+	return Entry{unsafe.String(unsafe.SliceData(values), len(values)), p.refs[i].Chain()}
+}
+
+func (p *page) rank(e Entry) int {
+	return sort.Search(len(p.refs), func(i int) bool { return Compare(p.at(i), e) >= 0 })
+}
+
+// shift moves the ends of the entries from i on.
+func (p *page) shift(i, by int) {
+	for ; i < len(p.refs) && by != 0; i++ {
+		p.refs[i] = keyindex.NewRef(p.refs[i].Chain(), p.refs[i].Number()+by)
+	}
+}
+
+// slice returns a copy of the entries from i to j.
+func (p *page) slice(i, j int) page {
+	q := page{copyOf(p.refs[i:j], 0), copyOf(p.text[p.start(i):p.start(j)], 0)}
+	q.shift(0, -p.start(i))
+	return q
+}
+
+// copyOf copies s, with room for more elements and an eighth. Doubling, as append does, would exceed
+// what the quota charges.
+func copyOf[T any](s []T, more int) []T {
+	return append(slices.Grow([]T(nil), len(s)+len(s)/8+more), s...)
+}
+
+// fitted returns s or a copy, with room for more elements and at most half of its capacity unused.
+func fitted[T any](s []T, more int) []T {
+	if needed := len(s) + more; needed > cap(s) || 2*needed < cap(s) {
+		return copyOf(s, more)
+	}
+	return s
+}
+
+func (p *page) push(e Entry) {
+	p.text = append(p.text, e.Values...)
+	p.refs = append(p.refs, keyindex.NewRef(e.Chain, len(p.text)))
+}
+
+func (p *page) insert(e Entry) {
+	i, size := p.rank(e), len(e.Values)
+	p.text = slices.Insert(fitted(p.text, size), p.start(i), unsafe.Slice(unsafe.StringData(e.Values), size)...)
+	p.refs = slices.Insert(fitted(p.refs, 1), i, keyindex.NewRef(e.Chain, p.start(i)))
+	p.shift(i, size)
+}
+
+func (p *page) delete(e Entry) {
+	i := p.rank(e)
+	if i == len(p.refs) || p.at(i) != e {
+		panic("indextree: deletion of a missing entry") // the key's real entry would outlive its chain
+	}
+	p.text = fitted(slices.Delete(p.text, p.start(i), p.start(i+1)), 0)
+	p.refs = fitted(slices.Delete(p.refs, i, i+1), 0)
+	p.shift(i, -len(e.Values))
+}
