@@ -45,12 +45,13 @@ func nextTick(clock, deadline uint64) uint64 {
 // keepTime proposes the clock's entries while this node leads. It runs until the
 // node stops.
 func (n *Node) keepTime() {
+	var pace buildPace
 	for {
 		wait := make(<-chan time.Time)
 		if lead := n.proposer.Leading(); lead != nil {
 			ms := n.untilTick(lead)
 			if ms == 0 {
-				if n.tick(lead) {
+				if n.pacedTick(lead, &pace) {
 					continue // there may be more to end
 				}
 				ms = tickLeast

@@ -147,7 +147,7 @@ const cutPauseMS = 10
 // nextDeadline returns what NextDeadline does.
 func (st *state) nextDeadline() uint64 {
 	if st.building() != nil {
-		return 0 // the steps follow each other without a pause
+		return 0 // the leader paces the steps
 	}
 	next, _, _ := st.earliest()
 	if st.canCut() {

@@ -65,6 +65,13 @@ func (a *applier) dropIndex(name string, result *trivetpb.Result) {
 	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: exists}}
 }
 
+// Building reports whether an index is being built.
+func (s *Store) Building() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.state.building() != nil
+}
+
 // building returns the index whose build continues next, or nil.
 func (st *state) building() *index {
 	for _, x := range st.indexes {

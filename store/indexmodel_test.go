@@ -200,8 +200,8 @@ func TestIndexedArraysCountByEntry(t *testing.T) {
 	for s.state.building() != nil {
 		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expire()}})
 	}
-	require.EqualValues(t, MaxDeletedArrayEntries, do(t, s, deleteRangeOp("a/", "a0"))[0].Problem.GetLimit())
-	require.Nil(t, do(t, s, deleteRangeOp("a/", "a/01"))[0].Problem)
+	require.EqualValues(t, MaxDeletedArrayEntries, apply(t, s, entryOf(0, deleteRangeOp("a/", "a0")))[0].Problem.GetLimit())
+	require.Nil(t, apply(t, s, entryOf(0, deleteRangeOp("a/", "a/01")))[0].Problem)
 }
 
 func TestIndexChargeNeverGrowsWithTheLevel(t *testing.T) {

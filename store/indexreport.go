@@ -7,6 +7,8 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/tidwall/btree"
+
 	"trivet/internal/jsondoc"
 	"trivet/trivetpb"
 )
@@ -94,25 +96,25 @@ func (r *IndexReport) findDuplicates(x *index, documents iter.Seq2[Item, string]
 			}
 		}
 	}
-	listed := map[uint64]bool{}
+	var listed []uint64 // sorted
 	for hash := range repeatedIn(hashes, int(r.Total)+1<<17) {
 		if r.DuplicateCount++; len(listed) < limit {
-			listed[hash] = true
+			listed = append(listed, hash)
 		}
 	}
 	if len(listed) == 0 {
 		return
 	}
-	groups := map[string]int{}
+	var groups btree.Map[string, int]
 	for item, values := range documents {
 		for entry := range x.entriesIn(values) {
-			i, ok := groups[entry]
+			i, ok := groups.Get(entry)
 			if !ok {
-				if !listed[textHash(entry)] || len(groups) == limit {
+				if _, ok := slices.BinarySearch(listed, textHash(entry)); !ok || groups.Len() == limit {
 					continue
 				}
-				i, r.Duplicates = len(groups), append(r.Duplicates, DuplicateGroup{})
-				groups[entry] = i
+				i, r.Duplicates = groups.Len(), append(r.Duplicates, DuplicateGroup{})
+				groups.Set(entry, i)
 			}
 			g := &r.Duplicates[i]
 			if g.Count++; g.Count <= duplicateGroupKeys {

@@ -15,6 +15,7 @@ import (
 )
 
 func init() {
+	comparableBytes = bytesWithoutIndexes
 	commands["fill-data"] = func(ctx context.Context, args []string) { fillData(ctx, args[0], args[1]) }
 	commands["data"] = func(ctx context.Context, args []string) { printData(ctx, open(args[0])) }
 	commands["use-data"] = func(ctx context.Context, args []string) { useData(ctx, open(args[0]), args[1]) }
@@ -57,6 +58,20 @@ func fillData(ctx context.Context, url, name string) {
 	check(c.Close())
 }
 
+// bytesWithoutIndexes omits index entries, which are charged less once the level rises to 8. Replayed
+// snapshots keep their level, and are compared with them.
+func bytesWithoutIndexes(ctx context.Context, c *client.Client, url string) uint64 {
+	for {
+		all, indexed := must(c.Status(ctx, url)).Bytes, uint64(0)
+		for _, index := range must(c.Indexes(ctx)) {
+			indexed += index.Bytes
+		}
+		if must(c.Status(ctx, url)).Bytes == all {
+			return all - indexed
+		}
+	}
+}
+
 // printData waits for index builds, and prints what fillData created.
 func printData(ctx context.Context, c *client.Client) {
 	for _, index := range must(c.Indexes(ctx)) {
@@ -68,7 +83,10 @@ func printData(ctx context.Context, c *client.Client) {
 				fmt.Fprintln(order, item.Key)
 			}
 		}
-		say("index", index.Name, index.IndexSpec, index.State, index.Entries, index.Skipped, order.Sum32())
+		say("index", index.Name, index.Prefix, index.Unique, index.State, index.Entries, index.Skipped, order.Sum32())
+		for _, f := range index.Fields {
+			say("index", index.Name, f.Field, f.Type, f.FoldASCII)
+		}
 	}
 	for q, err := range c.Queues(ctx) {
 		check(err)

@@ -41,6 +41,11 @@ func once(ctx context.Context, c *client.Client) client.PutResult {
 	return must(c.Put(ctx, "once", []byte("done"), client.WithIdempotencyKey("compat/once")))
 }
 
+// comparableBytes returns the part of the quota usage that all versions compute alike.
+var comparableBytes = func(ctx context.Context, c *client.Client, url string) uint64 {
+	return must(c.Status(ctx, url)).Bytes
+}
+
 // contents prints all that a cluster holds, but for what time changes.
 func contents(ctx context.Context, c *client.Client, url string) {
 	item := func(i client.Item) []any {
@@ -52,7 +57,7 @@ func contents(ctx context.Context, c *client.Client, url string) {
 	}
 	status := must(c.Status(ctx, url))
 	say("revision", status.Revision, status.CompactRevision)
-	say("status", status.Keys, status.Bytes)
+	say("status", status.Keys, comparableBytes(ctx, c, url))
 	for l, err := range c.Leases(ctx) {
 		check(err)
 		info := must(c.LeaseInfo(ctx, l.ID))
