@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strings"
 
 	"trivet/internal/access"
@@ -212,6 +213,15 @@ type identified struct {
 // may runs a check by the caller's token as it is now: see gate.May.
 func (c *call) may(check func(*access.Token) *trivetpb.Problem) *trivetpb.Problem {
 	return c.srv.gate.May(c.caller, check) // c.caller stays: the writes of a batch read it at the same time
+}
+
+// permitted removes the elements of a list that fail the check for the caller's token.
+func permitted[T any](c *call, list []T, check func(*access.Token, T) *trivetpb.Problem) ([]T, *trivetpb.Problem) {
+	p := c.may(func(t *access.Token) *trivetpb.Problem {
+		list = slices.DeleteFunc(list, func(element T) bool { return check(t, element) != nil })
+		return nil
+	})
+	return list, p
 }
 
 func (c *call) mayRead(kind access.Kind, name []byte) *trivetpb.Problem {

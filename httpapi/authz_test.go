@@ -91,7 +91,7 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 		{oneOf(r, "PUT", "DELETE"), key + "?prev=true", "", condition},
 		{"POST", key + oneOf(r, "?add=1", "?add=-2&min=0", "?touch=true"), "", "Idempotency-Key: " + n},
 		{"PATCH", key, `{"n":2}`, condition},
-		{"GET", oneOf(r, queue, "/v1/indexes", "/v1/indexes/i"), ""},
+		{"GET", oneOf(r, queue, "/v1/indexes/i"), ""},
 		{"POST", queue + "/jobs", `{"json":1}`},
 		{"POST", queue + "/receive", oneOf(r, "", `{"wait":"1s"}`)},
 		{"POST", job + oneOf(r, "/ack", "/nack", "/extend"), `{"receipt":"` + n + `"}`},
@@ -108,7 +108,7 @@ func forbiddenRequest(r *rand.Rand, leases []uint64) []string {
 		{oneOf(r, "GET", "PUT", "DELETE"), "/v1/leases/" + lease, ""},
 		{"PUT", "/v1/kv/own?lease=" + lease, ""},
 		{"PUT", "/v1/kv/own", "", oneOf(r, "Trivet-Guard: "+name+"="+n, "Trivet-Owner: "+name+"/0="+n)},
-		{"GET", oneOf(r, lock, "/v1/locks", "/v1/pools", "/v1/leases", "/v1/sessions", "/v1/snapshot", "/v1/log"), ""},
+		{"GET", oneOf(r, lock, "/v1/locks", "/v1/leases", "/v1/sessions", "/v1/snapshot", "/v1/log"), ""},
 		{"POST", lock, oneOf(r, "", `{"wait":"1s"}`)},
 		{"PUT", oneOf(r, lock, pool+"/instances/i"), `{"token":` + n + `}`},
 		{"DELETE", oneOf(r, lock, pool+"/instances/i") + "?token=" + n, ""},
@@ -126,6 +126,9 @@ func TestForbiddenRequestsRevealNothing(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		a, b := newHiddenState(t, r), newHiddenState(t, r)
 		require.Equal(t, a.leases, b.leases)
+		for _, list := range []string{"indexes", "pools", "queues"} {
+			require.Contains(t, a.do("GET", "/v1/"+list, "", a.token).body, `"`+list+`":[]`)
+		}
 		// A connection stays on the fast path only as long as all its requests are eligible.
 		fast, other := a.client, b.client
 		if seed%2 == 1 {

@@ -156,7 +156,7 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 			b.results[i] = &trivetpb.Result{Problem: badRequest("Idempotency-Key cannot be used with a receive")}
 			continue
 		}
-		store.LimitPatches(op.Op, c.srv.limits) // after the fingerprint, as in stamp
+		store.LimitPatches(op.Op, c.srv.limits)
 		guards, p := mergeGuards(c.guards, op.Guards)
 		if p != nil {
 			return nil, badRequest("ops[%d]: %s", i, p.Detail)
@@ -276,7 +276,13 @@ func (b *batchRun) proposePart(c *call, from, to int) {
 	if from == to {
 		return
 	}
-	results, p := c.propose(b.commands[from:to])
+	var results []*trivetpb.Result
+	var p *trivetpb.Problem
+	if len(b.ops) == 1 && c.id.key != "" {
+		results, p = c.proposeSole(b.commands[0])
+	} else {
+		results, p = c.propose(b.commands[from:to])
+	}
 	for i, place := range b.writes[from:to] {
 		if p != nil {
 			b.results[place] = &trivetpb.Result{Problem: p}

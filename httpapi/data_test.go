@@ -148,7 +148,7 @@ func TestInvalidDataOperations(t *testing.T) {
 		`{"op":"patch","key":"k"}`:                                                          "json or add is missing",
 		`{"op":"patch","key":"k","add":[{"field":"/a"}]}`:                                   `add[0]: field \"delta\" is missing`,
 		`{"op":"enqueue","json":1}`:                                                         "queue is missing",
-		`{"op":"enqueue","queue":"q","json":1,"delay":"1ms"}`:                               "must be 0s, or from 1s",
+		`{"op":"enqueue","queue":"q","json":1,"delay":"11y"}`:                               "to 3650d",
 		`{"op":"ack","queue":"q","id":"i"}`:                                                 "receipt is missing",
 		`{"op":"retry","queue":"q","id":"i","receipt":"r"}`:                                 "receipt cannot be used",
 		`{"op":"receive","queue":"q"}`:                                                      "/receive",

@@ -25,18 +25,17 @@ const (
 )
 
 // parseDuration parses a duration within bounds and returns it in milliseconds, the unit of the
-// replicated clock. Otherwise it returns what is wrong.
+// replicated clock. Otherwise it returns what is wrong. A positive duration is rounded up, to least if
+// necessary, because callers compute them from deadlines.
 func parseDuration(text string, least, most time.Duration) (ms uint64, wrong string) {
 	d, err := units.ParseDuration(text)
 	switch {
 	case err != nil:
 		return 0, `is not a duration such as "10s", "1.5h" or "30d"`
-	case d < least || d > most:
+	case d <= 0 && d < least, d > most:
 		return 0, "must be from " + inWords(least) + " to " + inWords(most)
-	case d%time.Millisecond != 0:
-		return 0, "must be whole milliseconds"
 	}
-	return uint64(d / time.Millisecond), ""
+	return uint64((max(d, least) + time.Millisecond - 1) / time.Millisecond), ""
 }
 
 // day is always 24 hours. time.ParseDuration has no such unit, because days in local time can be
@@ -78,6 +77,22 @@ func (d *decoder) duration(least, most time.Duration) (uint64, *strictjson.Error
 		return 0, err
 	}
 	ms, wrong := parseDuration(text, least, most)
+	if wrong != "" {
+		return 0, d.Fail("%s", wrong)
+	}
+	return ms, nil
+}
+
+// delay decodes the delay of a job, in milliseconds. A negative one is over, and counts as 0.
+func (d *decoder) delay() (uint64, *strictjson.Error) {
+	text, err := d.Text()
+	if err != nil {
+		return 0, err
+	}
+	if delay, err := units.ParseDuration(text); err == nil && delay <= 0 {
+		return 0, nil
+	}
+	ms, wrong := parseDuration(text, minTTL, maxTTL)
 	if wrong != "" {
 		return 0, d.Fail("%s", wrong)
 	}

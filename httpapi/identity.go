@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"net/http"
 	"strconv"
@@ -148,52 +147,9 @@ func (c *call) stamp(command *trivetpb.Command) *trivetpb.Command {
 		command.Session, command.Seq, command.Ack = c.id.session, c.id.seq, c.id.ack
 	}
 	if op := command.GetOp(); op != nil {
-		// The limit is not part of the fingerprint: a retry may reach a member with another one.
 		store.LimitPatches(op, c.srv.limits)
 	}
 	return command
-}
-
-// A fingerprint tells a repeat of a request from a different request with the same idempotency key.
-// It covers what the request does: the operations with all their parameters, and the guards. It
-// does not cover how long the caller waits (?timeout=) or which media type it accepts. The protobuf
-// encoding is suitable, because the schema has no maps and so equal messages have equal bytes.
-
-// fingerprintBytes is how many bytes of the SHA-256 are used.
-const fingerprintBytes = store.FingerprintBytes
-
-// callFingerprint returns the fingerprint of a request with a single command. The command must have
-// its guards, and no identity yet.
-func callFingerprint(command *trivetpb.Command) []byte {
-	if command.GetAdvance() != nil { // it contains the time, which differs in a retry
-		return fingerprint("advance", 0, nil)
-	}
-	return fingerprint("call", 1, func(int) marshaler { return command })
-}
-
-// batchFingerprint returns the fingerprint of a batch. With an idempotency key, its operations have
-// no seq.
-func batchFingerprint(ops []*trivetpb.BatchOp) []byte {
-	return fingerprint("batch", len(ops), func(i int) marshaler { return ops[i] })
-}
-
-type marshaler interface {
-	MarshalVT() ([]byte, error)
-}
-
-func fingerprint(form string, n int, part func(i int) marshaler) []byte {
-	h := sha256.New()
-	h.Write([]byte("trivet " + form + " 1\n"))
-	var size [binary.MaxVarintLen64]byte
-	for i := range n {
-		b, err := part(i).MarshalVT()
-		if err != nil {
-			panic(err) // cannot fail for a complete message
-		}
-		h.Write(size[:binary.PutUvarint(size[:], uint64(len(b)))])
-		h.Write(b)
-	}
-	return h.Sum(nil)[:fingerprintBytes]
 }
 
 // batchWriteKey returns the idempotency key of one write in a batch. The first write uses the

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/raftnode"
@@ -52,6 +54,9 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	created, p := c.proposeIndex(&trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: spec}})
+	if p.GetCode() == trivetpb.Code_PERMISSION_DENIED {
+		return c.confirmIndex(spec, p)
+	}
 	if p != nil {
 		return p
 	}
@@ -71,6 +76,23 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 		status = http.StatusAccepted
 	}
 	c.answer(status, jsonType, append(appendIndex(nil, info), '\n'))
+	return nil
+}
+
+// confirmIndex serves a declaration by a caller that may not create the index. It changes nothing, and
+// succeeds if an identical index exists that the caller may read.
+func (c *call) confirmIndex(spec *trivetpb.IndexSpec, denied *trivetpb.Problem) *trivetpb.Problem {
+	v, p := c.view(raftnode.ReadOptions{}, 0)
+	if p != nil {
+		return p
+	}
+	defer v.Close()
+	c.fresh = false
+	if _, p := c.readableIndex(v); p != nil || !proto.Equal(v.IndexSpec(spec.Name), spec) {
+		return denied
+	}
+	info, _ := v.Index(spec.Name)
+	c.answer(http.StatusOK, jsonType, append(appendIndex(nil, info), '\n'))
 	return nil
 }
 
@@ -167,8 +189,10 @@ func (s *Server) listIndexes(c *call) *trivetpb.Problem {
 		return p
 	}
 	defer v.Close()
-	infos := v.Indexes()
-	if p := c.may((*access.Token).ForAdmin); p != nil {
+	infos, p := permitted(c, v.Indexes(), func(t *access.Token, info store.IndexInfo) *trivetpb.Problem {
+		return t.Prefix(access.Keys, info.Spec.Prefix, access.Read)
+	})
+	if p != nil {
 		return p
 	}
 	doc := c.newDocument(jsonType)

@@ -426,7 +426,7 @@ type problemJSON struct {
 	Limit                              *uint64 `json:"limit"`
 	Holder                             *holderJSON
 	Value                              *int64
-	Index                              string
+	Index, Operation, Key, Key64       string
 }
 
 type holderJSON struct {

@@ -114,20 +114,18 @@ func noPool(name string) *trivetpb.Problem {
 
 // listPools serves GET /v1/pools.
 func (s *Server) listPools(c *call) *trivetpb.Problem {
-	check := func(t *access.Token) *trivetpb.Problem { return t.All(access.Pools, access.Read) }
-	if p := c.may(check); p != nil {
+	if p := c.awaitFreshness(); p != nil {
 		return p
 	}
-	if p := c.awaitFreshness(); p != nil {
+	pools, p := permitted(c, s.node.Store().Pools(), func(t *access.Token, pool store.PoolInfo) *trivetpb.Problem {
+		return t.One(access.Pools, []byte(pool.Name), access.Read)
+	})
+	if p != nil {
 		return p
 	}
 	doc := c.newDocument(jsonType)
 	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, c.revision)
 	doc.buf.b = append(doc.buf.b, `,"pools":`...)
-	pools := s.node.Store().Pools()
-	if p := c.may(check); p != nil {
-		return p
-	}
 	doc.appendArray(len(pools), func(b []byte, i int) []byte { return append(appendPool(append(b, '{'), &pools[i]), '}') })
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()

@@ -97,7 +97,7 @@ func TestCallsOnPoolsThatAreRefused(t *testing.T) {
 		{"PUT", "/v1/pools/b", `{"partitions":4097}`, "the pool would have 4097 partitions"},
 		{"PUT", "/v1/pools/b", `{"moves":0}`, "moves: must be 1 or more"},
 		{"PUT", "/v1/pools/b", `{"moves":5000000000}`, "moves: must be an integer"},
-		{"PUT", "/v1/pools/b", `{"ttl":"999ms"}`, "ttl: must be from 1s to 3650d"},
+		{"PUT", "/v1/pools/b", `{"ttl":"0s"}`, "ttl: must be from 1s to 3650d"},
 		{"PUT", "/v1/pools/b", `{"settle":"61s"}`, "settle: must be from 0s to 1m"},
 		{"PUT", "/v1/pools/b", `{"handover":"0s"}`, "handover: must be from 1s to 10m"},
 		{"PUT", "/v1/pools/b", `{"partition":4}`, `unknown field "partition"`},

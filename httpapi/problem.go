@@ -67,6 +67,12 @@ func appendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
 	}
 	b = append(b, `","retryable":`...)
 	b = strconv.AppendBool(b, info.Retryable)
+	if p.Operation != "" {
+		b = appendText(append(b, ','), "operation", p.Operation)
+	}
+	if len(p.Key) > 0 {
+		b = strictjson.AppendBytes(append(b, ','), "key", p.Key)
+	}
 	switch p.Cause() {
 	case trivetpb.Code_PRECONDITION_FAILED:
 		b = appendNumber(b, `,"mod_revision":`, p.ModRevision)

@@ -39,7 +39,7 @@ func (c *call) proposeStamped(command *trivetpb.Command) (*trivetpb.Result, *tri
 	if p := c.may(func(t *access.Token) *trivetpb.Problem { return t.Command(command) }); p != nil {
 		return nil, p
 	}
-	results, p := c.propose([]*trivetpb.Command{command})
+	results, p := c.proposeSole(command)
 	if p != nil {
 		return nil, p
 	}

@@ -2,7 +2,6 @@ package httpapi
 
 import (
 	"trivet/httpapi/internal/strictjson"
-	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -26,15 +25,6 @@ func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string)
 	}
 	value, wrong := v.value(seen)
 	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS}}}, wrong
-}
-
-// delay decodes the delay of a job, in milliseconds.
-func (d *decoder) delay() (uint64, *strictjson.Error) {
-	ms, err := d.duration(0, maxTTL)
-	if err == nil && ms != 0 && ms < store.MinTTLMS {
-		err = d.Fail("must be 0s, or from %s to %s", inWords(minTTL), inWords(maxTTL))
-	}
-	return ms, err
 }
 
 // queueWrite returns the handler for a kind of queue operation. The path names the queue and the job,

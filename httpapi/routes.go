@@ -96,12 +96,12 @@ func (s *Server) resources() []*resource {
 			http.MethodPost: {queueWrite("retry"), nil, needsRule},
 		}},
 		{path: "/v1/indexes", methods: map[string]method{
-			http.MethodGet: {s.listIndexes, readParams, needsAdmin},
+			http.MethodGet: {s.listIndexes, readParams, needsRule},
 		}},
 		{path: "/v1/indexes/{index}", methods: map[string]method{
 			http.MethodGet:    {s.getIndex, readParams, needsRule},
-			http.MethodPut:    {s.createIndex, nil, needsAdmin},
-			http.MethodDelete: {s.dropIndex, nil, needsAdmin},
+			http.MethodPut:    {s.createIndex, nil, needsRule},
+			http.MethodDelete: {s.dropIndex, nil, needsRule},
 		}},
 		{path: "/v1/indexes/{index}/report", methods: map[string]method{
 			http.MethodGet: {s.reportIndex, with(readParams, "limit"), needsRule},

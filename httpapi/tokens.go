@@ -1,9 +1,12 @@
 package httpapi
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/hex"
 	"net/http"
+	"slices"
+	"strings"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
@@ -42,11 +45,14 @@ const (
 	ruleLocks
 	ruleLocks64
 	rulePools
+	ruleIndexes
+	ruleEnqueue
 	ruleRight
 )
 
 var ruleFields = []string{
-	ruleKeys: "keys", ruleKeys64: "keys64", ruleLocks: "locks", ruleLocks64: "locks64", rulePools: "pools", ruleRight: "right",
+	ruleKeys: "keys", ruleKeys64: "keys64", ruleLocks: "locks", ruleLocks64: "locks64", rulePools: "pools",
+	ruleIndexes: "indexes", ruleEnqueue: "enqueue", ruleRight: "right",
 }
 
 var rights = map[string]access.Right{"none": access.None, "read": access.Read, "write": access.Write}
@@ -107,7 +113,7 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 			rule.Prefix, err = d.bytes(fieldPrefix)
 		case ruleKeys64, ruleLocks64:
 			rule.Prefix, err = d.bytes(fieldPrefix64)
-		case rulePools:
+		case rulePools, ruleIndexes, ruleEnqueue:
 			rule.Prefix, err = d.Raw()
 		case ruleRight:
 			rule.Right, err = named(d, rights, "none, read or write")
@@ -118,17 +124,24 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 		return nil, err
 	}
 	switch {
+	case seen.Has(ruleIndexes):
+		rule.Kind = access.Indexes
+	case seen.Has(ruleEnqueue):
+		rule.Kind = access.Enqueue
 	case seen.Has(rulePools):
 		rule.Kind = access.Pools
 	case seen.Has(ruleLocks) || seen.Has(ruleLocks64):
 		rule.Kind = access.Locks
+	}
+	if access.HasExactRules(rule.Kind) {
+		rule.Prefix, rule.Exact = bytes.CutSuffix(rule.Prefix, []byte("/"))
 	}
 	which := seen &^ strictjson.Fields(ruleRight)
 	if seen.Has(ruleRight) && which != 0 && which&(which-1) == 0 {
 		return rule, nil
 	}
 	d.Pos = at
-	return nil, d.Fail(`must have a right, and a prefix as keys, locks or pools: {"keys":"app/","right":"write"}`)
+	return nil, d.Fail(`must have a right, and a prefix as keys, locks, pools, indexes or enqueue: {"keys":"app/","right":"write"}`)
 }
 
 // createToken serves POST /v1/tokens. The answer has the secret, which nobody can read again. A caller
@@ -258,8 +271,11 @@ func (s *Server) appendToken(b []byte, t *trivetpb.APIToken) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		name := map[access.Kind]string{access.Keys: "keys", access.Locks: "locks", access.Pools: "pools"}[rule.Kind]
-		b = strictjson.AppendBytes(append(b, '{'), name, rule.Prefix)
+		prefix := rule.Prefix
+		if rule.Exact {
+			prefix = append(slices.Clip(prefix), '/')
+		}
+		b = strictjson.AppendBytes(append(b, '{'), strings.ToLower(rule.Kind.String()), prefix)
 		for word, right := range rights {
 			if right == rule.Right {
 				b = appendText(append(b, ','), "right", word)

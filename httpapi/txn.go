@@ -99,6 +99,7 @@ var cmpTargets = map[string]trivetpb.Compare_Target{
 	"mod_revision":    trivetpb.Compare_MOD_REVISION,
 	"lease":           trivetpb.Compare_LEASE,
 	"field":           trivetpb.Compare_FIELD,
+	"time":            trivetpb.Compare_TIME,
 }
 
 var cmpRelations = map[string]trivetpb.Compare_Relation{
@@ -108,6 +109,9 @@ var cmpRelations = map[string]trivetpb.Compare_Relation{
 	"<=": trivetpb.Compare_LESS_OR_EQUAL,
 	">":  trivetpb.Compare_GREATER,
 	">=": trivetpb.Compare_GREATER_OR_EQUAL,
+
+	"is_null":     trivetpb.Compare_IS_NULL,
+	"is_not_null": trivetpb.Compare_IS_NOT_NULL,
 }
 
 // decodeCompare decodes one comparison. Target, op and the value to compare with are all required,
@@ -130,9 +134,9 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 				cmp.Range = store.PrefixRange(prefix)
 			}
 		case cmpTarget:
-			cmp.Target, err = named(d, cmpTargets, "value, version, create_revision, mod_revision, lease or field")
+			cmp.Target, err = named(d, cmpTargets, "value, version, create_revision, mod_revision, lease, field or time")
 		case cmpOp:
-			cmp.Relation, err = named(d, cmpRelations, "==, !=, <, <=, > or >=")
+			cmp.Relation, err = named(d, cmpRelations, "==, !=, <, <=, >, >=, is_null or is_not_null")
 		case cmpNumber:
 			if hexadecimal = d.SkipSpace() == '"'; hexadecimal || cmp.Target == trivetpb.Compare_LEASE {
 				cmp.Number, err = d.leaseID()
@@ -179,6 +183,7 @@ func named[T any](d *decoder, names map[string]T, list string) (T, *strictjson.E
 func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 	number, value := seen&strictjson.Fields(cmpNumber), seen&strictjson.Fields(cmpValue, cmpValue64, cmpJSON)
 	ofValue := cmp.Target == trivetpb.Compare_VALUE
+	testsNull := cmp.Relation == trivetpb.Compare_IS_NULL || cmp.Relation == trivetpb.Compare_IS_NOT_NULL
 	switch which := seen & strictjson.Fields(cmpKey, cmpKey64, cmpPrefix, cmpPrefix64); {
 	case which == 0:
 		return "field key or prefix is missing"
@@ -188,8 +193,10 @@ func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 		return "field target is missing"
 	case !seen.Has(cmpOp):
 		return "field op is missing"
-	case cmp.Target == trivetpb.Compare_FIELD:
-		return fieldCompareFault(seen)
+	case cmp.Target == trivetpb.Compare_FIELD, cmp.Target == trivetpb.Compare_TIME:
+		return fieldCompareFault(seen, testsNull)
+	case testsNull:
+		return "is_null and is_not_null require target field"
 	case seen.Has(cmpField):
 		return `field "field" requires target field`
 	case ofValue && number != 0:
@@ -208,14 +215,14 @@ func compareFault(cmp *trivetpb.Compare, seen strictjson.FieldSet) string {
 	return ""
 }
 
-// fieldCompareFault is compareFault for the target field.
-func fieldCompareFault(seen strictjson.FieldSet) string {
+// fieldCompareFault is compareFault for the targets field and time.
+func fieldCompareFault(seen strictjson.FieldSet, testsNull bool) string {
 	switch stray := seen & strictjson.Fields(cmpNumber, cmpValue, cmpValue64); {
 	case stray != 0:
 		return "field " + stray.First(cmpFields) + " cannot be used with target field: give the operand as json"
 	case !seen.Has(cmpField):
 		return `field "field" is missing: give a JSON Pointer such as "/price", or "" for the whole value`
-	case !seen.Has(cmpJSON):
+	case !seen.Has(cmpJSON) && !testsNull:
 		return "field json is missing"
 	}
 	return ""

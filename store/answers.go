@@ -94,12 +94,12 @@ const (
 	smallAnswerBytes = 32
 )
 
-// answerBytes returns the size of an answer. For a problem it counts only the owner of a lock that
-// is named: the text depends on the version that writes it, and members of two versions must count
+// answerBytes returns the size of an answer. For a problem it counts only the key or lock owner that
+// it names: the text depends on the version that writes it, and members of two versions must count
 // the same.
 func answerBytes(r *trivetpb.Result) uint64 {
 	if r.Problem != nil {
-		return answerOverheadBytes + uint64(len(r.Problem.GetHolder().GetOwner()))
+		return answerOverheadBytes + uint64(len(r.Problem.GetHolder().GetOwner())+len(r.Problem.Key))
 	}
 	return answerBytesWithDetail(r)
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"crypto/sha256"
 	"iter"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/tidwall/btree"
@@ -39,6 +40,18 @@ const (
 const LevelRebind = 8
 
 const rebindFeature = "replacing certificate bindings"
+
+// levelNamedRules is the first level with rules for indexes, for enqueuing and for exact names.
+const (
+	levelNamedRules   = 8
+	namedRulesFeature = "permissions for indexes, for enqueuing or for a single pool"
+)
+
+func hasNamedRules(m *trivetpb.APIToken) bool {
+	return slices.ContainsFunc(m.GetRules(), func(r *trivetpb.AccessRule) bool {
+		return r.GetExact() || r.GetKind() == access.Indexes || r.GetKind() == access.Enqueue
+	})
+}
 
 // apiToken is an API token. Views have it too, so it is replaced and never changed.
 type apiToken struct {
@@ -147,6 +160,31 @@ func (a *applier) allowed(c *trivetpb.Command) *trivetpb.Problem {
 		return a.mayEndLease(c.LeaseRevoke.Lease)
 	case *trivetpb.Command_Op:
 		return a.mayAttach(c.Op)
+	case *trivetpb.Command_IndexCreate:
+		return a.mayCreateIndex(c.IndexCreate.Name)
+	case *trivetpb.Command_IndexDrop:
+		if i, exists := findIndex(a.indexes, c.IndexDrop.Name); exists {
+			return a.caller.Index(a.indexes[i].spec)
+		}
+	}
+	return nil
+}
+
+// mayCreateIndex refuses the name of an index that the caller may not manage, and limits the caller to
+// half of the slots that such indexes leave.
+func (a *applier) mayCreateIndex(name string) *trivetpb.Problem {
+	if i, exists := findIndex(a.indexes, name); exists {
+		return a.caller.Index(a.indexes[i].spec)
+	}
+	own, free := 0, MaxIndexes-len(a.indexes)
+	for _, x := range a.indexes {
+		if a.caller.Index(x.spec) == nil {
+			own++
+		}
+	}
+	if own >= free {
+		return problemf(trivetpb.Code_INDEX_CONFLICT,
+			"the token manages %d indexes, and the cluster has room for only %d more: drop an unused index, or ask an admin", own, free)
 	}
 	return nil
 }
@@ -247,6 +285,9 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	}
 	if c.Replace && a.settings.Level < LevelRebind {
 		return unknownBefore(rebindFeature)
+	}
+	if hasNamedRules(c.Token) && a.settings.Level < levelNamedRules {
+		return unknownBefore(namedRulesFeature)
 	}
 	id := access.IDOf(c.Token.Hash)
 	if found, ok := a.apiTokens.get(id); ok {
@@ -393,8 +434,14 @@ func checkAPIToken(m *trivetpb.APIToken) *trivetpb.Problem {
 	bytes := 0
 	for i, r := range m.Rules {
 		bytes += len(r.Prefix)
+		switch {
+		case r.Exact && !access.HasExactRules(r.Kind):
+			return problemf(trivetpb.Code_BAD_REQUEST, "a rule for keys or locks must be a prefix")
+		case r.Right == access.Read && (r.Kind == access.Indexes || r.Kind == access.Enqueue):
+			return problemf(trivetpb.Code_BAD_REQUEST, "a rule for indexes or enqueue must grant write or none: reading requires a rule for the keys")
+		}
 		for _, other := range m.Rules[:i] {
-			if r.Kind == other.Kind && string(r.Prefix) == string(other.Prefix) {
+			if r.Kind == other.Kind && r.Exact == other.Exact && string(r.Prefix) == string(other.Prefix) {
 				return problemf(trivetpb.Code_BAD_REQUEST, "two rules of the token have the prefix %q", r.Prefix)
 			}
 		}
@@ -460,7 +507,8 @@ func (in *restReader) addAPIToken(m *trivetpb.APIToken) string {
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()):
 		return "a token has a field that is not known"
-	case in.rest.settings.Level < LevelTokens || !in.rest.hadAPITokens || m.Certificate != "" && in.rest.settings.Level < levelCertificates:
+	case in.rest.settings.Level < LevelTokens || !in.rest.hadAPITokens || m.Certificate != "" && in.rest.settings.Level < levelCertificates,
+		hasNamedRules(m) && in.rest.settings.Level < levelNamedRules:
 		return "a token, of which the state knows nothing"
 	case checkAPIToken(m) != nil || m.Id != access.IDOf(m.Hash) || len(m.UsedBy) > maxUsedByBytes || (len(m.UsedBy) > 0 && !m.Join):
 		return "a token"

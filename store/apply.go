@@ -117,6 +117,9 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 		a.unindexErased()
 		// Other commands that change keys have checked the room before, and cannot be undone.
 		problem = cmp.Or(a.violatesIndex(), a.overQuota(c.GetOp()), a.overLeases())
+		if len(problem.GetKey()) > 0 {
+			locateWrite(problem, c.GetOp().GetTxn(), result.GetTxn())
+		}
 	}
 	if problem != nil {
 		a.fail(result, problem)
@@ -146,6 +149,9 @@ func (a *applier) begin() {
 // fail undoes the current command.
 func (a *applier) fail(result *trivetpb.Result, problem *trivetpb.Problem) {
 	a.undo()
+	if a.settings.Level < levelDocuments { // results are part of snapshots
+		problem.Operation, problem.Key = "", nil
+	}
 	result.Result, result.Problem = nil, problem
 }
 
@@ -179,6 +185,9 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 		}
 		if p := check(op.Op, boundsAt(a.settings.Level), 0); p != nil {
 			return p
+		}
+		if a.settings.Level < levelDocuments && comparesTimeOrNull(op.Op) {
+			return unknownBefore(timeOrNullFeature)
 		}
 		return a.op(op.Op, result)
 	}

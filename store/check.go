@@ -52,14 +52,16 @@ type bounds struct {
 	longestTTL uint64 // in ms
 	etcd       bool   // what came with LevelEtcd
 	data       bool   // what came with LevelData
+	// objectPatches refuses a merge patch that would replace the document.
+	objectPatches bool
 }
 
 // bounds returns the limits of a server, whose state may have any level.
-func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true, true} }
+func (l Limits) bounds() bounds { return bounds{l.withDefaults(), MaxTTLMS, true, true, false} }
 
 // boundsAt returns the hard limits at a level.
 func boundsAt(level uint64) bounds {
-	return bounds{hardLimits, longestTTL(level), level >= LevelEtcd, level >= LevelData}
+	return bounds{hardLimits, longestTTL(level), level >= LevelEtcd, level >= LevelData, level >= levelDocuments}
 }
 
 func (l Limits) withDefaults() Limits {
@@ -80,7 +82,9 @@ func Check(op *trivetpb.Op, l Limits) *trivetpb.Problem {
 	if err := validate.KnownOp(op); err != nil {
 		return problemf(trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
-	return check(op, l.bounds(), 0)
+	b := l.bounds()
+	b.objectPatches = true // not in CheckCommand, which also sees what older members have accepted
+	return check(op, b, 0)
 }
 
 // check is Check for an operation that validate.KnownOp has accepted, and that is in so many txns.
@@ -208,7 +212,7 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 	}
 	for i, c := range t.If {
 		if p := cmp.Or(checkKeyOrRange(c.Key, c.Range), checkFieldCompare(c)); p != nil {
-			return problemf(p.Code, "if[%d]: %s", i, p.Detail)
+			return problemf(p.Code, "if[%d]: %s", i, p.Detail).Locate("if", i, c.Key)
 		}
 	}
 	for _, succeeded := range [...]bool{true, false} {
@@ -218,11 +222,11 @@ func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 		}
 		for i, op := range ops {
 			if p := check(op, l, depth); p != nil {
-				return inBranch(p, succeeded, i)
+				return inBranch(p, succeeded, i, op)
 			}
 		}
 		if i := validate.DuplicateWrite(ops); i >= 0 {
-			return inBranch(problemf(trivetpb.Code_DUPLICATE_KEY, "another op of the branch writes or deletes this key too"), succeeded, i)
+			return inBranch(problemf(trivetpb.Code_DUPLICATE_KEY, "another op of the branch writes or deletes this key too"), succeeded, i, ops[i])
 		}
 	}
 	return nil

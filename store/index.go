@@ -294,7 +294,7 @@ func (a *applier) violatesIndex() *trivetpb.Problem {
 				why = change.index.whyOmitted(change.chain.Newest().Bytes())
 			}
 			p := problemf(trivetpb.Code_BAD_REQUEST, "unique index %q rejects key %q: %s", name, change.chain.Key(), why)
-			p.Reason, p.Index = reason, name
+			p.Reason, p.Index, p.Key = reason, name, []byte(change.chain.Key())
 			return p
 		}
 	}

@@ -116,6 +116,12 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if what := datedIn(c.GetOp()); what != "" {
 		return LevelDated, what
 	}
+	if comparesTimeOrNull(c.GetOp()) {
+		return levelDocuments, timeOrNullFeature
+	}
+	if hasNamedRules(c.GetTokenCreate().GetToken()) {
+		return levelNamedRules, namedRulesFeature
+	}
 	if jumps(c) {
 		return LevelLineage, revisionJumps
 	}

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"strconv"
@@ -9,6 +8,10 @@ import (
 	"trivet/internal/jsondoc"
 	"trivet/trivetpb"
 )
+
+// levelDocuments is the first level at which a patch must be an object, an increment counts null as 0,
+// fields compare as times and with IS_NULL, and problems locate the failed operation.
+const levelDocuments = 8
 
 // Limits of documents. Apply enforces them, so they must never change.
 const (
@@ -93,7 +96,7 @@ func (a *applier) increment(value []byte, add []*trivetpb.Increment) (_ []byte, 
 			return nil, nil, problemf(trivetpb.Code_NOT_A_NUMBER, "the parent of field %q is missing or is not an object", inc.Field)
 		}
 		var n int64
-		if text := d.Get(field); text != nil {
+		if text := d.Get(field); text != nil && (a.settings.Level < levelDocuments || !jsondoc.IsNull(text)) {
 			var err error
 			if n, err = strconv.ParseInt(keyString(text), 10, 64); err != nil {
 				return nil, nil, problemf(trivetpb.Code_NOT_A_NUMBER, "field %q is not a 64-bit integer", inc.Field)
@@ -122,6 +125,8 @@ func checkPatch(op *trivetpb.PatchOp, l bounds) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "max_value_bytes exceeds the limit of %d", l.MaxValueBytes)
 	case len(op.Merge) > 0 && !jsondoc.Valid(op.Merge):
 		return problemf(trivetpb.Code_BAD_REQUEST, "the merge patch is not %s", validDocument)
+	case len(op.Merge) > 0 && l.objectPatches && jsondoc.PatchFault(op.Merge) != "":
+		return problemf(trivetpb.Code_BAD_REQUEST, "%s", jsondoc.PatchFault(op.Merge))
 	}
 	for i, inc := range op.Add {
 		if p := cmp.Or(checkMember(inc.Field), checkBounds(inc.Min, inc.Max)); p != nil {
@@ -148,53 +153,6 @@ func checkField(field string) *trivetpb.Problem {
 	}
 	if _, ok := jsondoc.ParsePointer(field); !ok {
 		return problemf(trivetpb.Code_BAD_REQUEST, `field %q is not a JSON Pointer such as "/price" or "/address/city"`, field)
-	}
-	return nil
-}
-
-// checkFieldCompare checks what a comparison says about a field.
-func checkFieldCompare(c *trivetpb.Compare) *trivetpb.Problem {
-	switch {
-	case c.Target != trivetpb.Compare_FIELD && c.Field == "":
-		return nil
-	case c.Target != trivetpb.Compare_FIELD:
-		return problemf(trivetpb.Code_BAD_REQUEST, `a field requires the target "field"`)
-	case c.Range != nil:
-		return problemf(trivetpb.Code_BAD_REQUEST, "a field comparison takes one key, not a range")
-	case scalar(new(jsondoc.Document), c.Value, nil) == nil:
-		return problemf(trivetpb.Code_BAD_REQUEST, "a field is compared with a JSON string, boolean, null, or number of at most %d digits and an exponent within ±%d",
-			jsondoc.MaxDigits, jsondoc.MaxExponent)
-	}
-	return checkField(c.Field)
-}
-
-// compareField reports whether a field comparison holds. A missing key or field, a value of another
-// type and an invalid document satisfy only NOT_EQUAL.
-func (r *reading) compareField(c *trivetpb.Compare) bool {
-	var found, operand []byte
-	v := r.get(keyString(c.Key))
-	if v != nil {
-		r.budget.charge(documentWork(v.ValueLen(), 1, 1))
-	}
-	if v != nil && r.budget.walk(uint64(v.ValueLen())/parsedAsKey) {
-		var d jsondoc.Document
-		field, _ := jsondoc.ParsePointer(c.Field)
-		found, operand = scalar(&d, v.Bytes(), field), scalar(&d, c.Value, nil)
-	}
-	if found == nil || found[0] != operand[0] {
-		return c.Relation == trivetpb.Compare_NOT_EQUAL
-	}
-	return holds(c.Relation, bytes.Compare(found, operand))
-}
-
-// scalar returns a field of a document as jsondoc.AppendScalar encodes it, or nil if it is no scalar.
-func scalar(d *jsondoc.Document, text []byte, field jsondoc.Pointer) []byte {
-	if d.Parse(text) {
-		if value := d.Get(field); value != nil {
-			if encoded, ok := jsondoc.AppendScalar(nil, value); ok {
-				return encoded
-			}
-		}
 	}
 	return nil
 }

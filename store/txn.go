@@ -35,7 +35,7 @@ func (a *applier) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Resu
 			p = a.op(o, results[i])
 		}
 		if p != nil {
-			return inBranch(p, succeeded, i)
+			return inBranch(p, succeeded, i, o)
 		}
 	}
 	return nil
@@ -62,7 +62,7 @@ func (r *reading) branch(op *trivetpb.TxnOp, path *[]bool, result *trivetpb.Resu
 			p = r.op(results[i], o.Op)
 		}
 		if p != nil {
-			return inBranch(p, succeeded, i)
+			return inBranch(p, succeeded, i, o)
 		}
 		results[i].Revision = r.revision
 	}
@@ -115,20 +115,39 @@ func (answer *txnAnswer) of(op *trivetpb.TxnOp, succeeded bool, result *trivetpb
 }
 
 // inBranch adds to the problem of an operation which one of its txn it was.
-func inBranch(p *trivetpb.Problem, succeeded bool, i int) *trivetpb.Problem {
-	branch := "else"
+func inBranch(p *trivetpb.Problem, succeeded bool, i int, op *trivetpb.Op) *trivetpb.Problem {
+	p.Detail = fmt.Sprintf("%s[%d]: %s", branchName(succeeded), i, p.Detail)
+	return p.Locate(branchName(succeeded), i, op.Key())
+}
+
+func branchName(succeeded bool) string {
 	if succeeded {
-		branch = "then"
+		return "then"
 	}
-	p.Detail = fmt.Sprintf("%s[%d]: %s", branch, i, p.Detail)
-	return p
+	return "else"
+}
+
+// locateWrite finds the operation of an executed txn that wrote p.Key, for a problem that was detected
+// after the last operation.
+func locateWrite(p *trivetpb.Problem, txn *trivetpb.TxnOp, result *trivetpb.TxnResult) bool {
+	ops := txn.GetElse()
+	if result.GetSucceeded() {
+		ops = txn.GetThen()
+	}
+	for i, r := range result.GetResults() {
+		if op := ops[i]; bytes.Equal(op.Key(), p.Key) && !ReadOnly(op) || locateWrite(p, op.GetTxn(), r.GetTxn()) {
+			p.Locate(branchName(result.Succeeded), i, p.Key)
+			return true
+		}
+	}
+	return false
 }
 
 // compare reports whether all comparisons hold. If the budget is used up, the return value means
 // nothing, and the caller must check for that.
 func (r *reading) compare(all []*trivetpb.Compare) bool {
 	for _, c := range all {
-		if c.Target == trivetpb.Compare_FIELD {
+		if ofField(c) {
 			if !r.compareField(c) {
 				return false
 			}

@@ -1,7 +1,6 @@
 // What the signed-in token permits, so that pages offer only what will work. The server enforces it.
 import { h } from './dom.js';
 import { call, signedIn } from './api.js';
-import { go } from './nav.js';
 
 // token is null in an unsecured cluster, and while a member without a leader cannot describe it. Pages then offer everything.
 export let token = null;
@@ -33,11 +32,4 @@ export function scope(choose) {
   const sorted = rules('keys').sort((a, b) => a.prefix < b.prefix ? -1 : 1);
   return !mayAll('read', 'keys', '') && h('ul', { class: 'scope', 'aria-label': 'Permissions of this token' }, sorted.map(({ prefix, right }) =>
     h('li', {}, mayAll('read', 'keys', prefix) ? h('button', { onclick: () => choose(prefix) }, prefix) : h('b', {}, prefix || 'Other keys'), words[right])));
-}
-
-// nameForm opens a pool or index by name, for tokens that may not list them.
-export function nameForm(param) {
-  const box = h('input', { 'aria-label': `Name of the ${param}`, placeholder: `Name of the ${param}`, required: true, autocapitalize: 'off', spellcheck: 'false' });
-  const open = e => { e.preventDefault(); go('?' + new URLSearchParams({ [param]: box.value.trim() })); };
-  return h('form', { class: 'tools', onsubmit: open }, box, h('button', {}, 'Open'));
 }

@@ -1,7 +1,7 @@
 import { h, text, num, size, some } from './dom.js';
 import { call, fresh } from './api.js';
 import { poll } from './poll.js';
-import { admin, nameForm } from './access.js';
+import { admin } from './access.js';
 import { table, keyLink, preview } from './table.js';
 
 const pageSize = 50;
@@ -12,17 +12,12 @@ const url = path => '/v1/indexes' + path + (fresh.stale ? '?consistency=stale' :
 export function open(main) {
   const indexes = table('Indexes', ['Index', 'Prefix', 'Fields', 'State', 'Indexed', 'Skipped', 'Size']);
   const note = h('p', { class: 'soft note', role: 'status' }), failure = h('p', { class: 'said', role: 'status' }), detail = h('div');
-  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), !admin() && nameForm('index'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
+  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Indexes'), h('section', { class: 'spaced' }, indexes.el, note, failure), detail));
   let shown;
   return poll(async signal => {
     const wanted = new URLSearchParams(location.search).get('index');
     try {
-      // Only admins may list indexes. Other tokens can open one whose prefix they may read.
-      const all = await call(url(''), { signal }).then(got => got.indexes, async e => {
-        if (e.status !== 403) throw e;
-        if (!wanted) throw new Error('Listing indexes requires an admin token. Enter the name of an index to open it.');
-        return [await call(url('/' + encodeURIComponent(wanted)), { signal })];
-      });
+      const all = (await call(url(''), { signal })).indexes;
       if (signal.aborted) return;
       const index = wanted ? all.find(x => x.name === wanted) : all[0];
       indexes.update(all, x => JSON.stringify([x, x === index]), x => [
@@ -30,7 +25,8 @@ export function open(main) {
         h('span', { class: 'mono' }, x.prefix ?? atob(x.prefix64)),
         x.fields.map(f => `${f.field} (${f.type}${f.fold ? ', case-insensitive' : ''}${f.each ? ', each element' : ''}${'default' in f ? ', default ' + JSON.stringify(f.default) : ''})`).join(', ') + (x.unique ? ' · unique' : ''),
         state(x), x.documents == null ? num(x.entries) : `${num(x.documents)} of ${some(x.total, 'document')}`, h('span', { class: x.skipped > 0 && 'warn' }, num(x.skipped)), size(x.bytes)]);
-      text(note, wanted && !index ? `Index ${wanted} does not exist.` : all.length ? '' : 'There are no indexes. Create one with trivet index create.');
+      text(note, wanted && !index ? `Index ${wanted} does not exist${admin() ? '' : ', or this token may not read it'}.` : all.length ? ''
+        : admin() ? 'There are no indexes. Create one with trivet index create.' : 'There are no indexes that this token may read.');
       text(failure, index?.error ? `${index.name}: ${index.error}` : '');
       const definition = index && JSON.stringify([index.name, index.fields, index.state]);
       if (definition !== shown) detail.replaceChildren(...(index?.state === 'ready' ? [queryForm(index)] : []), ...(index ? [report(index)] : []));

@@ -1,13 +1,13 @@
 import { h, text, num, some } from './dom.js';
 import { call, fresh } from './api.js';
 import { poll } from './poll.js';
-import { may, mayAll, mayAny, listable, nameForm } from './access.js';
+import { may, mayAll } from './access.js';
 
 // A pool as a grid: a row for each instance, a square for each partition that it owns. What moves is marked.
 export function open(main) {
   const names = h('nav', { class: 'choose', 'aria-label': 'Pools' }), body = h('div'), note = h('p', { class: 'soft', role: 'status' });
   const scoped = !mayAll('read', 'pools', '');
-  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Pools'), scoped && mayAny('read', 'pools') && nameForm('pool'), names, note, body));
+  main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Pools'), names, note, body));
   let shown;
   const chosen = () => new URLSearchParams(location.search).get('pool');
   const drain = async (pool, id, owned) => {
@@ -24,7 +24,7 @@ export function open(main) {
       const mine = owned.get(i.id) ?? [], state = i.drain || i.state;
       return h('section', { class: 'instance' + (i.state === 'ready' ? '' : ' moving') },
         h('h2', {}, i.id, h('span', {}, ` ${i.address}  ·  ${state}  ·  ${some(mine.length, 'partition')}${i.releasing ? `, ${num(i.releasing)} asked back` : ''}`),
-          i.state === 'ready' && may('write', 'pools', p.name) && h('button', { onclick: () => drain(p.name, i.id, mine.length) }, 'Drain')),
+          i.state === 'ready' && may('write', 'pools', p.name + '/') && h('button', { onclick: () => drain(p.name, i.id, mine.length) }, 'Drain')),
         h('ol', { class: 'partitions', 'aria-label': `Partitions of ${i.id}` }, mine.map(o =>
           h('li', { class: o.state, title: `partition ${o.partition}, token ${o.token}${o.state === 'releasing' ? ', asked back' : ''}` }))));
     };
@@ -33,11 +33,10 @@ export function open(main) {
   const polling = poll(async signal => {
     const stale = fresh.stale ? '?consistency=stale' : '';
     try {
-      // A restricted token may not list pools, but its prefixes are usually their names.
-      const pools = scoped ? listable('pools').map(name => ({ name })) : (await call('/v1/pools' + stale, { signal })).pools;
+      const pools = (await call('/v1/pools' + stale, { signal })).pools;
       const name = chosen() ?? pools[0]?.name;
       names.replaceChildren(...pools.map(p => h('a', { href: '/ui/pools?' + new URLSearchParams({ pool: p.name }), 'aria-current': p.name === name && 'page' }, p.name)));
-      if (!name) { body.replaceChildren(); text(note, scoped ? 'This token may not list pools.' : 'There are no pools. Create one with trivet pool create NAME.'); }
+      if (!name) { body.replaceChildren(); text(note, scoped ? 'There are no pools that this token may read.' : 'There are no pools. Create one with trivet pool create NAME.'); }
       else draw(await call(`/v1/pools/${encodeURIComponent(name)}${stale}`, { signal }));
     } catch (e) {
       if (signal.aborted) return;

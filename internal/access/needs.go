@@ -55,8 +55,12 @@ func (t *Token) Command(c *trivetpb.Command) *trivetpb.Problem {
 		return t.One(Pools, c.PoolLeave.GetPool(), Write)
 	case *trivetpb.Command_PoolRelease:
 		return t.One(Pools, c.PoolRelease.GetPool(), Write)
+	case *trivetpb.Command_IndexCreate:
+		return t.Index(c.IndexCreate)
+	case *trivetpb.Command_IndexDrop:
+		return t.One(Indexes, []byte(c.IndexDrop.GetName()), Write) // the state machine checks its keys
 	case *trivetpb.Command_LeaseGrant:
-		return t.some(Write)
+		return t.writesAny(Keys, Locks, Pools)
 	case *trivetpb.Command_LeaseKeepAlive, *trivetpb.Command_LeaseRevoke,
 		*trivetpb.Command_SessionKeepAlive, *trivetpb.Command_SessionClose:
 		return nil
@@ -64,7 +68,7 @@ func (t *Token) Command(c *trivetpb.Command) *trivetpb.Problem {
 		if c.SessionOpen.GetNode() {
 			return t.lacks("to be a member")
 		}
-		return t.some(Write) // a session is for writes, and the cluster has only so many
+		return t.writesAny(Keys, Locks, Pools, Enqueue) // a session is for writes, and the cluster has only so many
 	}
 	return t.ForAdmin()
 }
@@ -88,6 +92,9 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 	case *trivetpb.Op_Patch:
 		return t.One(Keys, op.Patch.GetKey(), Write)
 	case *trivetpb.Op_Enqueue:
+		if t.of[Enqueue].of(op.Enqueue.GetQueue()) == Write {
+			return nil
+		}
 		return t.Queue(op.Enqueue.GetQueue(), Write)
 	case *trivetpb.Op_Job:
 		return t.Queue(op.Job.GetQueue(), Write)
@@ -99,7 +106,7 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 		}
 		return t.One(Keys, op.Delete.GetKey(), Write)
 	case *trivetpb.Op_Txn:
-		for _, cmp := range op.Txn.GetIf() {
+		for i, cmp := range op.Txn.GetIf() {
 			p := (*trivetpb.Problem)(nil)
 			if cmp.GetRange() != nil {
 				p = t.Range(cmp.Range, Read)
@@ -107,13 +114,13 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 				p = t.One(Keys, cmp.GetKey(), Read)
 			}
 			if p != nil {
-				return p
+				return p.Locate("if", i, cmp.GetKey())
 			}
 		}
-		for _, ops := range [...][]*trivetpb.Op{op.Txn.GetThen(), op.Txn.GetElse()} {
-			for _, o := range ops {
+		for branch, ops := range [...][]*trivetpb.Op{op.Txn.GetThen(), op.Txn.GetElse()} {
+			for i, o := range ops {
 				if p := t.Op(o); p != nil {
-					return p
+					return p.Locate([...]string{"then", "else"}[branch], i, o.Key())
 				}
 			}
 		}
@@ -223,16 +230,30 @@ func (t *Token) Queue(name []byte, needed Right) *trivetpb.Problem {
 	return t.Prefix(Keys, []byte("queues/"+string(name)+"/"), needed)
 }
 
-// some refuses a token that has the right for nothing at all.
-func (t *Token) some(needed Right) *trivetpb.Problem {
-	for _, rs := range t.of {
-		for _, r := range rs {
-			if r.right >= needed {
+// Index checks the permission to create or drop an index. It takes write permission for the name, so that
+// a token cannot occupy another team's, and for all indexed keys, because an index can reject writes to
+// them. The error does not reveal the prefix.
+func (t *Token) Index(spec *trivetpb.IndexSpec) *trivetpb.Problem {
+	name := []byte(spec.GetName())
+	if p := t.One(Indexes, name, Write); p != nil {
+		return p
+	}
+	if t.Prefix(Keys, spec.GetPrefix(), Write) != nil {
+		return t.lacks("write for the whole prefix of index " + shown(name))
+	}
+	return nil
+}
+
+// writesAny refuses a token that may write nothing of these kinds.
+func (t *Token) writesAny(kinds ...Kind) *trivetpb.Problem {
+	for _, kind := range kinds {
+		for _, r := range t.of[kind] {
+			if r.right == Write {
 				return nil
 			}
 		}
 	}
-	return t.lacks(words[needed] + " for anything")
+	return t.lacks("write for anything")
 }
 
 // ForAdmin checks that the token has admin permission.
@@ -268,7 +289,7 @@ func (t *Token) DenyLease(id uint64) *trivetpb.Problem {
 
 var (
 	words = map[Right]string{Read: "read", Write: "write"}
-	nouns = map[Kind]string{Keys: "key", Locks: "lock", Pools: "pool"}
+	nouns = map[Kind]string{Keys: "key", Locks: "lock", Pools: "pool", Indexes: "index"}
 )
 
 func (t *Token) lacks(what string) *trivetpb.Problem {

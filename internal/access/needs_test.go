@@ -1,6 +1,7 @@
 package access
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -64,8 +65,8 @@ func rows() []row {
 		{name: "op: enqueue", c: op(&trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: k}}}), needs: queue},
 		{name: "op: job", c: op(&trivetpb.Op{Op: &trivetpb.Op_Job{Job: &trivetpb.JobOp{Queue: k}}}), needs: queue},
 		{name: "op: receive", c: op(&trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{Queue: k}}}), needs: queue},
-		{name: "index_create", c: &trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: &trivetpb.IndexSpec{}}}, admin: true},
-		{name: "index_drop", c: &trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: &trivetpb.IndexDrop{}}}, admin: true},
+		{name: "index_create", c: &trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: &trivetpb.IndexSpec{Name: "i", Prefix: k}}}, needs: append(needs(Indexes, "i", Write), writeKeys...)},
+		{name: "index_drop", c: &trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: &trivetpb.IndexDrop{Name: "i"}}}, needs: needs(Indexes, "i", Write)},
 		{name: "advance", c: &trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{}}}, admin: true},
 		{name: "compact", c: &trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{}}}, admin: true},
 		{name: "op: a guard by a lock", c: guarded, needs: append(needs(Locks, "l", Read), readKeys...)},
@@ -100,7 +101,7 @@ func rows() []row {
 
 // all is every right for everything, except for admins.
 func all() []*trivetpb.AccessRule {
-	return append(append(needs(Keys, "", Write), needs(Locks, "", Write)...), needs(Pools, "", Write)...)
+	return slices.Concat(needs(Keys, "", Write), needs(Locks, "", Write), needs(Pools, "", Write), needs(Indexes, "", Write), needs(Enqueue, "", Write))
 }
 
 func TestRows(t *testing.T) {

@@ -11,9 +11,11 @@ import (
 
 // These are aliases for names in the schema.
 const (
-	Keys  = trivetpb.AccessRule_KEYS
-	Locks = trivetpb.AccessRule_LOCKS
-	Pools = trivetpb.AccessRule_POOLS
+	Keys    = trivetpb.AccessRule_KEYS
+	Locks   = trivetpb.AccessRule_LOCKS
+	Pools   = trivetpb.AccessRule_POOLS
+	Indexes = trivetpb.AccessRule_INDEXES
+	Enqueue = trivetpb.AccessRule_ENQUEUE
 
 	None  = trivetpb.AccessRule_NONE
 	Read  = trivetpb.AccessRule_READ
@@ -25,24 +27,34 @@ type (
 	Right = trivetpb.AccessRule_Right
 )
 
-// rule gives a right for all names that begin with prefix.
+// HasExactRules reports whether a rule of this kind can select a single name. The API writes such a rule
+// as "NAME/". It is stored with a flag instead, so that an older rule with a slash still grants nothing.
+func HasExactRules(kind Kind) bool { return kind != Keys && kind != Locks }
+
+// rule gives a right for all names that begin with prefix or, if exact, for that name only.
 type rule struct {
 	prefix string
 	right  Right
+	exact  bool
 }
 
-// rules are those of one kind, with longer prefixes first. So the first that fits decides.
+// rules are those of one kind, with exact names and then longer prefixes first. So the first that fits decides.
 type rules []rule
 
 func rulesOf(list []*trivetpb.AccessRule, kind Kind) rules {
 	var rs rules
 	for _, r := range list {
 		if r.Kind == kind {
-			rs = append(rs, rule{string(r.Prefix), r.Right})
+			rs = append(rs, rule{string(r.Prefix), r.Right, r.Exact})
 		}
 	}
 	slices.SortFunc(rs, func(a, b rule) int {
-		if len(a.prefix) != len(b.prefix) {
+		switch {
+		case a.exact && !b.exact:
+			return -1
+		case b.exact && !a.exact:
+			return 1
+		case len(a.prefix) != len(b.prefix):
 			return len(b.prefix) - len(a.prefix)
 		}
 		return strings.Compare(a.prefix, b.prefix)
@@ -53,7 +65,7 @@ func rulesOf(list []*trivetpb.AccessRule, kind Kind) rules {
 // of returns the right for one name.
 func (rs rules) of(name []byte) Right {
 	for i := range rs {
-		if p := rs[i].prefix; len(name) >= len(p) && string(name[:len(p)]) == p {
+		if p := rs[i].prefix; len(name) >= len(p) && string(name[:len(p)]) == p && (!rs[i].exact || len(name) == len(p)) {
 			return rs[i].right
 		}
 	}
@@ -73,7 +85,9 @@ func (rs rules) over(start, end []byte) Right {
 	}
 	for _, r := range rs {
 		look([]byte(r.prefix))
-		if after := prefix.End(r.prefix); after != nil {
+		if r.exact {
+			look([]byte(r.prefix + "\x00"))
+		} else if after := prefix.End(r.prefix); after != nil {
 			look(after)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 // Token is an immutable API token, prepared for permission checks.
 type Token struct {
 	*trivetpb.APIToken
-	of [3]rules // by Kind
+	of [Enqueue + 1]rules // by Kind
 }
 
 // New returns the Token for a stored record. m must not be modified afterwards.

@@ -109,7 +109,7 @@ func KnownCommand(c *trivetpb.Command) error {
 			if r == nil {
 				return errEmpty
 			}
-			if r.Kind < 0 || r.Kind > trivetpb.AccessRule_POOLS || r.Right < 0 || r.Right > trivetpb.AccessRule_WRITE {
+			if r.Kind < 0 || r.Kind > trivetpb.AccessRule_ENQUEUE || r.Right < 0 || r.Right > trivetpb.AccessRule_WRITE {
 				return errSetting
 			}
 		}
@@ -264,8 +264,8 @@ func knownCompare(c *trivetpb.Compare) error {
 		return errEmpty
 	case c.HasUnknown(), c.Range != nil && HasUnknown(c.Range):
 		return errField
-	case c.Target < 0 || c.Target > trivetpb.Compare_FIELD,
-		c.Relation < 0 || c.Relation > trivetpb.Compare_GREATER_OR_EQUAL:
+	case c.Target < 0 || c.Target > trivetpb.Compare_TIME,
+		c.Relation < 0 || c.Relation > trivetpb.Compare_IS_NOT_NULL:
 		return errSetting
 	}
 	return nil

@@ -1,0 +1,40 @@
+package trivetpb
+
+import (
+	"bytes"
+	"strconv"
+)
+
+// Locate records that the problem arose in element i of a transaction's list "if", "then" or "else",
+// and returns p. For nested transactions, call it from the innermost outward. It copies the key.
+func (p *Problem) Locate(list string, i int, key []byte) *Problem {
+	element := list + "[" + strconv.Itoa(i) + "]"
+	if p.Operation != "" {
+		p.Operation = element + "." + p.Operation
+		return p
+	}
+	p.Operation = element
+	if p.Code != Code_BAD_KEY { // which may be of any length
+		p.Key = bytes.Clone(key)
+	}
+	return p
+}
+
+// Key returns the key of an operation on a single key, and otherwise nil.
+func (x *Op) Key() []byte {
+	switch op := x.GetOp().(type) {
+	case *Op_Put:
+		return op.Put.GetKey()
+	case *Op_Delete:
+		return op.Delete.GetKey()
+	case *Op_Get:
+		return op.Get.GetKey()
+	case *Op_Add:
+		return op.Add.GetKey()
+	case *Op_Touch:
+		return op.Touch.GetKey()
+	case *Op_Patch:
+		return op.Patch.GetKey()
+	}
+	return nil
+}
