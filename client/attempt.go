@@ -48,6 +48,8 @@ type request struct {
 	// idempotent: applying it again changes nothing more.
 	// noOverloadWait: it fails at once if the cluster is overloaded.
 	identified, idempotent, noOverloadWait bool
+	// noUpgradeWait makes "upgrading" final, for a caller that has a fallback.
+	noUpgradeWait bool
 	// ownLog: it asks for what each node forgets by itself, so another may still have what one has compacted.
 	ownLog bool
 	// bestEffort: it fails instead of waiting if no node answers.

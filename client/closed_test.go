@@ -46,7 +46,10 @@ type realmMember struct {
 }
 
 // newRealm starts a cluster of open members.
-func newRealm(t testing.TB, members int) *realm {
+func newRealm(t testing.TB, members int) *realm { return newHeldRealm(t, members, 0) }
+
+// newHeldRealm is newRealm with a raftnode.Config.HoldLevel.
+func newHeldRealm(t testing.TB, members int, level uint64) *realm {
 	t.Helper()
 	dir := t.TempDir()
 	var hosts []certs.Host
@@ -76,7 +79,7 @@ func newRealm(t testing.TB, members int) *realm {
 		require.NoError(t, err)
 		m.addr = l.Addr().String()
 		m.node, err = raftnode.Open(raftnode.Config{
-			ID: peer.ID, DataDir: filepath.Join(dir, peer.ID), PeerListener: listeners[i], AdvertisePeer: peer.Addr,
+			ID: peer.ID, DataDir: filepath.Join(dir, peer.ID), PeerListener: listeners[i], AdvertisePeer: peer.Addr, HoldLevel: level,
 			AdvertiseAPI: "http://" + m.addr, InitialCluster: peers, Timing: trivettest.Timing, Logger: slog.New(slog.DiscardHandler),
 		})
 		require.NoError(t, err)

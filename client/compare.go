@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"time"
 
 	"trivet/trivetpb"
 )
@@ -107,6 +108,9 @@ func FieldOf(key, field string) FieldTarget { return FieldTarget{key, field} }
 // Equal returns a comparison that is true if the field equals v, which encoding/json must encode as
 // a string, number, boolean or null. Use json.Number for exact decimals. The other relational methods
 // are analogous.
+//
+// A time.Time is compared as an instant, as in an index. Below feature level 8 it is compared as
+// text, which is correct only for times with the same offset and number of digits.
 func (t FieldTarget) Equal(v any) Compare          { return t.compare("==", v) }
 func (t FieldTarget) NotEqual(v any) Compare       { return t.compare("!=", v) }
 func (t FieldTarget) Less(v any) Compare           { return t.compare("<", v) }
@@ -114,11 +118,28 @@ func (t FieldTarget) LessOrEqual(v any) Compare    { return t.compare("<=", v) }
 func (t FieldTarget) Greater(v any) Compare        { return t.compare(">", v) }
 func (t FieldTarget) GreaterOrEqual(v any) Compare { return t.compare(">=", v) }
 
+// IsNull returns a comparison that is true if the field is missing or null, whereas Equal(nil) requires
+// an explicit null. It is false if the key is missing or the document is invalid. It requires feature
+// level 8.
+func (t FieldTarget) IsNull() Compare { return t.test("is_null") }
+
+// IsNotNull returns a comparison that is true if the field exists and is not null. It requires feature
+// level 8.
+func (t FieldTarget) IsNotNull() Compare { return t.test("is_not_null") }
+
+func (t FieldTarget) test(op string) Compare {
+	return Compare{key: t.key, target: "field", field: t.field, op: op, invalid: checkField("txn", t.field)}
+}
+
 func (t FieldTarget) compare(op string, v any) Compare {
-	cmp := Compare{key: t.key, target: "field", field: t.field, op: op, invalid: checkField("txn", t.field)}
+	cmp := t.test(op)
 	var err error
 	if cmp.value, err = json.Marshal(v); err != nil {
 		cmp.invalid = refusal("txn", trivetpb.Code_BAD_REQUEST, "cannot compare field %s: %v", shown(t.field), err)
+	}
+	// This also matches pointers and types that embed a time, unless they encode as something else.
+	if _, ok := v.(interface{ UTC() time.Time }); ok && string(cmp.value) != "null" && new(time.Time).UnmarshalJSON(cmp.value) == nil {
+		cmp.target = "time"
 	}
 	return cmp
 }

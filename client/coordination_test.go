@@ -72,7 +72,7 @@ func TestLeases(t *testing.T) {
 		requireError(t, err, client.NotApplied, client.ErrLeaseNotFound)
 		require.NotErrorIs(t, err, client.ErrNotFound, "no key was asked for")
 	}
-	_, err = c.LeaseGrant(ctx, time.Millisecond)
+	_, err = c.LeaseGrant(ctx, 0)
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 	_, err = c.LeaseInfo(ctx, 0)
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
@@ -167,7 +167,7 @@ func TestLocks(t *testing.T) {
 		require.Equal(t, client.LockInfo{Name: name}, info)
 	}
 	for _, options := range [][]client.LockOption{
-		{client.WithTTL(time.Millisecond)}, {client.WithWait(-1)}, {client.WithOwner("\xff")},
+		{client.WithTTL(0)}, {client.WithWait(-1)}, {client.WithOwner("\xff")},
 	} {
 		_, err := c.Lock(ctx, "lock", options...)
 		requireError(t, err, client.NotApplied, client.ErrBadRequest)

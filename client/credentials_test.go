@@ -73,7 +73,7 @@ func TestTokensAreCreatedListedAndRevoked(t *testing.T) {
 
 	_, _, err = admin.TokenCreate(ctx, client.NewToken{Name: "x", Rules: []client.TokenRule{{Of: "people", Right: client.RightRead}}})
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
-	_, _, err = admin.TokenCreate(ctx, client.NewToken{Name: "x", TTL: time.Millisecond})
+	_, _, err = admin.TokenCreate(ctx, client.NewToken{Name: "x", TTL: -1})
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
 	_, _, err = admin.TokenCreate(ctx, client.NewToken{})
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)

@@ -117,11 +117,13 @@ func protos[T, M any](list []T, proto func(*T) M) []M {
 var compareTargets = map[string]trivetpb.Compare_Target{
 	"value": trivetpb.Compare_VALUE, "version": trivetpb.Compare_VERSION, "create_revision": trivetpb.Compare_CREATE_REVISION,
 	"mod_revision": trivetpb.Compare_MOD_REVISION, "lease": trivetpb.Compare_LEASE, "field": trivetpb.Compare_FIELD,
+	"time": trivetpb.Compare_TIME,
 }
 
 var compareRelations = map[string]trivetpb.Compare_Relation{
 	"==": trivetpb.Compare_EQUAL, "!=": trivetpb.Compare_NOT_EQUAL, "<": trivetpb.Compare_LESS,
 	"<=": trivetpb.Compare_LESS_OR_EQUAL, ">": trivetpb.Compare_GREATER, ">=": trivetpb.Compare_GREATER_OR_EQUAL,
+	"is_null": trivetpb.Compare_IS_NULL, "is_not_null": trivetpb.Compare_IS_NOT_NULL,
 }
 
 func (cmp *Compare) proto() *trivetpb.Compare {

@@ -258,6 +258,9 @@ type Error struct {
 	// Value is set for ErrOutOfBounds, and Index for ErrNotUnique and ErrNotIndexable.
 	Value int64
 	Index string
+	// Operation is the part of a transaction that failed, such as "then[1]" or, in a nested one,
+	// "else[0].then[2]". Key is its full key, if it has one. Both may be empty below feature level 8.
+	Operation, Key string
 	// Holder is set for ErrLocked if the response identified the holder.
 	Holder *LockHolder
 	// Node is the ID of the member that responded, or the URL of the member that did not. It is

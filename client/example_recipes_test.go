@@ -31,7 +31,7 @@ func Example_rateLimiter() {
 		fmt.Println(i+1, ok, err)
 	}
 	fmt.Println(Allow(ctx, c, "10.0.0.2", 0, time.Minute))
-	ok, err := Allow(ctx, c, "10.0.0.3", 3, time.Millisecond) // too short for a ttl
+	ok, err := Allow(ctx, c, "10.0.0.3", 3, 0) // an invalid TTL
 	fmt.Println(ok, err != nil)
 	// Output:
 	// 1 true <nil>

@@ -12,8 +12,8 @@ import (
 // with an answer in JSON; without a key they go in batches.
 //
 // Another process may repeat such a write under the same key, with another release of this client.
-// The cluster accepts that as a repeat only if both requests have the same fingerprint, and that of
-// a single write is never that of a batch. So all releases must send these writes in the same way.
+// Members that predate feature level 8 do not recognize a single write as a repeat of a batch, so
+// these writes must be sent in the same way for as long as such members are supported.
 //
 // A put whose value would fill a batch, and LeaseRevoke, use the same code without a key.
 
@@ -141,6 +141,7 @@ func (t *Txn) commitAlone(ctx context.Context, write bool, p *params) (TxnResult
 		result.Replayed = a.replayed()
 		return err
 	}
+	r.noUpgradeWait = t.comparesTimes()
 	if err := t.c.do(ctx, r); err != nil {
 		return TxnResult{}, err
 	}

@@ -65,7 +65,7 @@ func (cmp Compare) json() compareJSON {
 	switch cmp.target {
 	case "value":
 		j.Value, j.Value64 = bytesJSON(cmp.value)
-	case "field":
+	case "field", "time":
 		j.Field, j.JSON = &cmp.field, cmp.value
 	case "lease":
 		j.Number = leaseInJSON(cmp.number)

@@ -83,7 +83,7 @@ type IndexInfo struct {
 }
 
 // CreateIndex is [Client.DeclareIndex] followed by [Client.AwaitIndex]. It is idempotent, so it
-// can run at every deployment. A service without an admin token calls only AwaitIndex.
+// can run at every deployment.
 func (c *Client) CreateIndex(ctx context.Context, name string, spec IndexSpec) (IndexInfo, error) {
 	if err := c.DeclareIndex(ctx, name, spec); err != nil {
 		return IndexInfo{}, err
@@ -95,7 +95,7 @@ func (c *Client) CreateIndex(ctx context.Context, name string, spec IndexSpec) (
 // identical index exists, and rebuilds that if it has failed.
 //
 // It returns [ErrIndexConflict] if the name has another definition or there
-// are too many indexes. On a secured cluster it requires an admin token.
+// are too many indexes. On a secured cluster, a new index requires a [RuleOfIndexes].
 func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) error {
 	r, e := indexRequest("create", http.MethodPut, name)
 	if e != nil {
@@ -173,7 +173,7 @@ func (c *Client) Index(ctx context.Context, name string, opts ...Freshness) (Ind
 	return info, nil
 }
 
-// Indexes describes all indexes, sorted by name. On a secured cluster it requires an admin token.
+// Indexes describes the indexes that the token may read, sorted by name.
 func (c *Client) Indexes(ctx context.Context, opts ...Freshness) ([]IndexInfo, error) {
 	r := &request{op: "list indexes", method: http.MethodGet, path: indexesPath}
 	p := freshnessParams(opts)
@@ -199,7 +199,7 @@ func (c *Client) Indexes(ctx context.Context, opts ...Freshness) ([]IndexInfo, e
 }
 
 // DropIndex deletes an index, but no documents, and reports whether it existed. On a secured cluster
-// it requires an admin token.
+// it requires a [RuleOfIndexes].
 func (c *Client) DropIndex(ctx context.Context, name string) (dropped bool, err error) {
 	r, e := indexRequest("drop", http.MethodDelete, name)
 	// The key keeps a delayed retry from dropping a newer index of the same name.

@@ -73,6 +73,9 @@ type problemJSON struct {
 	Limit           uint64 `json:"limit"`
 	Value           int64  `json:"value"`
 	Index           string `json:"index"`
+	Operation       string `json:"operation"`
+	Key             string `json:"key"`
+	Key64           []byte `json:"key64"`
 
 	Holder *holderJSON `json:"holder"`
 }
@@ -88,7 +91,7 @@ func (r *request) problem(n *node, a *answer) *Error {
 	e.Status, e.retryAfter = a.status, retryAfter(a.header)
 	e.Code, e.Detail, e.Retryable = p.Code, p.Detail, p.Retryable
 	e.ModRevision, e.CompactRevision, e.Revision, e.Limit = p.ModRevision, p.CompactRevision, p.Revision, p.Limit
-	e.Value, e.Index = p.Value, p.Index
+	e.Value, e.Index, e.Operation, e.Key = p.Value, p.Index, p.Operation, p.Key+string(p.Key64)
 	if p.Holder != nil {
 		holder := p.Holder.holder()
 		e.Holder = &holder

@@ -39,15 +39,14 @@ type LeaseInfo struct {
 	MoreKeys bool
 }
 
-// LeaseGrant creates a lease. The TTL must be a whole number of milliseconds between one second and
-// ten years.
+// LeaseGrant creates a lease. The TTL is limited and rounded as in [WithTTL].
 func (c *Client) LeaseGrant(ctx context.Context, ttl time.Duration, opts ...IdempotencyOption) (Lease, error) {
 	const op = "grant a lease"
 	r := &request{op: op, method: http.MethodPost, path: leasesPath, write: true, wantsSession: true, kind: otherCall, key: op}
 	if e := firstOf(checkTTL(op, ttl), r.identify(opts)); e != nil {
 		return Lease{}, e
 	}
-	r.contentType, r.body = jsonType, fmt.Appendf(nil, "{\"ttl\":%q}\n", ttl)
+	r.contentType, r.body = jsonType, fmt.Appendf(nil, "{\"ttl\":%q}\n", roundTTL(ttl))
 	var lease Lease
 	r.decode = func(a *answer) (err error) {
 		lease, err = leaseOf(a)

@@ -88,9 +88,9 @@ func OpCount(keys KeyRange) Op { return Op{kind: opCount, keys: keys, params: &n
 //			Then(client.OpPut("seats/2", name)))).
 //		Commit(ctx)
 //
-// All comparisons are evaluated against the state before the outermost transaction. Each key may be
-// written only once, counting both branches of a nested transaction. The maximum depth is 16. Later
-// changes to t do not affect the operation.
+// All comparisons are evaluated against the state before the outermost transaction. Then and Else may
+// write the same key, but no operation beside this one may write a key of either.
+// The maximum depth is 16. Later changes to t do not affect the operation.
 func OpTxn(t *Txn) Op {
 	if t == nil {
 		return Op{}

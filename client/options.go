@@ -274,13 +274,13 @@ func KeepLease() LeaseOption {
 }
 
 // WithTTL attaches the key to a new lease that is not renewed, so the cluster deletes the key after
-// ttl unless it is overwritten. The TTL must be a whole number of milliseconds between one second
-// and ten years.
+// ttl unless it is overwritten. The TTL must be positive and at most ten years. It is rounded up to
+// whole milliseconds, and to at least one second.
 //
 // For Lock, it sets how long the lock remains held after its last renewal. The default is 10
 // seconds.
 func WithTTL(ttl time.Duration) TTLOption {
-	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = ttl, true }}
+	return TTLOption{func(p *params) { p.forgetExpiry(); p.ttl, p.hasTTL = roundTTL(ttl), true }}
 }
 
 // WithWait limits the wait for a lock to d. If d is 0, the lock is acquired only if it is free.

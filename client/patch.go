@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"unicode/utf8"
 
+	"trivet/internal/jsondoc"
 	"trivet/trivetpb"
 )
 
@@ -22,8 +23,8 @@ func (o GuardOption) toPatch(p *params)       { o.toWrite(p) }
 func (o IdempotencyOption) toPatch(p *params) { o.set(p) }
 
 // AddField adds delta to an integer field after the merge patch is applied. The field is a JSON
-// Pointer through objects, such as "/stock". A missing field counts as 0. A patch may add to 16
-// different fields.
+// Pointer through objects, such as "/stock". A missing or null field counts as 0. A patch may add to
+// 16 different fields.
 //
 // The patch fails with [ErrNotANumber] if the field is not an integer or its parent is missing, with
 // [ErrOverflow] if the sum does not fit in an int64, and with [ErrOutOfBounds] if it passes a bound.
@@ -45,7 +46,7 @@ type PatchResult struct {
 
 // Patch atomically changes part of a JSON document. The patch is a JSON merge patch (RFC 7396): its
 // members replace those of the document, objects are merged recursively, and null deletes a member.
-// It may be nil if [AddField] is given. Other members and the key's lease are preserved.
+// It must be an object, or nil if [AddField] is given. Other members and the key's lease are preserved.
 //
 // Patch returns [ErrNotFound] if the key does not exist and [ErrDocument] if its value is not valid
 // JSON. Otherwise it fails like [Client.Put].
@@ -67,6 +68,9 @@ func OpPatch(key string, patch []byte, fields ...FieldOption) Op {
 func patchOp(key string, patch []byte, p *params) Op {
 	if len(patch) > 0 && !json.Valid(patch) {
 		return Op{invalid: refusal("patch "+shown(key), trivetpb.Code_BAD_REQUEST, "the patch is not valid JSON: %v", json.Unmarshal(patch, new(json.RawMessage)))}
+	}
+	if fault := jsondoc.PatchFault(patch); len(patch) > 0 && fault != "" { // older members would apply it
+		return Op{invalid: refusal("patch "+shown(key), trivetpb.Code_BAD_REQUEST, "%s", fault)}
 	}
 	for _, add := range p.increments {
 		if e := checkField("patch "+shown(key), add.Field); e != nil {
@@ -110,9 +114,9 @@ func (v View[T]) OpPatch(key string, patch map[string]any, fields ...FieldOption
 
 func (v View[T]) encodePatch(key string, patch map[string]any) ([]byte, *Error) {
 	if patch == nil {
-		return nil, nil // the patch null would replace the document
+		return nil, nil // not the patch null
 	}
-	text, err := json.Marshal(patch)
+	text, err := marshalDocument(&patch)
 	if err != nil {
 		return nil, refusal("patch "+shown(v.prefix+key), trivetpb.Code_BAD_REQUEST, "cannot encode the patch: %v", err)
 	}

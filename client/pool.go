@@ -181,7 +181,7 @@ func (p *Pool) Create(ctx context.Context, s PoolSettings) (PoolInfo, error) {
 	for _, d := range []struct {
 		name  string
 		value time.Duration
-	}{{"ttl", s.TTL}, {"settle", s.Settle}, {"handover", s.Handover}} {
+	}{{"ttl", roundTTL(s.TTL)}, {"settle", s.Settle}, {"handover", s.Handover}} {
 		if d.value != 0 {
 			fields[d.name] = d.value.String()
 		}

@@ -56,7 +56,7 @@ func (p *Pool) putFollower(ctx context.Context, id string, report FollowerReport
 	r.setJSON(struct {
 		FollowerReport
 		TTL string `json:"ttl"`
-	}{report, ttl.String()})
+	}{report, roundTTL(ttl).String()})
 	var doc struct {
 		ID string `json:"id"`
 	}

@@ -131,9 +131,17 @@ func (p *params) checkLease(op string) *Error {
 	return nil
 }
 
+// roundTTL rounds a valid TTL up to what every server accepts: whole milliseconds, and at least a second.
+func roundTTL(ttl time.Duration) time.Duration {
+	if ttl <= 0 || ttl > maxTTL {
+		return ttl
+	}
+	return (max(ttl, minTTL) + time.Millisecond - 1).Truncate(time.Millisecond)
+}
+
 func checkTTL(op string, ttl time.Duration) *Error {
-	if ttl < minTTL || ttl > maxTTL || ttl%time.Millisecond != 0 {
-		return refusal(op, trivetpb.Code_BAD_REQUEST, "invalid TTL %v: must be whole milliseconds between one second and ten years", ttl)
+	if ttl <= 0 || ttl > maxTTL {
+		return refusal(op, trivetpb.Code_BAD_REQUEST, "invalid TTL %v: must be positive and at most ten years", ttl)
 	}
 	return nil
 }

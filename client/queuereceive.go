@@ -35,10 +35,10 @@ const (
 // MaxWait.
 type ReceiveOption struct{ set func(*receiver) }
 
-// Visibility sets how long a job stays in flight after its worker was last heard from. It must be a
-// whole number of milliseconds between one second and ten years. The default is 30 seconds.
+// Visibility sets how long a job stays in flight after its worker was last heard from. It is limited
+// and rounded as in [WithTTL]. The default is 30 seconds.
 func Visibility(d time.Duration) ReceiveOption {
-	return ReceiveOption{func(r *receiver) { r.visibility = d }}
+	return ReceiveOption{func(r *receiver) { r.visibility = roundTTL(d) }}
 }
 
 // MaxAttempts marks jobs dead instead of delivering them more than n times. The default, 0, is
@@ -148,7 +148,7 @@ func (r *receiver) check() *Error {
 	case r.wait < 0:
 		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "the wait must not be negative")
 	case checkTTL(r.op, r.visibility) != nil:
-		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "invalid visibility timeout %v: must be whole milliseconds between one second and ten years", r.visibility)
+		return refusal(r.op, trivetpb.Code_BAD_REQUEST, "invalid visibility timeout %v: must be positive and at most ten years", r.visibility)
 	}
 	return r.q.check(r.op)
 }

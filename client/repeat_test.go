@@ -133,7 +133,7 @@ func TestGuardsAndKeysGoWithEveryWrite(t *testing.T) {
 		for _, options := range [][]client.PutOption{
 			{client.WithIdempotencyKey("")}, {client.WithIdempotencyKey("a b")}, {client.WithIdempotencyKey("é")},
 			{client.WithGuard("", 1)}, {client.WithGuard("l", 0)},
-			{client.WithTTL(0)}, {client.WithTTL(3651 * 24 * time.Hour)}, {client.WithTTL(time.Second + 1)}, {client.WithLease(0)},
+			{client.WithTTL(0)}, {client.WithTTL(3651 * 24 * time.Hour)}, {client.WithTTL(-1)}, {client.WithLease(0)},
 		} {
 			_, err := c.Put(t.Context(), "k", nil, options...)
 			requireError(t, err, client.NotApplied, client.ErrBadRequest)

@@ -341,7 +341,7 @@ func (r *request) errorOfProblem(p *trivetpb.Problem, node string) *Error {
 		e.Detail = info.Title
 	}
 	e.ModRevision, e.CompactRevision, e.Revision, e.Limit = p.ModRevision, p.CompactRevision, p.Revision, p.Limit
-	e.Value, e.Index = p.Value, p.Index
+	e.Value, e.Index, e.Operation, e.Key = p.Value, p.Index, p.Operation, string(p.Key)
 	if h := p.Holder; h != nil {
 		e.Holder = &LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TTL: time.Duration(h.TtlMs) * time.Millisecond}
 	}

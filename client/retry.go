@@ -303,7 +303,7 @@ func (r *request) verdict(e *Error) verdict {
 	case e.Code == "locked":
 		// It may succeed when the lock is free, but the call was not asked to wait for that.
 		return final
-	case e.Code == "overloaded" && r.noOverloadWait:
+	case e.Code == "overloaded" && r.noOverloadWait, e.Code == "upgrading" && r.noUpgradeWait:
 		return final
 	case e.Code == "compacted" && r.ownLog:
 		return otherNode

@@ -38,9 +38,10 @@ type Token struct {
 // TokenRule grants a permission on all names with a prefix. The longest matching prefix wins, and
 // access is denied if no rule matches.
 type TokenRule struct {
-	// Of selects keys, locks or pools.
+	// Of selects the kind of names.
 	Of RuleKind
-	// Prefix selects the names. An empty prefix matches all names.
+	// Prefix selects the names. An empty prefix matches all names. For pools, indexes and queues,
+	// "NAME/" matches exactly one name, from feature level 8.
 	Prefix string
 	Right  Right
 }
@@ -52,6 +53,12 @@ const (
 	RuleOfKeys  RuleKind = "keys"
 	RuleOfLocks RuleKind = "locks" // includes elections
 	RuleOfPools RuleKind = "pools"
+	// RuleOfIndexes with RightWrite permits creating and dropping indexes with matching names, on keys
+	// that the token may write. It requires feature level 8.
+	RuleOfIndexes RuleKind = "indexes"
+	// RuleOfEnqueue with RightWrite permits adding jobs to queues with matching names, but not reading
+	// or receiving them. It requires feature level 8.
+	RuleOfEnqueue RuleKind = "enqueue"
 )
 
 // Right is the permission that a TokenRule grants.
@@ -108,12 +115,12 @@ func (c *Client) createToken(ctx context.Context, t NewToken, credential credent
 		if e := checkTTL(op, t.TTL); e != nil {
 			return Token{}, e
 		}
-		doc.TTL = t.TTL.String()
+		doc.TTL = roundTTL(t.TTL).String()
 	}
 	for _, rule := range t.Rules {
 		sent, ok := rule.json()
 		if !ok {
-			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks or pools, not %q", string(rule.Of))
+			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks, pools, indexes or enqueue, not %q", string(rule.Of))
 		}
 		doc.Rules = append(doc.Rules, sent)
 	}
@@ -238,6 +245,8 @@ type ruleJSON struct {
 	Locks   *string `json:"locks,omitempty"`
 	Locks64 []byte  `json:"locks64,omitempty"`
 	Pools   *string `json:"pools,omitempty"`
+	Indexes *string `json:"indexes,omitempty"`
+	Enqueue *string `json:"enqueue,omitempty"`
 	Right   Right   `json:"right"`
 }
 
@@ -256,6 +265,10 @@ func (r TokenRule) json() (j ruleJSON, ok bool) {
 		j.Locks64 = []byte(r.Prefix)
 	case r.Of == RuleOfPools:
 		j.Pools = &r.Prefix
+	case r.Of == RuleOfIndexes:
+		j.Indexes = &r.Prefix
+	case r.Of == RuleOfEnqueue:
+		j.Enqueue = &r.Prefix
 	default:
 		return j, false
 	}
@@ -275,6 +288,10 @@ func (j *ruleJSON) rule() TokenRule {
 		r.Of, r.Prefix = RuleOfLocks, string(j.Locks64)
 	case j.Pools != nil:
 		r.Of, r.Prefix = RuleOfPools, *j.Pools
+	case j.Indexes != nil:
+		r.Of, r.Prefix = RuleOfIndexes, *j.Indexes
+	case j.Enqueue != nil:
+		r.Of, r.Prefix = RuleOfEnqueue, *j.Enqueue
 	}
 	return r
 }

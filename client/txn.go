@@ -16,8 +16,8 @@ import (
 //		Commit(ctx)
 //
 // If all comparisons are true, the Then operations are executed; otherwise the Else operations are.
-// The transaction is applied atomically at one revision and may write each key only once. A Txn may
-// be committed repeatedly, but is not safe for concurrent use.
+// The transaction is applied atomically at one revision and each branch may write a key only once.
+// A Txn may be committed repeatedly, but is not safe for concurrent use.
 //
 // If, Then and Else each accept up to 512 elements, and all nested transactions together another
 // 512. By default, a request is limited to 16 MiB.
@@ -66,9 +66,17 @@ type TxnResult struct {
 // A read-only transaction accepts a [Freshness] and is retried like a read. Any other transaction
 // is retried like a write and accepts guards and an idempotency key. Nothing is applied if an
 // operation fails (for example with ErrOutOfBounds, ErrNotUnique, ErrLeaseNotFound or ErrQuota) or a
-// guard fails (ErrGuardFailed).
+// guard fails (ErrGuardFailed). Error.Operation and Error.Key identify a failed operation.
 func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) {
 	p := paramsOf(opts, TxnOption.toTxn)
+	result, err := t.commit(ctx, p)
+	if err != nil && lacksTimeTarget(err) && t.comparesTimes() {
+		return t.withTimesAsText().commit(ctx, p)
+	}
+	return result, err
+}
+
+func (t *Txn) commit(ctx context.Context, p *params) (TxnResult, error) {
 	// Guards are checked when writes are applied, so a txn with guards is sent as a write even if
 	// it only reads.
 	write := len(p.guards) > 0 || t.writes()

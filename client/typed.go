@@ -9,6 +9,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"trivet/trivetpb"
 )
 
 // View provides typed access to the JSON documents under a key prefix. Create one with [JSON]. It
@@ -60,6 +62,46 @@ func (v View[T]) Get(ctx context.Context, key string, opts ...GetOption) (Docume
 	return v.document(it)
 }
 
+// GetMany returns the documents for the keys that exist, by key. It ignores duplicates, and reads each
+// 512 keys in one request, at one revision. It returns [ErrTooLarge] if those exceed 8 MiB, and otherwise
+// fails like Get.
+func (v View[T]) GetMany(ctx context.Context, keys []string, opts ...Freshness) (map[string]Document[T], error) {
+	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
+	docs := make(map[string]Document[T], len(keys))
+	for chunk := range slices.Chunk(keys, maxUpdateKeys) {
+		txn := v.c.Txn()
+		for _, key := range chunk {
+			txn.Then(OpGet(v.prefix + key))
+		}
+		res, err := txn.commit(ctx, paramsOf(opts, Freshness.toTxn))
+		if err != nil {
+			return nil, err
+		}
+		for i, r := range res.Results {
+			if !r.Get.Found {
+				continue
+			}
+			if docs[chunk[i]], err = v.document(r.Get.Item); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return docs, nil
+}
+
+// Decode returns the document of an item, such as one from a transaction's results. It returns
+// [ErrNotFound] for the item of a get that found nothing, and [ErrDocument] if the key is outside the view or
+// the value cannot be decoded.
+func (v View[T]) Decode(item Item) (Document[T], error) {
+	switch {
+	case item.ModRevision == 0 && item.Value == nil:
+		return Document[T]{}, refusal("decode", trivetpb.Code_KEY_NOT_FOUND, "the key does not exist")
+	case !strings.HasPrefix(item.Key, v.prefix):
+		return Document[T]{}, v.fails("decode", item.Key, fmt.Errorf("the key does not have the view's prefix %s", shown(v.prefix)))
+	}
+	return v.document(item)
+}
+
 // Put stores a document. It returns [ErrDocument] without writing if the value cannot be encoded,
 // and otherwise fails like [Client.Put].
 func (v View[T]) Put(ctx context.Context, key string, value T, opts ...PutOption) (PutResult, error) {
@@ -91,7 +133,8 @@ func (v View[T]) Touch(ctx context.Context, key string, opts ...WriteOption) (Do
 //
 // Only what f changes is rewritten, so fields that T lacks and numbers that T would round are
 // preserved. The exception is an array element that f modifies while it also moves or removes
-// elements of that array.
+// elements of that array. A field that the document lacks stays missing while it has its zero value;
+// to store that value, use [View.Patch].
 func (v View[T]) Update(ctx context.Context, key string, f func(value *T, exists bool) error, opts ...WriteOption) (T, error) {
 	var value T
 	_, err := v.c.Update(ctx, func(tx *Tx) (err error) {
@@ -213,7 +256,7 @@ func (v View[T]) document(it Item) (Document[T], error) {
 }
 
 func (v View[T]) encode(key string, value T) ([]byte, *Error) {
-	text, err := json.Marshal(value)
+	text, err := marshalDocument(&value)
 	if err != nil {
 		return nil, v.fails("encode", v.prefix+key, err)
 	}

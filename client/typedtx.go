@@ -44,7 +44,7 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 	}
 	var before []byte
 	if exists {
-		before, _ = json.Marshal(doc.Value) // nil on failure: f may still repair the value
+		before, _ = json.Marshal(&doc.Value) // nil on failure: f may still repair the value
 	}
 	if err := f(&doc.Value, exists); err != nil {
 		return none, err
@@ -68,17 +68,20 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 	return doc.Value, nil
 }
 
-// merge applies the change from before to after to the stored document. It returns after if the
-// result would decode differently, as it can when a custom decoder prefers a preserved member.
+// merge applies the change from before to after to the stored document. It writes more if the result
+// would decode differently, as it can when a custom decoder requires a missing member or prefers a
+// preserved one.
 func (v View[T]) merge(stored, before, after []byte) []byte {
 	if bytes.Equal(stored, before) {
 		return after
 	}
-	merged := jsonmerge.Merge(stored, before, after)
-	if !bytes.Equal(v.reencode(merged), v.reencode(after)) {
-		return after
+	want := v.reencode(after)
+	for _, mode := range []jsonmerge.Mode{jsonmerge.Sparse, jsonmerge.Complete} {
+		if merged := mode.Merge(stored, before, after); bytes.Equal(v.reencode(merged), want) {
+			return merged
+		}
 	}
-	return merged
+	return after
 }
 
 // reencode returns a document as T represents it, or nil if T cannot.
@@ -87,6 +90,6 @@ func (v View[T]) reencode(text []byte) []byte {
 	if json.Unmarshal(text, &value) != nil {
 		return nil
 	}
-	text, _ = json.Marshal(value)
+	text, _ = json.Marshal(&value)
 	return text
 }

@@ -32,7 +32,7 @@ func (c *Client) write(ctx context.Context, kind callKind, name string, op Op, p
 }
 
 // writeKeyed is write with an idempotency key, which applies to a whole request. It sends a batch
-// of one operation. Later releases must do the same; see idempotent.go.
+// of one operation. Older members require that form; see idempotent.go.
 func (c *Client) writeKeyed(ctx context.Context, kind callKind, name string, op Op, p *params) (*trivetpb.Result, error) {
 	r := &request{op: name, method: http.MethodPost, path: batchPath, contentType: protobufType, write: true}
 	if e := r.addPromises(p); e != nil {

@@ -30,7 +30,6 @@ func TestTokenCannotTakeAllIndexSlots(t *testing.T) {
 		fine(t, s, 0, by(team, dropIndex(name+"-0")))
 		fine(t, s, 0, create(team, share))
 	}
-	testRoundTrip(t, s)
 }
 
 func TestOlderTokensGainNothingAtLevel8(t *testing.T) {

@@ -70,7 +70,7 @@ var may = map[string][]string{
 	"trivet/etcdapi":                           {"trivet/internal/fair", "trivet/internal/protoout", "trivet/internal/tlsconn", "trivet/internal/gate", "trivet/raftnode", "trivet/internal/access", "trivet/store", "trivet/trivetpb"},
 	"trivet/ui":                                {},
 	"trivet/httpapi":                           {"trivet/internal/sizing", "trivet/internal/memlimit", "trivet/internal/fair", "trivet/internal/units", "trivet/internal/jsondoc", "trivet/ui", "trivet/internal/protoout", "trivet/internal/logstream", "trivet/internal/gate", "trivet/internal/tlsconn", "trivet/raftnode", "trivet/httpapi/internal/strictjson", "trivet/internal/access", "trivet/store", "trivet/trivetpb", "trivet/internal/bufpool"},
-	"trivet/client":                            {"trivet/internal/units", "trivet/internal/dial", "trivet/internal/prefix", "trivet/internal/tlsconn", "trivet/internal/protoout", "trivet/trivetpb", "trivet/client/internal/failover", "trivet/client/internal/h1", "trivet/client/internal/apitoken", "trivet/client/internal/jsonmerge", "trivet/client/internal/routebody"},
+	"trivet/client":                            {"trivet/internal/units", "trivet/internal/dial", "trivet/internal/prefix", "trivet/internal/tlsconn", "trivet/internal/protoout", "trivet/trivetpb", "trivet/client/internal/failover", "trivet/client/internal/h1", "trivet/client/internal/apitoken", "trivet/client/internal/jsonmerge", "trivet/internal/jsondoc", "trivet/client/internal/routebody"},
 	"trivet/client/internal/routebody":         {},
 	"trivet/client/internal/apitoken":          {"trivet/internal/textfile"},
 	"trivet/client/internal/jsonmerge":         {},

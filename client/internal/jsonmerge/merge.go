@@ -6,20 +6,32 @@ import (
 	"strings"
 )
 
+// Mode determines what happens to unchanged members that the stored document lacks.
+type Mode int
+
+const (
+	// Sparse leaves them out.
+	Sparse Mode = iota
+	// Complete adds them to every object that changed.
+	Complete
+)
+
 // Merge returns stored with the changes from before to after. Before is stored as the Go type
 // encodes it, and after is the encoding of the modified value. All three must be valid JSON. Values
 // that did not change keep their stored bytes.
-func Merge(stored, before, after []byte) []byte {
+func (m Mode) Merge(stored, before, after []byte) []byte {
 	stored = bytes.TrimSpace(stored)
 	switch {
 	case bytes.Equal(before, after):
 		return stored
+	case stored[0] == 'n' && before[0] == '{' && after[0] == '{': // null decodes as a zero struct
+		return m.mergeObjects(nil, children(before), children(after))
 	case stored[0] != before[0] || stored[0] != after[0]:
 		return after
 	case stored[0] == '{':
-		return mergeObjects(children(stored), children(before), children(after))
+		return m.mergeObjects(children(stored), children(before), children(after))
 	case stored[0] == '[':
-		return mergeArrays(children(stored), children(before), children(after))
+		return m.mergeArrays(children(stored), children(before), children(after))
 	}
 	return after
 }
@@ -73,7 +85,7 @@ func byName(list []child) map[string][]byte {
 	return values
 }
 
-func mergeObjects(stored, before, after []child) []byte {
+func (m Mode) mergeObjects(stored, before, after []child) []byte {
 	has, was, is := byName(stored), byName(before), byName(after)
 	// encoding/json matches struct fields case-insensitively, so "Name" may stand for "name".
 	aliases := map[string]string{}
@@ -95,16 +107,25 @@ func mergeObjects(stored, before, after []child) []byte {
 		case was[name] != nil && is[name] == nil:
 			continue
 		case was[name] != nil:
-			c.value = Merge(c.value, was[name], is[name])
+			c.value = m.Merge(c.value, was[name], is[name])
+		case is[name] != nil && is[name][0] == '{' && c.value[0] == '{': // an omitted struct can have unknown members
+			c.value = m.mergeObjects(children(c.value), nil, children(is[name]))
 		case is[name] != nil:
 			c.value = is[name]
 		}
 		merged = append(merged, c)
 	}
 	for _, c := range after {
-		if has[c.name] == nil {
-			merged = append(merged, c)
+		if has[c.name] != nil {
+			continue
 		}
+		if old := was[c.name]; old != nil && m == Sparse {
+			if bytes.Equal(old, c.value) {
+				continue
+			}
+			c.value = m.Merge([]byte("null"), old, c.value)
+		}
+		merged = append(merged, c)
 	}
 	return join('{', '}', merged)
 }
@@ -112,7 +133,7 @@ func mergeObjects(stored, before, after []child) []byte {
 // mergeArrays keeps the stored form of unchanged elements, wherever they have moved. A changed
 // element is merged with its predecessor only if no element has moved or been removed. Otherwise its
 // identity is unknown, and it could inherit the members of another.
-func mergeArrays(stored, before, after []child) []byte {
+func (m Mode) mergeArrays(stored, before, after []child) []byte {
 	if len(stored) != len(before) {
 		return join('[', ']', after)
 	}
@@ -140,7 +161,7 @@ func mergeArrays(stored, before, after []child) []byte {
 	}
 	for _, i := range changed {
 		if inPlace && i < len(before) {
-			merged[i].value = Merge(stored[i].value, before[i].value, after[i].value)
+			merged[i].value = m.Merge(stored[i].value, before[i].value, after[i].value)
 		}
 	}
 	return join('[', ']', merged)

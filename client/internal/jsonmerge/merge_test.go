@@ -14,6 +14,9 @@ func TestMergeRewritesOnlyWhatChanged(t *testing.T) {
 		"rounded number":    {`{"id":9007199254740993,"n":1}`, `{"id":9007199254740992,"n":1}`, `{"id":9007199254740992,"n":2}`, `{"id":9007199254740993,"n":2}`},
 		"removed and added": {`{"a":1,"x":2}`, `{"a":1}`, `{"b":1}`, `{"x":2,"b":1}`},
 		"omitted zero":      {`{"a":0,"b":0}`, `{}`, `{"a":1}`, `{"a":1,"b":0}`},
+		"missing member":    {`{"a":1}`, `{"a":1,"b":0}`, `{"a":2,"b":0}`, `{"a":2}`},
+		"missing struct":    {`{}`, `{"s":{"a":0,"b":0}}`, `{"s":{"a":1,"b":0}}`, `{"s":{"a":1}}`},
+		"omitted struct":    {`{"s":{"x":1}}`, `{}`, `{"s":{"a":1}}`, `{"s":{"x":1,"a":1}}`},
 		"other case":        {`{"Name":"a","Tag":"t"}`, `{"name":"a","tag":"t"}`, `{"name":"b"}`, `{"Name":"b"}`},
 		"case in a map":     {`{"A":1}`, `{"A":1}`, `{"A":1,"a":2}`, `{"A":1,"a":2}`},
 		"other type":        {`null`, `{"a":0}`, `{"a":1}`, `{"a":1}`},
@@ -22,7 +25,7 @@ func TestMergeRewritesOnlyWhatChanged(t *testing.T) {
 		"removed, changed":  {`[{"a":1,"x":1},{"a":2,"x":2}]`, `[{"a":1},{"a":2}]`, `[{"a":3}]`, `[{"a":3}]`},
 		"fixed-size array":  {`[1,2,3]`, `[1,2]`, `[1,5]`, `[1,5]`},
 	} {
-		require.Equal(t, c.want, string(Merge([]byte(c.stored), []byte(c.before), []byte(c.after))), name)
+		require.Equal(t, c.want, string(Sparse.Merge([]byte(c.stored), []byte(c.before), []byte(c.after))), name)
 	}
 }
 
@@ -38,7 +41,7 @@ func FuzzMerge(f *testing.F) {
 		}
 		before, _ := json.Marshal(was)
 		after, _ := json.Marshal(want)
-		require.NoError(t, json.Unmarshal(Merge([]byte(stored), before, after), &got))
+		require.NoError(t, json.Unmarshal(Sparse.Merge([]byte(stored), before, after), &got))
 		require.Equal(t, want, got)
 	})
 }

@@ -53,6 +53,8 @@ type ruleJSON struct {
 	Locks   *string `json:"locks,omitempty"`
 	Locks64 []byte  `json:"locks64,omitempty"`
 	Pools   *string `json:"pools,omitempty"`
+	Indexes *string `json:"indexes,omitempty"`
+	Enqueue *string `json:"enqueue,omitempty"`
 	Right   string  `json:"right"`
 }
 
@@ -93,6 +95,9 @@ func newTokenCreate() *cobra.Command {
 identifies its holder. --read, --write and --none apply to key prefixes, and the
 longest match wins. The prefix "" matches all keys, and --write implies --read.
 
+For pools, indexes and queues, a final slash selects exactly one name:
+--pool carts/ grants the pool carts, while --pool carts also grants carts-eu.
+
 Leases and sessions are shared by all tokens with the same NAME. To rotate a
 token, create another with that name, deploy it, and revoke the old one.
 
@@ -102,6 +107,7 @@ by the members' --client-ca. Repeat the command with --ttl to renew the binding,
 and add --replace to change its permissions.`,
 		Example: `  trivet token create deploy --write app/ --ttl 720h > deploy.token
   trivet token create web --read "" --none secrets/ --write carts/ --lock carts/
+  trivet token create shop --write shop/ --index shop- --enqueue mail/
   trivet token create prometheus --metrics
   trivet token create kubernetes --certificate CN=kube-apiserver --admin`,
 		Args: cli.Takes(1, 1),
@@ -119,6 +125,8 @@ and add --replace to change its permissions.`,
 		{flag: "lock", right: "write", usage: "prefix of locks that may be acquired", rule: locksRule},
 		{flag: "read-pool", right: "read", usage: "prefix of pools that may be followed", rule: poolsRule},
 		{flag: "pool", right: "write", usage: "prefix of pools that may be joined and changed", rule: poolsRule},
+		{flag: "index", right: "write", usage: "prefix of indexes that may be created and dropped, on keys that may be written", rule: indexesRule},
+		{flag: "enqueue", right: "write", usage: "prefix of queues to which jobs may be added", rule: enqueueRule},
 	}
 	for i := range grants {
 		flags.StringArrayVar(&grants[i].prefixes, grants[i].flag, nil, grants[i].usage)
@@ -131,6 +139,8 @@ and add --replace to change its permissions.`,
 	flags.BoolVar(&t.Replace, "replace", false, "with --certificate: change the permissions of an existing binding")
 	cli.NotFromEnv(cmd, "certificate")
 	cli.NotFromEnv(cmd, "replace")
+	cli.NotFromEnv(cmd, "index")
+	cli.NotFromEnv(cmd, "enqueue")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		t.Name = strings.TrimSpace(args[0])
@@ -154,7 +164,7 @@ and add --replace to change its permissions.`,
 			}
 		}
 		if len(t.Rules) == 0 && !t.Admin && !t.Metrics {
-			return cli.Failf(cli.ExitUsage, "the token has no permissions: specify --read, --write, --lock, --pool, --metrics or --admin")
+			return cli.Failf(cli.ExitUsage, "the token has no permissions: specify --read, --write, --lock, --pool, --enqueue, --metrics or --admin")
 		}
 		return createToken(cmd, f, t, func(secret string) (string, error) { return secret, nil })
 	})
@@ -171,7 +181,9 @@ func locksRule(prefix string) (r ruleJSON) {
 	return r
 }
 
-func poolsRule(prefix string) ruleJSON { return ruleJSON{Pools: &prefix} }
+func poolsRule(prefix string) ruleJSON   { return ruleJSON{Pools: &prefix} }
+func indexesRule(prefix string) ruleJSON { return ruleJSON{Indexes: &prefix} }
+func enqueueRule(prefix string) ruleJSON { return ruleJSON{Enqueue: &prefix} }
 
 // createToken makes a token and prints its secret as shown returns it. The secret is made here, and only
 // its hash is sent. So the request can be repeated, and the secret is on this machine alone.
@@ -386,6 +398,10 @@ func (t *tokenJSON) allows() string {
 			prefix, what = string(r.Locks64), "locks "
 		case r.Pools != nil:
 			prefix, what = *r.Pools, "pools "
+		case r.Indexes != nil:
+			prefix, what = *r.Indexes, "indexes "
+		case r.Enqueue != nil:
+			prefix, what = *r.Enqueue, "new jobs of "
 		}
 		parts = append(parts, r.Right+" "+what+shownPrefix(prefix))
 	}

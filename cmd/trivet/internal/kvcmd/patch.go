@@ -92,8 +92,7 @@ a bound, condition or unique index rejects the change.`,
 	return cmd
 }
 
-// patchOf returns the merge patch. It must be an object: any other patch would replace the whole
-// document, which is more likely a quoting mistake than intended.
+// patchOf returns the merge patch. The client checks that it is an object.
 func patchOf(cmd *cobra.Command, args []string) ([]byte, error) {
 	patch, err := cli.Value(cmd, args)
 	if err != nil {
@@ -102,8 +101,8 @@ func patchOf(cmd *cobra.Command, args []string) ([]byte, error) {
 	if patch, err = textfile.Decode(patch); err != nil {
 		return nil, cli.Failf(cli.ExitUsage, "bad_request: the patch: %v", err)
 	}
-	if patch = bytes.TrimSpace(patch); !bytes.HasPrefix(patch, []byte("{")) {
-		return nil, cli.Failf(cli.ExitUsage, `bad_request: the patch must be a JSON object such as '{"name":"Ann"}'; use trivet put to replace the document`)
+	if patch = bytes.TrimSpace(patch); len(patch) == 0 {
+		return nil, cli.Failf(cli.ExitUsage, `bad_request: the patch must be a JSON object such as '{"name":"Ann"}', but is empty`)
 	}
 	return patch, nil
 }

@@ -31,9 +31,9 @@ request is retried. The result is printed as JSON.
 
 A comparison has a key (or a prefix, to compare every key under it), a target
 (value, version, create_revision, mod_revision or lease), an op (== != < <= >
->=) and a number or value. With the target field, it has a field and json
-instead. An operation is a put, delete, get, range, add, touch, patch, enqueue,
-ack or txn.
+>=) and a number or value. With the target field or time, it has a field and
+json instead; the ops is_null and is_not_null take only a field. An operation is
+a put, delete, get, range, add, touch, patch, enqueue, ack or txn.
 
 The exit status is 0 if "then" ran and 1 if "else" ran. --consistency applies
 only to read-only transactions.`,

@@ -41,10 +41,10 @@ func ParseTTL(text string) (time.Duration, error) {
 	return RoundTTL(ttl)
 }
 
-// RoundTTL checks the range of a TTL and rounds it up to whole milliseconds.
+// RoundTTL checks the range of a TTL and rounds it up to whole milliseconds, and to at least MinTTL.
 func RoundTTL(ttl time.Duration) (time.Duration, error) {
-	if ttl < MinTTL || ttl > MaxTTL {
+	if ttl <= 0 || ttl > MaxTTL {
 		return 0, fmt.Errorf("a TTL must be between %v and %d days", MinTTL, MaxTTL/(24*time.Hour))
 	}
-	return (ttl + time.Millisecond - 1).Truncate(time.Millisecond), nil
+	return (max(ttl, MinTTL) + time.Millisecond - 1).Truncate(time.Millisecond), nil
 }

@@ -1,0 +1,44 @@
+package client
+
+import (
+	"slices"
+	"strings"
+)
+
+// Below feature level 8, a cluster can compare a time only as text. Commit then sends the transaction
+// again as earlier releases of this package did, so that a program can be upgraded before its cluster.
+
+// lacksTimeTarget reports whether a member may have refused a transaction for the target "time". The
+// messages are those of released members, for protobuf and for JSON.
+func lacksTimeTarget(err error) bool {
+	e, ok := err.(*Error)
+	if !ok || e.Outcome != NotApplied {
+		return false
+	}
+	return e.Code == "upgrading" || e.Code == "bad_request" &&
+		(strings.Contains(e.Detail, "an enum has a value that is not known") || strings.Contains(e.Detail, "mod_revision, lease or field"))
+}
+
+func (t *Txn) comparesTimes() bool {
+	nested := func(op Op) bool { return op.kind == opTxn && op.txn.comparesTimes() }
+	return slices.ContainsFunc(t.compares, func(c Compare) bool { return c.target == "time" }) ||
+		slices.ContainsFunc(t.then, nested) || slices.ContainsFunc(t.elseOps, nested)
+}
+
+// withTimesAsText returns a copy of t that compares times as strings.
+func (t *Txn) withTimesAsText() *Txn {
+	text := t.c.Txn().If(t.compares...).Then(t.then...).Else(t.elseOps...)
+	for i := range text.compares {
+		if c := &text.compares[i]; c.target == "time" {
+			c.target = "field"
+		}
+	}
+	for _, ops := range [][]Op{text.then, text.elseOps} {
+		for i := range ops {
+			if ops[i].kind == opTxn {
+				ops[i].txn = ops[i].txn.withTimesAsText()
+			}
+		}
+	}
+	return text
+}

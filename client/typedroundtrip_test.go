@@ -1,0 +1,176 @@
+package client_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/big"
+	"math/rand/v2"
+	"net/netip"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/trivettest"
+)
+
+// fieldEdit is a member that a document may have, and a change of only that member.
+type fieldEdit[T any] struct {
+	name, stored string
+	edit         func(*T)
+	// want is the member after the edit, and wantNew the same if it was missing or null.
+	want, wantNew string
+}
+
+// checkUpdates applies random edits to documents whose members are randomly present, null or missing.
+func checkUpdates[T any](t *testing.T, c *client.Client, fields []fieldEdit[T]) {
+	r, view := rand.New(rand.NewPCG(1, 2)), client.JSON[T](c, "")
+	for range 60 {
+		stored := map[string]json.RawMessage{"unknown": []byte("1.50")}
+		want := maps.Clone(stored)
+		var edits []func(*T)
+		for _, f := range fields {
+			after := f.wantNew
+			switch r.IntN(3) {
+			case 0:
+				stored[f.name], want[f.name], after = []byte(f.stored), []byte(f.stored), f.want
+			case 1:
+				stored[f.name], want[f.name] = []byte("null"), []byte("null")
+			}
+			if r.IntN(2) == 0 {
+				edits, want[f.name] = append(edits, f.edit), []byte(after)
+			}
+		}
+		encode := func(v any) string {
+			text, err := json.Marshal(v)
+			require.NoError(t, err)
+			return string(text)
+		}
+		mustPut(t, c, "doc", encode(stored))
+		updated, err := view.Update(t.Context(), "doc", func(v *T, _ bool) error {
+			for _, edit := range edits {
+				edit(v)
+			}
+			return nil
+		})
+		require.NoError(t, err)
+		got, err := client.JSON[map[string]json.RawMessage](c, "").Get(t.Context(), "doc")
+		require.NoError(t, err)
+		require.Equal(t, encode(want), encode(got.Value), "from %s", encode(stored))
+
+		require.NoError(t, errorOfCall(view.Put(t.Context(), "copy", updated)))
+		docs, err := view.GetMany(t.Context(), []string{"doc", "copy"})
+		require.NoError(t, err)
+		require.Len(t, docs, 2)
+		for _, doc := range docs {
+			require.Equal(t, encode(&updated), encode(&doc.Value))
+		}
+	}
+}
+
+// wholePair can be decoded only with both members.
+type wholePair struct{ A, B int }
+
+func (p *wholePair) UnmarshalJSON(text []byte) error {
+	if string(text) != "null" && !bytes.Contains(text, []byte(`"B"`)) {
+		return fmt.Errorf("%s lacks B", text)
+	}
+	return json.Unmarshal(text, (*struct{ A, B int })(p))
+}
+
+func TestUpdateChangesOnlyEditedFields(t *testing.T) {
+	type point struct{ X, Y int }
+	type scalars struct {
+		S string
+		N int64 `json:",string"`
+		B bool  `json:",omitempty"`
+		F float32
+		point
+	}
+	type marshalers struct {
+		I big.Int
+		R [1]big.Rat
+		T time.Time
+		A netip.Addr
+	}
+	type nested struct {
+		V point
+		P *point
+		L []point
+		M map[string]*big.Int
+	}
+	type custom struct{ P wholePair }
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		checkUpdates(t, c, []fieldEdit[scalars]{
+			{"S", `"\u0061"`, func(v *scalars) { v.S += "b" }, `"ab"`, `"b"`},
+			{"N", `"-1"`, func(v *scalars) { v.N++ }, `"0"`, `"1"`},
+			{"B", "false", func(v *scalars) { v.B = true }, "true", "true"},
+			{"F", "0.123456789012", func(v *scalars) { v.F = 2 }, "2", "2"},
+			{"X", "1", func(v *scalars) { v.X++ }, "2", "1"},
+		})
+		checkUpdates(t, c, []fieldEdit[marshalers]{
+			{"I", "100000000000000000000", func(v *marshalers) { v.I.Add(&v.I, big.NewInt(5)) }, "100000000000000000005", "5"},
+			{"R", `["2/4"]`, func(v *marshalers) { v.R[0].SetFrac64(1, 3) }, `["1/3"]`, `["1/3"]`},
+			{"T", `"2026-01-01T00:00:00.000Z"`, func(v *marshalers) { v.T = v.T.Add(time.Hour) }, `"2026-01-01T01:00:00Z"`, `"0001-01-01T01:00:00Z"`},
+			{"A", `"0::2"`, func(v *marshalers) { v.A = netip.IPv6Loopback() }, `"::1"`, `"::1"`},
+		})
+		checkUpdates(t, c, []fieldEdit[nested]{
+			{"V", `{"z":1}`, func(v *nested) { v.V.X = 1 }, `{"z":1,"X":1}`, `{"X":1}`},
+			{"P", `{"z":1}`, func(v *nested) { v.P = &point{X: 1} }, `{"z":1,"X":1}`, `{"X":1,"Y":0}`},
+			{"L", `[{"z":1}]`, func(v *nested) { v.L = append(v.L, point{1, 2}) }, `[{"z":1},{"X":1,"Y":2}]`, `[{"X":1,"Y":2}]`},
+			{"M", `{"a":1}`, func(v *nested) { v.M = map[string]*big.Int{"b": new(big.Int)} }, `{"b":0}`, `{"b":0}`},
+		})
+		checkUpdates(t, c, []fieldEdit[custom]{{"P", `{"B":2}`, func(v *custom) { v.P.A = 1 }, `{"B":2,"A":1}`, `{"A":1,"B":0}`}})
+	})
+}
+
+func TestViewRefusesValuesThatEncodingWouldLose(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		view, n := client.JSON[map[string]any](c, ""), big.NewInt(7)
+		require.NoError(t, errorOfCall(view.Put(t.Context(), "d", map[string]any{"a": n, "b": struct{}{}, "c": []big.Int{*n}, "d": nil})))
+		require.ErrorContains(t, errorOfCall(view.Put(t.Context(), "d", map[string]any{"a": struct{ N big.Int }{*n}})), "use *big.Int")
+		require.ErrorContains(t, errorOfCall(view.Patch(t.Context(), "d", map[string]any{"a": *n})), "use *big.Int")
+	})
+}
+
+func TestGetManyMatchesTheModel(t *testing.T) {
+	type doc struct{ N int }
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		const stored = 1000
+		fillDocuments(t, c, stored)
+		ctx, r, view := t.Context(), rand.New(rand.NewPCG(1, 2)), client.JSON[doc](c, "d/")
+		for _, size := range []int{0, 1, 20, 600, 3000} {
+			var keys []string
+			want, got := map[string]int{}, map[string]int{}
+			for i := range size {
+				n := r.IntN(2 * stored)
+				if keys = append(keys, fmt.Sprintf("%04d", n)); n < stored {
+					want[keys[i]] = n
+				}
+			}
+			given := slices.Clone(keys)
+			docs, err := view.GetMany(ctx, given)
+			require.NoError(t, err)
+			for key, d := range docs {
+				got[key] = d.Value.N
+			}
+			require.Equal(t, want, got)
+			require.Equal(t, keys, given)
+		}
+
+		mustPut(t, c, "d/bad", "")
+		mustPut(t, c, "other", "{}")
+		require.ErrorIs(t, errorOfCall(view.GetMany(ctx, []string{"0001", "bad"})), client.ErrDocument)
+		res, err := c.Txn().Then(client.OpGet("d/0007"), client.OpGet("d/none"), client.OpGet("d/bad"), client.OpGet("other")).Commit(ctx)
+		require.NoError(t, err)
+		for i, want := range []error{nil, client.ErrNotFound, client.ErrDocument, client.ErrDocument} {
+			d, err := view.Decode(res.Results[i].Get.Item)
+			require.ErrorIs(t, err, want)
+			require.Equal(t, want == nil, d.Key == "0007" && d.Value.N == 7)
+		}
+	})
+}
