@@ -112,7 +112,7 @@ var (
 	ErrTokenNotFound = errors.New("trivet: API token not found")
 	// ErrMemberConflict means that the change conflicts with the current membership.
 	ErrMemberConflict = errors.New("trivet: conflict with the current membership")
-	// ErrQuota means that the storage quota is exhausted. Reads and deletes still succeed.
+	// ErrQuota means that the quota of the store or a prefix is exhausted. Reads and deletes still succeed.
 	ErrQuota = errors.New("trivet: quota exceeded")
 
 	// ErrUnavailable means that the cluster was unreachable or could not serve the call in time.

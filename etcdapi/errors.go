@@ -48,6 +48,9 @@ func errorOf(ctx context.Context, p *trivetpb.Problem) error {
 	if p.Code == trivetpb.Code_NO_LEADER && p.Unknown { // "no leader" tells clients that a retry is safe
 		return rpctypes.ErrGRPCTimeoutDueToLeaderFail
 	}
+	if p.Code == trivetpb.Code_QUOTA_EXCEEDED && p.Limit != 0 { // only a prefix is full, and the detail names it
+		return status.Error(codes.ResourceExhausted, "etcdserver: "+p.Detail)
+	}
 	if err, ok := etcdErrors[p.Code]; ok {
 		return err
 	}

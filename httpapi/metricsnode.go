@@ -34,6 +34,7 @@ type nodeFigures struct {
 	pools    []poolFigures
 	queues   []store.QueueInfo
 	indexes  []store.IndexInfo
+	quotas   []store.PrefixQuota
 }
 
 func newNodeCollector(s *Server) *nodeCollector {
@@ -209,6 +210,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	gauge("trivet_replicated_clock_seconds", "The replicated clock, which drives expiry.", func(f *nodeFigures) float64 { return float64(f.state.ClockMS) / 1000 })
 	poolRows(row)
 	dataRows(row)
+	quotaRows(row)
 	gauge("trivet_watchers", "Open watchers on this member.", func(f *nodeFigures) float64 { return float64(f.watchers) })
 	return c
 }
@@ -237,6 +239,7 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 		pools:    poolsNow(node.Store()),
 		queues:   queuesNow(node.Store()),
 		indexes:  indexesNow(node.Store()),
+		quotas:   quotasNow(node.Store()),
 	}
 	for i := range c.rows {
 		r := &c.rows[i]

@@ -191,6 +191,11 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/log", lasting: true, methods: map[string]method{
 			http.MethodGet: {s.getLog, []string{"from_index", "wait"}, needsAdmin},
 		}},
+		{path: "/v1/quotas", methods: map[string]method{
+			http.MethodGet:    {s.listQuotas, readParams, needsAdmin},
+			http.MethodPut:    {s.putQuota, []string{"prefix"}, needsAdmin},
+			http.MethodDelete: {s.deleteQuota, []string{"prefix"}, needsAdmin},
+		}},
 		{path: "/v1/compact", methods: map[string]method{
 			http.MethodPost: {s.compact, nil, needsAdmin},
 		}},

@@ -116,7 +116,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	if problem = a.try(c, result); problem == nil && (c.GetOp() != nil || a.settings.Level < LevelPools) {
 		a.unindexErased()
 		// Other commands that change keys have checked the room before, and cannot be undone.
-		problem = cmp.Or(a.violatesIndex(), a.overQuota(c.GetOp()), a.overLeases())
+		problem = cmp.Or(a.violatesIndex(), a.overPrefixQuota(c.GetOp()), a.overQuota(c.GetOp()), a.overLeases())
 		if len(problem.GetKey()) > 0 {
 			locateWrite(problem, c.GetOp().GetTxn(), result.GetTxn())
 		}
@@ -235,6 +235,8 @@ func (a *applier) plain(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.
 		a.expire(c.Expire.GetBuildKeys())
 	case *trivetpb.Command_Compact:
 		return a.compactTo(c.Compact.Revision)
+	case *trivetpb.Command_QuotaSet:
+		return a.setQuota(c.QuotaSet)
 	case *trivetpb.Command_Advance:
 		a.advance(c.Advance.AtLeast)
 	case *trivetpb.Command_IndexCreate:

@@ -118,6 +118,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	st.table.Fill(st.tree)
 	in.loadIndexes(st)
 	st.loadQueues()
+	st.quotas = in.restoredQuotas
 	st.revision = in.header.Revision
 	st.nextID, st.nextToken = in.header.NextId, in.header.NextToken
 	st.seed, st.lineage = in.rest.seed, in.rest.lineage

@@ -52,6 +52,8 @@ func checkPlain(c *trivetpb.Command, longestTTL uint64) *trivetpb.Problem {
 		return checkIndexSpec(c.IndexCreate)
 	case *trivetpb.Command_IndexDrop:
 		return checkIndexName(c.IndexDrop.Name)
+	case *trivetpb.Command_QuotaSet:
+		return checkQuotaPrefix(c.QuotaSet.Prefix)
 	case *trivetpb.Command_Advance:
 		if n := c.Advance.AtLeast; n > MaxBackupRevision {
 			return problemf(trivetpb.Code_BAD_REQUEST, "cannot advance to revision %d: the maximum is %d", n, uint64(MaxBackupRevision))

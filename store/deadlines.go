@@ -146,7 +146,7 @@ const cutPauseMS = 10
 
 // nextDeadline returns what NextDeadline does.
 func (st *state) nextDeadline() uint64 {
-	if st.building() != nil {
+	if st.building() != nil || st.quotas.counting() != nil {
 		return 0 // the leader paces the steps
 	}
 	next, _, _ := st.earliest()

@@ -22,7 +22,7 @@
 //     patch.go, txn.go and marker.go. Package keyindex stores the keys, and jsondoc parses documents.
 //   - Queues: queue.go, queueops.go and queuewait.go.
 //   - Indexes: index.go, indexbuild.go, indexread.go and indexsnapshot.go.
-//   - Reads and history: read.go, view.go, history.go, budget.go and quota.go.
+//   - Reads and history: read.go, view.go, history.go, budget.go, quota.go and prefixquota.go.
 //   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and expire.go.
 //   - Exactly-once writes: session.go, answers.go and identity.go.
 //   - API tokens: apitoken.go.

@@ -17,6 +17,9 @@ const (
 // deleted together, whatever else was due.
 func (a *applier) expire(buildKeys uint32) {
 	a.expires = true
+	if q := a.quotas.counting(); q != nil {
+		a.countStep(q)
+	}
 	if x := a.building(); x != nil {
 		a.buildStep(x, int(min(cmp.Or(buildKeys, buildStepKeys), buildStepKeys)))
 	}

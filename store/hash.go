@@ -37,7 +37,8 @@ const (
 	hashOwner   = 'O'
 	hashLineage = 'G'
 
-	hashCapacity = 'c'
+	hashCapacity    = 'c'
+	hashPrefixQuota = 'Q'
 
 	hashAPIToken  = 'T'
 	hashHadTokens = 't'
@@ -111,7 +112,7 @@ func stateHash(sum, rest uint64, stats Stats) uint64 {
 // tokens are drawn. If there is none of these it is 0 and left out of the state's hash, which is
 // then the same as in versions that did not have them.
 func (st *state) restHash() uint64 {
-	rest := st.totals.rest + st.lineage.hash() + st.settings.Capacity.hash()
+	rest := st.totals.rest + st.lineage.hash() + st.settings.Capacity.hash() + st.quotas.hash()
 	for _, x := range st.indexes {
 		rest += x.hash()
 	}

@@ -114,9 +114,11 @@ func (k *keyOrder) finishKey() error {
 	k.in.totals.keys++
 	k.in.totals.bytes += bytes
 	k.in.totals.sum += keepHash(k.chain.Key(), k.last)
-	k.last = nil
+	k.in.foundQuotas.charge(k.chain.Key(), nil, k.last)
 	if !ends {
 		k.in.backup += bytes + indexed
+		k.in.restoredQuotas.charge(k.chain.Key(), nil, k.last)
 	}
+	k.last = nil
 	return k.in.checkBounds()
 }

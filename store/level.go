@@ -122,6 +122,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if hasNamedRules(c.GetTokenCreate().GetToken()) {
 		return levelNamedRules, namedRulesFeature
 	}
+	if c.GetQuotaSet() != nil {
+		return levelPrefixQuotas, prefixQuotasFeature
+	}
 	if jumps(c) {
 		return LevelLineage, revisionJumps
 	}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/binary"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/tidwall/btree"
@@ -16,6 +17,7 @@ type section int
 const (
 	sectionHeader section = iota
 	sectionIndexes
+	sectionQuotas
 	sectionLeases
 	sectionVersions
 	sectionClocks
@@ -41,6 +43,9 @@ type restReader struct {
 	indexLoads []indexLoad
 	locks      int
 	waiters    int
+
+	// foundQuotas recounts rest.quotas. restoredQuotas counts only the keys that a restore keeps.
+	foundQuotas, restoredQuotas prefixQuotas
 
 	lastLease, lastSession uint64
 	lastLock               string
@@ -105,6 +110,8 @@ func (in *snapshotReader) addRest(m *trivetpb.SnapshotRecord) error {
 		}
 	case *trivetpb.SnapshotRecord_Index:
 		at, bad = sectionIndexes, in.addIndex(r.Index)
+	case *trivetpb.SnapshotRecord_Quota:
+		at, bad = sectionQuotas, in.addQuota(r.Quota)
 	case *trivetpb.SnapshotRecord_Lock:
 		at, bad = sectionLocks, in.addLock(r.Lock)
 	case *trivetpb.SnapshotRecord_Pool:
@@ -390,6 +397,8 @@ func (in *restReader) finishRest() error {
 		return corruptf("leases are of instances that are not there")
 	case in.stranger != "":
 		return corruptf("a partition of the pool %q is owned by no instance of it", in.stranger)
+	case !slices.Equal(in.foundQuotas, in.rest.quotas):
+		return corruptf("the usage of a prefix does not match its keys")
 	case empty != 0:
 		return corruptf("lease %d is of a single put, and has no key", empty)
 	}

@@ -33,6 +33,7 @@ import (
 //
 //   - one SnapshotHeader;
 //   - the SnapshotIndexes, by name;
+//   - the SnapshotQuotas, by prefix;
 //   - the SnapshotLeases, by id;
 //   - the SnapshotVersions: keys in byte order, and the versions of a key oldest first. Each key
 //     has its versions of revisions after the compact revision C, and before them the one that
@@ -132,6 +133,7 @@ func (v *View) writeRecords(w io.Writer) error {
 func (v *View) writeAround(out *recordWriter, versions func()) error {
 	out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Header{Header: v.snapshotHeader()}})
 	v.writeIndexes(out)
+	v.writeQuotas(out)
 	v.writeLeases(out)
 	versions()
 	first := v.stats.CompactRevision + 1

@@ -24,7 +24,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		derived map[string]string // the others
 	}{
 		{reflect.TypeFor[state](), "index revision compactRevision clockMS settings tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens lineage indexes", map[string]string{
+			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens lineage indexes quotas", map[string]string{
 			"sweptTo":    "compactRevision, between entries",
 			"table":      "the chains of tree, by hash",
 			"tombstones": "keys whose head is a tombstone",
@@ -70,6 +70,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[indexDefinition](), "spec", map[string]string{"prefix": "spec", "fields": "spec", "digest": "spec"}},
 		{reflect.TypeFor[indexStatus](), "state cursor failure indexTotals", nil},
 		{reflect.TypeFor[indexTotals](), "count skipped bytes checksum", nil},
+		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes uncounted", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},
 		{reflect.TypeFor[Capacity](), "QuotaBytes HistoryBytes MemoryBytes DiskBytes Automatic DiskFull LimitedBy", nil},

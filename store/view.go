@@ -50,6 +50,7 @@ type frozenRest struct {
 	hadAPITokens            bool
 	keyed                   *btree.Map[string, *keyed]
 	indexes                 []*index
+	quotas                  prefixQuotas
 	upload                  *upload // a copy; nil if there is none
 }
 
@@ -127,6 +128,7 @@ func (st *state) view(revision uint64) (*View, error) {
 			pools:     st.pools.frozen,
 			apiTokens: st.apiTokens.frozen,
 			indexes:   st.frozenIndexes,
+			quotas:    slices.Clone(st.quotas),
 
 			hadAPITokens: st.hadAPITokens,
 			keyed:        st.keyed.frozen,

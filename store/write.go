@@ -8,7 +8,7 @@ import (
 )
 
 // Every change of a key goes through write, erase or undo, which maintain all that is derived from
-// keys: totals, leases, queues and indexes.
+// keys: totals, quotas, leases, queues and indexes.
 
 // writable rejects a write to a pool's key, or to a key that the command has already written. Check
 // finds the latter in advance, except for the keys of jobs. c is the key's chain, or nil.
@@ -52,6 +52,7 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	}
 	v := keyindex.NewVersion(old, mod, uint32(a.history.changes.n-a.mark), n, value)
 	a.totals.bytes += itemBytes(key, v)
+	a.quotas.charge(key, old, v)
 	a.totals.sum += keepHash(key, v)
 	a.history.changes.push(c, v) // Only now, because Views may read v from here on.
 	a.reindex(c, v)
@@ -69,6 +70,7 @@ func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
 	}
 	a.totals.keys--
 	a.totals.bytes -= itemBytes(c.Key(), old)
+	a.quotas.charge(c.Key(), old, nil)
 	a.totals.sum -= hashOf(c.Key(), old)
 	a.history.changes.push(c, v)
 	a.addTombstone(c)
@@ -84,6 +86,7 @@ func (a *applier) undo() {
 	for i := changes.n - 1; i >= a.mark; i-- {
 		undone := changes.at(i)
 		c, v := undone.chain, undone.v
+		a.quotas.charge(c.Key(), v, v.Prev())
 		if is, was := leaseOf(v), leaseOf(v.Prev()); is|was != 0 {
 			a.moveLease(c.Key(), is, was)
 		}

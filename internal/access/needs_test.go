@@ -67,6 +67,7 @@ func rows() []row {
 		{name: "op: receive", c: op(&trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{Queue: k}}}), needs: queue},
 		{name: "index_create", c: &trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: &trivetpb.IndexSpec{Name: "i", Prefix: k}}}, needs: append(needs(Indexes, "i", Write), writeKeys...)},
 		{name: "index_drop", c: &trivetpb.Command{Command: &trivetpb.Command_IndexDrop{IndexDrop: &trivetpb.IndexDrop{Name: "i"}}}, needs: needs(Indexes, "i", Write)},
+		{name: "quota_set", c: &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: &trivetpb.QuotaSet{}}}, admin: true},
 		{name: "advance", c: &trivetpb.Command{Command: &trivetpb.Command_Advance{Advance: &trivetpb.Advance{}}}, admin: true},
 		{name: "compact", c: &trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: &trivetpb.Compact{}}}, admin: true},
 		{name: "op: a guard by a lock", c: guarded, needs: append(needs(Locks, "l", Read), readKeys...)},

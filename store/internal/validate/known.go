@@ -124,6 +124,8 @@ func KnownCommand(c *trivetpb.Command) error {
 		return KnownIndexSpec(c.IndexCreate)
 	case *trivetpb.Command_IndexDrop:
 		return knownPlain(c.IndexDrop)
+	case *trivetpb.Command_QuotaSet:
+		return knownPlain(c.QuotaSet)
 	case *trivetpb.Command_Advance:
 		return knownPlain(c.Advance)
 	case *trivetpb.Command_RestoreChunk:

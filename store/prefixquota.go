@@ -1,0 +1,197 @@
+package store
+
+import (
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"trivet/store/internal/keyindex"
+	"trivet/store/internal/validate"
+	"trivet/trivetpb"
+)
+
+// These constants are part of the state machine and must never change.
+const (
+	levelPrefixQuotas = 8
+	// MaxPrefixQuotas is the maximum number of prefixes with a quota.
+	MaxPrefixQuotas = 64
+	// countStepKeys is the number of existing keys that one command counts for a new quota.
+	countStepKeys = 4096
+)
+
+const prefixQuotasFeature = "prefix quotas"
+
+// PrefixQuota limits the size of the keys with a prefix.
+type PrefixQuota struct {
+	Prefix string
+	// UsedBytes counts keys, values and ItemOverheadBytes for each. It can exceed LimitBytes.
+	LimitBytes, UsedBytes uint64
+	// uncounted is the first key that UsedBytes does not include yet, or empty if it includes all.
+	uncounted string
+}
+
+// Counting reports whether UsedBytes still lacks keys that existed when the quota was set.
+func (q PrefixQuota) Counting() bool { return q.uncounted != "" }
+
+// PrefixQuotas returns the quotas as of when the View was opened, sorted by prefix.
+func (v *View) PrefixQuotas() []PrefixQuota { return slices.Clone(v.rest.quotas) }
+
+// prefixQuotas is sorted by prefix. Prefixes may be nested.
+type prefixQuotas []PrefixQuota
+
+// charge records that a key changed from one version to another. Either may be nil or a tombstone.
+func (all prefixQuotas) charge(key string, from, to *keyindex.Version) {
+	for i := range all {
+		if q := &all[i]; strings.HasPrefix(key, q.Prefix) && (!q.Counting() || key < q.uncounted) {
+			q.UsedBytes += liveBytes(key, to) - liveBytes(key, from)
+		}
+	}
+}
+
+func liveBytes(key string, v *keyindex.Version) uint64 {
+	if !v.Live() {
+		return 0
+	}
+	return itemBytes(key, v)
+}
+
+// counting returns the quota whose count continues next, or nil.
+func (all prefixQuotas) counting() *PrefixQuota {
+	if i := slices.IndexFunc(all, PrefixQuota.Counting); i >= 0 {
+		return &all[i]
+	}
+	return nil
+}
+
+func (all prefixQuotas) hash() (sum uint64) {
+	for _, q := range all {
+		sum += mix(hashPrefixQuota, textHash(q.Prefix), q.LimitBytes, q.UsedBytes, textHash(q.uncounted))
+	}
+	return sum
+}
+
+func checkQuotaPrefix(prefix []byte) *trivetpb.Problem {
+	if len(prefix) == 0 || len(prefix) > MaxKeyBytes || !utf8.Valid(prefix) { // it is a metric label
+		return problemf(trivetpb.Code_BAD_REQUEST, "a quota needs a key prefix of 1 to %d bytes of UTF-8", MaxKeyBytes)
+	}
+	return nil
+}
+
+// setQuota adds, changes or removes a quota. It counts the first existing keys, and Expire commands
+// count the rest, so that a large prefix does not delay other writes.
+func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
+	prefix := string(c.Prefix)
+	i, exists := slices.BinarySearchFunc(a.quotas, prefix, func(q PrefixQuota, prefix string) int { return strings.Compare(q.Prefix, prefix) })
+	switch {
+	case a.settings.Level < levelPrefixQuotas:
+		return unknownBefore(prefixQuotasFeature)
+	case exists && c.LimitBytes == 0:
+		a.quotas = slices.Delete(a.quotas, i, i+1)
+	case exists:
+		a.quotas[i].LimitBytes = c.LimitBytes
+	case c.LimitBytes == 0:
+		return problemf(trivetpb.Code_NOT_FOUND, "the prefix %q has no quota", prefix)
+	case len(a.quotas) == MaxPrefixQuotas:
+		return problemf(trivetpb.Code_BAD_REQUEST, "the cluster already has the maximum of %d prefix quotas", MaxPrefixQuotas)
+	default:
+		a.quotas = slices.Insert(a.quotas, i, PrefixQuota{Prefix: prefix, LimitBytes: c.LimitBytes, uncounted: prefix})
+		a.countStep(&a.quotas[i])
+	}
+	return nil
+}
+
+// countStep counts the next keys. It skips tombstones, because members differ in how many they hold.
+func (a *applier) countStep(q *PrefixQuota) {
+	from, keys := q.uncounted, uint64(0)
+	q.uncounted = ""
+	a.tree.Ascend(from, func(c *keyindex.Chain) bool {
+		switch v := c.Newest(); {
+		case !strings.HasPrefix(c.Key(), q.Prefix):
+			return false
+		case !v.Live():
+		case keys == countStepKeys:
+			q.uncounted = strings.Clone(c.Key())
+			return false
+		default:
+			keys++
+			q.UsedBytes += itemBytes(c.Key(), v)
+		}
+		return true
+	})
+	a.budget.charge(keys)
+}
+
+// overPrefixQuota is overQuota for the quotas of prefixes.
+func (a *applier) overPrefixQuota(op *trivetpb.Op) *trivetpb.Problem {
+	for _, q := range a.quotas {
+		if q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && a.grew(q.Prefix) {
+			p := problemf(trivetpb.Code_QUOTA_EXCEEDED, "the prefix %q would hold %d bytes, and its quota is %d: delete keys or finish jobs there, or raise it with trivet quota set",
+				q.Prefix, q.UsedBytes, q.LimitBytes)
+			p.Limit = q.LimitBytes
+			return p
+		}
+	}
+	return nil
+}
+
+// storesUnder reports whether op may store a client's data under prefix. Operations on existing jobs
+// do not, although they add keys, because workers need them to empty a full queue.
+func storesUnder(op *trivetpb.Op, prefix string) bool {
+	var key []byte
+	switch op := op.GetOp().(type) {
+	case *trivetpb.Op_Put:
+		key = op.Put.Key
+	case *trivetpb.Op_Add:
+		key = op.Add.Key
+	case *trivetpb.Op_Patch:
+		key = op.Patch.Key
+	case *trivetpb.Op_Enqueue:
+		queue := queuePrefix + string(op.Enqueue.Queue) + "/"
+		return strings.HasPrefix(queue, prefix) || strings.HasPrefix(prefix, queue)
+	case *trivetpb.Op_Txn:
+		stores := func(op *trivetpb.Op) bool { return storesUnder(op, prefix) }
+		return slices.ContainsFunc(op.Txn.Then, stores) || slices.ContainsFunc(op.Txn.Else, stores)
+	}
+	return strings.HasPrefix(keyString(key), prefix)
+}
+
+// grew reports whether the current command has added bytes under prefix.
+func (a *applier) grew(prefix string) bool {
+	var added, removed uint64
+	for i := a.mark; i < a.history.changes.n; i++ {
+		if c := a.history.changes.at(i); strings.HasPrefix(c.chain.Key(), prefix) {
+			added += liveBytes(c.chain.Key(), c.v)
+			removed += liveBytes(c.chain.Key(), c.v.Prev())
+		}
+	}
+	return added > removed
+}
+
+// writeQuotas writes the quotas. They precede the keys, so that a reader can verify them in one pass.
+func (v *View) writeQuotas(out *recordWriter) {
+	for _, q := range v.rest.quotas {
+		out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Quota{Quota: &trivetpb.SnapshotQuota{
+			Prefix: keyBytes(q.Prefix), LimitBytes: q.LimitBytes, UsedBytes: q.UsedBytes, Uncounted: keyBytes(q.uncounted),
+		}}})
+	}
+}
+
+func (in *restReader) addQuota(m *trivetpb.SnapshotQuota) string {
+	st := in.rest
+	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas {
+		return "a quota has an unknown field"
+	}
+	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, string(m.Uncounted)}
+	switch n := len(st.quotas); {
+	case checkQuotaPrefix(m.Prefix) != nil, q.LimitBytes == 0, len(q.uncounted) > MaxKeyBytes, q.Counting() && !strings.HasPrefix(q.uncounted, q.Prefix):
+		return "a quota is invalid"
+	case n == MaxPrefixQuotas:
+		return "there are too many quotas"
+	case n > 0 && q.Prefix <= st.quotas[n-1].Prefix:
+		return "the quotas are not sorted by prefix"
+	}
+	st.quotas = append(st.quotas, q)
+	in.foundQuotas = append(in.foundQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes, uncounted: q.uncounted})
+	in.restoredQuotas = append(in.restoredQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes})
+	return ""
+}
