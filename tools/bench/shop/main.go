@@ -1,5 +1,5 @@
 // Command shop compares Trivet with PostgreSQL on a shop's workloads: purchases of one item, jobs,
-// indexed inserts and queries, and an index build. It prints Markdown tables.
+// indexed inserts and queries, an index build, and a database of a million orders. It prints Markdown tables.
 package main
 
 import (
@@ -12,9 +12,12 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
+	"trivet/bench/internal/orders"
 	"trivet/bench/internal/shop"
 	"trivet/bench/internal/systems"
 )
@@ -25,8 +28,14 @@ var (
 	large  = flag.Int("large", 1_000_000, "orders and jobs in the second part; 0 skips it")
 	turns  = flag.Int("turns", 6, "turns per system and workload")
 	turn   = flag.Duration("turn", 500*time.Millisecond, "length of a turn")
-	rows   = flag.String("rows", "", "regular expression that selects from query, job, insert, purchase and backfill")
+	rows   = flag.String("rows", "", "regular expression that selects from query, job, insert, purchase, backfill and orders")
 	pprof  = flag.Bool("pprof", false, "log the URLs of the members' CPU profiles")
+
+	orderCount = flag.Int("orders", 1_000_000, "documents in the orders workload")
+	orderTurn  = flag.Duration("orders-turn", 30*time.Second, "length of a turn in the orders workload")
+	orderFile  = flag.String("write-orders", "", "only write the orders to this file, as JSON Lines")
+	single     = flag.Bool("single", false, "run only the orders workload, on one Trivet member")
+	serveFlags = flag.String("serve", "", "more flags for trivet serve in the orders workload, such as --quota=8GiB")
 )
 
 func main() {
@@ -47,6 +56,12 @@ func run(ctx context.Context) error {
 	if *small < shop.OrdersPerCustomer || *large != 0 && *large <= *small || *turns < 1 || *turn <= 0 {
 		return errors.New("-small must be at least 100, -large must be 0 or above -small, and -turns and -turn must be positive")
 	}
+	if *orderCount < orders.PerCustomer || *orderTurn <= 0 {
+		return fmt.Errorf("-orders must be at least %d, and -orders-turn must be positive", orders.PerCustomer)
+	}
+	if *orderFile != "" {
+		return orders.WriteFile(*orderFile, *orderCount)
+	}
 	dir, err := os.MkdirTemp("", "trivet-bench")
 	if err != nil {
 		return err
@@ -55,6 +70,21 @@ func run(ctx context.Context) error {
 	if err := os.Chmod(dir, 0o755); err != nil { // PostgreSQL may run as another user
 		return err
 	}
+	ofShop := selected.MatchString("backfill") || slices.ContainsFunc(workloads, func(w workload) bool { return selected.MatchString(w.name) })
+	ofOrders := *single || selected.MatchString("orders")
+	if !ofShop && !ofOrders {
+		return errors.New("-rows selects no workload")
+	}
+	if ofShop && !*single {
+		if err := runShop(ctx, dir, selected); err != nil || !ofOrders {
+			return err
+		}
+	}
+	trivet := systems.Trivet{Binary: *binary, Single: *single, Flags: strings.Fields(*serveFlags)}
+	return ordersBench{trivet, *orderCount, *orderTurn}.run(ctx, dir, os.Stdout)
+}
+
+func runShop(ctx context.Context, dir string, selected *regexp.Regexp) error {
 	var pair []*contestant
 	for _, s := range []struct {
 		name string

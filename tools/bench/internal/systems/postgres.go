@@ -1,6 +1,7 @@
 package systems
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -20,6 +21,8 @@ import (
 type Postgres struct {
 	// Standbys is the number of streaming replicas. A commit waits for any one of them to sync.
 	Standbys int
+	// BuffersMB is the size of the shared buffers; 0 means 512.
+	BuffersMB int
 }
 
 // pgProgram returns the path of a program, which Debian keeps outside of $PATH.
@@ -56,7 +59,7 @@ func (p Postgres) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 	}
 	c.command = func(i int) *exec.Cmd {
 		cmd := c.program(pgProgram("postgres"), "-D", c.dir(i), "-p", strconv.Itoa(c.api[i]), "-h", "127.0.0.1", "-k", "",
-			"--shared_buffers=512MB", "--max_wal_size=4GB", "--max_connections=600", "--ssl="+strconv.FormatBool(env.Secure))
+			fmt.Sprintf("--shared_buffers=%dMB", cmp.Or(p.BuffersMB, 512)), "--max_wal_size=4GB", "--max_connections=600", "--ssl="+strconv.FormatBool(env.Secure))
 		if p.Standbys > 0 {
 			cmd.Args = append(cmd.Args, "--synchronous_standby_names=ANY 1 (*)")
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	startTime = time.Minute
+	startTime = 5 * time.Minute
 	stopTime  = time.Minute
 	pollPause = 10 * time.Millisecond
 )

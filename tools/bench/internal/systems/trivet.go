@@ -21,6 +21,10 @@ import (
 type Trivet struct {
 	// Binary is the path of the trivet program.
 	Binary string
+	// Single starts only one member, which does not support Env.Secure.
+	Single bool
+	// Flags are added to trivet serve.
+	Flags []string
 }
 
 func (t Trivet) Version(ctx context.Context) (string, error) {
@@ -35,6 +39,18 @@ func (t Trivet) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// Run runs a client command against a cluster, and returns its standard output.
+func (t Trivet) Run(ctx context.Context, c Cluster, args ...string) ([]byte, error) {
+	var stderr strings.Builder
+	cmd := t.command(ctx, args...)
+	cmd.Args, cmd.Stderr = append(cmd.Args, "--endpoints", strings.Join(c.Endpoints(), ",")), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("trivet %s: %w: %s", args[0], err, &stderr)
+	}
+	return out, nil
+}
+
 type trivetCluster struct {
 	*servers
 	pprof []int
@@ -43,14 +59,17 @@ type trivetCluster struct {
 }
 
 func (t Trivet) Start(ctx context.Context, env Env) (_ Cluster, err error) {
-	c := &trivetCluster{}
+	c, members := &trivetCluster{}, []int{0, 1, 2}
+	if t.Single {
+		members = members[:1]
+	}
 	if t.Binary, err = filepath.Abs(t.Binary); err != nil {
 		return nil, err
 	}
-	if c.pprof, err = freePorts(Members); err != nil {
+	if c.pprof, err = freePorts(len(members)); err != nil {
 		return nil, err
 	}
-	if c.servers, err = newServers(env, Members); err != nil {
+	if c.servers, err = newServers(env, len(members)); err != nil {
 		return nil, err
 	}
 	var initial []string
@@ -61,6 +80,7 @@ func (t Trivet) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 		cmd := t.command(context.Background(), "serve", "--id", serverID(i), "--data", c.dir(i), "--api", loopback(c.api[i]),
 			"--peer", loopback(c.peer[i]), "--advertise-peer", c.remote(c.peer[i]), "--initial-cluster", strings.Join(initial, ","),
 			"--pprof", loopback(c.pprof[i]), "--log-level", "warn")
+		cmd.Args = append(cmd.Args, t.Flags...)
 		if env.Secure {
 			cmd.Args = append(cmd.Args, "--certs", filepath.Join(env.Dir, "certs", serverID(i)))
 		}
@@ -73,7 +93,7 @@ func (t Trivet) Start(ctx context.Context, env Env) (_ Cluster, err error) {
 	if env.Secure {
 		return started(c, c.startSecure(ctx, t))
 	}
-	return started(c, c.start(ctx, 0, 1, 2))
+	return started(c, c.start(ctx, members...))
 }
 
 // startSecure creates certificates, starts the members, and creates a token for the benchmark's keys.

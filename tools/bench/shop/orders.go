@@ -1,0 +1,230 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"trivet/bench/internal/load"
+	"trivet/bench/internal/orders"
+	"trivet/bench/internal/systems"
+)
+
+// ordersBench is the orders workload. The systems run one after the other, so that neither pays for
+// the other's memory or background work.
+type ordersBench struct {
+	trivet systems.Trivet
+	size   int
+	turn   time.Duration
+}
+
+const (
+	ordersCallers = 64
+	// maxPatchTurns limits how long Trivet's patches continue in order to include a snapshot.
+	maxPatchTurns = 4
+)
+
+type figure struct {
+	name  string
+	value float64
+}
+
+// run prints a table of both systems, or of Trivet alone if it has one member.
+func (b ordersBench) run(ctx context.Context, dir string, out io.Writer) error {
+	file := filepath.Join(dir, "orders.jsonl")
+	if err := orders.WriteFile(file, b.size); err != nil {
+		return err
+	}
+	ours, err := b.measure(ctx, "trivet", b.trivet, file)
+	if err != nil {
+		return fmt.Errorf("trivet: %w", err)
+	}
+	if b.trivet.Single {
+		fmt.Fprintf(out, "\n| %d orders | One member |\n| --- | ---: |\n", b.size)
+		for _, f := range ours {
+			fmt.Fprintf(out, "| %s | %.1f |\n", f.name, f.value)
+		}
+		return nil
+	}
+	theirs, err := b.measure(ctx, "postgres", systems.Postgres{Standbys: 2, BuffersMB: 1024}, file)
+	if err != nil {
+		return fmt.Errorf("postgres: %w", err)
+	}
+	fmt.Fprintf(out, "\n| %d orders | Trivet | PostgreSQL | Ratio |\n| --- | ---: | ---: | ---: |\n", b.size)
+	for i, f := range ours {
+		fmt.Fprintf(out, "| %s | %.1f | %.1f | %.2f |\n", f.name, f.value, theirs[i].value, f.value/theirs[i].value)
+	}
+	return nil
+}
+
+// ordersRun measures one system.
+type ordersRun struct {
+	ordersBench
+	name    string
+	cluster systems.Cluster
+	db      orders.Database
+	figures []figure
+}
+
+func (b ordersBench) measure(ctx context.Context, name string, system systems.System, file string) (_ []figure, err error) {
+	r, dir := &ordersRun{ordersBench: b, name: name}, filepath.Join(filepath.Dir(file), "orders-"+name)
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	if r.cluster, err = system.Start(ctx, systems.Env{Dir: dir}); err != nil {
+		return nil, err
+	}
+	defer r.cluster.Close()
+	r.db = orders.Postgres{URL: r.cluster.Endpoints()[0]}
+	patchTurns := 1
+	if raft, ok := r.cluster.(systems.RaftCluster); ok {
+		r.db, patchTurns = orders.Trivet{Program: b.trivet, Cluster: raft}, maxPatchTurns
+		if *pprof {
+			log.Println(systems.ProfileURLs(raft))
+		}
+	}
+	for _, step := range []func() error{
+		func() error { return r.db.CreateSchema(ctx) },
+		func() error { return r.importFile(ctx, file) },
+		func() error { return r.memory("after the import") },
+		func() error { return r.saturate(ctx, "Get", orders.Conn.Get, b.size, 1) },
+		func() error { return r.saturate(ctx, "Query", orders.Conn.Query, b.size/orders.PerCustomer, 1) },
+		func() error { return r.saturate(ctx, "Patch", orders.Conn.Patch, b.size, patchTurns) },
+		func() error { return r.memory("after the patches") },
+		func() error { return r.restart(ctx) },
+		func() error { return r.buildIndex(ctx) },
+	} {
+		if err := errors.Join(step(), load.Settle(r.cluster.PIDs)); err != nil {
+			return nil, err
+		}
+	}
+	return r.figures, nil
+}
+
+// record also logs the figure, so that a run that fails later is not lost.
+func (r *ordersRun) record(name string, value float64) {
+	log.Printf("%s: %s: %.1f", r.name, name, value)
+	r.figures = append(r.figures, figure{name, value})
+}
+
+// throughput records the rate and the servers' CPU time of the operations that work counts.
+func (r *ordersRun) throughput(name string, work func() (ops int, elapsed time.Duration, err error)) error {
+	before, err1 := load.CPUSeconds(r.cluster.PIDs)
+	ops, elapsed, err2 := work()
+	after, err3 := load.CPUSeconds(r.cluster.PIDs)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	r.record(name+", per second", float64(ops)/elapsed.Seconds())
+	r.record(name+", CPU µs of all servers", (after-before)*1e6/float64(ops))
+	return nil
+}
+
+func (r *ordersRun) importFile(ctx context.Context, file string) error {
+	err := r.throughput("Import", func() (int, time.Duration, error) {
+		start := time.Now()
+		err := r.db.Import(ctx, file)
+		return r.size, time.Since(start), err
+	})
+	if err != nil {
+		return err
+	}
+	n, err := r.db.Prepare(ctx)
+	if err == nil && n != r.size {
+		err = fmt.Errorf("imported %d of %d orders", n, r.size)
+	}
+	return err
+}
+
+// An ordersOp takes a random number below a bound.
+type ordersOp func(orders.Conn, context.Context, int) error
+
+// loop repeats op on a new connection per caller, until during returns.
+func (r *ordersRun) loop(ctx context.Context, loop load.Closed, op ordersOp, bound int, during func() error) (s load.Sample, err error) {
+	conns := make([]orders.Conn, loop.Callers)
+	loop.Do = func(ctx context.Context, caller int) error { return op(conns[caller], ctx, rand.IntN(bound)) }
+	for i := range conns {
+		if conns[i], err = r.db.Connect(ctx); err != nil {
+			return s, err
+		}
+		defer conns[i].Close()
+		if err = loop.Do(ctx, i); err != nil { // prepares the statement
+			return s, err
+		}
+	}
+	err = loop.Run(ctx, &s, during)
+	return s, err
+}
+
+// saturate runs op for up to maxTurns, until they include a collection and a snapshot.
+func (r *ordersRun) saturate(ctx context.Context, name string, op ordersOp, bound, maxTurns int) error {
+	before, err := r.db.Background(ctx)
+	if err != nil {
+		return err
+	}
+	after := before
+	turns := func() (err error) {
+		for n := 0; n < maxTurns && err == nil && (after.Snapshots == before.Snapshots || after.Collections == before.Collections); n++ {
+			select {
+			case <-time.After(r.turn):
+			case <-ctx.Done():
+			}
+			after, err = r.db.Background(ctx)
+		}
+		return err
+	}
+	var s load.Sample
+	err = r.throughput(name, func() (_ int, _ time.Duration, err error) {
+		s, err = r.loop(ctx, load.Closed{Callers: ordersCallers}, op, bound, turns)
+		return int(s.Latency.Count), s.Elapsed, err
+	})
+	if err == nil {
+		r.record(name+", p99 ms", p99MS(&s))
+		log.Printf("%s: %s: %v included %d collections and %d snapshots", r.name, name, s.Elapsed.Round(time.Second),
+			after.Collections-before.Collections, after.Snapshots-before.Snapshots)
+	}
+	return err
+}
+
+func p99MS(s *load.Sample) float64 { return s.Latency.Quantile(0.99).Seconds() * 1000 }
+
+func (r *ordersRun) memory(when string) error {
+	mib, err := load.MemoryMiB(r.cluster.PIDs())
+	if !r.trivet.Single {
+		mib /= systems.Members
+	}
+	r.record("MiB per server "+when, mib)
+	return err
+}
+
+func (r *ordersRun) restart(ctx context.Context) error {
+	elapsed, err := systems.CrashAndRestart(ctx, r.cluster)
+	if err == nil {
+		r.record("Restart after a crash, seconds", elapsed.Seconds())
+	}
+	return err
+}
+
+// buildIndex compares the latency of a light load of patches before and during an index build.
+func (r *ordersRun) buildIndex(ctx context.Context) error {
+	light := load.Closed{Callers: clients, Pause: 10 * time.Millisecond}
+	before, err := r.loop(ctx, light, orders.Conn.Patch, r.size, load.For(r.turn/3))
+	if err != nil {
+		return err
+	}
+	during, err := r.loop(ctx, light, orders.Conn.Patch, r.size, func() error { return r.db.BuildIndex(ctx) })
+	if err != nil {
+		return err
+	}
+	r.record("Index build, seconds", during.Elapsed.Seconds())
+	r.record("Write p99 before the build, ms", p99MS(&before))
+	r.record("Write p99 during the build, ms", p99MS(&during))
+	return nil
+}

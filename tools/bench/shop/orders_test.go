@@ -1,0 +1,38 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/bench/internal/systems"
+)
+
+const testBinary = "../../../bin/trivet"
+
+// postgresDir returns a directory that PostgreSQL's user can enter. It skips the test without PostgreSQL.
+func postgresDir(t *testing.T) string {
+	if _, err := (systems.Postgres{}).Version(t.Context()); err != nil {
+		t.Skip("PostgreSQL is not installed")
+	}
+	dir, err := os.MkdirTemp("", "trivet-bench")
+	require.NoError(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	require.NoError(t, os.Chmod(dir, 0o755))
+	return dir
+}
+
+func TestOrdersReportEveryOperation(t *testing.T) {
+	for _, single := range []bool{false, true} {
+		var out strings.Builder
+		b := ordersBench{systems.Trivet{Binary: testBinary, Single: single}, 500, 50 * time.Millisecond}
+		require.NoError(t, b.run(t.Context(), postgresDir(t), &out))
+		require.Equal(t, !single, strings.Contains(out.String(), "PostgreSQL"))
+		for _, operation := range []string{"Import", "Get", "Patch", "Query"} {
+			require.Regexp(t, operation+`, per second \| [1-9]`, out.String())
+		}
+	}
+}
