@@ -149,6 +149,7 @@ func TestMetricsAreClean(t *testing.T) {
 	d.do("PUT", "/v1/pools/b", "")
 	d.do("POST", "/v1/queues/q/jobs", `{"json":1}`)
 	d.do("PUT", "/v1/indexes/price", priceIndex)
+	d.do("PUT", "/v1/quotas?prefix=a", `{"limit_bytes":1000}`)
 	require.True(t, d.srv.watching.Take("shop", d.srv.watching.Limit()))
 	for _, token := range []string{`"ttl":"2h"`, `"ttl":"1h"`, `"ttl":"1m","join":true`, `"admin":true`} {
 		d.do("POST", "/v1/tokens", `{"name":"a",`+token+"}")
@@ -166,6 +167,7 @@ func TestMetricsAreClean(t *testing.T) {
 		require.Contains(t, body, "# HELP "+f.name+" "+f.help)
 	}
 	require.Contains(t, body, `trivet_build_info{goversion="go1`)
+	require.Contains(t, body, `trivet_prefix_bytes{prefix="a"} 130`)
 	require.Contains(t, body, "trivet_token_remaining_seconds 3600\n")
 	require.Contains(t, body, "go_goroutines ")
 	require.Contains(t, body, "process_open_fds ")

@@ -19,7 +19,7 @@ func everyCommand() map[string]*trivetpb.Command {
 		"marker":             seedMarker(1),
 		"advance":            advanceTo(1),
 		"index_create":       createIndex(indexSpec("x", "k", false, "/a")),
-		"quota_set":          setQuota("a/", 1),
+		"quota_set":          quotaCommand("a/", 1),
 		"index_drop":         dropIndex("x"),
 		"compact":            compactTo(1),
 		"lease_grant":        grant(1000),

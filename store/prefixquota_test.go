@@ -12,12 +12,12 @@ import (
 	"trivet/trivetpb"
 )
 
-func setQuota(prefix string, limit uint64) *trivetpb.Command {
+func quotaCommand(prefix string, limit uint64) *trivetpb.Command {
 	return &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: &trivetpb.QuotaSet{Prefix: []byte(prefix), LimitBytes: limit}}}
 }
 
 func applyQuota(t *testing.T, s *Store, prefix string, limit uint64) *trivetpb.Problem {
-	return apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{setQuota(prefix, limit)}})[0].Problem
+	return apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{quotaCommand(prefix, limit)}})[0].Problem
 }
 
 func TestAFullPrefixRefusesOnlyGrowth(t *testing.T) {
