@@ -10,7 +10,7 @@ import (
 
 // patient lists the commands that are long-running or report their own progress.
 var patient = []string{
-	"dev", "serve", "watch", "lock", "run", "haproxy", "keepalive", "bench", "load", "list", "save", "restore", "backup", "ready", "drain", "status", "doctor",
+	"dev", "serve", "watch", "lock", "run", "haproxy", "keepalive", "bench", "load", "export", "list", "save", "restore", "backup", "ready", "drain", "status", "doctor",
 	"receive", "dead", "retry", "query",
 }
 
@@ -20,6 +20,9 @@ func ReportWaiting(cmd *cobra.Command) (end func()) {
 	tty, timeout := TerminalOf(cmd.ErrOrStderr()), cmd.Flags().Lookup("timeout")
 	typed := TerminalOf(cmd.InOrStdin()) != nil && slices.Contains([]string{"put", "patch", "enqueue", "txn"}, cmd.Name()) // a person may be typing the value
 	if tty == nil || timeout == nil || typed || slices.Contains(patient, cmd.Name()) || cmd.CommandPath() == "trivet index create" {
+		return func() {}
+	}
+	if cmd.Flags().Changed("non-atomic") {
 		return func() {}
 	}
 	timer := time.AfterFunc(time.Second, func() {

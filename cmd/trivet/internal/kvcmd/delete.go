@@ -1,7 +1,10 @@
 package kvcmd
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"iter"
 
 	"github.com/spf13/cobra"
 
@@ -14,20 +17,28 @@ import (
 func NewDelete() *cobra.Command {
 	var prefix string
 	var ifRevision uint64
+	var nonAtomic bool
 	cmd := &cobra.Command{
 		Use:   "delete (KEY | --prefix P)",
 		Short: "Delete a key, or all keys with a prefix",
-		Long: `Delete a key, or atomically delete all keys with a prefix.
+		Long: `Delete a key, or atomically delete up to 100,000 keys with a prefix.
+
+--non-atomic deletes any number of keys in small batches, which other writes do
+not have to wait long for. Keys that are written meanwhile may remain. If it is
+interrupted, run it again.
 
 The exit status is 1 if the key does not exist, or if --if-revision or --guard
 fails. A prefix that matches no keys is not an error.`,
 		Example: `  trivet delete greeting
   trivet delete greeting --if-revision 7
-  trivet delete --prefix carts/`,
+  trivet delete --prefix carts/
+  trivet delete --prefix events/2025/ --non-atomic`,
 		Args: cli.Takes(0, 1),
 	}
 	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys with this prefix")
 	cmd.Flags().Uint64Var(&ifRevision, "if-revision", 0, "delete only if this is still the key's mod_revision")
+	cmd.Flags().BoolVar(&nonAtomic, "non-atomic", false, "with --prefix: delete any number of keys, in batches")
+	cli.NotFromEnv(cmd, "non-atomic")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "if-revision")
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
@@ -36,6 +47,8 @@ fails. A prefix that matches no keys is not an error.`,
 		switch {
 		case ranged == (len(args) == 1):
 			return cli.Failf(cli.ExitUsage, "specify either a KEY or --prefix: %s", cmd.UseLine())
+		case nonAtomic && !ranged:
+			return cli.Failf(cli.ExitUsage, "--non-atomic requires --prefix")
 		case ranged && prefix == "":
 			return cli.Failf(cli.ExitUsage, "--prefix is empty, which would delete every key")
 		case cmd.Flags().Changed("if-revision") && ifRevision == 0:
@@ -46,22 +59,29 @@ fails. A prefix that matches no keys is not an error.`,
 			return err
 		}
 		identity := connect.WithNewIdentity()
-		options, ranging := []client.DeleteOption{identity}, []client.WriteOption{identity}
+		options, ranging := []client.DeleteOption{identity}, []client.WriteOption{}
 		for _, g := range guards {
 			options, ranging = append(options, g), append(ranging, g)
 		}
 		if cmd.Flags().Changed("if-revision") {
 			options = append(options, client.IfRevision(ifRevision))
 		}
-		c, ctx, end, err := f.Open(cmd, false)
+		c, ctx, end, err := f.Open(cmd, nonAtomic) // batches need failover and a session
 		if err != nil {
 			return err
 		}
 		defer end()
 		var r client.DeleteResult
-		if ranged {
-			r, err = c.DeleteRange(ctx, client.Prefix(prefix), ranging...)
-		} else {
+		switch {
+		case nonAtomic:
+			if r, err = deleteInBatches(ctx, c, prefix, ranging, cli.NewProgress(cmd.ErrOrStderr(), "")); err != nil {
+				err = cli.PartlyDone{Err: err, Done: fmt.Sprintf("at least %d keys were deleted; the same command deletes the rest", r.Deleted)}
+			}
+		case ranged:
+			if r, err = c.DeleteRange(ctx, client.Prefix(prefix), append(ranging, identity)...); errors.Is(err, client.ErrTooLarge) {
+				err = cli.PartlyDone{Err: err, Done: "--non-atomic deletes any number of keys"}
+			}
+		default:
 			r, err = c.Delete(ctx, args[0], options...)
 		}
 		if err != nil {
@@ -79,6 +99,47 @@ fails. A prefix that matches no keys is not an error.`,
 		return nil
 	})
 	return cmd
+}
+
+const deleteBatchKeys = 500
+
+// deleteInBatches deletes consecutive ranges, each with one write. It stops at the key that was last when it began, so
+// that a writer who appends keys cannot keep it running.
+func deleteInBatches(ctx context.Context, c *client.Client, prefix string, guards []client.WriteOption, progress *cli.Progress) (done client.DeleteResult, err error) {
+	defer progress.End()
+	total, err := c.Count(ctx, client.Prefix(prefix))
+	if err != nil {
+		return done, err
+	}
+	end, err := endOfList(c.List(ctx, client.Prefix(prefix), client.KeysOnly(), client.Reverse(), client.Limit(1)))
+	if err != nil {
+		return done, err
+	}
+	done.Revision = c.Revision()
+	for start := prefix; start < end; {
+		next, err := endOfList(c.List(ctx, client.Between(start, end), client.KeysOnly(), client.Limit(deleteBatchKeys)))
+		if err != nil || next == "" {
+			return done, err
+		}
+		r, err := c.DeleteRange(ctx, client.Between(start, next), guards...)
+		if err != nil {
+			return done, err
+		}
+		start, done.Deleted, done.Revision = next, done.Deleted+r.Deleted, r.Revision
+		progress.Show("deleted %d of %d keys", done.Deleted, total)
+	}
+	return done, nil
+}
+
+// endOfList returns the successor of the last listed key, or "" for an empty list.
+func endOfList(items iter.Seq2[client.Item, error]) (end string, _ error) {
+	for item, err := range items {
+		if err != nil {
+			return "", err
+		}
+		end = item.Key + "\x00"
+	}
+	return end, nil
 }
 
 func printDeleted(cmd *cobra.Command, f *connect.Flags, r client.DeleteResult) (err error) {

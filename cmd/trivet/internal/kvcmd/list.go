@@ -15,7 +15,7 @@ import (
 // NewList returns the list command.
 func NewList() *cobra.Command {
 	var limit int
-	var keysOnly, count bool
+	var keysOnly, count, reverse bool
 	var revision uint64
 	var prefix, after string
 	cmd := &cobra.Command{
@@ -25,7 +25,8 @@ func NewList() *cobra.Command {
 line has a key and its value, separated by a tab. Unprintable text is quoted as
 a Go string. --json prints one item per line, with metadata.
 
-Results are streamed, so there is no limit on their size.
+Results are streamed, so there is no limit on their size. To write documents as
+the rows of a table, use trivet export.
 
 --after continues behind a key, and reads each page at the current revision. Use
 it to page through a list or resume one. --after "" lists everything that way,
@@ -43,6 +44,8 @@ for lists that take longer than the history is retained.`,
 	cli.NotFromEnv(cmd, "after")
 	cmd.Flags().IntVar(&limit, "limit", 0, "maximum number of keys (default: all)")
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "omit values")
+	cmd.Flags().BoolVar(&reverse, "reverse", false, "list from the last key to the first")
+	cli.NotFromEnv(cmd, "reverse")
 	cmd.Flags().BoolVar(&count, "count", false, "print only the number of keys")
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "list the state as of this revision")
 	cmd.MarkFlagsMutuallyExclusive("count", "limit")
@@ -75,6 +78,9 @@ for lists that take longer than the history is retained.`,
 		}
 		if cmd.Flags().Changed("after") {
 			listing = append(listing, client.After(after))
+		}
+		if reverse {
+			listing = append(listing, client.Reverse())
 		}
 		if keysOnly {
 			listing = append(listing, client.KeysOnly())
