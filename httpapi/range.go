@@ -23,6 +23,8 @@ type rangeQuery struct {
 	limit               int
 	reverse             bool
 	keysOnly, countOnly bool
+	// expiry adds expires_at to the items of a stream.
+	expiry bool
 	// revision is 0 for the current one.
 	revision uint64
 	// cursor is nil on the first page.
@@ -44,7 +46,7 @@ func parseRange(q *query, stream bool) (rq rangeQuery, p *trivetpb.Problem) {
 	for _, flag := range []struct {
 		name string
 		into *bool
-	}{{"keys_only", &rq.keysOnly}, {"count_only", &rq.countOnly}, {"reverse", &rq.reverse}} {
+	}{{"keys_only", &rq.keysOnly}, {"count_only", &rq.countOnly}, {"reverse", &rq.reverse}, {"expiry", &rq.expiry}} {
 		if *flag.into, p = q.bool(flag.name); p != nil {
 			return
 		}
@@ -76,6 +78,9 @@ func parseRange(q *query, stream bool) (rq rangeQuery, p *trivetpb.Problem) {
 	}
 	if stream && q.has("cursor") {
 		return rq, badRequest("cursor cannot be used with a stream, which has no pages")
+	}
+	if !stream && rq.expiry {
+		return rq, badRequest("expiry requires a stream: send Accept: %s", ndjsonType)
 	}
 	if stream && rq.countOnly {
 		return rq, badRequest("count_only cannot be used with a stream")

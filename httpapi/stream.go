@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/units"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -22,6 +23,7 @@ import (
 //
 // If the caller does not accept a chunk within WriteTimeout, the connection is cut.
 func (c *call) streamRange(v *store.View, rq *rangeQuery) {
+	opened := time.Now()
 	c.header()
 	c.setNumber("Trivet-Items", rq.lines(v))
 	c.set("Content-Type", ndjsonType)
@@ -29,7 +31,7 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 	if c.r.Method == http.MethodHead {
 		return
 	}
-	end := time.Now().Add(c.srv.cfg.StreamTimeout)
+	end := opened.Add(c.srv.cfg.StreamTimeout)
 	flusher, _ := c.w.(http.Flusher)
 	doc := c.newDocument(ndjsonType)
 	defer doc.end()
@@ -41,6 +43,9 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 		lines++
 		if prefix == nil {
 			doc.buf.b = appendItem(doc.buf.b, it, c.valueForm.unless(rq.keysOnly))
+			if rq.expiry && it.Lease != 0 {
+				doc.buf.b = insertExpiry(doc.buf.b, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())))
+			}
 		} else {
 			doc.buf.b = append(doc.buf.b, '{')
 			doc.buf.b = strictjson.AppendBytes(doc.buf.b, "prefix", prefix)
@@ -60,6 +65,14 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 		}
 		return doc.err == nil
 	})
+}
+
+// insertExpiry adds expires_at to the object at the end of b, unless the time is 0.
+func insertExpiry(b []byte, unixMS uint64) []byte {
+	if unixMS == 0 {
+		return b
+	}
+	return append(appendText(append(b[:len(b)-1], ','), "expires_at", units.FormatDeadline(unixMS)), '}')
 }
 
 func appendErrorLine(b []byte, p *trivetpb.Problem) []byte {

@@ -49,6 +49,16 @@ func (st *state) leaseInfo(id uint64, l lease) LeaseInfo {
 	}
 }
 
+// ExpiresAtMS returns the Unix time at which a lease ends unless it is renewed, or 0 if it had ended when
+// the View was opened. openedMS is the Unix time of that moment.
+func (v *View) ExpiresAtMS(lease, openedMS uint64) uint64 {
+	l, ok := v.rest.leases.Get(lease)
+	if !ok || l.dated {
+		return l.deadlineMS
+	}
+	return openedMS + max(l.deadlineMS, v.stats.ClockMS) - v.stats.ClockMS
+}
+
 func (st *state) remaining(deadlineMS uint64) uint64 {
 	return max(deadlineMS, st.clockMS) - st.clockMS
 }
