@@ -102,7 +102,7 @@ This binary is both the server and the client. To get started:
 	for _, cmd := range []*cobra.Command{
 		kvcmd.NewGet(), kvcmd.NewPut(), kvcmd.NewDelete(), kvcmd.NewList(), kvcmd.NewAdd(), kvcmd.NewTouch(), kvcmd.NewPatch(), kvcmd.NewTxn(), queuecmd.New(), indexcmd.New(),
 		kvcmd.NewWatch(), kvcmd.NewLease(), kvcmd.NewLock(), kvcmd.NewLocks(), poolcmd.New(), backupcmd.NewSnapshot(), backupcmd.NewBackup(), backupcmd.NewRestore(), kvcmd.NewCompact(),
-		admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), admincmd.NewCluster(), admincmd.NewToken(), admincmd.NewQuota(), backupcmd.NewLoad(), benchcmd.New(),
+		admincmd.NewStatus(), admincmd.NewReady(), admincmd.NewDoctor(), admincmd.NewCluster(), admincmd.NewToken(), admincmd.NewQuota(), backupcmd.NewLoad(), backupcmd.NewExport(), benchcmd.New(),
 	} {
 		cmd.GroupID = groupTalk
 		root.AddCommand(cmd)

@@ -93,7 +93,7 @@ var may = map[string][]string{
 	"trivet/cmd/trivet/internal/kvcmd":         {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/proc", "trivet/internal/textfile", "trivet/internal/units", "trivet/store"},
 	"trivet/cmd/trivet/internal/kvfile":        {"trivet/cmd/trivet/internal/jsonobj", "trivet/internal/textfile", "trivet/internal/units", "trivet/store"},
 	"trivet/cmd/trivet/internal/rowfile":       {"trivet/cmd/trivet/internal/jsonobj", "trivet/cmd/trivet/internal/kvfile", "trivet/internal/textfile"},
-	"trivet/cmd/trivet/internal/jsonobj":       {"trivet/internal/textfile"},
+	"trivet/cmd/trivet/internal/jsonobj":       {"trivet/internal/jsondoc", "trivet/internal/textfile"},
 	"trivet/cmd/trivet/internal/duplicates":    {},
 	"trivet/cmd/trivet/internal/otlp":          {},
 	"trivet/cmd/trivet/internal/poolcmd":       {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/haproxy", "trivet/cmd/trivet/internal/proc", "trivet/store"},

@@ -69,7 +69,7 @@ resynchronize. This requires admin permission; --keep-revision skips it.
 
 With --to-etcd, copy from Trivet to etcd. etcd's revision is not advanced.`,
 		Example: `  trivet load users.csv --key 'users/{id}' --type age=integer,joined=time
-  trivet load logins.jsonl --key 'logins/{token}' --ttl-column expires --dry-run
+  trivet load logins.jsonl --key 'logins/{token}' --expiry-column ends --dry-run
   trivet list --json >keys.json && trivet load keys.json
   trivet load settings.csv --if-absent
   trivet load --from-etcd http://10.0.0.9:2379

@@ -1,12 +1,14 @@
 package backupcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"time"
 	"unicode"
 
 	"trivet/client"
@@ -32,13 +34,26 @@ const (
 	maxBadRowsShown = 20
 )
 
+// checkConnection fails unless the cluster is available and knows the credentials. The keys are not known yet.
+func (l *fileLoad) checkConnection(ctx context.Context) error {
+	prefix := l.prefix
+	if l.rows != nil {
+		prefix = cmp.Or(prefix, l.rows.Key.Prefix())
+	}
+	_, err := l.c.Get(ctx, cmp.Or(prefix, "/"))
+	if err == nil || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrPermissionDenied) {
+		return nil
+	}
+	return cli.PartlyDone{Err: err, Done: "nothing was loaded"}
+}
+
 // checkAndRewind validates a file and prepares it for the second pass.
-func (l *fileLoad) checkAndRewind(file *os.File) (checkedFile, error) {
+func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFile, error) {
 	begin, err := file.Seek(0, io.SeekCurrent)
 	if err != nil {
 		return checkedFile{}, err
 	}
-	checked, err := l.check(file)
+	checked, err := l.check(ctx, untilDone(ctx, file))
 	if err != nil {
 		return checked, err
 	}
@@ -47,10 +62,16 @@ func (l *fileLoad) checkAndRewind(file *os.File) (checkedFile, error) {
 	return checked, err
 }
 
-// check validates the input without contacting the cluster, and reports every problem.
-func (l *fileLoad) check(in io.Reader) (checked checkedFile, err error) {
+// check validates the input, and reports every problem. Except in a dry run, it stops at once if it may not write the
+// first key.
+func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile, err error) {
 	err = l.read(in, l.log.warn, func(position int64, p kvfile.Pair) error {
 		l.log.progress.Show("checked %d rows", position)
+		if checked.keys == 0 && l.c != nil {
+			if err := l.checkLength(ctx, kvfile.Pair{Key: p.Key}); errors.Is(err, client.ErrPermissionDenied) {
+				return err
+			}
+		}
 		if checked.keys++; len(p.Value) >= len(checked.longest.Value) {
 			checked.longest = p
 		}
@@ -66,6 +87,10 @@ func (l *fileLoad) check(in io.Reader) (checked checkedFile, err error) {
 	}
 	l.log.flushWarnings()
 	switch {
+	case ctx.Err() != nil:
+		return checked, errors.New("interrupted; nothing was loaded")
+	case errors.Is(err, client.ErrPermissionDenied):
+		return checked, err
 	case err != nil:
 		return checked, cli.Failf(cli.ExitUsage, "%s: %w; nothing was loaded", l.log.name, err)
 	case l.count.bad > maxBadRowsShown && !l.skipBadRows:
@@ -156,8 +181,8 @@ func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 }
 
 // dryRun validates the input and prints its first rows as they would be stored.
-func (l *fileLoad) dryRun(in io.Reader, out io.Writer) error {
-	checked, err := l.check(in)
+func (l *fileLoad) dryRun(ctx context.Context, in io.Reader, out io.Writer) error {
+	checked, err := l.check(ctx, in)
 	if err != nil {
 		return err
 	}
@@ -174,6 +199,8 @@ func (l *fileLoad) dryRun(in io.Reader, out io.Writer) error {
 		ttl := ""
 		if p.TTL > 0 {
 			ttl = fmt.Sprintf("  (TTL %v)", p.TTL)
+		} else if !p.ExpiresAt.IsZero() {
+			ttl = fmt.Sprintf("  (expires %s)", p.ExpiresAt.UTC().Format(time.RFC3339Nano))
 		}
 		value := string(p.Value)
 		if l.rows == nil || strings.ContainsFunc(value, unicode.IsControl) { // JSON escapes only some of them

@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -59,29 +60,31 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 		in = file
 	}
 	if f.dryRun {
-		return l.dryRun(in, cmd.OutOrStdout())
+		return l.dryRun(cmd.Context(), in, cmd.OutOrStdout())
 	}
-	file := regularFile(in)
-	if file == nil && l.rows != nil {
-		if file, err = l.spool(in); err != nil {
-			return cli.Failf(cli.ExitUsage, "cannot copy %s to a temporary file: %w; nothing was loaded", l.log.name, err)
-		}
-		defer file.Close()
-		in = file
-	}
-	var checked checkedFile
-	if file != nil {
-		if checked, err = l.checkAndRewind(file); err != nil {
-			return err
-		}
-	}
-
 	c, ctx, end, err := f.Open(cmd, true)
 	if err != nil {
 		return err
 	}
 	defer end()
 	l.c = c
+	if err := l.checkConnection(ctx); err != nil {
+		return err
+	}
+	file := regularFile(in)
+	if file == nil && l.rows != nil {
+		if file, err = l.spool(untilDone(ctx, in)); err != nil {
+			return cli.Failf(cli.ExitUsage, "cannot copy %s to a temporary file: %w; nothing was loaded", l.log.name, cmp.Or(context.Cause(ctx), err))
+		}
+		defer file.Close()
+		in = file
+	}
+	var checked checkedFile
+	if file != nil {
+		if checked, err = l.checkAndRewind(ctx, file); err != nil {
+			return err
+		}
+	}
 	if checked.keys > 0 && !l.skipBadRows {
 		if err := l.checkLength(ctx, checked.longest); err != nil {
 			return err
@@ -169,7 +172,9 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 			if r.Padded {
 				l.count.padded.add(r.Line)
 			}
-			r.TTL = cmp.Or(r.TTL, l.ttl)
+			if r.ExpiresAt.IsZero() {
+				r.TTL = cmp.Or(r.TTL, l.ttl)
+			}
 			return visit(position, r.Pair)
 		}
 		return nil

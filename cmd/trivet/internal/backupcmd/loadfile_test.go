@@ -80,19 +80,33 @@ func inMemoryLoad(t *testing.T, f func(*testing.T, *trivettest.Cluster, *fileLoa
 
 // loadRows runs load with a pipe as its input.
 func loadRows(t *testing.T, cluster *trivettest.Cluster, input string, flags ...string) (status int, stdout, stderr string) {
-	var out, errOut strings.Builder
-	cmd := NewLoad()
+	var out strings.Builder
+	status, stderr = execute(t, NewLoad(), strings.NewReader(input), &out, append([]string{"-", "--endpoints", cluster.Endpoints()[0]}, flags...)...)
+	return status, out.String(), stderr
+}
+
+func execute(t *testing.T, cmd *cobra.Command, in io.Reader, out io.Writer, args ...string) (status int, stderr string) {
+	var errOut strings.Builder
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
-	cmd.SetArgs(append([]string{"-", "--endpoints", cluster.Endpoints()[0]}, flags...))
-	cmd.SetIn(strings.NewReader(input))
-	cmd.SetOut(&out)
+	cmd.SetArgs(args)
+	cmd.SetIn(in)
+	cmd.SetOut(out)
 	cmd.SetErr(&errOut)
 	if err := cmd.ExecuteContext(t.Context()); err != nil {
 		var line string
 		status, line = connect.Explain(cmd, err)
 		fmt.Fprintln(&errOut, line)
 	}
-	return status, out.String(), errOut.String()
+	return status, errOut.String()
+}
+
+func TestLoadReadsNothingWithoutACluster(t *testing.T) {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	cluster.Kill(0)
+	in := strings.NewReader("id\n1\n")
+	status, stderr := execute(t, NewLoad(), in, io.Discard, "-", "--key", "{id}", "--timeout", "100ms", "--endpoints", cluster.Endpoints()[0])
+	require.Equal(t, cli.ExitUnserved, status, stderr)
+	require.EqualValues(t, in.Size(), in.Len())
 }
 
 func TestLoadRows(t *testing.T) {

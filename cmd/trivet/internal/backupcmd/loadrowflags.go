@@ -16,25 +16,27 @@ import (
 
 // rowFlags holds the flags that turn rows into documents.
 type rowFlags struct {
-	key, ttlColumn            string
-	types, omit, columns      []string
-	separator, null, encoding string
-	timezone                  string
-	decimalMark, dateOrder    *cli.Choice
-	skipBadRows               bool
+	key, ttlColumn, expiryColumn string
+	types, omit, columns         []string
+	separator, null, encoding    string
+	timezone                     string
+	decimalMark, dateOrder       *cli.Choice
+	skipBadRows                  bool
 }
 
 // keyOnlyFlags are the flags that require --key.
 var keyOnlyFlags = []string{
-	"type", "omit", "ttl-column", "columns", "separator", "null", "encoding", "decimal-mark", "date-order", "timezone", "skip-bad-rows",
+	"type", "omit", "ttl-column", "expiry-column", "columns", "separator", "null", "encoding", "decimal-mark", "date-order", "timezone", "skip-bad-rows",
 }
 
 func (f *rowFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.key, "key", "", "load each row as a JSON document, under a key built from this `template`")
-	flags.StringSliceVar(&f.types, "type", nil, "column types as `COLUMN=TYPE`: text (the default), integer, decimal, boolean, time or json")
+	flags.StringSliceVar(&f.types, "type", nil, "column types as `COLUMN=TYPE`: text (the default), integer, decimal, boolean, time, date or json")
 	flags.StringSliceVar(&f.omit, "omit", nil, "`columns` to leave out of the documents")
-	flags.StringVar(&f.ttlColumn, "ttl-column", "", "`column` with each row's TTL or expiry time")
+	flags.StringVar(&f.ttlColumn, "ttl-column", "", "`column` with each row's TTL, or the time from which to compute it")
+	flags.StringVar(&f.expiryColumn, "expiry-column", "", "`column` with the fixed time at which each row expires")
+	cmd.MarkFlagsMutuallyExclusive("ttl-column", "expiry-column")
 	flags.StringSliceVar(&f.columns, "columns", nil, "column `names` for a CSV file without a header")
 	flags.StringVar(&f.separator, "separator", "", "CSV separator: a `character`, or tab (default: detected)")
 	flags.StringVar(&f.null, "null", "", "unquoted CSV `text` that means null, besides the empty field")
@@ -43,7 +45,7 @@ func (f *rowFlags) add(cmd *cobra.Command) {
 	f.dateOrder = cli.ChoiceFlag(cmd, "date-order", "order of dates such as 01/02/2026", "auto", "dmy", "mdy")
 	flags.StringVar(&f.timezone, "timezone", "", "`zone` of times without a UTC offset, such as UTC or Europe/Berlin")
 	flags.BoolVar(&f.skipBadRows, "skip-bad-rows", false, "report invalid and duplicate rows, and load the others")
-	cli.NeedValues(cmd, "key", "ttl-column")
+	cli.NeedValues(cmd, "key", "ttl-column", "expiry-column")
 }
 
 // options returns nil without --key.
@@ -56,8 +58,9 @@ func (f *rowFlags) options(cmd *cobra.Command) (*rowfile.Options, error) {
 	}
 	o := &rowfile.Options{
 		Omit: trimAll(f.omit), Columns: trimAll(f.columns), TTLColumn: strings.TrimSpace(f.ttlColumn), Null: f.null,
-		DecimalMark: map[string]byte{"point": '.', "comma": ','}[f.decimalMark.Value],
-		DateOrder:   map[string]rowfile.DateOrder{"dmy": rowfile.DayFirst, "mdy": rowfile.MonthFirst}[f.dateOrder.Value],
+		ExpiryColumn: strings.TrimSpace(f.expiryColumn),
+		DecimalMark:  map[string]byte{"point": '.', "comma": ','}[f.decimalMark.Value],
+		DateOrder:    map[string]rowfile.DateOrder{"dmy": rowfile.DayFirst, "mdy": rowfile.MonthFirst}[f.dateOrder.Value],
 	}
 	var err error
 	if o.Key, err = rowfile.ParseTemplate(f.key); err != nil {

@@ -16,6 +16,9 @@ import (
 const (
 	// loadWriters is the number of writes in flight: enough to fill the cluster's batches.
 	loadWriters = 256
+	// The rows of a table are written in transactions, which cost the members much less. A group ends at
+	// groupRows or groupBytes, and groupWriters of them are in flight.
+	groupRows, groupBytes, groupWriters = 128, 64 << 10, 8
 	// maxWaitingBytes is the approximate memory limit for values waiting to be written.
 	maxWaitingBytes = 64 << 20
 )
@@ -26,39 +29,52 @@ func (l *fileLoad) run(writing context.Context, in io.Reader, total int64) error
 	ctx, cancel := context.WithCancelCause(writing)
 	defer cancel(nil)
 	var writers sync.WaitGroup
-	var queues [loadWriters]chan kvfile.Pair
+	queues, groupSize := make([]chan []kvfile.Pair, loadWriters), 1
+	if l.rows != nil && !l.ifAbsent { // the keys are distinct, and few writes will fail
+		queues, groupSize = queues[:groupWriters], groupRows
+	}
 	for i := range queues {
-		queues[i] = make(chan kvfile.Pair, 16)
+		queues[i] = make(chan []kvfile.Pair, 16)
 		writers.Go(func() {
-			for p := range queues[i] {
-				if ctx.Err() != nil {
-					continue
-				}
-				err := l.record(p, l.put(writing, p))
-				l.held.Release(weight(p))
-				if err != nil {
-					cancel(l.inLine(p, err))
+			for group := range queues[i] {
+				if ctx.Err() == nil {
+					l.write(writing, group, cancel)
+					l.held.Release(weight(group...))
 				}
 			}
 		})
 	}
-	seed := maphash.MakeSeed()
-	err := l.readToWrite(untilDone(ctx, in), func(p kvfile.Pair) error {
+	var (
+		group []kvfile.Pair
+		bytes int64
+		seed  = maphash.MakeSeed()
+	)
+	flush := func() error {
 		if done := l.count.loaded.Load(); total > 0 {
 			l.log.progress.Show("loaded %d of %d keys", done, total)
 		} else {
 			l.log.progress.Show("loaded %d keys", done)
 		}
-		if err := l.held.Acquire(ctx, weight(p)); err != nil {
+		if err := l.held.Acquire(ctx, bytes); err != nil {
 			return err
 		}
 		select {
-		case queues[maphash.Bytes(seed, p.Key)%loadWriters] <- p:
+		case queues[maphash.Bytes(seed, group[0].Key)%uint64(len(queues))] <- group:
+			group, bytes = make([]kvfile.Pair, 0, groupSize), 0
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
 		}
+	}
+	err := l.readToWrite(untilDone(ctx, in), func(p kvfile.Pair) error {
+		if group, bytes = append(group, p), bytes+weight(p); len(group) < groupSize && bytes < groupBytes {
+			return nil
+		}
+		return flush()
 	})
+	if err == nil && len(group) > 0 {
+		err = flush()
+	}
 	for _, q := range queues {
 		close(q)
 	}
@@ -138,15 +154,73 @@ func (l *fileLoad) stopped(err error) error {
 	return &cli.ExitError{Status: status, Err: cli.PartlyDone{Err: err, Done: done + "; " + next}}
 }
 
-func weight(p kvfile.Pair) int64 { return int64(min(len(p.Key)+len(p.Value), maxWaitingBytes)) }
+// weight is below maxWaitingBytes for any group, because checkSize limits each pair.
+func weight(pairs ...kvfile.Pair) (bytes int64) {
+	for _, p := range pairs {
+		bytes += int64(len(p.Key) + len(p.Value))
+	}
+	return bytes
+}
+
+// write writes pairs with distinct keys, and calls stop if the load must stop.
+func (l *fileLoad) write(ctx context.Context, group []kvfile.Pair, stop func(error)) {
+	one := func(p kvfile.Pair) {
+		if err := l.record(p, l.put(ctx, p)); err != nil {
+			stop(l.inLine(p, err))
+		}
+	}
+	if len(group) == 1 {
+		one(group[0])
+		return
+	}
+	ops := make([]client.Op, len(group))
+	for i, p := range group {
+		if expiry := expiryOf(p); expiry != nil {
+			ops[i] = client.OpPut(string(p.Key), p.Value, expiry)
+		} else {
+			ops[i] = client.OpPut(string(p.Key), p.Value)
+		}
+	}
+	switch _, err := l.c.Txn().Then(ops...).Commit(ctx); {
+	case err == nil:
+		l.count.loaded.Add(int64(len(group)))
+	case errors.Is(err, client.ErrUnknown):
+		l.count.unknown.Add(int64(len(group)))
+		stop(l.inLine(group[0], err))
+	case rejectsRow(err), errors.Is(err, client.ErrQuota), errors.Is(err, client.ErrPermissionDenied):
+		var each sync.WaitGroup // single writes show which rows are at fault
+		for _, p := range group {
+			each.Go(func() { one(p) })
+		}
+		each.Wait()
+	default:
+		stop(l.inLine(group[0], err))
+	}
+}
+
+type expiryOption interface {
+	client.PutOption
+	client.OpPutOption
+}
+
+// expiryOf returns nil for a permanent key.
+func expiryOf(p kvfile.Pair) expiryOption {
+	switch {
+	case p.TTL > 0:
+		return client.WithTTL(p.TTL)
+	case !p.ExpiresAt.IsZero():
+		return client.WithExpiresAt(p.ExpiresAt)
+	}
+	return nil
+}
 
 func (l *fileLoad) put(ctx context.Context, p kvfile.Pair) error {
 	var opts []client.PutOption
 	if l.ifAbsent {
 		opts = append(opts, client.IfAbsent())
 	}
-	if p.TTL > 0 {
-		opts = append(opts, client.WithTTL(p.TTL))
+	if expiry := expiryOf(p); expiry != nil {
+		opts = append(opts, expiry)
 	}
 	_, err := l.c.Put(ctx, string(p.Key), p.Value, opts...)
 	return err

@@ -35,6 +35,7 @@ type RawClient struct {
 	tlsOnly bool
 	// ContentType is the media type of request bodies. Empty means JSON.
 	ContentType string
+	accept      string
 }
 
 func NewRawClient(by Credentials) *RawClient {
@@ -57,12 +58,29 @@ var ErrNoResponse = errors.New("no response")
 
 // Do sends a request and returns the response body. Permanent connection errors are of type *Unusable.
 func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) (status int, answer []byte, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
+	resp, err := c.open(ctx, method, target, body)
 	if err != nil {
 		return 0, nil, err
 	}
+	defer resp.Body.Close()
+	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
+	if err == nil && len(answer) > maxAnswer {
+		err = fmt.Errorf("response exceeds %v", units.Size(maxAnswer))
+	}
+	return resp.StatusCode, answer, err
+}
+
+// open sends a request. The caller must close the response body.
+func (c *RawClient) open(ctx context.Context, method, target string, body []byte) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
 	if len(body) > 0 {
 		req.Header.Set("Content-Type", cmp.Or(c.ContentType, "application/json"))
+	}
+	if c.accept != "" {
+		req.Header.Set("Accept", c.accept)
 	}
 	if token := c.token(); token != "" && (req.URL.Scheme == "https" || !c.tlsOnly) {
 		req.Header.Set("Authorization", "Bearer "+token)
@@ -75,13 +93,12 @@ func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) 
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
 			if host := req.URL.Hostname(); Dialer.Resolving(host) {
-				return 0, nil, fmt.Errorf("lookup %s: %w from the name server", host, ErrNoResponse)
+				return nil, fmt.Errorf("lookup %s: %w from the name server", host, ErrNoResponse)
 			}
-			return 0, nil, ErrNoResponse
+			return nil, ErrNoResponse
 		}
-		return 0, nil, explained(req.URL, err)
+		return nil, explained(req.URL, err)
 	}
-	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusUpgradeRequired && req.URL.Scheme == "http" {
 		// The member rejected plain HTTP without acting on it, and serves HTTPS on the same port.
 		secure := *req.URL
@@ -89,13 +106,10 @@ func (c *RawClient) Do(ctx context.Context, method, target string, body []byte) 
 		if secure.Port() == "" {
 			secure.Host += ":80"
 		}
-		return c.Do(ctx, method, secure.String(), body)
+		resp.Body.Close()
+		return c.open(ctx, method, secure.String(), body)
 	}
-	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer+1))
-	if err == nil && len(answer) > maxAnswer {
-		err = fmt.Errorf("response exceeds %v", units.Size(maxAnswer))
-	}
-	return resp.StatusCode, answer, err
+	return resp, nil
 }
 
 // Problem is an error of the API in JSON.

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"unicode/utf16"
 	"unicode/utf8"
 
+	"trivet/internal/jsondoc"
 	"trivet/internal/textfile"
 )
 
@@ -26,6 +28,9 @@ type Member struct {
 // Compact returns a copy of text without insignificant whitespace. It rejects invalid JSON, and also invalid UTF-8 and
 // unpaired surrogates, which encoding/json would replace with U+FFFD.
 func Compact(text []byte) ([]byte, error) {
+	if document := Document(text); document != nil {
+		return document, nil
+	}
 	if !utf8.Valid(text) {
 		return nil, textfile.ErrNotUTF8
 	}
@@ -37,6 +42,22 @@ func Compact(text []byte) ([]byte, error) {
 		return nil, ErrSurrogate
 	}
 	return out.Bytes(), nil
+}
+
+// Document is a fast Compact and CheckDocument. It returns nil if text is not a valid document; they say why.
+func Document(text []byte) []byte {
+	if !jsondoc.Valid(text) {
+		return nil
+	}
+	out, from := make([]byte, 0, len(text)), 0
+	for at := 0; at < len(text); at++ {
+		if c := text[at]; c == '"' {
+			at = stringEnd(text, at) - 1
+		} else if c <= ' ' {
+			out, from = append(out, text[from:at]...), at+1
+		}
+	}
+	return append(out, text[from:]...)
 }
 
 // ErrSurrogate reports an escape that does not encode a character.
@@ -66,13 +87,20 @@ func hasUnpairedSurrogate(text []byte) bool {
 }
 
 // Members returns the members of an object, which must be a result of Compact. The values share its memory.
-func Members(object []byte) []Member {
-	var members []Member
+func Members(object []byte) []Member { return AppendMembers(nil, object) }
+
+// AppendMembers appends the Members of an object. It reuses the names in the spare capacity of members, because rows
+// tend to have the same ones.
+func AppendMembers(members []Member, object []byte) []Member {
 	for at := 1; at < len(object)-1; {
 		colon := stringEnd(object, at)
 		end := valueEnd(object, colon+1)
-		members = append(members, Member{Unquote(object[at:colon]), object[colon+1 : end]})
-		at = end + 1
+		members = slices.Grow(members, 1)[:len(members)+1]
+		m := &members[len(members)-1]
+		if name := object[at+1 : colon-1]; m.Name != string(name) || bytes.IndexByte(name, '\\') >= 0 {
+			m.Name = Unquote(object[at:colon])
+		}
+		m.Value, at = object[colon+1:end], end+1
 	}
 	return members
 }
@@ -80,6 +108,9 @@ func Members(object []byte) []Member {
 // CheckDocument reports whether a result of Compact has duplicate names or exceeds MaxDepth. A cluster can neither index
 // nor patch such a value.
 func CheckDocument(text []byte) error {
+	if jsondoc.Valid(text) {
+		return nil
+	}
 	var open []map[string]bool // the names in each enclosing object; empty for an array
 	for at := 0; at < len(text); at++ {
 		switch text[at] {

@@ -19,6 +19,8 @@ type Pair struct {
 	Lease uint64
 	// TTL is the key's time to live, or 0 if it has none.
 	TTL time.Duration
+	// ExpiresAt is a fixed expiry time, or zero. A pair does not have both.
+	ExpiresAt time.Time
 	// Line is the 1-based line number.
 	Line int
 	// Padded reports whether a CSV key or value has leading or trailing whitespace.

@@ -1,10 +1,12 @@
 package rowfile
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -21,14 +23,18 @@ type converter struct {
 	types     map[string]Type
 	omit      map[string]bool
 	ttlColumn string
+	// expiryColumn is ExpiresColumn by default.
+	expiryColumn string
+	warn         kvfile.WarnFunc
+	rowLine      int
 	// numbers has a parser for each numeric column.
 	numbers map[string]*numberParser
 }
 
 // newConverter returns a converter. spell maps a name in the options to the name in the file. pointIsDecimal reports
 // whether the file's format implies that 1.234 is less than two.
-func newConverter(o *Options, pointIsDecimal bool, spell func(string) string) *converter {
-	c := &converter{Options: o, key: slices.Clone(o.Key), types: map[string]Type{}, omit: map[string]bool{}, numbers: map[string]*numberParser{}}
+func newConverter(o *Options, pointIsDecimal bool, spell func(string) string, warn kvfile.WarnFunc) *converter {
+	c := &converter{Options: o, warn: warn, expiryColumn: ExpiresColumn, key: slices.Clone(o.Key), types: map[string]Type{}, omit: map[string]bool{}, numbers: map[string]*numberParser{}}
 	for i, s := range c.key {
 		if s.column != "" {
 			c.key[i].column = spell(s.column)
@@ -44,14 +50,23 @@ func newConverter(o *Options, pointIsDecimal bool, spell func(string) string) *c
 	if o.TTLColumn != "" {
 		c.ttlColumn = spell(o.TTLColumn)
 	}
+	if o.ExpiryColumn != "" {
+		c.expiryColumn = spell(o.ExpiryColumn)
+	}
 	return c
 }
 
-// convert replaces the values of typed members, and returns the row.
-func (c *converter) convert(members []jsonobj.Member) (row Row, err error) {
+// convert replaces the values of typed members, and returns the row. source, if not nil, is a valid document with these
+// members, which the row may retain.
+func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (row Row, err error) {
+	c.rowLine = line
 	size := 2
 	for i, m := range members {
+		if c.omits(m.Name) {
+			source = nil
+		}
 		if t, typed := c.types[m.Name]; typed {
+			source = nil
 			if members[i].Value, err = c.typed(t, m); err != nil {
 				return Row{}, columnError(m.Name, m.Value, err)
 			}
@@ -61,14 +76,26 @@ func (c *converter) convert(members []jsonobj.Member) (row Row, err error) {
 	if row.Key, err = c.key.expand(func(name string) (string, error) { return c.keyText(members, name) }); err != nil {
 		return Row{}, err
 	}
-	if value := lookup(members, c.ttlColumn); c.ttlColumn != "" && !isEmpty(value) {
+	if value := lookupPath(members, c.ttlColumn); c.ttlColumn != "" && !isEmpty(value) {
 		if row.TTL, row.Expired, err = c.ttl(jsonobj.Unquote(value)); err != nil {
 			return Row{}, columnError(c.ttlColumn, value, err)
 		}
+	} else if value := lookupPath(members, c.expiryColumn); !isEmpty(value) {
+		if row.ExpiresAt, err = c.expiry(jsonobj.Unquote(value)); err != nil {
+			return Row{}, columnError(c.expiryColumn, value, err)
+		}
+		row.Expired = !row.ExpiresAt.IsZero() && time.Until(row.ExpiresAt) <= 0
+	}
+	if value := lookup(members, ValueColumn); value != nil && string(value) != "null" {
+		source = []byte(jsonobj.Unquote(value))
+	}
+	if source != nil {
+		row.Value = source
+		return row, nil
 	}
 	document := append(make([]byte, 0, size), '{')
 	for _, m := range members {
-		if c.omit[m.Name] {
+		if c.omits(m.Name) {
 			continue
 		}
 		if len(document) > 1 {
@@ -78,6 +105,16 @@ func (c *converter) convert(members []jsonobj.Member) (row Row, err error) {
 	}
 	row.Value = append(document, '}')
 	return row, jsonobj.CheckDocument(row.Value)
+}
+
+func (c *converter) omits(name string) bool { return isReserved(name) || c.omit[name] }
+
+// has reports whether a row has a field that the options name. Only top-level fields can be typed or omitted.
+func (c *converter) has(members []jsonobj.Member, name string) bool {
+	if _, typed := c.types[name]; typed || c.omit[name] {
+		return lookup(members, name) != nil
+	}
+	return lookupPath(members, name) != nil
 }
 
 func columnError(name string, value []byte, err error) error {
@@ -96,6 +133,17 @@ func lookup(members []jsonobj.Member, name string) []byte {
 	return nil
 }
 
+// lookupPath is like lookup, but reads a name that no member has as a path, such as _id.$oid.
+func lookupPath(members []jsonobj.Member, path string) []byte {
+	value := lookup(members, path)
+	if name, rest, nested := strings.Cut(path, "."); value == nil && nested {
+		if object := lookup(members, name); object != nil && object[0] == '{' {
+			return lookupPath(jsonobj.Members(object), rest)
+		}
+	}
+	return value
+}
+
 func isEmpty(value []byte) bool {
 	return value == nil || string(value) == "null" || strings.TrimSpace(jsonobj.Unquote(value)) == ""
 }
@@ -106,14 +154,14 @@ var roundedID = regexp.MustCompile(`^[0-9]([.,][0-9]+)?E\+[0-9]+$`)
 var errRounded = errors.New("a spreadsheet may have rounded this number: format the column as text and export it again")
 
 func (c *converter) keyText(members []jsonobj.Member, name string) (string, error) {
-	value := lookup(members, name)
+	value := lookupPath(members, name)
 	switch {
 	case value == nil:
 		return "", fmt.Errorf("the key field %q is missing: the row has %s", name, listNames(namesOf(members)))
 	case isEmpty(value):
 		return "", fmt.Errorf("the key column %q is empty", name)
 	case value[0] == '{' || value[0] == '[':
-		return "", fmt.Errorf("the key field %q is an object or array", name)
+		return "", fmt.Errorf("the key field %q is an object or array: name a field inside an object, as in {%[1]s.id}", name)
 	}
 	text := jsonobj.Unquote(value)
 	switch _, typed := c.types[name]; {
@@ -131,9 +179,11 @@ func (c *converter) ttl(text string) (ttl time.Duration, expired bool, err error
 	if text = strings.TrimSpace(text); text == "infinity" {
 		return 0, false, nil
 	}
-	expiry, err := c.parseTime(text)
+	expiry, err := c.parseTime(text, Time)
 	if errors.Is(err, errNotATime) {
-		ttl, err = kvfile.ParseTTL(text)
+		if ttl, err = kvfile.ParseTTL(text); err != nil && unixTime.MatchString(text) {
+			err = fmt.Errorf("%w: use --expiry-column for a Unix time", err)
+		}
 		return ttl, false, err
 	}
 	if err != nil {
@@ -144,4 +194,23 @@ func (c *converter) ttl(text string) (ttl time.Duration, expired bool, err error
 	}
 	ttl, err = kvfile.RoundTTL(max(ttl, kvfile.MinTTL))
 	return ttl, false, err
+}
+
+// unixTime matches a time since September 2001 in seconds or milliseconds. A smaller number is more likely a TTL.
+var unixTime = regexp.MustCompile(`^(?:([1-9][0-9]{9})(?:\.([0-9]+))?|([1-9][0-9]{12})(?:\.0+)?)$`)
+
+// expiry interprets an expiry time. It returns the zero time for a row that never expires.
+func (c *converter) expiry(text string) (time.Time, error) {
+	if text = strings.TrimSpace(text); text == "infinity" || text == "-1" {
+		return time.Time{}, nil
+	}
+	if m := unixTime.FindStringSubmatch(text); m != nil {
+		ms, err := strconv.ParseInt(cmp.Or(m[3], m[1]+(m[2] + "000")[:3]), 10, 64)
+		return time.UnixMilli(ms), err
+	}
+	t, err := c.parseTime(text, Time)
+	if errors.Is(err, errNotATime) {
+		err = errors.New("expected a time such as 2026-01-02 15:04:05+00, or Unix seconds or milliseconds: use --ttl-column for a duration")
+	}
+	return t, err
 }

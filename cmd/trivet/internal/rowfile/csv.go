@@ -17,16 +17,22 @@ import (
 type table struct {
 	layout
 	*converter
-	warn kvfile.WarnFunc
+	// marked reports whether the file is an export in the format SpreadsheetCSV.
+	marked bool
 	// firstNamed is the index of the first column with a name.
 	firstNamed int
 	members    []jsonobj.Member // reused
 }
 
-func readCSV(in *bufio.Reader, head []byte, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
+func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
 	t, err := newTable(head, o, warn)
 	if err != nil {
 		return err
+	}
+	if t.marked = hasBOM && slices.Contains(t.names, KeyColumn); t.marked {
+		for i, name := range t.names {
+			t.names[i] = strings.TrimPrefix(name, textMark)
+		}
 	}
 	directive := separatorLine.Match(head)
 	r := recordReader{in: in, separator: t.separator}
@@ -72,8 +78,8 @@ func newTable(head []byte, o *Options, warn kvfile.WarnFunc) (*table, error) {
 		}
 	}
 	// Spreadsheets use another separator where the comma is the decimal mark, and a point may group digits.
-	c := newConverter(o, l.separator == ',', func(name string) string { return l.names[findColumn(l.names, name)] })
-	return &table{layout: l, converter: c, warn: warn, firstNamed: slices.IndexFunc(l.names, func(name string) bool { return name != "" })}, nil
+	c := newConverter(o, l.separator == ',', func(name string) string { return l.names[findColumn(l.names, name)] }, warn)
+	return &table{layout: l, converter: c, firstNamed: slices.IndexFunc(l.names, func(name string) bool { return name != "" })}, nil
 }
 
 func (t *table) row(rec record) (Row, error) {
@@ -103,7 +109,7 @@ func (t *table) row(rec record) (Row, error) {
 			return Row{}, fmt.Errorf("column %d has a value but no name: name it in the header, or quote fields that contain %q", i+1, t.separator)
 		}
 	}
-	return t.convert(t.members)
+	return t.convert(t.members, nil, rec.line)
 }
 
 // value returns a field as a JSON string or null.
@@ -118,6 +124,9 @@ func (t *table) value(name string, f field, line int) []byte {
 		case strings.TrimSpace(f.text) != f.text:
 			t.warn(line, fmt.Sprintf("kept the spaces around a value in column %.60q", name))
 		}
+	}
+	if t.marked {
+		f.text = strings.TrimPrefix(f.text, textMark)
 	}
 	return jsonobj.AppendString(make([]byte, 0, len(f.text)+2), f.text)
 }

@@ -92,7 +92,7 @@ func FuzzValuesKeepTheirMeaning(f *testing.F) {
 				require.Zero(t, want.Cmp(got), number)
 			}
 		}
-		if got, err := (&Options{}).parseTime(text); err == nil {
+		if got, err := newConverter(&Options{}, true, nil, nil).parseTime(text, Time); err == nil {
 			_, err := time.Parse(time.RFC3339, got.UTC().Format(time.RFC3339Nano))
 			require.NoError(t, err)
 			if want, err := time.Parse(time.RFC3339, text); err == nil {

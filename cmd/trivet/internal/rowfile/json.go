@@ -2,22 +2,30 @@ package rowfile
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 
 	"trivet/cmd/trivet/internal/jsonobj"
+	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/internal/textfile"
 )
 
 // readJSON reads a sequence of objects, or of arrays of objects.
-func readJSON(in *bufio.Reader, o *Options, visit func(Row) error) error {
-	c := newConverter(o, true, func(name string) string { return name })
+func readJSON(in *bufio.Reader, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
+	c := newConverter(o, true, func(name string) string { return name }, warn)
 	r := valueReader{in: in, line: 1}
 	unseen := o.named()
-	var firstNames []string
+	var (
+		firstNames []string
+		members    []jsonobj.Member
+		escapes    escapeCheck
+	)
 	for {
 		text, line, err := r.next()
 		if err == io.EOF {
@@ -27,7 +35,15 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error) error {
 			return err
 		}
 		var row Row
-		members, err := splitObject(text)
+		document := r.document
+		if escapes.add(text, line) {
+			document = nil // convert normalizes the escapes in names
+		}
+		if document != nil {
+			members = jsonobj.AppendMembers(members[:0], document)
+		} else {
+			members, err = splitObject(text)
+		}
 		if _, syntax := errors.AsType[*json.SyntaxError](err); syntax && !r.perLine {
 			return fmt.Errorf("line %d: %w", line, err) // it is unknown where the next row starts
 		}
@@ -35,19 +51,40 @@ func readJSON(in *bufio.Reader, o *Options, visit func(Row) error) error {
 			if firstNames == nil {
 				firstNames = namesOf(members)
 			}
-			unseen = slices.DeleteFunc(unseen, func(name string) bool { return lookup(members, name) != nil })
-			row, err = c.convert(members)
+			unseen = slices.DeleteFunc(unseen, func(name string) bool { return c.has(members, name) })
+			row, err = c.convert(members, document, line)
 		}
 		row.Line, row.Err = line, err
 		if err := visit(row); err != nil {
 			return err
 		}
 	}
+	if escapes.doubledAt != 0 && !escapes.single {
+		warn(escapes.doubledAt, `every backslash in the file is doubled: if COPY or \copy wrote it, export it with psql -Atc instead`)
+	}
 	if len(unseen) > 0 && firstNames != nil {
 		return fmt.Errorf("no row has the field %q: the first has %s", unseen[0], listNames(firstNames))
 	}
 	return nil
 }
+
+// escapeCheck detects JSON in the text format of PostgreSQL's COPY, which turns \n into \\n and is often still valid.
+type escapeCheck struct {
+	doubledAt int  // the first line with what looks like a doubled escape
+	single    bool // some backslash rules that format out
+}
+
+// add reports whether text has a backslash.
+func (e *escapeCheck) add(text []byte, line int) bool {
+	if bytes.IndexByte(text, '\\') < 0 {
+		return false
+	}
+	e.single = e.single || bytes.IndexByte(doubledEscape.ReplaceAll(text, nil), '\\') >= 0
+	e.doubledAt = cmp.Or(e.doubledAt, line)
+	return true
+}
+
+var doubledEscape = regexp.MustCompile(`\\\\(["/bfnrtu]|\\\\)`)
 
 func splitObject(text []byte) ([]jsonobj.Member, error) {
 	text, err := jsonobj.Compact(text)
@@ -76,6 +113,10 @@ type valueReader struct {
 	in   *bufio.Reader
 	line int
 	text []byte
+	// document is a compact copy of text if that is known to be a valid object, and otherwise nil.
+	document []byte
+	// tried is the last line that readLine has examined.
+	tried int
 
 	// arrays reports whether the input started with an array, whose elements are then the rows.
 	begun, arrays bool
@@ -122,9 +163,31 @@ func (r *valueReader) next() (text []byte, line int, err error) {
 	}
 }
 
+// readLine is the fast path of readValue, for a buffered line that is one valid object.
+func (r *valueReader) readLine() bool {
+	buffered, _ := r.in.Peek(r.in.Buffered())
+	if r.tried == r.line { // many rows in one line would take quadratic time
+		return false
+	}
+	r.tried = r.line
+	line, _, complete := bytes.Cut(buffered, []byte("\n"))
+	if !complete || line[0] != '{' {
+		return false
+	}
+	if r.document = jsonobj.Document(line); r.document == nil {
+		return false
+	}
+	r.text = append(r.text, line...)
+	_, _ = r.in.Discard(len(line))
+	return true
+}
+
 // readValue reads at least one byte into r.text.
 func (r *valueReader) readValue() error {
-	r.text = r.text[:0]
+	r.text, r.document = r.text[:0], nil
+	if r.perLine && r.readLine() {
+		return nil
+	}
 	depth, inString, escaped := 0, false, false
 	for len(r.text) < maxRowBytes {
 		c, err := r.in.ReadByte()

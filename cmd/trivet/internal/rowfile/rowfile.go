@@ -25,6 +25,8 @@ type Options struct {
 	Omit []string
 	// TTLColumn names a column with each row's TTL or expiry time.
 	TTLColumn string
+	// ExpiryColumn names a column with the fixed time at which each row expires.
+	ExpiryColumn string
 
 	// Columns names the columns of a CSV file that has no header.
 	Columns []string
@@ -52,6 +54,9 @@ func (o *Options) named() []string {
 	if o.TTLColumn != "" {
 		names = append(names, o.TTLColumn)
 	}
+	if o.ExpiryColumn != "" {
+		names = append(names, o.ExpiryColumn)
+	}
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -59,7 +64,7 @@ func (o *Options) named() []string {
 // Row is a converted row.
 type Row struct {
 	kvfile.Pair
-	// Expired reports whether the time in Options.TTLColumn has passed.
+	// Expired reports whether the row's expiry time has passed.
 	Expired bool
 	// Err is set if the row is invalid. Only Line is meaningful then.
 	Err error
@@ -76,7 +81,10 @@ var jsonStart = regexp.MustCompile(`^\s*(\{|\[\s*([\[\]{"0-9]|$))`)
 // Read calls visit for each row, valid or not, and stops at the first error that visit returns. visit may retain the row.
 // Read also fails if the rest of the file cannot be parsed, or if an option names a column that the file lacks.
 func Read(r io.Reader, o Options, visit func(Row) error, warn kvfile.WarnFunc) error {
-	in := bufio.NewReaderSize(decode(r, o.Encoding), lookaheadBytes)
+	raw := bufio.NewReader(r)
+	start, _ := raw.Peek(len(byteOrderMark)) // the next read returns the error again
+	hasBOM := string(start) == byteOrderMark
+	in := bufio.NewReaderSize(decode(raw, o.Encoding), lookaheadBytes)
 	head, err := in.Peek(lookaheadBytes)
 	if err != nil && err != io.EOF {
 		return err
@@ -92,9 +100,9 @@ func Read(r io.Reader, o Options, visit func(Row) error, warn kvfile.WarnFunc) e
 		warn(1, "the input is empty")
 		return nil
 	case jsonStart.Match(head) && o.Columns == nil && o.Separator == 0:
-		return readJSON(in, &o, visit)
+		return readJSON(in, &o, visit, warn)
 	}
-	return readCSV(in, head, &o, visit, warn)
+	return readCSV(in, head, hasBOM, &o, visit, warn)
 }
 
 // decode converts r to UTF-8. A byte order mark takes precedence over enc.

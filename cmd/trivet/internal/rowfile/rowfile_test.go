@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 	"unicode/utf16"
 
 	"github.com/stretchr/testify/require"
@@ -24,6 +25,8 @@ func read(file string, o Options) string {
 			fmt.Fprintf(&out, "%d bad: %v\n", r.Line, r.Err)
 		case r.Expired || r.TTL != 0:
 			fmt.Fprintf(&out, "%d %s %v %v\n", r.Line, r.Key, r.TTL, r.Expired)
+		case !r.ExpiresAt.IsZero():
+			fmt.Fprintf(&out, "%d %s expires %d\n", r.Line, r.Key, r.ExpiresAt.UnixMilli())
 		default:
 			fmt.Fprintf(&out, "%d %s %s\n", r.Line, r.Key, r.Value)
 		}
@@ -154,4 +157,62 @@ func TestTTLColumn(t *testing.T) {
 `, read("id,end\n1,30 min\n2,90\n3,2000-01-01 01:00:00+00\n4,2000-01-01T00:00:00.2Z\n5,1999-12-31\n6,\n7,infinity\n8,0\n",
 			Options{TTLColumn: "end", Omit: []string{"end"}}))
 	})
+}
+
+func TestADateKeepsItsDay(t *testing.T) {
+	for _, name := range []string{"Europe/Berlin", "America/Sao_Paulo"} { // the latter skipped this midnight
+		zone, err := time.LoadLocation(name)
+		require.NoError(t, err)
+		for _, day := range []string{"2018-11-04", "4.11.2018 00:00:00", "2018-11-04T00:00:00+09:00"} {
+			require.Contains(t, read("id,d\n1,"+day, Options{Zone: zone, Types: map[string]Type{"d": typeNames["date"]}}), `"2018-11-04T00:00:00Z"`)
+		}
+		require.NotContains(t, read("id,d\n1,2018-11-04", Options{Zone: zone, Types: map[string]Type{"d": Time}}), "bad")
+	}
+}
+
+func TestExpiryColumn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the clock starts on 1 January 2000
+		for text, want := range map[string]string{
+			"1893456000": "expires 1893456000000", "1893456000.25": "expires 1893456000250", "1893456000001": "expires 1893456000001",
+			"2030-01-01 01:00:00+01": "expires 1893456000000", "1999-12-31": "0s true", "infinity": `{"id"`, "": `{"id"`, "3600": "use --ttl-column",
+		} {
+			require.Contains(t, read("id,End\n1,"+text, Options{ExpiryColumn: "end"}), want)
+		}
+		require.Contains(t, read("id,end\n1,1893456000", Options{TTLColumn: "end"}), "use --expiry-column")
+	})
+}
+
+func TestAKeyCanNameANestedField(t *testing.T) {
+	const row = `{"_id":{"$oid":"5f"}}`
+	o := Options{Key: mustTemplate("u/{_id.$oid}")}
+	require.Equal(t, "1 u/5f "+row+"\n", read(row, o))
+	o.Omit = []string{"_id.$oid"}
+	require.Contains(t, read(row, o), "error:", "the field would be stored")
+}
+
+func TestDoubledBackslashesAreReported(t *testing.T) {
+	for text, doubled := range map[string]bool{`a\\nb`: true, `C:\\\\x`: true, `a\nb`: false, `C:\\Users\\tom`: false, `ab`: false} {
+		require.Equal(t, doubled, strings.Contains(read(`{"id":"`+text+`"}`, Options{}), "warning"), text)
+	}
+}
+
+// The first line of a file never takes the fast path.
+func TestEveryJSONLineIsReadAlike(t *testing.T) {
+	for _, line := range []string{`{ "id": 1, "a" : [ "x y" ] }` + "\r", `{"\u0069d":1}`, `{"id":1,"id":2}`, `{"id":1,"n":"5","x":1}`, `{"id":1,"trivet_key":"k"}`} {
+		for _, o := range []Options{{}, {Omit: []string{"id"}}, {Types: map[string]Type{"id": Text}}} {
+			rows := strings.Split(read(strings.Repeat(line+"\n", 2), o), "\n")
+			require.Equal(t, rows[0][1:], rows[1][1:])
+		}
+	}
+}
+
+func TestSpreadsheetsKeepTextAsText(t *testing.T) {
+	w := Writer{Format: SpreadsheetCSV}
+	for _, text := range []string{"=1+1", " =A1", "+49 30", "-x", "@a", "01067", "1e5", "1/2", "SEPT2", "3:00 PM", "2026-01-02", "$5", "True", "'a", "#N/A"} {
+		require.Equal(t, `"'`+text+`"`, string(w.appendCell(nil, []byte(`"`+text+`"`))))
+	}
+	require.Equal(t, `"'9007199254740993"`, string(w.appendCell(nil, []byte("9007199254740993"))))
+	for _, value := range []string{`"ann"`, `"May"`, `"a@b.c"`, `"12 High St"`, `"users/1"`, `"2026-01-02T03:04:05Z"`, `""`, "-19.90", "true"} {
+		require.Equal(t, value, string(w.appendCell(nil, []byte(value))))
+	}
 }

@@ -51,6 +51,9 @@ func ParseTemplate(text string) (Template, error) {
 	return t, nil
 }
 
+// Prefix returns text with which all keys begin.
+func (t Template) Prefix() string { return t[0].text }
+
 func (t Template) columns() (names []string) {
 	for _, s := range t {
 		if s.column != "" {

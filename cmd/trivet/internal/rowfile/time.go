@@ -31,22 +31,20 @@ var (
 		`(Z|UTC|GMT|([-+])([01][0-9])(?::?([0-5][0-9]))?(?::([0-5][0-9]))?(?: UTC)?)?$`)
 )
 
-func (o *Options) parseTime(text string) (time.Time, error) {
+// parseTime parses a value of the type Time or Date.
+func (c *converter) parseTime(text string, as Type) (time.Time, error) {
 	date := datePrefix.FindStringSubmatch(text)
 	if date == nil {
 		return time.Time{}, errNotATime
 	}
-	year, month, day, err := o.parseDate(date[1], date[3], date[4], date[2])
+	year, month, day, err := c.parseDate(date[1], date[3], date[4], date[2])
 	if err != nil {
 		return time.Time{}, err
 	}
-	clock, zone := make([]string, timeSuffix.NumSubexp()+1), cmp.Or(o.Zone, time.UTC)
+	clock, zone := make([]string, timeSuffix.NumSubexp()+1), cmp.Or(c.Zone, time.UTC)
 	if rest := text[len(date[0]):]; rest != "" {
 		if clock = timeSuffix.FindStringSubmatch(rest); clock == nil {
 			return time.Time{}, errNotATime
-		}
-		if zone, err = o.zoneOf(clock[6:]); err != nil {
-			return time.Time{}, err
 		}
 	}
 	hour, minute, second := atoi(clock[1]), atoi(clock[2]), atoi(clock[3])
@@ -55,14 +53,26 @@ func (o *Options) parseTime(text string) (time.Time, error) {
 			hour += 12
 		}
 	}
+	if as == Date && hour+minute+second+atoi(clock[4]) == 0 {
+		zone = time.UTC
+	} else if clock[0] != "" {
+		if zone, err = c.zoneOf(clock[6:]); err != nil {
+			return time.Time{}, err
+		}
+	} else if time.Date(year, time.Month(month), day, 0, 0, 0, 0, zone).Hour() != 0 {
+		hour = 1 // daylight saving time begins at midnight
+	}
 	t := time.Date(year, time.Month(month), day, hour, minute, second, atoi((clock[4] + "000000000")[:9]), zone)
 	// time.Date normalizes 30 February, and times that daylight saving time skips.
 	wall := [...]int{year, month, day, hour, minute, second}
 	if wallClock(t) != wall || t.UTC().Year() < 0 || t.UTC().Year() > 9999 {
 		return time.Time{}, errors.New("no such date or time")
 	}
-	if wallClock(t.Add(time.Hour)) == wall || wallClock(t.Add(-time.Hour)) == wall {
-		return time.Time{}, fmt.Errorf("this time occurs twice in %s: add its UTC offset", zone)
+	if earlier := t.Add(-time.Hour); wallClock(earlier) == wall {
+		t = earlier
+	}
+	if wallClock(t.Add(time.Hour)) == wall {
+		c.warn(c.rowLine, fmt.Sprintf("a time occurs twice in %s, and is read as the earlier one: add its UTC offset to choose", zone))
 	}
 	return t, nil
 }

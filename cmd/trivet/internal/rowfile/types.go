@@ -20,6 +20,8 @@ const (
 	Boolean
 	Time
 	JSON
+	// Date is a Time that is stored as midnight UTC of its day, unless it has another time of day.
+	Date
 )
 
 // typeNames includes the names that SQL uses.
@@ -28,7 +30,7 @@ var typeNames = map[string]Type{
 	"integer": Integer, "int": Integer, "bigint": Integer, "smallint": Integer,
 	"decimal": Decimal, "number": Decimal, "numeric": Decimal, "float": Decimal,
 	"boolean": Boolean, "bool": Boolean,
-	"time": Time, "date": Time, "datetime": Time, "timestamp": Time, "timestamptz": Time,
+	"time": Time, "date": Date, "datetime": Time, "timestamp": Time, "timestamptz": Time,
 	"json": JSON, "jsonb": JSON,
 }
 
@@ -36,7 +38,7 @@ var typeNames = map[string]Type{
 func ParseType(name string) (Type, error) {
 	t, ok := typeNames[strings.ToLower(strings.TrimSpace(name))]
 	if !ok {
-		return 0, fmt.Errorf("unknown type %q: use text, integer, decimal, boolean, time or json", name)
+		return 0, fmt.Errorf("unknown type %q: use text, integer, decimal, boolean, time, date or json", name)
 	}
 	return t, nil
 }
@@ -73,11 +75,14 @@ func (c *converter) typed(t Type, m jsonobj.Member) ([]byte, error) {
 			return nil, errors.New("expected a boolean such as true, false, t, f, 1 or 0")
 		}
 		return fmt.Append(nil, b), nil
-	case Time:
-		instant, err := c.parseTime(text)
+	case Time, Date:
+		instant, err := c.parseTime(text, t)
 		return jsonobj.AppendString(nil, instant.UTC().Format(time.RFC3339Nano)), err
 	}
 	value, err := jsonobj.Compact([]byte(text))
+	if err != nil && text[0] == '{' && !strings.Contains(text, `":`) {
+		return nil, errors.New("expected JSON: export a PostgreSQL array with to_json or row_to_json")
+	}
 	if err != nil {
 		return nil, fmt.Errorf("expected JSON: %w", err)
 	}

@@ -67,11 +67,11 @@ func TestTimes(t *testing.T) {
 		{Options{DateOrder: MonthFirst}, map[string]string{"01/02/2026": "2026-01-02T00:00:00Z", "13/01/2026": "!no such date"}},
 		{Options{DateOrder: DayFirst, Zone: berlin}, map[string]string{
 			"01/07/2026 1:00 pm": "2026-07-01T11:00:00Z", "2026-01-02": "2026-01-01T23:00:00Z", "2026-01-02 03:00Z": "2026-01-02T03:00:00Z",
-			"2026-03-29 02:30": "!no such date", "2026-10-25 02:30": "!occurs twice",
+			"2026-03-29 02:30": "!no such date", "2026-10-25 02:30": "2026-10-25T00:30:00Z",
 		}},
 	} {
 		for input, want := range c.want {
-			got, err := c.o.parseTime(input)
+			got, err := newConverter(&c.o, true, nil, func(int, string) {}).parseTime(input, Time)
 			requireResult(t, input, want, got.UTC().Format(time.RFC3339Nano), err)
 		}
 	}

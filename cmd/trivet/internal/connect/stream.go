@@ -1,0 +1,127 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// StreamedItem is an item of a Stream.
+type StreamedItem struct {
+	ItemJSON
+	// ExpiresAt is zero if the key has no lease, or the member does not know when that ends.
+	ExpiresAt time.Time `json:"expires_at"`
+}
+
+// A Stream reads a prefix at one revision. Unlike the pages of client.List, a streamed response
+// survives compaction, which takes only seconds in a busy cluster. If the response is cut, the Stream
+// continues at any member that still has the revision.
+type Stream struct {
+	Credentials
+	Endpoints []string
+	// Timeout limits the time without progress, excluding the time that visit takes.
+	Timeout time.Duration
+	Prefix  string
+
+	// Revision and Total are set before the first item. Done counts the visited items.
+	Revision, Total, Done uint64
+
+	after, cluster string
+	// noExpiry is set once a member of an earlier release has refused that parameter.
+	noExpiry bool
+}
+
+// Each calls visit for every item in key order. If it returns nil, none was missed or repeated.
+func (s *Stream) Each(ctx context.Context, visit func(StreamedItem) error) error {
+	c := NewRawClient(s.Credentials)
+	c.accept = "application/x-ndjson"
+	progressAt, failures := time.Now(), 0
+	for attempt := 0; ; attempt++ {
+		before := s.Done
+		retry, err := s.read(ctx, c, s.Endpoints[attempt%len(s.Endpoints)], visit)
+		if failures++; s.Done > before {
+			progressAt, failures = time.Now(), 0
+		}
+		if !retry || failures >= len(s.Endpoints) && time.Since(progressAt) > s.Timeout {
+			return err
+		}
+		select {
+		case <-time.After(min(time.Duration(failures)*MinBackoff, MaxBackoff)):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// read reads the rest from one member.
+func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit func(StreamedItem) error) (retry bool, err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	silence := time.AfterFunc(s.Timeout, func() { cancel(ErrNoResponse) })
+	defer silence.Stop()
+	q := url.Values{"prefix": {s.Prefix}}
+	if !s.noExpiry {
+		q.Set("expiry", "true")
+	}
+	if s.Done > 0 {
+		q.Set("after", s.after)
+		q.Set("revision", strconv.FormatUint(s.Revision, 10))
+	}
+	resp, err := c.open(ctx, http.MethodGet, strings.TrimRight(endpoint, "/")+"/v1/kv?"+q.Encode(), nil)
+	if err != nil {
+		return true, fmt.Errorf("%s: %w", endpoint, err)
+	}
+	defer resp.Body.Close()
+	if retry, err := s.begin(resp); err != nil {
+		return retry, err
+	}
+	for lines := json.NewDecoder(resp.Body); s.Done < s.Total; s.Done++ {
+		var line struct {
+			StreamedItem
+			Problem *Problem
+		}
+		if err := lines.Decode(&line); err != nil {
+			return true, fmt.Errorf("%s: the response ended early: %w", endpoint, err)
+		}
+		if line.Problem != nil {
+			return true, line.Problem
+		}
+		silence.Stop()
+		if err := visit(line.StreamedItem); err != nil {
+			return false, err
+		}
+		silence.Reset(s.Timeout)
+		s.after = string(line.Key64) + *cmp.Or(line.Key, new(string))
+	}
+	return false, nil
+}
+
+// begin checks that a response starts or continues the stream.
+func (s *Stream) begin(resp *http.Response) (retry bool, err error) {
+	var p Problem
+	if resp.StatusCode != http.StatusOK && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
+		if p.Code == "bad_request" && !s.noExpiry {
+			s.noExpiry, p.Retryable = true, true
+		}
+		return p.Retryable, &p
+	}
+	revision, err1 := strconv.ParseUint(resp.Header.Get("Trivet-Revision"), 10, 64)
+	items, err2 := strconv.ParseUint(resp.Header.Get("Trivet-Items"), 10, 64)
+	switch cluster := resp.Header.Get("Trivet-Cluster"); {
+	case err1 != nil, err2 != nil:
+		return true, fmt.Errorf("not a Trivet response: status %d", resp.StatusCode)
+	case s.Done == 0:
+		s.Revision, s.Total, s.cluster = revision, items, cluster
+	case cluster != s.cluster, revision != s.Revision, s.Done+items != s.Total:
+		return false, errors.New("the endpoints belong to different clusters")
+	}
+	return false, nil
+}
