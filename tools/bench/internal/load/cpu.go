@@ -19,9 +19,9 @@ const ticksPerSecond = 100
 // is lost where a server has a process a connection. It is Linux's /proc.
 //
 // pids is asked for the processes. One that ends before it was looked at is no
-// error: they are asked for again, a few times.
+// error: they are asked for again, for up to two seconds.
 func CPUSeconds(pids func() []int) (float64, error) {
-	const attempts = 5
+	const attempts = 200
 	var err error
 	for range attempts {
 		total := uint64(0)
@@ -36,6 +36,7 @@ func CPUSeconds(pids func() []int) (float64, error) {
 		if !exited(err) {
 			return float64(total) / ticksPerSecond, err
 		}
+		time.Sleep(10 * time.Millisecond)
 	}
 	return 0, err
 }
