@@ -25,7 +25,7 @@ type LeaseInfo struct {
 	Lease
 	// Remaining is the time until the lease expires, or 0 if expiry is imminent.
 	Remaining time.Duration
-	// ExpiresAt is set, and TTL is 0, if the lease ends at a fixed time. See [WithExpiresAt].
+	// ExpiresAt is set if the lease ends at a fixed time, and cannot be renewed. See [WithExpiresAt].
 	ExpiresAt time.Time
 	// KeyCount is the number of attached keys.
 	KeyCount uint64

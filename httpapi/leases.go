@@ -185,8 +185,9 @@ func (s *Server) listLeases(c *call) *trivetpb.Problem {
 // names.
 func appendLeaseFields(b []byte, l *store.LeaseInfo) []byte {
 	b = appendNumber(b, `"lease":`, l.ID)
-	b = appendDuration(b, `,"ttl":`, l.TTLMS)
-	b = appendDuration(b, `,"remaining":`, gate.RemainingMS(l))
+	ttl, remaining := gate.LeaseTimes(l)
+	b = appendDuration(b, `,"ttl":`, ttl)
+	b = appendDuration(b, `,"remaining":`, remaining)
 	if l.ExpiresAtMS != 0 {
 		b = appendText(append(b, ','), "expires_at", units.FormatDeadline(l.ExpiresAtMS))
 	}

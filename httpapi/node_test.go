@@ -34,7 +34,8 @@ func TestMain(m *testing.M) {
 // soloNode is a Node without a cluster: what is proposed is applied at once to a
 // real store, in the bytes that a log entry would have.
 type soloNode struct {
-	data *store.Store
+	unixMS uint64 // of its entries
+	data   *store.Store
 
 	mu    sync.Mutex
 	gone  *trivetpb.Problem // why nothing is proposed any more
@@ -102,7 +103,7 @@ func (n *soloNode) apply(commands []*trivetpb.Command, settings *trivetpb.Settin
 
 // applyNow is called under mu.
 func (n *soloNode) applyNow(commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
-	encoded, err := (&trivetpb.Entry{ClockMs: n.clock, Commands: commands}).MarshalVT()
+	encoded, err := (&trivetpb.Entry{ClockMs: n.clock, UnixMs: n.unixMS, Commands: commands}).MarshalVT()
 	if err != nil {
 		return nil, err
 	}

@@ -50,6 +50,9 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"document":         "scratch space",
 			"oldDocument":      "scratch space",
 			"jobKey":           "scratch space",
+			"dates":            "the deadlines of dated leases",
+			"datedKeys":        "their keys",
+			"retired":          "of Views, no state",
 			"pins":             "open Views, no state",
 			"watches":          "who watches, no state",
 		}},
@@ -74,7 +77,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},
 		{reflect.TypeFor[Capacity](), "QuotaBytes HistoryBytes MemoryBytes DiskBytes Automatic DiskFull LimitedBy", nil},
-		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay owner", map[string]string{
+		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay dated owner", map[string]string{
 			"run": "see leaseRun", "instance": "of the instance that has the lease",
 		}},
 		{reflect.TypeFor[pool](), "name id settings balanceMS balancing parts instances", map[string]string{

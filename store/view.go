@@ -21,12 +21,13 @@ import (
 // Close.
 type View struct {
 	reading
-	state  *state // for pins only; everything else in it needs the store's lock
-	stats  Stats  // of the present when the View was opened, without Hash
-	sum    uint64
-	runs   []clockRun
-	rest   frozenRest
-	closed atomic.Bool
+	state   *state // for pins only; everything else in it needs the store's lock
+	stats   Stats  // of the present when the View was opened, without Hash
+	sum     uint64
+	runs    []clockRun
+	rest    frozenRest
+	closed  atomic.Bool
+	retired *retired // only keeps memory alive
 	// compacted is pins.compacted when the View was opened.
 	compacted uint64
 	// readers and its element are set if the View is evictable.
@@ -109,6 +110,7 @@ func (st *state) view(revision uint64) (*View, error) {
 		return nil, p
 	}
 	v := &View{
+		retired: st.retired,
 		reading: reading{tree: st.frozenTree, tombstones: st.frozenTombstones, revision: revision, present: revision, oldest: st.compactRevision},
 		state:   st,
 		stats:   st.statsWithoutHash(),
@@ -152,6 +154,7 @@ func (v *View) Close() {
 	if !v.closed.Swap(true) {
 		v.state.pins.drop(v.stats.CompactRevision)
 		v.readers.forget(v)
+		v.retired = nil
 	}
 }
 

@@ -63,10 +63,12 @@ func Reading(keys *trivetpb.KeyRange) *trivetpb.Op {
 	return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: keys}}}
 }
 
-// RemainingMS returns the time until a lease expires, by this member's clock if it has a fixed time.
-func RemainingMS(l *store.LeaseInfo) uint64 {
+// LeaseTimes returns a lease's TTL and remaining time. For one that ends at a fixed time, both are what
+// remains by this member's clock, because released clients reject a lease without a TTL.
+func LeaseTimes(l *store.LeaseInfo) (ttlMS, remainingMS uint64) {
 	if l.ExpiresAtMS == 0 {
-		return l.RemainingMS
+		return l.TTLMS, l.RemainingMS
 	}
-	return uint64(max(time.Until(time.UnixMilli(int64(l.ExpiresAtMS))), 0).Milliseconds())
+	remainingMS = uint64(max(time.Until(time.UnixMilli(int64(l.ExpiresAtMS))), 0).Milliseconds())
+	return max(remainingMS, store.MinTTLMS), remainingMS
 }

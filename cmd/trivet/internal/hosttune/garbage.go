@@ -203,6 +203,7 @@ type heapState struct {
 	live       uint64  // bytes that the last collection found
 	objects    uint64  // bytes of objects, dead or alive
 	held       uint64  // objects, and the bytes of what is free and not given back
+	gaps       uint64  // free bytes in spans that are in use
 	collecting float64 // seconds of CPU time so far
 	// collections counts them, allocated the bytes that were ever allocated.
 	collections, allocated uint64
@@ -220,6 +221,7 @@ func readHeap() heapState {
 		// This includes idle-time marking, which takes CPU from other processes.
 		{Name: "/cpu/classes/gc/total:cpu-seconds"},
 		{Name: "/gc/cycles/total:gc-cycles"}, {Name: "/gc/heap/allocs:bytes"},
+		{Name: "/memory/classes/heap/unused:bytes"},
 	}
 	metrics.Read(s)
 	return heapState{
@@ -229,5 +231,6 @@ func readHeap() heapState {
 		collecting:  s[3].Value.Float64(),
 		collections: s[4].Value.Uint64(),
 		allocated:   s[5].Value.Uint64(),
+		gaps:        s[6].Value.Uint64(),
 	}
 }

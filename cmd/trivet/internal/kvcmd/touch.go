@@ -27,6 +27,7 @@ The exit status is 1 if the key does not exist or has no TTL of its own.`,
 		Args: cli.Takes(1, 1),
 	}
 	ttl := cmd.Flags().Duration("ttl", 0, "the new TTL")
+	cli.NotFromEnv(cmd, "ttl") // TRIVET_TTL is meant for other commands
 	guard := connect.AddGuardFlag(cmd)
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {

@@ -33,7 +33,10 @@ func tuneHost(ctx context.Context, cfg *raftnode.Config) (opened func(*raftnode.
 		node := serving.Load()
 		return node != nil && holdsAProcessor(node)
 	})
-	return serving.Store
+	return func(node *raftnode.Node) {
+		serving.Store(node)
+		go hosttune.BoundFragments(ctx, node.Store().Defragment)
+	}
 }
 
 // diskUser is what a raftnode.Node says of how it writes.

@@ -1,0 +1,147 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+func datedPut(key, value string, unixMS uint64) *trivetpb.Op {
+	op := putOp(key, value)
+	op.GetPut().ExpiresAtMs = unixMS
+	return op
+}
+
+func touchFor(key string, ttlMS uint64) *trivetpb.Op {
+	op := touchOp(key)
+	op.GetTouch().TtlMs = ttlMS
+	return op
+}
+
+// atUnix applies one entry of that time, and returns its last result.
+func atUnix(t testing.TB, s *Store, unixMS uint64, ops ...*trivetpb.Op) *trivetpb.Result {
+	entry := entryOf(0, ops...)
+	entry.UnixMs = unixMS
+	return apply(t, s, entry)[len(ops)-1]
+}
+
+// addBacklog adds keys that are due at time 2, and that take so many entries to delete.
+func addBacklog(t testing.TB, s *Store, entries int) {
+	var ops []*trivetpb.Op
+	for i := range entries * datedPerEntry {
+		ops = append(ops, datedPut(fmt.Sprint("backlog/", i), "", 2))
+	}
+	atUnix(t, s, 1, ops...)
+}
+
+func TestCommandsSeeExactlyTheKeysThatAreNotOverdue(t *testing.T) {
+	for seed := range uint64(4) {
+		r, s := rand.New(rand.NewPCG(seed, 0)), storeAt(t, LevelDated)
+		addBacklog(t, s, 20)
+		twin, deadlines, now := restored(t, s), map[string]uint64{}, uint64(10)
+		for range 40 {
+			now += r.Uint64N(3)
+			entry, checks := &trivetpb.Entry{UnixMs: now}, []func(*trivetpb.Result){}
+			add := func(op *trivetpb.Op, check func(*trivetpb.Result)) {
+				entry.Commands, checks = append(entry.Commands, opCommand(op)), append(checks, check)
+			}
+			for range 6 {
+				key := fmt.Sprint("k", r.IntN(8))
+				live, deadline := deadlines[key] > now, now-2+r.Uint64N(8)
+				switch r.IntN(6) {
+				case 0, 1:
+					deadlines[key] = deadline
+					add(datedPut(key, "1", deadline), func(got *trivetpb.Result) { require.Equal(t, !live, got.GetPut().Created) })
+				case 2:
+					add(txnOp(datedPut(key, "1", deadline), touchOp("missing")), func(got *trivetpb.Result) { require.NotNil(t, got.Problem) })
+				case 3:
+					add(ifOp(&trivetpb.Compare{Key: []byte(key), Target: trivetpb.Compare_VERSION}), func(got *trivetpb.Result) {
+						require.Equal(t, !live, got.GetTxn().Succeeded)
+					})
+				case 4:
+					if live {
+						deadlines[key] = never
+					}
+					add(touchFor(key, 5000), func(got *trivetpb.Result) { require.Equal(t, live, got.Problem == nil) })
+				case 5:
+					var count uint64
+					for _, deadline := range deadlines {
+						count += bit(deadline > now)
+					}
+					add(txnOp(rangeOp("k", "l")), func(got *trivetpb.Result) { require.Equal(t, count, got.GetTxn().Results[0].GetRange().Count) })
+				}
+			}
+			for i, got := range apply(t, s, entry) {
+				checks[i](got)
+			}
+			apply(t, twin, entry)
+			require.Equal(t, s.Stats(), twin.Stats())
+			if r.IntN(10) == 0 {
+				twin = restored(t, s)
+			}
+		}
+	}
+}
+
+func TestABacklogDefersOnlyLargeRangesOfDatedKeys(t *testing.T) {
+	s := storeAt(t, LevelDated)
+	addBacklog(t, s, 4)
+	all := txnOp(rangeOp("backlog/", "backlog0"))
+	require.Nil(t, atUnix(t, s, 1, all).Problem, "nothing is overdue")
+	require.True(t, atUnix(t, s, 0, txnOp(getOp("backlog/1"))).Problem.IsDeferral(), "the time is unknown")
+	require.Nil(t, atUnix(t, s, 0, putOp("other", "")).Problem)
+	require.Nil(t, atUnix(t, s, 2, txnOp(rangeOp("o", "p"))).Problem)
+	require.True(t, atUnix(t, s, 2, all).Problem.IsDeferral())
+	atUnix(t, s, 2, all)
+	require.Zero(t, atUnix(t, s, 2, all).GetTxn().Results[0].GetRange().Count)
+}
+
+func TestAWrongTimeIsNotRemembered(t *testing.T) {
+	s := storeAt(t, LevelDated)
+	atUnix(t, s, MaxUnixMS, putOp("a", ""))
+	atUnix(t, s, 10, datedPut("k", "v", 20))
+	require.NotNil(t, atUnix(t, s, 19, txnOp(getOp("k"))).GetTxn().Results[0].GetGet().Item)
+}
+
+func TestARestoreKeepsDates(t *testing.T) {
+	s := storeAt(t, LevelDated)
+	atUnix(t, s, 1, datedPut("early", "", 100), datedPut("late", "", 200))
+	info, err := VerifySnapshot(snapshotOf(t, s))
+	require.NoError(t, err)
+	keys, jobs := info.Overdue(150)
+	require.Equal(t, []uint64{1, 0}, []uint64{keys, jobs})
+
+	other := storeAt(t, LevelDated)
+	restoreFile(t, other, 90_000, snapshotOf(t, s).Bytes())
+	overdue, all := other.Overdue(150, rangeOp("", ""))
+	require.True(t, all)
+	require.Equal(t, []string{"early"}, overdue)
+	atUnix(t, other, 199, deleteOp("none"))
+	require.Equal(t, map[string]string{"late": ""}, contents(view(t, other, 0)))
+}
+
+func TestTouchReplacesATTL(t *testing.T) {
+	s := storeAt(t, LevelDated)
+	revision := do(t, s, ttlPut("longer", "", 1000), ttlPut("other", "", 5000), ttlPut("shorter", "", 60_000)).Revision
+	require.Equal(t, revision, do(t, s, touchFor("longer", 9000), touchFor("shorter", 2000)).Revision)
+	require.NotNil(t, do(t, s, txnOp(touchFor("other", 1000), touchOp("missing"))).Problem)
+	fine(t, s, 2000, expire())
+	require.Equal(t, map[string]string{"longer": "", "other": ""}, contents(view(t, s, 0)))
+	require.EqualValues(t, 9000, do(t, restored(t, s), touchOp("longer")).GetTouch().TtlMs)
+}
+
+func TestDatesNeedTheirLevelAndCannotBeRenewed(t *testing.T) {
+	for _, op := range []*trivetpb.Op{datedPut("k", "", 5), txnOp(touchFor("k", 1000))} {
+		level, what := LevelOf(opCommand(op))
+		require.EqualValues(t, LevelDated, level)
+		require.Contains(t, refused(t, storeAt(t, LevelDated-1), 0, trivetpb.Code_BAD_REQUEST, opCommand(op)).Detail, what)
+	}
+	s := storeAt(t, LevelDated)
+	require.Equal(t, trivetpb.Code_NO_TTL, atUnix(t, s, 1, datedPut("k", "", 5), touchOp("k")).Problem.GetCode())
+	item, _, _ := s.Get([]byte("k"))
+	refused(t, s, 0, trivetpb.Code_NO_TTL, keepAlive(item.Lease))
+}
