@@ -5,6 +5,7 @@ import (
 	"trivet/internal/gate"
 	"trivet/internal/units"
 	"trivet/raftnode"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -69,4 +70,23 @@ func (b *batchRun) awaitExpiry(c *call) {
 			b.results[place] = &trivetpb.Result{Problem: p}
 		}
 	}
+}
+
+// withoutOverdue closes a view, and returns a later one in which the index has no overdue document.
+func (c *call) withoutOverdue(v *store.View, index string) (*store.View, *trivetpb.Problem) {
+	keys := store.PrefixRange(v.IndexSpec(index).Prefix)
+	v.Close()
+	if p := c.awaitExpiry(gate.Reading(keys)); p != nil {
+		return nil, p
+	}
+	v, err := c.openView(0)
+	if err != nil {
+		return nil, c.srv.problemOf(err, false)
+	}
+	c.revision = v.Revision()
+	if _, p := c.readableIndex(v); p != nil { // it may have been replaced
+		v.Close()
+		return nil, p
+	}
+	return v, nil
 }

@@ -50,6 +50,12 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	if c.srv.gate.MayBeOverdue(c.proof) {
+		if v, p = c.withoutOverdue(v, name); p != nil {
+			return p
+		}
+		defer v.Close()
+	}
 	page, p := v.Query(name, q)
 	if p != nil {
 		return p

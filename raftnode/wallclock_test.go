@@ -30,7 +30,7 @@ func TestOneWrongClockDoesNotMoveADeadline(t *testing.T) {
 				s.awaitLevel(leader, store.Level)
 				wrong.Store(leader.cfg.ID)
 				if c.followerDown {
-					s.crash(s.another(leader).cfg.ID)
+					s.crash(s.followers()[0].cfg.ID)
 				}
 				deadline := time.Now().Add(time.Minute)
 				put := &trivetpb.PutOp{Key: []byte("k"), ExpiresAtMs: uint64(deadline.UnixMilli())}

@@ -51,6 +51,8 @@ type applier struct {
 	ready    *prepared
 	// unixMS is the entry's Unix time, or 0 if unknown. It may be earlier than the previous entry's.
 	unixMS uint64
+	// conflicting has the overdue keys that hold unique values of the current command.
+	conflicting []string
 	// first is where the entry's changes begin in the history, mark where those of the current
 	// command begin. before is the totals at that point.
 	first, mark int
@@ -116,7 +118,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	if problem = a.try(c, result); problem == nil && (c.GetOp() != nil || a.settings.Level < LevelPools) {
 		a.unindexErased()
 		// Other commands that change keys have checked the room before, and cannot be undone.
-		problem = cmp.Or(a.violatesIndex(), a.overPrefixQuota(c.GetOp()), a.overQuota(c.GetOp()), a.overLeases())
+		problem = cmp.Or(a.conflictsWithOverdue(), a.violatesIndex(), a.overPrefixQuota(c.GetOp()), a.overQuota(c.GetOp()), a.overLeases())
 		if len(problem.GetKey()) > 0 {
 			locateWrite(problem, c.GetOp().GetTxn(), result.GetTxn())
 		}
@@ -135,6 +137,8 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	a.endOrphans()
 	a.commitRenewals()
 	a.commitChanges()
+	a.expireKeys(a.conflicting)
+	a.conflicting = nil
 }
 
 func (a *applier) begin() {

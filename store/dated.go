@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"trivet/store/internal/indextree"
 	"trivet/trivetpb"
 )
 
@@ -91,12 +92,46 @@ func (a *applier) expireNamed(op *trivetpb.Op) bool {
 	if a.unixMS == 0 {
 		return len(keys) == 0
 	}
+	a.expireKeys(keys)
+	return all || a.nextDate() > a.unixMS
+}
+
+// expireKeys expires those of the keys that are overdue.
+func (a *applier) expireKeys(keys []string) {
 	for _, key := range keys {
-		if d, ok := a.datedKeys.Get(key); ok {
+		if d, ok := a.datedKeys.Get(key); ok && d.deadlineMS <= a.unixMS {
 			a.expireLease(d.id)
 		}
 	}
-	return all || a.nextDate() > a.unixMS
+}
+
+// conflictsWithOverdue defers a command that took a unique value of an overdue key. That key expires once
+// the command is undone.
+func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
+	if !mayBeDue(a.nextDate(), a.unixMS) {
+		return nil
+	}
+	for _, change := range a.indexChanges {
+		x := change.index
+		if x.violation(change.new) != trivetpb.Code_NOT_UNIQUE {
+			continue
+		}
+		cursor := x.entries.Cursor()
+		for values := range x.entriesIn(change.new.values) {
+			first := x.entries.Rank(indextree.Entry{Values: values})
+			// With more than two holders, the command conflicts with itself.
+			for i := first; i < min(first+2, x.entries.Len()) && cursor.At(i).Values == values; i++ {
+				holder := cursor.At(i).Chain
+				if d, ok := a.datedKeys.Get(holder.Key()); ok && mayBeDue(d.deadlineMS, a.unixMS) && holder.Newest().Mod <= a.revision {
+					a.conflicting = append(a.conflicting, holder.Key())
+				}
+			}
+		}
+	}
+	if len(a.conflicting) == 0 {
+		return nil
+	}
+	return trivetpb.NewDeferral()
 }
 
 // overdue returns the overdue keys that op names, and whether these are certainly all.

@@ -20,11 +20,11 @@ func thinnedStore(t *testing.T, keys, valueBytes int) *Store {
 	s := New()
 	apply(t, s, settingsEntry(&trivetpb.Settings{HistoryRevisions: 1, Level: Level}))
 	for i := range keys {
-		fine(t, s, 0, opCommand(putOp(fmt.Sprint("k", i), fmt.Sprint(i%10)+strings.Repeat("v", valueBytes))))
+		apply(t, s, entryOf(0, putOp(fmt.Sprint("k", i), fmt.Sprint(i%10)+strings.Repeat("v", valueBytes))))
 	}
 	for i := range keys {
 		if i%20 != 0 {
-			fine(t, s, 0, opCommand(deleteOp(fmt.Sprint("k", i))))
+			apply(t, s, entryOf(0, deleteOp(fmt.Sprint("k", i))))
 		}
 	}
 	runtime.GC()

@@ -19,7 +19,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	})
 	var rest uint64
 	dues := map[*due]uint64{}
-	locks := 0
+	var locks, dates, datedKeys int
 	st.leases.m.Scan(func(id uint64, l lease) bool {
 		require.Equal(t, len(keys[id]), l.run.keys.Len(), "lease %d", id)
 		if len(keys[id]) > 0 {
@@ -33,11 +33,23 @@ func requireRestSound(t require.TestingT, st *state) {
 			require.True(t, ok && held.lease == id, "lease %d and the lock %q", id, l.lock)
 		}
 		rest += l.hash(id)
-		dues[&l.run.due] = l.deadlineMS
+		if !l.dated {
+			dues[&l.run.due] = l.deadlineMS
+			return true
+		}
+		dates++
+		require.Same(t, &l.run.due, st.dates.of[l.run.due.index])
+		for _, key := range l.run.keys.Keys() {
+			d, _ := st.datedKeys.Get(key)
+			require.Equal(t, !l.delay, d == &l.run.due, "dated key %q", key)
+			datedKeys += int(bit(!l.delay))
+		}
 		return true
 	})
 	require.Empty(t, keys, "keys of leases that are not there")
 	require.Equal(t, st.locks.len(), locks)
+	require.Len(t, st.dates.of, dates)
+	require.Equal(t, datedKeys, st.datedKeys.Len())
 	queued := 0
 	st.locks.m.Scan(func(name string, l lock) bool {
 		rest += l.hash(name)
