@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"context"
 	"encoding/json"
 	"math"
 	"net/http"
@@ -159,9 +158,7 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	// What came shortly before says what is an event now.
 	from := since - min(since, uint64(eventContext.Milliseconds()))
 	members := map[string][]*trivetpb.ActivitySample{}
-	if node, ok := s.node.(interface {
-		Activity(ctx context.Context, after uint64) map[string][]*trivetpb.ActivitySample
-	}); ok {
+	if node, ok := s.node.(activityNode); ok {
 		members = node.Activity(c.begin(), from)
 	}
 	members[s.node.ID()] = s.activity.after(from)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"time"
 
@@ -23,15 +22,6 @@ const (
 	// recent are still in memory.
 	logRest = 100 * time.Millisecond
 )
-
-// logNode is the optional interface for serving the log. Adding it to Node would break other implementations.
-type logNode interface {
-	ReadLog(index uint64, visit func(raftnode.LogEntry) bool) (next uint64, err error)
-	AwaitApplied(ctx context.Context, index uint64) error
-	PaceLog(w io.Writer) io.Writer
-}
-
-var _ logNode = (*raftnode.Node)(nil)
 
 // getLog serves GET /v1/log: the applied log entries from an index on, in the logstream format. Together with an earlier
 // snapshot, they determine every state in between.

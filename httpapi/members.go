@@ -22,11 +22,6 @@ type Membership interface {
 	Transfer(ctx context.Context, to string) (leader string, err error)
 }
 
-// memberChecker is a Node that can refuse a new member before its join token is used up.
-type memberChecker interface {
-	CheckNewMember(context.Context, raftnode.NewMember) error
-}
-
 // membersPrefix comes before a member's id in a path.
 const membersPrefix = "/v1/cluster/members/"
 
@@ -220,7 +215,7 @@ func (s *Server) finalize(c *call) *trivetpb.Problem {
 		return p
 	}
 	level := s.node.Store().Level()
-	if node, ok := s.node.(interface{ FinalizeUpgrade(context.Context) error }); ok { // others cannot hold one
+	if node, ok := s.node.(finalizer); ok { // others cannot hold one
 		if err := node.FinalizeUpgrade(c.begin()); err != nil {
 			return s.problemOf(err, true)
 		}

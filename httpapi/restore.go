@@ -271,11 +271,6 @@ func (u *upload) prepare(file *trivetpb.SnapshotHeader) *trivetpb.Problem {
 	return nil
 }
 
-// restorePreparer is the part of raftnode.Node that knows the members' resources.
-type restorePreparer interface {
-	PrepareRestore(context.Context, *trivetpb.SnapshotHeader) (raftnode.RestoreRoom, error)
-}
-
 // notASnapshot returns a problem with the store's description of what is wrong with the file.
 func notASnapshot(err error) *trivetpb.Problem {
 	return badRequest("%s", strings.TrimPrefix(err.Error(), "store: "))
@@ -387,7 +382,7 @@ func (u *upload) newCommit(ctx context.Context) (*trivetpb.RestoreCommit, *trive
 	}
 	// An older file does not name its cluster. If that was started with the same command line as
 	// this one, its ID was the origin.
-	if n, ok := s.node.(interface{ Origin() string }); ok && file.Cluster == "" {
+	if n, ok := s.node.(originNode); ok && file.Cluster == "" {
 		commit.Source = n.Origin()
 	}
 	return commit, nil

@@ -46,14 +46,6 @@ type Node interface {
 	Membership
 }
 
-// impairedNode is an optional part of Node.
-type impairedNode interface{ Impaired() bool }
-
-var (
-	_ Node         = (*raftnode.Node)(nil)
-	_ impairedNode = (*raftnode.Node)(nil)
-)
-
 // Server serves the HTTP API of one node. It is an http.Handler for callers in the same process,
 // and can serve listeners, with all limits of its Config. All methods can be called concurrently.
 type Server struct {
@@ -179,7 +171,7 @@ func New(node Node, cfg Config) (*Server, error) {
 // those, otherwise the error that stopped it. Several listeners can be served at the same time.
 func (s *Server) Serve(l net.Listener) error {
 	s.recording.Do(func() {
-		if node, ok := s.node.(interface{ SetActivity(raftnode.ActivitySource) }); ok {
+		if node, ok := s.node.(activitySink); ok {
 			node.SetActivity(s.activity.after)
 		}
 		go s.recordActivity()

@@ -53,7 +53,7 @@ func (s *Server) status(c *call) *trivetpb.Problem {
 // recoveredFrom returns the IDs of the clusters that this one was recovered or restored from,
 // oldest first. Most clusters have none.
 func recoveredFrom(node Node) []string {
-	if n, ok := node.(interface{ RecoveredFrom() []string }); ok {
+	if n, ok := node.(recoveredNode); ok {
 		return n.RecoveredFrom()
 	}
 	return nil
@@ -179,7 +179,7 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 // readiness is raftnode.Node.Readiness. Other implementations of Node have no public reasons.
 func readiness(node Node, maxLag uint64) (reasons, public []string) {
 	reasons = node.Ready(maxLag)
-	if n, ok := node.(interface{ Readiness(uint64) (_, _ []string) }); ok && len(reasons) > 0 {
+	if n, ok := node.(readinessNode); ok && len(reasons) > 0 {
 		_, public = n.Readiness(maxLag)
 	}
 	return reasons, public

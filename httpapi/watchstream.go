@@ -255,11 +255,6 @@ const (
 	pauseMost = 16 * time.Millisecond
 )
 
-// pauseNode is a Node that has less to do if it knows of pauses.
-type pauseNode interface{ WatchPauses(left time.Duration) }
-
-var _ pauseNode = (*raftnode.Node)(nil)
-
 // pause returns how long the watch must wait before its next write, 0 or less if it can write now.
 func (ws *watchStream) pause() time.Duration {
 	sharing := ws.w.Sharing()
