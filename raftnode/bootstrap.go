@@ -16,37 +16,37 @@ import (
 	"trivet/trivetpb"
 )
 
-// bootstrapper finds the configuration with which a new cluster begins. The first members
-// must agree on it without Raft: it names the data folder of each member, and members with
-// different folders in it would count different votes.
+// bootstrapper determines a new cluster's initial configuration. The initial members must agree on it
+// without Raft. It identifies each member's data directory, so members with different configurations
+// would count different votes, and could elect two leaders.
 //
-// docs/design/bootstrap.md has the rules and the proof that no two members begin with
+// docs/design/bootstrap.md has the rules and the proof that no two members bootstrap with
 // different configurations.
 type bootstrapper struct {
-	self, folder string   // this member's id and data folder
-	ids          []string // of all first members, in order
+	self, folder string   // this member's id and data directory
+	ids          []string // of all initial members, in order
 	origin       string
 
 	mu sync.Mutex
-	// answers has the last answer of each other first member, by id.
+	// answers has the last response of each other initial member, by id.
 	answers map[string]firstAnswer
-	// proposal is the data folder of each first member, by id, as far as this member knows.
+	// proposal is the data directory of each initial member, by id, as far as this member knows.
 	// The map is replaced, never changed.
 	proposal map[string]string
-	// round counts the proposals, from 1. Only answers to calls of the current round count
+	// round counts the proposals, from 1. Only responses to calls of the current round count
 	// as agreement.
 	round uint64
-	// adopted is set if another member has begun with this proposal.
+	// adopted is set if another member has bootstrapped with this proposal.
 	adopted bool
-	// final is set once this member has decided to begin: the proposal never changes again.
+	// final is set once this member has decided to bootstrap: the proposal never changes again.
 	final bool
-	// inCluster is set if a committed configuration has this member's folder.
+	// inCluster is set if a committed configuration has this member's directory.
 	inCluster bool
 	// cluster is the ID of that cluster.
 	cluster string
 }
 
-// firstAnswer is the answer of another first member.
+// firstAnswer is the response of another initial member.
 type firstAnswer struct {
 	round    uint64 // this member's, when it made the call
 	folder   string // the other member's
@@ -63,7 +63,7 @@ func newBootstrapper(self string, s *storage) *bootstrapper {
 	return b
 }
 
-// currentRound is to be read before a member is called, and passed to addAnswer with its answer.
+// currentRound is to be read before a member is called, and passed to addAnswer with its response.
 func (b *bootstrapper) currentRound() uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -76,7 +76,7 @@ func (b *bootstrapper) currentProposal() map[string]string {
 	return b.proposal
 }
 
-// finalProposal returns the proposal with which this member has begun, nil if it has begun
+// finalProposal returns the proposal with which this member has bootstrapped, nil if it has bootstrapped
 // with none: it may have found itself in a committed configuration instead.
 func (b *bootstrapper) finalProposal() map[string]string {
 	b.mu.Lock()
@@ -87,7 +87,7 @@ func (b *bootstrapper) finalProposal() map[string]string {
 	return b.proposal
 }
 
-// addAnswer takes another first member's answer to a call of the given round.
+// addAnswer takes another initial member's response to a call of the given round.
 func (b *bootstrapper) addAnswer(id string, round uint64, r *trivetpb.HelloReply) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -98,13 +98,13 @@ func (b *bootstrapper) addAnswer(id string, round uint64, r *trivetpb.HelloReply
 		b.inCluster, b.cluster = true, cmp.Or(r.ClusterId, b.origin)
 		return
 	case len(r.Folders) == 0 || !raftconf.IsFolderName(r.Incarnation):
-		return // from a version or a cluster whose configurations have no folders
+		return // from a version or a cluster whose configurations have no directories
 	}
 	b.answers[id] = firstAnswer{round, r.Incarnation, r.Forming, r.Folders}
 	b.updateProposal()
 }
 
-// updateProposal derives the proposal from the answers. The caller holds mu.
+// updateProposal derives the proposal from the responses. The caller holds mu.
 func (b *bootstrapper) updateProposal() {
 	proposal := map[string]string{b.self: b.folder}
 	b.adopted = false
@@ -125,8 +125,8 @@ func (b *bootstrapper) updateProposal() {
 	}
 }
 
-// pending lists the first members for which this one waits: those that have not answered yet,
-// and those that have not agreed to the proposal. If both lists are empty, it can begin.
+// pending lists the initial members for which this one waits: those that have not responded yet,
+// and those that have not agreed to the proposal. If both lists are empty, it can bootstrap.
 func (b *bootstrapper) pending() (absent, disagreeing []string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -142,7 +142,7 @@ func (b *bootstrapper) pendingLocked() (absent, disagreeing []string) {
 			absent = append(absent, id)
 		case a.round == b.round && a.folder == b.proposal[id] && maps.Equal(a.proposal, b.proposal):
 		case a.round == b.round && a.forming && a.folder != b.proposal[id] && b.adopted:
-			// It lost the folder that the proposal has, and cannot begin with it: waiting
+			// It lost the directory that the proposal has, and cannot bootstrap with it: waiting
 			// for it would never end.
 		default:
 			disagreeing = append(disagreeing, id)
@@ -151,7 +151,7 @@ func (b *bootstrapper) pendingLocked() (absent, disagreeing []string) {
 	return absent, disagreeing
 }
 
-// decide reports whether this member begins now. If so, its proposal is final.
+// decide reports whether this member bootstraps now. If so, its proposal is final.
 func (b *bootstrapper) decide() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -193,13 +193,13 @@ func (b *bootstrapper) expects(cluster string) bool {
 	return false
 }
 
-// forming reports whether this first member has not begun yet.
+// forming reports whether this initial member has not bootstrapped yet.
 func (n *Node) forming() bool { return !n.formed.Load() }
 
-// answerForming answers a first member that has not begun yet.
+// answerForming responds to an initial member that has not bootstrapped yet.
 func (n *Node) answerForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.HelloReply) {
 	s, there := raftconf.ServerOf(k.Certain, h.From)
-	established := !r.Forming && !n.storage.waits.Load() // if not, a majority may not have begun yet
+	established := !r.Forming && !n.storage.waits.Load() // if not, a majority may not have bootstrapped yet
 	switch {
 	case established && there && raftconf.FolderOf(s) != "" && raftconf.IsFolder(s, h.Incarnation):
 		r.Named = true
@@ -210,7 +210,7 @@ func (n *Node) answerForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.He
 		r.Code = trivetpb.HelloReply_NOT_A_MEMBER
 		r.Refused = fmt.Sprintf("%s is not a member of the cluster as of log entry %d", h.From, k.Index)
 	case h.Level < raftconf.LevelFolders:
-		// It would begin without the others, with a configuration that has no folders.
+		// It would bootstrap without the others, with a configuration that has no directories.
 		r.Refused = fmt.Sprintf("member %s is too old to bootstrap with this version: run the same version on all initial members", h.From)
 	case r.Forming:
 		r.Folders = n.bootstrapper.currentProposal()
@@ -219,7 +219,7 @@ func (n *Node) answerForming(k raftconf.Known, h *trivetpb.Hello, r *trivetpb.He
 	}
 }
 
-// absent lists, for users, the first members for which this one waits; none once it has begun.
+// absent lists, for users, the initial members for which this one waits; none once it has bootstrapped.
 func (n *Node) absent() []string {
 	if !n.forming() {
 		return nil
@@ -227,13 +227,13 @@ func (n *Node) absent() []string {
 	absent, disagreeing := n.bootstrapper.pending()
 	if len(absent) == 0 {
 		for _, id := range disagreeing {
-			absent = append(absent, id+" (disagrees about the data directories)")
+			absent = append(absent, id+" (has not confirmed the initial members yet)")
 		}
 	}
 	return absent
 }
 
-// initialConfiguration returns the configuration of the first members with the folders on which
+// initialConfiguration returns the configuration of the initial members with the directories on which
 // they agreed. folders is nil if the members agreed under an earlier version, which had none.
 func (n *Node) initialConfiguration(folders map[string]string) raft.Configuration {
 	var conf raft.Configuration
@@ -243,7 +243,7 @@ func (n *Node) initialConfiguration(folders map[string]string) raft.Configuratio
 	return conf
 }
 
-// bootstrap writes the initial configuration before raft starts, for a first member that is
+// bootstrap writes the initial configuration before raft starts, for an initial member that is
 // alone, and for one that stopped after it had agreed with the others and before it wrote the
 // configuration.
 func (n *Node) bootstrap(rc *raft.Config) error {
@@ -272,8 +272,8 @@ func (n *Node) bootstrap(rc *raft.Config) error {
 	var err error
 	if n.stable.Term == 1 {
 		// The process ended between raft's two writes, of the term and of the entry.
-		// BootstrapCluster would refuse a folder that has a term. Writing the entry here is
-		// safe: no member stands for election in term 1, so no vote can be lost.
+		// BootstrapCluster would refuse a directory that has a term. Writing the entry here is
+		// safe: no member campaigns in term 1, so no vote can be lost.
 		err = n.logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(conf)})
 	} else {
 		err = raft.BootstrapCluster(rc, n.logs, n.stable, n.snaps, n.transport, conf)
@@ -297,14 +297,14 @@ func (n *Node) setFormed(folders map[string]string) error {
 // findInterval is how often a member looks for a running cluster while it waits for the others.
 const findInterval = 2 * time.Second
 
-// formPause is the time between calls to the other first members. It grows to maxFormPause while
+// formPause is the time between calls to the other initial members. It grows to maxFormPause while
 // nothing changes.
 const (
 	formPause    = 20 * time.Millisecond
 	maxFormPause = 500 * time.Millisecond
 )
 
-// form calls the other first members until all agree, and then begins.
+// form calls the other initial members until all agree, and then bootstraps.
 func (n *Node) form() {
 	if n.forming() && len(n.storage.peers) == 1 {
 		// No other initial member can object. But if this ID belongs to a running cluster, its
@@ -355,8 +355,8 @@ func (n *Node) form() {
 	}
 }
 
-// callFirstMembers calls the first members for which this one waits. Each call needs a new
-// connection, because the answer is in the handshake.
+// callFirstMembers calls the initial members for which this one waits. Each call needs a new
+// connection, because the response is in the handshake.
 func (n *Node) callFirstMembers() {
 	ctx, cancel := context.WithTimeout(n.ctx, memberTimeout)
 	defer cancel()
@@ -376,11 +376,11 @@ func (n *Node) callFirstMembers() {
 	calls.Wait()
 }
 
-// begin writes the folders on which the first members agreed, and then the configuration.
+// begin writes the directories on which the initial members agreed, and then the configuration.
 func (n *Node) begin() {
 	folders := n.bootstrapper.currentProposal()
 	// This must come before the configuration, which lets the member vote: after a crash, a
-	// folder that is not in the state "formed" is made again, and its votes would be lost.
+	// directory that is not in the state "formed" is recreated, and its votes would be lost.
 	if err := n.setFormed(folders); err != nil {
 		n.fail(fmt.Errorf("recording the bootstrap: %w", err))
 		return
@@ -401,7 +401,7 @@ func (n *Node) begin() {
 	n.changed()
 }
 
-// follow makes this member wait for the leader, because a majority has begun without it.
+// follow makes this member wait for the leader, because a majority has bootstrapped without it.
 func (n *Node) follow() {
 	cluster := n.bootstrapper.clusterID()
 	if err := n.storage.follows(cluster); err != nil {

@@ -13,29 +13,25 @@ import (
 	"trivet/trivetpb"
 )
 
-// The leader of term T proves that its commit index C covers every write that was acknowledged before some reads
+// The leader of term T proves that its commit index C covers every write acknowledged before a set of reads
 // began:
 //
-//  1. It takes C after the reads began. Writes of term T are committed by this member alone, so they are at C or
-//     before. Writes of earlier terms are before the term's marker, and C is not before that.
-//  2. It proves that nobody was elected in a later term before the reads began, so that there are no writes of later
-//     terms. For that it needs an ack of a majority of the voters. An ack says: at a time after the reads began, my
-//     current term was T. A leader of a later term would have had the vote of one of these voters, and a voter raises
-//     its term before it votes, and never lowers it.
+//  1. It reads C after the reads began. Only this member commits writes in T, so those are at or before C.
+//     Writes of earlier terms precede the term-start entry, and C is at least that entry's index.
+//  2. It shows that no later leader had been elected when the reads began, with acks from a quorum of voters.
+//     An ack states that the voter's current term was T at some time after the reads began. A later leader
+//     needs the vote of one of them, and a voter raises its term before it votes, and never lowers it.
 //
-// So it does not matter how long an ack was on its way. But an ack proves nothing for reads that began after it was
-// given.
+// An ack is therefore valid however long it was in flight, but only for reads that began before it was sent.
 //
-// C is the commit index and not the applied one: a deposed leader may acknowledge an entry of its own when it applies
-// that as a follower (groupcommit/outcome.go), and this can be before the new leader has applied it.
+// C must be the commit index, not the applied index. A deposed leader may acknowledge its own entry when it
+// applies it as a follower (groupcommit/outcome.go), possibly before the new leader has applied it.
 //
-// The voters are those of the newest configuration in this member's log, looked up after the reads began. The first
-// leader after T has T's marker, so the configuration that elected it is this one, or the one before or after it.
-// Configurations change by one voter at a time, so any majority of one has a voter in common with any majority of its
-// neighbours. A nonvoter elects nobody, and its ack proves nothing.
+// The voters are those of the latest configuration in this member's log, read after the reads began. The first
+// leader after T has T's term-start entry, so it was elected under this configuration or an adjacent one.
+// Adjacent configurations differ by one voter, so their quorums intersect. Acks of replicas do not count.
 //
-// This member gives its own ack. The others' come in one of two ways: with the question of a follower (ackOfAsker), or
-// asked for in a round (confirm).
+// The leader acks for itself. Other acks arrive with a follower's request (ackOfAsker) or in a round (confirm).
 
 var errNotLeading = errors.New("raftnode: this member is not the leader, or has not applied its term-start entry yet")
 
@@ -52,17 +48,15 @@ func (n *Node) committed() (readIndex, error) {
 	return ri, nil
 }
 
-// ackOfAsker confirms a follower's reads by the ack that came with its question. With this member's own that is a
-// majority of two or three voters, so nobody else has to be asked. It returns false if a round has to tell.
+// ackOfAsker confirms a follower's reads with the ack in its request. Together with the leader's own, that is a
+// quorum of two or three voters. It returns false if a round is needed.
 //
-// The request has the follower's current term, read after the reads began that it asks for. That is what a round would
-// have asked the follower. It counts for the follower's own reads alone: others may have begun while it was on its way.
+// The request carries the follower's term, read after its reads began. The ack is valid only for those reads,
+// because others may have begun while it was in flight. It comes from one data directory, which must still be
+// the one in the configuration.
 //
-// The ack is that of the data folder at the other end of the connection, so that has to be the folder in the
-// configuration. The folder may have been replaced since it sent the question.
-//
-// With four voters or more, a majority takes three acks. A round for the asker alone would need one less than others,
-// but then askers could not share it.
+// With four or more voters, the follower joins an ordinary round. A round of its own would need one ack less,
+// but could not be shared.
 func (n *Node) ackOfAsker(asker peer.Caller, term uint64) (readIndex, bool) {
 	ri, err := n.committed()
 	if err != nil || term != ri.term {
@@ -87,7 +81,7 @@ func (n *Node) ackOfAsker(asker peer.Caller, term uint64) (readIndex, bool) {
 	return ri, yes > voters/2
 }
 
-// readIndexAtOnce answers a follower by the ack that it sent; nil if that is not enough.
+// readIndexAtOnce responds to a follower using its own ack; nil if that is not enough.
 func (n *Node) readIndexAtOnce(from peer.Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
 	ri, ok := n.ackOfAsker(from, r.GetTerm())
 	if !ok {
@@ -106,9 +100,8 @@ func (n *Node) serveReadIndex(ctx context.Context, _ *trivetpb.ReadIndexRequest)
 	return &trivetpb.ReadIndexReply{Term: ri.term, Index: ri.index, UnixMs: ri.unixMS}
 }
 
-// confirm is a round: it asks voters whether T is their current term. It asks as
-// many as it needs, of those that are likely to answer soon (poll), and the others
-// once one of these has failed, or is late.
+// confirm is a round: it asks voters whether T is their current term. It first asks only
+// the fastest that a quorum needs (poll), and the others once one of those fails or is late.
 func (n *Node) confirm(ctx context.Context, lane int) (readIndex, error) {
 	ri, err := n.committed()
 	if err != nil {
@@ -123,7 +116,7 @@ func (n *Node) confirm(ctx context.Context, lane int) (readIndex, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer p.end()
-	// Its own for each round: an answer that comes later than its round goes nowhere.
+	// Each round has its own channel, so a late response cannot count in the next.
 	answers := make(chan peer.Answer, len(p.line))
 	ask := func(voters []*voter) {
 		for _, v := range voters {
@@ -169,7 +162,7 @@ func (n *Node) confirm(ctx context.Context, lane int) (readIndex, error) {
 	}
 }
 
-// askTerm asks a voter for its ack. What comes of it goes to answers, once.
+// askTerm asks a voter for its ack. It sends exactly one result to answers.
 func (n *Node) askTerm(ctx context.Context, v *voter, term uint64, answers chan<- peer.Answer) {
 	v.state = voterAsked
 	request := &trivetpb.PeerRequest{
@@ -179,7 +172,7 @@ func (n *Node) askTerm(ctx context.Context, v *voter, term uint64, answers chan<
 	if v.call, sent = n.peers.Begin(v.id, request, answers); sent {
 		return
 	}
-	// There is no connection, or no room on it: it may take a while.
+	// There is no connection, or its buffer is full, so the call may block.
 	waits := n.spawn(func() {
 		reply, _ := n.peers.Call(ctx, v.id, request)
 		answers <- peer.Answer{From: v.id, Reply: reply}
@@ -189,7 +182,7 @@ func (n *Node) askTerm(ctx context.Context, v *voter, term uint64, answers chan<
 	}
 }
 
-// serveConfirm answers a leader's question. raft raises its current term, in
+// serveConfirm returns this voter's ack. raft raises its current term, in
 // its stable store and then in memory, before it answers any vote request of
 // that term, so a term read here was still this voter's at the time.
 func (n *Node) serveConfirm(*trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {

@@ -17,10 +17,9 @@ func (g *Log) DurablyCommitted() uint64 {
 	return index
 }
 
-// keepsApplied refuses to cut off what was applied: raft truncates a log where
-// the leader's differs, which can only be behind what is committed. If it is
-// not, the cluster has lost acknowledged writes (members came back with less than
-// they had), and to go on would hide it.
+// keepsApplied refuses to truncate applied entries. raft truncates a log where it conflicts with the
+// leader's, which must be after the commit index. An earlier conflict means that the cluster has lost
+// acknowledged writes, because members restarted with less than they had synced. Continuing would hide that.
 func (g *Log) keepsApplied(from, to uint64) error {
 	if g.Applied == nil {
 		return nil
@@ -45,8 +44,8 @@ func (g *Log) keepsApplied(from, to uint64) error {
 // entry, poisons the store and returns an error.
 func (g *Log) ConfirmApplied(index, term uint64) error {
 	end, endTerm := g.SnapshotEnd()
-	differs := index == end && term != endTerm || index < end && term > endTerm // terms never fall
-	// Until the leader's snapshot is restored, the log may still have what that replaces.
+	differs := index == end && term != endTerm || index < end && term > endTerm // terms never decrease
+	// Until the leader's snapshot is restored, the log may still have entries that it supersedes.
 	if !differs && index != end && index <= g.committed() {
 		here, err := g.TermOf(index)
 		if err != nil {

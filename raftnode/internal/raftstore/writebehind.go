@@ -7,31 +7,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raft goes on while the disk writes.
+// Log writes are asynchronous.
 //
-// raft's main goroutine waits for StoreLogs, and does nothing else meanwhile: a leader sends no entry and commits none,
-// a follower applies nothing. So StoreLogs only queues entries, and a goroutine of the Log writes and syncs them
-// (Raft dissertation §10.2.1). raft takes them for stored, and can read them. That is safe as long as nothing is
-// committed on the strength of a copy that is not synced. raft counts copies in one place, the leader, and:
+// raft's main goroutine blocks in StoreLogs, during which a leader replicates and commits nothing, and a
+// follower applies nothing. So StoreLogs only queues the entries, and another goroutine writes and syncs
+// them (Raft dissertation §10.2.1). raft considers them stored, and can read them.
 //
-//   - A follower's copy is counted by its answer, which leaves after AwaitSynced (transport/receive.go, and
-//     transport/applied.go for a snapshot that is left out). Until then it is like an answer that is slow on its way. This also
-//     holds for entries that the follower had before the request came, such as those that it queued when it led.
-//   - The leader's own copy is counted at once. But with two voters or more a majority has a follower in it, and raft gets
-//     a follower's answer only after AwaitSynced here (transport.Transport.AppendEntries). A sole voter queues nothing
-//     (Log.MayQueue). Configurations are never queued, and are written after all that is: so the voters do not change
-//     while an entry waits.
+// Invariant: no unsynced copy counts toward a commit. Only the leader counts copies:
 //
-// What else rests on a queued entry does no harm if a crash loses it:
+//   - It counts a follower's copy when the response arrives, which is sent after AwaitSynced
+//     (transport/receive.go; transport/applied.go for a skipped snapshot). The wait is equivalent to network
+//     delay. It also covers entries that the follower already had, such as those it queued as leader.
+//   - It counts its own copy at once. But with two or more voters, every quorum includes a follower, and raft
+//     receives that response only after the leader's own AwaitSynced (Transport.AppendEntries). A sole voter
+//     queues nothing (Log.MayQueue). A configuration is written synchronously after the queue has drained, so
+//     the voters cannot change while an entry is queued.
 //
-//   - Followers may have an entry that its leader lost. No other one can take its index in that term, because a member
-//     that starts again leads only later terms. Its proposer has noted that it may be stored (Log.Storing).
-//   - A vote was refused because of it, or an election won. The winner has all entries that it claimed for as long as it
-//     lives, and syncs them before its term's first entry.
-//   - A follower has applied it. Then it was committed by the copies of others, and comes from them again.
+// Losing a queued entry in a crash is otherwise harmless:
 //
-// Whatever changes the log in another way waits for the queue first. The queue is short: a leader has few entries that are
-// not applied yet, and a follower is sent more only after its answer.
+//   - Followers may have an entry that its leader lost. No other entry gets that index and term, because a
+//     restarted member leads only later terms. The proposer treats the outcome as unknown (Log.Storing).
+//   - The entry may have decided a vote. A winner keeps every entry that it claimed for as long as it runs,
+//     and syncs them before the first entry of its term.
+//   - A follower may have applied it. Then a quorum of other copies committed it, and the leader resends it.
+//
+// Every other change to the log first drains the queue. The queue is short, because a leader limits its
+// unapplied entries, and a follower receives more only after it has responded.
 
 // WriteQueued writes and syncs the entries queued by StoreLogs, until the context is done and the queue is empty, or
 // the Log is poisoned. When it is not running, StoreLogs writes synchronously.

@@ -1,18 +1,15 @@
 package wal
 
-// awaitLateWrites waits until nothing that a process has begun to write to a file of that
-// size can still reach it.
+// awaitLateWrites waits until no write of an earlier process can still reach a file of the given size.
 //
-// A direct write (directio.go) is the kernel's once it was begun. If the disk hangs, it
-// outlives its process, however that ended, and would land over what the next process has
-// written and acknowledged meanwhile. No lock on the folder tells, as the dead process's are
-// gone.
+// A direct write (directio.go) belongs to the kernel once it is submitted. On a hung disk it can outlive
+// its process, and then overwrite entries that the next process has acknowledged. The directory lock does
+// not prevent that, because it ends with its process.
 //
-// A file that gets shorter gives blocks back, which another file may get. So before that a
-// file system has to wait for all direct writes to the file (inode_dio_wait in Linux, which
-// says so; ext4, XFS and btrfs call it). So the file is made longer by a block, which takes no
-// room, and as long as it was. If the disk hangs still, that waits, as the start would for
-// its own writes.
+// Before a file system shrinks a file, it must wait for all direct writes in flight, because the freed
+// blocks may go to another file (inode_dio_wait in Linux, which ext4, XFS and btrfs call). So this extends
+// the file by one sparse block and truncates it again. If the disk still hangs, startup blocks here, as it
+// would at its first write.
 func awaitLateWrites(f segmentFile, size int64) error {
 	if err := f.Truncate(size + blockBytes); err != nil {
 		return err

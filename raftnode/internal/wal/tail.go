@@ -19,31 +19,24 @@ import (
 	"trivet/raftnode/internal/logentry"
 )
 
-// settleTail makes the segment that is written to end with its last whole batch, on the
-// disk as well as in memory, before anybody else reads it.
+// settleTail makes the active segment end with its last complete batch, both on disk and in the page
+// cache, before raft-wal opens it. It handles four cases that raft-wal's recovery does not:
 //
-// What ended the process before may have left four things that raft-wal's recovery is not
-// made for:
+//   - A torn batch. raft-wal trusts the frame headers that it finds, but a value or the remains of an
+//     earlier crash can look like frames. Here only batches with a valid checksum count, and everything
+//     after the last one is zeroed.
+//   - A complete batch that is only in the page cache. The process may have died before the sync, or the
+//     sync failed, after which the kernel marks the pages clean (Rebello et al., "Can Applications Recover
+//     from fsync Failures?", 2020). raft will acknowledge those entries, so the last batch is rewritten and
+//     synced. Earlier batches are durable, because nothing is appended after a failed sync (raftstore/log.go).
+//   - Stale batches in a recycled file (reuse.go). They lack this segment's marks.
+//   - Corruption. Each batch is synced before the next begins, so only the last can be torn. An invalid
+//     batch that is followed by a valid one is therefore corrupt, and the member refuses to start rather
+//     than lose acknowledged entries. The later batch is recognized by its mark (marks.go), which stored
+//     data cannot forge.
 //
-//   - A batch that a crash tore. raft-wal goes by the frames that it meets there, and what
-//     some earlier crash left, or a value, may look like frames. So only batches whose
-//     checksum holds count here, and what is behind the last of them is overwritten with
-//     zeros.
-//   - A whole batch that is in memory alone. The process may have been killed before it
-//     synced the batch; or the sync failed, after which the system takes what it could not
-//     write for written (Rebello et al., "Can Applications Recover from fsync Failures?",
-//     2020). raft will tell the leader that this member has those entries. So the last batch
-//     is written once more, the same bytes, and synced. Those before it were synced: after a
-//     sync that failed nothing more is stored (raftstore/log.go).
-//   - Batches of a former segment, if the file is used again (reuse.go). They lack this
-//     segment's marks.
-//   - Damage. If a batch makes no sense and a later one does, the first was damaged after
-//     it was written: at most one can be torn, as each is synced before the next begins. Then
-//     the member does not start, because it would forget what it had acknowledged. A later
-//     batch is known by its mark (marks.go), never by what was stored.
-//
-// Damage to the very last batch looks exactly like a torn one. The leader then sends those
-// entries again. But it is an error if no batch is left in a segment that is known to have had one (begun.go).
+// A corrupt last batch is indistinguishable from a torn one, and the leader resends its entries. It is an
+// error, though, if no batch remains in a segment that is known to have had one (begun.go).
 func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batchMarks, begun *begunSegment) error {
 	name := walsegment.FileName(info)
 	path := filepath.Join(dir, name)
@@ -71,7 +64,7 @@ func settleTail(dir string, info types.SegmentInfo, files types.VFS, marks *batc
 
 var errEmptied = errors.New("is empty or corrupt")
 
-// settle is settleTail for an open file. Its error goes on a sentence about the file.
+// settle is settleTail for an open file. Its error completes a sentence about the file.
 func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, begun *begunSegment) error {
 	var required *segmentMarks
 	if info.ID >= marks.required {
@@ -98,7 +91,7 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 		return errEmptied
 	}
 	if required != nil {
-		// The rest may be a whole former segment, which counts for nothing without marks. raft-wal stops at the first zeros.
+		// The rest may be a whole former segment, which is ignored because it has other marks. raft-wal stops at the first zeros.
 		rest.end = min(rest.end, max(whole.end+blockBytes, marked.end))
 	}
 	if err := rewrite(f, whole, rest.end); err != nil {
@@ -112,7 +105,7 @@ func settle(f types.WritableFile, info types.SegmentInfo, marks *batchMarks, beg
 	return nil
 }
 
-// rewrite writes the last batch again, and zeros behind it up to an offset, and syncs.
+// rewrite writes the last batch again, zeroes the file from there up to an offset, and syncs.
 func rewrite(f types.WritableFile, b batches, zeros int64) error {
 	if last := make([]byte, b.end-b.last); len(last) > 0 {
 		if n, err := f.ReadAt(last, b.last); n < len(last) {
@@ -130,14 +123,14 @@ func rewrite(f types.WritableFile, b batches, zeros int64) error {
 	return f.Sync()
 }
 
-// batches is what a segment file begins with: batches whose checksums hold.
+// batches describes the valid batches at the start of a segment file.
 type batches struct {
 	entries   uint64
 	last, end int64 // where the last of them is; 0 if there is none
 }
 
 // readBatches reads batches up to the one that has the given number of entries before its
-// end, or all. If marks are required, a batch without its own counts only if the next one has one: then the mark alone is damaged.
+// end, or all. If marks are required, a batch without its own counts only if the next one has one: then the mark alone is corrupt.
 //
 // The format of a segment file (raft-wal, segment/format.go): a header of 32 bytes, then
 // frames, each 8 bytes of header (type, three bytes of zeros, length or CRC, little endian)
@@ -148,7 +141,7 @@ func readBatches(f io.ReaderAt, entries uint64, required *segmentMarks) (b batch
 	in := bufio.NewReaderSize(io.NewSectionReader(f, 0, math.MaxInt64), scanBuffer)
 	at, crc, count := int64(0), uint32(0), uint64(0)
 	begin := int64(0) // of the batch that is read
-	// take goes n bytes on, which the checksum covers; false if there are less.
+	// take adds the next n bytes to the checksum. It returns false if the file ends first.
 	take := func(n int64) (bool, error) {
 		for n > 0 {
 			p, err := in.Peek(int(min(n, scanBuffer)))
@@ -207,8 +200,8 @@ type remains struct {
 	whole bool  // it has a whole batch
 }
 
-// readRemains reads a segment file from an offset on, a multiple of 8. proof is asked of each place
-// where a frame may be, in their order, whether there is a whole batch.
+// readRemains reads a segment file from an offset on, a multiple of 8. It calls proof at each possible
+// frame offset, in order, to find a complete batch.
 func readRemains(f io.ReaderAt, from int64, proof func(frame []byte, at int64) (bool, error)) (r remains, err error) {
 	const chunk = 256 << 10 // a multiple of 8
 	read, none := make([]byte, chunk), make([]byte, chunk)
@@ -244,7 +237,7 @@ type markedBatches struct {
 // endsAt is the proof for readRemains.
 func (m *markedBatches) endsAt(frame []byte, at int64) (bool, error) {
 	// To compute the marks of all places of a file would take millions of hashes.
-	// A frame whose type is damaged has an entry after it, if it matters.
+	// A frame whose type is corrupt has an entry after it, if it matters.
 	if frame[0] != frameCommit && len(frame) > frameHeader && frame[frameHeader] != frameEntry || !m.marks.marks(frame, at) {
 		return false, nil
 	}
@@ -256,8 +249,8 @@ func (m *markedBatches) endsAt(frame []byte, at int64) (bool, error) {
 	return crc == binary.LittleEndian.Uint32(frame[4:]), err
 }
 
-// unmarkedBatch finds a batch behind what may be a commit frame: entries later than last, one behind
-// the other, each with its checksum, and the commit frame that theirs is in.
+// unmarkedBatch finds a batch after a possible commit frame: consecutive valid entries after last,
+// followed by a commit frame with their checksum.
 func unmarkedBatch(f io.ReaderAt, last uint64) func(frame []byte, at int64) (bool, error) {
 	in := bufio.NewReaderSize(nil, 64<<10)
 	return func(frame []byte, at int64) (bool, error) {
