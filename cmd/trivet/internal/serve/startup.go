@@ -1,0 +1,243 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/etcdapi"
+	"trivet/httpapi"
+	"trivet/internal/certs"
+	"trivet/raftnode"
+)
+
+// process holds what the phases of serve pass on to each other.
+type process struct {
+	*serveFlags
+	log         *slog.Logger
+	held        *heldWriter
+	cfg         raftnode.Config
+	spans       httpapi.SpanSink
+	endSpans    func() <-chan struct{}
+	folder      *certs.Folder // nil without certificates
+	security    security
+	apiListener net.Listener
+	paused      pausedListener
+	cleanups    []func()
+}
+
+// atExit is like a defer in serve.
+func (f *process) atExit(cleanup func()) { f.cleanups = append(f.cleanups, cleanup) }
+
+func (f *process) cleanUp() {
+	for _, cleanup := range slices.Backward(f.cleanups) {
+		cleanup()
+	}
+}
+
+// prepareJoin obtains the certificates, and configures how the member finds its cluster.
+func (f *process) prepareJoin(ctx context.Context) (signalled bool, err error) {
+	access, err := f.joinToken(f.log)
+	if err != nil {
+		return false, err
+	}
+	access.certificateFiles = f.joinCertificate
+	// A member that joins may wait for long until another one answers.
+	if signalled, err := untilSignal(ctx, f.signals, func(ctx context.Context) (err error) {
+		f.folder, err = f.openCerts(ctx, access, func(why string) {
+			f.held.release()
+			f.log.Warn("no certificates yet; retrying", "node", f.id, "why", why)
+			cli.Notify(cli.StatusLine("waiting for certificates: " + why))
+		})
+		return err
+	}); signalled || err != nil {
+		return signalled, err
+	}
+	var joinEndpoints []string
+	if len(f.join) > 0 {
+		if joinEndpoints, err = access.endpoints(f.join); err != nil {
+			return false, err
+		}
+	}
+	f.cfg.FindClusters = connect.ClusterFinder(joinEndpoints, f.log.With("node", f.id))
+	if len(f.join) > 0 && f.cfg.InitialCluster == nil {
+		if f.cfg.Join, err = joinThrough(ctx, f.join, access, f.initialCluster != "", func(why string) {
+			f.held.release() // it may take long, and the log shows the progress
+			f.log.Warn("cannot join yet; retrying", "node", f.id, "why", why)
+			cli.Notify(cli.StatusLine("waiting to join: " + why))
+		}); err != nil {
+			return false, err
+		}
+	}
+	return false, nil
+}
+
+// openPorts opens the listeners and the audit log.
+func (f *process) openPorts(ctx context.Context) (err error) {
+	// Both addresses are opened before the data directory: an address in use usually means that the
+	// member runs already, or that the directory does not belong to this command line.
+	api, err := listen(ctx, "api", f.api, f.insecure || f.folder != nil)
+	if err != nil {
+		return err
+	}
+	f.apiListener = api
+	f.atExit(func() { api.Close() })
+	f.paused, err = pause(api, f.api)
+	if err != nil {
+		return err
+	}
+	peer, err := listen(ctx, "peer", f.peer, f.insecure || f.folder != nil)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		if err != nil { // otherwise the member closes it
+			peer.Close()
+		}
+	}()
+	if err := f.advertise(&f.cfg, api, peer); err != nil {
+		return err
+	}
+	if err := f.listenEtcd(ctx, &f.cfg, f.scheme(), f.insecure || f.folder != nil); err != nil {
+		return err
+	}
+	f.atExit(f.closeEtcd)
+	endPprof, err := servePprof(ctx, f.pprof, f.log.With("node", f.id))
+	if err != nil {
+		return err
+	}
+	f.atExit(endPprof)
+	f.security, err = f.secure(&f.cfg, f.folder)
+	if err != nil {
+		return err
+	}
+	audit, closeAudit, err := openAuditLog(f.auditLog, f.hangups, f.log.With("node", f.id))
+	if err != nil {
+		return err
+	}
+	f.atExit(closeAudit)
+	f.security.audit = audit
+	f.cfg.PeerListener = peer
+	f.cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		return connect.Dialer.DialContext(ctx, "tcp", address)
+	}
+	f.cfg.Logger = f.log
+	if f.insecure {
+		f.log.Warn("--insecure: anyone who reaches these addresses can read and write everything", "api", api.Addr().String(), "peer", peer.Addr().String())
+	}
+	return nil
+}
+
+// openMember opens the data directory. It returns nil without an error if it is interrupted.
+func (f *process) openMember(ctx context.Context) (*raftnode.Node, error) {
+	opened := tuneHost(ctx, &f.cfg)
+
+	// Opening reads and checks everything on disk, which may take long. A signal ends it at once:
+	// nothing is served yet, and the data is as safe as in any crash.
+	type result struct {
+		node *raftnode.Node
+		err  error
+	}
+	opening := make(chan result, 1)
+	cli.Notify(cli.StatusLine("loading and verifying " + f.data))
+	go func() {
+		node, err := raftnode.Open(f.cfg)
+		opening <- result{node, err}
+	}()
+	select {
+	case o := <-opening:
+		if o.err != nil {
+			return nil, o.err
+		}
+		f.held.release()
+		opened(o.node)
+		return o.node, nil
+	case <-f.signals:
+	case <-ctx.Done():
+	}
+	return nil, nil
+}
+
+// startAPIs starts the HTTP and etcd servers, which report their end to served.
+func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served chan error) (*httpapi.Server, error) {
+	tokens := openTokenCache(node, f.data, f.security.first, f.log.With("node", f.id))
+	f.sizingFlags.warn(f.log)
+	conns := f.maxConns()
+	f.keepsClientLimits = f.cfg.Sizing.Quota != raftnode.QuotaAutomatic && node.Upgraded()
+	server, err := httpapi.New(node, httpapi.Config{
+		TLS:             f.security.api,
+		Certificate:     f.security.certificate(),
+		RequireToken:    f.folder != nil,
+		TokenCache:      tokens,
+		Authority:       f.security.authority,
+		Audit:           f.security.audit,
+		AllowedHosts:    strings.Join(f.allowedHosts(f.cfg.AdvertiseAPI), ","),
+		MaxValueBytes:   int(f.maxValue),
+		MaxRestoreBytes: int64(f.maxRestore.Size),
+		MaxHeldBytes:    f.buffers(),
+		MaxLockWaits:    f.maxLockWaits,
+		DisableFastPath: !f.httpFastPath,
+		MaxConns:        f.concurrent(cmp.Or(conns, 32_768)),
+		MaxRequests:     f.concurrent(8192),
+		MaxWatchers:     f.concurrent(16_384),
+		SlowRequest:     f.logSlow,
+		Spans:           f.spans,
+		Logger:          f.log.With("node", f.id),
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := f.serveEtcd(node, etcdapi.Config{
+		TLS:              f.security.api,
+		RequireToken:     f.folder != nil,
+		Audit:            f.security.audit,
+		MaxValueBytes:    int(f.longest),
+		MaxConns:         f.concurrent(cmp.Or(conns, 16_384)),
+		MaxCalls:         f.concurrent(100_000),
+		MaxHeldBytes:     int(f.buffers()),
+		MaxResponseBytes: int(min(128<<20, f.buffers())),
+		Logger:           f.log.With("node", f.id),
+	}, served); err != nil {
+		return nil, err
+	}
+	if f.server != nil {
+		server.SetUsageSource(f.server)
+	}
+	if err := f.paused.resume(); err != nil {
+		return nil, err
+	}
+	upkeep, endUpkeep := context.WithCancel(ctx)
+	f.atExit(endUpkeep)
+	go tokens.keep(upkeep)
+	f.keepSecure(upkeep, node, f.folder, f.security, f.log)
+	go func() { served <- server.Serve(f.apiListener) }()
+	f.log.Info("listening", "node", f.id, "api", f.cfg.AdvertiseAPI, "peer", f.cfg.AdvertisePeer,
+		"cluster", node.ClusterID(), "version", f.cfg.Version)
+	cli.NotifyReady(upkeep, node)
+	return server, nil
+}
+
+// untilSignal runs a step of the start, and ends its context if a signal comes.
+func untilSignal(ctx context.Context, signals <-chan os.Signal, step func(context.Context) error) (signalled bool, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- step(ctx) }()
+	select {
+	case err := <-done:
+		if ctx.Err() != nil { // that means the same as a signal
+			return true, nil
+		}
+		return false, err
+	case <-signals:
+		cancel()
+		<-done // it may be writing files
+		return true, nil
+	}
+}
