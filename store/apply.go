@@ -18,6 +18,7 @@ func (a *applier) apply(index uint64, entry *trivetpb.Entry) []*trivetpb.Result 
 	a.first = a.history.changes.n
 	a.sweptTo = a.compactRevision
 	a.named = a.namedBefore
+	firstRevision := a.revision + 1
 	if a.settings.Level >= LevelDated {
 		a.unixMS, a.mark = min(entry.UnixMs, MaxUnixMS), a.first
 		a.expireDated()
@@ -27,6 +28,7 @@ func (a *applier) apply(index uint64, entry *trivetpb.Entry) []*trivetpb.Result 
 		a.left = len(entry.Commands) - i
 		a.command(c, results[i])
 	}
+	a.dateJobs(firstRevision)
 	a.rehash()
 	if !a.replaced {
 		a.store.showAPITokens()    // before the events, which watchers see at once
@@ -67,6 +69,7 @@ type applier struct {
 	// indexChanges are the current command's; changedQueues names the queues that the entry changed.
 	indexChanges  []indexChange
 	changedQueues []string
+	unsettled     unsettledJobs
 	// erased has the deleted keys that are still in the indexes.
 	erased []*keyindex.Chain
 	// expiring: keys that are deleted now are marked as expired. expires: the entry has an Expire
@@ -116,6 +119,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	}
 	a.begin()
 	if problem = a.try(c, result); problem == nil && (c.GetOp() != nil || a.settings.Level < LevelPools) {
+		a.settleJobs()
 		a.unindexErased()
 		// Other commands that change keys have checked the room before, and cannot be undone.
 		problem = cmp.Or(a.conflictsWithOverdue(), a.violatesIndex(), a.overPrefixQuota(c.GetOp()), a.overQuota(c.GetOp()), a.overLeases())
@@ -162,6 +166,7 @@ func (a *applier) fail(result *trivetpb.Result, problem *trivetpb.Problem) {
 // commitChanges makes the changes since mark a revision, if there are any.
 func (a *applier) commitChanges() {
 	if a.history.changes.n > a.mark {
+		a.settleJobs()
 		a.unindexErased()
 		a.commit(a.mark)
 		a.mark = a.history.changes.n
@@ -183,7 +188,7 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 	}
 	if op, ok := c.Command.(*trivetpb.Command_Op); ok {
 		if a.settings.Level < LevelDated {
-			if what := datedIn(op.Op); what != "" {
+			if what := cmp.Or(datedIn(op.Op), groupsIn(op.Op)); what != "" {
 				return unknownBefore(what)
 			}
 		}

@@ -119,6 +119,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 	in.loadIndexes(st)
 	st.loadQueues()
 	st.quotas = in.restoredQuotas
+	st.readyTimes = in.rest.readyTimes
 	st.revision = in.header.Revision
 	st.nextID, st.nextToken = in.header.NextId, in.header.NextToken
 	st.seed, st.lineage = in.rest.seed, in.rest.lineage

@@ -311,7 +311,7 @@ func (m *dataModel) requireEqual(t *testing.T, s *Store) {
 	require.Len(t, m.items, found)
 	info, _ := s.Queue("q")
 	count := func(state string) uint64 { return uint64(len(m.inState(state))) }
-	require.Equal(t, QueueInfo{"q", count("ready"), count("taken"), count("delayed"), count("dead")}, info)
+	require.Equal(t, QueueInfo{Name: "q", Ready: count("ready"), InFlight: count("taken"), Delayed: count("delayed"), Dead: count("dead")}, info)
 	require.Len(t, v.Indexes(), len(m.indexes))
 	for name, state := range m.indexes {
 		values, skipped := m.entries(name, state)

@@ -75,7 +75,7 @@ func requireDerivedSound(t require.TestingT, st *state) {
 	again.queues.Scan(func(name string, want *queue) bool {
 		q, _ := st.queues.Get(name)
 		require.Equal(t, want.keys, q.keys)
-		require.True(t, slices.Equal(want.ready.Keys(), q.ready.Keys()), name)
+		require.Equal(t, want.dump(), q.dump(), name)
 		return true
 	})
 }

@@ -203,7 +203,7 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 	}
 	a.orphans = a.orphans[:0] // dropLease ends the lease already
 	a.dropLease(id, l)
-	if l.delay {
+	if l.delay || a.settings.Level >= LevelGroups { // a client may have given delayed/ID another TTL
 		for _, key := range keys {
 			a.endDelay(key)
 		}

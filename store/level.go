@@ -125,6 +125,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if c.GetQuotaSet() != nil {
 		return levelPrefixQuotas, prefixQuotasFeature
 	}
+	if what := groupsIn(c.GetOp()); what != "" {
+		return LevelGroups, what
+	}
 	if jumps(c) {
 		return LevelLineage, revisionJumps
 	}

@@ -15,9 +15,11 @@ import (
 //	queues/NAME/tries/ID    the number of deliveries
 //	queues/NAME/delayed/ID  replaces jobs/ID until its TTL expires
 //	queues/NAME/dead/ID     replaces jobs/ID after the last attempt
+//	queues/NAME/group/ID    the name of the job's group, from LevelGroups
+//	queues/NAME/error/ID    why the last attempt failed, from LevelGroups
 //
 // This file derives the ready jobs and the statistics from those keys, whoever writes them. Nothing
-// derived is in snapshots or the state hash.
+// derived is in snapshots or the state hash, or depends on the level.
 
 const queuePrefix = "queues/"
 
@@ -37,10 +39,12 @@ const (
 	partTries
 	partDelayed
 	partDead
+	partGroup
+	partError
 	jobParts
 )
 
-var partNames = [jobParts]string{"data", "jobs", "taken", "tries", "delayed", "dead"}
+var partNames = [jobParts]string{"data", "jobs", "taken", "tries", "delayed", "dead", "group", "error"}
 
 // job names a job.
 type job struct{ queue, id string }
@@ -67,14 +71,15 @@ func parseJobKey(key string) (j job, part jobPart, ok bool) {
 
 // queue is the derived state of a queue that has keys.
 type queue struct {
-	// ready holds the IDs of the jobs that have data/ and jobs/ keys, but no taken/ key.
-	ready keySet
+	// ready holds the jobs that have data/ and jobs/ keys, but no taken/ key.
+	ready  readyJobs
+	groups jobGroups
 	// keys counts the live keys of each part.
 	keys [jobParts]int
 }
 
-// blocked reports whether an ordered receive has to wait.
-func (q *queue) blocked() bool { return q.keys[partTaken]+q.keys[partDelayed] > 0 }
+// busy reports whether an ordered receive has to wait.
+func (q *queue) busy() bool { return q.keys[partTaken]+q.keys[partDelayed] > 0 }
 
 // jobChain returns the chain of a job's key, or nil.
 func (st *state) jobChain(j job, part jobPart) *keyindex.Chain {
@@ -84,13 +89,9 @@ func (st *state) jobChain(j job, part jobPart) *keyindex.Chain {
 
 func (st *state) hasPart(j job, part jobPart) bool { return st.jobChain(j, part).Newest().Live() }
 
-// trackJobKey updates a queue after key was created (+1) or deleted (-1). It returns the queue's name,
-// or "" if the key belongs to no job. key must be a chain's, because a part of it is retained.
-func (st *state) trackJobKey(key string, change int) string {
-	j, part, ok := parseJobKey(key)
-	if !ok {
-		return ""
-	}
+// trackJobKey updates a queue after a job's key was created (+1), overwritten (0) or deleted (-1). It
+// returns the group that the job was in before. j must be cut from a chain's key, because it is retained.
+func (st *state) trackJobKey(j job, part jobPart, change int) (was groupMember) {
 	st.totals.retries.count(j, part, change)
 	q, ok := st.queues.Get(j.queue)
 	if !ok {
@@ -99,29 +100,51 @@ func (st *state) trackJobKey(key string, change int) string {
 	}
 	if q.keys[part] += change; q.keys == [jobParts]int{} {
 		st.queues.Delete(j.queue)
-	} else if part <= partTaken {
-		if st.hasPart(j, partJob) && !st.hasPart(j, partTaken) && st.hasPart(j, partData) {
-			q.ready.Set(j.id, struct{}{})
-		} else {
-			q.ready.Delete(j.id)
+		return was
+	}
+	has := func(part jobPart) bool { return q.keys[part] > 0 && st.hasPart(j, part) }
+	if part <= partTries {
+		q.ready.remove(j.id)
+		if v := st.jobChain(j, partJob).Newest(); v.Live() && !has(partTaken) && has(partData) {
+			q.ready.add(j.id, v.Mod, q.keys[partTries] > 0 && st.deliveries(j) > 0)
 		}
 	}
-	return j.queue
+	was = q.groups.remove(j.id)
+	if has(partGroup) && has(partData) {
+		holds := has(partJob) || has(partTaken) || has(partDelayed) && has(partTries)
+		if group := st.groupOf(j); len(group) > 0 && (holds || !has(partDelayed) && !has(partDead)) {
+			q.groups.add(groupMember{string(group), j.id, !holds})
+		}
+	}
+	return was
 }
 
-// jobKeyChanged is trackJobKey during a command.
+// jobKeyChanged is trackJobKey during a command, for any key.
 func (a *applier) jobKeyChanged(c *keyindex.Chain, change int) {
-	name := a.trackJobKey(c.Key(), change)
-	if n := len(a.changedQueues); name != "" && (n == 0 || a.changedQueues[n-1] != name) {
-		a.changedQueues = append(a.changedQueues, name)
+	j, part, ok := parseJobKey(c.Key())
+	if !ok {
+		return
+	}
+	was := a.trackJobKey(j, part, change)
+	if n := len(a.changedQueues); n == 0 || a.changedQueues[n-1] != j.queue {
+		a.changedQueues = append(a.changedQueues, j.queue)
+	}
+	if a.settings.Level < LevelGroups {
+		return
+	}
+	if was.holds() {
+		a.unsettled.groups = append(a.unsettled.groups, groupName{j.queue, was.group})
+	}
+	if change < 0 && (part == partData || part == partTaken || part == partDelayed || part == partDead) {
+		a.unsettled.deletions = append(a.unsettled.deletions, jobDeletion{j, part, a.expiring})
 	}
 }
 
 // loadQueues derives the queues of a state that was read from a snapshot.
 func (st *state) loadQueues() {
 	st.tree.Ascend(queuePrefix, func(c *keyindex.Chain) bool {
-		if c.Newest().Live() {
-			st.trackJobKey(c.Key(), +1)
+		if j, part, ok := parseJobKey(c.Key()); ok && c.Newest().Live() {
+			st.trackJobKey(j, part, +1)
 		}
 		return strings.HasPrefix(c.Key(), queuePrefix)
 	})
@@ -139,10 +162,22 @@ func CheckQueueName(name []byte) *trivetpb.Problem {
 type QueueInfo struct {
 	Name                           string
 	Ready, InFlight, Delayed, Dead uint64
+	// Blocked counts the jobs that wait for an earlier one of their group.
+	Blocked uint64
+	// ReadySinceMS is the Unix time at which the oldest ready job became ready, or 0 if there is none
+	// or it is unknown.
+	ReadySinceMS uint64
 }
 
-func (q *queue) info(name string) QueueInfo {
-	return QueueInfo{name, uint64(q.ready.Len()), uint64(q.keys[partTaken]), uint64(q.keys[partDelayed]), uint64(q.keys[partDead])}
+func (st *state) queueInfo(name string, q *queue) QueueInfo {
+	info := QueueInfo{
+		Name: name, Ready: uint64(q.ready.len()), InFlight: uint64(q.keys[partTaken]), Delayed: uint64(q.keys[partDelayed]),
+		Dead: uint64(q.keys[partDead]), Blocked: uint64(q.groups.blocked),
+	}
+	if oldest, ok := q.ready.oldest(); ok {
+		info.ReadySinceMS = st.readyTimes.at(oldest.revision)
+	}
+	return info
 }
 
 // Queue returns a queue's statistics and the current revision. A queue that was never used is empty.
@@ -150,7 +185,7 @@ func (s *Store) Queue(name string) (info QueueInfo, revision uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if q, ok := s.state.queues.Get(name); ok {
-		return q.info(name), s.state.revision
+		return s.state.queueInfo(name, q), s.state.revision
 	}
 	return QueueInfo{Name: name}, s.state.revision
 }
@@ -162,7 +197,7 @@ func (s *Store) Queues(after string, limit int) (infos []QueueInfo, more bool) {
 	defer s.mu.RUnlock()
 	s.state.queues.Ascend(after+"\x00", func(name string, q *queue) bool {
 		if more = len(infos) >= limit; !more {
-			infos = append(infos, q.info(name))
+			infos = append(infos, s.state.queueInfo(name, q))
 		}
 		return !more
 	})

@@ -1,10 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math"
 	"strconv"
+	"unicode/utf8"
 
 	"trivet/trivetpb"
 )
@@ -18,6 +20,16 @@ const (
 	MaxDeadPerReceive = 256
 	// DefaultVisibilityMS is the visibility timeout of a receive that names none.
 	DefaultVisibilityMS = 30_000
+	// MaxJobErrorBytes is the length to which the error of a nack is cut.
+	MaxJobErrorBytes = 1024
+)
+
+const (
+	// timedOut is the error of an attempt whose worker did not respond.
+	timedOut = "the visibility timeout expired"
+	// lastAttempt ends the receipt of the last attempt of a job that others wait for. Only a receive knows
+	// the maximum.
+	lastAttempt = "z"
 )
 
 // enqueue adds a job. Its ID is the commit revision and a sequence number, so IDs are in commit order.
@@ -34,34 +46,42 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 	if p := a.setPart(j, partData, owned(op.Value), 0); p != nil {
 		return p
 	}
-	if op.DelayMs != 0 {
-		return a.setPart(j, partDelayed, nil, a.grantTTL(op.DelayMs, true))
+	if len(op.Group) > 0 {
+		if p := a.setPart(j, partGroup, owned(op.Group), 0); p != nil {
+			return p
+		}
 	}
-	return a.setPart(j, partJob, nil, 0)
+	switch {
+	case op.DelayMs != 0:
+		return a.setPart(j, partDelayed, nil, a.grantTTL(op.DelayMs, true))
+	case op.RunAtMs > a.unixMS:
+		return a.setPart(j, partDelayed, nil, a.grantUntil(op.RunAtMs, true))
+	}
+	return a.makeReady(j)
 }
 
 // inUse reports whether any key of the job exists.
 func (a *applier) inUse(j job) bool {
 	for part := range jobParts {
-		if a.hasPart(j, part) {
+		if (part < partGroup || a.settings.Level >= LevelGroups) && a.hasPart(j, part) {
 			return true
 		}
 	}
 	return false
 }
 
-// receive puts the ready jobs with the lowest IDs in flight.
+// receive puts the next ready jobs in flight.
 func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *trivetpb.Problem {
 	received := &trivetpb.ReceiveResult{}
 	result.Result = &trivetpb.Result_Receive{Receive: received}
 	j := job{queue: keyString(op.Queue)}
 	q, ok := a.queues.Get(j.queue)
-	if !ok || op.Ordered && q.blocked() {
+	if !ok || op.Ordered && q.busy() {
 		return nil
 	}
-	bytes := 0
+	size, fair := 0, a.settings.Level >= LevelGroups
 	for len(received.Jobs) < int(max(op.Limit, 1)) && received.Dead < MaxDeadPerReceive {
-		if j.id, _, ok = q.ready.Min(); !ok {
+		if j.id = q.ready.next(fair && !op.Ordered); j.id == "" {
 			break
 		}
 		tries := a.deliveries(j)
@@ -70,26 +90,46 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 				return p
 			}
 			received.Dead++
+			if group := a.groupOf(j); fair && len(group) > 0 {
+				// Its successor may be the next job. One that might die too waits, since a key is written only once.
+				if next := q.groups.successor(keyString(group)); a.deliveries(job{j.queue, next}) == 0 {
+					a.advanceGroup(groupName{j.queue, keyString(group)})
+				}
+			}
 			continue
 		}
 		payload := a.jobChain(j, partData).Newest().Bytes()
-		if bytes += len(payload); bytes > MaxReceiveBytes && len(received.Jobs) > 0 {
+		last := fair && tries+1 == uint64(op.MaxAttempts)
+		alone := fair && tries > 1 || last && tries > 0 // so that a poison job does not take its batch with it
+		if size += len(payload); (alone || size > MaxReceiveBytes) && len(received.Jobs) > 0 {
 			break
 		}
 		lease := a.grantTTL(cmp.Or(op.VisibilityMs, DefaultVisibilityMS), false)
 		receipt := fmt.Appendf(nil, "%013x", lease) // never issued twice
+		if last && (op.Ordered || len(a.groupOf(j)) > 0) {
+			receipt = append(receipt, lastAttempt...)
+		}
 		if p := cmp.Or(a.setPart(j, partTaken, receipt, lease), a.setPart(j, partTries, strconv.AppendUint(nil, tries+1, 10), 0)); p != nil {
 			return p
 		}
-		received.Jobs = append(received.Jobs, &trivetpb.Job{Id: []byte(j.id), Value: payload, Attempt: tries + 1, Receipt: receipt, Lease: lease})
+		delivery := &trivetpb.Job{Id: []byte(j.id), Value: payload, Attempt: tries + 1, Receipt: receipt, Lease: lease}
+		received.Jobs = append(received.Jobs, delivery)
+		if fair && q.keys[partGroup] > 0 {
+			delivery.Group = a.groupOf(j)
+		}
+		if alone {
+			v := a.jobChain(j, partError).Newest()
+			delivery.Suspect = v.Live() && string(v.Bytes()) == timedOut
+			break
+		}
 	}
 	return nil
 }
 
 // deliveries returns how often a job was received. A count that was overwritten with something else
 // starts again.
-func (a *applier) deliveries(j job) uint64 {
-	if v := a.jobChain(j, partTries).Newest(); v.Live() {
+func (st *state) deliveries(j job) uint64 {
+	if v := st.jobChain(j, partTries).Newest(); v.Live() {
 		if n, ok := parseNumber(v.Bytes()); ok && n > 0 && n < math.MaxInt64 {
 			return uint64(n)
 		}
@@ -107,25 +147,78 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 	}
 	switch op.Action {
 	case trivetpb.JobOp_NACK:
-		if p := a.deleteParts(j, partTaken); p != nil || op.DelayMs == 0 {
-			return p
-		}
-		return cmp.Or(a.deleteParts(j, partJob), a.setPart(j, partDelayed, nil, a.grantTTL(op.DelayMs, true)))
+		return a.nack(j, op)
 	case trivetpb.JobOp_EXTEND:
 		if l, ok := a.leases.get(taken.Lease()); ok {
 			return a.renewAtCommit(taken.Lease(), l)
 		}
 		return nil
 	case trivetpb.JobOp_RETRY:
-		if !a.hasPart(j, partData) || a.hasPart(j, partJob) {
-			return problemf(trivetpb.Code_NOT_FOUND, "the queue has no dead or delayed job with this ID")
-		}
-		return cmp.Or(a.deleteParts(j, partTaken, partTries, partDelayed, partDead), a.setPart(j, partJob, nil, 0))
+		return a.retry(j)
 	}
 	if !a.inUse(j) {
 		return problemf(trivetpb.Code_NOT_FOUND, "the queue has no job with this ID")
 	}
 	return a.deleteParts(j, partData, partJob, partTaken, partTries, partDelayed, partDead)
+}
+
+// nack ends an attempt without finishing the job.
+func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
+	p := a.deleteParts(j, partTaken)
+	if op.Refund { // a count of 0 remains, so that the job holds its group during a delay
+		p = cmp.Or(p, a.setPart(j, partTries, strconv.AppendUint(nil, max(a.deliveries(j), 1)-1, 10), 0))
+	}
+	if !op.Refund || len(op.Error) > 0 {
+		p = cmp.Or(p, a.recordError(j, op.Error))
+	}
+	// Waiting for a retry that will not happen would block the group or an ordered queue.
+	spent := a.settings.Level >= LevelGroups && !op.Refund && bytes.HasSuffix(op.Receipt, []byte(lastAttempt))
+	switch {
+	case p != nil:
+		return p
+	case op.Dead, spent && op.DelayMs != 0:
+		return cmp.Or(a.deleteParts(j, partJob), a.setPart(j, partDead, nil, 0))
+	case op.DelayMs != 0:
+		return cmp.Or(a.deleteParts(j, partJob), a.setPart(j, partDelayed, nil, a.grantTTL(op.DelayMs, true)))
+	}
+	return nil
+}
+
+// recordError replaces a job's error. A nack is never refused, so errors are dropped in the last tenth of
+// the quota, or failing jobs could stop all other writes.
+func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
+	if a.settings.Level < LevelGroups {
+		return nil
+	}
+	text = bytes.ToValidUTF8(text[:min(len(text), MaxJobErrorBytes)], nil) // a copy
+	if quota := a.settings.Quota(); len(text) == 0 || !a.hasPart(j, partData) || quota != 0 && a.charged(a.totals) > quota-quota/10 {
+		return a.deleteParts(j, partError)
+	}
+	return a.setPart(j, partError, text, 0)
+}
+
+// retry resets a dead or delayed job.
+func (a *applier) retry(j job) *trivetpb.Problem {
+	var member groupMember
+	if q, ok := a.queues.Get(j.queue); ok && a.settings.Level >= LevelGroups {
+		member, _ = q.groups.byID.Get(j.id)
+	}
+	if !a.hasPart(j, partData) || a.hasPart(j, partJob) || member.blocked {
+		return problemf(trivetpb.Code_NOT_FOUND, "the queue has no dead or delayed job with this ID")
+	}
+	return cmp.Or(a.deleteParts(j, partTaken, partTries, partDelayed, partDead), a.recordError(j, nil), a.resume(j, member.holds()))
+}
+
+// resume is makeReady for a job that may have held its group while it was delayed.
+func (a *applier) resume(j job, held bool) *trivetpb.Problem {
+	if held {
+		return a.setPart(j, partJob, nil, 0)
+	}
+	return a.makeReady(j)
+}
+
+func hasOutcome(op *trivetpb.JobOp) bool {
+	return len(op.GetError()) > 0 || op.GetDead() || op.GetRefund()
 }
 
 func needsReceipt(op *trivetpb.JobOp) bool {
@@ -136,7 +229,7 @@ func needsReceipt(op *trivetpb.JobOp) bool {
 func (a *applier) endDelay(key string) {
 	if j, part, ok := parseJobKey(key); ok && part == partDelayed && a.hasPart(j, partData) && !a.hasPart(j, partJob) {
 		// This fails only if a client attached jobs/ID to the same lease, and so asked for its deletion.
-		_ = a.setPart(j, partJob, nil, 0)
+		_ = a.resume(j, a.hasPart(j, partTries))
 	}
 }
 
@@ -167,6 +260,9 @@ func checkEnqueue(op *trivetpb.EnqueueOp, l bounds) *trivetpb.Problem {
 	if len(op.Value) > l.MaxValueBytes {
 		return tooLarge(l.MaxValueBytes, "the job has %d bytes; the maximum is %d", len(op.Value))
 	}
+	if len(op.Group) > MaxGroupBytes || !utf8.Valid(op.Group) {
+		return problemf(trivetpb.Code_BAD_REQUEST, "a group must be UTF-8 text of at most %d bytes", MaxGroupBytes)
+	}
 	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
 }
 
@@ -188,6 +284,12 @@ func checkJob(op *trivetpb.JobOp) *trivetpb.Problem {
 		return problemf(trivetpb.Code_BAD_REQUEST, "ack, nack and extend require the job's receipt; retry and delete take none")
 	case op.DelayMs != 0 && op.Action != trivetpb.JobOp_NACK:
 		return problemf(trivetpb.Code_BAD_REQUEST, "only enqueue and nack take a delay")
+	case hasOutcome(op) && op.Action != trivetpb.JobOp_NACK:
+		return problemf(trivetpb.Code_BAD_REQUEST, "only nack takes error, dead or refund")
+	case op.Dead && (op.Refund || op.DelayMs != 0):
+		return problemf(trivetpb.Code_BAD_REQUEST, "dead cannot be used with refund or delay")
+	case len(op.Error) > DefaultMaxValueBytes:
+		return tooLarge(DefaultMaxValueBytes, "the error has %d bytes; the maximum is %d", len(op.Error))
 	}
 	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
 }

@@ -307,6 +307,8 @@ func (in *snapshotReader) readHeader() error {
 		return corruptf("format %d and level %d", in.format, s.Level)
 	case invalidClusterID(h.Cluster), len(h.Ancestors) > maxAncestors, slices.ContainsFunc(h.Ancestors, invalidClusterID):
 		return corruptf("the header has an invalid lineage")
+	case !validReadyTimes(h):
+		return corruptf("the header has invalid times of jobs")
 	case (len(h.CompactDeletes) > 0 || h.CompactDeletesUnknown) && s.Level < levelCompactDeletes, h.HadTokens && s.Level < LevelTokens:
 		return corruptf("the header has what level %d has not", s.Level)
 	case s.Level > in.level:
@@ -319,6 +321,7 @@ func (in *snapshotReader) readHeader() error {
 	in.rest.seed, in.rest.nextID, in.rest.nextToken = h.Seed, h.NextId, h.NextToken
 	in.rest.hadAPITokens = h.HadTokens
 	in.rest.lineage = &Lineage{h.Cluster, h.Ancestors}
+	in.rest.readyTimes = readyTimes{h.ReadyRevisions, h.ReadyUnixMs}
 	return nil
 }
 

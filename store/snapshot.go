@@ -170,6 +170,9 @@ func (v *View) snapshotHeader() *trivetpb.SnapshotHeader {
 		Cluster:   v.rest.lineage.Cluster,
 		Ancestors: v.rest.lineage.Ancestors,
 
+		ReadyRevisions: v.rest.readyTimes.revisions,
+		ReadyUnixMs:    v.rest.readyTimes.unixMS,
+
 		CompactDeletes:        deletes,
 		CompactDeletesUnknown: !known && v.stats.Settings.Level >= levelCompactDeletes,
 	}

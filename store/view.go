@@ -41,6 +41,7 @@ type frozenRest struct {
 	hash                    uint64
 	seed, nextID, nextToken uint64
 	lineage                 *Lineage
+	readyTimes              readyTimes
 	deletes                 compactDeletes
 	leases                  *btree.Map[uint64, lease]
 	locks                   *btree.Map[string, lock]
@@ -132,6 +133,7 @@ func (st *state) view(revision uint64) (*View, error) {
 			indexes:   st.frozenIndexes,
 			quotas:    slices.Clone(st.quotas),
 
+			readyTimes:   st.readyTimes,
 			hadAPITokens: st.hadAPITokens,
 			keyed:        st.keyed.frozen,
 		},

@@ -56,9 +56,7 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	a.totals.sum += keepHash(key, v)
 	a.history.changes.push(c, v) // Only now, because Views may read v from here on.
 	a.reindex(c, v)
-	if !old.Live() {
-		a.jobKeyChanged(c, +1)
-	}
+	a.jobKeyChanged(c, int(bit(!old.Live())))
 	return v
 }
 
@@ -101,13 +99,12 @@ func (a *applier) undo() {
 		if v.Prev() != nil {
 			c.Head.Store(v.Prev())
 		}
-		if change := int(bit(v.Prev().Live())) - int(bit(v.Live())); change != 0 {
-			a.jobKeyChanged(c, change)
-		}
+		a.jobKeyChanged(c, int(bit(v.Prev().Live()))-int(bit(v.Live())))
 	}
 	changes.truncate(a.mark)
 	a.undoIndexChanges()
 	a.ungrant()
+	a.unsettled.reset()
 	a.renewals = a.renewals[:0]
 	a.totals, a.nextID = a.before, a.nextIDBefore
 }

@@ -1,0 +1,68 @@
+package store
+
+// unsettledJobs lists what the current revision did to queues that may have consequences. Those follow
+// from the keys, not the operations, so that they are the same for an ack, an expired lease and a
+// released worker's transaction. It is empty below LevelGroups.
+type unsettledJobs struct {
+	deletions []jobDeletion
+	// groups may have no holder.
+	groups []groupName
+}
+
+type jobDeletion struct {
+	job
+	part    jobPart
+	expired bool
+}
+
+type groupName struct{ queue, group string }
+
+func (u *unsettledJobs) reset() { u.deletions, u.groups = u.deletions[:0], u.groups[:0] }
+
+// settleJobs completes the current revision. It cannot fail: a key that the command has written itself
+// stays as it is.
+func (a *applier) settleJobs() {
+	if len(a.unsettled.deletions)+len(a.unsettled.groups) == 0 {
+		return
+	}
+	for _, d := range a.unsettled.deletions {
+		switch {
+		case d.part == partData:
+			_ = a.deleteParts(d.job, partGroup)
+			_ = a.deleteParts(d.job, partError)
+		case !a.hasPart(d.job, partData):
+		case d.part == partTaken:
+			a.attemptEnded(d.job, d.expired)
+		default:
+			a.joinGroup(d.job)
+		}
+	}
+	for _, g := range a.unsettled.groups {
+		a.advanceGroup(g)
+	}
+	a.unsettled.reset()
+}
+
+// attemptEnded follows an attempt that did not finish its job. The first retry keeps its place, so that
+// a crashed worker does not put its jobs behind a backlog. Later ones go to the end of the queue.
+func (a *applier) attemptEnded(j job, expired bool) {
+	if expired {
+		_ = a.recordError(j, []byte(timedOut))
+	}
+	if v := a.jobChain(j, partJob).Newest(); v.Live() && a.deliveries(j) > 1 {
+		_ = a.setPart(j, partJob, nil, v.Lease())
+	}
+}
+
+// advanceGroup makes a group's next job ready if no other holds it.
+func (a *applier) advanceGroup(g groupName) {
+	q, ok := a.queues.Get(g.queue)
+	for ok {
+		j := job{g.queue, q.groups.successor(g.group)}
+		if j.id == "" || a.setPart(j, partJob, nil, 0) == nil {
+			return
+		}
+		// The client has deleted jobs/ID, which takes a job out of its queue, and so out of its group.
+		ok = a.deleteParts(j, partGroup) == nil
+	}
+}
