@@ -47,9 +47,8 @@ func (n *Node) callForward(ctx context.Context, leader string, commands [][]byte
 	return f.GetResults(), f.GetProblem(), nil
 }
 
-// maxForwardAnswer bounds what the results of one forward take together, well
-// within a frame. What goes beyond is told that it was applied in no other way
-// than that its outcome is unknown.
+// maxForwardAnswer keeps the results of one forward well within a frame. The follower is told to send
+// the remaining commands again, and then gets their remembered results.
 const maxForwardAnswer = peer.MaxFrame * 3 / 4
 
 // serveForward answers another member's forward. The commands are looked at
@@ -91,7 +90,9 @@ func (n *Node) serveForward(ctx context.Context, from string, r *trivetpb.Forwar
 		results = results[1:]
 		if size += result.SizeVT(); size > maxForwardAnswer {
 			size -= result.SizeVT()
-			result = groupcommit.UnknownResult("the result is too large to return through a follower")
+			result = &trivetpb.Result{Problem: &trivetpb.Problem{
+				Code: trivetpb.Code_NO_LEADER, Unknown: true, Detail: "the result did not fit in the response to a follower",
+			}}
 		}
 		reply.Results[i] = result
 	}
