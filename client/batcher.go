@@ -72,6 +72,9 @@ type batcher struct {
 	// senders is the number of goroutines that send batches; inFlight holds their batches.
 	senders  int
 	inFlight []*batch
+	// expected counts the calls that the next batch waits for, until expectTimer fires.
+	expected    int
+	expectTimer *time.Timer
 }
 
 func newBatcher(c *Client, write bool, fresh freshness) *batcher {
@@ -134,6 +137,11 @@ func (br *batcher) submit(a *call) *Error {
 	br.queue = append(br.queue, a)
 	br.waiting++
 	br.bytes += len(a.wire)
+	if br.expected > 0 {
+		if br.expected--; br.expected == 0 {
+			br.expectTimer.Stop()
+		}
+	}
 	start := br.maySend(br.senders)
 	if start {
 		br.senders++
@@ -146,6 +154,23 @@ func (br *batcher) submit(a *call) *Error {
 		br.c.startSender(br)
 	}
 	return nil
+}
+
+// expect holds back the next batch, for a millisecond at most, until more calls have been submitted.
+// They then share one request and one commit.
+func (br *batcher) expect(calls int) {
+	br.mu.Lock()
+	defer br.mu.Unlock()
+	if br.expected > 0 || br.waiting > 0 {
+		return
+	}
+	br.expected = calls
+	br.expectTimer = time.AfterFunc(time.Millisecond, func() {
+		br.mu.Lock()
+		br.expected = 0
+		br.mu.Unlock()
+		br.dispatch()
+	})
 }
 
 // removeCanceled tells the batcher that a waiting call was canceled. The call stays in the queue
@@ -179,7 +204,7 @@ func (br *batcher) maySend(senders int) bool {
 	if !br.write {
 		nodes = br.c.members.Readers()
 	}
-	if senders >= batchesPerNode*nodes {
+	if senders >= batchesPerNode*nodes || br.expected > 0 {
 		return false
 	}
 	under, completing := 0, false

@@ -30,20 +30,9 @@ func Buy(ctx context.Context, c *client.Client, order, item string, n int64) (so
 
 // Relay publishes the events of a queue in commit order.
 func Relay(ctx context.Context, q *client.Queue, publish func(id string, event []byte) error) error {
-	for {
-		job, err := q.Receive(ctx, client.Ordered())
-		if err != nil {
-			return err
-		}
-		if publish(job.ID(), job.Value()) == nil {
-			err = job.Done(ctx)
-		} else {
-			err = job.ReleaseAfter(ctx, 5*time.Second) // later events wait too
-		}
-		if err != nil && !errors.Is(err, client.ErrJobLost) {
-			return err
-		}
-	}
+	return q.Work(ctx, func(_ context.Context, job *client.Job) error {
+		return publish(job.ID(), job.Value()) // after an error, later events wait too
+	}, client.Ordered(), client.MaxAttempts(0), client.Backoff(time.Second, time.Minute))
 }
 
 // Stock that is never oversold, with an outbox.

@@ -98,27 +98,42 @@ func ExampleOpRange() {
 	// notes/c
 }
 
-// Work does the jobs of a queue, one after the other, until ctx ends.
+// Work does the jobs of a queue until ctx ends.
 func Work(ctx context.Context, q *client.Queue, do func(job []byte) (result []byte, err error)) error {
-	for {
-		job, err := q.Receive(ctx, client.MaxAttempts(5))
-		if err != nil {
-			return err
-		}
+	return q.Work(ctx, func(ctx context.Context, job *client.Job) error {
 		result, err := do(job.Value())
-		// Finish the job even if ctx is canceled.
-		ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
-		if err == nil {
-			// Write the result and complete the job atomically.
-			err = job.Done(ending, client.OpPut("results/"+job.ID(), result))
-		}
 		if err != nil {
-			log.Println("job", job.ID(), "failed:", err)
-			// If this fails too, the job is redelivered after its visibility timeout.
-			_ = job.ReleaseAfter(ending, time.Second<<job.Attempt())
+			return err // retried with backoff, unless wrapped in client.Permanent
 		}
-		cancel()
+		// Write the result and complete the job atomically. Without writes, return nil.
+		return job.Done(ctx, client.OpPut("results/"+job.ID(), result))
+	}, client.Concurrency(4), client.MaxAttempts(5))
+}
+
+// Every enqueues one job per period, however many instances call it. The payload is the period's start.
+func Every(ctx context.Context, c *client.Client, queue string, period time.Duration) {
+	for key := "schedules/" + queue; ctx.Err() == nil; {
+		start := time.Now().Truncate(period)
+		value := fmt.Append(nil, start.UnixMilli())
+		_, err := c.Txn().If(client.FieldOf(key, "").GreaterOrEqual(start.UnixMilli())).
+			Else(client.OpPut(key, value), c.Queue(queue).OpEnqueue(value)).Commit(ctx)
+		pause := time.Until(start.Add(period))
+		if err != nil {
+			log.Println(err)
+			pause = time.Second
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
 	}
+}
+
+// EnqueueUnique enqueues a job unless one with that name is pending.
+func EnqueueUnique(ctx context.Context, c *client.Client, q *client.Queue, name string) (bool, error) {
+	res, err := c.Txn().If(client.Absent("pending/"+name)).
+		Then(client.OpPut("pending/"+name, nil, client.WithTTL(24*time.Hour)), q.OpEnqueue([]byte(name))).Commit(ctx)
+	return res.Succeeded, err
 }
 
 // Jobs that are done by one worker each, and by another if that one dies.
@@ -135,7 +150,7 @@ func Example_workQueue() {
 		stop() // one is enough here
 		return append(job, ": done"...), nil
 	})
-	fmt.Println(errors.Is(err, context.Canceled))
+	fmt.Println(err == nil)
 	it, err := c.Get(ctx, "results/"+id)
 	fmt.Println(string(it.Value), err)
 	// Output:

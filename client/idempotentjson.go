@@ -103,6 +103,8 @@ type opJSON struct {
 	Queue     *string         `json:"queue,omitempty"`
 	Queue64   []byte          `json:"queue64,omitempty"`
 	Delay     string          `json:"delay,omitempty"`
+	RunAt     string          `json:"run_at,omitempty"`
+	Group     string          `json:"group,omitempty"`
 	ID        string          `json:"id,omitempty"`
 	Receipt   string          `json:"receipt,omitempty"`
 }
@@ -123,7 +125,7 @@ func (op *Op) json() opJSON {
 		m := op.message.GetEnqueue()
 		j.Queue, j.Queue64 = bytesJSON(m.Queue)
 		j.Value, j.Value64 = bytesJSON(m.Value)
-		j.Delay = durationText(m.DelayMs)
+		j.Delay, j.RunAt, j.Group = durationText(m.DelayMs), units.FormatDeadline(m.RunAtMs), string(m.Group)
 	case opJob: // only Job.OpDone can be in a transaction
 		m := op.message.GetJob()
 		j.Queue, j.Queue64 = bytesJSON(m.Queue)

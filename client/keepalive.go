@@ -61,6 +61,9 @@ type keeper struct {
 	ttl      time.Duration
 	// renew renews it once. It may take until its context ends.
 	renew func(context.Context) error
+	// While patient returns true, renewal continues past the local deadline, until the cluster refuses.
+	// It may be nil.
+	patient func() bool
 
 	// life ends when the thing is no longer kept alive, with the reason as its cause.
 	life context.Context
@@ -127,13 +130,18 @@ func (k *keeper) run() {
 			return
 		}
 		k.renewOnce()
+		_ = k.err() // patience may have ended
 	}
 }
 
 // renewOnce renews it. It gives up if it has ended.
 func (k *keeper) renewOnce() {
 	sent := time.Now()
-	ctx, cancel := context.WithDeadline(k.life, k.expiry())
+	deadline := k.expiry()
+	if k.isPatient() {
+		deadline = sent.Add(k.ttl / 2)
+	}
+	ctx, cancel := context.WithDeadline(k.life, deadline)
 	defer cancel()
 	err := k.renew(ctx)
 	switch {
@@ -153,6 +161,8 @@ func (k *keeper) renewOnce() {
 	}
 }
 
+func (k *keeper) isPatient() bool { return k.patient != nil && k.patient() }
+
 func (k *keeper) expiry() time.Time {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -161,7 +171,7 @@ func (k *keeper) expiry() time.Time {
 
 // err returns why life has ended, nil if it has not. It ends life if it is time to.
 func (k *keeper) err() error {
-	if k.life.Err() == nil && !time.Now().Before(k.expiry()) {
+	if k.life.Err() == nil && !time.Now().Before(k.expiry()) && !k.isPatient() {
 		k.mu.Lock()
 		refused := k.refused
 		k.mu.Unlock()

@@ -358,6 +358,8 @@ type params struct {
 	min, max   *int64
 	increments []*trivetpb.Increment
 	delay      time.Duration
+	runAt      time.Time
+	group      string
 
 	hasLease, hasTTL bool
 	keepLease        bool

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"trivet/trivetpb"
 )
@@ -19,6 +20,8 @@ import (
 //	queues/NAME/tries/ID     the number of deliveries
 //	queues/NAME/delayed/ID   replaces jobs/ID until the delay is over
 //	queues/NAME/dead/ID      replaces jobs/ID after the last attempt
+//	queues/NAME/group/ID     the job's group; a blocked job has only this key and its payload
+//	queues/NAME/error/ID     why the last attempt failed
 const queuesPrefix = "queues/"
 
 // maxQueueName leaves room for the rest of the keys.
@@ -65,9 +68,10 @@ func (q *Queue) op(kind opKind, message *trivetpb.Op) Op {
 }
 
 type (
-	// EnqueueOption is an option for Enqueue: Delay, WithGuard, WithOwnership or WithIdempotencyKey.
+	// EnqueueOption is an option for Enqueue: Delay, RunAt, Group, WithGuard, WithOwnership or
+	// WithIdempotencyKey.
 	EnqueueOption interface{ toEnqueue(*params) }
-	// DelayOption is accepted by Enqueue and OpEnqueue.
+	// DelayOption decides when a job becomes ready: Delay, RunAt or Group. Enqueue and OpEnqueue accept it.
 	DelayOption struct{ set func(*params) }
 )
 
@@ -79,6 +83,15 @@ func (o IdempotencyOption) toEnqueue(p *params) { o.set(p) }
 // one second and may be up to ten years. Any other delay has no effect, so Delay(time.Until(t)) works
 // for a time in the past.
 func Delay(d time.Duration) DelayOption { return DelayOption{func(p *params) { p.delay = d }} }
+
+// RunAt makes a job ready at t, or at once if t has passed. Unlike a [Delay], with which it cannot be
+// combined, the time holds across outages and restores. It requires feature level 8.
+func RunAt(t time.Time) DelayOption { return DelayOption{func(p *params) { p.runAt = t }} }
+
+// Group makes a job wait for the earlier jobs of the same group, including their retries, while other
+// groups proceed. A job with a Delay or RunAt joins its group only when it is due. The name is UTF-8
+// text of up to 256 bytes; "" is no group. Groups require feature level 8.
+func Group(name string) DelayOption { return DelayOption{func(p *params) { p.group = name }} }
 
 func delayMS(d time.Duration) uint64 {
 	if d <= 0 {
@@ -109,7 +122,13 @@ func (q *Queue) OpEnqueue(job []byte, opts ...DelayOption) Op {
 }
 
 func (q *Queue) enqueueOp(job []byte, p *params) Op {
-	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay)}
+	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group)}
+	if !utf8.ValidString(p.group) { // JSON would change it
+		return Op{invalid: refusal("enqueue to "+shown(q.name), trivetpb.Code_BAD_REQUEST, "a group must be UTF-8 text")}
+	}
+	if p.runAt.After(time.UnixMilli(0)) {
+		m.RunAtMs = uint64(p.runAt.Add(time.Millisecond - 1).UnixMilli())
+	}
 	return q.op(opEnqueue, &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: m}})
 }
 

@@ -19,12 +19,18 @@ type QueueStats struct {
 
 // Stats returns the number of jobs in each state. An unused queue has none.
 func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error) {
+	info, err := q.Info(ctx, opts...)
+	return info.QueueStats, err
+}
+
+// Info is like Stats, but also reports blocked jobs and the age of the backlog.
+func (q *Queue) Info(ctx context.Context, opts ...Freshness) (QueueInfo, error) {
 	p := freshnessParams(opts)
 	r := &request{op: "status of queue " + shown(q.name), method: http.MethodGet, path: q.path()}
 	if e := firstOf(q.check(r.op), p.addFreshness(r.op, q.c.Revision(), &r.query)); e != nil {
-		return QueueStats{}, e
+		return QueueInfo{}, e
 	}
-	var stats QueueStats
+	var info QueueInfo
 	r.decode = func(a *answer) error {
 		var doc queueJSON
 		if err := decodeJSON(a, &doc); err != nil {
@@ -33,17 +39,22 @@ func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error
 		if doc.Revision == 0 {
 			return missing("revision")
 		}
-		stats = doc.stats(doc.Revision)
+		info = doc.info(q.name, doc.Revision)
 		return nil
 	}
 	err := q.c.do(ctx, r)
-	return stats, err
+	return info, err
 }
 
-// QueueInfo names a queue that has jobs.
+// QueueInfo describes a queue.
 type QueueInfo struct {
 	Name string
 	QueueStats
+	// Blocked counts the jobs that wait for an earlier one of their [Group].
+	Blocked uint64
+	// OldestReady is how long the oldest ready job has waited, in whole seconds. It is 0 below feature
+	// level 8.
+	OldestReady time.Duration
 }
 
 // Queues returns an iterator over the queues that have jobs and that the caller may read, by name.
@@ -57,7 +68,7 @@ func (c *Client) Queues(ctx context.Context, opts ...Freshness) iter.Seq2[QueueI
 				return
 			}
 			for _, q := range page.Queues {
-				if !yield(QueueInfo{q.Name + string(q.Name64), q.stats(page.Revision)}, nil) {
+				if !yield(q.info(q.Name+string(q.Name64), page.Revision), nil) {
 					return
 				}
 			}
@@ -100,14 +111,16 @@ type queueJSON struct {
 	Name64                         []byte
 	Revision, Ready, Delayed, Dead uint64
 	InFlight                       uint64 `json:"in_flight"`
+	Blocked                        uint64
+	OldestReadySeconds             int64 `json:"oldest_ready_seconds"`
 }
 
-func (j *queueJSON) stats(revision uint64) QueueStats {
-	return QueueStats{revision, j.Ready, j.InFlight, j.Delayed, j.Dead}
+func (j *queueJSON) info(name string, revision uint64) QueueInfo {
+	return QueueInfo{name, QueueStats{revision, j.Ready, j.InFlight, j.Delayed, j.Dead}, j.Blocked, time.Duration(j.OldestReadySeconds) * time.Second}
 }
 
 // Len returns the number of jobs that are ready or in flight, and how many of them are in flight. It
-// excludes delayed and dead jobs; see [Queue.Stats].
+// excludes delayed, blocked and dead jobs; see [Queue.Info].
 func (q *Queue) Len(ctx context.Context) (jobs, taken uint64, err error) {
 	if e := q.check("length of queue " + shown(q.name)); e != nil {
 		return 0, 0, e
@@ -124,6 +137,8 @@ type DeadLetter struct {
 	ID       string
 	Value    []byte
 	Attempts int
+	// Error says why the last attempt failed, if that was recorded.
+	Error string
 }
 
 // DeadLetters returns an iterator over the dead jobs, oldest first. The caller may retry or delete
@@ -138,7 +153,7 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 			id := strings.TrimPrefix(it.Key, q.dead())
 			var r TxnResult
 			if err == nil {
-				r, err = q.c.Txn().If(Exists(it.Key)).Then(OpGet(q.data()+id), OpGet(q.tries()+id)).Commit(ctx)
+				r, err = q.c.Txn().If(Exists(it.Key)).Then(OpGet(q.data()+id), OpGet(q.tries()+id), OpGet(q.prefix()+"error/"+id)).Commit(ctx)
 			}
 			if err != nil {
 				yield(DeadLetter{}, err)
@@ -148,7 +163,7 @@ func (q *Queue) DeadLetters(ctx context.Context) iter.Seq2[DeadLetter, error] {
 				continue
 			}
 			attempts, _ := strconv.Atoi(string(r.Results[1].Get.Item.Value)) // 0 if the key is missing
-			if !yield(DeadLetter{id, r.Results[0].Get.Item.Value, attempts}, nil) {
+			if !yield(DeadLetter{id, r.Results[0].Get.Item.Value, attempts, string(r.Results[2].Get.Item.Value)}, nil) {
 				return
 			}
 		}
@@ -175,6 +190,30 @@ func (q *Queue) Ack(ctx context.Context, id, receipt string, opts ...WriteOption
 // Nack is like Ack, but returns the job to the queue after a [Delay], which may be 0.
 func (q *Queue) Nack(ctx context.Context, id, receipt string, delay time.Duration, opts ...WriteOption) error {
 	return q.change(ctx, trivetpb.JobOp_NACK, id, receipt, delay, opts)
+}
+
+// Nack describes an attempt that did not finish its job.
+type Nack struct {
+	// Delay is the time until the job is ready again, as in [Delay].
+	Delay time.Duration
+	// Error says why the attempt failed. The job keeps the first 1,024 bytes.
+	Error string
+	// Dead makes the job a dead letter. It cannot be combined with Delay or Refund.
+	Dead bool
+	// Refund does not count the attempt.
+	Refund bool
+}
+
+const maxJobErrorBytes = 1024
+
+// NackWith is like Nack, with all that a [Nack] can say. Fields other than Delay require feature level 8.
+func (q *Queue) NackWith(ctx context.Context, id, receipt string, n Nack, opts ...WriteOption) error {
+	op := q.jobOp(trivetpb.JobOp_NACK, id, receipt, n.Delay)
+	if m := op.message.GetJob(); m != nil {
+		m.Error, m.Dead, m.Refund = []byte(n.Error[:min(len(n.Error), maxJobErrorBytes)]), n.Dead, n.Refund
+	}
+	_, err := q.c.write(ctx, jobCall, "nack "+q.jobName(id), op, paramsOf(opts, WriteOption.toWrite))
+	return err
 }
 
 // Extend is like Ack, but restarts the job's visibility timeout.

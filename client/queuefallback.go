@@ -19,7 +19,7 @@ const (
 	fallbackCandidates = 32
 )
 
-// unsupported reports whether a valid receive failed because a member does not know the operation.
+// unsupported reports whether a valid request failed because a member does not know the operation.
 func unsupported(err error) bool {
 	e, ok := err.(*Error)
 	return ok && (e.Code == "upgrading" || e.Code == "bad_request")
@@ -36,20 +36,24 @@ func (r *receiver) claimByTxn(ctx context.Context) ([]*Job, error) {
 		if contended {
 			id = ids[rand.N(len(ids))]
 		}
+		sent := time.Now()
 		res, err := q.c.Txn().
 			If(Exists(q.jobs()+id), Absent(q.taken()+id)).
 			Then(OpPut(q.taken()+id, receipt, WithTTL(r.visibility)), OpGet(q.taken()+id), OpAdd(q.tries()+id, 1), OpGet(q.data()+id)).
 			Commit(ctx)
 		if errors.Is(err, ErrUnknown) {
-			q.releaseUnknown(err, &Job{q: q, id: id, receipt: string(receipt)})
+			q.releaseUnknown(err, &Job{q: q, id: id, receipt: string(receipt), byTxn: true})
 		}
 		if err != nil {
 			return nil, err
 		}
 		if got := res.Results; res.Succeeded {
-			return r.received([]*trivetpb.Job{{
+			jobs, err := r.confirmed(ctx, sent, []*trivetpb.Job{{
 				Id: []byte(id), Receipt: receipt, Lease: got[1].Get.Item.Lease, Attempt: uint64(got[2].Add.Value), Value: got[3].Get.Item.Value,
 			}})
+			if len(jobs) > 0 || err != nil {
+				return jobs, err
+			}
 		}
 	}
 }
@@ -97,9 +101,27 @@ func (r *receiver) watch(ctx context.Context, wait time.Duration) error {
 	return nil
 }
 
-// releaseByTxn is Nack without a delay.
-func (j *Job) releaseByTxn(ctx context.Context) error {
-	return j.commitIfOwner(ctx, OpDelete(j.q.taken()+j.id))
+// nack ends the attempt, and edits the job's keys if the cluster does not know the nack.
+func (j *Job) nack(ctx context.Context, n Nack) error {
+	q := j.q
+	if !j.byTxn {
+		if err := q.NackWith(ctx, j.id, j.receipt, n); !unsupported(err) {
+			return err
+		}
+	}
+	ops := []Op{OpDelete(q.taken() + j.id)}
+	if n.Delay > 0 {
+		ops[0] = q.jobOp(trivetpb.JobOp_NACK, j.id, j.receipt, n.Delay)
+	}
+	switch {
+	case n.Dead:
+		ops = append(ops, OpDelete(q.jobs()+j.id), OpPut(q.dead()+j.id, nil))
+	case n.Refund:
+		ops = append(ops, OpAdd(q.tries()+j.id, -1))
+	case n.Delay > 0:
+		return q.Nack(ctx, j.id, j.receipt, n.Delay) // on its own, it ignores the quota
+	}
+	return j.commitIfOwner(ctx, ops...)
 }
 
 // doneByTxn acknowledges the job atomically with ops.

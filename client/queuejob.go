@@ -11,13 +11,18 @@ import (
 	"trivet/trivetpb"
 )
 
-// Job is a job received from a Queue. Every job must be ended with Done, OpDone, Release or
-// ReleaseAfter; until then the client keeps it in flight. It is safe for concurrent use.
+// Job is a job received from a Queue. Every job must be ended with Done, OpDone or one
+// of the Release methods; until then the client keeps it in flight. It is safe for concurrent use.
 type Job struct {
 	q           *Queue
 	id, receipt string
 	value       []byte
 	attempt     int
+	group       string
+	// suspect is set if the job may have crashed its earlier workers.
+	suspect bool
+	// retrying, set by Work, makes Done and ReleaseWith outlast outages until it ends.
+	retrying context.Context
 	// byTxn is set if the job was claimed without server-side queues.
 	byTxn bool
 
@@ -27,6 +32,8 @@ type Job struct {
 	unhook func() bool
 	// abandoned stops the extensions, so that the job expires. ended: it is done or released.
 	abandoned, ended, done atomic.Bool
+	// watched makes the job lost at its local deadline, since its worker may then drop it without ending it.
+	watched atomic.Bool
 
 	mu sync.Mutex
 	// unresolved is the error of a Done whose outcome is unknown.
@@ -35,10 +42,11 @@ type Job struct {
 
 var errAbandoned = errors.New("the job is no longer extended")
 
-// newJob starts extending a job that has just been claimed.
-func (r *receiver) newJob(p *trivetpb.Job) (*Job, error) {
+// newJob starts extending a job that was claimed no earlier than sent.
+func (r *receiver) newJob(p *trivetpb.Job, sent time.Time) (*Job, error) {
 	c := r.q.c
 	j := &Job{q: r.q, id: string(p.Id), receipt: string(p.Receipt), value: p.Value, attempt: int(p.Attempt), byTxn: r.fellBack}
+	j.group, j.suspect = string(p.Group), p.Suspect
 	if j.value == nil {
 		j.value = []byte{}
 	}
@@ -50,8 +58,8 @@ func (r *receiver) newJob(p *trivetpb.Job) (*Job, error) {
 		_, err := c.leaseKeepAlive(ctx, lease, timeout, credential)
 		return err
 	}}
-	// A long poll does not reveal when the job was claimed. The keeper's margin covers the response.
-	if err := j.keeper.start(c, context.Background(), time.Now()); err != nil {
+	j.keeper.patient = func() bool { return !j.watched.Load() && !j.abandoned.Load() }
+	if err := j.keeper.start(c, context.Background(), sent); err != nil {
 		return nil, err
 	}
 	lost, lose := context.WithCancel(context.Background())
@@ -68,6 +76,9 @@ func (j *Job) Value() []byte { return j.value }
 // Attempt returns the number of times the job has been delivered, including this one.
 func (j *Job) Attempt() int { return j.attempt }
 
+// Group returns the job's [Group], or "".
+func (j *Job) Group() string { return j.group }
+
 // Receipt identifies this delivery. With it, another process can call [Queue.Ack], [Queue.Nack] or
 // [Queue.Extend].
 func (j *Job) Receipt() string { return j.receipt }
@@ -75,7 +86,14 @@ func (j *Job) Receipt() string { return j.receipt }
 // Lost returns a channel that is closed when the client is closed, or could not extend the job in
 // time, so that another worker may own it. Err returns the reason. Ending the job does not close the
 // channel.
-func (j *Job) Lost() <-chan struct{} { return j.lost.Done() }
+//
+// Unless Lost or Err is used, the client keeps trying to extend the job until the cluster refuses, so
+// the job survives an outage, during which its visibility timeout does not run.
+func (j *Job) Lost() <-chan struct{} {
+	j.watched.Store(true)
+	_ = j.keeper.err()
+	return j.lost.Done()
+}
 
 // Err returns nil unless the job is lost, and then [ErrJobLost] or [ErrClosed]. It does not contact
 // the cluster; only Done verifies ownership.
@@ -83,6 +101,7 @@ func (j *Job) Err() error {
 	if j.ended.Load() && j.lost.Err() == nil {
 		return nil
 	}
+	j.watched.Store(true)
 	err := j.keeper.err()
 	if !errors.Is(err, ErrLeaseLost) {
 		return err
@@ -98,14 +117,15 @@ func (j *Job) Err() error {
 // If this worker no longer owns the job, Done writes nothing and returns [ErrJobLost]. If the cluster
 // rejects an operation, the worker still owns the job and must end it in another way. If the cluster
 // is unavailable or ctx is done, the client stops extending the job. Done may then be called again
-// with the same operations, and first resolves an attempt that failed with [ErrUnknown].
+// with the same operations, and first resolves an attempt that failed with [ErrUnknown]. Within
+// [Queue.Work], it does so itself.
 func (j *Job) Done(ctx context.Context, ops ...Op) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.done.Load() {
 		return nil
 	}
-	err := j.commit(ctx, ops)
+	err := j.persist(ctx, func() error { return j.commit(ctx, ops) })
 	switch {
 	case err == nil:
 		j.finish()
@@ -113,6 +133,21 @@ func (j *Job) Done(ctx context.Context, ops ...Op) error {
 		j.abandoned.Store(true)
 	}
 	return err
+}
+
+// persist calls end, and within Work repeats it until the cluster responds. The receipt keeps it from
+// taking effect twice.
+func (j *Job) persist(ctx context.Context, end func() error) error {
+	for round := 0; ; round++ {
+		err := end()
+		if j.retrying == nil || j.retrying.Err() != nil || !errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrUnknown) ||
+			unsupported(err) || !j.q.c.retryPause(ctx, round, 0) {
+			return err
+		}
+		if errors.Is(err, ErrSessionExpired) {
+			j.unresolved = nil
+		}
+	}
 }
 
 func (j *Job) commit(ctx context.Context, ops []Op) (err error) {
@@ -181,18 +216,23 @@ func (j *Job) end() {
 func (j *Job) Release(ctx context.Context) error { return j.ReleaseAfter(ctx, 0) }
 
 // ReleaseAfter is like Release, but the job becomes ready only after a [Delay].
-func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) (err error) {
+func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) error {
+	return j.ReleaseWith(ctx, Nack{Delay: delay})
+}
+
+// ReleaseWith is like Release, with all that a [Nack] can say. Below feature level 8, its Error is not
+// recorded.
+func (j *Job) ReleaseWith(ctx context.Context, n Nack) error {
+	if n.Dead && (n.Refund || n.Delay > 0) {
+		return refusal(j.q.jobName(j.id), trivetpb.Code_BAD_REQUEST, "Dead cannot be used with Refund or Delay")
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.done.Load() {
 		return j.lostError("job is already done")
 	}
 	j.abandoned.Store(true)
-	if j.byTxn && delay <= 0 {
-		err = j.releaseByTxn(ctx)
-	} else {
-		err = j.q.Nack(ctx, j.id, j.receipt, delay)
-	}
+	err := j.persist(ctx, func() error { return j.nack(ctx, n) })
 	if err == nil {
 		j.end()
 	}

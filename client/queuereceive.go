@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,8 @@ const (
 	defaultVisibility = 30 * time.Second
 	takeVisibility    = 10 * time.Second
 	maxReceiveJobs    = 100
+	// claimGrace is how long a claim may continue after it was canceled.
+	claimGrace = time.Second
 
 	// pollWait is the longest wait of one poll, and pollGrace the time for its response.
 	pollWait  = 20 * time.Second
@@ -31,8 +34,8 @@ const (
 	pollConnShare = 4
 )
 
-// ReceiveOption is an option for Receive and ReceiveBatch: Visibility, MaxAttempts, Ordered or
-// MaxWait.
+// ReceiveOption is an option for Receive, ReceiveBatch and Work: Visibility, MaxAttempts, Ordered or
+// MaxWait, which Work ignores.
 type ReceiveOption struct{ set func(*receiver) }
 
 // Visibility sets how long a job stays in flight after its worker was last heard from. It is limited
@@ -41,8 +44,8 @@ func Visibility(d time.Duration) ReceiveOption {
 	return ReceiveOption{func(r *receiver) { r.visibility = roundTTL(d) }}
 }
 
-// MaxAttempts marks jobs dead instead of delivering them more than n times. The default, 0, is
-// unlimited. See [Queue.DeadLetters].
+// MaxAttempts marks jobs dead instead of delivering them more than n times. 0 is unlimited, and the
+// default except in Work. See [Queue.DeadLetters].
 func MaxAttempts(n int) ReceiveOption { return ReceiveOption{func(r *receiver) { r.maxAttempts = n }} }
 
 // Ordered receives nothing while any job of the queue is in flight or delayed. If all workers use
@@ -52,14 +55,15 @@ func Ordered() ReceiveOption { return ReceiveOption{func(r *receiver) { r.ordere
 // MaxWait makes a receive return [ErrNotFound] if no job becomes ready within d, which may be 0.
 func MaxWait(d time.Duration) ReceiveOption { return ReceiveOption{func(r *receiver) { r.wait = d }} }
 
-// Receive claims the oldest ready job, blocking until there is one or ctx is done. Once it is
-// waiting, it outlasts outages of the cluster. The client extends the job in the background until it
+// Receive claims the oldest ready job, blocking until there is one or ctx is done. It
+// outlasts outages of the cluster. The client extends the job in the background until it
 // is done or released. If the client is closed or its process exits first, the job is redelivered
 // after the [Visibility] timeout.
 //
 // If the outcome of a claim is unknown, Receive returns [ErrUnknown] and releases the job in the
-// background. A job that arrives just as a wait is canceled or disconnected is redelivered after the
-// timeout. Both count as an attempt.
+// background. A canceled Receive may take a second to release what it has claimed. Neither counts as an
+// attempt. A job that arrives just as a wait is canceled or disconnected loses an attempt, and is
+// redelivered after the timeout. Most workers should use [Queue.Work], which avoids that at shutdown.
 func (q *Queue) Receive(ctx context.Context, opts ...ReceiveOption) (*Job, error) {
 	return onlyJob(q.ReceiveBatch(ctx, 1, opts...))
 }
@@ -172,6 +176,9 @@ func (r *receiver) run(ctx context.Context) (jobs []*Job, err error) {
 	} else {
 		jobs, err = r.claim(ctx)
 	}
+	for round := 0; errors.Is(err, ErrUnavailable) && !unsupported(err) && time.Now().Before(until) && r.q.c.retryPause(ctx, round, 0); round++ {
+		jobs, err = r.claim(ctx)
+	}
 	if len(jobs) == 0 && err == nil && r.wait > 0 {
 		jobs, err = r.await(ctx, until)
 	}
@@ -236,8 +243,45 @@ func (r *receiver) awaitOnce(ctx context.Context, wait time.Duration) ([]*Job, e
 	return r.claim(ctx)
 }
 
-// claim takes jobs without waiting.
+// claim takes jobs without waiting. If ctx is canceled, it finishes and releases them, since the caller
+// may close the client next.
 func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
+	if ctx.Err() != nil {
+		return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
+	}
+	finishing, cancel := outliving(ctx, claimGrace)
+	defer cancel()
+	if deadline, ok := ctx.Deadline(); ok {
+		finishing, cancel = context.WithDeadline(finishing, deadline)
+		defer cancel()
+	}
+	jobs, err := r.claimOnce(finishing)
+	if errors.Is(err, ErrSessionExpired) { // the first write after a restore
+		jobs, err = r.claimOnce(finishing)
+	}
+	if err != nil || ctx.Err() != context.Canceled {
+		return jobs, err
+	}
+	var releases sync.WaitGroup
+	for _, job := range jobs {
+		releases.Go(func() { _ = job.ReleaseWith(finishing, Nack{Refund: true}) })
+	}
+	releases.Wait()
+	return nil, (&request{op: r.op}).contextError(context.Cause(ctx), &attemptLog{})
+}
+
+// outliving returns a context with the values of parent that ends d after it.
+func outliving(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
+	stop := context.AfterFunc(parent, func() {
+		if cause := context.Cause(parent); cause == ErrClosed || sleep(ctx, d) {
+			cancel(cause)
+		}
+	})
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {
 	q, c := r.q, r.q.c
 	if r.fellBack = r.fallback && c.now() < time.Duration(c.queues.fallbackUntil.Load()); r.fellBack {
 		return r.claimByTxn(ctx)
@@ -247,6 +291,7 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 		MaxAttempts: uint32(r.maxAttempts), Ordered: r.ordered,
 	}}})
 	for {
+		sent := time.Now()
 		res, err := c.write(ctx, receiveCall, r.op, op, &noParams)
 		switch got := res.GetReceive(); {
 		case errors.Is(err, ErrUnknown):
@@ -260,23 +305,44 @@ func (r *receiver) claim(ctx context.Context) ([]*Job, error) {
 			return nil, err
 		case len(got.Jobs) > 0 || got.Dead == 0: // otherwise more jobs may follow the dead ones
 			r.revision = res.Revision
-			return r.received(got.Jobs)
+			if jobs, err := r.confirmed(ctx, sent, got.Jobs); len(jobs) > 0 || len(got.Jobs) == 0 || err != nil {
+				return jobs, err
+			}
 		}
 	}
+}
+
+// confirmed is received for a claim. A late response may replay a claim that has since expired, so then
+// only the jobs count that can still be extended.
+func (r *receiver) confirmed(ctx context.Context, sent time.Time, list []*trivetpb.Job) ([]*Job, error) {
+	if time.Since(sent) < r.visibility/3 {
+		return r.received(sent, list)
+	}
+	sent = time.Now()
+	var extensions sync.WaitGroup
+	for i, job := range list {
+		extensions.Go(func() {
+			if _, err := r.q.c.leaseKeepAlive(ctx, job.Lease, renewTimeout(r.visibility), r.q.c.credentials.keep()); err != nil {
+				list[i] = nil
+			}
+		})
+	}
+	extensions.Wait()
+	return r.received(sent, slices.DeleteFunc(list, func(job *trivetpb.Job) bool { return job == nil }))
 }
 
 // releaseUnknown releases, in the background, whatever a claim of unknown outcome has taken. If that
 // fails, the visibility timeout does it. byTxn is the job of a claimByTxn, or nil.
 func (q *Queue) releaseUnknown(claim error, byTxn *Job) {
 	_ = q.c.background(func() {
-		ctx, cancel := context.WithTimeout(q.c.ctx, max(takeVisibility, q.c.cfg.Timeout))
+		ctx, cancel := context.WithTimeout(q.c.ctx, time.Minute)
 		defer cancel()
 		res, _ := q.c.Resolve(ctx, claim)
 		if byTxn != nil && res.Applied {
-			_ = byTxn.releaseByTxn(ctx)
+			_ = byTxn.nack(ctx, Nack{Refund: true})
 		}
 		for _, job := range res.received.GetJobs() {
-			_ = q.Nack(ctx, string(job.Id), string(job.Receipt), 0)
+			_ = (&Job{q: q, id: string(job.Id), receipt: string(job.Receipt)}).nack(ctx, Nack{Refund: true})
 		}
 	})
 }
@@ -314,15 +380,17 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 	if len(jobs) > 0 {
 		r.q.c.caches.wroteKeys(Prefix(r.q.prefix()), req.timeline, req.revision)
 	}
-	return r.received(jobs)
+	// A long poll does not reveal when the jobs were claimed. The keeper's margin covers the response.
+	return r.received(time.Now(), jobs)
 }
 
 func jobsOf(a *answer) (jobs []*trivetpb.Job, _ error) {
 	var doc struct {
 		Jobs *[]struct {
-			ID, Receipt, Value string
-			ID64, Value64      []byte
-			Attempt, Lease     uint64
+			ID, Receipt, Value, Group string
+			Suspect                   bool
+			ID64, Value64             []byte
+			Attempt, Lease            uint64
 		}
 	}
 	if err := decodeJSON(a, &doc); err != nil {
@@ -337,15 +405,16 @@ func jobsOf(a *answer) (jobs []*trivetpb.Job, _ error) {
 		}
 		jobs = append(jobs, &trivetpb.Job{
 			Id: append(j.ID64, j.ID...), Value: append(j.Value64, j.Value...), Receipt: []byte(j.Receipt), Attempt: j.Attempt, Lease: j.Lease,
+			Group: []byte(j.Group), Suspect: j.Suspect,
 		})
 	}
 	return jobs, nil
 }
 
-func (r *receiver) received(list []*trivetpb.Job) (jobs []*Job, _ error) {
+func (r *receiver) received(sent time.Time, list []*trivetpb.Job) (jobs []*Job, _ error) {
 	r.q.state.idle.Store(len(list) == 0)
 	for _, p := range list {
-		job, err := r.newJob(p)
+		job, err := r.newJob(p, sent)
 		if err != nil {
 			return nil, err
 		}

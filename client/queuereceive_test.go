@@ -1,10 +1,7 @@
 package client_test
 
 import (
-	"bytes"
 	"context"
-	"io"
-	"net/http"
 	"strconv"
 	"sync"
 	"testing"
@@ -116,24 +113,12 @@ func TestAnOrderedQueueWaitsForAnExtendedJob(t *testing.T) {
 }
 
 // withoutReceive makes a member reject receives as an unknown operation, as older releases do.
-type withoutReceive struct{ http.RoundTripper }
-
-func (w withoutReceive) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL.Path == "/v1/batch" {
-		body, _ := io.ReadAll(r.Body)
-		_ = r.Body.Close()
-		var batch trivetpb.BatchRequest
-		_ = batch.UnmarshalVT(body)
-		for _, op := range batch.Ops {
-			if op.Op.GetReceive() != nil {
-				op.Op.Op = nil
-			}
+func withoutReceive(batch *trivetpb.BatchRequest) {
+	for _, op := range batch.Ops {
+		if op.Op.GetReceive() != nil {
+			op.Op.Op = nil
 		}
-		body, _ = batch.MarshalVT()
-		r = r.Clone(r.Context())
-		r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 	}
-	return w.RoundTripper.RoundTrip(r)
 }
 
 // inEachMode runs a test with each way in which Take can claim and wait.
@@ -146,7 +131,7 @@ func inEachMode(t *testing.T, f func(t *testing.T, cluster *trivettest.Cluster, 
 				case "watch":
 					cfg.MaxConnsPerNode = 3
 				case "fallback":
-					cfg.DialContext, cfg.Transport = nil, withoutReceive{cluster.Transport()}
+					cfg.DialContext, cfg.Transport = nil, batchHook{cluster.Transport(), withoutReceive}
 				}
 				f(t, cluster, open(t, cfg).Queue("q"))
 			})
@@ -212,12 +197,13 @@ func TestAClaimOfUnknownOutcomeIsReleased(t *testing.T) {
 	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
 		q := c.Queue("q")
 		enqueue(t, q, "")
-		_ = loseResponse(t, cluster, func(ctx context.Context) error {
-			_, err := q.Receive(ctx, client.Visibility(time.Hour))
-			return err
-		})
+		cluster.Fail(trivettest.AnyMember, trivettest.LoseAnswer(), trivettest.To("POST /v1/batch"), trivettest.Times(4))
+		short, cancel := context.WithTimeout(t.Context(), 2*time.Millisecond)
+		defer cancel()
+		_, err := q.Receive(short, client.Visibility(time.Hour))
+		require.ErrorIs(t, err, client.ErrUnknown)
 		job := receive(t, q)
-		require.Equal(t, 2, job.Attempt())
+		require.Equal(t, 1, job.Attempt())
 		result := client.OpAdd("results", 1)
 		_ = loseResponse(t, cluster, func(ctx context.Context) error { return job.Done(ctx, result) })
 		require.NoError(t, job.Done(t.Context(), result))

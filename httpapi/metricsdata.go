@@ -29,6 +29,10 @@ func queuesNow(data *store.Store) (queues []store.QueueInfo) {
 		others.InFlight += q.InFlight
 		others.Delayed += q.Delayed
 		others.Dead += q.Dead
+		others.Blocked += q.Blocked
+		if oldestReadySeconds(q) > oldestReadySeconds(others) {
+			others.ReadySinceMS = q.ReadySinceMS
+		}
 	}
 	if others.Name != "" {
 		queues = append(queues, others)
@@ -48,15 +52,22 @@ func indexesNow(data *store.Store) []store.IndexInfo {
 
 // dataRows defines the metrics of queues and indexes.
 func dataRows(row func(kind prometheus.ValueType, name, help string, collect func(*nodeFigures, func(float64, ...string)), labels ...string)) {
-	row(prometheus.GaugeValue, "trivet_queue_jobs", "Jobs in the queue, by state: ready, in_flight, delayed or dead.",
+	row(prometheus.GaugeValue, "trivet_queue_jobs", "Jobs in the queue, by state: ready, in_flight, delayed, blocked or dead.",
 		func(f *nodeFigures, emit func(float64, ...string)) {
 			for _, q := range f.queues {
 				emit(float64(q.Ready), q.Name, "ready")
 				emit(float64(q.InFlight), q.Name, "in_flight")
 				emit(float64(q.Delayed), q.Name, "delayed")
+				emit(float64(q.Blocked), q.Name, "blocked")
 				emit(float64(q.Dead), q.Name, "dead")
 			}
 		}, "queue", "state")
+	row(prometheus.GaugeValue, "trivet_queue_oldest_ready_seconds", "How long the queue's oldest ready job has waited for a worker; 0 if none is ready.",
+		func(f *nodeFigures, emit func(float64, ...string)) {
+			for _, q := range f.queues {
+				emit(float64(oldestReadySeconds(q)), q.Name)
+			}
+		}, "queue")
 	states := []trivetpb.SnapshotIndex_State{trivetpb.SnapshotIndex_BUILDING, trivetpb.SnapshotIndex_READY, trivetpb.SnapshotIndex_FAILED}
 	row(prometheus.GaugeValue, "trivet_index_state", "1 for the index's current state, otherwise 0: building, ready or failed.",
 		func(f *nodeFigures, emit func(float64, ...string)) {

@@ -54,6 +54,11 @@ const (
 	fieldID
 	fieldReceipt
 	fieldDelay
+	fieldRunAt
+	fieldGroup
+	fieldError
+	fieldDead
+	fieldRefund
 )
 
 var opFields = []string{
@@ -69,6 +74,7 @@ var opFields = []string{
 	fieldMinCreateRevision: "min_create_revision", fieldMaxCreateRevision: "max_create_revision",
 	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
 	fieldQueue: "queue", fieldID: "id", fieldReceipt: "receipt", fieldDelay: "delay",
+	fieldRunAt: "run_at", fieldGroup: "group", fieldError: "error", fieldDead: "dead", fieldRefund: "refund",
 }
 
 var (
@@ -94,9 +100,9 @@ var opForms = map[string]strictjson.FieldSet{
 	"touch":  strictjson.Fields(fieldOp, fieldTTL) | keyFields | ofWrites,
 	"patch":  strictjson.Fields(fieldOp, fieldJSON, fieldAdd, fieldIfMatch) | keyFields | ofWrites,
 
-	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay) | valueFields | ofWrites,
+	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay, fieldRunAt, fieldGroup) | valueFields | ofWrites,
 	"ack":        jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
-	"nack":       jobFields | strictjson.Fields(fieldReceipt, fieldDelay) | ofWrites,
+	"nack":       jobFields | strictjson.Fields(fieldReceipt, fieldDelay, fieldError, fieldDead, fieldRefund) | ofWrites,
 	"extend":     jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
 	"retry":      jobFields | ofWrites,
 	"delete_job": jobFields | ofWrites,
@@ -114,7 +120,9 @@ type opValues struct {
 	min, max                     *int64
 	increments                   []*trivetpb.Increment
 	queue, id, receipt           []byte
-	delayMS                      uint64
+	group, failure               []byte
+	delayMS, runAtMS             uint64
+	dead, refund                 bool
 	// ranged and txn are pointers, so that other operations do not allocate room for them.
 	ranged *trivetpb.RangeOp
 	txn    *trivetpb.TxnOp
@@ -198,6 +206,16 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 		v.receipt, err = d.Raw()
 	case fieldDelay:
 		v.delayMS, err = d.delay()
+	case fieldRunAt:
+		v.runAtMS, err = d.deadline()
+	case fieldGroup:
+		v.group, err = d.Raw()
+	case fieldError:
+		v.failure, err = d.Raw()
+	case fieldDead:
+		v.dead, err = d.Bool()
+	case fieldRefund:
+		v.refund, err = d.Bool()
 	default:
 		v.bytes[place], err = d.bytes(place)
 	}

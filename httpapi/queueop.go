@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"trivet/httpapi/internal/strictjson"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -20,11 +21,13 @@ func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string)
 		return nil, "field " + missing.First(opFields) + " is missing"
 	}
 	if action, ok := jobActions[v.op]; ok {
-		job := &trivetpb.JobOp{Action: action, Queue: v.queue, Id: v.id, Receipt: v.receipt, DelayMs: v.delayMS}
+		job := &trivetpb.JobOp{Action: action, Queue: v.queue, Id: v.id, Receipt: v.receipt, DelayMs: v.delayMS, Dead: v.dead, Refund: v.refund}
+		job.Error = v.failure[:min(len(v.failure), store.MaxJobErrorBytes)]
 		return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: job}}, ""
 	}
 	value, wrong := v.value(seen)
-	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS}}}, wrong
+	enqueue := &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS, RunAtMs: v.runAtMS, Group: v.group}
+	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: enqueue}}, wrong
 }
 
 // queueWrite returns the handler for a kind of queue operation. The path names the queue and the job,
@@ -35,7 +38,7 @@ func queueWrite(kind string) handler {
 	return func(c *call) *trivetpb.Problem {
 		v := opValues{op: kind, queue: []byte(c.pathVariable("{queue}")), id: []byte(c.pathVariable("{id}"))}
 		maxBytes := smallDocumentBytes
-		if inBody&valueFields != 0 {
+		if inBody&(valueFields|strictjson.Fields(fieldError)) != 0 {
 			maxBytes = c.srv.cfg.MaxDocumentBytes
 		}
 		f := form{fields: opFields, read: func(d *decoder, place int) *strictjson.Error { return d.decodeOpField(place, &v) }}

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"iter"
 	"net/http"
+	"time"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
@@ -113,5 +114,20 @@ func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
 	b = appendNumber(b, `,"ready":`, info.Ready)
 	b = appendNumber(b, `,"in_flight":`, info.InFlight)
 	b = appendNumber(b, `,"delayed":`, info.Delayed)
-	return appendNumber(b, `,"dead":`, info.Dead)
+	b = appendNumber(b, `,"dead":`, info.Dead)
+	if info.Blocked > 0 {
+		b = appendNumber(b, `,"blocked":`, info.Blocked)
+	}
+	if age := oldestReadySeconds(info); age > 0 {
+		b = appendNumber(b, `,"oldest_ready_seconds":`, age)
+	}
+	return b
+}
+
+// oldestReadySeconds uses this member's clock, because an idle cluster replicates no time.
+func oldestReadySeconds(info store.QueueInfo) uint64 {
+	if info.ReadySinceMS == 0 {
+		return 0
+	}
+	return uint64(max(time.Now().UnixMilli()-int64(info.ReadySinceMS), 0) / 1000)
 }

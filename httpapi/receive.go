@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	"math"
 	"time"
@@ -121,6 +122,12 @@ func (d *document) appendJobs(jobs []*trivetpb.Job) {
 		b = strictjson.AppendBytes(append(b, '{'), "id", job.Id)
 		b = appendValue(append(b, ','), job.Value, d.c.valueForm)
 		b = appendNumber(b, `,"attempt":`, job.Attempt)
+		if len(job.Group) > 0 {
+			b = strictjson.AppendBytes(append(b, ','), "group", bytes.ToValidUTF8(job.Group, nil))
+		}
+		if job.Suspect {
+			b = append(b, `,"suspect":true`...)
+		}
 		b = strictjson.AppendBytes(append(b, ','), "receipt", job.Receipt)
 		return append(appendNumber(b, `,"lease":`, job.Lease), '}')
 	})

@@ -1,0 +1,71 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"trivet/trivetpb"
+)
+
+// bulkJobs is the number of jobs per transaction. One runs at a time, so other writes wait only briefly.
+const bulkJobs = 128
+
+// Purge deletes the queue's jobs in all states, and returns their number. Jobs that are enqueued
+// meanwhile remain. It commits small batches, and calls progress, unless that is nil, with the IDs of
+// each. After an error, calling it again continues the work.
+func (q *Queue) Purge(ctx context.Context, progress func(ids []string)) (int, error) {
+	// Newest first, so that no blocked job becomes ready.
+	return q.changeAll(ctx, trivetpb.JobOp_DELETE, q.data(), progress, Reverse())
+}
+
+// DeleteDead is like [Queue.Purge], but deletes only the dead letters.
+func (q *Queue) DeleteDead(ctx context.Context, progress func(ids []string)) (int, error) {
+	return q.changeAll(ctx, trivetpb.JobOp_DELETE, q.dead(), progress)
+}
+
+// RetryDead retries each dead letter once, oldest first, in batches like [Queue.Purge].
+func (q *Queue) RetryDead(ctx context.Context, progress func(ids []string)) (int, error) {
+	return q.changeAll(ctx, trivetpb.JobOp_RETRY, q.dead(), progress)
+}
+
+// changeAll applies an action to the jobs that have a key under prefix.
+func (q *Queue) changeAll(ctx context.Context, action trivetpb.JobOp_Action, prefix string, progress func([]string), order ...ListOption) (total int, _ error) {
+	if e := q.check("queue " + shown(q.name)); e != nil {
+		return 0, e
+	}
+	for after, limit := "", bulkJobs; ; {
+		var ids, changed []string
+		txn := q.c.Txn()
+		for it, err := range q.c.List(ctx, Prefix(prefix), append(order, KeysOnly(), After(after), Limit(limit))...) {
+			if err != nil {
+				return total, err
+			}
+			id, still := strings.TrimPrefix(it.Key, prefix), q.c.Txn().If(Exists(it.Key))
+			if action == trivetpb.JobOp_RETRY {
+				still.If(Exists(q.data() + id))
+			}
+			ids = append(ids, id)
+			txn.Then(OpTxn(still.Then(q.jobOp(action, id, "", 0))))
+		}
+		if len(ids) == 0 {
+			return total, nil
+		}
+		r, err := txn.Commit(ctx)
+		if errors.Is(err, ErrTooLarge) && limit > 1 { // the member's limit is lower than the default
+			limit /= 2
+			continue
+		} else if err != nil {
+			return total, err
+		}
+		for i, id := range ids {
+			if r.Results[i].Txn.Succeeded {
+				changed = append(changed, id)
+			}
+		}
+		after, total = prefix+ids[len(ids)-1], total+len(changed)
+		if progress != nil {
+			progress(changed)
+		}
+	}
+}

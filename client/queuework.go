@@ -1,0 +1,297 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime/debug"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+const (
+	maxConcurrency = 10_000
+	// workPoll is the wait of a worker's polls. They run to their end at shutdown, because canceling one
+	// could lose a job that is on its way.
+	workPoll = 2 * time.Second
+	// handlerExit is how long a canceled handler has to return, and jobEnd how long its job's outcome then
+	// has to commit at shutdown.
+	handlerExit = 3 * time.Second
+	jobEnd      = 3 * time.Second
+)
+
+// WorkOption is an option for Work: Concurrency, JobTimeout, Backoff, ShutdownGrace, Visibility,
+// MaxAttempts or Ordered.
+type WorkOption interface{ toWork(*worker) }
+
+type workOption func(*worker)
+
+func (o workOption) toWork(w *worker)    { o(w) }
+func (o ReceiveOption) toWork(w *worker) { o.set(&w.receiver) }
+
+// Concurrency sets how many jobs Work runs at once, up to 10,000. The default is 1.
+func Concurrency(n int) WorkOption { return workOption(func(w *worker) { w.concurrency = n }) }
+
+// JobTimeout fails an attempt that takes longer than d. The default is 30 minutes, and 0 is unlimited.
+func JobTimeout(d time.Duration) WorkOption { return workOption(func(w *worker) { w.timeout = d }) }
+
+// Backoff sets the [Delay] after a job's first failure, and the limit up to which it doubles with each
+// further one. Up to a quarter is added as jitter. The defaults are a second and an hour.
+func Backoff(first, limit time.Duration) WorkOption {
+	return workOption(func(w *worker) { w.firstBackoff, w.maxBackoff = first, limit })
+}
+
+// ShutdownGrace sets how long running jobs may continue after Work's context is done. The default is
+// 20 seconds.
+func ShutdownGrace(d time.Duration) WorkOption { return workOption(func(w *worker) { w.grace = d }) }
+
+// Permanent wraps a handler's error so that Work makes the job a dead letter without further attempts.
+// It returns nil if err is nil.
+func Permanent(err error) error {
+	if err == nil {
+		return nil
+	}
+	return permanentError{err}
+}
+
+type permanentError struct{ error }
+
+func (e permanentError) Unwrap() error { return e.error }
+
+// Work calls handle for each job until ctx is done. It outlasts outages and restores of the cluster.
+//
+// If handle returns nil, the job is acknowledged. If it returns an error, panics or exceeds the
+// [JobTimeout], the error is recorded and the job is retried after a [Backoff]. After [MaxAttempts],
+// 25 by default, or a [Permanent] error, it becomes a dead letter. A handler may also end the job
+// itself, for example with [Job.Done] to commit writes exactly once. Failures are logged as warnings
+// to Config.Logger.
+//
+// The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job
+// is lost. A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker
+// could have it. A handler that does not return within three more seconds is left running, and its job
+// is released. Jobs that a shutdown or an outage interrupts keep their attempt.
+//
+// Work returns nil after the shutdown. It returns an error if the client is closed, or if the cluster
+// refuses its first receive, for example for lack of permission.
+func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error, opts ...WorkOption) error {
+	w := &worker{
+		receiver: receiver{q: q, op: "work on queue " + shown(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
+		handle:   handle, concurrency: 1, timeout: 30 * time.Minute, grace: 20 * time.Second, firstBackoff: time.Second, maxBackoff: time.Hour,
+	}
+	for _, o := range opts {
+		o.toWork(w)
+	}
+	if e := w.check(); e != nil {
+		return e
+	}
+	if w.fallback = !w.ordered; w.ordered {
+		w.concurrency = 1
+	}
+	w.claimed, w.running = make(chan struct{}, w.concurrency), make(chan struct{}, w.concurrency)
+	ctx, detach, err := q.c.attach(ctx)
+	if err != nil {
+		return (&request{op: w.op}).contextError(err, &attemptLog{})
+	}
+	defer detach()
+	var cancel context.CancelFunc
+	w.handling, cancel = outliving(ctx, w.grace)
+	defer cancel()
+	w.ending, cancel = outliving(w.handling, handlerExit+jobEnd)
+	defer cancel()
+	defer w.jobs.Wait()
+	if err = w.receiveAll(ctx); err == nil && context.Cause(ctx) == ErrClosed {
+		return (&request{op: w.op}).contextError(ErrClosed, &attemptLog{})
+	}
+	return err
+}
+
+// worker is one call of Work.
+type worker struct {
+	receiver
+	handle                                   func(context.Context, *Job) error
+	concurrency                              int
+	timeout, grace, firstBackoff, maxBackoff time.Duration
+
+	// A job holds a slot of claimed until its handler returns, and one of running until its outcome is
+	// committed. So its successor is claimed in the commit of its ack, but starts only afterwards.
+	claimed, running chan struct{}
+	// full is set while receiveAll waits for a slot.
+	full atomic.Bool
+	// At shutdown, handling bounds the handlers, and ending the acks and nacks.
+	handling, ending context.Context
+	jobs             sync.WaitGroup
+}
+
+func (w *worker) check() *Error {
+	switch {
+	case w.handle == nil:
+		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the handler is nil")
+	case w.concurrency < 1 || w.concurrency > maxConcurrency:
+		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the concurrency must be between 1 and %d", maxConcurrency)
+	case w.timeout < 0 || w.grace < 0:
+		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the job timeout and the shutdown grace must not be negative")
+	case w.firstBackoff < 0 || w.maxBackoff < w.firstBackoff || w.maxBackoff > 365*24*time.Hour:
+		return refusal(w.op, trivetpb.Code_BAD_REQUEST, "the backoff must be between 0 and its limit, which may be a year")
+	}
+	return w.receiver.check()
+}
+
+// receiveAll claims jobs for all free slots, and starts them, until ctx is done.
+func (w *worker) receiveAll(ctx context.Context) error {
+	receiving, cancel := outliving(ctx, workPoll+claimGrace)
+	defer cancel()
+	idle, accepted, failures := false, false, 0
+	for w.awaitSlots(ctx) {
+		var jobs []*Job
+		var err error
+		if idle {
+			jobs, err = w.await(receiving, time.Now().Add(workPoll))
+		} else {
+			jobs, err = w.claimOnce(receiving)
+		}
+		idle, accepted = len(jobs) == 0 && err == nil, accepted || err == nil
+		switch {
+		case err == nil, ctx.Err() != nil:
+			failures = 0
+		case !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)):
+			return err
+		default:
+			w.q.c.cfg.Logger.Warn("trivet: receiving jobs failed; retrying", "error", err)
+			w.q.c.retryPause(ctx, failures, 0)
+			failures++
+		}
+		for _, job := range jobs {
+			w.start(ctx, job)
+		}
+	}
+	return nil
+}
+
+// awaitSlots sets the limit to the number of free slots once there is one, or returns false if ctx is done.
+func (w *worker) awaitSlots(ctx context.Context) bool {
+	w.full.Store(true)
+	defer w.full.Store(false)
+	select {
+	case w.claimed <- struct{}{}:
+		<-w.claimed // only this goroutine takes slots
+	case <-ctx.Done():
+	}
+	w.limit = min(w.concurrency-len(w.claimed), maxReceiveJobs)
+	return ctx.Err() == nil
+}
+
+// start runs a job in the background. If the job may crash the process, start waits for it, up to the
+// visibility timeout, so that two such jobs do not use up each other's attempts.
+func (w *worker) start(ctx context.Context, job *Job) {
+	w.claimed <- struct{}{}
+	job.retrying = w.ending
+	job.watched.Store(w.ordered || job.group != "")
+	finished := make(chan struct{})
+	w.jobs.Go(func() {
+		defer close(finished)
+		w.process(ctx, job)
+	})
+	if job.suspect {
+		select {
+		case <-finished:
+		case <-ctx.Done():
+		case <-time.After(w.visibility):
+		}
+	}
+}
+
+// process runs a job and commits its outcome.
+func (w *worker) process(ctx context.Context, job *Job) {
+	w.running <- struct{}{}
+	defer func() { <-w.running }()
+	defer job.end()
+	interrupted, err := w.attempt(ctx, job)
+	if job.ended.Load() {
+		<-w.claimed
+		return
+	}
+	var n Nack
+	if err != nil {
+		n = w.nackFor(job, err, interrupted)
+	}
+	if job.byTxn && n.Delay > 0 { // the cluster has no delays
+		sleep(ctx, min(n.Delay, w.visibility))
+		n.Delay = 0
+	}
+	if w.full.Swap(false) {
+		w.q.c.batchers.writes.expect(2) // this outcome and the next claim
+	}
+	<-w.claimed
+	if err == nil {
+		err = job.Done(w.ending)
+	} else {
+		err = job.ReleaseWith(w.ending, n)
+	}
+	if err != nil {
+		w.q.c.cfg.Logger.Warn("trivet: a job's outcome was not confirmed, so it may run again", "queue", w.q.name, "job", job.id, "error", err)
+	}
+}
+
+// attempt calls the handler, unless Work's context is done. interrupted means that an error is not the
+// job's fault.
+func (w *worker) attempt(working context.Context, job *Job) (interrupted bool, err error) {
+	if err := errors.Join(working.Err(), job.keeper.err()); err != nil {
+		return true, err
+	}
+	if w.maxAttempts > 0 && job.attempt > w.maxAttempts { // only without server-side queues
+		return false, errors.New("the job has used up its attempts")
+	}
+	held, lose := context.WithCancelCause(w.handling)
+	defer lose(nil)
+	defer context.AfterFunc(job.lost, func() { lose(ErrJobLost) })()
+	ctx := held
+	if w.timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(held, w.timeout)
+		defer cancel()
+	}
+	result := make(chan error, 1)
+	go func() {
+		err := errors.New("the handler called runtime.Goexit")
+		defer func() {
+			if p := recover(); p != nil {
+				err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+			}
+			result <- err
+		}()
+		err = w.handle(ctx, job)
+	}()
+	select {
+	case err = <-result:
+	case <-ctx.Done():
+		select {
+		case err = <-result:
+		case <-time.After(handlerExit):
+			err = errors.New("the handler ignored its context")
+		}
+	}
+	if err != nil && ctx.Err() == context.DeadlineExceeded {
+		return false, fmt.Errorf("timed out after %v: %w", w.timeout, err)
+	}
+	return held.Err() != nil, err
+}
+
+func (w *worker) nackFor(job *Job, err error, interrupted bool) Nack {
+	if interrupted {
+		return Nack{Refund: true}
+	}
+	n := Nack{Error: fmt.Sprint(err), Dead: errors.As(err, new(permanentError)) || w.maxAttempts > 0 && job.attempt >= w.maxAttempts}
+	if !n.Dead {
+		n.Delay = w.firstBackoff
+		for range min(job.attempt-1, 64) {
+			n.Delay = min(2*n.Delay, w.maxBackoff)
+		}
+		n.Delay += rand.N(n.Delay/4 + 1)
+	}
+	w.q.c.cfg.Logger.Warn("trivet: a job failed", "queue", w.q.name, "job", job.id, "attempt", job.attempt, "dead", n.Dead, "error", err)
+	return n
+}
