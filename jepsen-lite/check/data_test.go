@@ -17,6 +17,7 @@ func TestDataCheckers(t *testing.T) {
 	account := func(key, email string) history.Call { return read(Accounts{5, map[string]string{key: email}}) }
 	buy, sold := Purchase{Order: 1, Quantity: 7}, read(Shelf{Stock: 93, Orders: map[int64]int64{1: 7}})
 	enqueue, once := done("enqueue", history.OK, Delivery{Job: 1}), read(Effects{1: 1})
+	next := done("enqueue", history.OK, Delivery{Job: 8})
 	for name, row := range map[string]struct {
 		result *Result
 		want   Verdict
@@ -33,6 +34,8 @@ func TestDataCheckers(t *testing.T) {
 		"two workers":         {Queue(calls{enqueue, read(Delivery{1, 1}), read(Delivery{1, 1}), once}), Violated},
 		"a lost job":          {Queue(calls{enqueue, read(Effects{})}), Violated},
 		"a repeated effect":   {Queue(calls{enqueue, read(Effects{1: 2})}), Violated},
+		"a group in order":    {Groups(calls{enqueue, next, done("ack", history.Info, Delivery{1, 1}), read(Delivery{8, 1})}), Valid},
+		"an overtaken job":    {Groups(calls{enqueue, next, read(Delivery{8, 1}), {F: "ack", Type: history.OK, In: Delivery{1, 1}, Invoked: 4}}), Violated},
 		"no final read":       {Queue(calls{enqueue}), Inconclusive},
 	} {
 		require.Equal(t, row.want, row.result.Verdict, name)

@@ -13,7 +13,7 @@ import (
 )
 
 // queue has one producer, and workers that sometimes release a job or outlast its visibility timeout. A
-// job's effect is an increment that commits with its ack.
+// job's effect is an increment that commits with its ack. Half of the jobs are in groups.
 type queue struct {
 	name, effects string
 	jobs          atomic.Int64
@@ -35,7 +35,9 @@ func (q *queue) Work(ctx context.Context, w *Worker) {
 	}
 	n, in := w.node(), check.Delivery{Job: q.jobs.Add(1)}
 	op := api.Op{"op": "enqueue", "queue": q.name, "value": fmt.Sprint(in.Job)}
-	if w.Rand.IntN(10) == 0 {
+	if group := check.GroupOf(in.Job); group != "" {
+		op["group"] = group
+	} else if w.Rand.IntN(5) == 0 {
 		op["delay"] = "1s"
 	}
 	p := w.begin("enqueue", n, in)
@@ -72,9 +74,13 @@ func (q *queue) work(ctx context.Context, w *Worker, unreliable bool) {
 	case choice == 1:
 		f, ops = "nack", nil
 	}
+	end := api.Op{"op": f, "queue": q.name, "id": job.ID, "receipt": job.Receipt}
+	if f == "nack" && check.GroupOf(in.Job) != "" { // the job must hold its group meanwhile
+		end["delay"], end["error"] = "1s", "unreliable"
+	}
 	n = w.node()
 	p = w.begin(f, n, in)
-	_, a = w.Txn(ctx, n, api.Txn{Then: append(ops, api.Op{"op": f, "queue": q.name, "id": job.ID, "receipt": job.Receipt})}, false, nil)
+	_, a = w.Txn(ctx, n, api.Txn{Then: append(ops, end)}, false, nil)
 	w.end(p, a, nil)
 }
 
@@ -109,5 +115,5 @@ func (q *queue) Final(ctx context.Context, w *Worker) {
 }
 
 func (q *queue) Check(calls []history.Call, _ Limits) []*check.Result {
-	return []*check.Result{check.Queue(calls)}
+	return []*check.Result{check.Queue(calls), check.Groups(calls)}
 }
