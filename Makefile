@@ -41,7 +41,7 @@ demo-pool: build ## run a pool behind HAProxy while instances join, leave, crash
 	tools/scripts/demo-pool $(ARGS)
 
 .PHONY: demo-shop
-demo-shop: trivet ## run the example shop, kill an instance and the leader under load, and check the data
+demo-shop: trivet ## run the example shop, lose an instance, the leader and the quorum under load, and check the data
 	$(GO) build -o $(BIN)/shop ./examples/shop
 	$(GO) build -o $(BIN)/shop-check ./examples/shop/check
 	tools/scripts/demo-shop

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -26,7 +27,7 @@ func TestGuide(t *testing.T) {
 	users := client.JSON[User](c, "users/")
 	orders := client.JSON[Order](c, "orders/")
 	stored := func(key string) string {
-		item, err := c.Get(ctx, key)
+		item, err := c.Get(t.Context(), key)
 		require.NoError(t, err)
 		return string(item.Value)
 	}
@@ -90,17 +91,18 @@ func TestGuide(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "ann", string(session.Item.Value))
 
-	send := func([]byte) error { return nil }
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	send := func([]byte) error { stop(); return nil }
 	mail := c.Queue("mail")
-	_, err = mail.Enqueue(ctx, []byte(`{"reminder":1}`), client.Delay(24*time.Hour))
+	_, err = mail.Enqueue(ctx, []byte(`{"reminder":1}`), client.RunAt(time.Now().Add(24*time.Hour)), client.Group("ann"))
 	require.NoError(t, err)
-	job, err := mail.Receive(ctx, client.MaxAttempts(5))
-	require.NoError(t, err)
-	if err = send(job.Value()); err != nil {
-		err = job.ReleaseAfter(ctx, time.Minute)
-	} else {
-		err = job.Done(ctx, orders.OpPatch("1", map[string]any{"mailed": true}))
-	}
+	err = mail.Work(ctx, func(ctx context.Context, job *client.Job) error {
+		if err := send(job.Value()); err != nil {
+			return err // retried with backoff
+		}
+		return job.Done(ctx, orders.OpPatch("1", map[string]any{"mailed": true}))
+	}, client.Concurrency(8), client.MaxAttempts(5))
 	require.NoError(t, err)
 	require.Contains(t, stored("orders/1"), `"mailed":true`)
 }

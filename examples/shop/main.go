@@ -7,6 +7,7 @@ import (
 	"errors"
 	"flag"
 	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -31,7 +32,7 @@ func main() {
 func run(listen string, limit int64) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	c, err := client.Open(ctx, client.Config{Endpoints: strings.Fields(os.Getenv("TRIVET_ENDPOINTS")), Token: os.Getenv("TRIVET_TOKEN")})
+	c, err := client.Open(ctx, client.Config{Endpoints: strings.Fields(os.Getenv("TRIVET_ENDPOINTS")), Token: os.Getenv("TRIVET_TOKEN"), Logger: slog.Default()})
 	if err != nil {
 		return err
 	}
@@ -48,14 +49,14 @@ func run(listen string, limit int64) error {
 
 	server := &http.Server{Handler: s.routes(), ReadTimeout: 10 * time.Second}
 	var wg sync.WaitGroup
-	for range 4 {
-		wg.Go(func() {
-			s.sendMail(ctx, func(m mail) error {
-				log.Printf("mail to %q: order %s is confirmed", m.To, m.Order)
-				return nil
-			})
+	var mailErr error
+	wg.Go(func() {
+		defer stop()
+		mailErr = s.sendMail(ctx, func(m mail) error {
+			log.Printf("mail to %q: order %s is confirmed", m.To, m.Order)
+			return nil
 		})
-	}
+	})
 	wg.Go(func() {
 		<-ctx.Done()
 		server.Shutdown(context.Background()) // the client's timeout bounds every request
@@ -64,7 +65,7 @@ func run(listen string, limit int64) error {
 	stop()
 	wg.Wait()
 	if errors.Is(err, http.ErrServerClosed) {
-		return nil
+		return mailErr
 	}
 	return err
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"log"
 	"time"
 
 	"trivet/client"
@@ -109,7 +108,7 @@ func (s *shop) buy(ctx context.Context, who login, id, item string, quantity int
 	res, err := s.c.Txn().If(client.Absent("orders/"+key)).Then(
 		client.OpPatch("items/"+item, nil, client.AddField("/stock", -quantity, client.Min(0))),
 		s.orders.OpPut(key, order{id, who.Customer, item, quantity, "new", time.Now().UTC()}),
-		s.mail.OpEnqueue(job),
+		s.mail.OpEnqueue(job, client.Group(who.Customer)),
 	).Commit(ctx)
 	return res.Succeeded, err
 }
@@ -124,32 +123,17 @@ func (s *shop) history(ctx context.Context, who login, status, after string) (or
 	return orders, page.Next, err
 }
 
-// sendMail processes jobs until ctx is done. A crash can repeat a mail, but the order is updated
-// exactly once. A job that fails five times becomes a dead letter.
-func (s *shop) sendMail(ctx context.Context, send func(mail) error) {
-	for ctx.Err() == nil {
-		job, err := s.mail.Receive(ctx, client.Visibility(5*time.Second), client.MaxAttempts(5))
-		if err == nil {
-			err = s.confirm(context.WithoutCancel(ctx), job, send)
+// sendMail processes jobs until ctx is done, in order for each customer. A crash can repeat a mail, but
+// the order is updated exactly once. A job that fails five times becomes a dead letter.
+func (s *shop) sendMail(ctx context.Context, send func(mail) error) error {
+	return s.mail.Work(ctx, func(ctx context.Context, job *client.Job) error {
+		var m mail
+		if err := json.Unmarshal(job.Value(), &m); err != nil {
+			return client.Permanent(err)
 		}
-		if err != nil && ctx.Err() == nil {
-			log.Println("mail:", err)
-			time.Sleep(time.Second)
+		if err := send(m); err != nil {
+			return err
 		}
-	}
-}
-
-func (s *shop) confirm(ctx context.Context, job *client.Job, send func(mail) error) error {
-	var m mail
-	err := json.Unmarshal(job.Value(), &m)
-	if err == nil {
-		err = send(m)
-	}
-	if err == nil {
-		err = job.Done(ctx, s.orders.OpPatch(m.Order, map[string]any{"status": "confirmed"}, client.AddField("/mails", 1)))
-	}
-	if err != nil {
-		return errors.Join(err, job.ReleaseAfter(ctx, time.Duration(job.Attempt())*5*time.Second))
-	}
-	return nil
+		return job.Done(ctx, s.orders.OpPatch(m.Order, map[string]any{"status": "confirmed"}, client.AddField("/mails", 1)))
+	}, client.Concurrency(4), client.Visibility(5*time.Second), client.MaxAttempts(5))
 }

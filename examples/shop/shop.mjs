@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { createServer } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { Permanent, work } from './worker.mjs';
 
 const { values: flags } = parseArgs({
   options: { listen: { type: 'string', default: '127.0.0.1:8090' }, limit: { type: 'string', default: '100' } },
@@ -112,7 +113,7 @@ const routes = {
       then: [
         { op: 'patch', key: `items/${item}`, add: [{ field: '/stock', delta: -quantity, min: 0 }] },
         { op: 'put', key: `orders/${order}`, json: { id, customer, item, quantity, status: 'new', created: new Date() } },
-        { op: 'enqueue', queue: 'mail', json: { to: email, order } },
+        { op: 'enqueue', queue: 'mail', group: customer, json: { to: email, order } },
       ],
     });
     return [succeeded ? 201 : 200, { id }];
@@ -127,31 +128,17 @@ const routes = {
   },
 };
 
-// sendMail processes jobs. A crash can repeat a mail, but the order is updated exactly once. A job that
-// fails returns after its visibility timeout, and becomes a dead letter after five attempts.
-async function sendMail() {
-  for (;;) {
-    try {
-      const { jobs } = await trivet('POST', 'queues/mail/receive?values=json', { visibility: '5s', wait: '5s', max_attempts: 5 }, noKey);
-      for (const { id, receipt, json: mail } of jobs) {
-        console.error(`mail to ${JSON.stringify(mail.to)}: order ${mail.order} is confirmed`);
-        await trivet('POST', 'txn', { then: [
-          { op: 'ack', queue: 'mail', id, receipt },
-          { op: 'patch', key: `orders/${mail.order}`, json: { status: 'confirmed' }, add: [{ field: '/mails', delta: 1 }] },
-        ] });
-      }
-    } catch (error) {
-      console.error('mail:', error.message);
-      await sleep(1000);
-    }
-  }
+// sendMail handles a job. A crash can repeat a mail, but the order is updated exactly once.
+async function sendMail({ json: mail }) {
+  if (typeof mail?.order !== 'string') throw new Permanent('invalid mail');
+  console.error(`mail to ${JSON.stringify(mail.to)}: order ${mail.order} is confirmed`);
+  return [{ op: 'patch', key: `orders/${mail.order}`, json: { status: 'confirmed' }, add: [{ field: '/mails', delta: 1 }] }];
 }
 
 await createIndex('email', { prefix: 'users/', unique: true, fields: [{ field: '/email', type: 'text', fold: 'ascii' }] });
 await createIndex('orders', { prefix: 'orders/', fields: [
   { field: '/customer', type: 'text' }, { field: '/status', type: 'text' }, { field: '/created', type: 'time' },
 ] });
-for (let i = 0; i < 4; i++) sendMail();
 
 const server = createServer(async (request, response) => {
   let status, body;
@@ -168,3 +155,11 @@ const server = createServer(async (request, response) => {
 });
 const [, host, port] = flags.listen.match(/^(.*):(\d+)$/);
 server.listen(port, host, () => console.error(`listening on http://${host}:${server.address().port}`));
+
+const shutdown = new AbortController();
+for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => shutdown.abort());
+const closed = new Promise((resolve) => shutdown.signal.addEventListener('abort', () => server.close(resolve)));
+const post = (path, body) => trivet('POST', path, body, noKey);
+await work(post, 'mail', sendMail, { stop: shutdown.signal, concurrency: 4, visibility: 5000, maxAttempts: 5 });
+await closed;
+process.exit();

@@ -85,6 +85,9 @@ func testRoutes(t *testing.T, cluster *trivettest.Cluster, url string) {
 	_, err := c.Put(t.Context(), "items/mug", []byte(`{"name":"Mug","stock":45}`))
 	require.NoError(t, err)
 
+	_, err = c.Queue("mail").Enqueue(t.Context(), []byte("not JSON"))
+	require.NoError(t, err)
+
 	call(201, "POST", "/users", `{"email":"ann@example.com"}`)
 	call(409, "POST", "/users", `{"email":"ANN@example.com"}`)
 	call(400, "POST", "/users", `{"email":7}`)
@@ -108,6 +111,12 @@ func testRoutes(t *testing.T, cluster *trivettest.Cluster, url string) {
 		jobs, _, err := c.Queue("mail").Len(t.Context())
 		return err == nil && jobs == 0
 	}, time.Minute, 10*time.Millisecond)
+	var dead []string
+	for letter, err := range c.Queue("mail").DeadLetters(t.Context()) {
+		require.NoError(t, err)
+		dead = append(dead, fmt.Sprint(letter.Attempts, strings.Contains(letter.Error, "invalid")))
+	}
+	require.Equal(t, []string{"1 true"}, dead)
 	require.Empty(t, call(200, "GET", "/orders?status=new", "").Orders)
 	first := call(200, "GET", "/orders", "")
 	require.Len(t, first.Orders, pageSize)

@@ -43,7 +43,7 @@ func run(ctx context.Context, instances []string, duration time.Duration) error 
 	}
 	// The jobs of a killed instance return after their visibility timeout.
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(200 * time.Millisecond) {
-		if jobs, _, err := c.Queue("mail").Len(ctx); err == nil && jobs == 0 {
+		if q, err := c.Queue("mail").Stats(ctx); err == nil && q.Ready+q.InFlight+q.Delayed == 0 {
 			break
 		}
 	}
@@ -56,7 +56,7 @@ func run(ctx context.Context, instances []string, duration time.Duration) error 
 	}
 	fmt.Printf("ok  stock: %d orders match the stock, and %d were refused as out of stock\n", len(after.orders), seen.soldOut)
 	fmt.Printf("ok  uniqueness: %d addresses have one user each, and %d duplicates were refused\n", len(after.emails), seen.taken)
-	fmt.Printf("ok  jobs: every order was confirmed exactly once, and the queue is empty\n")
+	fmt.Printf("ok  jobs: every order was confirmed exactly once and in order per customer, and the queue is empty\n")
 	fmt.Printf("    %d requests were retried on another instance\n", seen.retries)
 	return nil
 }

@@ -1,18 +1,23 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"trivet/client"
 )
 
 type order struct {
-	ID, Item, Status string
-	Quantity, Mails  int
+	ID, Item, Status, Customer string
+	Quantity, Mails            int
+	// placed and confirmed are revisions.
+	placed, confirmed uint64
 }
 
 // state is the shop's data, read from the keys and not from the indexes that are under test.
@@ -37,14 +42,15 @@ func readState(ctx context.Context, c *client.Client) (state, error) {
 		}
 		s.emails[user.Key] = strings.ToLower(user.Value.Email)
 	}
-	for o, err := range client.JSON[order](c, "orders/").List(ctx) {
-		if err != nil {
+	for item, err := range c.List(ctx, client.Prefix("orders/")) {
+		o := order{placed: item.CreateRevision, confirmed: item.ModRevision}
+		if err := cmp.Or(err, json.Unmarshal(item.Value, &o)); err != nil {
 			return s, err
 		}
-		s.orders = append(s.orders, o.Value)
+		s.orders = append(s.orders, o)
 	}
-	q, err := c.Queue("mail").Stats(ctx)
-	s.jobs = q.Ready + q.InFlight + q.Delayed + q.Dead
+	q, err := c.Queue("mail").Info(ctx)
+	s.jobs = q.Ready + q.InFlight + q.Delayed + q.Blocked + q.Dead
 	return s, err
 }
 
@@ -71,6 +77,11 @@ func verify(before, after state, seen observations) error {
 		check(after.stock[item] == want, "the stock of %s is %d, but the orders leave %d", item, after.stock[item], want)
 	}
 	check(after.jobs == 0, "%d jobs are left", after.jobs)
+	latest := map[string]order{} // by customer
+	for _, o := range slices.SortedFunc(slices.Values(after.orders), func(a, b order) int { return cmp.Compare(a.placed, b.placed) }) {
+		check(o.confirmed >= latest[o.Customer].confirmed, "order %s was confirmed before %s", o.ID, latest[o.Customer].ID)
+		latest[o.Customer] = o
+	}
 
 	used := map[string]bool{}
 	for _, email := range after.emails {

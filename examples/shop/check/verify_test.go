@@ -17,9 +17,12 @@ func TestVerifyDetectsEachViolation(t *testing.T) {
 		"is new":           func(s *state, _ *observations) { s.orders[0].Status = "new" },
 		"oversold by 1":    func(s *state, _ *observations) { s.orders[0].Quantity, s.stock["mug"] = 6, -1 },
 		"orders leave 3":   func(s *state, _ *observations) { s.stock["mug"] = 1 },
-		"jobs are left":    func(s *state, _ *observations) { s.jobs = 1 },
-		"several users":    func(s *state, _ *observations) { s.emails["2"] = "ann@example.com" },
-		"com is lost":      func(s *state, _ *observations) { delete(s.emails, "1") },
+		"confirmed before": func(s *state, _ *observations) {
+			s.orders = []order{{placed: 1, confirmed: 4}, {placed: 2, confirmed: 3}}
+		},
+		"jobs are left": func(s *state, _ *observations) { s.jobs = 1 },
+		"several users": func(s *state, _ *observations) { s.emails["2"] = "ann@example.com" },
+		"com is lost":   func(s *state, _ *observations) { delete(s.emails, "1") },
 	} {
 		after := state{
 			stock:  map[string]int{"mug": 3},
