@@ -25,7 +25,7 @@ type store interface {
 	insert(ctx context.Context, caller int, o order) error
 	// query fetches a customer's newest paid orders, up to pageSize, and returns their number.
 	query(ctx context.Context, caller int, customer string) (int, error)
-	// job enqueues a job, claims the oldest one and acknowledges it, in three durable steps.
+	// job enqueues a job, claims the oldest one and acknowledges it, all durably.
 	job(ctx context.Context, caller int) error
 	// backfill indexes the orders by total without blocking writes, and waits for the build.
 	backfill(ctx context.Context) error

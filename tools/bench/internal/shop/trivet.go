@@ -12,10 +12,60 @@ import (
 	"trivet/client"
 )
 
-type trivetStore struct{ clients []*client.Client }
+type trivetStore struct {
+	clients []*client.Client
+
+	mu      sync.Mutex
+	workers map[int]*pacedWorker // by caller
+}
+
+// pacedWorker is a Queue.Work that finishes a job only when told to, so that the backlog keeps its size.
+// It ends when its client is closed.
+type pacedWorker struct {
+	mu sync.Mutex
+	// events has nil for each job that starts, and at last the error of Work.
+	events chan error
+	finish chan struct{}
+}
+
+// step acknowledges the current job, and waits until that is committed and the next job has started.
+func (w *pacedWorker) step(ctx context.Context, q *client.Queue) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.events == nil {
+		w.events, w.finish = make(chan error, 2), make(chan struct{}, 1)
+		go func() { w.events <- q.Work(context.Background(), w.handle, client.JobTimeout(0)) }()
+		if err := w.await(ctx); err != nil {
+			return err
+		}
+	}
+	select {
+	case w.finish <- struct{}{}:
+	case <-ctx.Done():
+	}
+	return w.await(ctx)
+}
+
+func (w *pacedWorker) await(ctx context.Context) error {
+	select {
+	case err := <-w.events:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (w *pacedWorker) handle(ctx context.Context, _ *client.Job) error {
+	w.events <- nil
+	select {
+	case <-w.finish:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
 
 func openTrivet(ctx context.Context, endpoints []string, clients int) (store, error) {
-	s := &trivetStore{}
+	s := &trivetStore{workers: map[int]*pacedWorker{}}
 	for range clients {
 		c, err := client.Open(ctx, client.Config{Endpoints: endpoints, Timeout: time.Minute})
 		if err != nil {
@@ -97,11 +147,14 @@ func (s *trivetStore) job(ctx context.Context, caller int) error {
 	if _, err := q.Enqueue(ctx, []byte(jobPayload)); err != nil {
 		return err
 	}
-	job, err := q.Receive(ctx, client.MaxWait(0))
-	if err != nil {
-		return err
+	s.mu.Lock()
+	w := s.workers[caller]
+	if w == nil {
+		w = new(pacedWorker)
+		s.workers[caller] = w
 	}
-	return job.Done(ctx)
+	s.mu.Unlock()
+	return w.step(ctx, q)
 }
 
 func (s *trivetStore) backfill(ctx context.Context) error {
