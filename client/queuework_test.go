@@ -209,11 +209,11 @@ func TestWorkersOutlastARestore(t *testing.T) {
 			enqueue(t, q, "", client.Group("g"))
 		}
 		var snapshot bytes.Buffer
-		_, err := c.SaveSnapshot(t.Context(), &snapshot)
+		err := c.SnapshotSave(t.Context(), &snapshot, nil)
 		require.NoError(t, err)
 		defer startWork(t, q, lasting(time.Second))()
 		time.Sleep(1500 * time.Millisecond)
-		_, err = c.RestoreSnapshot(t.Context(), bytes.NewReader(snapshot.Bytes()))
+		_, err = c.SnapshotRestore(t.Context(), bytes.NewReader(snapshot.Bytes()), nil)
 		require.NoError(t, err)
 		time.Sleep(6 * time.Second)
 		requireStats(t, q, client.QueueStats{})
@@ -265,7 +265,7 @@ func TestABacklogIsReportedRetriedAndPurged(t *testing.T) {
 		for i := range 300 {
 			txn.Then(q.OpEnqueue(nil, client.Group(fmt.Sprint(i%100)), client.RunAt(time.Now().Add(-time.Hour))))
 		}
-		_, err := txn.Commit(ctx, client.WithIdempotencyKey("as JSON"))
+		_, err := txn.Commit(ctx, client.WithIdempotencyKey("sent-as-JSON"))
 		require.NoError(t, err)
 		stop := startWork(t, q, func(context.Context, *client.Job) error { return io.EOF }, client.Concurrency(200), client.MaxAttempts(1))
 		time.Sleep(3 * time.Second)

@@ -6,10 +6,14 @@ import { table, keyLink, preview } from './table.js';
 
 const queuesPerPage = 100, lettersPerPage = 10, maxRows = 10000;
 
+// Whole minutes, so that a row is not replaced at every poll.
+const age = s => s < 60 ? 'under 1 min' : s < 7200 ? `${Math.floor(s / 60)} min` : `${num(Math.floor(s / 3600))} h`;
+
 // All queues with their counts, and the dead letters of the selected one.
 export function open(main) {
   const status = () => h('p', { class: 'soft note', role: 'status' });
-  const queues = table('Queues', ['Queue', 'Ready', 'In flight', 'Delayed', 'Dead']), letters = table('Dead letters', ['Job', 'Attempts', 'Payload', 'Actions']);
+  const queues = table('Queues', ['Queue', 'Ready', 'In flight', 'Delayed', 'Dead', 'Blocked', 'Oldest ready']);
+  const letters = table('Dead letters', ['Job', 'Attempts', 'Payload', 'Last error', 'Actions']);
   const queuesNote = status(), lettersNote = status(), failure = h('p', { class: 'said', role: 'alert' }), title = h('h2');
   let queueLimit = queuesPerPage, letterLimit = lettersPerPage, selected, details = new Map();
   const moreQueues = h('button', { hidden: true, onclick: () => { queueLimit = Math.min(queueLimit + queuesPerPage, maxRows); page.go(); } }, 'Show more queues');
@@ -36,15 +40,19 @@ export function open(main) {
     const missing = jobs.filter(j => !details.has(j.signature));
     while (missing.length) {
       const group = missing.splice(0, lettersPerPage);
-      const got = await ops(group.flatMap(j => ['data/', 'tries/'].map(part => ({ op: 'get', key: prefix + part + j.id }))), { signal });
+      const got = await ops(group.flatMap(j => ['data/', 'tries/', 'error/'].map(part => ({ op: 'get', key: prefix + part + j.id }))), { signal });
       const failed = got.find(r => r.status >= 400 && r.status !== 404);
       if (failed) throw new Error(failed.problem.detail ?? failed.problem.title);
-      group.forEach((j, i) => details.set(j.signature, { payload: got[2 * i].status === 200 ? preview(got[2 * i]) : 'missing', attempts: got[2 * i + 1].value ?? '–' }));
+      group.forEach((j, i) => {
+        const [data, tries, error] = got.slice(3 * i);
+        details.set(j.signature, { payload: data.status === 200 ? preview(data) : 'missing', attempts: tries.value ?? '–', error: error.status === 200 && preview(error) });
+      });
     }
     if (signal.aborted) return;
     details = new Map(jobs.map(j => [j.signature, details.get(j.signature)]));
     letters.update(jobs, j => j.signature, ({ id, signature }) => [
       keyLink({ key: prefix + 'data/' + id }, id), details.get(signature).attempts, h('span', { class: 'mono' }, details.get(signature).payload),
+      details.get(signature).error ? keyLink({ key: prefix + 'error/' + id }, details.get(signature).error) : '–',
       !mayAll('write', 'keys', prefix) ? 'read-only' : h('div', { class: 'acts' },
         h('button', { 'aria-label': `Retry job ${id}`, onclick: () => change('retry', queue, id) }, 'Retry'),
         h('button', { 'aria-label': `Delete job ${id}`, onclick: () => change('delete_job', queue, id) }, 'Delete'))]);
@@ -58,9 +66,10 @@ export function open(main) {
       const got = await call('/v1/queues?' + new URLSearchParams({ limit: queueLimit, ...(fresh.stale && { consistency: 'stale' }) }), { signal });
       if (signal.aborted) return;
       name ??= selected ?? got.queues.find(q => q.dead && q.name)?.name;
-      queues.update(got.queues, q => JSON.stringify([q, q.name === name]), q => [
+      queues.update(got.queues, q => JSON.stringify([{ ...q, oldest_ready_seconds: age(q.oldest_ready_seconds ?? 0) }, q.name === name]), q => [
         q.name == null ? atob(q.name64) : h('a', { href: '/ui/queues?' + new URLSearchParams({ queue: q.name }), 'aria-current': q.name === name && 'true' }, q.name),
-        num(q.ready), num(q.in_flight), num(q.delayed), h('span', { class: q.dead > 0 && 'warn' }, num(q.dead))]);
+        num(q.ready), num(q.in_flight), num(q.delayed), h('span', { class: q.dead > 0 && 'warn' }, num(q.dead)),
+        num(q.blocked ?? 0), q.ready ? age(q.oldest_ready_seconds ?? 0) : '–']);
       text(queuesNote, got.queues.length ? '' : 'No queue has jobs. Add one with trivet queue enqueue.');
       moreQueues.hidden = !got.next || queueLimit === maxRows;
     } catch (e) { if (signal.aborted) return; text(queuesNote, e.message); }

@@ -80,6 +80,11 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "The data exceeds 80 % of what the memory and disk of {{ $labels.instance }} can hold."}
+      - alert: TrivetQueueBacklog
+        expr: min by (job, queue) (trivet_queue_oldest_ready_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A job of queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }} for a worker."}
       - alert: TrivetDeadLetters
         expr: max by (job, queue) (trivet_queue_jobs{state="dead"}) > 0
         for: 5m

@@ -45,6 +45,7 @@ func TestDeadLetters(t *testing.T) {
 	p := open(t, c.url(2)+"/ui/queues?queue=%3Cb%3Email")
 	p.until(rows + `.length === 3 && ` + rows + `[0].cells[1].textContent === '1' && ` + rows + `[0].cells[2].textContent === '<img src=x>'`)
 	p.until(`document.querySelector('h2').textContent === 'Dead letters of <b>mail' && !document.querySelector('main img, main b')`)
+	p.until(rows + `[0].cells[3].textContent === 'the visibility timeout expired'`)
 	p.shoot("queues")
 
 	p.until(rows + `[0].querySelector('button').click() ?? true`)

@@ -11,6 +11,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/units"
 )
 
 func newEnqueue() *cobra.Command {
@@ -23,8 +24,19 @@ func newEnqueue() *cobra.Command {
 		Args: cli.Takes(1, 2),
 	}
 	delay := cmd.Flags().Duration("delay", 0, "make the job ready after this time")
+	runAt := cmd.Flags().String("run-at", "", "make the job ready at this RFC 3339 `time`, regardless of outages")
+	group := cmd.Flags().String("group", "", "run the job after the earlier jobs of this group")
+	cmd.MarkFlagsMutuallyExclusive("delay", "run-at")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		when := client.Delay(*delay)
+		if cmd.Flags().Changed("run-at") {
+			ms, err := units.ParseDeadline(*runAt)
+			if err != nil {
+				return cli.Failf(cli.ExitUsage, "--run-at %w", err)
+			}
+			when = client.RunAt(time.UnixMilli(int64(ms)))
+		}
 		value, err := cli.Value(cmd, args) // before Open, which intercepts Ctrl-C
 		if err != nil {
 			return err
@@ -34,7 +46,7 @@ func newEnqueue() *cobra.Command {
 			return err
 		}
 		defer end()
-		id, err := c.Queue(args[0]).Enqueue(ctx, value, client.Delay(*delay), connect.WithNewIdentity())
+		id, err := c.Queue(args[0]).Enqueue(ctx, value, when, client.Group(*group), connect.WithNewIdentity())
 		if err != nil {
 			return err
 		}
@@ -76,7 +88,7 @@ The exit status is 1 if no job is ready in time.`,
 		out := bufio.NewWriter(cmd.OutOrStdout()) // Flush reports any error
 		for _, job := range jobs {
 			if asJSON {
-				j := jobJSON{ID: job.ID(), Attempt: job.Attempt(), Receipt: job.Receipt()}
+				j := jobJSON{ID: job.ID(), Attempt: job.Attempt(), Receipt: job.Receipt(), Group: job.Group()}
 				j.Value, j.Value64 = connect.TextOrBytes(job.Value())
 				_ = connect.NewJSON(out).Encode(j)
 			} else {
@@ -113,9 +125,13 @@ func newAck() *cobra.Command {
 
 func newNack() *cobra.Command {
 	cmd := withReceipt("nack", "Return a received job to the queue")
-	delay := cmd.Flags().Duration("delay", 0, "make the job ready after this time")
+	var n client.Nack
+	cmd.Flags().DurationVar(&n.Delay, "delay", 0, "make the job ready after this time")
+	cmd.Flags().StringVar(&n.Error, "error", "", "record why the attempt failed")
+	cmd.Flags().BoolVar(&n.Dead, "dead", false, "make the job a dead letter")
+	cmd.Flags().BoolVar(&n.Refund, "refund", false, "do not count this attempt")
 	return action(cmd, func(ctx context.Context, q *client.Queue, args []string, asJSON bool) error {
-		if err := q.Nack(ctx, args[1], args[2], *delay, connect.WithNewIdentity()); err != nil {
+		if err := q.NackWith(ctx, args[1], args[2], n, connect.WithNewIdentity()); err != nil {
 			return err
 		}
 		return report(cmd, asJSON, "released ", args[1])

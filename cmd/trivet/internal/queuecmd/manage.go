@@ -1,6 +1,7 @@
 package queuecmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,18 +15,27 @@ import (
 )
 
 type statsJSON struct {
-	Revision uint64 `json:"revision"`
-	Ready    uint64 `json:"ready"`
-	InFlight uint64 `json:"in_flight"`
-	Delayed  uint64 `json:"delayed"`
-	Dead     uint64 `json:"dead"`
+	Revision           uint64 `json:"revision"`
+	Ready              uint64 `json:"ready"`
+	InFlight           uint64 `json:"in_flight"`
+	Delayed            uint64 `json:"delayed"`
+	Dead               uint64 `json:"dead"`
+	Blocked            uint64 `json:"blocked,omitempty"`
+	OldestReadySeconds int64  `json:"oldest_ready_seconds,omitempty"`
 }
+
+func statsOf(q client.QueueInfo) statsJSON {
+	return statsJSON{q.Revision, q.Ready, q.InFlight, q.Delayed, q.Dead, q.Blocked, int64(q.OldestReady.Seconds())}
+}
+
+// timedOut is the error that the cluster records when a worker reports nothing.
+const timedOut = "the visibility timeout expired"
 
 func newList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the queues that have jobs",
-		Long:    "List the queues that have jobs. --json prints one object per line.",
+		Long:    "List the queues that have jobs. --json prints one object per line, with all that\nqueue status reports.",
 		Example: "  trivet queue list",
 		Args:    cli.Takes(0, 0),
 	}
@@ -47,7 +57,7 @@ func newList() *cobra.Command {
 					Name   *string `json:"name,omitempty"`
 					Name64 []byte  `json:"name64,omitempty"`
 					statsJSON
-				}{name, name64, statsJSON(q.QueueStats)})
+				}{name, name64, statsOf(q)})
 			} else if err == nil {
 				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead)
 			}
@@ -62,21 +72,30 @@ func newList() *cobra.Command {
 
 func newStatus() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "status NAME",
-		Short:   "Count the jobs in each state",
-		Long:    "Count the jobs that are ready, in flight, delayed and dead.",
+		Use:   "status NAME",
+		Short: "Count the jobs in each state",
+		Long: `Count the jobs that are ready, in flight, delayed and dead. If there is a backlog,
+also show how many jobs are blocked by their group, and how long the oldest ready
+job has waited.`,
 		Example: "  trivet queue status mail",
 		Args:    cli.Takes(1, 1),
 	}
 	return action(cmd, func(ctx context.Context, q *client.Queue, _ []string, asJSON bool) error {
-		s, err := q.Stats(ctx)
+		s, err := q.Info(ctx)
 		if err != nil {
 			return err
 		}
 		if asJSON {
-			return connect.NewJSON(cmd.OutOrStdout()).Encode(statsJSON(s))
+			return connect.NewJSON(cmd.OutOrStdout()).Encode(statsOf(s))
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "ready:      %d\nin flight:  %d\ndelayed:    %d\ndead:       %d\n", s.Ready, s.InFlight, s.Delayed, s.Dead)
+		text := fmt.Sprintf("ready:      %d\nin flight:  %d\ndelayed:    %d\ndead:       %d\n", s.Ready, s.InFlight, s.Delayed, s.Dead)
+		if s.Blocked > 0 {
+			text += fmt.Sprintf("blocked:    %d\n", s.Blocked)
+		}
+		if s.OldestReady > 0 {
+			text += fmt.Sprintf("oldest:     %v\n", s.OldestReady)
+		}
+		_, err = fmt.Fprint(cmd.OutOrStdout(), text)
 		return err
 	})
 }
@@ -86,19 +105,24 @@ func newDead() *cobra.Command {
 		Use:   "dead NAME",
 		Short: "List the jobs that have used up their attempts",
 		Long: `List the dead jobs, oldest first. Each line has a job's ID, attempts and value,
-separated by tabs. Jobs become dead through receive --max-attempts, and stay
-until they are retried or deleted.`,
+and the last error if its worker reported one, separated by tabs. --json also
+reports visibility timeouts. Jobs become dead through receive --max-attempts or
+nack --dead, and stay until they are retried or deleted.`,
 		Example: "  trivet queue dead mail",
 		Args:    cli.Takes(1, 1),
 	}
 	return action(cmd, func(ctx context.Context, q *client.Queue, _ []string, asJSON bool) error {
 		for job, err := range q.DeadLetters(ctx) {
 			if err == nil && asJSON {
-				j := jobJSON{ID: job.ID, Attempt: job.Attempts}
+				j := jobJSON{ID: job.ID, Attempt: job.Attempts, Error: job.Error}
 				j.Value, j.Value64 = connect.TextOrBytes(job.Value)
 				err = connect.NewJSON(cmd.OutOrStdout()).Encode(j)
 			} else if err == nil {
-				_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\t%d\t%s\n", connect.Printable(job.ID), job.Attempts, connect.Printable(job.Value))
+				line := fmt.Sprintf("%s\t%d\t%s", connect.Printable(job.ID), job.Attempts, connect.Printable(job.Value))
+				if job.Error != "" && job.Error != timedOut { // scripts for older workers expect three columns
+					line += "\t" + connect.Printable(job.Error)
+				}
+				_, err = fmt.Fprintln(cmd.OutOrStdout(), line)
 			}
 			if err != nil {
 				return err
@@ -117,7 +141,7 @@ func newRetry() *cobra.Command {
 The exit status is 1 if the queue has no such job.`,
 		Example: `  trivet queue retry mail "$id"
   trivet queue retry mail --all-dead`,
-	}, "requeued ", (*client.Queue).Retry)
+	}, "requeued ", (*client.Queue).Retry, (*client.Queue).RetryDead)
 }
 
 func newDelete() *cobra.Command {
@@ -130,11 +154,11 @@ acknowledge it.
 The exit status is 1 if the job does not exist.`,
 		Example: `  trivet queue delete mail "$id"
   trivet queue delete mail --all-dead`,
-	}, "deleted ", (*client.Queue).Delete)
+	}, "deleted ", (*client.Queue).Delete, (*client.Queue).DeleteDead)
 }
 
 // manage makes cmd apply a change to one job or to all dead jobs.
-func manage(cmd *cobra.Command, verb string, change func(*client.Queue, context.Context, string, ...client.WriteOption) error) *cobra.Command {
+func manage(cmd *cobra.Command, verb string, change func(*client.Queue, context.Context, string, ...client.WriteOption) error, changeDead bulkChange) *cobra.Command {
 	allDead := cmd.Flags().Bool("all-dead", false, cmd.Name()+" every dead job")
 	cli.NotFromEnv(cmd, "all-dead")
 	cmd.Args = cobra.MatchAll(cli.TakesNames(1, 2), func(_ *cobra.Command, args []string) error {
@@ -144,23 +168,14 @@ func manage(cmd *cobra.Command, verb string, change func(*client.Queue, context.
 		return nil
 	})
 	return action(cmd, func(ctx context.Context, q *client.Queue, args []string, asJSON bool) error {
-		apply := func(id string) error {
-			if err := change(q, ctx, id, connect.WithNewIdentity()); err != nil {
-				return err
-			}
-			return report(cmd, asJSON, verb, id)
-		}
 		if !*allDead {
-			return apply(args[1])
-		}
-		for job, err := range q.DeadLetters(ctx) {
-			if err == nil {
-				err = apply(job.ID)
-			}
-			if err != nil && !errors.Is(err, client.ErrJobNotFound) {
+			if err := change(q, ctx, args[1], connect.WithNewIdentity()); err != nil {
 				return err
 			}
+			return report(cmd, asJSON, verb, args[1])
 		}
-		return nil
+		var printing error
+		_, err := changeDead.run(ctx, cmd, q, verb, func(id string) { printing = cmp.Or(printing, report(cmd, asJSON, verb, id)) })
+		return cmp.Or(err, printing)
 	})
 }

@@ -25,10 +25,10 @@ Queues need not be created.`,
   trivet queue status mail`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s enqueue, receive, ack, nack, extend, list, status, dead, retry or delete", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "a command is missing: %s enqueue, receive, ack, nack, extend, list, status, dead, retry, delete or purge", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newEnqueue(), newReceive(), newAck(), newNack(), newExtend(), newList(), newStatus(), newDead(), newRetry(), newDelete())
+	cmd.AddCommand(newEnqueue(), newReceive(), newAck(), newNack(), newExtend(), newList(), newStatus(), newDead(), newRetry(), newDelete(), newPurge())
 	return cmd
 }
 
@@ -53,6 +53,8 @@ type jobJSON struct {
 	Value64 []byte  `json:"value64,omitempty"`
 	Attempt int     `json:"attempt,omitempty"`
 	Receipt string  `json:"receipt,omitempty"`
+	Group   string  `json:"group,omitempty"`
+	Error   string  `json:"error,omitempty"`
 }
 
 // report prints the ID of a job that a write has changed, after a verb if there is one.

@@ -1,0 +1,72 @@
+package queuecmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+func newPurge() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "purge NAME",
+		Short: "Delete all jobs of a queue",
+		Long: `Delete all jobs of a queue, in every state. It works in small batches, so other
+writes continue. Jobs that are enqueued meanwhile remain. If it is interrupted,
+run it again.`,
+		Example: "  trivet queue purge mail --yes",
+		Args:    cli.Takes(1, 1),
+	}
+	yes := cmd.Flags().Bool("yes", false, "do not ask for confirmation")
+	cli.NotFromEnv(cmd, "yes")
+	action(cmd, func(ctx context.Context, q *client.Queue, _ []string, asJSON bool) error {
+		n, err := bulkChange((*client.Queue).Purge).run(ctx, cmd, q, "deleted ", nil)
+		switch {
+		case err != nil:
+			return err
+		case asJSON:
+			err = connect.NewJSON(cmd.OutOrStdout()).Encode(map[string]int{"deleted": n})
+		default:
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted %d jobs\n", n)
+		}
+		return cli.AfterWrite(err)
+	})
+	purge := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !*yes { // before connecting, which intercepts Ctrl-C
+			if err := cli.Ask(cmd, fmt.Sprintf("Delete all jobs of queue %q?", args[0]), "this deletes all jobs of the queue: confirm with --yes", "not purged"); err != nil {
+				return err
+			}
+		}
+		return purge(cmd, args)
+	}
+	return cmd
+}
+
+// bulkChange is a method that changes many jobs.
+type bulkChange func(q *client.Queue, ctx context.Context, progress func(ids []string)) (int, error)
+
+// run makes the change and shows its progress. show, if not nil, prints a changed job.
+func (change bulkChange) run(ctx context.Context, cmd *cobra.Command, q *client.Queue, verb string, show func(id string)) (int, error) {
+	progress, done := cli.NewProgress(cmd.ErrOrStderr(), ""), 0
+	defer progress.End()
+	scrolls := show != nil && cli.TerminalOf(cmd.OutOrStdout()) != nil
+	n, err := change(q, ctx, func(ids []string) {
+		if done += len(ids); !scrolls {
+			progress.Show("%s%d jobs", verb, done)
+		}
+		if show != nil {
+			for _, id := range ids {
+				show(id)
+			}
+		}
+	})
+	if err != nil && n > 0 {
+		err = fmt.Errorf("%s%d jobs; run the command again for the rest: %w", verb, n, err)
+	}
+	return n, err
+}
