@@ -307,8 +307,7 @@ func TestSimConfirmEndsWithTheLastAnswer(t *testing.T) {
 	})
 }
 
-// Results that do not fit into one answer between members are unknown to the
-// caller at once, and hold nothing up.
+// Results that do not fit into one answer between members are fetched again.
 func TestSimAnswerTooLargeToForward(t *testing.T) {
 	runSim(t, 3, func(c *Config) { c.QueueBytes = 1 << 30 }, func(s *sim) {
 		l, f := s.leader(), s.followers()[0]
@@ -329,7 +328,8 @@ func TestSimAnswerTooLargeToForward(t *testing.T) {
 		require.NoError(t, err)
 		require.Less(t, time.Since(start), 5*time.Second) // virtual
 		require.Nil(t, rs[0].Problem)
-		require.True(t, rs[7].Problem.GetUnknown(), fmt.Sprint(rs[7].Problem))
+		require.Nil(t, rs[7].Problem)
+		require.Len(t, rs[7].GetTxn().Results[0].GetRange().Items, 7)
 	})
 }
 
