@@ -44,17 +44,24 @@ func TestDeletingAnyKeyOfAJobLeavesItsGroupRunning(t *testing.T) {
 }
 
 func TestErrorsOfJobsDoNotFillTheStore(t *testing.T) {
-	s := storeAt(t, LevelGroups)
-	setQuota(t, s, 40_000)
-	for range 50 {
-		do(t, s, enqueueOp("q", "", 0))
+	for _, capped := range []bool{false, true} {
+		s := storeAt(t, LevelGroups)
+		if capped {
+			fine(t, s, 0, &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: &trivetpb.QuotaSet{Prefix: []byte("queues/"), LimitBytes: 20_000}}})
+		} else {
+			setQuota(t, s, 40_000)
+		}
+		for range 50 {
+			do(t, s, enqueueOp("q", "", 0))
+		}
+		jobs := receiveJobs(t, s, 50, 0).Jobs
+		for _, j := range jobs {
+			fine(t, s, 0, opCommand(nackOf(j, strings.Repeat("€", 1000))))
+		}
+		require.Equal(t, strings.Repeat("€", 341), string(s.state.jobChain(job{"q", string(jobs[0].Id)}, partError).Newest().Bytes()))
+		require.Less(t, s.Stats().Bytes, uint64(48_000))
+		fine(t, s, 0, opCommand(putOp("login", strings.Repeat("x", 2000))))
 	}
-	jobs := receiveJobs(t, s, 50, 0).Jobs
-	for _, j := range jobs {
-		fine(t, s, 0, opCommand(nackOf(j, strings.Repeat("€", 1000))))
-	}
-	require.Equal(t, strings.Repeat("€", 341), string(s.state.jobChain(job{"q", string(jobs[0].Id)}, partError).Newest().Bytes()))
-	fine(t, s, 0, opCommand(putOp("login", strings.Repeat("x", 2000))))
 }
 
 func queueAfter(t testing.TB, s *Store, unixMS uint64, ops ...*trivetpb.Op) QueueInfo {

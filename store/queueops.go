@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"trivet/trivetpb"
@@ -184,17 +186,24 @@ func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
 	return nil
 }
 
-// recordError replaces a job's error. A nack is never refused, so errors are dropped in the last tenth of
-// the quota, or failing jobs could stop all other writes.
+// recordError replaces a job's error.
 func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 	if a.settings.Level < LevelGroups {
 		return nil
 	}
 	text = bytes.ToValidUTF8(text[:min(len(text), MaxJobErrorBytes)], nil) // a copy
-	if quota := a.settings.Quota(); len(text) == 0 || !a.hasPart(j, partData) || quota != 0 && a.charged(a.totals) > quota-quota/10 {
+	if len(text) == 0 || !a.hasPart(j, partData) || !a.roomForError(j) {
 		return a.deleteParts(j, partError)
 	}
 	return a.setPart(j, partError, text, 0)
+}
+
+// roomForError keeps failing jobs from stopping other writes, since a nack is never refused. A prefix gets
+// twice its quota, because a full queue exceeds it with attempts alone.
+func (a *applier) roomForError(j job) bool {
+	key, quota := keyString(j.appendKey(nil, partError)), a.settings.Quota()
+	full := func(q PrefixQuota) bool { return q.UsedBytes/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix) }
+	return (quota == 0 || a.charged(a.totals) <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full)
 }
 
 // retry resets a dead or delayed job.
