@@ -38,8 +38,9 @@ func (n *Node) PrepareRestore(ctx context.Context, file *trivetpb.SnapshotHeader
 }
 
 func newRestoreRoom(now store.Stats, self voterResources, voters []voterResources) RestoreRoom {
-	// Recent writes count as both live data and history, but are in memory once.
-	return RestoreRoom{self, voters, max(now.Bytes, now.HistoryBytes)}
+	// Recent writes count as both live data and history, but are in memory once. A quarter is added for
+	// rounded allocations and the gaps between them.
+	return RestoreRoom{self, voters, max(now.Bytes, now.HistoryBytes) / 4 * 5}
 }
 
 // Check returns a QUOTA_EXCEEDED problem unless this member and a quorum can restore a file with the

@@ -23,12 +23,18 @@ func TestARestoreMustFitThisMemberAndAQuorum(t *testing.T) {
 	}
 	require.Empty(t, check(enough, small, enough))
 	require.Empty(t, check(enough, nil, nil), "a slow response refuses nothing")
-	require.Equal(t, "the restore needs 407 MiB of memory (50 MiB of it for the current data) and 328 MiB of free disk space, but member n3 has 300 MiB of free disk space",
+	require.Equal(t, "the restore needs 420 MiB of memory (62 MiB of it for the current data) and 328 MiB of free disk space, but member n3 has 300 MiB of free disk space",
 		check(enough, small, crowded))
 	require.Contains(t, check(enough, small, nil), "member n2 has 256 MiB of memory")
 	require.Contains(t, check(small, enough, enough), "restore through a larger member")
 	soft := &report{MemoryLimitBytes: 256 * MiB, MemoryMaxBytes: 512 * MiB}
 	require.Empty(t, check(soft, soft, soft), "a soft limit refuses nothing")
+}
+
+// This ran a real member out of memory, whose 4,100-byte values took 4,864 bytes each.
+func TestARestoreAllowsForRoundingInBothStates(t *testing.T) {
+	self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: 2 << 30}, true}
+	require.NotNil(t, newRestoreRoom(store.Stats{Bytes: 639 << 20}, self, []voterResources{self}).Check(624<<20, 639<<20))
 }
 
 func TestAFullIncompressibleStoreRestoresOverItself(t *testing.T) {
