@@ -82,6 +82,8 @@ func newTable(head []byte, o *Options, warn kvfile.WarnFunc) (*table, error) {
 	return &table{layout: l, converter: c, firstNamed: slices.IndexFunc(l.names, func(name string) bool { return name != "" })}, nil
 }
 
+var totalLabels = []string{"total", "totals", "subtotal", "grand total", "sum", "summe"}
+
 func (t *table) row(rec record) (Row, error) {
 	switch {
 	case rec.err != nil:
@@ -94,6 +96,9 @@ func (t *table) row(rec record) (Row, error) {
 		return Row{}, errors.New("the row repeats the header")
 	case strings.HasPrefix(rec.fields[0].text, "\ufeff"):
 		return Row{}, errors.New("the row starts with a byte order mark: load concatenated files separately")
+	}
+	if first := strings.TrimRight(rec.fields[0].text, ": "); slices.ContainsFunc(totalLabels, func(label string) bool { return strings.EqualFold(first, label) }) {
+		t.warn(rec.line, "this looks like a row of totals, but is treated as data")
 	}
 	t.members = t.members[:0]
 	for i, f := range rec.fields {

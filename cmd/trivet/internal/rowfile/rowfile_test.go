@@ -216,3 +216,7 @@ func TestSpreadsheetsKeepTextAsText(t *testing.T) {
 		require.Equal(t, value, string(w.appendCell(nil, []byte(value))))
 	}
 }
+
+func TestARowOfTotalsIsReported(t *testing.T) {
+	require.Contains(t, read("id,n\n1,2\nTotal:,2\n", Options{}), "3 warning: this looks like a row of totals")
+}
