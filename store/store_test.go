@@ -358,7 +358,7 @@ func TestThePackageIsPure(t *testing.T) {
 		case "queuewait.go": // is not replicated
 			continue
 		case "index.go", "indexsnapshot.go": // may look up in a map
-			require.NotRegexp(t, `range (x\.values|indexFailures)`, string(source))
+			require.NotRegexp(t, `range (x\.cached|indexFailures)`, string(source))
 			continue
 		}
 		require.NotContains(t, string(source), "map[", "%s: the order of a Go map must not reach the state; use a slice or a tree", name)
