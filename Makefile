@@ -71,7 +71,7 @@ race: ## run the tests under the race detector, with fewer simulated clusters
 race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1 ./store/internal/indextree
 	GODEBUG=clobberfree=1 $(GO) test -vet=off -gcflags=trivet/store/internal/...=-d=checkptr ./store/internal/indextree
-	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|RoundsOverlap|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter' -skip 'Twins/TLS' ./raftnode ./store
+	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|RoundsOverlap|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter|IndexesLoad' -skip 'Twins/TLS' ./raftnode ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
 
 .PHONY: sim

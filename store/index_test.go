@@ -230,3 +230,14 @@ func BenchmarkIndexedRestore(b *testing.B) {
 	}
 	b.Run("indexed", measure)
 }
+
+func TestIndexesLoadInSeveralBatches(t *testing.T) {
+	s := storeAt(t, Level)
+	fine(t, s, 0, createIndex(indexSpec("a", "d/", true, "/a")), createIndex(indexSpec("b", "d/", false, "/b")), createIndex(indexSpec("c", "d/1", false, "/a")))
+	for i := range 300 {
+		do(t, s, putOp(fmt.Sprint("d/", i), fmt.Sprintf(`{"a":"%d","b":"%d"}%*s`, i, i%7, i%2*25_000, "")))
+	}
+	requireDerivedSound(t, restored(t, s).state)
+	fine(t, s, 0, uploadAll(1, snapshotOf(t, s).Bytes(), 1<<20)...)
+	requireDerivedSound(t, s.state)
+}

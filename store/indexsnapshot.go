@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 
+	"trivet/internal/jsondoc"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/store/internal/validate"
@@ -24,14 +25,13 @@ func (v *View) writeIndexes(out *recordWriter) {
 
 // indexLoad collects an index's entries while a snapshot is read.
 type indexLoad struct {
-	// found counts all keys, and must match the record.
-	found indexTotals
-	// kept and entries have the keys of the new state.
-	kept    indexTotals
-	entries indextree.Builder
+	// Together, kept and dropped must match the record.
+	kept, dropped indexTotals
+	entries       indextree.Builder
 }
 
 func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
+	in.backlog.worker.Wait() // a corrupt file may have an index among the keys
 	st := in.rest
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()) || validate.KnownIndexSpec(m.Spec) != nil || st.settings.Level < LevelData,
@@ -54,25 +54,72 @@ func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 	return ""
 }
 
-// indexKey adds a live key to the indexes that cover it, and returns the size of its entries. dropped
-// says that a restore deletes the key.
-func (in *restReader) indexKey(c *keyindex.Chain, v *keyindex.Version, dropped bool) (bytes uint64) {
-	source, level := indexSource{version: v, document: &in.rest.document}, in.rest.settings.Level
+// indexBacklog lets a goroutine index one batch of keys while the reader decodes the next.
+type indexBacklog struct {
+	keys, spare []loadedKey
+	bytes       int
+	// While the worker runs, it owns spare, the document, the indexLoads and the indexes' caches.
+	worker   sync.WaitGroup
+	_        [64]byte // the two goroutines must not write to one cache line
+	document jsondoc.Document
+	_        [64]byte
+}
+
+type loadedKey struct {
+	hit
+	dropped bool
+}
+
+// indexKey adds a live key to the indexes that cover it. dropped says that a restore deletes the key.
+// It returns the size of the entries if a bound depends on that.
+func (in *snapshotReader) indexKey(c *keyindex.Chain, v *keyindex.Version, dropped bool) (bytes uint64) {
+	if len(in.indexLoads) == 0 {
+		return 0
+	}
+	k, b := loadedKey{hit{c, v}, dropped && in.keep == keepBackup}, &in.backlog
+	if !in.keepsEntries() || in.bounds.quota != 0 {
+		return in.addEntries(k)
+	}
+	if b.bytes >= 1<<20 { // without k, whose version the caller still writes to
+		in.startBacklog()
+	}
+	b.keys, b.bytes = append(b.keys, k), b.bytes+v.ValueLen()+ItemOverheadBytes
+	return 0
+}
+
+func (in *restReader) keepsEntries() bool { return in.keep == keepAll || in.keep == keepBackup }
+
+func (in *restReader) startBacklog() {
+	b := &in.backlog
+	b.worker.Wait()
+	b.keys, b.spare, b.bytes = b.spare[:0], b.keys, 0
+	b.worker.Go(func() {
+		for _, k := range b.spare {
+			in.addEntries(k)
+		}
+	})
+}
+
+func (in *restReader) addEntries(k loadedKey) (bytes uint64) {
+	source, level := indexSource{version: k.v, document: &in.backlog.document}, in.rest.settings.Level
 	for i, x := range in.rest.indexes {
-		if !x.covers(c.Key()) {
+		if !x.covers(k.chain.Key()) {
 			continue
 		}
 		load, held := &in.indexLoads[i], source.compute(x)
-		bytes -= load.found.charge(level)
-		load.found.add(x.indexDefinition, c.Key(), held, +1)
-		bytes += load.found.charge(level)
-		if in.keep == keepAll || in.keep == keepBackup && !dropped {
-			load.kept.add(x.indexDefinition, c.Key(), held, +1)
+		if k.dropped {
+			load.dropped.add(x.indexDefinition, k.chain.Key(), held, +1)
+			continue
+		}
+		bytes -= load.kept.charge(level)
+		load.kept.add(x.indexDefinition, k.chain.Key(), held, +1)
+		bytes += load.kept.charge(level)
+		if in.keepsEntries() {
 			for values := range x.entriesIn(held.values) {
-				load.entries.Add(indextree.Entry{Values: values, Chain: c})
+				load.entries.Add(indextree.Entry{Values: values, Chain: k.chain})
 			}
 			if held.cached {
-				x.cached[c] = held.values
+				x.cached[k.chain] = held.values
 			}
 		}
 	}
@@ -80,12 +127,16 @@ func (in *restReader) indexKey(c *keyindex.Chain, v *keyindex.Version, dropped b
 }
 
 func (in *restReader) verifyIndexes() error {
+	in.backlog.worker.Wait()
+	for _, k := range in.backlog.keys {
+		in.addEntries(k)
+	}
 	for i, x := range in.rest.indexes {
-		found := in.indexLoads[i].found
-		if found.recordedTotals != x.recordedTotals {
+		k, d := in.indexLoads[i].kept, in.indexLoads[i].dropped
+		if x.recordedTotals != (recordedTotals{k.count + d.count, k.skipped + d.skipped, k.bytes + d.bytes, k.checksum + d.checksum}) {
 			return corruptf("index %q does not match the documents", x.spec.Name)
 		}
-		x.indexTotals = found
+		x.packedBytes = k.packedBytes + d.packedBytes
 	}
 	in.rest.chargeIndexes()
 	return nil

@@ -207,7 +207,10 @@ func openSnapshot(r io.Reader, level uint64) (*snapshotReader, error) {
 	return in, nil
 }
 
-func (in *snapshotReader) close() { in.zstd.Close() }
+func (in *snapshotReader) close() {
+	in.backlog.worker.Wait()
+	in.zstd.Close()
+}
 
 // explain returns the error for the caller: an error of reading the file as it is, any other as a
 // corrupt snapshot.

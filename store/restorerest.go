@@ -41,6 +41,7 @@ type restReader struct {
 	leases   [2]int // that count toward MaxLeases: without a lock, and with one
 	// indexLoads is parallel to rest.indexes.
 	indexLoads []indexLoad
+	backlog    indexBacklog
 	locks      int
 	waiters    int
 

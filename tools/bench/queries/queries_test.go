@@ -123,7 +123,7 @@ func TestRandomQueriesAgreeWithPostgreSQL(t *testing.T) {
 		require.NoError(t, err)
 	}
 	exec("SET timezone = 'UTC'; CREATE UNLOGGED TABLE docs (key text PRIMARY KEY, doc jsonb)")
-	c, err := client.Open(client.Config{Endpoints: start(t, systems.Trivet{Binary: "../../../bin/trivet"})})
+	c, err := client.Open(ctx, client.Config{Endpoints: start(t, systems.Trivet{Binary: "../../../bin/trivet"})})
 	require.NoError(t, err)
 	defer c.Close()
 
