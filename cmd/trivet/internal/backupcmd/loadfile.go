@@ -90,10 +90,12 @@ func (f *loadFlags) loadFile(cmd *cobra.Command, path string) error {
 			return err
 		}
 	}
+	indexes := l.readyIndexes(ctx)
 	if err := l.run(ctx, in, checked.keys); err != nil {
 		return err
 	}
 	l.log.progress.End()
+	l.warnOfOmissions(ctx, indexes)
 	if err := l.count.write(cmd.OutOrStdout(), "loaded"); err != nil {
 		return cli.AfterWrite(err)
 	}

@@ -1,0 +1,42 @@
+package backupcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/connect"
+)
+
+// readyIndexes returns the ready indexes that the caller may list. They serve only warnings, so it
+// ignores errors.
+func (l *fileLoad) readyIndexes(ctx context.Context) (ready []client.IndexInfo) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	all, _ := l.c.Indexes(ctx)
+	for _, index := range all {
+		if l.rows != nil && !strings.HasPrefix(index.Prefix, l.rows.Key.Prefix()) && !strings.HasPrefix(l.rows.Key.Prefix(), index.Prefix) {
+			continue // only other clients write its documents
+		}
+		if index.State == client.IndexReady && index.Total >= index.Documents+index.Skipped { // older members send no total
+			ready = append(ready, index)
+		}
+	}
+	return ready
+}
+
+// warnOfOmissions names the indexes that omit more documents than before the load.
+func (l *fileLoad) warnOfOmissions(ctx context.Context, before []client.IndexInfo) {
+	if len(before) == 0 {
+		return
+	}
+	for _, now := range l.readyIndexes(ctx) {
+		for _, old := range before {
+			if name := connect.Printable(now.Name); old.Name == now.Name && (now.Skipped > old.Skipped || now.Total-now.Documents > old.Total-old.Documents) {
+				fmt.Fprintf(l.log.out, "trivet: warning: index %s has only %d of %d documents: see trivet index report %[1]s\n", name, now.Documents, now.Total)
+			}
+		}
+	}
+}
