@@ -35,6 +35,12 @@ func decimalIndex(name string, unique bool, fields ...string) *trivetpb.IndexSpe
 	return spec
 }
 
+func withIndexOptions(t *testing.T) *Store {
+	s := storeAt(t, levelIndexOptions)
+	fine(t, s, 0, createIndex(decimalIndex("tags", false, "/tags", "/rank")), opCommand(putOp("a/1", `{"tags":[2,1,2]}`)))
+	return s
+}
+
 func (a article) values(f *trivetpb.IndexField) []int {
 	switch {
 	case f.Each:

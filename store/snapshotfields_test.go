@@ -69,10 +69,11 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"hash":      "of the item",
 		}},
 		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease", nil},
-		{reflect.TypeFor[index](), "indexDefinition indexStatus", map[string]string{"entries": "the documents", "values": "as entries", "frozen": "a copy"}},
-		{reflect.TypeFor[indexDefinition](), "spec", map[string]string{"prefix": "spec", "fields": "spec", "digest": "spec"}},
+		{reflect.TypeFor[index](), "indexDefinition indexStatus", map[string]string{"entries": "the documents", "cached": "as entries", "frozen": "a copy"}},
+		{reflect.TypeFor[indexDefinition](), "spec", map[string]string{"prefix": "spec", "fields": "spec", "defaults": "spec", "each": "spec", "digest": "spec"}},
 		{reflect.TypeFor[indexStatus](), "state cursor failure indexTotals", nil},
-		{reflect.TypeFor[indexTotals](), "count skipped bytes checksum", nil},
+		{reflect.TypeFor[indexTotals](), "recordedTotals", map[string]string{"documents": "the entries", "packedBytes": "the entries"}},
+		{reflect.TypeFor[recordedTotals](), "count skipped bytes checksum", nil},
 		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes uncounted", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},
@@ -129,7 +130,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
 	for _, s := range []*Store{fullStore(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), recoveredStore(t),
-		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t)} {
+		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)
 		}
