@@ -165,9 +165,9 @@ ui-figures: trivet ## benchmark the web UI: a million keys, scrolling, and the l
 	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .
 
 .PHONY: screenshots
-screenshots: trivet ## regenerate the README screenshots
+screenshots: trivet ## regenerate the README screenshots; takes ten minutes
 	mkdir -p docs/ui
-	cd tools/uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -run TestScreenshots .
+	cd tools/uitest && TRIVET_SHOTS=$(CURDIR)/docs/ui $(GO) test -count=1 -timeout 20m -run TestScreenshots .
 
 .PHONY: alerts
 alerts: trivet ## inject faults and check that each Prometheus alert fires; takes five minutes
