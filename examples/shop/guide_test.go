@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -105,4 +106,61 @@ func TestGuide(t *testing.T) {
 	}, client.Concurrency(8), client.MaxAttempts(5))
 	require.NoError(t, err)
 	require.Contains(t, stored("orders/1"), `"mailed":true`)
+}
+
+func TestGuideToListsAndSchemas(t *testing.T) {
+	t.Parallel()
+	type row = map[string]string
+	ctx, c := t.Context(), trivettest.Start(t, trivettest.Nodes(1)).Client()
+	users, orders := client.JSON[row](c, "users/"), client.JSON[row](c, "orders/")
+	_, err := c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{{Field: "/customer"}, {Field: "/status"}}})
+	require.NoError(t, err)
+	_, err = c.Txn().Then(users.OpPut("1", row{}), users.OpPut("2", row{"plan": "pro"}), orders.OpPut("1", row{})).Commit(ctx)
+	require.NoError(t, err)
+	for _, status := range []string{"sent", "new", "paid"} {
+		order := row{"customer": "ann", "status": status}
+		id, err := c.Add(ctx, "ids/orders", 1)
+		require.NoError(t, err)
+		_, err = orders.Put(ctx, fmt.Sprintf("%012d", id), order, client.IfAbsent())
+		require.NoError(t, err)
+	}
+
+	page, err := orders.QueryPage(ctx, "orders", client.Query{Equal: []any{"ann"}, Count: true, Offset: 1, Limit: 20}) // page.Count
+	require.NoError(t, err)
+	require.EqualValues(t, 3, page.Count)
+	require.Len(t, page.Items, 2)
+	statuses := []string{"paid", "sent"}
+	page, err = orders.QueryPage(ctx, "orders", client.Query{Equal: []any{"ann"}, In: client.AnyOf(statuses), Reverse: true})
+	require.NoError(t, err)
+	require.Len(t, page.Items, 2)
+	require.Equal(t, "000000000003", page.Items[0].Key)
+
+	for _, want := range []bool{true, false} {
+		res, err := c.Txn().If(client.FieldOf("orders/1", "/packer").IsNull()).
+			Then(orders.OpPatch("1", map[string]any{"packer": "bob"})).Commit(ctx)
+		require.NoError(t, err)
+		require.Equal(t, want, res.Succeeded)
+	}
+
+	line := []byte("{}")
+	for _, want := range []int{1, 0} { // the second child has no parent
+		_, err = c.Txn().If(client.Exists("orders/1")).Then(client.OpPut("lines/1/mug", line)).Commit(ctx)
+		require.NoError(t, err)
+		n, err := c.Count(ctx, client.Prefix("lines/"))
+		require.NoError(t, err)
+		require.EqualValues(t, want, n)
+		_, err = c.Txn().Then(client.OpDelete("orders/1"), client.OpDeleteRange(client.Prefix("lines/1/"))).Commit(ctx)
+		require.NoError(t, err)
+	}
+
+	for user, err := range users.List(ctx, client.After("")) {
+		require.NoError(t, err)
+		_, err = c.Txn().If(client.FieldOf(user.Item.Key, "/plan").IsNull()).
+			Then(users.OpPatch(user.Key, map[string]any{"plan": "free"})).Commit(ctx)
+		require.NoError(t, err)
+	}
+	byKey, err := users.GetMany(ctx, []string{"1", "2", "3"}) // omits missing keys
+	require.NoError(t, err)
+	require.Len(t, byKey, 2)
+	require.Equal(t, []string{"free", "pro"}, []string{byKey["1"].Value["plan"], byKey["2"].Value["plan"]})
 }
