@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"strings"
 
-	"google.golang.org/protobuf/proto"
-
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
 	"trivet/raftnode"
@@ -88,7 +86,7 @@ func (c *call) confirmIndex(spec *trivetpb.IndexSpec, denied *trivetpb.Problem) 
 	}
 	defer v.Close()
 	c.fresh = false
-	if _, p := c.readableIndex(v); p != nil || !proto.Equal(v.IndexSpec(spec.Name), spec) {
+	if _, p := c.readableIndex(v); p != nil || !v.HasIndex(spec) {
 		return denied
 	}
 	info, _ := v.Index(spec.Name)

@@ -108,3 +108,13 @@ func TestPatchMustBeAnObject(t *testing.T) {
 	}
 	require.Nil(t, do(t, s, patchOp("d", "\r\n {}")).Problem)
 }
+
+func TestLocatedProblemIsReplayedFromASnapshot(t *testing.T) {
+	s, restored := documentStore(t), New()
+	c := under(opCommand(txnOp(touchOp("k"))), "key", "request")
+	refused(t, s, 0, trivetpb.Code_KEY_NOT_FOUND, c)
+	require.NoError(t, restored.Restore(snapshotOf(t, s)))
+	r := at(t, restored, 0, c)
+	require.True(t, r.Replayed)
+	require.Equal(t, "then[0] k", r.Problem.Operation+" "+string(r.Problem.Key))
+}

@@ -47,6 +47,12 @@ func (v *View) IndexSpec(name string) *trivetpb.IndexSpec {
 	return nil
 }
 
+// HasIndex reports whether an index exists with the name and definition of a valid spec.
+func (v *View) HasIndex(spec *trivetpb.IndexSpec) bool {
+	i, ok := findIndex(v.rest.indexes, spec.Name)
+	return ok && v.rest.indexes[i].equal(newIndex(spec).indexDefinition)
+}
+
 func (v *View) indexInfo(x *index) IndexInfo {
 	info := IndexInfo{Spec: x.spec, State: x.state, Error: v.failureText(x), Entries: x.count, Documents: x.documents, Skipped: x.skipped}
 	info.Bytes = x.charge(v.stats.Settings.Level)

@@ -30,6 +30,9 @@ func TestTokenCannotTakeAllIndexSlots(t *testing.T) {
 		fine(t, s, 0, by(team, dropIndex(name+"-0")))
 		fine(t, s, 0, create(team, share))
 	}
+	restored := New()
+	require.NoError(t, restored.Restore(snapshotOf(t, s)))
+	refused(t, restored, 0, trivetpb.Code_INDEX_CONFLICT, create(2, 0))
 }
 
 func TestOlderTokensGainNothingAtLevel8(t *testing.T) {
