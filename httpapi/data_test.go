@@ -92,7 +92,8 @@ func TestTouchAndKeepLease(t *testing.T) {
 	d.node.advance(t, 61*time.Second)
 	d.expect("PUT /v1/kv/login", "4", 201, "")
 	d.expect("POST /v1/kv/login?touch=true", "", 409, "no_ttl")
-	d.expect("POST /v1/kv/login?touch=true&ttl=1m", "", 400, "touch cannot")
+	d.expect("POST /v1/kv/login?touch=true&ttl=2m", "", 200, `"ttl":"2m0s"`)
+	d.expect("POST /v1/kv/login?touch=true&add=1", "", 400, "touch cannot")
 	d.expect("PUT /v1/kv/login?keep_lease=true&ttl=1m", "", 400, "keep_lease cannot")
 }
 

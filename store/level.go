@@ -47,7 +47,9 @@ import (
 //	   certificates; the deletes of the compact revision
 //	8  expensive commands are deferred (work.go); restores ignore the quota and keep remaining
 //	   times (backup.go); retries of jobs are outside the quota (quota.go); certificate bindings are
-//	   renewed and replaced in place (apitoken.go)
+//	   renewed and replaced in place (apitoken.go); real-time deadlines (dated.go); job groups and
+//	   outcomes of a nack; index defaults, arrays and cheaper entries; comparisons of times and null;
+//	   prefix quotas (prefixquota.go); rules for indexes, enqueuing and exact names
 
 // Level is the highest feature level that this version supports.
 const Level = 8
