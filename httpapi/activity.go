@@ -63,7 +63,7 @@ func (a *activity) count(c *call) {
 	if c.safe() || c.fresh { // the Go client reads through batches
 		times = &a.reads
 	}
-	took := c.ended.Sub(c.start).Seconds()
+	took := c.took.Seconds()
 	i, _ := slices.BinarySearch(durationBounds, took)
 	times[i].Add(1)
 }

@@ -24,8 +24,9 @@ type call struct {
 	query query
 	// resource is what the path names, nil if there is no such path.
 	resource *resource
-	// start and ended are the times at which the call began and ended.
-	start, ended time.Time
+	// took is set when the call ends.
+	start time.Time
+	took  time.Duration
 	// bytesIn and bytesOut are the sizes of the bodies.
 	bytesIn, bytesOut int64
 	// caller is the API token of who sends the request; nil if there is none, and everything is
@@ -96,7 +97,7 @@ func (c *call) untilIsolated(ctx context.Context) (context.Context, context.Canc
 
 // end releases what the request held, and counts the request in the metrics.
 func (c *call) end() {
-	c.ended = time.Now()
+	c.took = time.Since(c.start)
 	trace := traceOf(c.r.Header)
 	c.srv.metrics.http.answered(c, trace)
 	c.srv.activity.count(c)

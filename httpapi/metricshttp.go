@@ -185,7 +185,7 @@ func (m *httpMetrics) answered(c *call, trace traceParent) {
 	}
 	counter.(prometheus.Counter).Inc()
 	if mm.seconds != nil {
-		observe(mm.seconds(), c.ended.Sub(c.start), trace)
+		observe(mm.seconds(), c.took, trace)
 	}
 	if c.bytesIn > 0 {
 		r.in.Add(float64(c.bytesIn))

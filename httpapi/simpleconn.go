@@ -188,7 +188,7 @@ func (s *simpleConn) answer(rs *resource) (goesOn bool) {
 		s.linger()
 		return false
 	}
-	now := s.call.ended
+	now := s.call.start.Add(s.call.took)
 	if s.readBy.Sub(now) < s.srv.cfg.IdleTimeout {
 		// A quarter more than necessary, so that the deadline is not set for each request.
 		s.readUntil(now.Add(s.srv.cfg.IdleTimeout * 5 / 4))

@@ -90,7 +90,7 @@ func observe(o prometheus.Observer, took time.Duration, t traceParent) {
 // report logs the request if it was slow, and passes it to Config.Spans if its caller records the trace.
 func (c *call) report(t traceParent) {
 	cfg := &c.srv.cfg
-	took := c.ended.Sub(c.start)
+	took := c.took
 	slow := cfg.SlowRequest > 0 && took >= cfg.SlowRequest && !c.takesItsTime()
 	if !slow && (!t.sampled || cfg.Spans == nil) {
 		return
@@ -100,12 +100,12 @@ func (c *call) report(t traceParent) {
 		route = c.resource.path
 	}
 	if t.sampled && cfg.Spans != nil {
-		cfg.Spans.Add(Span{strings.Clone(t.trace), strings.Clone(t.parent), c.r.Method, route, int(c.status), c.start, c.ended})
+		cfg.Spans.Add(Span{strings.Clone(t.trace), strings.Clone(t.parent), c.r.Method, route, int(c.status), c.start, c.start.Add(c.took)})
 	}
 	if !slow {
 		return
 	}
-	left, ok := c.srv.slowLog.allow(c.ended)
+	left, ok := c.srv.slowLog.allow(c.start.Add(c.took))
 	if !ok {
 		return
 	}

@@ -510,6 +510,11 @@ func requireResult(t require.TestingT, want, got *trivetpb.Result, what any) {
 		if p := want.Problem.Detail; p != "" {
 			require.True(t, strings.HasPrefix(got.Problem.Detail, p), "%q for %v", got.Problem.Detail, what)
 		}
+		if where := got.Problem.Operation; where != "" {
+			// The model has the location in the text. fieldcompare_test.go checks the key.
+			require.True(t, strings.HasPrefix(got.Problem.Detail, strings.ReplaceAll(where, ".", ": ")+": "), "%v", got.Problem)
+			got.Problem.Operation, got.Problem.Key = "", nil
+		}
 		got.Problem.Detail = want.Problem.Detail
 	}
 	require.True(t, proto.Equal(want, got), "want %v\ngot  %v\nfor  %v", want, got, what)
