@@ -12,8 +12,9 @@ import (
 // Their batches take turns with ordinary ones, and their proposals with each other, so any other write
 // waits for about one such entry, however many commands are deferred.
 //
-// Only the first command of an entry is sure to be applied. So the proposal that has waited longest
-// for a result goes first, and a batch that made no progress is followed by a single command.
+// Only the first command of an entry is sure to fit. So the proposal that has waited longest for its turn
+// goes first, and a batch that made no progress is followed by a single command. If even that is deferred,
+// it waits for overdue keys (store/dated.go), which can take many entries, and has had its turn.
 
 // deferredQueue holds deferred commands. It is used under Queue.mu.
 type deferredQueue struct {
@@ -45,23 +46,32 @@ func (q *Queue) take(forward bool) (g *Batch, more bool) {
 
 // ended is called when a batch is no longer in flight, before its commands are settled.
 func (d *deferredQueue) ended(g *Batch) {
-	if d.inFlight == g {
-		d.inFlight, d.limit = nil, 2*g.count
+	if d.inFlight != g {
+		return
+	}
+	d.inFlight, d.limit = nil, 2*g.count
+	if g.count == 1 {
+		d.endTurn(g.segments[0].p)
 	}
 }
 
+func (d *deferredQueue) endTurn(p *Proposal) {
+	d.turns++
+	p.turn = d.turns
+}
+
 // goesFirst reports whether the leader puts a deferred command at the front of its own queue. It does so
-// for one that was forwarded alone, which might otherwise arrive second every time.
-func goesFirst(p *Proposal, r *trivetpb.Result) bool {
-	return p.hop && len(p.commands) == 1 && r.Problem.IsDeferral()
+// for one that was forwarded alone, which might otherwise arrive second every time. One that was first in its
+// entry returns to its origin, whose other writes need the forward.
+func goesFirst(p *Proposal, position int, r *trivetpb.Result) bool {
+	return position > 0 && p.hop && len(p.commands) == 1 && r.Problem.IsDeferral()
 }
 
 // settle concludes a command with its result from the state machine, or queues it if it was deferred.
 func (q *Queue) settle(p *Proposal, i int, r *trivetpb.Result) {
 	c, d := &p.commands[i], &q.deferred
 	if p.turn == 0 || !r.Problem.IsDeferral() {
-		d.turns++
-		p.turn = d.turns
+		d.endTurn(p)
 	}
 	if !r.Problem.IsDeferral() || p.hop || p.gaveUp || q.ended || c.state == concluded {
 		q.conclude(p, i, r)

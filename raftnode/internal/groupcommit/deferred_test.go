@@ -117,3 +117,30 @@ func TestAFollowerThatAlwaysArrivesSecondMakesProgress(t *testing.T) {
 	require.Zero(t, forwarded.open)
 	require.Nil(t, forwarded.results[0].Problem)
 }
+
+// During a backlog of overdue keys, even the first command of an entry can be deferred many times.
+func TestACommandThatStaysDeferredFreesItsForward(t *testing.T) {
+	d := newFakeQueue()
+	d.lead(3)
+	forwarded, _ := d.submit(commandsOf(1, 30), true)
+	d.dispatchAll()
+	d.commitWith(0, 6, deferring(1, 0))
+	require.Zero(t, forwarded.open)
+	require.True(t, forwarded.results[0].Problem.IsDeferral())
+}
+
+func TestACommandThatStaysDeferredStarvesNoOther(t *testing.T) {
+	d := newFakeQueue()
+	d.leaderIs = "n2"
+	d.submit(commandsOf(1, 30), false)
+	other, _ := d.submit(commandsOf(1, 30), false)
+	for entry := 0; other.open > 0; entry++ {
+		require.Less(t, entry, 4)
+		d.dispatchAll()
+		g, applied := d.sent[entry], 0
+		if g.segments[0].p == other {
+			applied = 1
+		}
+		d.Forwarded(g, deferring(g.count, applied), nil, nil)
+	}
+}

@@ -85,7 +85,7 @@ func (q *Queue) Applied(l *raft.Log, results []*trivetpb.Result) (markerOf uint6
 		i := 0
 		for _, s := range g.segments {
 			for c := s.from; c < s.to; c++ {
-				if q.expired(&s.p.commands[c], results[i]) || goesFirst(s.p, results[i]) {
+				if q.expired(&s.p.commands[c], results[i]) || goesFirst(s.p, i, results[i]) {
 					back.segments = append(back.segments, segment{s.p, c, c + 1})
 				} else {
 					q.settle(s.p, c, results[i])
