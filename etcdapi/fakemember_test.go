@@ -27,6 +27,7 @@ type fakeMember struct {
 	applying        sync.Mutex
 	// failNext is the result of the next write, if set.
 	failNext atomic.Pointer[trivetpb.Problem]
+	unixMS   atomic.Uint64
 }
 
 func (*fakeMember) ID() string            { return "n1" }
@@ -50,7 +51,7 @@ func (n *fakeMember) Ready(uint64) []string {
 }
 
 func (n *fakeMember) AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
-	return raftnode.Proof{}, until(ctx, func() bool { return o.Consistency == raftnode.Stale || !n.cutOff.Load() })
+	return raftnode.Proof{Consistency: o.Consistency, UnixMS: n.unixMS.Load()}, until(ctx, func() bool { return o.Consistency == raftnode.Stale || !n.cutOff.Load() })
 }
 
 func (n *fakeMember) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
@@ -67,7 +68,7 @@ func (n *fakeMember) Propose(ctx context.Context, commands []*trivetpb.Command) 
 func (n *fakeMember) apply(commands ...*trivetpb.Command) ([]*trivetpb.Result, error) {
 	n.applying.Lock()
 	defer n.applying.Unlock()
-	return n.data.Apply(n.data.Index()+1, &trivetpb.Entry{Commands: commands})
+	return n.data.Apply(n.data.Index()+1, &trivetpb.Entry{UnixMs: n.unixMS.Load(), Commands: commands})
 }
 
 func until(ctx context.Context, done func() bool) error {

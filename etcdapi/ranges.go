@@ -31,7 +31,7 @@ func (s *Server) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRespon
 	}
 	var resp *pb.RangeResponse
 	check := func(t *access.Token) *trivetpb.Problem { return mayRange(t, r.Key, r.RangeEnd) }
-	err = s.read(ctx, caller, check, gate.Reading(keyRange(r.Key, r.RangeEnd)), r.Serializable, func() (err error) {
+	err = s.read(ctx, caller, check, presentKeys(r), r.Serializable, func() (err error) {
 		if len(r.RangeEnd) == 0 && r.Revision <= 0 && !filtered(r) {
 			resp = s.getOne(r)
 			return nil
@@ -219,7 +219,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 		err = s.may(ctx, caller, check)
 	}
 	if err == nil {
-		err = s.awaitRead(ctx, gate.Reading(keyRange(r.Key, r.RangeEnd)), r.Serializable)
+		err = s.awaitRead(ctx, presentKeys(r), r.Serializable)
 	}
 	if err != nil {
 		return err
@@ -277,4 +277,13 @@ func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *
 		size += len(item.Key) + len(item.Value)
 	}
 	return true
+}
+
+// presentKeys names the keys that must not be overdue when r is read. A given revision has none, because
+// expiry does not change it.
+func presentKeys(r *pb.RangeRequest) *trivetpb.Op {
+	if r.Revision > 0 {
+		return nil
+	}
+	return gate.Reading(keyRange(r.Key, r.RangeEnd))
 }
