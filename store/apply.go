@@ -141,8 +141,10 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	a.endOrphans()
 	a.commitRenewals()
 	a.commitChanges()
-	a.expireKeys(a.conflicting)
-	a.conflicting = nil
+	if len(a.conflicting) > 0 {
+		a.expireKeys(a.conflicting)
+		a.conflicting, result.Revision = nil, a.revision // a restore to a revision cuts an entry by its results
+	}
 }
 
 func (a *applier) begin() {
