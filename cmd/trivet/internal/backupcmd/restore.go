@@ -259,7 +259,8 @@ func replaceState(cmd *cobra.Command, f *connect.Flags, file *os.File, name stri
 		return err
 	}
 	if keys, jobs := info.Overdue(uint64(time.Now().UnixMilli())); keys+jobs > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: overdue in this backup: %d keys, which will be deleted at once, and %d jobs, which will be ready at once\n", keys, jobs)
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: overdue in this backup: %s, which will be deleted at once, and %s, which will be ready at once\n",
+			plural(int64(keys), "key"), plural(int64(jobs), "job"))
 	}
 	if !yes {
 		if err := confirm(cmd, name, info); err != nil {
