@@ -71,10 +71,10 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Token name {{ or $labels.name \"(none)\" }} holds {{ $value | humanizePercentage }} of the limit on {{ $labels.resource }}."}
       - alert: TrivetQuota
-        expr: max by (job) (trivet_data_bytes / (trivet_quota_bytes > 0)) > 0.8
+        expr: max by (job, prefix) (trivet_data_bytes / (trivet_quota_bytes > 0) or trivet_prefix_bytes / trivet_prefix_quota_bytes) > 0.8
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "More than 80 % of the quota is used. Beyond it, writes fail."}
+        annotations: {summary: "More than 80 % of the quota{{ with $labels.prefix }} of {{ . }}{{ end }} is used. Beyond it, writes fail."}
       - alert: TrivetCapacity
         expr: trivet_data_bytes / trivet_capacity_bytes > 0.8
         for: 10m
