@@ -480,7 +480,7 @@ func TestTokensOverHTTP(t *testing.T) {
 	require.Equal(t, 404, d.do("DELETE", "/v1/tokens/"+made.ID, "").status)
 	for body, says := range map[string]string{
 		`{}`:                        "field name is missing",
-		`{"name":""}`:               "a token's name has 1 to 128 bytes",
+		`{"name":""}`:               "a token's name must have 1 to 128 bytes",
 		`{"name":"a","rules":[{}]}`: `rules[0]: must have a right`,
 		`{"name":"a","rules":[{"keys":"a","locks":"b","right":"read"}]}`:  "must have a right, and a prefix",
 		`{"name":"a","rules":[{"keys":"a","right":"all"}]}`:               "rules[0].right: must be none, read or write",

@@ -90,7 +90,7 @@ func TestJoiningWithAToken(t *testing.T) {
 		}
 		r := d.do("POST", path, body, as)
 		require.Equal(t, 401, r.status)
-		require.Contains(t, r.body, "was used, and works for one member: make another with trivet token join")
+		require.Contains(t, r.body, "was used by another member: create another with trivet token join")
 	}
 	require.Equal(t, 403, d.do("DELETE", "/v1/cluster/members/n2", "", as).status)
 	require.Equal(t, 400, d.do("POST", "/v1/join", `{"id":"n4","member":"AAAA","api":"AAAA"}`, as).status)

@@ -73,5 +73,5 @@ func TestRangesThatAreSortedFilteredOrOld(t *testing.T) {
 	ask := func(revision string) response {
 		return d.do("POST", "/v1/txn", `{"then":[{"op":"range","prefix":"","revision":`+revision+`}]}`)
 	}
-	require.Contains(t, ask("9").requireProblem(t, trivetpb.Code_FUTURE_REVISION).Detail, "then[0]: revision 9 is after the present one, 5")
+	require.Contains(t, ask("9").requireProblem(t, trivetpb.Code_FUTURE_REVISION).Detail, "then[0]: revision 9 is after the current revision, 5")
 }

@@ -145,7 +145,7 @@ func (a *applier) allowed(c *trivetpb.Command) *trivetpb.Problem {
 		return nil
 	}
 	if a.caller == nil {
-		return problemf(trivetpb.Code_UNAUTHENTICATED, "the token %s was revoked, or has ended", access.FormatID(c.Token))
+		return problemf(trivetpb.Code_UNAUTHENTICATED, "token %s was revoked or has expired", access.FormatID(c.Token))
 	}
 	if p := a.caller.Command(c); p != nil {
 		return p
@@ -307,7 +307,7 @@ func (a *applier) tokenCreate(c *trivetpb.TokenCreate, result *trivetpb.Result) 
 	case c.First && a.hadAPITokens:
 		return problemf(trivetpb.Code_PRECONDITION_FAILED, "this is not the first token of the cluster")
 	case a.apiTokens.len() >= MaxAPITokens:
-		return problemf(trivetpb.Code_OVERLOADED, "there are %d tokens, and may be no more: revoke some", a.apiTokens.len())
+		return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d tokens: revoke unused ones", a.apiTokens.len())
 	}
 	answerToken(result, a.issueToken(c))
 	return nil
@@ -361,7 +361,7 @@ func (a *applier) tokenUse(c *trivetpb.TokenUse, result *trivetpb.Result) *trive
 	found, ok := a.apiTokens.get(c.Id)
 	switch {
 	case !ok || !found.Join:
-		return problemf(trivetpb.Code_UNAUTHENTICATED, "there is no join token %s, or its time is over: make another with trivet token join", access.FormatID(c.Id))
+		return problemf(trivetpb.Code_UNAUTHENTICATED, "join token %s does not exist or has expired: create another with trivet token join", access.FormatID(c.Id))
 	case len(found.UsedBy) == 0:
 		m := proto.Clone(found.APIToken).(*trivetpb.APIToken)
 		m.UsedBy = append([]byte(nil), c.By...)
@@ -369,7 +369,7 @@ func (a *applier) tokenUse(c *trivetpb.TokenUse, result *trivetpb.Result) *trive
 		a.addAPIToken(m)
 		found, _ = a.apiTokens.get(c.Id)
 	case string(found.UsedBy) != string(c.By):
-		return problemf(trivetpb.Code_UNAUTHENTICATED, "the join token %s was used, and works for one member: make another with trivet token join", access.FormatID(c.Id))
+		return problemf(trivetpb.Code_UNAUTHENTICATED, "the join token %s was used by another member: create another with trivet token join", access.FormatID(c.Id))
 	}
 	answerToken(result, found)
 	return nil
@@ -420,7 +420,7 @@ func checkTokenCreate(c *trivetpb.TokenCreate) *trivetpb.Problem {
 	case m == nil:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the token is missing")
 	case m.Id != 0 || m.CreatedMs != 0 || m.DeadlineMs != 0 || len(m.UsedBy) != 0:
-		return problemf(trivetpb.Code_BAD_REQUEST, "a new token has neither an id nor times")
+		return problemf(trivetpb.Code_BAD_REQUEST, "a new token must not have an ID or timestamps")
 	case c.Replace && m.Certificate == "":
 		return problemf(trivetpb.Code_BAD_REQUEST, "only a certificate binding can be replaced: to rotate a secret, create another token with the same name")
 	case m.Join && c.TtlMs == 0:
@@ -448,15 +448,15 @@ func checkAPIToken(m *trivetpb.APIToken) *trivetpb.Problem {
 	}
 	switch {
 	case len(m.Hash) != sha256.Size || access.IDOf(m.Hash) == 0:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the token's hash is no SHA-256")
+		return problemf(trivetpb.Code_BAD_REQUEST, "the token's hash must be a SHA-256 hash")
 	case m.Name == "" || len(m.Name) > MaxAPITokenNameBytes || !isPlainText(m.Name):
-		return problemf(trivetpb.Code_BAD_REQUEST, "a token's name has 1 to %d bytes of UTF-8, without control characters", MaxAPITokenNameBytes)
+		return problemf(trivetpb.Code_BAD_REQUEST, "a token's name must have 1 to %d bytes of UTF-8, without control characters", MaxAPITokenNameBytes)
 	case len(m.Rules) > MaxAPITokenRules:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the token has %d rules, and may have %d", len(m.Rules), MaxAPITokenRules)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the token has %d rules; the limit is %d", len(m.Rules), MaxAPITokenRules)
 	case bytes > MaxAPITokenPrefixBytes:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the prefixes of the token's rules have %d bytes together, and may have %d", bytes, MaxAPITokenPrefixBytes)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the prefixes of the token's rules have %d bytes in total; the limit is %d", bytes, MaxAPITokenPrefixBytes)
 	case m.Join && (m.Admin || m.Metrics || len(m.Rules) > 0):
-		return problemf(trivetpb.Code_BAD_REQUEST, "a join token lets a member in, and allows nothing else")
+		return problemf(trivetpb.Code_BAD_REQUEST, "a join token cannot have other permissions")
 	case m.Certificate != "":
 		return checkBinding(m)
 	}
@@ -489,7 +489,7 @@ func isPlainText(s string) bool {
 
 func checkTokenUse(c *trivetpb.TokenUse) *trivetpb.Problem {
 	if len(c.By) == 0 || len(c.By) > maxUsedByBytes {
-		return problemf(trivetpb.Code_BAD_REQUEST, "who uses a join token has a name of 1 to %d bytes", maxUsedByBytes)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the user of a join token must have a name of 1 to %d bytes", maxUsedByBytes)
 	}
 	return nil
 }

@@ -232,20 +232,20 @@ func TestCreatingTokens(t *testing.T) {
 	refused(t, old, 0, trivetpb.Code_BAD_REQUEST, createToken("a", 1))
 
 	for want, change := range map[string]func(*trivetpb.TokenCreate){
-		"no SHA-256":        func(c *trivetpb.TokenCreate) { c.Token.Hash = c.Token.Hash[1:] },
-		"name has 1 to 128": func(c *trivetpb.TokenCreate) { c.Token.Name = "" },
-		"without control":   func(c *trivetpb.TokenCreate) { c.Token.Name = "a\x1b[31m" },
-		"of UTF-8":          func(c *trivetpb.TokenCreate) { c.Token.Name = "\xff" },
-		"neither an id nor": func(c *trivetpb.TokenCreate) { c.Token.Id = 1 },
-		"two rules":         func(c *trivetpb.TokenCreate) { c.Token.Rules = append(c.Token.Rules, mayWrite("a"), mayWrite("a")) },
-		"may have 4096": func(c *trivetpb.TokenCreate) {
+		"a SHA-256":               func(c *trivetpb.TokenCreate) { c.Token.Hash = c.Token.Hash[1:] },
+		"name must have 1 to 128": func(c *trivetpb.TokenCreate) { c.Token.Name = "" },
+		"without control":         func(c *trivetpb.TokenCreate) { c.Token.Name = "a\x1b[31m" },
+		"of UTF-8":                func(c *trivetpb.TokenCreate) { c.Token.Name = "\xff" },
+		"an ID or timestamps":     func(c *trivetpb.TokenCreate) { c.Token.Id = 1 },
+		"two rules":               func(c *trivetpb.TokenCreate) { c.Token.Rules = append(c.Token.Rules, mayWrite("a"), mayWrite("a")) },
+		"the limit is 4096": func(c *trivetpb.TokenCreate) {
 			c.Token.Rules = append(c.Token.Rules, mayWrite(strings.Repeat("a", 5000)))
 		},
-		"needs a ttl":             func(c *trivetpb.TokenCreate) { c.Token.Join = true },
-		"and allows nothing else": func(c *trivetpb.TokenCreate) { c.Token.Join, c.Token.Admin, c.TtlMs = true, true, 1000 },
-		"the ttl is 1 ms":         func(c *trivetpb.TokenCreate) { c.TtlMs = 1 },
-		"the token is missing":    func(c *trivetpb.TokenCreate) { c.Token = nil },
-		"has 65 rules, and may have": func(c *trivetpb.TokenCreate) {
+		"needs a ttl":                   func(c *trivetpb.TokenCreate) { c.Token.Join = true },
+		"cannot have other permissions": func(c *trivetpb.TokenCreate) { c.Token.Join, c.Token.Admin, c.TtlMs = true, true, 1000 },
+		"the ttl is 1 ms":               func(c *trivetpb.TokenCreate) { c.TtlMs = 1 },
+		"the token is missing":          func(c *trivetpb.TokenCreate) { c.Token = nil },
+		"has 65 rules; the limit is": func(c *trivetpb.TokenCreate) {
 			for i := range 65 {
 				c.Token.Rules = append(c.Token.Rules, mayWrite(fmt.Sprint(i)))
 			}

@@ -137,7 +137,7 @@ func check(op *trivetpb.Op, l bounds, txns int) *trivetpb.Problem {
 			return problemf(trivetpb.Code_BAD_REQUEST, "the limit is %d, and may be %d", op.Range.Limit, MaxRangeItems)
 		}
 		if op.Range.All && op.Range.Limit != 0 {
-			return problemf(trivetpb.Code_BAD_REQUEST, "either a limit or all, not both")
+			return problemf(trivetpb.Code_BAD_REQUEST, "limit and all are mutually exclusive")
 		}
 		return checkRange(op.Range.Range)
 	case *trivetpb.Op_Add:
@@ -164,7 +164,7 @@ func checkKept(op *trivetpb.PutOp) *trivetpb.Problem {
 	case op.KeepValue && len(op.Value) > 0:
 		return problemf(trivetpb.Code_BAD_REQUEST, "either a value or keep_value, not both")
 	case op.KeepLease && op.Lease|op.TtlMs != 0:
-		return problemf(trivetpb.Code_BAD_REQUEST, "either a lease or a ttl or keep_lease, not two of them")
+		return problemf(trivetpb.Code_BAD_REQUEST, "lease, ttl and keep_lease are mutually exclusive")
 	}
 	return checkDate("expires_at", op.ExpiresAtMs, op.KeepLease || op.Lease|op.TtlMs != 0, "lease, ttl or keep_lease")
 }
@@ -200,7 +200,7 @@ func checkKeyOrRange(key []byte, r *trivetpb.KeyRange) *trivetpb.Problem {
 // checkTxn checks a txn that is so deep in others, itself included.
 func checkTxn(t *trivetpb.TxnOp, l bounds, depth int) *trivetpb.Problem {
 	if depth > MaxTxnDepth {
-		return problemf(trivetpb.Code_BAD_REQUEST, "txns may be %d deep in each other, and these are deeper", MaxTxnDepth)
+		return problemf(trivetpb.Code_BAD_REQUEST, "transactions are nested more than %d deep", MaxTxnDepth)
 	}
 	if n := max(len(t.If), len(t.Then), len(t.Else)); n > l.MaxTxnOps {
 		return tooLarge(l.MaxTxnOps, "the txn has %d compares or ops in one list, and may have %d", n)

@@ -52,7 +52,7 @@ func checkGuards(c *trivetpb.Command) *trivetpb.Problem {
 		case len(g.Pool) > 0:
 			p = checkPoolName(g.Pool)
 		case g.Partition != 0:
-			p = problemf(trivetpb.Code_BAD_REQUEST, "a partition is one of a pool, and none is named")
+			p = problemf(trivetpb.Code_BAD_REQUEST, "a partition requires a pool")
 		}
 		if p != nil {
 			return problemf(p.Code, "guards[%d]: %s", i, p.Detail)

@@ -67,7 +67,7 @@ func (a *applier) recall(c *trivetpb.Command) (first *trivetpb.Result, problem *
 		return nil, p
 	}
 	if c.Seq <= s.ack {
-		p := problemf(trivetpb.Code_BAD_REQUEST, "seq %d of session %d has been answered, and its answer is forgotten: %d was acknowledged", c.Seq, s.id, s.ack)
+		p := problemf(trivetpb.Code_BAD_REQUEST, "the result of seq %d of session %d was discarded because seq %d was acknowledged", c.Seq, s.id, s.ack)
 		p.Unknown = true
 		return nil, p
 	}
@@ -80,7 +80,7 @@ func (a *applier) recall(c *trivetpb.Command) (first *trivetpb.Result, problem *
 		return r, nil
 	}
 	if c.Seq-s.ack > MaxOpenSeqs {
-		return nil, problemf(trivetpb.Code_BAD_REQUEST, "seq %d is %d beyond what was acknowledged, and may be %d", c.Seq, c.Seq-s.ack, MaxOpenSeqs)
+		return nil, problemf(trivetpb.Code_BAD_REQUEST, "seq %d is %d ahead of the last ack; the limit is %d", c.Seq, c.Seq-s.ack, MaxOpenSeqs)
 	}
 	return nil, nil
 }
@@ -104,7 +104,7 @@ func (a *applier) recallKeyed(c *trivetpb.Command) (first *trivetpb.Result, prob
 	case k == nil:
 		return nil, nil
 	case !sameRequest(k), a.caller != nil && !a.caller.Owns(k.owner):
-		return nil, problemf(trivetpb.Code_IDEMPOTENCY_KEY_REUSED, "the idempotency key came with another request before")
+		return nil, problemf(trivetpb.Code_IDEMPOTENCY_KEY_REUSED, "the idempotency key was already used for a different request")
 	}
 	return k.result, nil
 }
@@ -140,10 +140,10 @@ func (a *applier) roomForAnswer(s *session, bytes uint64) *trivetpb.Problem {
 	}
 	switch {
 	case s.bytes+bytes > most: // the Go client knows this refusal by its first four words
-		return problemf(trivetpb.Code_OVERLOADED, "the answers of session %d that were not acknowledged count %d bytes, and may count %d", s.id, s.bytes, most)
+		return problemf(trivetpb.Code_OVERLOADED, "the answers of session %d that are unacknowledged use %d of %d bytes: acknowledge them and retry", s.id, s.bytes, most)
 	case !s.node && !a.fits(sharedAnswerBytes, s.owner, bytes):
 		return a.blame(sharedAnswerBytes, s.owner, problemf(trivetpb.Code_OVERLOADED,
-			"the answers of all sessions that were not acknowledged count %d bytes, and may count %d", a.shares[sharedAnswerBytes].Total(), a.limit(sharedAnswerBytes)))
+			"the unacknowledged results of all sessions use %d of %d bytes: retry later", a.shares[sharedAnswerBytes].Total(), a.limit(sharedAnswerBytes)))
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (a *applier) roomForAnswer(s *session, bytes uint64) *trivetpb.Problem {
 func (a *applier) roomForKeyed(c *trivetpb.Command, bytes uint64) *trivetpb.Problem {
 	if !a.fits(sharedKeyedBytes, a.keyOwner(), keyedBytes(keyString(c.IdempotencyKey), bytes)) {
 		return a.blame(sharedKeyedBytes, a.keyOwner(), problemf(trivetpb.Code_OVERLOADED,
-			"the idempotency keys of the last minutes count %d bytes, and may count %d", a.shares[sharedKeyedBytes].Total(), a.limit(sharedKeyedBytes)))
+			"recent idempotency keys use %d of %d bytes: retry later", a.shares[sharedKeyedBytes].Total(), a.limit(sharedKeyedBytes)))
 	}
 	return nil
 }
@@ -247,7 +247,7 @@ func checkIdentity(c *trivetpb.Command) *trivetpb.Problem {
 		case len(c.IdempotencyKey) != 0 || len(c.Fingerprint) != 0:
 			return problemf(trivetpb.Code_BAD_REQUEST, "either a session or an idempotency key, not both")
 		case c.Seq == 0:
-			return problemf(trivetpb.Code_BAD_REQUEST, "a session needs a seq, from 1 on")
+			return problemf(trivetpb.Code_BAD_REQUEST, "a session needs a seq of at least 1")
 		case c.Ack >= c.Seq:
 			return problemf(trivetpb.Code_BAD_REQUEST, "the ack, %d, is not less than the seq, %d", c.Ack, c.Seq)
 		}
@@ -261,9 +261,9 @@ func checkIdentity(c *trivetpb.Command) *trivetpb.Problem {
 	case c.GetOp().GetReceive() != nil:
 		return problemf(trivetpb.Code_BAD_REQUEST, "receive takes no idempotency key, which would retain its payloads for ten minutes")
 	case n == 0 || n > MaxIdempotencyKeyBytes:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the idempotency key has %d bytes, and may have 1 to %d", n, MaxIdempotencyKeyBytes)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the idempotency key has %d bytes; it must have 1 to %d", n, MaxIdempotencyKeyBytes)
 	case len(c.Fingerprint) != FingerprintBytes:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the fingerprint has %d bytes, and has to have %d", len(c.Fingerprint), FingerprintBytes)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the fingerprint has %d bytes; it must have %d", len(c.Fingerprint), FingerprintBytes)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (a *applier) leaseGrant(c *trivetpb.LeaseGrant, result *trivetpb.Result) *t
 	if id == 0 {
 		id = a.drawID()
 	} else if _, taken := a.leases.get(id); taken {
-		return problemf(trivetpb.Code_LEASE_EXISTS, "there is a lease %d already", id)
+		return problemf(trivetpb.Code_LEASE_EXISTS, "lease %d already exists", id)
 	}
 	a.addLease(id, lease{ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.TtlMs), owner: a.ownerName()})
 	answerLease(result, id, c.TtlMs, 0)
@@ -136,7 +136,7 @@ func (st *state) leasesLike(ofLock bool) int {
 }
 
 func tooManyLeases(n int) *trivetpb.Problem {
-	return problemf(trivetpb.Code_OVERLOADED, "there are %d leases, and may be no more", n)
+	return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d leases", n)
 }
 
 // grant makes a lease. The caller must have checked the limit.

@@ -75,7 +75,7 @@ func (a *applier) lockAcquire(c *trivetpb.LockAcquire, result *trivetpb.Result) 
 		p.Holder = a.holder(l)
 		return p
 	case !a.fits(sharedWaiters, a.account, 1):
-		return a.blame(sharedWaiters, a.account, problemf(trivetpb.Code_OVERLOADED, "%d wait for locks, and no more may", a.waiters.len()))
+		return a.blame(sharedWaiters, a.account, problemf(trivetpb.Code_OVERLOADED, "too many requests are waiting for locks (%d)", a.waiters.len()))
 	}
 	if p := a.roomForLock(c); p != nil {
 		return p
@@ -293,9 +293,9 @@ func checkLockAcquire(c *trivetpb.LockAcquire, longestTTL uint64) *trivetpb.Prob
 	}
 	switch n := len(c.Owner); {
 	case len(c.Continues) > MaxIdempotencyKeyBytes:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the request to continue has an idempotency key of %d bytes, and may have %d", len(c.Continues), MaxIdempotencyKeyBytes)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the request to continue has an idempotency key of %d bytes; the limit is %d", len(c.Continues), MaxIdempotencyKeyBytes)
 	case len(c.Continues) > 0 && c.WaitMs == 0:
-		return problemf(trivetpb.Code_BAD_REQUEST, "who goes on waiting says for how long")
+		return problemf(trivetpb.Code_BAD_REQUEST, "a request that continues a wait must specify its duration")
 	case c.WaitMs > MaxWaitMS:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the wait is %d ms, and may be %d", c.WaitMs, uint64(MaxWaitMS))
 	case n > MaxOwnerBytes:

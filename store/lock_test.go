@@ -142,7 +142,7 @@ func TestSoManyMayWait(t *testing.T) {
 	}
 	p := one(acquire("other", "", 5000, 1))
 	require.Equal(t, trivetpb.Code_OVERLOADED, p.GetCode())
-	require.Contains(t, p.Detail, "100000 wait")
+	require.Contains(t, p.Detail, "waiting for locks (100000)")
 	again := New() // the queue of many megabytes takes several records, which can be read
 	require.NoError(t, again.Restore(snapshotOf(t, s)))
 	require.Equal(t, s.Stats(), again.Stats())

@@ -264,7 +264,7 @@ func (a *applier) reconcilePools() {
 func (a *applier) findPool(name []byte) (*pool, *trivetpb.Problem) {
 	p, ok := a.pools.get(keyString(name))
 	if !ok {
-		return nil, problemf(trivetpb.Code_POOL_NOT_FOUND, "there is no pool %q: \"trivet pool create\" or PUT /v1/pools/{name} makes it", name)
+		return nil, problemf(trivetpb.Code_POOL_NOT_FOUND, "there is no pool %q: \"trivet pool create\" or PUT /v1/pools/{name} creates it", name)
 	}
 	return p, nil
 }
@@ -285,9 +285,9 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 	s := poolSettings(c, defaultPool)
 	switch {
 	case a.pools.len() >= MaxPools:
-		return problemf(trivetpb.Code_OVERLOADED, "there are %d pools, and may be no more", a.pools.len())
+		return problemf(trivetpb.Code_OVERLOADED, "the cluster already has the maximum of %d pools", a.pools.len())
 	case a.partitions+s.Partitions > maxPartitionsEver:
-		return problemf(trivetpb.Code_OVERLOADED, "all pools have %d partitions, and may have %d", a.partitions, maxPartitionsEver)
+		return problemf(trivetpb.Code_OVERLOADED, "too many partitions: existing pools have %d, and the limit for the cluster is %d", a.partitions, maxPartitionsEver)
 	}
 	// Partitions without an owner have no keys yet. Those must find room later, whatever else is in
 	// the store then.
@@ -295,7 +295,7 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota)
 	}
 	if key := a.keyInTheWay(c.Name); key != "" {
-		return problemf(trivetpb.Code_POOL_CONFLICT, "there is a key %q, where the pool's own keys would be: delete it, or give the pool another name", key)
+		return problemf(trivetpb.Code_POOL_CONFLICT, "key %q already exists under the pool's prefix: delete it, or give the pool another name", key)
 	}
 	a.nextToken++
 	p := newPool(string(c.Name), a.nextToken, s)

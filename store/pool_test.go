@@ -241,7 +241,7 @@ func TestWhoMayJoin(t *testing.T) {
 	refused(t, s, 0, trivetpb.Code_POOL_NOT_FOUND, join("other", "one", "h:1"))
 	at(t, s, 1000)
 	p := refused(t, s, 1000, trivetpb.Code_POOL_CONFLICT, join("b", "one", "h:2"))
-	require.Contains(t, p.Detail, `"one" is at h:1, and alive for 4000 ms more`)
+	require.Contains(t, p.Detail, `"one" is already registered at h:1 and expires in 4000 ms`)
 	refused(t, s, 1000, trivetpb.Code_POOL_CONFLICT, renewal("b", "one", "h:2", one.Token))
 
 	// A process that has restarted has the same address as the earlier one.
@@ -249,7 +249,7 @@ func TestWhoMayJoin(t *testing.T) {
 	require.Greater(t, again.Token, one.Token)
 	require.Equal(t, "one=4", shares(s, "b"))
 	p = refused(t, s, 1000, trivetpb.Code_POOL_NOT_FOUND, renewal("b", "one", "h:1", one.Token))
-	require.Contains(t, p.Detail, "has taken the place")
+	require.Contains(t, p.Detail, "has replaced")
 	fine(t, s, 1000, join("b", "two", "h:1"))
 	require.Equal(t, "two=4", shares(s, "b"))
 	replacing := join("b", "two", "h:3")
@@ -288,7 +288,7 @@ func TestKeysOfAPoolAreItsOwn(t *testing.T) {
 		fine(t, s, 0, opCommand(op))
 	}
 	p := refused(t, s, 0, trivetpb.Code_POOL_CONFLICT, putPool("c", 1))
-	require.Contains(t, p.Detail, `there is a key "pools/c/x"`)
+	require.Contains(t, p.Detail, `key "pools/c/x" already exists`)
 	refused(t, s, 0, trivetpb.Code_POOL_CONFLICT, putPool("b", 3))
 	p = refused(t, s, 0, trivetpb.Code_POOL_CONFLICT, deletePool("b", false))
 	require.Contains(t, p.Detail, "has 1 instances")
@@ -381,17 +381,17 @@ func TestPoolsAreOfALevel(t *testing.T) {
 func TestWhatAPoolIsRefusedFor(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	for name, change := range map[string]func(c *trivetpb.PoolJoin){
-		"the pool's name is":             func(c *trivetpb.PoolJoin) { c.Pool = []byte("a/b") },
-		"the instance's id is":           func(c *trivetpb.PoolJoin) { c.Id = []byte("a b") },
-		"the instance's id is 1 to 128":  func(c *trivetpb.PoolJoin) { c.Id = []byte(long) },
-		"the instance's address is":      func(c *trivetpb.PoolJoin) { c.Address = []byte("h") },
-		"the instance's address is HOST": func(c *trivetpb.PoolJoin) { c.Address = []byte("fd00::1:80") },
-		"of up to 255 bytes":             func(c *trivetpb.PoolJoin) { c.Address = []byte(long + ":1") },
-		"as in 10.0.0.1:8080":            func(c *trivetpb.PoolJoin) { c.Address = []byte("h:0") },
-		"HOST:PORT, as in":               func(c *trivetpb.PoolJoin) { c.Address = []byte("h:65536") },
-		"the weight is 0":                func(c *trivetpb.PoolJoin) { c.Weight = 0 },
-		"the weight is 1000000000":       func(c *trivetpb.PoolJoin) { c.Weight = 1e9 },
-		"the zone is":                    func(c *trivetpb.PoolJoin) { c.Zone = []byte("\"") },
+		"the pool's name must be":             func(c *trivetpb.PoolJoin) { c.Pool = []byte("a/b") },
+		"the instance's id must be":           func(c *trivetpb.PoolJoin) { c.Id = []byte("a b") },
+		"the instance's id must be 1 to 128":  func(c *trivetpb.PoolJoin) { c.Id = []byte(long) },
+		"the instance's address must be":      func(c *trivetpb.PoolJoin) { c.Address = []byte("h") },
+		"the instance's address must be HOST": func(c *trivetpb.PoolJoin) { c.Address = []byte("fd00::1:80") },
+		"of up to 255 bytes":                  func(c *trivetpb.PoolJoin) { c.Address = []byte(long + ":1") },
+		"as in 10.0.0.1:8080":                 func(c *trivetpb.PoolJoin) { c.Address = []byte("h:0") },
+		"HOST:PORT, as in":                    func(c *trivetpb.PoolJoin) { c.Address = []byte("h:65536") },
+		"the weight is 0":                     func(c *trivetpb.PoolJoin) { c.Weight = 0 },
+		"the weight is 1000000000":            func(c *trivetpb.PoolJoin) { c.Weight = 1e9 },
+		"the zone must be":                    func(c *trivetpb.PoolJoin) { c.Zone = []byte("\"") },
 	} {
 		c := join("b", "one", "h:1")
 		change(c.GetPoolJoin())
@@ -404,5 +404,5 @@ func TestWhatAPoolIsRefusedFor(t *testing.T) {
 		return &trivetpb.Command{Command: opCommand(putOp("k", "")).Command, Guards: []*trivetpb.Guard{g}}
 	}
 	require.ErrorContains(t, CheckCommand(guard(&trivetpb.Guard{Pool: []byte("b"), Lock: []byte("l")}), Limits{}), "not both")
-	require.ErrorContains(t, CheckCommand(guard(&trivetpb.Guard{Lock: []byte("l"), Partition: 1}), Limits{}), "none is named")
+	require.ErrorContains(t, CheckCommand(guard(&trivetpb.Guard{Lock: []byte("l"), Partition: 1}), Limits{}), "requires a pool")
 }

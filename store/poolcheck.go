@@ -29,14 +29,14 @@ func onlySigns(b []byte, signs string) bool {
 
 func checkPoolName(name []byte) *trivetpb.Problem {
 	if n := len(name); n == 0 || n > MaxPoolNameBytes || !onlySigns(name, nameSigns) || name[0] == '.' {
-		return problemf(trivetpb.Code_BAD_REQUEST, "the pool's name is 1 to %d letters, digits and %s, and does not begin with a dot", MaxPoolNameBytes, nameSigns)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the pool's name must be 1 to %d letters, digits and %s, and must not begin with a dot", MaxPoolNameBytes, nameSigns)
 	}
 	return nil
 }
 
 func checkInstanceID(id []byte) *trivetpb.Problem {
 	if n := len(id); n == 0 || n > MaxInstanceBytes || !onlySigns(id, instanceSigns) || id[0] == '.' {
-		return problemf(trivetpb.Code_BAD_REQUEST, "the instance's id is 1 to %d letters, digits and %s, and does not begin with a dot", MaxInstanceBytes, instanceSigns)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the instance's id must be 1 to %d letters, digits and %s, and must not begin with a dot", MaxInstanceBytes, instanceSigns)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func checkAddress(address []byte) *trivetpb.Problem {
 			return nil
 		}
 	}
-	return problemf(trivetpb.Code_BAD_REQUEST, "the instance's address is HOST:PORT, as in 10.0.0.1:8080 or [fd00::1]:8080, of up to %d bytes", MaxAddressBytes)
+	return problemf(trivetpb.Code_BAD_REQUEST, "the instance's address must be HOST:PORT, as in 10.0.0.1:8080 or [fd00::1]:8080, of up to %d bytes", MaxAddressBytes)
 }
 
 func checkPoolPut(c *trivetpb.PoolPut, longestTTL uint64) *trivetpb.Problem {
@@ -66,13 +66,13 @@ func checkPoolPut(c *trivetpb.PoolPut, longestTTL uint64) *trivetpb.Problem {
 	}
 	switch {
 	case c.Partitions > MaxPartitions:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the pool would have %d partitions, and may have 1 to %d", c.Partitions, MaxPartitions)
+		return problemf(trivetpb.Code_BAD_REQUEST, "partitions is %d; it must be 1 to %d", c.Partitions, MaxPartitions)
 	case c.Moves > MaxPartitions:
-		return problemf(trivetpb.Code_BAD_REQUEST, "%d partitions would move at once, and 1 to %d may", c.Moves, MaxPartitions)
+		return problemf(trivetpb.Code_BAD_REQUEST, "moves is %d; it must be 1 to %d", c.Moves, MaxPartitions)
 	case s.SettleMS > MaxSettleMS:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the pool would settle for %d ms, and may for %d", s.SettleMS, uint64(MaxSettleMS))
+		return problemf(trivetpb.Code_BAD_REQUEST, "settle is %d ms; the limit is %d ms", s.SettleMS, uint64(MaxSettleMS))
 	case s.HandoverMS < MinHandoverMS || s.HandoverMS > MaxHandoverMS:
-		return problemf(trivetpb.Code_BAD_REQUEST, "a handover would take %d ms, and may take %d to %d", s.HandoverMS, uint64(MinHandoverMS), uint64(MaxHandoverMS))
+		return problemf(trivetpb.Code_BAD_REQUEST, "handover is %d ms; it must be %d to %d ms", s.HandoverMS, uint64(MinHandoverMS), uint64(MaxHandoverMS))
 	}
 	return nil
 }
@@ -86,9 +86,9 @@ func checkPoolJoin(c *trivetpb.PoolJoin) *trivetpb.Problem {
 	}
 	switch {
 	case c.Weight == 0 || c.Weight > MaxWeight:
-		return problemf(trivetpb.Code_BAD_REQUEST, "the weight is %d, and may be 1 to %d: an instance that is to get nothing more is drained", c.Weight, MaxWeight)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the weight is %d; it must be 1 to %d (to stop an instance's traffic, drain it)", c.Weight, MaxWeight)
 	case len(c.Zone) > MaxPoolNameBytes || !onlySigns(c.Zone, nameSigns):
-		return problemf(trivetpb.Code_BAD_REQUEST, "the zone is up to %d letters, digits and %s", MaxPoolNameBytes, nameSigns)
+		return problemf(trivetpb.Code_BAD_REQUEST, "the zone must be at most %d letters, digits and %s", MaxPoolNameBytes, nameSigns)
 	}
 	return nil
 }
@@ -105,7 +105,7 @@ func checkPoolRelease(c *trivetpb.PoolRelease) *trivetpb.Problem {
 		return p
 	}
 	if n := len(c.Partitions); n == 0 || n > MaxReleaseAtOnce || n != len(c.Tokens) {
-		return problemf(trivetpb.Code_BAD_REQUEST, "%d partitions are to be released with %d tokens: each has one, and 1 to %d go at once", n, len(c.Tokens), MaxReleaseAtOnce)
+		return problemf(trivetpb.Code_BAD_REQUEST, "cannot release %d partitions with %d tokens: send 1 to %d partitions with one token each", n, len(c.Tokens), MaxReleaseAtOnce)
 	}
 	return nil
 }

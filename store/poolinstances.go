@@ -18,7 +18,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 		return a.renewInstance(p, c, result)
 	}
 	if poolFull := p.instances.Len() >= MaxPoolInstances; poolFull || !a.fits(sharedInstances, a.account, 1) {
-		problem := problemf(trivetpb.Code_OVERLOADED, "the pool %q has %d instances, all pools %d, and there may be %d and %d", c.Pool, p.instances.Len(), a.instances, MaxPoolInstances, maxInstancesEver)
+		problem := problemf(trivetpb.Code_OVERLOADED, "too many instances: pool %q has %d and the cluster has %d; the limits are %d and %d", c.Pool, p.instances.Len(), a.instances, MaxPoolInstances, maxInstancesEver)
 		if poolFull {
 			return problem
 		}
@@ -31,7 +31,7 @@ func (a *applier) poolJoin(c *trivetpb.PoolJoin, result *trivetpb.Result) *trive
 	if taken && !c.Replace {
 		if in, _ := p.instances.Get(sameID); in.address != keyString(c.Address) {
 			l, _ := a.leases.get(in.lease)
-			return problemf(trivetpb.Code_POOL_CONFLICT, "the instance %q is at %s, and alive for %d ms more unless it says so again: take another id, or replace it", c.Id, in.address, max(l.deadlineMS, a.clockMS)-a.clockMS)
+			return problemf(trivetpb.Code_POOL_CONFLICT, "instance %q is already registered at %s and expires in %d ms unless renewed: use another id, or replace it", c.Id, in.address, max(l.deadlineMS, a.clockMS)-a.clockMS)
 		}
 	}
 	if taken {
@@ -71,7 +71,7 @@ func (a *applier) renewInstance(p *pool, c *trivetpb.PoolJoin, result *trivetpb.
 		return problem
 	}
 	if in.address != keyString(c.Address) {
-		return problemf(trivetpb.Code_POOL_CONFLICT, "the instance %q is at %s: at another address it is another instance, and joins anew", c.Id, in.address)
+		return problemf(trivetpb.Code_POOL_CONFLICT, "instance %q is registered at %s: to change its address, join again", c.Id, in.address)
 	}
 	l, _ := a.leases.get(in.lease)
 	a.renew(in.lease, l)
@@ -90,9 +90,9 @@ func (p *pool) find(id []byte, token uint64) (instance, *trivetpb.Problem) {
 	is, ok := p.run.byID.Get(keyString(id))
 	switch {
 	case !ok:
-		return instance{}, problemf(trivetpb.Code_POOL_NOT_FOUND, "the pool %q has no instance %q: it left, or was not heard of for its ttl", p.name, id)
+		return instance{}, problemf(trivetpb.Code_POOL_NOT_FOUND, "the pool %q has no instance %q: it left or its ttl expired", p.name, id)
 	case token != 0 && token != is:
-		return instance{}, problemf(trivetpb.Code_POOL_NOT_FOUND, "another instance has taken the place of %q: its token is %d, not %d", id, is, token)
+		return instance{}, problemf(trivetpb.Code_POOL_NOT_FOUND, "another instance has replaced %q: its token is %d, not %d", id, is, token)
 	}
 	in, _ := p.instances.Get(is)
 	return in, nil
@@ -192,7 +192,7 @@ func (a *applier) poolRelease(c *trivetpb.PoolRelease, result *trivetpb.Result) 
 	held := false
 	for i, n := range c.Partitions {
 		if int(n) >= len(p.parts) {
-			return problemf(trivetpb.Code_BAD_REQUEST, "the pool %q has the partitions 0 to %d, and no %d", c.Pool, len(p.parts)-1, n)
+			return problemf(trivetpb.Code_BAD_REQUEST, "pool %q has partitions 0 to %d; %d is out of range", c.Pool, len(p.parts)-1, n)
 		}
 		held = held || p.heldWith(n, c.Tokens[i])
 	}
@@ -223,11 +223,11 @@ func (st *state) ownedWith(g *trivetpb.Guard) *trivetpb.Problem {
 	case !ok:
 		return problemf(trivetpb.Code_GUARD_FAILED, "there is no pool %q", g.Pool)
 	case int(g.Partition) >= len(p.parts):
-		return problemf(trivetpb.Code_GUARD_FAILED, "the pool %q has the partitions 0 to %d, and no %d", g.Pool, len(p.parts)-1, g.Partition)
+		return problemf(trivetpb.Code_GUARD_FAILED, "pool %q has partitions 0 to %d; %d is out of range", g.Pool, len(p.parts)-1, g.Partition)
 	}
 	switch x := p.parts[g.Partition]; {
 	case x.Owner == 0:
-		return problemf(trivetpb.Code_GUARD_FAILED, "nobody owns partition %d of the pool %q", g.Partition, g.Pool)
+		return problemf(trivetpb.Code_GUARD_FAILED, "partition %d of pool %q has no owner", g.Partition, g.Pool)
 	case x.Token != g.Token:
 		return problemf(trivetpb.Code_GUARD_FAILED, "partition %d of the pool %q is owned with token %d, not %d", g.Partition, g.Pool, x.Token, g.Token)
 	}

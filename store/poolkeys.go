@@ -172,7 +172,7 @@ func (a *applier) reserved(key string) *trivetpb.Problem {
 	if _, ok := a.pools.get(name); !ok || !below || strings.HasPrefix(rest, "followers/") {
 		return nil
 	}
-	return problemf(trivetpb.Code_POOL_CONFLICT, "the key belongs to the pool %q, which writes it itself: change the pool, or delete it", name)
+	return problemf(trivetpb.Code_POOL_CONFLICT, "the key belongs to the pool %q and is read-only: change the pool, or delete it", name)
 }
 
 // keyInTheWay returns an existing key that would belong to a pool with this name; empty if there is

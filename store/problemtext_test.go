@@ -160,7 +160,7 @@ func TestADamagedFileIsRefusedAlike(t *testing.T) {
 		node := opened(t, s, 60_000, true)
 		fine(t, s, 1, restoreChunk(5, 0, file))
 		p := refused(t, s, 1, trivetpb.Code_BAD_REQUEST, in(restoreCommit(5, uint64(len(file))), node, 1, 0))
-		require.Equal(t, "the file cannot be restored: it is damaged; send it again, or another backup", p.Detail)
+		require.Equal(t, "the file cannot be restored: it is corrupt; upload it again, or use another backup", p.Detail)
 		if hash == 0 {
 			hash = s.Stats().Hash
 		}

@@ -185,5 +185,5 @@ func (r *reading) op(result *trivetpb.Result, op any) *trivetpb.Problem {
 	case *trivetpb.Op_Txn:
 		return r.txn(result, op.Txn)
 	}
-	return problemf(trivetpb.Code_BAD_REQUEST, "the op does not only read")
+	return problemf(trivetpb.Code_BAD_REQUEST, "the operation is not read-only")
 }

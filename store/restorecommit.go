@@ -75,7 +75,7 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 		if a.settings.Level >= levelDetailUncounted && !errors.Is(ready.err, ErrSnapshotVersion) {
 			// Members might describe the damage in different words: the decompressor's errors
 			// depend on the processor.
-			return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: it is damaged; send it again, or another backup")
+			return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: it is corrupt; upload it again, or use another backup")
 		}
 		return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: %v", ready.err)
 	}

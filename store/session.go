@@ -54,10 +54,10 @@ func (s *session) hashNow() uint64 {
 func (a *applier) sessionOpen(c *trivetpb.SessionOpen, result *trivetpb.Result) *trivetpb.Problem {
 	if c.Node {
 		if a.nodeSessions >= MaxNodeSessions {
-			return problemf(trivetpb.Code_OVERLOADED, "%d sessions of nodes are open, and no more may", a.nodeSessions)
+			return problemf(trivetpb.Code_OVERLOADED, "too many member sessions are open (%d)", a.nodeSessions)
 		}
 	} else if !a.fits(sharedSessions, a.account, 1) {
-		return a.blame(sharedSessions, a.account, problemf(trivetpb.Code_OVERLOADED, "%d sessions are open, and no more may", a.shares[sharedSessions].Total()))
+		return a.blame(sharedSessions, a.account, problemf(trivetpb.Code_OVERLOADED, "too many sessions are open (%d)", a.shares[sharedSessions].Total()))
 	}
 	id := a.drawID()
 	a.addSession(&session{id: id, ttlMS: c.TtlMs, deadlineMS: after(a.clockMS, c.TtlMs), node: c.Node, owner: a.ownerName()})

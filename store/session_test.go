@@ -143,10 +143,10 @@ func TestIdentities(t *testing.T) {
 		"a seq before others":        {&trivetpb.Command{Session: known, Seq: 11, Ack: 0}, 0, false, false, ""},
 		"a repeat":                   {&trivetpb.Command{Session: known, Seq: 12, Ack: 0}, 0, false, true, ""},
 		"a repeat with a higher ack": {&trivetpb.Command{Session: known, Seq: 20, Ack: 19}, 0, false, true, ""},
-		"what was acknowledged":      {&trivetpb.Command{Session: known, Seq: 10, Ack: 0}, trivetpb.Code_BAD_REQUEST, true, false, "its answer is forgotten"},
+		"what was acknowledged":      {&trivetpb.Command{Session: known, Seq: 10, Ack: 0}, trivetpb.Code_BAD_REQUEST, true, false, "was discarded"},
 		"the first, long ago":        {&trivetpb.Command{Session: known, Seq: 1, Ack: 0}, trivetpb.Code_BAD_REQUEST, true, false, "10 was acknowledged"},
 		"the last of the window":     {&trivetpb.Command{Session: known, Seq: 10 + MaxOpenSeqs, Ack: 10}, 0, false, false, ""},
-		"past the window":            {&trivetpb.Command{Session: known, Seq: 11 + MaxOpenSeqs, Ack: 10}, trivetpb.Code_BAD_REQUEST, false, false, "may be 65536"},
+		"past the window":            {&trivetpb.Command{Session: known, Seq: 11 + MaxOpenSeqs, Ack: 10}, trivetpb.Code_BAD_REQUEST, false, false, "the limit is 65536"},
 		"its ack makes the window":   {&trivetpb.Command{Session: known, Seq: 11 + MaxOpenSeqs, Ack: 11}, 0, false, false, ""},
 		"its ack takes it back":      {&trivetpb.Command{Session: known, Seq: 30, Ack: 30}, trivetpb.Code_BAD_REQUEST, false, false, "not less than the seq"},
 		"no such session":            {&trivetpb.Command{Session: 12345, Seq: 1}, trivetpb.Code_SESSION_EXPIRED, true, false, "session 12345"},
@@ -155,7 +155,7 @@ func TestIdentities(t *testing.T) {
 		"an ack without a session":   {&trivetpb.Command{Ack: 1}, trivetpb.Code_BAD_REQUEST, false, false, "need a session"},
 		"a key":                      {&trivetpb.Command{IdempotencyKey: []byte("new"), Fingerprint: []byte(fp)}, 0, false, false, ""},
 		"the key again":              {&trivetpb.Command{IdempotencyKey: []byte("key"), Fingerprint: []byte(fp)}, 0, false, true, ""},
-		"the key, another request":   {&trivetpb.Command{IdempotencyKey: []byte("key"), Fingerprint: []byte(strings.Repeat("g", 16))}, trivetpb.Code_IDEMPOTENCY_KEY_REUSED, false, false, "another request"},
+		"the key, another request":   {&trivetpb.Command{IdempotencyKey: []byte("key"), Fingerprint: []byte(strings.Repeat("g", 16))}, trivetpb.Code_IDEMPOTENCY_KEY_REUSED, false, false, "a different request"},
 		"the longest key":            {&trivetpb.Command{IdempotencyKey: make([]byte, 128), Fingerprint: []byte(fp)}, 0, false, false, ""},
 		"a longer key":               {&trivetpb.Command{IdempotencyKey: make([]byte, 129), Fingerprint: []byte(fp)}, trivetpb.Code_BAD_REQUEST, false, false, "129 bytes"},
 		"a key and no fingerprint":   {&trivetpb.Command{IdempotencyKey: []byte("key")}, trivetpb.Code_BAD_REQUEST, false, false, "0 bytes"},
@@ -275,9 +275,9 @@ func TestThereAreSoManySessions(t *testing.T) {
 		openSession(1000, false), openSession(1000, true), expire(), openSession(5000, false), openSession(5000, true),
 	}})
 	require.Equal(t, trivetpb.Code_OVERLOADED, r[0].Problem.GetCode())
-	require.Contains(t, r[0].Problem.Detail, "100000 sessions")
+	require.Contains(t, r[0].Problem.Detail, "sessions are open (100000)")
 	require.Equal(t, trivetpb.Code_OVERLOADED, r[1].Problem.GetCode())
-	require.Contains(t, r[1].Problem.Detail, "1000 sessions of nodes")
+	require.Contains(t, r[1].Problem.Detail, "member sessions are open (1000)")
 	require.Nil(t, r[3].Problem)
 	require.Equal(t, trivetpb.Code_OVERLOADED, r[4].Problem.GetCode())
 }

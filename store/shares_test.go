@@ -84,7 +84,7 @@ func TestTheReserveOpensWithItsLevelAndSurvivesASnapshot(t *testing.T) {
 		return apply(t, s, &trivetpb.Entry{Commands: slices.Repeat([]*trivetpb.Command{by(team, openSession(9000, false))}, n)})[n-1].Problem
 	}
 	require.Nil(t, open(shop, MaxSessions))
-	require.Equal(t, "100000 sessions are open, and no more may", open(bank, 1).GetDetail())
+	require.Equal(t, "too many sessions are open (100000)", open(bank, 1).GetDetail())
 	apply(t, s, levelEntry(levelFair))
 	require.Nil(t, open(bank, 1))
 	require.NoError(t, s.Restore(snapshotOf(t, s)))

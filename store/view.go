@@ -224,7 +224,7 @@ func (v *View) Do(op *trivetpb.Op) *trivetpb.Result {
 	result := &trivetpb.Result{Revision: v.revision}
 	problem := Check(op, hardLimits)
 	if problem == nil && !ReadOnly(op) {
-		problem = problemf(trivetpb.Code_BAD_REQUEST, "the op does not only read")
+		problem = problemf(trivetpb.Code_BAD_REQUEST, "the operation is not read-only")
 	}
 	if problem == nil {
 		b := v.newBudget()

@@ -73,7 +73,7 @@ func (w *Watcher) finish() {
 }
 
 func compactedWatch(from uint64, st *state) *trivetpb.Problem {
-	p := problemf(trivetpb.Code_COMPACTED, "the changes of revision %d are no longer held, only those after %d", from, st.compactRevision)
+	p := problemf(trivetpb.Code_COMPACTED, "revision %d has been compacted; changes are available after revision %d", from, st.compactRevision)
 	p.Revision, p.CompactRevision = st.revision, st.compactRevision
 	return p
 }
