@@ -95,10 +95,10 @@ func (r *round) print(out io.Writer) {
 		}
 		fmt.Fprintf(out, "\nfaults: %s\n", strings.Join(done, ", "))
 		if len(failed) > 0 {
-			fmt.Fprintf(out, "tried in vain: %s\n", strings.Join(failed, ", "))
+			fmt.Fprintf(out, "failed to inject: %s\n", strings.Join(failed, ", "))
 		}
 		if n := len(r.plan) - len(r.events); n > 0 {
-			fmt.Fprintf(out, "left out: %d of the plan, as those before them took longer than planned\n", n)
+			fmt.Fprintf(out, "skipped: %d planned faults, because earlier ones overran\n", n)
 		}
 		if len(not) > 0 {
 			fmt.Fprintf(out, "not available: %s\n", strings.Join(not, ", "))

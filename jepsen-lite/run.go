@@ -47,28 +47,28 @@ func (o *options) run(ctx context.Context, out io.Writer) (check.Verdict, error)
 	none := check.Inconclusive
 	switch {
 	case o.duration < time.Second:
-		return none, fmt.Errorf("--duration must be a second at least, not %v", o.duration)
+		return none, fmt.Errorf("--duration must be at least 1s, not %v", o.duration)
 	case o.round < time.Second:
-		return none, fmt.Errorf("--round must be a second at least, not %v", o.round)
+		return none, fmt.Errorf("--round must be at least 1s, not %v", o.round)
 	case o.pace < 0:
 		return none, fmt.Errorf("--pace must not be below zero")
 	case o.timeout < 100*time.Millisecond || o.timeout > time.Minute:
 		return none, fmt.Errorf("--timeout must be 100ms to 1m, not %v", o.timeout)
 	case o.wallClocks && (o.binary != "" || len(o.endpoints) > 0):
-		return none, fmt.Errorf("--wall-clocks: only of a trivet that is built here")
+		return none, fmt.Errorf("--wall-clocks: requires building trivet from source")
 	case o.root && (o.rootless || len(o.endpoints) > 0):
 		return none, fmt.Errorf("--root: not with --rootless or --endpoints")
 	case o.volumes && (o.rootless || len(o.endpoints) > 0):
 		return none, fmt.Errorf("--volumes: not with --rootless or --endpoints")
 	case len(o.endpoints) > 0 && len(o.faults) > 0 && o.faults[0] != "none":
-		return none, fmt.Errorf("--faults: nothing is done to a cluster of --endpoints")
+		return none, fmt.Errorf("--faults: cannot be used with --endpoints")
 	}
 	for i, at := range o.endpoints {
 		if err := checkEndpoint(at); err != nil {
 			return none, err
 		}
 		if slices.Contains(o.endpoints[:i], at) {
-			return none, fmt.Errorf("--endpoints: %s is there twice", at)
+			return none, fmt.Errorf("--endpoints: %s is listed twice", at)
 		}
 	}
 	kinds, err := workload.Choose(o.workloads)
@@ -188,7 +188,7 @@ func (o *options) open(ctx context.Context, out io.Writer, dir string) (*cluster
 		case !root && (o.root || o.volumes):
 			return nil, fmt.Errorf("--root: %w", why)
 		case !root:
-			fmt.Fprintf(out, "without namespaces and disks of its own (see --root): %v\n\n", why)
+			fmt.Fprintf(out, "running without network namespaces or simulated disks (see --root): %v\n\n", why)
 		default:
 			fmt.Fprint(out, "each member in a network namespace and on a disk of its own\n\n")
 		}

@@ -33,7 +33,7 @@ func (a *Answer) decode(into any) {
 		return
 	}
 	if err := json.Unmarshal(a.Body, into); err != nil {
-		a.Type, a.Code, a.Why = history.Info, "bad_answer", fmt.Sprintf("an answer that is none: %v", err)
+		a.Type, a.Code, a.Why = history.Info, "bad_answer", fmt.Sprintf("malformed response: %v", err)
 	}
 }
 

@@ -71,7 +71,7 @@ const maxAnswerBytes = 64 << 20
 func readAll(r io.Reader) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, maxAnswerBytes+1))
 	if err == nil && len(b) > maxAnswerBytes {
-		err = errors.New("an answer of more than 64 MiB")
+		err = errors.New("the response exceeds 64 MiB")
 	}
 	return b, err
 }

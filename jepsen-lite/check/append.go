@@ -140,7 +140,7 @@ func (a *appends) checkReads() {
 				continue
 			}
 			if (v.whole && !equal(v.list, m.List)) || !endsWith(m.List, v.list) {
-				a.r.violated("internal: %v read %s otherwise than it had read or written it before", t, m.Key)
+				a.r.violated("internal: %v read %s inconsistently with its own earlier reads and writes", t, m.Key)
 			}
 			own[m.Key] = view{m.List, true}
 			a.checkList(t, m)

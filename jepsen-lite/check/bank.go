@@ -17,7 +17,7 @@ type Balances map[string]int64
 // Bank checks that every read, however stale, saw all accounts with the total
 // that they began with: that transfers are seen whole or not at all.
 func Bank(calls []history.Call, accounts []string, total int64) *Result {
-	r := NewResult("bank: the total stays")
+	r := NewResult("bank: the total is constant")
 	reads, transfers := 0, 0
 	for _, c := range calls {
 		if c.F == "transfer" && c.Type == history.OK {

@@ -85,7 +85,7 @@ func Counters(calls []history.Call, once bool) *Result {
 			value := c.Out.(Count).Value
 			least, most := before(over, c.Invoked), before(began, c.Returned)
 			if value < least || value > most {
-				r.violated("%s at %s on %s returned %d for %s; %d adds were over when it began, and %d had begun when it was over",
+				r.violated("%s at %s on %s returned %d for %s; %d adds had completed when it began, and %d had begun when it completed",
 					c.F, at(c.Invoked), c.Node, value, key, least, most)
 			}
 		}

@@ -48,7 +48,7 @@ func (a *appends) checkCycles(deadline time.Time) int {
 				continue
 			}
 			if time.Now().After(deadline) {
-				a.r.inconclusive("the search for cycles was not over in time")
+				a.r.inconclusive("the search for cycles timed out")
 				return g.count
 			}
 			inside := func(n int) bool { return of[n] == component }

@@ -50,7 +50,7 @@ func Hashes(seen []Hash, nodes []string, end int64) *Result {
 		all = all || len(w) == len(nodes)
 	}
 	if !all {
-		r.inconclusive("in the end, at no index all %d nodes were seen", len(nodes))
+		r.inconclusive("the %d nodes did not converge on a final index", len(nodes))
 	}
 	r.figure("hashes", len(seen))
 	r.figure("compared", shared)

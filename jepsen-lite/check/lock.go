@@ -98,7 +98,7 @@ func fenced(r *Result, name string, order []*hold, writes []*history.Call, of fu
 			}
 		}
 		if highest != nil && h.token <= highest.token {
-			r.violated("%s was given with the token %d to one who asked at %s, and with %d to one who had it at %s",
+			r.violated("%s was granted with token %d to a request from %s, but already held with token %d at %s",
 				name, h.token, at(h.call.Invoked), highest.token, at(highest.from))
 		}
 	}

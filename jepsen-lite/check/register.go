@@ -132,7 +132,7 @@ func Registers(calls []history.Call, limit time.Duration) *Result {
 		case porcupine.Unknown:
 			unknown++
 		case porcupine.Illegal:
-			r.violated("the %d operations on key %s are in no order in which a register does that", len(byKey[key]), key)
+			r.violated("the %d operations on key %s are not linearizable", len(byKey[key]), key)
 			var page bytes.Buffer
 			if err := porcupine.Visualize(registerModel, info, &page); err == nil && len(r.Files) < maxFindings {
 				if r.Files == nil {
@@ -147,7 +147,7 @@ func Registers(calls []history.Call, limit time.Duration) *Result {
 	}
 	r.figure("keys", len(keys))
 	r.figure("operations", ops)
-	r.figure("most of one key", longest)
+	r.figure("most operations per key", longest)
 	r.figure("time", time.Since(begin).Round(time.Millisecond))
 	return r
 }

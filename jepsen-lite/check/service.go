@@ -32,7 +32,7 @@ func Service(calls []history.Call) *Result {
 
 // Broken judges what faults found that look at a promise themselves.
 func Broken(broken []string) *Result {
-	r := NewResult("faults: what they look at themselves")
+	r := NewResult("faults: their own checks pass")
 	for _, b := range broken {
 		r.violated("%s", b)
 	}

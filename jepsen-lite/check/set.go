@@ -22,7 +22,7 @@ type Elements struct {
 // that was acknowledged, or seen, is in every read that begins after that; what
 // failed is in none, nor what had not been asked for when the read was over.
 func Sets(calls []history.Call) *Result {
-	r := NewResult("set: nothing is lost, nothing is made up")
+	r := NewResult("set: no lost or unexpected elements")
 	type fate struct {
 		add *history.Call
 		// seen is when somebody knew that it is there: the earliest return of an

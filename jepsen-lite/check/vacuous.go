@@ -56,7 +56,7 @@ func Vacuous(d Done) *Result {
 		}
 	}
 	for _, name := range d.Unfinished {
-		r.inconclusive("the last reads of %s were not over in time: what is lost may not have been seen", name)
+		r.inconclusive("the last reads of %s timed out, so lost writes may be undetected", name)
 	}
 	if len(d.Operations) == 0 {
 		r.inconclusive("nothing was done")
@@ -64,12 +64,12 @@ func Vacuous(d Done) *Result {
 	if d.FaultsWanted {
 		switch {
 		case d.Faults == 0:
-			r.inconclusive("no fault was done")
+			r.inconclusive("no fault was injected")
 		case d.DuringFaults == 0:
 			r.inconclusive("no operation began during a fault")
 		}
 		if d.LeaderFaults > 0 && d.LeaderChanges == 0 {
-			r.inconclusive("%d faults were meant for the leader, and no other one was seen", d.LeaderFaults)
+			r.inconclusive("%d faults targeted the leader, but it never changed", d.LeaderFaults)
 		}
 	}
 	r.figure("operations during faults", d.DuringFaults)
@@ -92,7 +92,7 @@ func Recovery(took time.Duration, recovered bool, others []time.Duration, stalle
 	late := !recovered || took > RecoveryBound
 	switch {
 	case late && float64(stalled) > stalledShare*float64(took):
-		r.inconclusive("it took %v or more, but the machine had no time for this program for %v of them: it is too busy", took.Round(time.Millisecond), stalled.Round(time.Millisecond))
+		r.inconclusive("it took %v or more, but this process was starved of CPU for %v: the machine is too busy", took.Round(time.Millisecond), stalled.Round(time.Millisecond))
 	case !recovered:
 		r.violated("%v after the last fault some node had not served a write and a linearizable read", took.Round(time.Millisecond))
 	case took > RecoveryBound:
@@ -104,13 +104,13 @@ func Recovery(took time.Duration, recovered bool, others []time.Duration, stalle
 		longest = max(longest, d)
 	}
 	r.figure("longest of all faults", longest.Round(time.Millisecond))
-	r.figure("of the last the machine stalled for", stalled.Round(time.Millisecond))
+	r.figure("machine stall during the last", stalled.Round(time.Millisecond))
 	return r
 }
 
 // Deaths judges processes that ended by themselves.
 func Deaths(deaths []string) *Result {
-	r := NewResult("processes: none ends by itself")
+	r := NewResult("processes: no unexpected exits")
 	for _, d := range deaths {
 		r.violated("%s", d)
 	}

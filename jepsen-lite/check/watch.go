@@ -51,7 +51,7 @@ type watcher struct {
 // many nodes. sentinel is the revision of a last write, that everyone must have
 // heard of; 0 where there was none.
 func Watches(calls []history.Call, sentinel uint64) *Result {
-	r := NewResult("watch: every revision, once, in order, whole")
+	r := NewResult("watch: every revision, once, in order, complete")
 	byValue := map[string]*history.Call{}
 	truth := map[uint64][]Change{} // what each revision changed
 	why := map[uint64]string{}
@@ -107,12 +107,12 @@ func Watches(calls []history.Call, sentinel uint64) *Result {
 			w.advance(f.Revision)
 		case "change":
 			if w.next != 0 && f.Revision < w.next {
-				r.violated("watcher %d on %s at %s heard of revision %d, and had been at %d: out of order or twice", f.Watcher, c.Node, at(c.Returned), f.Revision, w.next-1)
+				r.violated("watcher %d on %s at %s received revision %d, and had been at %d: out of order or twice", f.Watcher, c.Node, at(c.Returned), f.Revision, w.next-1)
 			}
 			w.heard[f.Revision] = c
 			w.advance(f.Revision)
 			if known, ok := truth[f.Revision]; ok && !slices.Equal(known, f.Changes) {
-				r.violated("watcher %d on %s at %s heard of revision %d as %v, and %s has it as %v", f.Watcher, c.Node, at(c.Returned), f.Revision, f.Changes, why[f.Revision], known)
+				r.violated("watcher %d on %s at %s received revision %d as %v, and %s has it as %v", f.Watcher, c.Node, at(c.Returned), f.Revision, f.Changes, why[f.Revision], known)
 			} else if !ok {
 				truth[f.Revision] = f.Changes
 				why[f.Revision] = fmt.Sprintf("watcher %d on %s", f.Watcher, c.Node)
@@ -130,11 +130,11 @@ func Watches(calls []history.Call, sentinel uint64) *Result {
 			}
 			if len(missed) > 0 {
 				slices.Sort(missed)
-				r.violated("watcher %d heard everything from revision %d to %d, as it was told, but not of %d: %s", id, span[0], span[1], len(missed), strings.Join(missed[:min(3, len(missed))], ", "))
+				r.violated("watcher %d was reported complete from revision %d to %d, but missed %d: %s", id, span[0], span[1], len(missed), strings.Join(missed[:min(3, len(missed))], ", "))
 			}
 		}
 		if n := len(w.covered); n > 0 && w.covered[n-1][1] < sentinel {
-			r.violated("watcher %d heard nothing behind revision %d, and the last write was %d", id, w.covered[n-1][1], sentinel)
+			r.violated("watcher %d received nothing after revision %d, and the last write was %d", id, w.covered[n-1][1], sentinel)
 		}
 	}
 	if len(watchers) == 0 {
@@ -175,13 +175,13 @@ func checkChanges(r *Result, c *history.Call, f Frame, byValue map[string]*histo
 		w := byValue[ch.Value]
 		switch {
 		case w == nil:
-			r.violated("watcher %d on %s at %s heard of %v, which nobody wrote", f.Watcher, c.Node, at(c.Returned), ch)
+			r.violated("watcher %d on %s at %s received %v, which nobody wrote", f.Watcher, c.Node, at(c.Returned), ch)
 		case w.Type == history.Fail:
-			r.violated("watcher %d on %s at %s heard of %v, whose write at %s failed: %s", f.Watcher, c.Node, at(c.Returned), ch, at(w.Invoked), w.Error)
+			r.violated("watcher %d on %s at %s received %v, whose write at %s failed: %s", f.Watcher, c.Node, at(c.Returned), ch, at(w.Invoked), w.Error)
 		case w.Invoked > c.Returned:
-			r.violated("watcher %d on %s at %s heard of %v, which was written at %s", f.Watcher, c.Node, at(c.Returned), ch, at(w.Invoked))
+			r.violated("watcher %d on %s at %s received %v, which was written at %s", f.Watcher, c.Node, at(c.Returned), ch, at(w.Invoked))
 		case write != nil && write != w:
-			r.violated("watcher %d on %s at %s heard of two writes in revision %d", f.Watcher, c.Node, at(c.Returned), f.Revision)
+			r.violated("watcher %d on %s at %s received two writes in revision %d", f.Watcher, c.Node, at(c.Returned), f.Revision)
 		}
 		write = w
 	}
@@ -190,7 +190,7 @@ func checkChanges(r *Result, c *history.Call, f Frame, byValue map[string]*histo
 	if write != nil && write.Type == history.Info {
 		for _, ch := range write.In.(Changed).Changes {
 			if !ch.Deleted && !slices.Contains(f.Changes, ch) {
-				r.violated("watcher %d on %s at %s heard of a part of a write in revision %d: not of %v", f.Watcher, c.Node, at(c.Returned), f.Revision, ch)
+				r.violated("watcher %d on %s at %s received a part of a write in revision %d: not of %v", f.Watcher, c.Node, at(c.Returned), f.Revision, ch)
 			}
 		}
 	}

@@ -22,11 +22,11 @@ func openNamespace() (*namespace, error) {
 	go func() {
 		runtime.LockOSThread() // never unlocked: the thread ends with the goroutine
 		if err := unix.Unshare(unix.CLONE_NEWNET | unix.CLONE_NEWNS); err != nil {
-			made <- fmt.Errorf("no namespaces of its own: %w", err)
+			made <- fmt.Errorf("cannot create namespaces: %w", err)
 			return
 		}
 		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-			made <- fmt.Errorf("no mounts of its own: %w", err)
+			made <- fmt.Errorf("cannot create private mounts: %w", err)
 			return
 		}
 		made <- nil

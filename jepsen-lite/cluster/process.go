@@ -66,7 +66,7 @@ func (p *process) start(ctx context.Context) error {
 		err := cmd.Wait()
 		p.mu.Lock()
 		if !p.told && !p.may {
-			p.deaths = append(p.deaths, death{time.Now(), fmt.Sprintf("member %s ended by itself (%v): %s", p.id, err, lastLine(p.log))})
+			p.deaths = append(p.deaths, death{time.Now(), fmt.Sprintf("member %s exited unexpectedly (%v): %s", p.id, err, lastLine(p.log))})
 		}
 		p.cmd = nil
 		p.mu.Unlock()
@@ -81,7 +81,7 @@ func (p *process) start(ctx context.Context) error {
 		}
 		select {
 		case <-exited:
-			return fmt.Errorf("member %s ended at its start: %s", p.id, lastLine(p.log))
+			return fmt.Errorf("member %s exited during startup: %s", p.id, lastLine(p.log))
 		case <-ctx.Done():
 			return fmt.Errorf("member %s: its API does not listen after %v", p.id, startTimeout)
 		case <-time.After(10 * time.Millisecond):

@@ -50,7 +50,7 @@ const volumeBytes = 512 << 20
 // says what is missing.
 func openRoot(ids []string, dir string, volumes bool) (_ *rooted, err error) {
 	if os.Geteuid() != 0 {
-		return nil, errors.New("this is not root")
+		return nil, errors.New("root is required")
 	}
 	r := &rooted{
 		disks: map[string]*memberDisk{}, space: map[string]*namespace{}, addr: map[string]netip.Addr{},

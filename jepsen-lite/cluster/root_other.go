@@ -29,7 +29,7 @@ type rooted struct {
 
 const rootAPIPort, rootPeerPort = 7071, 7072
 
-func openRoot([]string, string, bool) (*rooted, error) { return nil, errors.New("this is not Linux") }
+func openRoot([]string, string, bool) (*rooted, error) { return nil, errors.New("Linux is required") }
 
 func (*rooted) close(bool)                                 {}
 func (*rooted) environment(*Cluster, *nemesis.Environment) {}

@@ -77,7 +77,7 @@ func BuildWithWallClocks(ctx context.Context, dir, pkg string, tags string, over
 		return "", err
 	}
 	if strings.Count(string(source), wallBefore) != 1 {
-		return "", errors.New("this version of Go has another time.Now than the one whose wall clock can be moved")
+		return "", errors.New("cannot patch time.Now in this version of Go")
 	}
 	dir, err = filepath.Abs(dir)
 	if err != nil {

@@ -9,14 +9,14 @@ import (
 // What happens between clients and members makes outcomes that nobody knows:
 // requests that were done and never answered.
 var clientKinds = []Kind{
-	{Name: "answers-lost", Lane: "client", Does: "what some members answer to clients does not arrive, what they are asked does", begin: clients(func(*rand.Rand) (asked, answered Rule) {
+	{Name: "answers-lost", Lane: "client", Does: "some members receive client requests, but their responses are dropped", begin: clients(func(*rand.Rand) (asked, answered Rule) {
 		return Rule{}, Rule{Cut: true}
 	})},
 	{Name: "clients-loss", Lane: "client", Does: "5 to 30 % of the packets between clients and some members are lost", begin: clients(func(rnd *rand.Rand) (asked, answered Rule) {
 		r := Rule{Loss: 0.05 + 0.25*rnd.Float64()}
 		return r, r
 	})},
-	{Name: "clients-delay", Lane: "client", Does: "they take up to a third of a second longer", begin: clients(func(rnd *rand.Rand) (asked, answered Rule) {
+	{Name: "clients-delay", Lane: "client", Does: "client packets are delayed by up to a third of a second", begin: clients(func(rnd *rand.Rand) (asked, answered Rule) {
 		d := time.Duration(10+rnd.IntN(150)) * time.Millisecond
 		r := Rule{Delay: d, Jitter: d}
 		return r, r

@@ -9,7 +9,7 @@ import (
 
 var clockKinds = []Kind{
 	{Name: "clock-jump", Lane: "clock", Does: "the wall clock of one member jumps by seconds to an hour, and back later", begin: jump(one)},
-	{Name: "clocks-apart", Lane: "clock", Does: "all wall clocks jump, each elsewhere", begin: jump(all)},
+	{Name: "clocks-apart", Lane: "clock", Does: "all wall clocks jump by different amounts", begin: jump(all)},
 	{Name: "clock-strobe", Lane: "clock", Does: "the wall clock of one member jumps to and fro, twenty times a second", begin: strobe},
 }
 

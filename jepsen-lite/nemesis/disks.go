@@ -10,8 +10,8 @@ import (
 // Those that end processes, or may, are of the lane that starts them.
 var diskKinds = []Kind{
 	{Name: "power-loss", Lane: "process", Disk: true, Leader: true, Does: "all members lose power, and with it all that was not synced", begin: losePower(all, false)},
-	{Name: "power-torn", Lane: "process", Disk: true, Leader: true, Does: "the same, but chance has written some of it", begin: losePower(all, true)},
-	{Name: "disk-full", Lane: "process", Disk: true, Does: "a member's disk has no room, and later has; the member may stop, and is started again", begin: spoilt(
+	{Name: "power-torn", Lane: "process", Disk: true, Leader: true, Does: "the same, but a random part of the unsynced data survives", begin: losePower(all, true)},
+	{Name: "disk-full", Lane: "process", Disk: true, Does: "a member's disk is temporarily full; the member is restarted if it stops", begin: spoilt(
 		func(env *Environment, id string) error { return env.Disks.Fill(id) },
 		func(env *Environment, id string) error { return env.Disks.Free(id) })},
 	{Name: "disk-fails", Lane: "process", Disk: true, Does: "syncs of a member's disk fail, and then it loses power", begin: failing},

@@ -39,19 +39,19 @@ var Kinds = slices.Concat(processKinds, linkKinds, memberKinds, clockKinds, disk
 func (k Kind) possible(env *Environment) string {
 	switch {
 	case k.Lane == "process" && env.Processes == nil:
-		return "the processes are not this run's own"
+		return "the processes are not controlled by this run"
 	case k.Lane == "link" && env.Links == nil:
-		return "the links are not this run's own"
+		return "the links are not controlled by this run"
 	case k.Lane == "service" && (env.Processes == nil || env.Links == nil):
-		return "the processes or the links are not this run's own"
+		return "the processes or the links are not controlled by this run"
 	case k.Volume && env.Volumes == nil:
-		return "the disks are no volumes of this run's own (see --volumes)"
+		return "the disks are not volumes created by this run (see --volumes)"
 	case (k.Disk || k.Lane == "disk") && env.Disks == nil:
-		return "the disks are not this run's own (it takes root)"
+		return "the disks are not controlled by this run (requires root)"
 	case k.Lane == "client" && env.ClientLinks == nil:
-		return "the clients' ways are not this run's own (it takes root)"
+		return "the client links are not controlled by this run (requires root)"
 	case k.Lane == "clock" && env.Clocks == nil:
-		return "the wall clocks are not this run's own (see --wall-clocks)"
+		return "the wall clocks are not controlled by this run (see --wall-clocks)"
 	case k.Lane == "link" && len(env.Nodes) < 2:
 		return "there is one node"
 	}

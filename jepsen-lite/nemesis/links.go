@@ -15,12 +15,12 @@ var linkKinds = []Kind{
 	{Name: "isolate-leader", Lane: "link", Leader: true, Does: "the leader is", begin: cut(func(env *Environment, rnd *rand.Rand) (any, reach) {
 		return apart(leaderOr(env, rnd))
 	})},
-	{Name: "halves", Lane: "link", Does: "the members fall apart, more than half and the rest", begin: cut(func(env *Environment, rnd *rand.Rand) (any, reach) {
+	{Name: "halves", Lane: "link", Does: "the members are partitioned into a majority and a minority", begin: cut(func(env *Environment, rnd *rand.Rand) (any, reach) {
 		return apart(most(env, rnd))
 	})},
 	{Name: "ring", Lane: "link", Does: "a ring of majorities: each member reaches its neighbours alone, none of them all (with three: one pair is cut, the third reaches both)", begin: cut(ring)},
-	{Name: "one-way", Lane: "link", Does: "a member hears the others, and none hears it; or the other way round", begin: cut(oneWay)},
-	{Name: "leader-deaf", Lane: "link", Leader: true, Does: "the leader is heard and hears nobody", begin: cut(func(env *Environment, rnd *rand.Rand) (any, reach) {
+	{Name: "one-way", Lane: "link", Does: "a member can receive but not send, or the reverse", begin: cut(oneWay)},
+	{Name: "leader-deaf", Lane: "link", Leader: true, Does: "the leader can send but not receive", begin: cut(func(env *Environment, rnd *rand.Rand) (any, reach) {
 		l := leaderOr(env, rnd)
 		return map[string]any{"deaf": l}, func(_, to string) bool { return to != l[0] }
 	})},

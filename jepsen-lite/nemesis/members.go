@@ -16,8 +16,8 @@ import (
 
 var memberKinds = []Kind{
 	{Name: "transfer", Lane: "member", Leader: true, Does: "leadership is handed to another member", begin: transfer},
-	{Name: "replace", Lane: "process", Does: "a member is removed, loses all it has and joins again", begin: replace},
-	{Name: "demote", Lane: "member", Does: "a follower loses its vote, and gets it back later", begin: demote},
+	{Name: "replace", Lane: "process", Does: "a member is removed, is wiped and rejoins", begin: replace},
+	{Name: "demote", Lane: "member", Does: "a follower is demoted, and promoted later", begin: demote},
 }
 
 // errNotAvailable is a call that the cluster does not have.

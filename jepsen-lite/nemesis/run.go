@@ -101,7 +101,7 @@ func do(ctx context.Context, env *Environment, rec *history.Recorder, s Step) Ev
 		e.Broken = string(b)
 	}
 	if endErr != nil {
-		err = errors.Join(err, fmt.Errorf("to end it: %w", endErr))
+		err = errors.Join(err, fmt.Errorf("healing the fault: %w", endErr))
 	}
 	if err != nil {
 		e.Error = err.Error()

@@ -169,7 +169,7 @@ func (a *appends) one(ctx context.Context, w *Worker, n api.Node, in []check.Mop
 	}
 	result, answer := w.Txn(ctx, n, write, false, nil)
 	if answer.Type == history.OK && !result.Succeeded {
-		answer.Type, answer.Why = history.Fail, "somebody else was faster"
+		answer.Type, answer.Why = history.Fail, "lost to a concurrent write"
 	}
 	return out, answer
 }

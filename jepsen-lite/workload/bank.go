@@ -132,7 +132,7 @@ func (b *bank) moveIfUnchanged(ctx context.Context, w *Worker, n api.Node) {
 		var result api.TxnResult
 		result, a = w.Txn(ctx, n, t, false, nil)
 		if a.Type == history.OK && !result.Succeeded {
-			a.Type, a.Why = history.Fail, "somebody else was faster"
+			a.Type, a.Why = history.Fail, "lost to a concurrent write"
 		}
 	}
 	w.end(p, a, nil)

@@ -73,13 +73,13 @@ var Kinds = []Kind{
 	{"unique", "writes of documents that compete for the values of a unique index", "no value occurs twice; the index agrees with the keys", newUnique, false},
 	{"stock", "purchases that decrement a bounded field and record an order", "nothing is oversold; stock and orders add up", newStock, false},
 	{"queue", "jobs that are delayed, released, redelivered and acknowledged with a write", "each job takes effect once, by its latest worker", newQueue, false},
-	{"watch", "writes, and watchers that move from node to node", "every revision, once, in order, whole, never before it is written or readable", newWatch, false},
+	{"watch", "writes, and watchers that move from node to node", "every revision, once, in order, complete, never before it is written or readable", newWatch, false},
 	{"lock", "locks that are taken, kept, outlived and released, and writes under their guard", "one holder at a time; tokens grow, and fence by revision and in real time", newLock, false},
 	{"pool", "instances of a pool that join, own, hand over, stand still, leave and die, and write under their guards", "one owner a partition at a time; tokens grow, and fence by revision and in real time", newPool, false},
 	{"lease", "keys with leases that are kept for a while", "never gone before the ttl is over; gone soon after, by the time that the cluster serves", newLease, false},
 	{"fresh", "session, bounded and stale reads on all nodes", "as fresh as each was promised, and as the answer says", newFresh, false},
 	{"token", "API tokens that are made and revoked, and writes with them, also too late", "nothing is written with a token after the log entry that revoked it", newToken, false},
-	{"service", "what a service does through the Go client: writes, free locks, watches", "everything is served soon, while a majority is well", newService, true},
+	{"service", "what a service does through the Go client: writes, free locks, watches", "requests complete promptly while a quorum is healthy", newService, true},
 }
 
 // Choose returns the workloads that are named, or all.
@@ -105,7 +105,7 @@ func Choose(names []string) ([]Kind, error) {
 			for _, k := range Kinds {
 				all = append(all, k.Name)
 			}
-			return nil, fmt.Errorf("no workload is called %q; there are %s", name, strings.Join(all, ", "))
+			return nil, fmt.Errorf("unknown workload %q; the choices are %s", name, strings.Join(all, ", "))
 		}
 	}
 	return chosen, nil

@@ -30,7 +30,7 @@ workers still succeed. These commands require admin permission.`,
   trivet quota list`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s set, list or remove", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s set, list or remove", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newQuotaSet(), newQuotaList(), newQuotaRemove())

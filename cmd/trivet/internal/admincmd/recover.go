@@ -93,7 +93,7 @@ func printRecovery(out io.Writer, r raftnode.Recovery) {
 	if r.Lost != "" {
 		fmt.Fprintf(out, "WRITES MAY BE LOST: %s; whatever followed entry %d is gone\n", r.Lost, r.LastIndex)
 	}
-	fmt.Fprintf(out, "members until now:")
+	fmt.Fprintf(out, "previous members:")
 	for _, m := range r.Before {
 		role := ""
 		if !m.Voter {

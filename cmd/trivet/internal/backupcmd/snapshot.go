@@ -212,7 +212,7 @@ func printSnapshot(w io.Writer, asJSON bool, path string, info *store.SnapshotIn
 	if asJSON {
 		return connect.NewJSON(w).Encode(s)
 	}
-	_, err := fmt.Fprintf(w, `file              %s, whole
+	_, err := fmt.Fprintf(w, `file              %s, verified
 size              %d bytes, format %d
 revision          %d
 compact revision  %d

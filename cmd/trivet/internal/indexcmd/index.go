@@ -26,7 +26,7 @@ can require their values to be unique. The cluster maintains it on every write.`
   trivet index query email ann@example.com`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, list, status, report, query or drop", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s create, list, status, report, query or drop", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newCreate(), newList(), newStatus(), newReport(), newQuery(), newDrop())

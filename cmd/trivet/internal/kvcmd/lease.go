@@ -30,7 +30,7 @@ revoked, the keys attached to it with put --lease are deleted atomically.`,
   trivet lease keepalive $lease --keep`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s grant, keepalive, revoke or list", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s grant, keepalive, revoke or list", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newLeaseGrant(), newLeaseKeepAlive(), newLeaseRevoke(), newLeaseList())

@@ -29,7 +29,7 @@ with the pool.`,
   trivet pool describe carts`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s create, ls, describe, owner, drain, undrain, delete, run or haproxy", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s create, ls, describe, owner, drain, undrain, delete, run or haproxy", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newPoolCreate(), newPoolList(), newPoolDescribe(), newPoolOwner(), newPoolDrain(), newPoolUndrain(), newPoolDelete(), newPoolRun(), newPoolHAProxy())

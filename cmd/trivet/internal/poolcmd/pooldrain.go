@@ -79,7 +79,7 @@ steps are printed to standard error.`,
 				WaitingFor []string             `json:"waiting_for"`
 			}{s.ID, s.State, s.Partitions, append([]string{}, s.WaitingFor...)})
 		} else if s.Done() {
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is %s: it gets nothing more\n", connect.Printable(s.ID), s.State)
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is %s: it receives no more traffic\n", connect.Printable(s.ID), s.State)
 		}
 		switch {
 		case err != nil:

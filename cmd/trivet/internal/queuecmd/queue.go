@@ -25,7 +25,7 @@ Queues need not be created.`,
   trivet queue status mail`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "a command is missing: %s enqueue, receive, ack, nack, extend, list, status, dead, retry, delete or purge", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s enqueue, receive, ack, nack, extend, list, status, dead, retry, delete or purge", cmd.CommandPath())
 		},
 	}
 	cmd.AddCommand(newEnqueue(), newReceive(), newAck(), newNack(), newExtend(), newList(), newStatus(), newDead(), newRetry(), newDelete(), newPurge())
