@@ -14,13 +14,28 @@
 // MiB. The client does not retain the values passed to or returned from a call. The exception is
 // [Client.Watch], whose data may be shared with other watches and must not be modified.
 //
-// # Documents, counters and queues
+// # Which call to use
 //
-// [JSON] returns a typed view of the documents under a prefix. [Client.Increment], [Client.Patch] and
-// [Client.Touch] change a counter, fields or a TTL in one request, without conflicts. For other
-// read-modify-write logic, use [Client.Update]. [Client.CreateIndex] declares an index, which the
-// cluster maintains and [Client.Query] searches. A [Queue] delivers jobs that can be enqueued and
-// completed atomically with other writes.
+//   - Read, write or delete bytes: [Client.Get], [Client.Put], [Client.Delete].
+//   - Read a range of keys: [Client.List].
+//   - Store Go values as documents: [JSON], which returns a [View] of a prefix.
+//   - Read many documents by key: [View.GetMany].
+//   - Set some fields of a document: [View.Patch].
+//   - Read, modify and write one document: [View.Update].
+//   - Change several keys and queues atomically: [Client.Update].
+//   - Change a counter: [Client.Increment].
+//   - Index a field: [Client.CreateIndex].
+//   - Search an index: [View.Query].
+//   - Show a numbered page and a total: [View.QueryPage], with Query.Offset and Query.Count.
+//   - Expire a key after a period: [WithTTL], which [Client.Touch] restarts.
+//   - Expire a key at a given time: [WithExpiresAt].
+//   - Add a job: [Queue.Enqueue].
+//   - Process jobs: [Queue.Work].
+//   - Follow changes: [Client.Watch].
+//   - Serve reads from memory: [Client.Cache].
+//   - Exclude other processes: [Client.Lock].
+//   - Elect a leader: [Client.Election].
+//   - Assign partitions to instances: [Client.Pool].
 //
 // Increment, Patch, Touch, [FieldOf], indexes and server-side queues need feature level 7. They fail
 // with [ErrUnavailable] during an upgrade to it, and with [ErrBadRequest] on older members.

@@ -1,6 +1,12 @@
 // Package raftnode implements one member of a Trivet cluster: hashicorp/raft with its storage and
 // transport, group commit, linearizable reads on every member, and membership changes.
 //
+// # Embedding
+//
+// A program that embeds a member needs [Open], [Config], [Node.Ready] and [Node.Close]. It reads with
+// [Node.AwaitRead] followed by [Node.Store], and writes with package client or [Node.Propose]. Most other
+// names are exported for packages httpapi and etcdapi, and for the CLI.
+//
 // # Guarantees
 //
 //  1. A command whose result was returned is durable on a quorum.

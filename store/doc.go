@@ -1,6 +1,12 @@
 // Package store is Trivet's state machine: keys with revisions and history, transactions, leases,
 // locks, pools, queues, indexes, sessions, watches, snapshots and the state hash.
 //
+// # Embedding
+//
+// A program that embeds a member gets its [Store] from raftnode.Node.Store, and reads it with
+// [Store.Get], [Store.View] and [Store.Watch]. It must write through the node. The other functions
+// and methods are exported for Trivet's own servers and tools.
+//
 // # Invariants
 //
 //   - The state depends only on the applied entries. The package uses no network, clock,
