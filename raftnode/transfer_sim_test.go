@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"trivet/raftnode/internal/memnet"
+	"trivet/raftnode/internal/peer"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -93,6 +94,35 @@ func TestSimTransferIsRefused(t *testing.T) {
 		require.ErrorIs(t, transfer(f, g.ID()), ErrNotVoter)
 		s.crash(leader.ID())
 		s.start(leader.ID())
+	})
+}
+
+// Just after an election, a voter knows the term but not yet its leader.
+func TestSimTransferWaitsUntilTheTargetFollows(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.converge()
+		old, followers := s.leader(), s.followers()
+		leader, target := followers[0], followers[1]
+		// The target gets the vote request, but for a while no entries or heartbeats.
+		heals := time.Now().Add(leader.cfg.Timing.Election / 4)
+		s.net.Mu.Lock()
+		s.net.OnWrite = func(c *memnet.Conn) memnet.WriteFate {
+			if c.Local == leader.ID() && c.Remote == target.ID() && c.Dialled && c.Kind == peer.StreamRaft &&
+				leader.raft.State() == raft.Leader && time.Now().Before(heals) {
+				return memnet.Lost
+			}
+			return memnet.Delivered
+		}
+		s.net.Mu.Unlock()
+		ctx, cancel := within(5 * time.Second)
+		defer cancel()
+		require.NoError(t, old.TransferLeadership(ctx, leader.ID()))
+		time.Sleep(time.Until(heals) / 2) // virtual
+		require.Equal(t, leader.leads(), target.raft.CurrentTerm())
+		require.NotEqual(t, leader.ID(), target.leaderID())
+
+		require.NoError(t, leader.TransferLeadership(ctx, target.ID()))
+		require.Equal(t, raft.Leader, target.raft.State())
 	})
 }
 
