@@ -72,7 +72,6 @@ type call struct {
 		put      trivetpb.PutResult
 		item     trivetpb.Item
 	}
-	txn *txnMessages // nil before the first txnCall
 }
 
 type callKind uint8
@@ -147,11 +146,8 @@ func (a *call) free() {
 	a.result, a.node, a.timeline, a.err = nil, "", nil, nil
 	a.page, a.keysOnly = nil, false
 	a.messages.result.Result, a.messages.result.Problem = nil, nil
-	switch {
-	case a.kind == getCall:
+	if a.kind == getCall {
 		a.messages.item.Key, a.messages.item.Value = nil, nil // they belong to the caller
-	case a.kind == txnCall && a.txn != nil:
-		a.txn.forget()
 	}
 	a.state.Store(notSent)
 	a.client.calls.Put(a)

@@ -72,8 +72,6 @@ func (a *call) decode(data []byte) *trivetpb.Result {
 	switch {
 	case a.kind == listCall && hasField(data, 6): // Result.range
 		return a.decodeList(data)
-	case a.kind == txnCall && hasField(data, 8) && !hasField(data, 2): // Result.txn, and no problem
-		return a.decodeTxn(data)
 	case a.kind == getCall && a.decodeGet(data), a.kind == putCall && decodePlainPut(data, &s.result, &s.oneofPut, &s.put):
 		return &s.result
 	}

@@ -408,9 +408,5 @@ func (b *batchRun) writeProto(c *call) {
 
 // appendProtoResult appends one of the results of a BatchResponse.
 func appendProtoResult(to []byte, r *trivetpb.Result) []byte {
-	plain, start := protoout.Open(to, resultsField, 0)
-	if plain, ok := r.AppendPlain(plain); ok {
-		return protoout.Close(plain, start)
-	}
 	return protoout.Message(to, resultsField, r)
 }

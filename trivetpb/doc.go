@@ -2,7 +2,7 @@
 // the protobuf form of /v1/batch, and peer messages. codes.go has the error codes shared by server
 // and client.
 //
-// decoder.go and plainresult.go are fast paths that must be kept in sync with the schema.
+// decoder.go is a fast path that must be kept in sync with the schema.
 //
 // Messages from a Decoder alias its input. UnmarshalVT copies, so its input may be reused.
 package trivetpb

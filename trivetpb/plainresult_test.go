@@ -47,12 +47,3 @@ func TestOtherResultsAreNotPlain(t *testing.T) {
 		}
 	}
 }
-
-// A field that is added to one of these must be encoded by AppendPlain, or make a result not plain.
-func TestAppendPlainKnowsAllFields(t *testing.T) {
-	result := new(Result).ProtoReflect().Descriptor()
-	require.Equal(t, 3, result.Fields().Len()-result.Oneofs().ByName("result").Fields().Len())
-	require.Equal(t, 3, new(PutResult).ProtoReflect().Descriptor().Fields().Len())
-	require.Equal(t, 1, new(AddResult).ProtoReflect().Descriptor().Fields().Len())
-	require.Equal(t, 2, new(TxnResult).ProtoReflect().Descriptor().Fields().Len())
-}
