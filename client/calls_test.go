@@ -360,6 +360,8 @@ func TestClusterAndStatus(t *testing.T) {
 		require.Equal(t, m.ID, st.Node)
 		require.Equal(t, cl.ID, st.Cluster)
 		require.Positive(t, st.Uptime)
+		require.Positive(t, st.QuotaBytes)
+		require.Nil(t, st.Contention)
 		if m.Leader {
 			led++
 			require.Equal(t, "leader", st.Role)
@@ -371,6 +373,18 @@ func TestClusterAndStatus(t *testing.T) {
 	requireError(t, err, client.NotApplied, client.ErrUnavailable)
 	_, err = c.Status(ctx, "ftp://127.0.0.1")
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)
+}
+
+func TestStatusReportsSplitBrainAndContention(t *testing.T) {
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write([]byte(`{"node":"n1","twins":"n2","hold_level":7,"heavy_users":[{"resource":"sessions","name":"shop","held":9,"limit":10}]}`))
+	}))
+	defer member.Close()
+	st, err := open(t, client.Config{Endpoints: endpoints(t)}).Status(within(t), member.URL)
+	require.NoError(t, err)
+	require.True(t, st == client.Status{Node: "n1", Twins: "n2", HoldLevel: 7, Contention: st.Contention}, "%+v", st)
+	require.Equal(t, []client.HeavyUser{{Resource: "sessions", Name: "shop", Held: 9, Limit: 10}}, st.Contention.HeavyUsers)
 }
 
 // inProcess calls a handler instead of using a network.

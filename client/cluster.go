@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"trivet/internal/adminjson"
 	"trivet/trivetpb"
 )
 
@@ -61,11 +62,32 @@ type Status struct {
 	Version     string
 	// Failed is the reason why the member stopped serving, or empty if it has not.
 	Failed string
+	// Twins describes the members of another cluster with the same origin that are in contact with
+	// this member. If it is not empty, there is a split brain.
+	Twins string
+	// QuotaBytes is the storage quota.
+	QuotaBytes uint64
+	// HoldLevel is the feature level that the member holds until the upgrade is finalized, or 0.
+	HoldLevel uint64
+	// Contention is nil unless a shared resource is nearly exhausted.
+	Contention *Contention
+}
+
+// Contention describes the use of nearly exhausted resources.
+type Contention struct {
+	// HeavyUsers has only the caller's own name, unless its token may read the metrics.
+	HeavyUsers []HeavyUser
+}
+
+// HeavyUser is a token name that holds much of a resource. Name is empty for callers without a token.
+type HeavyUser struct {
+	Resource, Name string
+	Held, Limit    uint64
 }
 
 // Cluster returns information about the cluster and its members.
 func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
-	var doc clusterJSON
+	var doc adminjson.Cluster
 	if err := c.do(ctx, clusterRequest(&doc)); err != nil {
 		return Cluster{}, err
 	}
@@ -73,7 +95,10 @@ func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
 	for _, m := range doc.Members {
 		member := Member{
 			ID: m.ID, API: m.API, Peer: m.Peer, Role: m.Role, Leader: m.Leader, Healthy: m.Healthy,
-			AppliedIndex: m.AppliedIndex, Lag: m.Lag, LastContact: -1, Version: m.Version, Etcd: m.Etcd,
+			AppliedIndex: m.AppliedIndex, LastContact: -1, Version: m.Version, Etcd: m.Etcd,
+		}
+		if m.Lag != nil {
+			member.Lag = *m.Lag
 		}
 		if m.LastContactMS != nil {
 			member.LastContact = time.Duration(*m.LastContactMS) * time.Millisecond
@@ -94,9 +119,9 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 	if err != nil {
 		return Status{}, refusal(op, trivetpb.Code_BAD_REQUEST, "%v", err)
 	}
-	var doc statusJSON
+	var doc adminjson.Status
 	r := &request{op: op, method: http.MethodGet, path: statusPath, decode: func(a *answer) error {
-		doc = statusJSON{}
+		doc = adminjson.Status{}
 		if err := decodeJSON(a, &doc); err != nil {
 			return err
 		}
@@ -121,41 +146,27 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		return Status{}, r.failure(ctx, e, &past)
 	}
 	uptime, _ := time.ParseDuration(doc.Uptime)
-	return Status{
+	status := Status{
 		Node: doc.Node, Cluster: doc.Cluster, Role: doc.Role, Leader: doc.Leader, Term: doc.Term,
 		CommitIndex: doc.CommitIndex, AppliedIndex: doc.AppliedIndex,
 		Revision: doc.Revision, CompactRevision: doc.CompactRevision, StateHash: doc.StateHash,
 		Keys: doc.Keys, Bytes: doc.Bytes, Watchers: doc.Watchers,
 		Uptime: uptime, Version: doc.Version, Failed: doc.Failed,
-	}, nil
-}
-
-type clusterJSON struct {
-	Cluster string       `json:"cluster"`
-	Leader  string       `json:"leader"`
-	Term    uint64       `json:"term"`
-	Members []memberJSON `json:"members"`
-}
-
-type memberJSON struct {
-	ID            string `json:"id"`
-	API           string `json:"api"`
-	Peer          string `json:"peer"`
-	Role          string `json:"role"`
-	Leader        bool   `json:"leader"`
-	Healthy       bool   `json:"healthy"`
-	Reason        string `json:"reason"` // why it is not ready
-	AppliedIndex  uint64 `json:"applied_index"`
-	Lag           uint64 `json:"lag"`
-	LastContactMS *int64 `json:"last_contact_ms"` // null for never
-	Version       string `json:"version"`
-	Etcd          string `json:"etcd"`
+		Twins: doc.Twins, QuotaBytes: doc.QuotaBytes, HoldLevel: doc.HoldLevel,
+	}
+	if len(doc.HeavyUsers) > 0 {
+		status.Contention = &Contention{}
+		for _, u := range doc.HeavyUsers {
+			status.Contention.HeavyUsers = append(status.Contention.HeavyUsers, HeavyUser(u))
+		}
+	}
+	return status, nil
 }
 
 // clusterRequest asks for the cluster, and decodes the answer into doc.
-func clusterRequest(doc *clusterJSON) *request {
+func clusterRequest(doc *adminjson.Cluster) *request {
 	return &request{op: "cluster", method: http.MethodGet, path: clusterPath, decode: func(a *answer) error {
-		*doc = clusterJSON{}
+		*doc = adminjson.Cluster{}
 		if err := decodeJSON(a, doc); err != nil {
 			return err
 		}
@@ -164,23 +175,4 @@ func clusterRequest(doc *clusterJSON) *request {
 		}
 		return nil
 	}}
-}
-
-type statusJSON struct {
-	Node            string `json:"node"`
-	Cluster         string `json:"cluster"`
-	Role            string `json:"role"`
-	Leader          string `json:"leader"`
-	Term            uint64 `json:"term"`
-	CommitIndex     uint64 `json:"commit_index"`
-	AppliedIndex    uint64 `json:"applied_index"`
-	Revision        uint64 `json:"revision"`
-	CompactRevision uint64 `json:"compact_revision"`
-	StateHash       string `json:"state_hash"`
-	Keys            uint64 `json:"keys"`
-	Bytes           uint64 `json:"bytes"`
-	Watchers        uint64 `json:"watchers"`
-	Uptime          string `json:"uptime"`
-	Version         string `json:"version"`
-	Failed          string `json:"failed"`
 }

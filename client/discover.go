@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"trivet/client/internal/failover"
+	"trivet/internal/adminjson"
 )
 
 const (
@@ -80,7 +81,7 @@ func (c *Client) discover() {
 // reached. If none does, nothing changes.
 func (c *Client) learnMembers() {
 	for _, n := range c.members.Order(failover.ConfirmedRead, false) {
-		var doc clusterJSON
+		var doc adminjson.Cluster
 		r := clusterRequest(&doc)
 		ctx, cancel := context.WithTimeout(c.ctx, learnTimeout)
 		e := c.attempt(ctx, n, r, learnTimeout)
@@ -103,7 +104,7 @@ func (c *Client) learnMembers() {
 
 // adopt replaces the client's members with those in a node's answer. It returns false if they
 // cannot be used.
-func (c *Client) adopt(n *node, doc *clusterJSON) bool {
+func (c *Client) adopt(n *node, doc *adminjson.Cluster) bool {
 	if known := c.timeline(); !known.accepts(doc.Cluster) {
 		// Most likely the endpoints belong to two clusters. To alternate between the two would be
 		// worse than to stay with either.

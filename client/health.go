@@ -9,6 +9,7 @@ import (
 
 	"trivet/client/internal/failover"
 	"trivet/client/internal/h1"
+	"trivet/internal/adminjson"
 )
 
 // This file supplies package failover with the outcomes of requests and with health checks.
@@ -106,7 +107,7 @@ func (c *Client) preconnect(ctx context.Context, n *node) {
 
 // unhealthy implements failover.Prober.Unhealthy.
 func (c *Client) unhealthy(n *node) (ids []string) {
-	var doc clusterJSON
+	var doc adminjson.Cluster
 	r := clusterRequest(&doc)
 	r.probe = true
 	if c.attempt(c.ctx, n, r, learnTimeout) != nil || doc.Leader == "" {

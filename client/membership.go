@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"trivet/internal/adminjson"
 	"trivet/trivetpb"
 )
 
@@ -29,17 +30,13 @@ type AddedMember struct {
 // voter is added as a replica and promoted if it catches up before the call times out. A member
 // started with --join makes this request itself.
 func (c *Client) AddMember(ctx context.Context, id, peer, role string) (AddedMember, error) {
-	var doc struct {
-		Role       string `json:"role"`
-		CatchingUp bool   `json:"catching_up"`
-		Changed    bool   `json:"changed"`
-	}
+	var doc adminjson.MemberAdded
 	body, err := json.Marshal(map[string]string{"id": id, "peer": peer, "role": role})
 	if err != nil {
 		return AddedMember{}, err // a string can always be encoded
 	}
 	err = c.changeMembers(ctx, "add member "+strconv.Quote(id), http.MethodPost, membersPath, body, &doc)
-	return AddedMember(doc), err
+	return AddedMember{Role: doc.Role, CatchingUp: doc.CatchingUp, Changed: doc.Changed}, err
 }
 
 // RemoveMember removes a member, which may be the leader, and reports whether it was in the
@@ -84,18 +81,13 @@ func (c *Client) TransferLeadership(ctx context.Context, to string) (leader stri
 	if err != nil {
 		return "", err // a string can always be encoded
 	}
-	var doc struct {
-		Leader string `json:"leader"`
-	}
+	var doc adminjson.Transferred
 	err = c.changeMembers(ctx, "transfer leadership", http.MethodPost, transferPath, body, &doc)
 	return doc.Leader, err
 }
 
 func (c *Client) changeMember(ctx context.Context, what, method, id, behind string) (changed, unknown bool, err error) {
-	var doc struct {
-		Changed       bool `json:"changed"`
-		UnknownMember bool `json:"unknown_member"`
-	}
+	var doc adminjson.MemberChanged
 	err = c.changeMembers(ctx, what+strconv.Quote(id), method, membersPath+"/"+url.PathEscape(id)+behind, nil, &doc)
 	return doc.Changed, doc.UnknownMember, err
 }

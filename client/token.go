@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"trivet/client/internal/apitoken"
+	"trivet/internal/adminjson"
 	"trivet/trivetpb"
 )
 
@@ -110,7 +111,7 @@ func (c *Client) TokenRebind(ctx context.Context, identity string, t NewToken) (
 
 func (c *Client) createToken(ctx context.Context, t NewToken, credential credentialJSON) (created Token, _ error) {
 	op := "create a token " + strconv.Quote(t.Name)
-	doc := newTokenJSON{Name: t.Name, Rules: []ruleJSON{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join, credentialJSON: credential}
+	doc := newTokenJSON{Name: t.Name, Rules: []adminjson.Rule{}, Admin: t.Admin, Metrics: t.Metrics, Join: t.Join, credentialJSON: credential}
 	if t.TTL != 0 {
 		if e := checkTTL(op, t.TTL); e != nil {
 			return Token{}, e
@@ -221,12 +222,12 @@ func noToken(err error) error {
 }
 
 type newTokenJSON struct {
-	Name    string     `json:"name"`
-	Rules   []ruleJSON `json:"rules"`
-	Admin   bool       `json:"admin"`
-	Metrics bool       `json:"metrics"`
-	Join    bool       `json:"join"`
-	TTL     string     `json:"ttl,omitempty"`
+	Name    string           `json:"name"`
+	Rules   []adminjson.Rule `json:"rules"`
+	Admin   bool             `json:"admin"`
+	Metrics bool             `json:"metrics"`
+	Join    bool             `json:"join"`
+	TTL     string           `json:"ttl,omitempty"`
 	credentialJSON
 }
 
@@ -237,22 +238,9 @@ type credentialJSON struct {
 	Replace     bool    `json:"replace,omitempty"`
 }
 
-// ruleJSON is the JSON form of a rule. One of the prefixes is set: as text, or as base64 if it is no
-// UTF-8.
-type ruleJSON struct {
-	Keys    *string `json:"keys,omitempty"`
-	Keys64  []byte  `json:"keys64,omitempty"`
-	Locks   *string `json:"locks,omitempty"`
-	Locks64 []byte  `json:"locks64,omitempty"`
-	Pools   *string `json:"pools,omitempty"`
-	Indexes *string `json:"indexes,omitempty"`
-	Enqueue *string `json:"enqueue,omitempty"`
-	Right   Right   `json:"right"`
-}
-
-// json returns the JSON form of the rule; false if it is of nothing that there is.
-func (r TokenRule) json() (j ruleJSON, ok bool) {
-	j.Right = r.Right
+// json returns the JSON form of the rule; false if its kind is unknown.
+func (r TokenRule) json() (j adminjson.Rule, ok bool) {
+	j.Right = string(r.Right)
 	text := utf8.ValidString(r.Prefix)
 	switch {
 	case r.Of == RuleOfKeys && text:
@@ -275,8 +263,8 @@ func (r TokenRule) json() (j ruleJSON, ok bool) {
 	return j, true
 }
 
-func (j *ruleJSON) rule() TokenRule {
-	r := TokenRule{Right: j.Right}
+func ruleOf(j *adminjson.Rule) TokenRule {
+	r := TokenRule{Right: Right(j.Right)}
 	switch {
 	case j.Keys != nil:
 		r.Of, r.Prefix = RuleOfKeys, *j.Keys
@@ -297,15 +285,15 @@ func (j *ruleJSON) rule() TokenRule {
 }
 
 type tokenJSON struct {
-	ID        string       `json:"id"`
-	Name      string       `json:"name"`
-	Admin     bool         `json:"admin"`
-	Metrics   bool         `json:"metrics"`
-	Rules     []ruleJSON   `json:"rules"`
-	Age       durationJSON `json:"age"`
-	Remaining durationJSON `json:"remaining"`
-	Join      bool         `json:"join"`
-	UsedBy    string       `json:"used_by"`
+	ID        string           `json:"id"`
+	Name      string           `json:"name"`
+	Admin     bool             `json:"admin"`
+	Metrics   bool             `json:"metrics"`
+	Rules     []adminjson.Rule `json:"rules"`
+	Age       durationJSON     `json:"age"`
+	Remaining durationJSON     `json:"remaining"`
+	Join      bool             `json:"join"`
+	UsedBy    string           `json:"used_by"`
 
 	Certificate string `json:"certificate"`
 }
@@ -319,7 +307,7 @@ func (j *tokenJSON) token() (Token, error) {
 		Age: time.Duration(j.Age), Remaining: time.Duration(j.Remaining), Certificate: j.Certificate,
 	}
 	for i := range j.Rules {
-		t.Rules = append(t.Rules, j.Rules[i].rule())
+		t.Rules = append(t.Rules, ruleOf(&j.Rules[i]))
 	}
 	return t, nil
 }

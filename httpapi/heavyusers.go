@@ -3,6 +3,7 @@ package httpapi
 import (
 	"slices"
 
+	"trivet/internal/adminjson"
 	"trivet/internal/fair"
 	"trivet/store"
 )
@@ -28,21 +29,13 @@ func (s *Server) heavyUsers() []store.Usage {
 	return heavy
 }
 
-// appendHeavyUsers appends the field heavy_users, unless it is empty. A caller who may not read the
-// metrics sees only its own name.
-func (c *call) appendHeavyUsers(b []byte) []byte {
-	var list []byte
+// visibleHeavyUsers returns the heavy users that the caller may see: only its own name, unless it may
+// read the metrics.
+func (c *call) visibleHeavyUsers() (visible []adminjson.HeavyUser) {
 	for _, u := range c.srv.heavyUsers() {
-		if c.caller != nil && c.caller.ForMetrics() != nil && u.Name != c.name() {
-			continue
+		if c.caller == nil || c.caller.ForMetrics() == nil || u.Name == c.name() {
+			visible = append(visible, adminjson.HeavyUser{Resource: u.Resource, Name: u.Name, Held: uint64(u.Held), Limit: uint64(u.Limit)})
 		}
-		list = appendText(append(list, ',', '{'), "resource", u.Resource)
-		list = appendText(append(list, ','), "name", u.Name)
-		list = appendNumber(list, `,"held":`, uint64(u.Held))
-		list = append(appendNumber(list, `,"limit":`, uint64(u.Limit)), '}')
 	}
-	if list == nil {
-		return b
-	}
-	return append(append(append(b, `,"heavy_users":[`...), list[1:]...), ']')
+	return visible
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/adminjson"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -103,42 +104,26 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	if change.Changed {
 		status = http.StatusCreated
 	}
-	role := "replica"
-	if !v.Replica && !change.CatchingUp {
-		role = "voter"
+	doc := adminjson.MemberAdded{
+		Cluster: s.node.ClusterID(), RecoveredFrom: recoveredFrom(s.node), ID: v.ID, Peer: v.Peer, Role: roleName(!v.Replica && !change.CatchingUp),
+		CatchingUp: change.CatchingUp, Changed: change.Changed, Index: change.Index, Members: []adminjson.Peer{},
 	}
-	b := appendText([]byte{'{'}, "cluster", s.node.ClusterID())
-	b = s.appendRecoveredFrom(b)
-	b = appendText(append(b, ','), "id", v.ID)
-	b = appendText(append(b, ','), "peer", v.Peer)
-	b = appendText(append(b, ','), "role", role)
-	b = appendBool(b, `,"catching_up":`, change.CatchingUp)
-	b = appendChange(b, change)
-	b = append(b, `,"members":[`...)
-	for i, m := range change.Members {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = appendText(append(b, '{'), "id", m.ID)
-		b = appendText(append(b, ','), "peer", m.Peer)
-		role := "replica"
-		if m.Voter {
-			role = "voter"
-		}
-		b = append(appendText(append(b, ','), "role", role), '}')
+	for _, m := range change.Members {
+		doc.Members = append(doc.Members, adminjson.Peer{ID: m.ID, Peer: m.Peer, Role: roleName(m.Voter)})
 	}
-	c.answer(status, jsonType, append(b, ']', '}', '\n'))
+	c.answerJSON(status, doc)
 	return nil
+}
+
+func roleName(voter bool) string {
+	if voter {
+		return "voter"
+	}
+	return "replica"
 }
 
 func appendBool(b []byte, name string, v bool) []byte {
 	return strconv.AppendBool(append(b, name...), v)
-}
-
-// appendChange appends the fields that the answers to all changes have.
-func appendChange(b []byte, change raftnode.MemberChange) []byte {
-	b = appendBool(b, `,"changed":`, change.Changed)
-	return appendNumber(b, `,"index":`, change.Index)
 }
 
 // removeMember serves DELETE /v1/cluster/members/{id}. The join token of the member ends first: it would let the
@@ -185,12 +170,7 @@ func (c *call) changeMember(behind string, change func(context.Context, string) 
 	if err != nil {
 		return c.srv.problemOf(err, true)
 	}
-	b := appendText([]byte{'{'}, "id", id)
-	b = appendChange(b, done)
-	if done.UnknownMember {
-		b = appendBool(b, `,"unknown_member":`, true)
-	}
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answerJSON(http.StatusOK, adminjson.MemberChanged{ID: id, Changed: done.Changed, Index: done.Index, UnknownMember: done.UnknownMember})
 	return nil
 }
 
@@ -204,8 +184,7 @@ func (s *Server) transfer(c *call) *trivetpb.Problem {
 	if err != nil {
 		return s.problemOf(err, true)
 	}
-	b := appendText([]byte{'{'}, "leader", leader)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answerJSON(http.StatusOK, adminjson.Transferred{Leader: leader})
 	return nil
 }
 

@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"bytes"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
@@ -226,4 +228,13 @@ func (d *document) end() {
 		panic(http.ErrAbortHandler) // so that the response does not look complete
 	}
 	d.buf = nil
+}
+
+// answerJSON responds with a small document of strings, integers and booleans, which always encode.
+func (c *call) answerJSON(status int, doc any) {
+	var body bytes.Buffer
+	e := json.NewEncoder(&body)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(doc)
+	c.answer(status, jsonType, body.Bytes())
 }

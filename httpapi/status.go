@@ -3,10 +3,10 @@ package httpapi
 import (
 	"fmt"
 	"net/http"
-	"strconv"
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/adminjson"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -15,38 +15,14 @@ import (
 func (s *Server) status(c *call) *trivetpb.Problem {
 	st, data := s.node.Status(), s.node.Store().Stats()
 	c.revision = data.Revision
-	b := []byte("{")
-	for _, f := range []struct{ name, text string }{
-		{"node", st.Node}, {"cluster", st.Cluster}, {"role", st.Role}, {"leader", st.Leader}, {"version", st.Version},
-		{"uptime", st.Uptime.Round(time.Millisecond).String()},
-		// A JSON number cannot hold 64 bits in every language.
-		{"state_hash", fmt.Sprintf("%016x", st.StateHash)},
-	} {
-		b = appendText(b, f.name, f.text)
-		b = append(b, ',')
-	}
-	if st.Failed != "" {
-		b = appendText(b, "failed", st.Failed)
-		b = append(b, ',')
-	}
-	if st.Twins != "" {
-		b = append(appendText(b, "twins", st.Twins), ',')
-	}
-	b = appendNumber(b, `"term":`, st.Term)
-	b = s.appendRecoveredFrom(b)
-	if st.HoldLevel != 0 {
-		b = appendNumber(b, `,"hold_level":`, st.HoldLevel)
-	}
-	b = appendNumber(b, `,"commit_index":`, st.CommitIndex)
-	b = appendNumber(b, `,"applied_index":`, st.AppliedIndex)
-	b = appendNumber(b, `,"revision":`, data.Revision)
-	b = appendNumber(b, `,"compact_revision":`, data.CompactRevision)
-	b = appendNumber(b, `,"keys":`, data.Keys)
-	b = appendNumber(b, `,"bytes":`, data.Bytes)
-	b = appendNumber(b, `,"quota_bytes":`, data.Settings.Quota())
-	b = appendNumber(b, `,"watchers":`, uint64(s.node.Store().Watchers()))
-	b = c.appendHeavyUsers(b)
-	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
+	c.answerJSON(http.StatusOK, adminjson.Status{
+		Node: st.Node, Cluster: st.Cluster, Role: st.Role, Leader: st.Leader, Version: st.Version,
+		Uptime: st.Uptime.Round(time.Millisecond).String(), StateHash: fmt.Sprintf("%016x", st.StateHash),
+		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: recoveredFrom(s.node), HoldLevel: st.HoldLevel,
+		CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, Revision: data.Revision, CompactRevision: data.CompactRevision,
+		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Settings.Quota(),
+		Watchers: uint64(s.node.Store().Watchers()), HeavyUsers: c.visibleHeavyUsers(),
+	})
 	return nil
 }
 
@@ -59,22 +35,6 @@ func recoveredFrom(node Node) []string {
 	return nil
 }
 
-// appendRecoveredFrom appends these ids as a further field, or nothing if there are none.
-func (s *Server) appendRecoveredFrom(b []byte) []byte {
-	ids := recoveredFrom(s.node)
-	if len(ids) == 0 {
-		return b
-	}
-	b = append(b, `,"recovered_from":[`...)
-	for i, id := range ids {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = strictjson.AppendString(b, id)
-	}
-	return append(b, ']')
-}
-
 // cluster serves GET /v1/cluster: all members, as this one sees them.
 func (s *Server) cluster(c *call) *trivetpb.Problem {
 	cs, err := s.node.Cluster(c.begin())
@@ -84,51 +44,24 @@ func (s *Server) cluster(c *call) *trivetpb.Problem {
 	if cs.Cluster == "" { // clients bind themselves to the ID in this response
 		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the cluster has not been bootstrapped yet"}
 	}
-	b := append([]byte{}, '{')
-	b = appendText(b, "cluster", cs.Cluster)
-	b = appendText(append(b, ','), "leader", cs.Leader)
-	b = appendNumber(b, `,"term":`, cs.Term)
-	b = append(b, `,"members":[`...)
-	for i, m := range cs.Members {
-		if i > 0 {
-			b = append(b, ',')
+	doc := adminjson.Cluster{Cluster: cs.Cluster, Leader: cs.Leader, Term: cs.Term, Members: []adminjson.Member{}}
+	for _, m := range cs.Members {
+		member := adminjson.Member{
+			ID: m.ID, API: m.API, Peer: m.Peer, Role: m.Role, Leader: m.Leader, Healthy: m.Healthy,
+			AppliedIndex: m.AppliedIndex, Version: m.Version, Reason: m.Reason, Etcd: m.Etcd,
 		}
-		b = appendText(append(b, '{'), "id", m.ID)
-		b = appendText(append(b, ','), "api", m.API)
-		b = appendText(append(b, ','), "peer", m.Peer)
-		b = appendText(append(b, ','), "role", m.Role)
-		b = append(b, `,"leader":`...)
-		b = strconv.AppendBool(b, m.Leader)
-		b = append(b, `,"healthy":`...)
-		b = strconv.AppendBool(b, m.Healthy)
-		b = appendNumber(b, `,"applied_index":`, m.AppliedIndex)
 		if m.Healthy {
-			b = appendNumber(b, `,"lag":`, m.Lag)
-		} else {
-			b = append(b, `,"lag":null`...) // nobody knows how far it is
+			member.Lag = &m.Lag
 		}
-		b = append(b, `,"last_contact_ms":`...)
-		if m.LastContact < 0 {
-			b = append(b, "null"...) // cannot happen
-		} else {
-			b = strconv.AppendInt(b, m.LastContact.Milliseconds(), 10)
+		if m.LastContact >= 0 {
+			member.LastContactMS = new(m.LastContact.Milliseconds())
 		}
-		b = appendText(append(b, ','), "version", m.Version)
-		if r := m.Resources; r.MemoryBytes > 0 {
-			b = appendNumber(b, `,"resources":{"memory_bytes":`, r.MemoryBytes)
-			b = appendNumber(b, `,"memory_limit_bytes":`, r.MemoryLimitBytes)
-			b = appendNumber(b, `,"disk_free_bytes":`, r.DiskFreeBytes)
-			b = append(appendNumber(b, `,"disk_size_bytes":`, r.DiskSizeBytes), '}')
+		if m.Resources.MemoryBytes > 0 {
+			member.Resources = adminjson.Resources(m.Resources)
 		}
-		if m.Reason != "" {
-			b = appendText(append(b, ','), "reason", m.Reason)
-		}
-		if m.Etcd != "" {
-			b = appendText(append(b, ','), "etcd", m.Etcd)
-		}
-		b = append(b, '}')
+		doc.Members = append(doc.Members, member)
 	}
-	c.answer(http.StatusOK, jsonType, append(b, ']', '}', '\n'))
+	c.answerJSON(http.StatusOK, doc)
 	return nil
 }
 
@@ -163,16 +96,7 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 		status = http.StatusServiceUnavailable
 		c.set("Retry-After", retryAfter)
 	}
-	b := append([]byte{}, `{"ready":`...)
-	b = strconv.AppendBool(b, ready)
-	b = append(b, `,"reasons":[`...)
-	for i, reason := range reasons {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = strictjson.AppendString(b, reason)
-	}
-	c.answer(status, jsonType, append(b, ']', '}', '\n'))
+	c.answerJSON(status, adminjson.Readiness{Ready: ready, Reasons: append([]string{}, reasons...)})
 	return nil
 }
 

@@ -15,7 +15,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
-	"trivet/cmd/trivet/internal/serve"
+	"trivet/internal/adminjson"
 	"trivet/trivetpb"
 )
 
@@ -105,7 +105,7 @@ status is 1 if another member has the ID or address.`,
 		if err != nil {
 			return err
 		}
-		var a serve.MemberAdded
+		var a adminjson.MemberAdded
 		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/members", Body: body}, &a, func(out io.Writer) error {
 			switch {
 			case a.CatchingUp:
@@ -129,10 +129,7 @@ func newMemberChange(cmd *cobra.Command, method, behind, did string, was func(f 
 		if args[0] == "" {
 			return cli.Failf(cli.ExitUsage, "the member's id is empty")
 		}
-		var a struct {
-			Changed       bool `json:"changed"`
-			UnknownMember bool `json:"unknown_member"`
-		}
+		var a adminjson.MemberChanged
 		r := client.JSONRequest{Method: method, Path: "/v1/cluster/members/" + url.PathEscape(args[0]) + behind}
 		err := changeCluster(cmd, f, r, &a, func(out io.Writer) error {
 			if a.UnknownMember {
@@ -266,9 +263,7 @@ The exit status is 1 if the voter does not exist or does not catch up in time.`,
 		if err != nil {
 			return err
 		}
-		var a struct {
-			Leader string `json:"leader"`
-		}
+		var a adminjson.Transferred
 		return changeCluster(cmd, f, client.JSONRequest{Method: http.MethodPost, Path: "/v1/cluster/transfer", Body: body}, &a, func(out io.Writer) error {
 			if a.Leader == "" {
 				_, err = fmt.Fprintln(out, "leadership was transferred")

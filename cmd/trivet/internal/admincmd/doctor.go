@@ -132,7 +132,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		}
 		if n.member != nil {
 			members = append(members, n.member)
-			memory, disk = sizing.Least(memory, n.member.Resources.MemoryLimit), sizing.Least(disk, n.member.Resources.DiskSize)
+			memory, disk = sizing.Least(memory, n.member.Resources.MemoryLimitBytes), sizing.Least(disk, n.member.Resources.DiskSizeBytes)
 		}
 	}
 	if len(versions) == 0 {

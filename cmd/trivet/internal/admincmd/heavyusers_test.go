@@ -7,10 +7,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/adminjson"
 )
 
 func TestStatusNamesAHeavyUserOnce(t *testing.T) {
-	status := &connect.NodeStatus{HeavyUsers: []connect.HeavyUser{{Resource: "sessions", Name: "shop", Held: 9, Limit: 10}}}
+	status := &connect.NodeStatus{Status: adminjson.Status{HeavyUsers: []adminjson.HeavyUser{{Resource: "sessions", Name: "shop", Held: 9, Limit: 10}}}}
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n1", Status: status}, {Node: "n2"}, {Node: "n3", Status: status}}}
 	var out strings.Builder
 	require.NoError(t, s.print(&out))

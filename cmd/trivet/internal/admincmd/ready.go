@@ -16,6 +16,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/adminjson"
 	"trivet/internal/certs"
 )
 
@@ -153,10 +154,7 @@ func notReady(ctx context.Context, c *connect.RawClient, nodes []string, path st
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
-			var health struct {
-				Ready   bool     `json:"ready"`
-				Reasons []string `json:"reasons"`
-			}
+			var health adminjson.Readiness
 			err := c.GetJSON(ctx, node+path, &health, http.StatusOK, http.StatusServiceUnavailable)
 			switch {
 			case err != nil:

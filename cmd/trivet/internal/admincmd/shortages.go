@@ -13,10 +13,10 @@ func (n nodeRow) lowDisk() string {
 		return ""
 	}
 	r := n.member.Resources
-	if r.DiskSize == 0 || r.DiskFree >= min(2*sizing.SegmentBytes, r.DiskSize/8) {
+	if r.DiskSizeBytes == 0 || r.DiskFreeBytes >= min(2*sizing.SegmentBytes, r.DiskSizeBytes/8) {
 		return ""
 	}
-	return fmt.Sprintf("its disk is nearly full: %d of %d MiB are free", r.DiskFree>>20, r.DiskSize>>20)
+	return fmt.Sprintf("its disk is nearly full: %d of %d MiB are free", r.DiskFreeBytes>>20, r.DiskSizeBytes>>20)
 }
 
 // shortages returns a line for each nearly full disk, and one for a nearly full quota.

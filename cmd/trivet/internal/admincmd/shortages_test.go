@@ -6,17 +6,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/adminjson"
 )
 
 func TestStatusNamesShortages(t *testing.T) {
-	m, status := &member{}, &connect.NodeStatus{Role: "leader", Bytes: 50, QuotaBytes: 100}
+	m, status := &member{}, &connect.NodeStatus{Status: adminjson.Status{Role: "leader", Bytes: 50, QuotaBytes: 100}}
 	s := clusterStatus{Nodes: []nodeRow{{Node: "n1", Status: status, member: m}, {Node: "n2"}}}
 	require.Empty(t, s.shortages())
-	status.Bytes, m.Resources.DiskFree, m.Resources.DiskSize = 99, 1<<20, 1<<30
+	status.Bytes, m.Resources.DiskFreeBytes, m.Resources.DiskSizeBytes = 99, 1<<20, 1<<30
 	require.Contains(t, s.shortages(), "n1: its disk is nearly full: 1 of 1024 MiB are free\n99% of the quota")
 }
 
 func TestAMemberThatItsPeersReachIsNotDown(t *testing.T) {
-	s := clusterStatus{Nodes: []nodeRow{{Node: "n2", Health: healthUnreachable, member: &member{Role: "voter", Healthy: true}}}}
+	s := clusterStatus{Nodes: []nodeRow{{Node: "n2", Health: healthUnreachable, member: &member{Member: adminjson.Member{Role: "voter", Healthy: true}}}}}
 	require.Equal(t, "n2 is running, but its API is unreachable from here", s.gone())
 }

@@ -18,6 +18,7 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/adminjson"
 	"trivet/raftnode"
 )
 
@@ -215,21 +216,7 @@ type memberList struct {
 
 // member is a member in the response to GET /v1/cluster.
 type member struct {
-	ID      string `json:"id"`
-	API     string `json:"api"`
-	Peer    string `json:"peer"`
-	Role    string `json:"role"` // voter or replica
-	Version string `json:"version"`
-	Leader  bool   `json:"leader"`
-	Healthy bool   `json:"healthy"`
-	Reason  string `json:"reason"`
-
-	Resources struct {
-		MemoryLimit uint64 `json:"memory_limit_bytes"`
-		DiskFree    uint64 `json:"disk_free_bytes"`
-		DiskSize    uint64 `json:"disk_size_bytes"`
-	} `json:"resources,omitzero"`
-
+	adminjson.Member
 	cluster string
 }
 

@@ -23,6 +23,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/serve"
 	"trivet/internal/access"
+	"trivet/internal/adminjson"
 	"trivet/internal/certs"
 	"trivet/internal/units"
 )
@@ -46,42 +47,30 @@ their permissions. All subcommands except self and reset require an admin token.
 	return cmd
 }
 
-// ruleJSON is a rule in the format of the HTTP API.
-type ruleJSON struct {
-	Keys    *string `json:"keys,omitempty"`
-	Keys64  []byte  `json:"keys64,omitempty"`
-	Locks   *string `json:"locks,omitempty"`
-	Locks64 []byte  `json:"locks64,omitempty"`
-	Pools   *string `json:"pools,omitempty"`
-	Indexes *string `json:"indexes,omitempty"`
-	Enqueue *string `json:"enqueue,omitempty"`
-	Right   string  `json:"right"`
-}
-
 // tokenJSON is an API token in that format.
 type tokenJSON struct {
-	ID        string     `json:"id"`
-	Name      string     `json:"name"`
-	Admin     bool       `json:"admin"`
-	Metrics   bool       `json:"metrics"`
-	Rules     []ruleJSON `json:"rules"`
-	Age       string     `json:"age"`
-	Remaining string     `json:"remaining"`
-	Join      bool       `json:"join"`
-	UsedBy    string     `json:"used_by"`
+	ID        string           `json:"id"`
+	Name      string           `json:"name"`
+	Admin     bool             `json:"admin"`
+	Metrics   bool             `json:"metrics"`
+	Rules     []adminjson.Rule `json:"rules"`
+	Age       string           `json:"age"`
+	Remaining string           `json:"remaining"`
+	Join      bool             `json:"join"`
+	UsedBy    string           `json:"used_by"`
 
 	Certificate string `json:"certificate,omitempty"`
 }
 
 // newTokenJSON is what POST /v1/tokens takes.
 type newTokenJSON struct {
-	Name    string     `json:"name"`
-	Rules   []ruleJSON `json:"rules,omitempty"`
-	Admin   bool       `json:"admin,omitempty"`
-	Metrics bool       `json:"metrics,omitempty"`
-	Join    bool       `json:"join,omitempty"`
-	TTL     string     `json:"ttl,omitempty"`
-	Hash    string     `json:"hash,omitempty"`
+	Name    string           `json:"name"`
+	Rules   []adminjson.Rule `json:"rules,omitempty"`
+	Admin   bool             `json:"admin,omitempty"`
+	Metrics bool             `json:"metrics,omitempty"`
+	Join    bool             `json:"join,omitempty"`
+	TTL     string           `json:"ttl,omitempty"`
+	Hash    string           `json:"hash,omitempty"`
 
 	Certificate string `json:"certificate,omitempty"`
 	Replace     bool   `json:"replace,omitempty"`
@@ -116,7 +105,7 @@ and add --replace to change its permissions.`,
 	flags.SortFlags = false
 	grants := []struct {
 		flag, right, usage string
-		rule               func(prefix string) ruleJSON
+		rule               func(prefix string) adminjson.Rule
 		prefixes           []string
 	}{
 		{flag: "read", right: "read", usage: "prefix of keys that may be read", rule: keysRule},
@@ -171,19 +160,19 @@ and add --replace to change its permissions.`,
 	return cmd
 }
 
-func keysRule(prefix string) (r ruleJSON) {
+func keysRule(prefix string) (r adminjson.Rule) {
 	r.Keys, r.Keys64 = connect.TextOrBytes([]byte(prefix))
 	return r
 }
 
-func locksRule(prefix string) (r ruleJSON) {
+func locksRule(prefix string) (r adminjson.Rule) {
 	r.Locks, r.Locks64 = connect.TextOrBytes([]byte(prefix))
 	return r
 }
 
-func poolsRule(prefix string) ruleJSON   { return ruleJSON{Pools: &prefix} }
-func indexesRule(prefix string) ruleJSON { return ruleJSON{Indexes: &prefix} }
-func enqueueRule(prefix string) ruleJSON { return ruleJSON{Enqueue: &prefix} }
+func poolsRule(prefix string) adminjson.Rule   { return adminjson.Rule{Pools: &prefix} }
+func indexesRule(prefix string) adminjson.Rule { return adminjson.Rule{Indexes: &prefix} }
+func enqueueRule(prefix string) adminjson.Rule { return adminjson.Rule{Enqueue: &prefix} }
 
 // createToken makes a token and prints its secret as shown returns it. The secret is made here, and only
 // its hash is sent. So the request can be repeated, and the secret is on this machine alone.

@@ -16,6 +16,7 @@ import (
 
 	"trivet/client"
 	"trivet/internal/access"
+	"trivet/internal/adminjson"
 	"trivet/internal/dial"
 	"trivet/internal/units"
 	"trivet/trivetpb"
@@ -123,50 +124,23 @@ type Problem struct {
 
 func (p *Problem) Error() string { return p.Code + ": " + p.Detail }
 
-// NodeStatus is the response to GET /v1/status.
+// NodeStatus is a member's status as the CLI prints it.
 type NodeStatus struct {
-	Node            string `json:"node"`
-	Cluster         string `json:"cluster"`
-	Role            string `json:"role"`
-	Leader          string `json:"leader"`
-	Term            uint64 `json:"term"`
-	CommitIndex     uint64 `json:"commit_index"`
-	AppliedIndex    uint64 `json:"applied_index"`
-	Revision        uint64 `json:"revision"`
-	CompactRevision uint64 `json:"compact_revision"`
-	StateHash       string `json:"state_hash"`
-	Keys            uint64 `json:"keys"`
-	Bytes           uint64 `json:"bytes"`
-	QuotaBytes      uint64 `json:"quota_bytes"`
-	Watchers        uint64 `json:"watchers"`
-	Uptime          string `json:"uptime"`
-	Version         string `json:"version"`
-	Failed          string `json:"failed"`
-	Twins           string `json:"twins,omitempty"`
-	HoldLevel       uint64 `json:"hold_level,omitempty"`
-	// RecoveredFrom has the earlier IDs of a cluster that was recovered (trivet recover).
-	RecoveredFrom []string `json:"recovered_from,omitempty"`
-	// HeavyUsers is empty unless a resource is nearly exhausted.
-	HeavyUsers []HeavyUser `json:"heavy_users,omitempty"`
+	adminjson.Status
+	Failed string `json:"failed"` // replaces Status.Failed, which is omitted when empty
 }
 
 // nodeAnswer is what a member says about itself: its status, and whether it can serve.
 type nodeAnswer struct {
 	NodeStatus
-	Ready   bool
-	Reasons []string
+	adminjson.Readiness
 }
 
 // Ask returns a member's status and readiness. Reasons may be set despite an error, because a
 // member without a leader cannot verify a token that it does not know.
 func (c *RawClient) Ask(ctx context.Context, endpoint string) (nodeAnswer, error) {
 	var a nodeAnswer
-	var health struct {
-		Ready   bool     `json:"ready"`
-		Reasons []string `json:"reasons"`
-	}
-	err := c.GetJSON(ctx, endpoint+"/readyz", &health, http.StatusOK, http.StatusServiceUnavailable)
-	a.Ready, a.Reasons = health.Ready, health.Reasons
+	err := c.GetJSON(ctx, endpoint+"/readyz", &a.Readiness, http.StatusOK, http.StatusServiceUnavailable)
 	if err == nil {
 		err = c.GetJSON(ctx, endpoint+"/v1/status", &a.NodeStatus, http.StatusOK)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/adminjson"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -141,12 +142,7 @@ func removeDead(ctx context.Context, endpoints []string, access joinAccess, id s
 		if err != nil {
 			return err
 		}
-		var cluster struct {
-			Members []struct {
-				ID      string `json:"id"`
-				Healthy bool   `json:"healthy"`
-			} `json:"members"`
-		}
+		var cluster adminjson.Cluster
 		if err := json.Unmarshal(answer, &cluster); err != nil {
 			return errors.New("--join: bad_response: not a Trivet response")
 		}
@@ -196,28 +192,12 @@ func (j *joinReasons) tell() {
 	}
 }
 
-// MemberAdded is the response to POST /v1/cluster/members.
-type MemberAdded struct {
-	Cluster    string   `json:"cluster"`
-	Recovered  []string `json:"recovered_from"`
-	ID         string   `json:"id"`
-	Peer       string   `json:"peer"`
-	Role       string   `json:"role"`
-	CatchingUp bool     `json:"catching_up"`
-	Changed    bool     `json:"changed"`
-	Index      uint64   `json:"index"`
-	Members    []struct {
-		ID   string `json:"id"`
-		Peer string `json:"peer"`
-	} `json:"members"`
-}
-
 func joinedOf(answer []byte) (raftnode.Joined, error) {
-	var a MemberAdded
+	var a adminjson.MemberAdded
 	if err := json.Unmarshal(answer, &a); err != nil || a.Cluster == "" {
 		return raftnode.Joined{}, errors.New("--join: bad_response: not a Trivet response")
 	}
-	joined := raftnode.Joined{Cluster: a.Cluster, Index: a.Index, RecoveredFrom: a.Recovered}
+	joined := raftnode.Joined{Cluster: a.Cluster, Index: a.Index, RecoveredFrom: a.RecoveredFrom}
 	for _, m := range a.Members {
 		joined.Members = append(joined.Members, raftnode.Peer{ID: m.ID, Addr: m.Peer})
 	}
