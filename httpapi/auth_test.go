@@ -486,7 +486,7 @@ func TestTokensOverHTTP(t *testing.T) {
 		`{"name":"a","rules":[{"keys":"a","right":"all"}]}`:               "rules[0].right: must be none, read or write",
 		`{"name":"a","admin":true,"rules":[{"keys":"a","right":"read"}]}`: "rules cannot restrict an admin token",
 		`{"name":"a","hash":"xyz"}`:                                       "hash: must be the SHA-256",
-		`{"name":"a","hash":"00"}`:                                        "no SHA-256",
+		`{"name":"a","hash":"00"}`:                                        "a SHA-256",
 		`{"name":"a","join":true}`:                                        "a join token needs a ttl",
 	} {
 		r := d.do("POST", "/v1/tokens", body)
