@@ -360,7 +360,6 @@ func TestClusterAndStatus(t *testing.T) {
 		require.Equal(t, m.ID, st.Node)
 		require.Equal(t, cl.ID, st.Cluster)
 		require.Positive(t, st.Uptime)
-		require.Positive(t, st.QuotaBytes)
 		require.Nil(t, st.Contention)
 		if m.Leader {
 			led++
@@ -378,12 +377,12 @@ func TestClusterAndStatus(t *testing.T) {
 func TestStatusReportsSplitBrainAndContention(t *testing.T) {
 	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = w.Write([]byte(`{"node":"n1","twins":"n2","hold_level":7,"heavy_users":[{"resource":"sessions","name":"shop","held":9,"limit":10}]}`))
+		_, _ = w.Write([]byte(`{"node":"n1","twins":"n2","hold_level":7,"quota_bytes":99,"heavy_users":[{"resource":"sessions","name":"shop","held":9,"limit":10}]}`))
 	}))
 	defer member.Close()
 	st, err := open(t, client.Config{Endpoints: endpoints(t)}).Status(within(t), member.URL)
 	require.NoError(t, err)
-	require.True(t, st == client.Status{Node: "n1", Twins: "n2", HoldLevel: 7, Contention: st.Contention}, "%+v", st)
+	require.True(t, st == client.Status{Node: "n1", Twins: "n2", HoldLevel: 7, QuotaBytes: 99, Contention: st.Contention}, "%+v", st)
 	require.Equal(t, []client.HeavyUser{{Resource: "sessions", Name: "shop", Held: 9, Limit: 10}}, st.Contention.HeavyUsers)
 }
 

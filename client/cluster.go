@@ -65,7 +65,7 @@ type Status struct {
 	// Twins describes the members of another cluster with the same origin that are in contact with
 	// this member. If it is not empty, there is a split brain.
 	Twins string
-	// QuotaBytes is the storage quota.
+	// QuotaBytes is the storage quota, or 0 if there is none.
 	QuotaBytes uint64
 	// HoldLevel is the feature level that the member holds until the upgrade is finalized, or 0.
 	HoldLevel uint64

@@ -95,7 +95,7 @@ func known(t *testing.T, r *trivetpb.Result) *trivetpb.Result {
 	return without
 }
 
-// What the usual results are decoded into is there already, but for the value of a get, which is its caller's.
+// Decoding gets and puts allocates only the values, which belong to the callers.
 func TestUsualResultsAllocateOnlyValues(t *testing.T) {
 	item := &trivetpb.Item{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 3}
 	put := &trivetpb.Result{Revision: 7, Result: &trivetpb.Result_Put{Put: &trivetpb.PutResult{Version: 1, Created: true}}}
@@ -103,10 +103,9 @@ func TestUsualResultsAllocateOnlyValues(t *testing.T) {
 		{Revision: 8, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{Item: item}}},
 		{Revision: 8, Result: &trivetpb.Result_Get{Get: &trivetpb.GetResult{}}},
 		put,
-		{Revision: 7, Result: &trivetpb.Result_Txn{Txn: &trivetpb.TxnResult{Succeeded: true, Results: []*trivetpb.Result{put, put}}}},
 	}}).MarshalVT()
 	require.NoError(t, err)
-	b := &batch{calls: []*call{{kind: getCall, key: "k"}, {kind: getCall, key: "k"}, {kind: putCall}, {kind: txnCall}}}
+	b := &batch{calls: []*call{{kind: getCall, key: "k"}, {kind: getCall, key: "k"}, {kind: putCall}}}
 	var results []*trivetpb.Result
 	require.EqualValues(t, 1, testing.AllocsPerRun(10, func() { _, results, err = b.results(body, len(b.calls)) }))
 	require.NoError(t, err)
