@@ -90,7 +90,7 @@ var may = map[string][]string{
 	"trivet/cmd/trivet/internal/haproxy":       {"trivet/internal/atomicfile"},
 	"trivet/cmd/trivet/internal/hosttune":      {"trivet/internal/cputime"},
 	"trivet/cmd/trivet/internal/indexcmd":      {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/internal/units"},
-	"trivet/cmd/trivet/internal/queuecmd":      {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect"},
+	"trivet/cmd/trivet/internal/queuecmd":      {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/internal/units"},
 	"trivet/cmd/trivet/internal/kvcmd":         {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/proc", "trivet/internal/textfile", "trivet/internal/units", "trivet/store"},
 	"trivet/cmd/trivet/internal/kvfile":        {"trivet/cmd/trivet/internal/jsonobj", "trivet/internal/textfile", "trivet/internal/units", "trivet/store"},
 	"trivet/cmd/trivet/internal/rowfile":       {"trivet/cmd/trivet/internal/jsonobj", "trivet/cmd/trivet/internal/kvfile", "trivet/internal/textfile"},
