@@ -205,10 +205,10 @@ func (m *queueModel) requireEqual() {
 }
 
 func TestGroupsAndAttemptsMatchTheModel(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(2) {
 		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, LevelGroups)}
 		setQuota(t, m.s, 0) // for its short history
-		for range 700 {
+		for range 1000 {
 			m.clock += 1 + m.Uint64N(200)
 			m.turns++
 			switch n := m.IntN(100); {
