@@ -41,8 +41,8 @@ type Token struct {
 type TokenRule struct {
 	// Of selects the kind of names.
 	Of RuleKind
-	// Prefix selects the names. An empty prefix matches all names. For pools, indexes and queues,
-	// "NAME/" matches exactly one name, from feature level 8.
+	// Prefix selects the names. An empty prefix matches all names. For indexes and queues,
+	// "NAME/" matches exactly one name.
 	Prefix string
 	Right  Right
 }
@@ -54,6 +54,8 @@ const (
 	RuleOfKeys  RuleKind = "keys"
 	RuleOfLocks RuleKind = "locks" // includes elections
 	RuleOfPools RuleKind = "pools"
+	// RuleOfOnePool applies only to the pool whose name is Prefix. It requires feature level 8.
+	RuleOfOnePool RuleKind = "pool"
 	// RuleOfIndexes with RightWrite permits creating and dropping indexes with matching names, on keys
 	// that the token may write. It requires feature level 8.
 	RuleOfIndexes RuleKind = "indexes"
@@ -121,7 +123,7 @@ func (c *Client) createToken(ctx context.Context, t NewToken, credential credent
 	for _, rule := range t.Rules {
 		sent, ok := rule.json()
 		if !ok {
-			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks, pools, indexes or enqueue, not %q", string(rule.Of))
+			return Token{}, refusal(op, trivetpb.Code_BAD_REQUEST, "rule must apply to keys, locks, pools, pool, indexes or enqueue, not %q", string(rule.Of))
 		}
 		doc.Rules = append(doc.Rules, sent)
 	}
@@ -253,6 +255,8 @@ func (r TokenRule) json() (j adminjson.Rule, ok bool) {
 		j.Locks64 = []byte(r.Prefix)
 	case r.Of == RuleOfPools:
 		j.Pools = &r.Prefix
+	case r.Of == RuleOfOnePool:
+		j.Pool = &r.Prefix
 	case r.Of == RuleOfIndexes:
 		j.Indexes = &r.Prefix
 	case r.Of == RuleOfEnqueue:
@@ -276,6 +280,8 @@ func ruleOf(j *adminjson.Rule) TokenRule {
 		r.Of, r.Prefix = RuleOfLocks, string(j.Locks64)
 	case j.Pools != nil:
 		r.Of, r.Prefix = RuleOfPools, *j.Pools
+	case j.Pool != nil:
+		r.Of, r.Prefix = RuleOfOnePool, *j.Pool
 	case j.Indexes != nil:
 		r.Of, r.Prefix = RuleOfIndexes, *j.Indexes
 	case j.Enqueue != nil:

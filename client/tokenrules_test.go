@@ -58,8 +58,8 @@ func TestNamedRulesGrantNoMoreThanTheyName(t *testing.T) {
 		create := func(c *client.Client, name string) error {
 			return errorOfCall(c.Pool(name).Create(ctx, client.PoolSettings{}))
 		}
-		c := with(write(client.RuleOfPools, "carts/"))
-		others := with(write(client.RuleOfPools, "carts"), client.TokenRule{Of: client.RuleOfPools, Prefix: "carts/", Right: client.RightNone})
+		c := with(write(client.RuleOfOnePool, "carts"))
+		others := with(write(client.RuleOfPools, "carts"), client.TokenRule{Of: client.RuleOfOnePool, Prefix: "carts", Right: client.RightNone})
 		require.NoError(t, create(c, "carts"))
 		require.NoError(t, create(others, "carts-eu"))
 		require.NoError(t, errorOfCall(c.Get(ctx, "pools/carts/settings")))
@@ -67,6 +67,10 @@ func TestNamedRulesGrantNoMoreThanTheyName(t *testing.T) {
 		pools, err := c.Pools(ctx)
 		require.NoError(t, err)
 		require.Len(t, pools, 1)
+	})
+
+	t.Run("a pool prefix with a slash matches nothing", func(t *testing.T) {
+		denied(t, errorOfCall(with(write(client.RuleOfPools, "web/")).Pool("web").Create(ctx, client.PoolSettings{})))
 	})
 
 	t.Run("enqueue", func(t *testing.T) {

@@ -45,6 +45,7 @@ const (
 	ruleLocks
 	ruleLocks64
 	rulePools
+	rulePool
 	ruleIndexes
 	ruleEnqueue
 	ruleRight
@@ -52,7 +53,7 @@ const (
 
 var ruleFields = []string{
 	ruleKeys: "keys", ruleKeys64: "keys64", ruleLocks: "locks", ruleLocks64: "locks64", rulePools: "pools",
-	ruleIndexes: "indexes", ruleEnqueue: "enqueue", ruleRight: "right",
+	rulePool: "pool", ruleIndexes: "indexes", ruleEnqueue: "enqueue", ruleRight: "right",
 }
 
 var rights = map[string]access.Right{"none": access.None, "read": access.Read, "write": access.Write}
@@ -113,7 +114,7 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 			rule.Prefix, err = d.bytes(fieldPrefix)
 		case ruleKeys64, ruleLocks64:
 			rule.Prefix, err = d.bytes(fieldPrefix64)
-		case rulePools, ruleIndexes, ruleEnqueue:
+		case rulePools, rulePool, ruleIndexes, ruleEnqueue:
 			rule.Prefix, err = d.Raw()
 		case ruleRight:
 			rule.Right, err = named(d, rights, "none, read or write")
@@ -128,12 +129,12 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 		rule.Kind = access.Indexes
 	case seen.Has(ruleEnqueue):
 		rule.Kind = access.Enqueue
-	case seen.Has(rulePools):
-		rule.Kind = access.Pools
+	case seen.Has(rulePools) || seen.Has(rulePool):
+		rule.Kind, rule.Exact = access.Pools, seen.Has(rulePool)
 	case seen.Has(ruleLocks) || seen.Has(ruleLocks64):
 		rule.Kind = access.Locks
 	}
-	if access.HasExactRules(rule.Kind) {
+	if rule.Kind == access.Indexes || rule.Kind == access.Enqueue { // in "pools", releases take a slash literally
 		rule.Prefix, rule.Exact = bytes.CutSuffix(rule.Prefix, []byte("/"))
 	}
 	which := seen &^ strictjson.Fields(ruleRight)
@@ -141,7 +142,7 @@ func (d *decoder) decodeRule() (*trivetpb.AccessRule, *strictjson.Error) {
 		return rule, nil
 	}
 	d.Pos = at
-	return nil, d.Fail(`must have a right, and a prefix as keys, locks, pools, indexes or enqueue: {"keys":"app/","right":"write"}`)
+	return nil, d.Fail(`must have a right, and a prefix as keys, locks, pools, pool, indexes or enqueue: {"keys":"app/","right":"write"}`)
 }
 
 // createToken serves POST /v1/tokens. The answer has the secret, which nobody can read again. A caller
@@ -271,11 +272,13 @@ func (s *Server) appendToken(b []byte, t *trivetpb.APIToken) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		prefix := rule.Prefix
-		if rule.Exact {
+		name, prefix := strings.ToLower(rule.Kind.String()), rule.Prefix
+		if rule.Exact && rule.Kind == access.Pools {
+			name = "pool"
+		} else if rule.Exact {
 			prefix = append(slices.Clip(prefix), '/')
 		}
-		b = strictjson.AppendBytes(append(b, '{'), strings.ToLower(rule.Kind.String()), prefix)
+		b = strictjson.AppendBytes(append(b, '{'), name, prefix)
 		for word, right := range rights {
 			if right == rule.Right {
 				b = appendText(append(b, ','), "right", word)

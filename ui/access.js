@@ -10,8 +10,10 @@ export async function identify() {
 addEventListener('refused', () => token = null);
 export const admin = () => !token || token.admin;
 
+// The rule for one pool counts as the prefix NAME/.
+const prefixOf = (rule, kind) => kind === 'pools' && rule.pool != null ? rule.pool + '/' : rule[kind];
 // A kind is keys, locks or pools. Rules with binary prefixes are left to the server.
-const rules = kind => admin() ? [{ prefix: '', right: 'write' }] : token.rules.filter(r => r[kind] != null).map(r => ({ prefix: r[kind], right: r.right }));
+const rules = kind => admin() ? [{ prefix: '', right: 'write' }] : token.rules.map(r => ({ prefix: prefixOf(r, kind), right: r.right })).filter(r => r.prefix != null);
 const grants = (rule, right) => rule?.right === 'write' || rule?.right === right;
 
 // may reports whether the longest matching rule grants the right on one name, and mayAll whether every name with a prefix has it.

@@ -27,8 +27,7 @@ type (
 	Right = trivetpb.AccessRule_Right
 )
 
-// HasExactRules reports whether a rule of this kind can select a single name. The API writes such a rule
-// as "NAME/". It is stored with a flag instead, so that an older rule with a slash still grants nothing.
+// HasExactRules reports whether a rule of this kind can select a single name.
 func HasExactRules(kind Kind) bool { return kind != Keys && kind != Locks }
 
 // rule gives a right for all names that begin with prefix or, if exact, for that name only.

@@ -7,6 +7,7 @@ type Rule struct {
 	Locks   *string `json:"locks,omitempty"`
 	Locks64 []byte  `json:"locks64,omitempty"`
 	Pools   *string `json:"pools,omitempty"`
+	Pool    *string `json:"pool,omitempty"`
 	Indexes *string `json:"indexes,omitempty"`
 	Enqueue *string `json:"enqueue,omitempty"`
 	Right   string  `json:"right"`

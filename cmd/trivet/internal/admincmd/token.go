@@ -84,8 +84,8 @@ func newTokenCreate() *cobra.Command {
 identifies its holder. --read, --write and --none apply to key prefixes, and the
 longest match wins. The prefix "" matches all keys, and --write implies --read.
 
-For pools, indexes and queues, a final slash selects exactly one name:
---pool carts/ grants the pool carts, while --pool carts also grants carts-eu.
+--one-pool carts grants the pool carts, while --pool carts also grants carts-eu.
+For --index and --enqueue, a final slash selects exactly one name.
 
 Leases and sessions are shared by all tokens with the same NAME. To rotate a
 token, create another with that name, deploy it, and revoke the old one.
@@ -114,6 +114,8 @@ and add --replace to change its permissions.`,
 		{flag: "lock", right: "write", usage: "prefix of locks that may be acquired", rule: locksRule},
 		{flag: "read-pool", right: "read", usage: "prefix of pools that may be followed", rule: poolsRule},
 		{flag: "pool", right: "write", usage: "prefix of pools that may be joined and changed", rule: poolsRule},
+		{flag: "read-one-pool", right: "read", usage: "name of a pool that may be followed", rule: onePoolRule},
+		{flag: "one-pool", right: "write", usage: "name of a pool that may be joined and changed", rule: onePoolRule},
 		{flag: "index", right: "write", usage: "prefix of indexes that may be created and dropped, on keys that may be written", rule: indexesRule},
 		{flag: "enqueue", right: "write", usage: "prefix of queues to which jobs may be added", rule: enqueueRule},
 	}
@@ -128,6 +130,8 @@ and add --replace to change its permissions.`,
 	flags.BoolVar(&t.Replace, "replace", false, "with --certificate: change the permissions of an existing binding")
 	cli.NotFromEnv(cmd, "certificate")
 	cli.NotFromEnv(cmd, "replace")
+	cli.NotFromEnv(cmd, "read-one-pool")
+	cli.NotFromEnv(cmd, "one-pool")
 	cli.NotFromEnv(cmd, "index")
 	cli.NotFromEnv(cmd, "enqueue")
 	f := connect.AddClusterFlags(cmd)
@@ -148,6 +152,9 @@ and add --replace to change its permissions.`,
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q is one prefix, in which * and , are literal; repeat the flag for several\n", g.flag, prefix)
 				}
 				rule := g.rule(prefix)
+				if (rule.Pools != nil || rule.Pool != nil) && strings.Contains(prefix, "/") {
+					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: --%s %q grants nothing, because pool names have no slash; for a single pool, use --one-pool NAME or --read-one-pool NAME\n", g.flag, prefix)
+				}
 				rule.Right = g.right
 				t.Rules = append(t.Rules, rule)
 			}
@@ -171,6 +178,7 @@ func locksRule(prefix string) (r adminjson.Rule) {
 }
 
 func poolsRule(prefix string) adminjson.Rule   { return adminjson.Rule{Pools: &prefix} }
+func onePoolRule(name string) adminjson.Rule   { return adminjson.Rule{Pool: &name} }
 func indexesRule(prefix string) adminjson.Rule { return adminjson.Rule{Indexes: &prefix} }
 func enqueueRule(prefix string) adminjson.Rule { return adminjson.Rule{Enqueue: &prefix} }
 
@@ -387,6 +395,8 @@ func (t *tokenJSON) allows() string {
 			prefix, what = string(r.Locks64), "locks "
 		case r.Pools != nil:
 			prefix, what = *r.Pools, "pools "
+		case r.Pool != nil:
+			prefix, what = *r.Pool, "the pool "
 		case r.Indexes != nil:
 			prefix, what = *r.Indexes, "indexes "
 		case r.Enqueue != nil:
