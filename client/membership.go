@@ -22,7 +22,8 @@ type AddedMember struct {
 	// CatchingUp reports whether the member has yet to be promoted to voter. A member that was
 	// started as a voter requests the promotion itself.
 	CatchingUp bool
-	// Changed reports whether the call changed the membership.
+	// Changed reports whether the call changed the membership. Here and in the other membership calls, it can
+	// be false if the change was made by an attempt whose response was lost.
 	Changed bool
 }
 

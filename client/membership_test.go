@@ -2,6 +2,7 @@ package client_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -9,15 +10,17 @@ import (
 	"trivet/trivettest"
 )
 
-func TestMembership(t *testing.T) {
-	cluster := trivettest.Start(t)
-	c, ctx := open(t, client.Config{Endpoints: cluster.Endpoints()}), within(t)
+// In real time, a stall of the machine makes the client retry, and a retry finds nothing left to change.
+func TestMembership(t *testing.T) { inBubble(t, testMembership) }
+
+func testMembership(t *testing.T, cluster *trivettest.Cluster) {
+	c, ctx := cluster.Client(), within(t)
 	for _, want := range []bool{true, false} {
 		added, err := c.AddMember(ctx, "r1", "127.0.0.1:1", "replica")
 		require.NoError(t, err)
 		require.Equal(t, client.AddedMember{Role: "replica", Changed: want}, added)
 	}
-	for { // the node that is asked may not have heard of it yet
+	for ; ; time.Sleep(10 * time.Millisecond) { // the node that is asked may not have heard of it yet
 		members, err := c.Cluster(ctx)
 		require.NoError(t, err)
 		if len(members.Members) == 4 {
@@ -45,7 +48,7 @@ func TestMembership(t *testing.T) {
 	removed, err := c.RemoveKnownMember(ctx, "r1") // it was a member
 	require.NoError(t, err)
 	require.False(t, removed)
-	for { // a new cluster needs a second to find out what its members can do
+	for ; ; time.Sleep(10 * time.Millisecond) { // a new cluster needs a second to find out what its members can do
 		if _, err = c.RemoveKnownMember(ctx, "R1"); err != nil {
 			break
 		}
