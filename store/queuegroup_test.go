@@ -117,3 +117,11 @@ func BenchmarkGroups(b *testing.B) {
 		})
 	}
 }
+
+func TestAWorkersOwnReceiptIsNotALastAttempt(t *testing.T) {
+	s := storeAt(t, LevelGroups)
+	j := &trivetpb.Job{Id: do(t, s, enqueueOp("q", "", 0)).GetJob().Id, Receipt: []byte("worker-" + lastAttempt)}
+	nack := nackOf(j, "")
+	nack.GetJob().DelayMs = 1000
+	require.Equal(t, QueueInfo{Name: "q", Delayed: 1}, queueAfter(t, s, 0, putOp("queues/q/taken/"+string(j.Id), string(j.Receipt)), nack))
+}

@@ -29,6 +29,8 @@ const (
 const (
 	// timedOut is the error of an attempt whose worker did not respond.
 	timedOut = "the visibility timeout expired"
+	// receiptFormat makes a receipt from the ID of its lease.
+	receiptFormat = "%013x"
 	// lastAttempt ends the receipt of the last attempt of a job that others wait for. Only a receive knows
 	// the maximum.
 	lastAttempt = "z"
@@ -107,7 +109,7 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 			break
 		}
 		lease := a.grantTTL(cmp.Or(op.VisibilityMs, DefaultVisibilityMS), false)
-		receipt := fmt.Appendf(nil, "%013x", lease) // never issued twice
+		receipt := fmt.Appendf(nil, receiptFormat, lease) // never issued twice
 		if last && (op.Ordered || len(a.groupOf(j)) > 0) {
 			receipt = append(receipt, lastAttempt...)
 		}
@@ -166,6 +168,7 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 
 // nack ends an attempt without finishing the job.
 func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
+	last := fmt.Sprintf(receiptFormat+lastAttempt, a.jobChain(j, partTaken).Newest().Lease())
 	p := a.deleteParts(j, partTaken)
 	if op.Refund { // a count of 0 remains, so that the job holds its group during a delay
 		p = cmp.Or(p, a.setPart(j, partTries, strconv.AppendUint(nil, max(a.deliveries(j), 1)-1, 10), 0))
@@ -174,7 +177,7 @@ func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
 		p = cmp.Or(p, a.recordError(j, op.Error))
 	}
 	// Waiting for a retry that will not happen would block the group or an ordered queue.
-	spent := a.settings.Level >= LevelGroups && !op.Refund && bytes.HasSuffix(op.Receipt, []byte(lastAttempt))
+	spent := a.settings.Level >= LevelGroups && !op.Refund && string(op.Receipt) == last
 	switch {
 	case p != nil:
 		return p
