@@ -161,7 +161,12 @@ func (k *keeper) renewOnce() {
 	}
 }
 
-func (k *keeper) isPatient() bool { return k.patient != nil && k.patient() }
+// isPatient is false while the token is denied, because the cluster is then running, and so is the TTL.
+func (k *keeper) isPatient() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.patient != nil && k.refused == nil && k.patient()
+}
 
 func (k *keeper) expiry() time.Time {
 	k.mu.Lock()

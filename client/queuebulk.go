@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -29,17 +30,30 @@ func (q *Queue) RetryDead(ctx context.Context, progress func(ids []string)) (int
 	return q.changeAll(ctx, trivetpb.JobOp_RETRY, q.dead(), progress)
 }
 
-// changeAll applies an action to the jobs that have a key under prefix.
+// changeAll applies an action to the jobs that have a key under prefix when it begins.
 func (q *Queue) changeAll(ctx context.Context, action trivetpb.JobOp_Action, prefix string, progress func([]string), order ...ListOption) (total int, _ error) {
 	if e := q.check("queue " + shown(q.name)); e != nil {
 		return 0, e
 	}
+	var began uint64
 	for after, limit := "", bulkJobs; ; {
 		var ids, changed []string
-		txn := q.c.Txn()
-		for it, err := range q.c.List(ctx, Prefix(prefix), append(order, KeysOnly(), After(after), Limit(limit))...) {
+		var revision uint64
+		var items []Item
+		for it, err := range q.c.List(ctx, Prefix(prefix), append(order, KeysOnly(), After(after), Limit(limit), RevisionTo(&revision))...) {
 			if err != nil {
 				return total, err
+			}
+			items = append(items, it)
+		}
+		if len(items) == 0 {
+			return total, nil
+		}
+		began = cmp.Or(began, revision)
+		txn, last := q.c.Txn(), items[len(items)-1].Key
+		for _, it := range items {
+			if it.CreateRevision > began {
+				continue
 			}
 			id, still := strings.TrimPrefix(it.Key, prefix), q.c.Txn().If(Exists(it.Key))
 			if action == trivetpb.JobOp_RETRY {
@@ -49,7 +63,10 @@ func (q *Queue) changeAll(ctx context.Context, action trivetpb.JobOp_Action, pre
 			txn.Then(OpTxn(still.Then(q.jobOp(action, id, "", 0))))
 		}
 		if len(ids) == 0 {
-			return total, nil
+			if after = last; len(items) < limit {
+				return total, nil
+			}
+			continue
 		}
 		r, err := txn.Commit(ctx)
 		if errors.Is(err, ErrTooLarge) && limit > 1 { // the member's limit is lower than the default
@@ -63,7 +80,7 @@ func (q *Queue) changeAll(ctx context.Context, action trivetpb.JobOp_Action, pre
 				changed = append(changed, id)
 			}
 		}
-		after, total = prefix+ids[len(ids)-1], total+len(changed)
+		after, total = last, total+len(changed)
 		if progress != nil {
 			progress(changed)
 		}

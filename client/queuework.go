@@ -22,6 +22,8 @@ const (
 	// has to commit at shutdown.
 	handlerExit = 3 * time.Second
 	jobEnd      = 3 * time.Second
+	// deniedFor is how long a worker waits for its token to be replaced.
+	deniedFor = time.Minute
 )
 
 // WorkOption is an option for Work: Concurrency, JobTimeout, Backoff, ShutdownGrace, Visibility,
@@ -72,11 +74,12 @@ func (e permanentError) Unwrap() error { return e.error }
 //
 // The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job
 // is lost. A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker
-// could have it. A handler that does not return within three more seconds is left running, and its job
-// is released. Jobs that a shutdown or an outage interrupts keep their attempt.
+// could have it. A handler that does not return within three more seconds is left running, and no longer
+// counts toward the [Concurrency]. Its job is released, except that a timeout keeps a grouped or ordered
+// job in flight until the handler returns. Jobs that a shutdown or an outage interrupts keep their attempt.
 //
-// Work returns nil after the shutdown. It returns an error if the client is closed, or if the cluster
-// refuses its first receive, for example for lack of permission.
+// Work returns nil after the shutdown. It returns an error if the client is closed, if the cluster
+// refuses its first receive, or if its token is denied for a minute.
 func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error, opts ...WorkOption) error {
 	w := &worker{
 		receiver: receiver{q: q, op: "work on queue " + shown(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
@@ -97,12 +100,14 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 		return (&request{op: w.op}).contextError(err, &attemptLog{})
 	}
 	defer detach()
+	ctx, shutdown := context.WithCancel(ctx)
 	var cancel context.CancelFunc
 	w.handling, cancel = outliving(ctx, w.grace)
 	defer cancel()
 	w.ending, cancel = outliving(w.handling, handlerExit+jobEnd)
 	defer cancel()
 	defer w.jobs.Wait()
+	defer shutdown()
 	if err = w.receiveAll(ctx); err == nil && context.Cause(ctx) == ErrClosed {
 		return (&request{op: w.op}).contextError(ErrClosed, &attemptLog{})
 	}
@@ -145,6 +150,7 @@ func (w *worker) receiveAll(ctx context.Context) error {
 	receiving, cancel := outliving(ctx, workPoll+claimGrace)
 	defer cancel()
 	idle, accepted, failures := false, false, 0
+	var deniedSince time.Time
 	for w.awaitSlots(ctx) {
 		var jobs []*Job
 		var err error
@@ -154,10 +160,16 @@ func (w *worker) receiveAll(ctx context.Context) error {
 			jobs, err = w.claimOnce(receiving)
 		}
 		idle, accepted = len(jobs) == 0 && err == nil, accepted || err == nil
+		if !errors.Is(err, ErrDenied) {
+			deniedSince = time.Time{}
+		} else if deniedSince.IsZero() {
+			deniedSince = time.Now()
+		}
 		switch {
 		case err == nil, ctx.Err() != nil:
 			failures = 0
-		case !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)):
+		case !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)),
+			!deniedSince.IsZero() && time.Since(deniedSince) >= deniedFor:
 			return err
 		default:
 			w.q.c.cfg.Logger.Warn("trivet: receiving jobs failed; retrying", "error", err)
@@ -189,7 +201,7 @@ func (w *worker) awaitSlots(ctx context.Context) bool {
 func (w *worker) start(ctx context.Context, job *Job) {
 	w.claimed <- struct{}{}
 	job.retrying = w.ending
-	job.watched.Store(w.ordered || job.group != "")
+	job.watched.Store(w.exclusive(job))
 	finished := make(chan struct{})
 	w.jobs.Go(func() {
 		defer close(finished)
@@ -204,14 +216,21 @@ func (w *worker) start(ctx context.Context, job *Job) {
 	}
 }
 
+// exclusive reports whether other jobs must not start before the job's handler has returned.
+func (w *worker) exclusive(job *Job) bool { return w.ordered || job.group != "" }
+
 // process runs a job and commits its outcome.
 func (w *worker) process(ctx context.Context, job *Job) {
 	w.running <- struct{}{}
-	defer func() { <-w.running }()
+	freeClaimed, freeRunning := sync.OnceFunc(func() { <-w.claimed }), sync.OnceFunc(func() { <-w.running })
+	defer freeRunning()
 	defer job.end()
-	interrupted, err := w.attempt(ctx, job)
+	interrupted, err := w.attempt(ctx, job, func() { freeClaimed(); freeRunning() })
 	if job.ended.Load() {
-		<-w.claimed
+		if err != nil && !interrupted {
+			w.q.c.cfg.Logger.Warn("trivet: a handler failed after ending its job", "queue", w.q.name, "job", job.id, "error", err)
+		}
+		freeClaimed()
 		return
 	}
 	var n Nack
@@ -225,7 +244,7 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	if w.full.Swap(false) {
 		w.q.c.batchers.writes.expect(2) // this outcome and the next claim
 	}
-	<-w.claimed
+	freeClaimed()
 	if err == nil {
 		err = job.Done(w.ending)
 	} else {
@@ -237,8 +256,8 @@ func (w *worker) process(ctx context.Context, job *Job) {
 }
 
 // attempt calls the handler, unless Work's context is done. interrupted means that an error is not the
-// job's fault.
-func (w *worker) attempt(working context.Context, job *Job) (interrupted bool, err error) {
+// job's fault. It calls freeSlots before it waits for a handler that ignores its timeout.
+func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (interrupted bool, err error) {
 	if err := errors.Join(working.Err(), job.keeper.err()); err != nil {
 		return true, err
 	}
@@ -272,6 +291,14 @@ func (w *worker) attempt(working context.Context, job *Job) (interrupted bool, e
 		case err = <-result:
 		case <-time.After(handlerExit):
 			err = errors.New("the handler ignored its context")
+			if w.exclusive(job) && held.Err() == nil && !job.ended.Load() {
+				w.q.c.cfg.Logger.Warn("trivet: a handler ignores its timeout; later jobs wait for it", "queue", w.q.name, "job", job.id, "group", job.group)
+				freeSlots()
+				select {
+				case err = <-result:
+				case <-held.Done():
+				}
+			}
 		}
 	}
 	if err != nil && ctx.Err() == context.DeadlineExceeded {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"sync"
@@ -302,5 +303,102 @@ func TestPeriodicAndUniqueJobsAreEnqueuedOnce(t *testing.T) {
 		added, err := EnqueueUnique(t.Context(), c, q, "report")
 		require.NoError(t, err)
 		require.True(t, added)
+	})
+}
+
+func TestAHandlerThatIgnoresItsTimeoutBlocksOnlyItsGroup(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		q, finished := c.Queue("q"), make(chan string, 9)
+		enqueue(t, q, "slow", client.Group("a"))
+		enqueue(t, q, "next", client.Group("a"))
+		enqueue(t, q, "other", client.Group("b"))
+		enqueue(t, q, "stuck", client.Group("c"))
+		stop := startWork(t, q, func(_ context.Context, job *client.Job) error {
+			switch string(job.Value()) {
+			case "slow":
+				time.Sleep(10 * time.Second)
+			case "stuck":
+				<-t.Context().Done()
+			}
+			finished <- string(job.Value())
+			return nil
+		}, client.JobTimeout(time.Second), client.MaxAttempts(1), client.ShutdownGrace(0))
+		order := []string{<-finished, <-finished, <-finished}
+		stop()
+		require.Equal(t, []string{"other", "slow", "next"}, order)
+		require.Equal(t, map[string]string{"stuck": "1 timed out after 1s: the handler ignored its context"}, deadLetters(t, q))
+	})
+}
+
+// revocable responds like a cluster that no longer knows the token while revoked is set.
+type revocable struct {
+	http.RoundTripper
+	revoked atomic.Bool
+}
+
+func (h *revocable) RoundTrip(r *http.Request) (*http.Response, error) {
+	if !h.revoked.Load() {
+		return h.RoundTripper.RoundTrip(r)
+	}
+	if r.Body != nil {
+		_ = r.Body.Close()
+	}
+	return &http.Response{
+		StatusCode: http.StatusUnauthorized, Request: r, ContentLength: -1, Header: http.Header{"Content-Type": {"application/problem+json"}},
+		Body: io.NopCloser(strings.NewReader(`{"status":401,"code":"unauthenticated","outcome":"not_applied","retryable":false}`)),
+	}, nil
+}
+
+func TestWorkEndsIfItsTokenStaysRevoked(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		enqueue(t, c.Queue("q"), "")
+		cfg, token := cluster.Config(), &revocable{RoundTripper: cluster.Transport()}
+		cfg.DialContext, cfg.Transport = nil, token
+		time.AfterFunc(time.Second, func() { token.revoked.Store(true) })
+		time.AfterFunc(12*time.Second, func() { token.revoked.Store(false) })
+		time.AfterFunc(25*time.Second, func() { token.revoked.Store(true) })
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		var ran time.Duration
+		began := time.Now()
+		err := open(t, cfg).Queue("q").Work(ctx, func(ctx context.Context, _ *client.Job) error {
+			<-ctx.Done()
+			ran = time.Since(began)
+			return ctx.Err()
+		}, client.Concurrency(2))
+		assert.InDelta(t, 49, ran.Seconds(), 1, "the job is lost a visibility timeout after its last extension")
+		require.ErrorIs(t, err, client.ErrUnauthenticated)
+		require.Greater(t, time.Since(began), 85*time.Second)
+	})
+}
+
+func TestAPanicAfterDoneIsLogged(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		enqueue(t, c.Queue("q"), "")
+		cfg, log := cluster.Config(), new(bytes.Buffer)
+		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+		stop := startWork(t, open(t, cfg).Queue("q"), func(ctx context.Context, job *client.Job) error {
+			assert.NoError(t, job.Done(ctx))
+			panic("boom")
+		})
+		time.Sleep(time.Second)
+		stop()
+		require.Contains(t, log.String(), "panic: boom")
+	})
+}
+
+func TestDeleteDeadKeepsJobsThatDieMeanwhile(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		q := c.Queue("q")
+		fail := func() {
+			enqueue(t, q, "")
+			require.NoError(t, receive(t, q).ReleaseWith(t.Context(), client.Nack{Dead: true}))
+		}
+		fail()
+		var once sync.Once
+		deleted, err := q.DeleteDead(t.Context(), func([]string) { once.Do(fail) })
+		require.NoError(t, err)
+		require.Equal(t, 1, deleted)
+		requireStats(t, q, client.QueueStats{Dead: 1})
 	})
 }
