@@ -38,10 +38,32 @@ func TestGo(t *testing.T) {
 	testRoutes(t, cluster, server.URL)
 }
 
-func TestNode(t *testing.T) {
+func needNode(t *testing.T) {
 	if exec.Command("node", "-e", "process.exit(parseInt(process.versions.node) < 20 ? 1 : 0)").Run() != nil {
 		t.Skip("Node 20 or later is not installed")
 	}
+}
+
+func TestNodeWorkerHoldsAGroupUntilItsHandlerReturns(t *testing.T) {
+	needNode(t)
+	t.Parallel()
+	out, err := exec.Command("node", "--input-type=module", "-e", `
+import { work } from './worker.mjs';
+import { setTimeout as sleep } from 'node:timers/promises';
+const stop = new AbortController(), jobs = [{ id: '1', attempt: 1, group: 'a' }];
+async function post(path) {
+  if (path.includes('/receive')) return { jobs: jobs.splice(0) };
+  console.log(path);
+  stop.abort();
+}
+await work(post, 'q', async () => { await sleep(20); console.log('returned'); throw new Error('late'); }, { stop: stop.signal, timeout: 1 });
+`).Output()
+	require.NoError(t, err)
+	require.Equal(t, "returned\nqueues/q/jobs/1/nack\n", string(out))
+}
+
+func TestNode(t *testing.T) {
+	needNode(t)
 	t.Parallel()
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	node := exec.Command("node", "shop.mjs", "--listen", "127.0.0.1:0", "--limit", strconv.Itoa(testLimit))

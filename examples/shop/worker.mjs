@@ -33,7 +33,9 @@ export async function work(post, queue, handle, { stop, concurrency = 1, maxAtte
   async function attempt(job, run) {
     const { id, receipt } = job, jobPath = `${path}/jobs/${encodeURIComponent(id)}`;
     const lose = () => run.abort(new Interrupted('the job may be lost'));
-    const limit = setTimeout(() => run.abort(new Error('timed out')), timeout);
+    const cancel = new AbortController(), limit = setTimeout(() => cancel.abort(new Error('timed out')), timeout);
+    const { signal } = cancel;
+    run.signal.addEventListener('abort', () => cancel.abort(run.signal.reason));
     let extended = performance.now();
     const heartbeat = setInterval(() => {
       const sent = performance.now();
@@ -43,9 +45,11 @@ export async function work(post, queue, handle, { stop, concurrency = 1, maxAtte
     try {
       if (stop.aborted) throw new Interrupted('shutdown');
       const ops = await new Promise((resolve, reject) => {
-        run.signal.addEventListener('abort', () => reject(run.signal.reason));
-        Promise.resolve(handle(job, run.signal)).then(resolve, reject);
+        // An aborted handler has three seconds to return. After a timeout, its group waits as long as it takes.
+        (job.group ? run.signal : signal).addEventListener('abort', () => setTimeout(reject, 3000, signal.reason).unref());
+        Promise.resolve(handle(job, signal)).then(resolve, (error) => reject(signal.reason ?? error));
       });
+      JSON.stringify(ops); // persist would retry this error forever
       await persist('txn', { then: [{ op: 'ack', queue, id, receipt }, ...(ops ?? [])] });
     } catch (error) {
       console.error(`job ${id}, attempt ${job.attempt}: ${error}`);
