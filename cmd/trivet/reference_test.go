@@ -49,6 +49,10 @@ func writeReference(w io.Writer, cmd *cobra.Command, shared []string) {
 		fmt.Fprintln(w, "\nAccepts the [connection flags](#connection-flags).")
 		rows = slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(shared, row) })
 	}
+	if i := slices.Index(rows, "| `--json` | `TRIVET_JSON` |  | print JSON instead of text |\n"); i >= 0 {
+		fmt.Fprintln(w, "\nAccepts `--json`.")
+		rows = slices.Delete(rows, i, i+1)
+	}
 	writeFlagTable(w, rows)
 	subs := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
 	if len(subs) > 0 {
