@@ -48,7 +48,7 @@ func Backoff(first, limit time.Duration) WorkOption {
 }
 
 // ShutdownGrace sets how long running jobs may continue after Work's context is done. The default is
-// 20 seconds.
+// 20 seconds. Work may take six more seconds to cancel and release the rest.
 func ShutdownGrace(d time.Duration) WorkOption { return workOption(func(w *worker) { w.grace = d }) }
 
 // Permanent wraps a handler's error so that Work makes the job a dead letter without further attempts.

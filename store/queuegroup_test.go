@@ -125,3 +125,16 @@ func TestAWorkersOwnReceiptIsNotALastAttempt(t *testing.T) {
 	nack.GetJob().DelayMs = 1000
 	require.Equal(t, QueueInfo{Name: "q", Delayed: 1}, queueAfter(t, s, 0, putOp("queues/q/taken/"+string(j.Id), string(j.Receipt)), nack))
 }
+
+func TestARetryDoesNotWaitForTheBacklogOfAnotherGroup(t *testing.T) {
+	s := storeAt(t, LevelGroups)
+	do(t, s, enqueueOp("q", "retry", 0), groupOp("a", "1", 0), groupOp("a", "2", 0), groupOp("a", "3", 0), enqueueOp("q", "last", 0))
+	for range 2 {
+		do(t, s, nackOf(receiveJobs(t, s, 1, 0).Jobs[0], ""))
+	}
+	for _, want := range []string{"1", "retry", "2", "3", "last"} {
+		j := receiveJobs(t, s, 1, 0).Jobs[0]
+		require.Equal(t, want, string(j.Value))
+		do(t, s, jobOp(trivetpb.JobOp_ACK, "q", string(j.Id), string(j.Receipt)))
+	}
+}

@@ -34,7 +34,7 @@ type groupedJob struct {
 
 func (q *queue) dump() (all []string) {
 	if q.ready.len() > 0 {
-		all = append(all, fmt.Sprint(q.ready.fresh.KeyValues()), fmt.Sprint(q.ready.retried.KeyValues()), fmt.Sprint(q.ready.byRevision.Items()))
+		all = append(all, fmt.Sprint(q.ready.fresh.KeyValues()), fmt.Sprint(q.ready.retried.KeyValues()), fmt.Sprint(q.ready.byRevision.Items(), q.ready.retriesByRevision.Items()))
 	}
 	if q.groups.byID.Len() > 0 {
 		all = append(all, fmt.Sprint(q.groups.byID.Values(), q.groups.lines.Items()))
@@ -89,9 +89,11 @@ func (m *queueModel) receive() {
 	got, n := fine(m.t, m.s, m.clock, opCommand(receiveOp(op))).GetReceive().Jobs, 0
 	for stop := op.Ordered && len(m.in("taken", "scheduled", "backoff")) > 0; !stop && n < int(op.Limit) && len(m.in("ready")) > 0; {
 		ready := m.in("ready")
-		j := slices.MinFunc(ready, func(j, k *groupedJob) int { return j.turn - k.turn })
-		if op.Ordered || j.tries == 0 {
-			j = ready[slices.IndexFunc(ready, func(j *groupedJob) bool { return op.Ordered || j.tries == 0 })]
+		j, fresh := ready[0], slices.IndexFunc(ready, func(j *groupedJob) bool { return j.tries == 0 })
+		for i, k := range ready {
+			if !op.Ordered && (k.tries > 0 || i == fresh) && k.turn < j.turn {
+				j = k
+			}
 		}
 		if j.tries >= uint64(op.MaxAttempts) {
 			j.state = "dead"
