@@ -79,6 +79,7 @@ func TestNamedRulesGrantNoMoreThanTheyName(t *testing.T) {
 		id, err := mail.Enqueue(ctx, nil)
 		require.NoError(t, err)
 		require.NoError(t, errorOfCall(c.Txn().Then(mail.OpEnqueue(nil, client.Delay(time.Hour))).Commit(ctx)))
+		require.ErrorContains(t, errorOfCall(c.Queue("mail2").Enqueue(ctx, nil)), `enqueue permission for queue "mail2"`)
 		denied(t, errorOfCall(c.Queue("mail2").Enqueue(ctx, nil)), errorOfCall(mail.Receive(ctx)), errorOfCall(c.LeaseGrant(ctx, time.Minute)),
 			errorOfCall(c.Get(ctx, "queues/mail/data/"+id)), errorOfCall(c.Delete(ctx, "queues/mail/jobs/"+id)))
 		_, err = c.Txn().Then(mail.OpEnqueue(nil), client.OpGet("k")).Commit(ctx)

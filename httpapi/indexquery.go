@@ -37,7 +37,7 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 	if p := c.refuseGuards(); p != nil {
 		return p
 	}
-	q, count, p := c.readIndexQuery()
+	q, p := c.readIndexQuery()
 	if p != nil {
 		return p
 	}
@@ -56,23 +56,33 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 		}
 		defer v.Close()
 	}
-	page, p := v.Query(name, q)
+	page, p := v.Query(name, q.IndexQuery)
 	if p != nil {
 		return p
+	}
+	if q.countOnly {
+		page.Items, page.Next = nil, nil
 	}
 	c.set("Vary", "Accept")
 	doc := c.newDocument(negotiate(c.r.Header, jsonType, protobuf))
 	if doc.mediaType == protobuf {
-		doc.appendProtoIndexPage(v.Revision(), page, count)
+		doc.appendProtoIndexPage(v.Revision(), page, q.count)
 	} else {
-		doc.appendIndexPage(v.Revision(), page, count)
+		doc.appendIndexPage(v.Revision(), page, q.count)
 	}
 	doc.end()
 	return nil
 }
 
-func (c *call) readIndexQuery() (q store.IndexQuery, count bool, p *trivetpb.Problem) {
-	_, p = c.readForm(indexQueryBytes, form{fields: indexQueryFields, read: func(d *decoder, place int) (err *strictjson.Error) {
+type indexQuery struct {
+	store.IndexQuery
+	count bool
+	// countOnly is set by count with an explicit limit of 0.
+	countOnly bool
+}
+
+func (c *call) readIndexQuery() (q indexQuery, p *trivetpb.Problem) {
+	seen, p := c.readForm(indexQueryBytes, form{fields: indexQueryFields, read: func(d *decoder, place int) (err *strictjson.Error) {
 		switch place {
 		case queryEqual:
 			q.Equal, err = d.queryValues()
@@ -81,7 +91,7 @@ func (c *call) readIndexQuery() (q store.IndexQuery, count bool, p *trivetpb.Pro
 		case queryOffset:
 			q.Offset, err = d.Uint(math.MaxInt64)
 		case queryCount:
-			count, err = d.Bool()
+			q.count, err = d.Bool()
 		case queryStart:
 			q.Start, err = d.document()
 		case queryEnd:
@@ -97,7 +107,10 @@ func (c *call) readIndexQuery() (q store.IndexQuery, count bool, p *trivetpb.Pro
 		}
 		return err
 	}})
-	return q, count, p
+	if q.count && seen.Has(queryLimit) && q.Limit == 0 {
+		q.countOnly, q.Limit = true, 1 // to the store, 0 means the default
+	}
+	return q, p
 }
 
 // queryValues decodes an array of values. The result is not nil.

@@ -190,6 +190,9 @@ func (def *indexDefinition) whyOmitted(text []byte) string {
 			}
 		default:
 			if _, ok := appendValue(nil, f, value); !ok {
+				if _, isArray := encodeElements(f, value); isArray && def.each < 0 {
+					return fmt.Sprintf(`field %q must be %s (to index an array, use "each":true or --each)`, f.Field, fieldTypes[f.Type])
+				}
 				return fmt.Sprintf("field %q must be %s", f.Field, fieldTypes[f.Type])
 			}
 		}

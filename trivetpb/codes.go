@@ -45,7 +45,7 @@ var codes = map[Code]CodeInfo{
 	Code_NOT_FRESH:              {"not_fresh", http.StatusServiceUnavailable, "The member cannot guarantee the requested freshness", true},
 	Code_DRAINING:               {"draining", http.StatusServiceUnavailable, "The member is stopping", true},
 	Code_TIMEOUT:                {"timeout", http.StatusGatewayTimeout, "The cluster did not respond in time", true},
-	Code_QUOTA_EXCEEDED:         {"quota_exceeded", http.StatusInsufficientStorage, "The store is full", false},
+	Code_QUOTA_EXCEEDED:         {"quota_exceeded", http.StatusInsufficientStorage, "A storage quota is exceeded", false},
 	Code_POOL_NOT_FOUND:         {"pool_not_found", http.StatusNotFound, "There is no such pool or instance", false},
 	Code_POOL_CONFLICT:          {"pool_conflict", http.StatusConflict, "The pool does not allow this", false},
 	Code_UPGRADING:              {"upgrading", http.StatusServiceUnavailable, "Not all members support this yet", true},

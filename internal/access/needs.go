@@ -95,7 +95,11 @@ func (t *Token) Op(op *trivetpb.Op) *trivetpb.Problem {
 		if t.of[Enqueue].of(op.Enqueue.GetQueue()) == Write {
 			return nil
 		}
-		return t.Queue(op.Enqueue.GetQueue(), Write)
+		p := t.Queue(op.Enqueue.GetQueue(), Write)
+		if p != nil {
+			p.Detail += ", or the enqueue permission for queue " + shown(op.Enqueue.GetQueue())
+		}
+		return p
 	case *trivetpb.Op_Job:
 		return t.Queue(op.Job.GetQueue(), Write)
 	case *trivetpb.Op_Receive:

@@ -186,6 +186,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	for _, n := range s.Nodes {
 		if n.Health == healthOK {
 			findings = append(findings, examineTokens(ctx, c, n.Endpoint, timeout)...)
+			findings = append(findings, examineQuotas(ctx, c, n.Endpoint, timeout)...)
 			break
 		}
 	}

@@ -18,6 +18,15 @@ import (
 
 const quotasPath = "/v1/quotas"
 
+type quotasJSON struct {
+	Quotas []struct {
+		Prefix   string `json:"prefix"`
+		Limit    uint64 `json:"limit_bytes"`
+		Used     uint64 `json:"used_bytes"`
+		Counting bool   `json:"counting"`
+	}
+}
+
 // NewQuota returns the quota command.
 func NewQuota() *cobra.Command {
 	cmd := &cobra.Command{
@@ -100,14 +109,7 @@ func newQuotaList() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		var list struct {
-			Quotas []struct {
-				Prefix   string `json:"prefix"`
-				Limit    uint64 `json:"limit_bytes"`
-				Used     uint64 `json:"used_bytes"`
-				Counting bool   `json:"counting"`
-			}
-		}
+		var list quotasJSON
 		if err := json.Unmarshal(response, &list); err != nil {
 			return err
 		}

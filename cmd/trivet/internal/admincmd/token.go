@@ -125,7 +125,7 @@ and add --replace to change its permissions.`,
 	t := newTokenJSON{}
 	flags.BoolVar(&t.Admin, "admin", false, "grant all permissions, including membership, tokens and backups")
 	flags.BoolVar(&t.Metrics, "metrics", false, "allow reading metrics")
-	flags.StringVar(&t.TTL, "ttl", "", "token lifetime, such as 720h or 90d (default: no expiry)")
+	flags.StringVar(&t.TTL, "ttl", "", "token lifetime, such as 720h or 90d; pauses during an outage (default: no expiry)")
 	flags.StringVar(&t.Certificate, "certificate", "", "bind the token to client certificates with this identity: CN=NAME, DNS=NAME or URI=URI")
 	flags.BoolVar(&t.Replace, "replace", false, "with --certificate: change the permissions of an existing binding")
 	cli.NotFromEnv(cmd, "certificate")
@@ -253,7 +253,7 @@ the cluster, obtain certificates and join.`,
 		Args: cli.Takes(0, 0),
 	}
 	t := newTokenJSON{Name: "join", Join: true}
-	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "token lifetime")
+	cmd.Flags().StringVar(&t.TTL, "ttl", "1h", "token lifetime; pauses during an outage")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, _ []string) error {
 		if err := f.Check(); err != nil {

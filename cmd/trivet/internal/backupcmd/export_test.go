@@ -38,6 +38,8 @@ func TestAnExportLoadsAgain(t *testing.T) {
 		require.NoError(t, err)
 		status, _, stderr := loadRows(t, cluster, file, "--key", "{trivet_key}", "--type", "n=decimal,j=json")
 		require.Zero(t, status, stderr)
+		_, _, stderr = loadRows(t, cluster, file)
+		require.Contains(t, stderr, "--key '{trivet_key}'")
 		_, again, _ := exportRows(t, endpoint, "u/")
 		require.Equal(t, rows, again, file)
 		_, file, _ = exportRows(t, endpoint, "u/", "--format", next)

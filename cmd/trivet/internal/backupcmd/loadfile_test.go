@@ -171,3 +171,13 @@ func TestARejectedRowIsReportedAndDoesNotStopTheLoad(t *testing.T) {
 	require.Error(t, l.record(kvfile.Pair{Line: 8}, &client.Error{Code: "quota_exceeded", Outcome: client.NotApplied}))
 	require.EqualValues(t, 1, l.count.rejected.Load())
 }
+
+func TestALoadStopsAtAnOldCluster(t *testing.T) {
+	for _, refusal := range []*client.Error{{Code: "bad_request", Detail: "PutOp has an unknown field 9"}, {Code: "upgrading"}} {
+		l := &fileLoad{rows: &rowfile.Options{}}
+		err := l.record(kvfile.Pair{}, refusal)
+		require.Error(t, err)
+		_, said := connect.Explain(&cobra.Command{}, l.stopped(l.inLine(kvfile.Pair{}, err)))
+		require.Contains(t, said, "the cluster must be upgraded")
+	}
+}

@@ -35,7 +35,7 @@ func (l *fileLoad) warnOfOmissions(ctx context.Context, before []client.IndexInf
 	for _, now := range l.readyIndexes(ctx) {
 		for _, old := range before {
 			if name := connect.Printable(now.Name); old.Name == now.Name && (now.Skipped > old.Skipped || now.Total-now.Documents > old.Total-old.Documents) {
-				fmt.Fprintf(l.log.out, "trivet: warning: index %s has only %d of %d documents: see trivet index report %[1]s\n", name, now.Documents, now.Total)
+				fmt.Fprintf(l.log.out, "trivet: warning: index %s covers %d of %d documents: see trivet index report %[1]s\n", name, now.Documents, now.Total)
 			}
 		}
 	}

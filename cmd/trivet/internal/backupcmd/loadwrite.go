@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"io"
+	"strings"
 	"sync"
 
 	"trivet/client"
@@ -143,6 +144,8 @@ func (l *fileLoad) stopped(err error) error {
 	errors.As(cli.WithStatus(cli.ExitUnserved, err), &failed)
 	status, done, next := failed.Status, fmt.Sprintf("%d keys were loaded", l.count.loaded.Load()), "the same command loads the rest"
 	switch {
+	case needsUpgrade(err):
+		next = "the cluster must be upgraded to store these expiry times; after that, " + next
 	case status == cli.ExitUsage:
 		next = "once that is corrected, " + next
 	case errors.Is(err, client.ErrPermissionDenied):
@@ -249,8 +252,18 @@ func (l *fileLoad) record(p kvfile.Pair, err error) error {
 
 // rejectsRow reports whether err is specific to one row, as a violation of a unique index is.
 func rejectsRow(err error) bool {
+	if needsUpgrade(err) {
+		return false
+	}
 	if e, ok := errors.AsType[*client.Error](err); ok && (e.Code == "not_unique" || e.Code == "not_indexable") {
 		return true
 	}
 	return errors.Is(err, client.ErrBadRequest) || errors.Is(err, client.ErrTooLarge) || errors.Is(err, client.ErrPoolConflict)
+}
+
+// needsUpgrade reports whether the cluster's feature level, or a member's release, is too old for a write.
+// Older members have no error code for that.
+func needsUpgrade(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && (e.Code == "upgrading" || e.Code == "bad_request" && strings.Contains(e.Detail, "unknown field"))
 }

@@ -75,7 +75,11 @@ the lease does not exist; 3 if the write was not applied for another reason; and
 			if err != nil {
 				return cli.Failf(cli.ExitUsage, "--expires-at %w", err)
 			}
-			options = append(options, client.WithExpiresAt(time.UnixMilli(int64(ms))))
+			deadline := time.UnixMilli(int64(ms))
+			if deadline.Before(time.Now()) {
+				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: warning: --expires-at is in the past, so the key expires immediately")
+			}
+			options = append(options, client.WithExpiresAt(deadline))
 		}
 		if keepLease {
 			options = append(options, client.KeepLease())

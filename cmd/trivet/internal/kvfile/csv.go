@@ -69,6 +69,8 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 		t.width = len(record)
 	}
 	switch {
+	case first && len(record) > 2 && record[0] == exportKeyColumn && !allEmpty(record[2:]):
+		return none, fmt.Errorf("line %d has %d columns: %s", line, len(record), exportHint)
 	case len(record) < 2 || !allEmpty(record[2:]):
 		return none, fmt.Errorf("line %d has %d columns, expected a key and a value: quote fields that contain %q, or use --key to load rows as documents", line, len(record), t.comma)
 	case len(record) != t.width: // the empty column may be a separator at the end of a value
@@ -110,6 +112,9 @@ var (
 // name or the next key is not a word. The row is still loaded, because it may be data.
 func (t *table) warnOfHeader(p Pair, first bool) {
 	switch {
+	case first && string(p.Key) == exportKeyColumn:
+		t.warn(p.Line, "this header is treated as a key: "+exportHint)
+		return
 	case first && words.Match(p.Key) && words.Match(p.Value):
 		if t.suspect = p; !columnName.Match(p.Key) {
 			return

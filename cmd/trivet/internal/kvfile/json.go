@@ -53,6 +53,11 @@ func readLine(in *bufio.Reader) (line []byte, err error) {
 
 const expectedItem = "expected one object per line, as written by trivet list --json; use --key to load other objects as documents"
 
+// exportKeyColumn identifies a file written by trivet export.
+const exportKeyColumn = "trivet_key"
+
+const exportHint = "to load the output of trivet export, use --key '{" + exportKeyColumn + "}'"
+
 func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 	text, err := jsonobj.Compact(text)
 	if _, syntax := errors.AsType[*json.SyntaxError](err); syntax {
@@ -67,7 +72,9 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		return Pair{}, errors.New(expectedItem)
 	}
 	it := item{Pair: Pair{Line: line}}
+	exported := false
 	for _, m := range jsonobj.Members(text) {
+		exported = exported || m.Name == exportKeyColumn
 		known, err := it.set(strings.ToLower(m.Name), m.Value)
 		if err != nil {
 			return Pair{}, fmt.Errorf("field %q: %w", m.Name, err)
@@ -88,6 +95,8 @@ func parseItem(text []byte, line int, warn WarnFunc) (Pair, error) {
 		it.Value = it.document
 	}
 	switch {
+	case len(it.Key) == 0 && exported:
+		return Pair{}, errors.New("missing key: " + exportHint)
 	case len(it.Key) == 0:
 		return Pair{}, errors.New("missing key: " + expectedItem)
 	case it.Value == nil:

@@ -48,7 +48,7 @@ func newList() *cobra.Command {
 		defer end()
 		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		if !f.JSON {
-			fmt.Fprintln(table, "NAME\tREADY\tIN FLIGHT\tDELAYED\tDEAD")
+			fmt.Fprintln(table, "NAME\tREADY\tIN FLIGHT\tDELAYED\tDEAD\tBLOCKED\tOLDEST READY")
 		}
 		for q, err := range c.Queues(ctx) {
 			if err == nil && f.JSON {
@@ -59,7 +59,7 @@ func newList() *cobra.Command {
 					statsJSON
 				}{name, name64, statsOf(q)})
 			} else if err == nil {
-				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead)
+				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%d\t%v\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead, q.Blocked, q.OldestReady)
 			}
 			if err != nil {
 				return err

@@ -30,6 +30,8 @@ run it again.`,
 			return err
 		case asJSON:
 			err = connect.NewJSON(cmd.OutOrStdout()).Encode(map[string]int{"deleted": n})
+		case n == 1:
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), "deleted 1 job")
 		default:
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "deleted %d jobs\n", n)
 		}

@@ -1,0 +1,35 @@
+package admincmd
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/doctor"
+	"trivet/internal/units"
+)
+
+// quotaNoticePercent is the usage from which a prefix quota is reported.
+const quotaNoticePercent = 80
+
+// examineQuotas reports the prefix quotas that are nearly full.
+func examineQuotas(ctx context.Context, c *connect.RawClient, endpoint string, timeout time.Duration) (findings []doctor.Finding) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	var list quotasJSON
+	if err := c.GetJSON(ctx, endpoint+quotasPath, &list, http.StatusOK); err != nil {
+		return []doctor.Finding{{What: "prefix quotas", Level: doctor.Skipped, Found: "not examined: " + err.Error()}}
+	}
+	for _, q := range list.Quotas {
+		if percent := 100 * float64(q.Used) / float64(q.Limit); percent >= quotaNoticePercent {
+			findings = append(findings, doctor.Finding{
+				What: "quota of " + connect.Printable(q.Prefix), Level: doctor.Warning,
+				Found:  fmt.Sprintf("%.0f%% of %v used (should be below %d%%)", percent, units.Size(q.Limit), quotaNoticePercent),
+				Remedy: "delete keys or finish jobs there, or raise it with trivet quota set",
+			})
+		}
+	}
+	return findings
+}
