@@ -16,8 +16,23 @@ const goldenRatio = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 // machine determines the ids, and still an id from one cluster most likely means nothing in
 // another, even if that was restored from the same backup.
 func (st *state) drawID() uint64 {
+	return st.drawWith(func(n uint64) uint64 { return scramble(st.seed + n*goldenRatio) })
+}
+
+// drawLeaseID is drawID, except that the delays of jobs get ascending IDs. Leases with the same deadline
+// end in the order of their IDs, so jobs that are due together become ready in commit order.
+func (st *state) drawLeaseID(l *lease) uint64 {
+	if !l.delay || st.settings.Level < LevelGroups {
+		return st.drawID()
+	}
+	const first = 1 << 40 // above the IDs that people type
+	return st.drawWith(func(n uint64) uint64 { return first + n })
+}
+
+// drawWith returns the next unused ID of a sequence.
+func (st *state) drawWith(nth func(n uint64) uint64) uint64 {
 	for {
-		id := scramble(st.seed+st.nextID*goldenRatio) & (1<<idBits - 1)
+		id := nth(st.nextID) & (1<<idBits - 1)
 		st.nextID++
 		if id == 0 {
 			continue

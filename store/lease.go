@@ -141,7 +141,7 @@ func tooManyLeases(n int) *trivetpb.Problem {
 
 // grant makes a lease. The caller must have checked the limit.
 func (st *state) grant(l lease) (id uint64) {
-	if id = st.drawID(); !l.dated {
+	if id = st.drawLeaseID(&l); !l.dated {
 		l.deadlineMS = after(st.clockMS, l.ttlMS)
 	}
 	st.addLease(id, l)

@@ -118,6 +118,26 @@ func BenchmarkGroups(b *testing.B) {
 	}
 }
 
+func TestJobsThatAreDueTogetherKeepTheirOrder(t *testing.T) {
+	for _, due := range []struct{ delayMS, runAtMS uint64 }{{1000, 0}, {0, 9000}} {
+		s := storeAt(t, LevelGroups)
+		fine(t, s, 0, seedMarker(0xfeed))
+		for i := range 20 {
+			op := groupOp("a", fmt.Sprint(i), due.delayMS)
+			op.GetEnqueue().RunAtMs = due.runAtMS
+			queueAfter(t, s, 5000, op)
+		}
+		s = restored(t, s)
+		queueAfter(t, s, 9000, putOp("k", ""))
+		fine(t, s, 1000, expire())
+		for i := range 20 {
+			j := receiveJobs(t, s, 1, 0).Jobs[0]
+			require.Equal(t, fmt.Sprint(i), string(j.Value), due)
+			do(t, s, jobOp(trivetpb.JobOp_ACK, "q", string(j.Id), string(j.Receipt)))
+		}
+	}
+}
+
 func TestAWorkersOwnReceiptIsNotALastAttempt(t *testing.T) {
 	s := storeAt(t, LevelGroups)
 	j := &trivetpb.Job{Id: do(t, s, enqueueOp("q", "", 0)).GetJob().Id, Receipt: []byte("worker-" + lastAttempt)}
