@@ -41,6 +41,7 @@ func TestOptionsOfAPutAreEncodedAsByTheGeneratedCode(t *testing.T) {
 		want   *trivetpb.PutOp
 	}{
 		{params{}, &trivetpb.PutOp{}},
+		{params{expiresAtMS: most}, &trivetpb.PutOp{ExpiresAtMs: most}},
 		{params{keepLease: true}, &trivetpb.PutOp{KeepLease: true}},
 		{params{condition: condition{kind: ifExists}}, &trivetpb.PutOp{Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_EXISTS}}},
 		{params{condition: condition{kind: ifRevision}}, &trivetpb.PutOp{Precondition: &trivetpb.Precondition{Kind: trivetpb.Precondition_ABSENT}}},
@@ -69,7 +70,7 @@ func TestTheEncoderKnowsAllFields(t *testing.T) {
 	}{
 		{new(trivetpb.BatchOp), []string{"op", "seq", "guards"}, nil},
 		{new(trivetpb.GetOp), []string{"key"}, nil},
-		{new(trivetpb.PutOp), []string{"key", "value", "lease", "prev", "precondition", "ttl_ms", "keep_lease"}, []string{"keep_value"}},
+		{new(trivetpb.PutOp), []string{"key", "value", "lease", "prev", "precondition", "ttl_ms", "keep_lease", "expires_at_ms"}, []string{"keep_value"}},
 		{new(trivetpb.Precondition), []string{"kind", "mod_revision"}, nil},
 		{new(trivetpb.TxnOp), []string{"if", "then", "else"}, nil},
 		{new(trivetpb.Compare), []string{"key", "range", "target", "relation", "number", "value", "field"}, []string{"or_missing"}},
