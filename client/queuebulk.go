@@ -55,7 +55,7 @@ func (q *Queue) changeAll(ctx context.Context, action trivetpb.JobOp_Action, pre
 			if it.CreateRevision > began {
 				continue
 			}
-			id, still := strings.TrimPrefix(it.Key, prefix), q.c.Txn().If(Exists(it.Key))
+			id, still := strings.TrimPrefix(it.Key, prefix), q.c.Txn().If(CreateRevisionOf(it.Key).Equal(it.CreateRevision))
 			if action == trivetpb.JobOp_RETRY {
 				still.If(Exists(q.data() + id))
 			}

@@ -16,35 +16,34 @@ const goldenRatio = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio
 // machine determines the ids, and still an id from one cluster most likely means nothing in
 // another, even if that was restored from the same backup.
 func (st *state) drawID() uint64 {
-	return st.drawWith(func(n uint64) uint64 { return scramble(st.seed + n*goldenRatio) })
+	for {
+		if id, ok := st.tryID(scramble(st.seed + st.nextID*goldenRatio)); ok {
+			return id
+		}
+	}
 }
 
 // drawLeaseID is drawID, except that the delays of jobs get ascending IDs. Leases with the same deadline
 // end in the order of their IDs, so jobs that are due together become ready in commit order.
 func (st *state) drawLeaseID(l *lease) uint64 {
-	if !l.delay || st.settings.Level < LevelGroups {
-		return st.drawID()
-	}
 	const first = 1 << 40 // above the IDs that people type
-	return st.drawWith(func(n uint64) uint64 { return first + n })
+	if l.delay && st.settings.Level >= LevelGroups {
+		for range 4 { // a caller may have chosen a long run of these IDs
+			if id, ok := st.tryID(first + st.nextID); ok {
+				return id
+			}
+		}
+	}
+	return st.drawID()
 }
 
-// drawWith returns the next unused ID of a sequence.
-func (st *state) drawWith(nth func(n uint64) uint64) uint64 {
-	for {
-		id := nth(st.nextID) & (1<<idBits - 1)
-		st.nextID++
-		if id == 0 {
-			continue
-		}
-		if _, taken := st.leases.get(id); taken {
-			continue
-		}
-		if _, taken := st.sessions.get(id); taken {
-			continue
-		}
-		return id
-	}
+// tryID uses up one draw, and reports whether the ID that n stands for is free.
+func (st *state) tryID(n uint64) (id uint64, free bool) {
+	st.nextID++
+	id = n & (1<<idBits - 1)
+	_, lease := st.leases.get(id)
+	_, session := st.sessions.get(id)
+	return id, id != 0 && !lease && !session
 }
 
 // scramble is SplitMix64's output function: a bijection in which every bit of the input affects

@@ -138,6 +138,17 @@ func TestJobsThatAreDueTogetherKeepTheirOrder(t *testing.T) {
 	}
 }
 
+func TestADelayDoesNotScanChosenLeaseIDs(t *testing.T) {
+	s := storeAt(t, LevelGroups)
+	for i := range uint64(50) {
+		c := grant(60_000)
+		c.GetLeaseGrant().Id = 1<<40 + i
+		fine(t, s, 0, c)
+	}
+	fine(t, s, 0, opCommand(enqueueOp("q", "", 1000)))
+	require.Less(t, s.state.nextID, uint64(10))
+}
+
 func TestAWorkersOwnReceiptIsNotALastAttempt(t *testing.T) {
 	s := storeAt(t, LevelGroups)
 	j := &trivetpb.Job{Id: do(t, s, enqueueOp("q", "", 0)).GetJob().Id, Receipt: []byte("worker-" + lastAttempt)}

@@ -62,6 +62,21 @@ await work(post, 'q', async () => { await sleep(20); console.log('returned'); th
 	require.Equal(t, "returned\nqueues/q/jobs/1/nack\n", string(out))
 }
 
+func TestNodeWorkerOutlastsAHungHandler(t *testing.T) {
+	needNode(t)
+	t.Parallel()
+	out, err := exec.Command("node", "--input-type=module", "-e", `
+import { work } from './worker.mjs';
+const jobs = [{ id: 'hangs', group: 'a' }, { id: 'runs', group: 'b' }];
+await work(async () => ({ jobs: jobs.splice(0, 1) }), 'q', (job) => {
+  console.log(job.id);
+  return job.id === 'runs' ? process.exit() : new Promise(() => {});
+}, { stop: new AbortController().signal, timeout: 1, visibility: 3_600_000 });
+`).Output()
+	require.NoError(t, err)
+	require.Equal(t, "hangs\nruns\n", string(out))
+}
+
 func TestNode(t *testing.T) {
 	needNode(t)
 	t.Parallel()

@@ -60,18 +60,24 @@ export async function work(post, queue, handle, { stop, concurrency = 1, maxAtte
     }
   }
 
+  const slots = new Set();
   while (!stop.aborted) {
     try {
       // Aborting a receive can strand a job, so waits are short and run to their end.
       const { jobs } = await post(`${path}/receive?values=json&timeout=2s`, {
-        limit: Math.min(concurrency - running.size, 100), wait: '2s', visibility: `${visibility}ms`, max_attempts: maxAttempts,
+        limit: Math.min(concurrency - slots.size, 100), wait: '2s', visibility: `${visibility}ms`, max_attempts: maxAttempts,
       });
       for (const job of jobs) {
         const run = new AbortController();
         running.set(run, attempt(job, run).finally(() => running.delete(run)));
+        // A handler that ignores its timeout holds up its group, but gives up its slot.
+        let overdue;
+        const slot = Promise.race([running.get(run), new Promise((resolve) => { overdue = setTimeout(resolve, timeout + 3000); })])
+          .finally(() => { clearTimeout(overdue); slots.delete(slot); });
+        slots.add(slot);
         if (job.suspect) await Promise.race([running.get(run), sleep(visibility, null, { ref: false })]);
       }
-      if (running.size === concurrency) await Promise.race(running.values());
+      if (slots.size === concurrency) await Promise.race(slots);
     } catch (error) {
       console.error(`receive: ${error}`);
       await sleep(1000);

@@ -48,7 +48,7 @@ func newList() *cobra.Command {
 		defer end()
 		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		if !f.JSON {
-			fmt.Fprintln(table, "NAME\tREADY\tIN FLIGHT\tDELAYED\tDEAD\tBLOCKED\tOLDEST READY")
+			fmt.Fprintln(table, "NAME\tREADY\tIN FLIGHT\tDELAYED\tDEAD")
 		}
 		for q, err := range c.Queues(ctx) {
 			if err == nil && f.JSON {
@@ -59,7 +59,10 @@ func newList() *cobra.Command {
 					statsJSON
 				}{name, name64, statsOf(q)})
 			} else if err == nil {
-				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\t%d\t%v\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead, q.Blocked, q.OldestReady)
+				fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%d\n", connect.Printable(q.Name), q.Ready, q.InFlight, q.Delayed, q.Dead)
+				if q.Blocked > 0 { // scripts rely on the columns
+					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s also has %d blocked in groups: see trivet queue status\n", connect.Printable(q.Name), q.Blocked)
+				}
 			}
 			if err != nil {
 				return err
