@@ -62,7 +62,6 @@ func TestScripts(t *testing.T) {
 			RequireExplicitExec: true,
 			RequireUniqueNames:  true,
 			Cmds:                scriptCommands,
-			Deadline:            time.Now().Add(10 * deadline),
 			Setup: func(env *testscript.Env) error {
 				env.Setenv("TRIVET_ENDPOINTS", strings.Join(urls, ","))
 				for i, url := range urls {
