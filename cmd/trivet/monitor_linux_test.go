@@ -52,7 +52,8 @@ func init() {
 		hosttune.CalmMonitor()
 	}
 	var s int32 // a C int
-	if err := unix.Prctl(unix.PR_GET_PDEATHSIG, uintptr(unsafe.Pointer(&s)), 0, 0, 0); err != nil {
+	// Not unix.Prctl: the stack could move while that holds the address as a number.
+	if _, _, err := syscall.RawSyscall(unix.SYS_PRCTL, unix.PR_GET_PDEATHSIG, uintptr(unsafe.Pointer(&s)), 0); err != 0 {
 		fmt.Println(err)
 	}
 	fmt.Println("pid", os.Getpid(), "own", hosttune.Slack(), "marker", os.Getenv(hosttune.SlackIsSet)+".", "parent", s)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -142,16 +144,25 @@ func Start(ctx context.Context, cfg Config) (_ *Cluster, err error) {
 	return c, nil
 }
 
+// These ports are below those of outgoing connections, which could take one before its member starts.
+const firstPort, portCount = 10_000, 20_000
+
+var (
+	portOffset = rand.Int64N(portCount) // keeps concurrent processes apart
+	portsTried atomic.Int64
+)
+
 // FreePorts returns n addresses of loopback on which nothing listens.
 func FreePorts(n int) ([]string, error) {
 	var addresses []string
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
+	for failures := 0; len(addresses) < n; {
+		address := fmt.Sprint("127.0.0.1:", firstPort+(portOffset+portsTried.Add(1))%portCount)
+		if l, err := net.Listen("tcp", address); err == nil {
+			l.Close()
+			addresses = append(addresses, address)
+		} else if failures++; failures == portCount {
 			return nil, err
 		}
-		defer l.Close() // together, so that no two are the same
-		addresses = append(addresses, l.Addr().String())
 	}
 	return addresses, nil
 }
