@@ -78,7 +78,7 @@ type Config struct {
 	// default of 64 MiB holds the largest page of a list.
 	MaxResponseBytes int64
 	// Logger receives failures that the client handles itself at debug level, and likely
-	// misconfigurations as warnings. If it is nil, nothing is logged.
+	// misconfigurations as warnings. If it is nil, only [Queue.Work] logs, to [slog.Default].
 	Logger *slog.Logger
 	// OnCall, if non-nil, is called after each call with the call's context, for metrics and traces.
 	// Methods such as Update, List and Lock may make several calls, and renewals are reported too.
@@ -149,10 +149,13 @@ func (c Config) withDefaults() (Config, []*url.URL, error) {
 		c.MaxResponseBytes = 64 << 20
 	}
 	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
+		c.Logger = noLogger
 	}
 	return c, endpoints, nil
 }
+
+// noLogger stands for a nil Config.Logger.
+var noLogger = slog.New(slog.DiscardHandler)
 
 // ParseEndpoint returns the normalized URL of an endpoint. It accepts a URL, HOST:PORT, or HOST for
 // port 7071, and ignores surrounding white space and a trailing /v1.

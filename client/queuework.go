@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"runtime/debug"
 	"sync"
@@ -70,7 +71,7 @@ func (e permanentError) Unwrap() error { return e.error }
 // [JobTimeout], the error is recorded and the job is retried after a [Backoff]. After [MaxAttempts],
 // 25 by default, or a [Permanent] error, it becomes a dead letter. A handler may also end the job
 // itself, for example with [Job.Done] to commit writes exactly once. Failures are logged as warnings
-// to Config.Logger.
+// to Config.Logger, or to [slog.Default] if that is nil.
 //
 // The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job
 // is lost. A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker
@@ -84,6 +85,9 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	w := &worker{
 		receiver: receiver{q: q, op: "work on queue " + shown(q.name), limit: 1, visibility: defaultVisibility, maxAttempts: 25},
 		handle:   handle, concurrency: 1, timeout: 30 * time.Minute, grace: 20 * time.Second, firstBackoff: time.Second, maxBackoff: time.Hour,
+	}
+	if w.log = q.c.cfg.Logger; w.log == noLogger {
+		w.log = slog.Default()
 	}
 	for _, o := range opts {
 		o.toWork(w)
@@ -118,6 +122,7 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 type worker struct {
 	receiver
 	handle                                   func(context.Context, *Job) error
+	log                                      *slog.Logger
 	concurrency                              int
 	timeout, grace, firstBackoff, maxBackoff time.Duration
 
@@ -172,7 +177,7 @@ func (w *worker) receiveAll(ctx context.Context) error {
 			!deniedSince.IsZero() && time.Since(deniedSince) >= deniedFor:
 			return err
 		default:
-			w.q.c.cfg.Logger.Warn("trivet: receiving jobs failed; retrying", "error", err)
+			w.log.Warn("trivet: receiving jobs failed; retrying", "error", err)
 			w.q.c.retryPause(ctx, failures, 0)
 			failures++
 		}
@@ -228,7 +233,7 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	interrupted, err := w.attempt(ctx, job, func() { freeClaimed(); freeRunning() })
 	if job.ended.Load() {
 		if err != nil && !interrupted {
-			w.q.c.cfg.Logger.Warn("trivet: a handler failed after ending its job", "queue", w.q.name, "job", job.id, "error", err)
+			w.log.Warn("trivet: a handler failed after ending its job", "queue", w.q.name, "job", job.id, "error", err)
 		}
 		freeClaimed()
 		return
@@ -251,7 +256,7 @@ func (w *worker) process(ctx context.Context, job *Job) {
 		err = job.ReleaseWith(w.ending, n)
 	}
 	if err != nil {
-		w.q.c.cfg.Logger.Warn("trivet: a job's outcome was not confirmed, so it may run again", "queue", w.q.name, "job", job.id, "error", err)
+		w.log.Warn("trivet: a job's outcome was not confirmed, so it may run again", "queue", w.q.name, "job", job.id, "error", err)
 	}
 }
 
@@ -292,7 +297,7 @@ func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (i
 		case <-time.After(handlerExit):
 			err = errors.New("the handler ignored its context")
 			if w.exclusive(job) && held.Err() == nil && !job.ended.Load() {
-				w.q.c.cfg.Logger.Warn("trivet: a handler ignores its timeout; later jobs wait for it", "queue", w.q.name, "job", job.id, "group", job.group)
+				w.log.Warn("trivet: a handler ignores its timeout; later jobs wait for it", "queue", w.q.name, "job", job.id, "group", job.group)
 				freeSlots()
 				select {
 				case err = <-result:
@@ -319,6 +324,6 @@ func (w *worker) nackFor(job *Job, err error, interrupted bool) Nack {
 		}
 		n.Delay += rand.N(n.Delay/4 + 1)
 	}
-	w.q.c.cfg.Logger.Warn("trivet: a job failed", "queue", w.q.name, "job", job.id, "attempt", job.attempt, "dead", n.Dead, "error", err)
+	w.log.Warn("trivet: a job failed", "queue", w.q.name, "job", job.id, "attempt", job.attempt, "dead", n.Dead, "error", err)
 	return n
 }

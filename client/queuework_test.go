@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
 	"net/http"
 	"strings"
@@ -401,4 +402,41 @@ func TestDeleteDeadKeepsJobsThatDieMeanwhile(t *testing.T) {
 		require.Equal(t, 1, deleted)
 		requireStats(t, q, client.QueueStats{Dead: 1})
 	})
+}
+
+func TestDeleteDeadKeepsAListedJobThatDiedAgain(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		q := c.Queue("q")
+		enqueue(t, q, "")
+		job := receive(t, q)
+		require.NoError(t, job.ReleaseWith(t.Context(), client.Nack{Dead: true}))
+		dieAgain := sync.OnceFunc(func() {
+			assert.NoError(t, q.Retry(t.Context(), job.ID()))
+			assert.NoError(t, receive(t, q).ReleaseWith(t.Context(), client.Nack{Dead: true}))
+		})
+		deleted, err := hookedQueue(t, cluster, func(b *trivetpb.BatchRequest) {
+			if b.Ops[0].Op.GetTxn() != nil {
+				dieAgain()
+			}
+		}).DeleteDead(t.Context(), nil)
+		require.NoError(t, err)
+		require.Zero(t, deleted)
+		requireStats(t, q, client.QueueStats{Dead: 1})
+	})
+}
+
+// This test replaces the output of the default logger, so it must not be parallel.
+func TestWorkLogsFailuresWithoutALogger(t *testing.T) {
+	var logged bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		enqueue(t, c.Queue("q"), "")
+		cfg := cluster.Config()
+		cfg.Logger = nil
+		stop := startWork(t, open(t, cfg).Queue("q"), func(context.Context, *client.Job) error { panic("boom") })
+		time.Sleep(time.Second)
+		stop()
+	})
+	require.Contains(t, logged.String(), "panic: boom")
 }
