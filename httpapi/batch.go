@@ -397,16 +397,11 @@ func (b *batchRun) writeProto(c *call) {
 		case read && ranged != nil && pageBytes > 0 && !ranged.CountOnly && store.PlainRange(ranged):
 			doc.buf.b = b.appendRanged(doc.buf.b, ranged, pageBytes)
 		default:
-			doc.buf.b = appendProtoResult(doc.buf.b, b.result(c, i))
+			doc.buf.b = protoout.Message(doc.buf.b, resultsField, b.result(c, i))
 		}
 		if !doc.spill() {
 			break
 		}
 	}
 	doc.end()
-}
-
-// appendProtoResult appends one of the results of a BatchResponse.
-func appendProtoResult(to []byte, r *trivetpb.Result) []byte {
-	return protoout.Message(to, resultsField, r)
 }

@@ -62,7 +62,7 @@ func (b *batchRun) appendNextGet(c *call, to []byte, op *trivetpb.Op) []byte {
 	if p := c.mayDo(op); p != nil { // after the read: see may
 		refused := &trivetpb.Result{Problem: p}
 		b.readBytes += refused.SizeVT()
-		return appendProtoResult(to, refused)
+		return protoout.Message(to, resultsField, refused)
 	}
 	get := 0
 	if it != nil {

@@ -72,14 +72,27 @@ func (b *batchRun) awaitExpiry(c *call) {
 	}
 }
 
-// withoutOverdue closes a view, and returns a later one in which the index has no overdue document.
-func (c *call) withoutOverdue(v *store.View, index string) (*store.View, *trivetpb.Problem) {
-	keys := store.PrefixRange(v.IndexSpec(index).Prefix)
+// withoutOverdue closes a view, and returns a later one in which no overdue document affects the query.
+func (c *call) withoutOverdue(v *store.View, index string, q indexQuery) (*store.View, *trivetpb.Problem) {
+	prefix := gate.Reading(store.PrefixRange(v.IndexSpec(index).Prefix))
 	v.Close()
-	if p := c.awaitExpiry(gate.Reading(keys)); p != nil {
+	var err error
+	p := c.srv.gate.ExpireAll(c.begin(), c.proof, func(unixMS uint64) []string {
+		keys := c.srv.node.Store().Overdue(unixMS, prefix) // before the view, so that it has no others
+		if v, err = c.openView(0); err != nil || len(keys) == 0 {
+			return nil
+		}
+		if matches, ok := v.OverdueMatches(unixMS, index, q.IndexQuery, q.count); ok {
+			keys = matches
+		}
+		if len(keys) > 0 {
+			v.Close()
+		}
+		return keys
+	})
+	if p != nil {
 		return nil, p
 	}
-	v, err := c.openView(0)
 	if err != nil {
 		return nil, c.srv.problemOf(err, false)
 	}

@@ -51,7 +51,7 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 		return p
 	}
 	if c.srv.gate.MayBeOverdue(c.proof) {
-		if v, p = c.withoutOverdue(v, name); p != nil {
+		if v, p = c.withoutOverdue(v, name, q); p != nil {
 			return p
 		}
 		defer v.Close()

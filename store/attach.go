@@ -1,6 +1,7 @@
 package store
 
 import (
+	"trivet/store/internal/datetree"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
@@ -92,7 +93,7 @@ func (a *applier) moveLease(key string, from, to uint64) {
 		l, _ := a.leases.get(to) // leaseFor has found it
 		l.run.keys.Set(key, struct{}{})
 		if l.expires() {
-			a.datedKeys.Set(key, &l.run.due)
+			a.datedKeys.Insert(key, datetree.Date{Deadline: l.deadlineMS, Lease: to})
 		}
 	}
 }

@@ -1,9 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 
+	"trivet/store/internal/datetree"
 	"trivet/store/internal/indextree"
 	"trivet/trivetpb"
 )
@@ -26,7 +28,7 @@ const (
 
 	// datedPerEntry limits the keys that an entry expires before its commands.
 	datedPerEntry = 512
-	// datedPerRange limits the dated keys that are examined in all ranges of a command or read.
+	// datedPerRange limits the overdue keys that are collected from all ranges of a command or read.
 	datedPerRange = 256
 )
 
@@ -50,7 +52,7 @@ func (st *state) loadDatedKeys() {
 	for _, d := range st.dates.of {
 		if l, _ := st.leases.get(d.id); l.expires() {
 			for _, key := range l.run.keys.Keys() {
-				st.datedKeys.Set(key, d)
+				st.datedKeys.Insert(key, datetree.Date{Deadline: d.deadlineMS, Lease: d.id})
 			}
 		}
 	}
@@ -92,6 +94,10 @@ func (a *applier) expireNamed(op *trivetpb.Op) bool {
 	if a.unixMS == 0 {
 		return len(keys) == 0
 	}
+	// A command that is deferred anyway makes progress only while its entry is short.
+	if !all && a.history.changes.n-a.first > 2*datedPerEntry {
+		return false
+	}
 	a.expireKeys(keys)
 	return all || a.nextDate() > a.unixMS
 }
@@ -99,8 +105,8 @@ func (a *applier) expireNamed(op *trivetpb.Op) bool {
 // expireKeys expires those of the keys that are overdue.
 func (a *applier) expireKeys(keys []string) {
 	for _, key := range keys {
-		if d, ok := a.datedKeys.Get(key); ok && d.deadlineMS <= a.unixMS {
-			a.expireLease(d.id)
+		if d, ok := a.datedKeys.Get(key); ok && d.Deadline <= a.unixMS {
+			a.expireLease(d.Lease)
 		}
 	}
 }
@@ -122,7 +128,7 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 			// With more than two holders, the command conflicts with itself.
 			for i := first; i < min(first+2, x.entries.Len()) && cursor.At(i).Values == values; i++ {
 				holder := cursor.At(i).Chain
-				if d, ok := a.datedKeys.Get(holder.Key()); ok && mayBeDue(d.deadlineMS, a.unixMS) && holder.Newest().Mod <= a.revision {
+				if d, ok := a.datedKeys.Get(holder.Key()); ok && mayBeDue(d.Deadline, a.unixMS) && holder.Newest().Mod <= a.revision {
 					a.conflicting = append(a.conflicting, holder.Key())
 				}
 			}
@@ -136,40 +142,38 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 
 // overdue returns the overdue keys that op names, and whether these are certainly all.
 func (st *state) overdue(unixMS uint64, op *trivetpb.Op) (keys []string, all bool) {
-	examined := 0
+	ranged := 0
 	for key, r := range namedKeys(op) {
 		if r == nil {
-			if d, ok := st.datedKeys.Get(keyString(key)); ok && mayBeDue(d.deadlineMS, unixMS) {
+			if d, ok := st.datedKeys.Get(keyString(key)); ok && mayBeDue(d.Deadline, unixMS) {
 				keys = append(keys, string(key))
 			}
 			continue
 		}
-		st.datedKeys.Ascend(keyString(r.Start), func(key string, d *due) bool {
-			if len(r.End) > 0 && key >= keyString(r.End) {
-				return false
+		for key := range st.datedKeys.Due(keyString(r.Start), keyString(r.End), cmp.Or(unixMS, MaxUnixMS)) {
+			if ranged++; ranged > datedPerRange {
+				return keys, false
 			}
-			if examined++; examined <= datedPerRange && mayBeDue(d.deadlineMS, unixMS) {
-				keys = append(keys, key)
-			}
-			return examined <= datedPerRange
-		})
+			keys = append(keys, key)
+		}
 	}
-	return keys, examined <= datedPerRange
+	return keys, true
 }
 
 // MayBeOverdue reports whether anything may be overdue at a Unix time, where 0 is an unknown one. It does
 // not lock.
 func (s *Store) MayBeOverdue(unixMS uint64) bool { return mayBeDue(s.nextDate.Load(), unixMS) }
 
-// Overdue returns the keys that op names and that are overdue at a Unix time, and whether these are
-// certainly all. A command that names them deletes them.
-func (s *Store) Overdue(unixMS uint64, op *trivetpb.Op) (keys []string, all bool) {
+// Overdue returns keys that op names and that are overdue at a Unix time: at least one if there are any,
+// but not always all. A command that names them deletes them.
+func (s *Store) Overdue(unixMS uint64, op *trivetpb.Op) []string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !mayBeDue(s.state.nextDate(), unixMS) {
-		return nil, true
+		return nil
 	}
-	return s.state.overdue(unixMS, op)
+	keys, _ := s.state.overdue(unixMS, op)
+	return keys
 }
 
 // namedKeys yields each key or range that op compares, reads or writes, in both branches of transactions.
@@ -247,14 +251,7 @@ func datedIn(op *trivetpb.Op) string {
 	case op.GetTouch().GetTtlMs() != 0:
 		return "a touch with a ttl"
 	}
-	for _, ops := range [...][]*trivetpb.Op{op.GetTxn().GetThen(), op.GetTxn().GetElse()} {
-		for _, inner := range ops {
-			if what := datedIn(inner); what != "" {
-				return what
-			}
-		}
-	}
-	return ""
+	return inBranches(op, datedIn)
 }
 
 // checkDate checks an optional Unix time, and that it is not combined with what it replaces.

@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -87,17 +88,24 @@ func TestCommandsSeeExactlyTheKeysThatAreNotOverdue(t *testing.T) {
 	}
 }
 
-func TestABacklogDefersOnlyLargeRangesOfDatedKeys(t *testing.T) {
+func TestABacklogDefersOnlyRangesWithManyOverdueKeys(t *testing.T) {
 	s := storeAt(t, LevelDated)
-	addBacklog(t, s, 4)
+	addBacklog(t, s, 5)
+	later := []*trivetpb.Op{datedPut("later/overdue", "", 3)}
+	for i := range 2 * datedPerRange {
+		later = append(later, datedPut(fmt.Sprint("later/", i), "", 100))
+	}
+	atUnix(t, s, 1, later...)
 	all := txnOp(rangeOp("backlog/", "backlog0"))
 	require.Nil(t, atUnix(t, s, 1, all).Problem, "nothing is overdue")
 	require.True(t, atUnix(t, s, 0, txnOp(getOp("backlog/1"))).Problem.IsDeferral(), "the time is unknown")
 	require.Nil(t, atUnix(t, s, 0, putOp("other", "")).Problem)
-	require.Nil(t, atUnix(t, s, 2, txnOp(rangeOp("o", "p"))).Problem)
-	require.True(t, atUnix(t, s, 2, all).Problem.IsDeferral())
-	atUnix(t, s, 2, all)
-	require.Zero(t, atUnix(t, s, 2, all).GetTxn().Results[0].GetRange().Count)
+	got := atUnix(t, s, 3, txnOp(rangeOp("later/", "later0")))
+	require.Nil(t, got.Problem)
+	require.EqualValues(t, 2*datedPerRange, got.GetTxn().Results[0].GetRange().Count)
+	require.True(t, atUnix(t, s, 3, slices.Repeat([]*trivetpb.Op{all}, 100)...).Problem.IsDeferral(), "one entry does not delete the whole backlog")
+	atUnix(t, s, 3, all)
+	require.Zero(t, atUnix(t, s, 3, all).GetTxn().Results[0].GetRange().Count)
 }
 
 func TestAWrongTimeIsNotRemembered(t *testing.T) {
@@ -117,9 +125,7 @@ func TestARestoreKeepsDates(t *testing.T) {
 
 	other := storeAt(t, LevelDated)
 	restoreFile(t, other, 90_000, snapshotOf(t, s).Bytes())
-	overdue, all := other.Overdue(150, rangeOp("", ""))
-	require.True(t, all)
-	require.Equal(t, []string{"early"}, overdue)
+	require.Equal(t, []string{"early"}, other.Overdue(150, rangeOp("", "")))
 	atUnix(t, other, 199, deleteOp("none"))
 	require.Equal(t, map[string]string{"late": ""}, contents(view(t, other, 0)))
 }
@@ -144,4 +150,13 @@ func TestDatesNeedTheirLevelAndCannotBeRenewed(t *testing.T) {
 	require.Equal(t, trivetpb.Code_NO_TTL, atUnix(t, s, 1, datedPut("k", "", 5), touchOp("k")).Problem.GetCode())
 	item, _, _ := s.Get([]byte("k"))
 	refused(t, s, 0, trivetpb.Code_NO_TTL, keepAlive(item.Lease))
+}
+
+func BenchmarkBacklog(b *testing.B) {
+	s := storeAt(b, LevelDated)
+	addBacklog(b, s, b.N/datedPerEntry+1)
+	b.ResetTimer()
+	for s.MayBeOverdue(2) {
+		apply(b, s, &trivetpb.Entry{UnixMs: 2, Commands: []*trivetpb.Command{expire()}})
+	}
 }

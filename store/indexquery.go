@@ -52,17 +52,7 @@ const maxPageBytes = 4 << 20
 // opened. The items' bytes must not be modified.
 func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Problem) {
 	defer runtime.KeepAlive(v) // its key tree keeps the entries' chains alive
-	x, p := v.currentIndex(name)
-	if p != nil {
-		return page, p
-	}
-	if x.state != trivetpb.SnapshotIndex_READY {
-		return page, problemf(trivetpb.Code_INDEX_NOT_READY, "index %q: %s", name, cmp.Or(v.failureText(x), "the build is in progress; retry when it is ready"))
-	}
-	if p := x.checkQuery(q); p != nil {
-		return page, p
-	}
-	m, p := x.match(q)
+	x, m, p := v.match(name, q)
 	if p != nil {
 		return page, p
 	}
@@ -83,6 +73,54 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 		page.Next = append(append(binary.AppendUvarint(x.positionTag(q), uint64(len(last.Values))), last.Values...), last.Chain.Key()...)
 	}
 	return page, nil
+}
+
+// maxCheckedMatches limits the matches that OverdueMatches examines.
+const maxCheckedMatches = MaxRangeItems + MaxInOffset
+
+// OverdueMatches is [Store.Overdue] for the documents on which a query's page depends, or with counted its
+// Count. It returns false if those are too many to examine.
+func (v *View) OverdueMatches(unixMS uint64, name string, q IndexQuery, counted bool) (keys []string, ok bool) {
+	defer runtime.KeepAlive(v)
+	if counted {
+		q.After = nil
+	}
+	_, m, p := v.match(name, q)
+	if p != nil {
+		return nil, true // Query fails too
+	}
+	needed := m.count
+	if !counted && q.Offset < needed {
+		needed = min(needed, q.Offset+uint64(cmp.Or(q.Limit, DefaultRangeItems))+1) // one more decides Next
+	}
+	if needed > maxCheckedMatches {
+		return nil, false
+	}
+	for ; len(m.spans) > 0 && needed > 0 && len(keys) < datedPerRange; m.skip(1) {
+		c := m.spans[0].first.Chain
+		if l, _ := v.rest.leases.Get(v.at(c).Lease()); l.expires() && mayBeDue(l.deadlineMS, unixMS) {
+			keys = append(keys, c.Key())
+		} else {
+			needed--
+		}
+	}
+	return keys, true
+}
+
+// match checks a query and finds its results. The caller must keep the View alive while it uses them.
+func (v *View) match(name string, q IndexQuery) (x *index, m matches, p *trivetpb.Problem) {
+	x, p = v.currentIndex(name)
+	if p != nil {
+		return nil, m, p
+	}
+	if x.state != trivetpb.SnapshotIndex_READY {
+		return nil, m, problemf(trivetpb.Code_INDEX_NOT_READY, "index %q: %s", name, cmp.Or(v.failureText(x), "the build is in progress; retry when it is ready"))
+	}
+	if p := x.checkQuery(q); p != nil {
+		return nil, m, p
+	}
+	m, p = x.match(q)
+	return x, m, p
 }
 
 func (x *index) checkQuery(q IndexQuery) *trivetpb.Problem {

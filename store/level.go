@@ -192,11 +192,16 @@ func dataIn(op *trivetpb.Op) string {
 				return "field comparisons"
 			}
 		}
-		for _, ops := range [...][]*trivetpb.Op{op.Txn.GetThen(), op.Txn.GetElse()} {
-			for _, inner := range ops {
-				if what := dataIn(inner); what != "" {
-					return what
-				}
+	}
+	return inBranches(op, dataIn)
+}
+
+// inBranches returns the first feature that find names in a transaction's operations; "" if there is none.
+func inBranches(op *trivetpb.Op, find func(*trivetpb.Op) string) string {
+	for _, ops := range [...][]*trivetpb.Op{op.GetTxn().GetThen(), op.GetTxn().GetElse()} {
+		for _, inner := range ops {
+			if what := find(inner); what != "" {
+				return what
 			}
 		}
 	}

@@ -107,12 +107,5 @@ func groupsIn(op *trivetpb.Op) string {
 	case hasOutcome(op.GetJob()):
 		return "a nack with error, dead or refund"
 	}
-	for _, ops := range [...][]*trivetpb.Op{op.GetTxn().GetThen(), op.GetTxn().GetElse()} {
-		for _, inner := range ops {
-			if what := groupsIn(inner); what != "" {
-				return what
-			}
-		}
-	}
-	return ""
+	return inBranches(op, groupsIn)
 }

@@ -3,7 +3,9 @@ package store
 import (
 	"github.com/stretchr/testify/require"
 	"github.com/tidwall/btree"
+	"slices"
 
+	"trivet/store/internal/datetree"
 	"trivet/store/internal/keyindex"
 )
 
@@ -41,7 +43,7 @@ func requireRestSound(t require.TestingT, st *state) {
 		require.Same(t, &l.run.due, st.dates.of[l.run.due.index])
 		for _, key := range l.run.keys.Keys() {
 			d, _ := st.datedKeys.Get(key)
-			require.Equal(t, !l.delay, d == &l.run.due, "dated key %q", key)
+			require.Equal(t, !l.delay, d == datetree.Date{Deadline: l.deadlineMS, Lease: id}, "dated key %q", key)
 			datedKeys += int(bit(!l.delay))
 		}
 		return true
@@ -49,7 +51,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	require.Empty(t, keys, "keys of leases that are not there")
 	require.Equal(t, st.locks.len(), locks)
 	require.Len(t, st.dates.of, dates)
-	require.Equal(t, datedKeys, st.datedKeys.Len())
+	require.Len(t, slices.Collect(st.datedKeys.Due("", "", never)), datedKeys)
 	queued := 0
 	st.locks.m.Scan(func(name string, l lock) bool {
 		rest += l.hash(name)

@@ -28,11 +28,16 @@ type Gate struct {
 	// unknownTokens limits the questions about tokens that this node does not know.
 	unknownTokens *rate.Limiter
 	waits         leaderWaits
+	// expiryTurn is held by the one read that may continue to delete its many overdue keys.
+	expiryTurn chan struct{}
 }
 
 // New returns the gate of a node. With requireToken, only callers with an API token pass.
 func New(node Node, requireToken bool, log *slog.Logger) *Gate {
-	return &Gate{node: node, requireToken: requireToken, log: log, unknownTokens: rate.NewLimiter(UnknownTokensPerSecond, UnknownTokensAtOnce)}
+	return &Gate{
+		node: node, requireToken: requireToken, log: log,
+		unknownTokens: rate.NewLimiter(UnknownTokensPerSecond, UnknownTokensAtOnce), expiryTurn: make(chan struct{}, 1),
+	}
 }
 
 // Commands that older members do not know. Such a member would stop at the log entry, or execute it

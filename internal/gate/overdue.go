@@ -9,8 +9,13 @@ import (
 	"trivet/trivetpb"
 )
 
-// maxOverduePause limits the pause between a read's attempts during a backlog of overdue keys.
-const maxOverduePause = 100 * time.Millisecond
+const (
+	// maxOverduePause limits the pause after an attempt that could not delete a read's overdue keys.
+	maxOverduePause = 100 * time.Millisecond
+	// After freeExpiries commits a read takes turns with others like it, so that many readers of one large
+	// backlog do not fill the log with the same keys.
+	freeExpiries = 4
+)
 
 // MayBeOverdue reports whether a read with this proof has to call AwaitExpiry. It is cheap.
 func (g *Gate) MayBeOverdue(proof raftnode.Proof) bool {
@@ -18,35 +23,71 @@ func (g *Gate) MayBeOverdue(proof raftnode.Proof) bool {
 }
 
 // AwaitExpiry returns once the local store has no key that op names and that was overdue when a
-// linearizable read began. A few such keys cost one commit, however many others are overdue. A large
-// range of dated keys waits until the leader has deleted all that are overdue.
+// linearizable read began. It has those keys deleted, so it does not wait for others that are overdue.
 func (g *Gate) AwaitExpiry(ctx context.Context, proof raftnode.Proof, op *trivetpb.Op) *trivetpb.Problem {
 	if !g.MayBeOverdue(proof) {
 		return nil
 	}
-	for now, pause := proof.UnixMS, time.Duration(0); ; pause = min(2*pause+time.Millisecond, maxOverduePause) {
-		keys, all := g.node.Store().Overdue(now, op)
-		if all && len(keys) == 0 {
+	return g.ExpireAll(ctx, proof, func(unixMS uint64) []string { return g.node.Store().Overdue(unixMS, op) })
+}
+
+// ExpireAll deletes the keys that find reports as overdue at a time, until it reports none.
+func (g *Gate) ExpireAll(ctx context.Context, proof raftnode.Proof, find func(unixMS uint64) []string) *trivetpb.Problem {
+	e := expiry{Gate: g, find: find, now: proof.UnixMS}
+	for {
+		done, err := e.attempt(ctx)
+		switch {
+		case done:
 			return nil
-		}
-		if all && now != 0 {
-			// The next round shows whether this worked. If not, the leader gets to the keys by itself.
-			_, _ = g.node.Propose(ctx, []*trivetpb.Command{naming(keys)})
-		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
-		again, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{})
-		if ctx.Err() != nil {
+		case ctx.Err() != nil:
 			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "keys of this read are past their expires_at, and are still being deleted; retry, or read fewer keys"}
-		} else if err != nil {
+		case err != nil:
 			return g.Problem(err, false)
 		}
-		if now == 0 || again.UnixMS != 0 && again.UnixMS < now { // a corrected clock must not block the read
-			now = again.UnixMS
+		select {
+		case <-time.After(e.pause):
+		case <-ctx.Done():
 		}
 	}
+}
+
+// expiry is one call of ExpireAll.
+type expiry struct {
+	*Gate
+	find    func(unixMS uint64) []string
+	now     uint64 // 0 while the time is unknown
+	commits int
+	// pause grows while attempts find the same first key.
+	first string
+	pause time.Duration
+}
+
+func (e *expiry) attempt(ctx context.Context) (done bool, _ error) {
+	if e.commits >= freeExpiries {
+		select {
+		case e.expiryTurn <- struct{}{}:
+			defer func() { <-e.expiryTurn }()
+		case <-ctx.Done():
+			return false, ctx.Err()
+		}
+	}
+	keys := e.find(e.now)
+	if len(keys) == 0 {
+		return true, nil
+	}
+	if e.pause = min(2*e.pause+time.Millisecond, maxOverduePause); keys[0] != e.first {
+		e.first, e.pause = keys[0], 0
+	}
+	if e.now != 0 {
+		// The next attempt shows whether this worked. If not, the leader gets to the keys by itself.
+		_, _ = e.node.Propose(ctx, []*trivetpb.Command{naming(keys)})
+		e.commits++
+	}
+	again, err := e.node.AwaitRead(ctx, raftnode.ReadOptions{})
+	if e.now == 0 || again.UnixMS != 0 && again.UnixMS < e.now { // a corrected clock must not block the read
+		e.now = again.UnixMS
+	}
+	return false, err
 }
 
 // naming returns a command that does nothing but name keys, which makes the state machine expire them.
