@@ -25,10 +25,13 @@ func TestReferenceIsCurrent(t *testing.T) {
 	intro, err := os.ReadFile("testdata/reference-intro.md")
 	require.NoError(t, err)
 	page := bytes.NewBuffer(intro)
-	shared := &cobra.Command{}
-	connect.AddConnectionFlags(shared)
-	writeFlagTable(page, flagRows(shared))
-	writeReference(page, newRoot(), flagRows(shared))
+	root := newRoot()
+	groups := sharedFlags(t, root)
+	for _, g := range groups {
+		fmt.Fprintf(page, "\n### %s\n", g.name)
+		writeFlagTable(page, g.rows)
+	}
+	writeReference(page, root, groups)
 	if *updateReference {
 		require.NoError(t, os.WriteFile(path, page.Bytes(), 0o644))
 	}
@@ -37,29 +40,82 @@ func TestReferenceIsCurrent(t *testing.T) {
 	require.Equal(t, page.String(), string(current), "run go test ./cmd/trivet -run TestReference -update-reference")
 }
 
-// writeReference documents cmd and its subcommands, replacing the shared flag rows with a link.
-func writeReference(w io.Writer, cmd *cobra.Command, shared []string) {
-	fmt.Fprintf(w, "\n## %s\n\n```text\n%s\n\n%s\n", cmd.CommandPath(), cmd.UseLine(), cmd.Long)
-	if cmd.HasExample() {
+// A flagGroup is a set of flags that several commands have, and that the reference describes once.
+type flagGroup struct {
+	name string
+	rows []string
+}
+
+func sharedFlags(t *testing.T, root *cobra.Command) []flagGroup {
+	rowsOf := func(command string, flags ...string) (rows []string) {
+		cmd, _, err := root.Find([]string{command})
+		require.NoError(t, err)
+		for _, name := range flags {
+			f := cmd.Flags().Lookup(name)
+			require.NotNil(t, f, "trivet %s --%s", command, name)
+			rows = append(rows, flagRow(f))
+		}
+		return rows
+	}
+	connection := &cobra.Command{}
+	connect.AddConnectionFlags(connection)
+	return []flagGroup{
+		{"Connection", flagRows(connection)},
+		{"JSON", rowsOf("get", "json")},
+		{"Consistency", rowsOf("get", "consistency", "max-staleness", "min-revision")},
+		{"Guard", rowsOf("put", "guard")},
+		{"S3", rowsOf("restore", "s3-endpoint", "s3-region", "s3-path-style")},
+	}
+}
+
+// hasOwnExample reports whether cmd's examples show more than its name and its subcommands' examples.
+func hasOwnExample(cmd *cobra.Command) bool {
+	shown := []string{"", "  " + cmd.CommandPath()}
+	for _, sub := range cmd.Commands() {
+		shown = append(shown, strings.Split(sub.Example, "\n")...)
+	}
+	return !containsRows(shown, strings.Split(cmd.Example, "\n"))
+}
+
+func containsRows(rows, wanted []string) bool {
+	return !slices.ContainsFunc(wanted, func(row string) bool { return !slices.Contains(rows, row) })
+}
+
+// writeReference documents cmd and its subcommands. A link replaces each group of flags that a command has in full.
+func writeReference(w io.Writer, cmd *cobra.Command, shared []flagGroup) {
+	fmt.Fprintf(w, "\n## %s\n\n```text\n", cmd.CommandPath())
+	if usage := strings.TrimSuffix(cmd.UseLine(), " [flags]"); usage != cmd.CommandPath() {
+		fmt.Fprintf(w, "%s\n\n", usage)
+	}
+	fmt.Fprintln(w, cmd.Long)
+	if hasOwnExample(cmd) {
 		fmt.Fprintf(w, "\nExamples:\n%s\n", cmd.Example)
 	}
 	fmt.Fprintln(w, "```")
 	rows := flagRows(cmd)
-	if slices.Contains(rows, shared[0]) {
-		fmt.Fprintln(w, "\nAccepts the [connection flags](#connection-flags).")
-		rows = slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(shared, row) })
+	var links []string
+	for _, g := range shared {
+		if containsRows(rows, g.rows) {
+			links = append(links, fmt.Sprintf("[%s](#%s)", g.name, strings.ToLower(g.name)))
+			rows = slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(g.rows, row) })
+		}
 	}
-	if i := slices.Index(rows, "| `--json` | `TRIVET_JSON` |  | print JSON instead of text |\n"); i >= 0 {
-		fmt.Fprintln(w, "\nAccepts `--json`.")
-		rows = slices.Delete(rows, i, i+1)
+	if len(links) > 0 {
+		fmt.Fprintf(w, "\nShared flags: %s.\n", strings.Join(links, ", "))
 	}
 	writeFlagTable(w, rows)
 	subs := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
-	if len(subs) > 0 {
+	if !cmd.HasParent() {
 		fmt.Fprintln(w, "\n| Command | Description |\n| --- | --- |")
-	}
-	for _, sub := range subs {
-		fmt.Fprintf(w, "| [%s](#%s) | %s |\n", sub.Name(), manName(sub), sub.Short)
+		for _, sub := range subs {
+			fmt.Fprintf(w, "| [%s](#%s) | %s |\n", sub.Name(), manName(sub), sub.Short)
+		}
+	} else if len(subs) > 0 {
+		var names []string
+		for _, sub := range subs {
+			names = append(names, fmt.Sprintf("[%s](#%s)", sub.Name(), manName(sub)))
+		}
+		fmt.Fprintf(w, "\nCommands: %s.\n", strings.Join(names, ", "))
 	}
 	for _, sub := range subs {
 		writeReference(w, sub, shared)
@@ -68,27 +124,30 @@ func writeReference(w io.Writer, cmd *cobra.Command, shared []string) {
 
 func writeFlagTable(w io.Writer, rows []string) {
 	if len(rows) > 0 {
-		fmt.Fprint(w, "\n| Flag | Environment variable | Default | Description |\n| --- | --- | --- | --- |\n", strings.Join(rows, ""))
+		fmt.Fprint(w, "\n| Flag | Description |\n| --- | --- |\n", strings.Join(rows, ""))
 	}
 }
 
 func flagRows(cmd *cobra.Command) (rows []string) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
+		if !f.Hidden {
+			rows = append(rows, flagRow(f))
 		}
-		kind, usage := pflag.UnquoteUsage(f)
-		name, variable, value := strings.TrimSpace("--"+f.Name+" "+kind), "", ""
-		if f.Shorthand != "" {
-			name = "-" + f.Shorthand + ", " + name
-		}
-		if cli.HasEnv(f) {
-			variable = "`" + cli.EnvName(f.Name) + "`"
-		}
-		if f.DefValue != "" && f.DefValue != "false" {
-			value = "`" + strings.Trim(f.DefValue, "[]") + "`"
-		}
-		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, variable, value, strings.ReplaceAll(usage, "|", `\|`)))
 	})
 	return rows
+}
+
+func flagRow(f *pflag.Flag) string {
+	kind, usage := pflag.UnquoteUsage(f)
+	name, mark := strings.TrimSpace("--"+f.Name+" "+kind), ""
+	if f.Shorthand != "" {
+		name = "-" + f.Shorthand + ", " + name
+	}
+	if !cli.HasEnv(f) {
+		mark = "†"
+	}
+	if value := strings.Trim(f.DefValue, "[]"); value != "" && value != "false" && !strings.Contains(usage, "(default") {
+		usage += " (default: `" + value + "`)"
+	}
+	return fmt.Sprintf("| `%s`%s | %s |\n", name, mark, strings.ReplaceAll(usage, "|", `\|`))
 }
