@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/testports"
 )
 
 // awkward are keys that proxies like to clean up, and values that JSON cannot express.
@@ -368,7 +369,7 @@ func TestClusterAndStatus(t *testing.T) {
 		}
 	}
 	require.Equal(t, 1, led)
-	_, err = c.Status(ctx, "http://127.0.0.1:1")
+	_, err = c.Status(ctx, "http://"+testports.Address(t))
 	requireError(t, err, client.NotApplied, client.ErrUnavailable)
 	_, err = c.Status(ctx, "ftp://127.0.0.1")
 	requireError(t, err, client.NotApplied, client.ErrBadRequest)

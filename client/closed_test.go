@@ -19,6 +19,7 @@ import (
 	"trivet/httpapi"
 	"trivet/internal/access"
 	"trivet/internal/certs"
+	"trivet/internal/testports"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -73,11 +74,10 @@ func newHeldRealm(t testing.TB, members int, level uint64) *realm {
 		api, err := folder.API(nil)
 		require.NoError(t, err)
 		r.caller = &tls.Config{RootCAs: folder.CA.Pool()}
-		m := &realmMember{server: &tls.Config{GetCertificate: api.GetCertificate}, addr: "127.0.0.1:0"}
+		m := &realmMember{server: &tls.Config{GetCertificate: api.GetCertificate}, addr: testports.Address(t)}
 		r.members = append(r.members, m)
 		l, err := net.Listen("tcp", m.addr)
 		require.NoError(t, err)
-		m.addr = l.Addr().String()
 		m.node, err = raftnode.Open(raftnode.Config{
 			ID: peer.ID, DataDir: filepath.Join(dir, peer.ID), PeerListener: listeners[i], AdvertisePeer: peer.Addr, HoldLevel: level,
 			AdvertiseAPI: "http://" + m.addr, InitialCluster: peers, Timing: trivettest.Timing, Logger: slog.New(slog.DiscardHandler),

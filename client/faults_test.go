@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/testports"
 	"trivet/trivetpb"
 )
 
@@ -309,10 +310,7 @@ func TestAnEmptyPageThatSaysMoreEndsAList(t *testing.T) {
 }
 
 func TestAWriteIsRetriedAtAnotherNodeIfThatIsSafe(t *testing.T) {
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	refusing := "http://" + gone.Addr().String()
-	require.NoError(t, gone.Close())
+	refusing := "http://" + testports.Address(t)
 	for name, answer := range map[string]string{
 		"refused":   "",
 		"no leader": problem("503 Service Unavailable", "no_leader", "not_applied", `,"retryable":true`),
@@ -331,7 +329,7 @@ func TestAWriteIsRetriedAtAnotherNodeIfThatIsSafe(t *testing.T) {
 		require.Equal(t, 1, good.count("PUT"), name)
 	}
 	c := open(t, client.Config{Endpoints: []string{refusing}, DisableDiscovery: true, Timeout: 50 * time.Millisecond})
-	_, err = c.Put(t.Context(), "k", nil)
+	_, err := c.Put(t.Context(), "k", nil)
 	requireError(t, err, client.NotApplied, client.ErrUnavailable, context.DeadlineExceeded)
 	var dial *net.OpError
 	require.ErrorAs(t, err, &dial)

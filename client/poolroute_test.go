@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/testports"
 	"trivet/trivettest"
 )
 
@@ -47,9 +48,10 @@ var lastRoutedHost atomic.Uint32
 
 func startRouted(t *testing.T, p *client.Pool) *routed {
 	t.Helper()
-	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", 2+lastRoutedHost.Add(1)%250))
+	port := testports.Block(t)
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:%d", 2+lastRoutedHost.Add(1)%250, port))
 	if err != nil { // the system has no other loopback address
-		l, err = net.Listen("tcp", "127.0.0.1:0")
+		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 	}
 	require.NoError(t, err)
 	in := &routed{url: "http://" + l.Addr().String()}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/testports"
 	"trivet/raftnode"
 	"trivet/trivetpb"
 )
@@ -47,14 +48,14 @@ func startClusterWith(t testing.TB, n int, cfg Config) []member {
 	var peers []raftnode.Peer
 	var lns []net.Listener
 	for i := range n {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		ln, err := net.Listen("tcp", testports.Address(t))
 		require.NoError(t, err)
 		lns = append(lns, ln)
 		peers = append(peers, raftnode.Peer{ID: fmt.Sprintf("n%d", i+1), Addr: ln.Addr().String()})
 	}
 	var doors []member
 	for i := range n {
-		api, err := net.Listen("tcp", "127.0.0.1:0")
+		api, err := net.Listen("tcp", testports.Address(t))
 		require.NoError(t, err)
 		node, err := raftnode.Open(raftnode.Config{
 			ID: peers[i].ID, DataDir: filepath.Join(dir, peers[i].ID), PeerListener: lns[i],

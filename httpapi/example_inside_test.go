@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"log"
 	"log/slog"
-	"net"
 	"os"
 	"time"
 
 	"trivet/client"
 	"trivet/httpapi"
+	"trivet/internal/testports"
 	"trivet/raftnode"
 )
 
@@ -28,12 +28,12 @@ func Example_inside() {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, release, err := testports.Reserve()
 	if err != nil {
 		log.Fatal(err)
 	}
-	self := raftnode.Peer{ID: "n1", Addr: l.Addr().String()}
-	l.Close() // the address is free, and the member listens there itself
+	defer release()
+	self := raftnode.Peer{ID: "n1", Addr: fmt.Sprint("127.0.0.1:", port)}
 	peers := []raftnode.Peer{self}
 
 	node, err := raftnode.Open(raftnode.Config{ID: self.ID, DataDir: dir, PeerAddr: self.Addr, InitialCluster: peers})

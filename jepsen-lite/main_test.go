@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/testports"
 	"trivet/trivettest"
 )
 
@@ -36,7 +37,7 @@ func TestEndpoints(t *testing.T) {
 
 // A cluster that is not there breaks no promise, and is not called valid.
 func TestNobodyThere(t *testing.T) {
-	status, stdout, _ := runMain("--endpoints", "http://127.0.0.1:1", "--duration", "1s", "--workloads", "register", "--report", t.TempDir())
+	status, stdout, _ := runMain("--endpoints", "http://"+testports.Address(t), "--duration", "1s", "--workloads", "register", "--report", t.TempDir())
 	require.Equal(t, exitInconclusive, status, stdout)
 	require.Contains(t, stdout, "inconclusive")
 }

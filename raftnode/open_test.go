@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.etcd.io/bbolt"
 
+	"trivet/internal/testports"
 	"trivet/raftnode/internal/snapshotdir"
 	"trivet/trivetpb"
 )
@@ -244,7 +245,7 @@ func TestOpenNamesWhatIsWrong(t *testing.T) {
 
 // unfinishedDir returns the data directory of a member that stopped while it waited for another initial member.
 func unfinishedDir(t *testing.T) string {
-	absent, err := net.Listen("tcp", "127.0.0.1:0")
+	absent, err := net.Listen("tcp", testports.Address(t))
 	require.NoError(t, err)
 	defer absent.Close()
 	dir := t.TempDir()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/testports"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -40,7 +41,7 @@ func realCluster(t testing.TB, n int, change func(*Config)) []*Node {
 	var peers []Peer
 	var lns []net.Listener
 	for i := range n {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
+		ln, err := net.Listen("tcp", testports.Address(t))
 		require.NoError(t, err)
 		lns = append(lns, ln)
 		peers = append(peers, Peer{ID: fmt.Sprintf("n%d", i+1), Addr: ln.Addr().String()})

@@ -25,6 +25,7 @@ import (
 	"trivet/cmd/trivet/internal/admincmd"
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/internal/certs"
+	"trivet/internal/testports"
 )
 
 // closedSite is a folder with the certificates of a cluster whose first member is n1, and with those of another CA, in own.
@@ -36,7 +37,7 @@ type closedSite struct {
 
 func newClosedSite(t *testing.T) *closedSite {
 	t.Parallel()
-	s := &closedSite{t, t.TempDir(), freePorts(t)}
+	s := &closedSite{t, t.TempDir(), testports.Block(t)}
 	s.must("cert init n1=" + s.api(1))
 	s.must("cert init --dir own x=127.0.0.1")
 	return s

@@ -14,12 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/testports"
 )
 
 // TestNoAcknowledgedWriteIsLost kills the leader under load, then everything,
 // and asks every node for every write that it was told of.
 func TestNoAcknowledgedWriteIsLost(t *testing.T) {
-	dir, ports := t.TempDir(), freePorts(t)
+	dir, ports := t.TempDir(), testports.Block(t)
 	startDev := func() *process {
 		p := startProcess(t, dir, os.Environ(), "dev", "--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))
 		t.Cleanup(p.stop)

@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/testports"
 )
 
 // TestPlainWritesAreAppliedOnce adds to a counter by plain HTTP requests,
@@ -19,7 +21,7 @@ import (
 // that stays up, while one leader after the other is killed: every request
 // succeeds, and the counter is their number.
 func TestPlainWritesAreAppliedOnce(t *testing.T) {
-	dir, ports := t.TempDir(), freePorts(t)
+	dir, ports := t.TempDir(), testports.Block(t)
 	dev := startProcess(t, dir, os.Environ(), "dev", "--restart",
 		"--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))
 	t.Cleanup(dev.stop)

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"trivet/internal/testports"
 )
 
 // How long nobody's write is acknowledged when something happens to the leader:
@@ -90,7 +92,7 @@ func startBenchCluster(b testing.TB) *benchCluster {
 
 // newBenchCluster returns one whose nodes are still to be started.
 func newBenchCluster(b testing.TB, args ...string) *benchCluster {
-	c := &benchCluster{b: b, dir: b.TempDir(), ports: freePorts(b), args: args, caller: http.DefaultClient}
+	c := &benchCluster{b: b, dir: b.TempDir(), ports: testports.Block(b), args: args, caller: http.DefaultClient}
 	b.Cleanup(func() {
 		for _, p := range c.nodes {
 			if p != nil {

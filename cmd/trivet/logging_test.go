@@ -12,13 +12,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/testports"
 )
 
 // Everything that a node says goes through its log, what its libraries have to
 // say too: raft, raft-wal, bolt, go-metrics and net/http. Nothing is written to the
 // standard streams beside it.
 func TestEveryLineIsALogLine(t *testing.T) {
-	dir, port := t.TempDir(), freePorts(t)
+	dir, port := t.TempDir(), testports.Block(t)
 	peer := func(i int) string { return "127.0.0.1:" + strconv.Itoa(port+10+i) }
 	cluster := fmt.Sprintf("n1=%s,n2=%s,n3=%s", peer(0), peer(1), peer(2))
 	start := func(i int, store string) *process {

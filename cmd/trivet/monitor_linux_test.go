@@ -19,6 +19,7 @@ import (
 
 	"trivet/cmd/trivet/internal/hosttune"
 	"trivet/cmd/trivet/internal/proc"
+	"trivet/internal/testports"
 )
 
 // slackHelper makes the test's binary start as a node does, and print the signal that it
@@ -139,7 +140,7 @@ func TestNodeIsCalmAndEndsWithItsParent(t *testing.T) {
 	}
 	program, err := exec.LookPath("trivet")
 	require.NoError(t, err)
-	port := freePorts(t)
+	port := testports.Block(t)
 	api, peer := fmt.Sprint("127.0.0.1:", port), fmt.Sprint("127.0.0.1:", port+1)
 	cmd := &exec.Cmd{
 		Path: program, SysProcAttr: proc.ChildAttr(), Env: os.Environ(),

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/testports"
 )
 
 // supervisor is what systemd is for a service with Type=notify: it reads what the service says.
@@ -56,7 +57,7 @@ func (s *supervisor) await(text string) string {
 // A service has started when it listens, though others that it needs are still to come: systemd would
 // otherwise end it for being late, or start the others after it.
 func TestSystemdIsTold(t *testing.T) {
-	port := freePorts(t)
+	port := testports.Block(t)
 	s := newSupervisor(t)
 	serve := func(i int) *process {
 		id := fmt.Sprint("n", i)

@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
+
+	"trivet/internal/testports"
 )
 
 // pageShell is the shell that a reader has open beside a page, in a checkout of the source. What is
@@ -34,7 +36,7 @@ func openPageShell(t *testing.T, serviceb string) *pageShell {
 	dir, err := os.MkdirTemp("", "page") // t.TempDir is too long for HAProxy's socket
 	require.NoError(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	s := &pageShell{t: t, dir: dir, ports: freePorts(t), done: make(chan string)}
+	s := &pageShell{t: t, dir: dir, ports: testports.Block(t), done: make(chan string)}
 	s.checkOut(serviceb)
 
 	testdata, err := filepath.Abs("testdata/docs")

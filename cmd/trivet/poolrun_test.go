@@ -11,13 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/client"
+	"trivet/internal/testports"
 	"trivet/trivettest"
 )
 
 // An instance that has joined by itself is out as soon as the one who runs it sees it die: no ttl
 // passes.
 func TestDeadInstanceThatJoinedByItselfIsRemoved(t *testing.T) {
-	dir, port, binary := t.TempDir(), freePorts(t), buildServiceb(t)
+	dir, port, binary := t.TempDir(), testports.Block(t), buildServiceb(t)
 	cluster := trivettest.Start(t)
 	pool := cluster.Client().Pool("b")
 	_, err := pool.Create(t.Context(), client.PoolSettings{TTL: time.Hour})

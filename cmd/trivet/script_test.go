@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -23,6 +22,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/testports"
 
 	"trivet/cmd/trivet/internal/proc"
 )
@@ -46,7 +46,7 @@ const deadline = 30 * time.Second
 // serve and dev start processes themselves. Beside testscript's commands there
 // are those of scriptCommands.
 func TestScripts(t *testing.T) {
-	ports := freePorts(t)
+	ports := testports.Block(t)
 	cluster := startProcess(t, t.TempDir(), os.Environ(), "dev", "--dir", "data",
 		"--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))
 	if err := cluster.await(`Ctrl-C stops`); err != nil {
@@ -84,13 +84,17 @@ type processesKey struct{}
 
 // processes are those that a script has started.
 type processes struct {
-	byName map[string]*process
+	byName       map[string]*process
+	releasePorts []func() // called once the processes have exited
 }
 
 func (p *processes) kill() {
 	for _, proc := range p.byName {
 		proc.signal(syscall.SIGKILL)
 		proc.ended()
+	}
+	for _, release := range p.releasePorts {
+		release()
 	}
 }
 
@@ -111,9 +115,12 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 			ts.Fatalf("exit status %d, want %d", got, want)
 		}
 	},
-	// ports VAR: sets VAR and VAR1 to VAR9 to ports that are free.
+	// ports VAR: sets VAR and VAR1 to VAR9 to ports that are reserved for the script.
 	"ports": func(ts *testscript.TestScript, neg bool, args []string) {
-		port := freePorts(ts)
+		port, release, err := testports.Reserve()
+		ts.Check(err)
+		p := ts.Value(processesKey{}).(*processes)
+		p.releasePorts = append(p.releasePorts, release)
 		ts.Setenv(args[0], strconv.Itoa(port))
 		for i := 1; i < 10; i++ {
 			ts.Setenv(args[0]+strconv.Itoa(i), strconv.Itoa(port+i))
@@ -333,45 +340,6 @@ func oneFile(ts *testscript.TestScript, glob string) string {
 // failer is a test or a script.
 type failer interface {
 	Fatalf(format string, args ...any)
-}
-
-// lastPorts keeps parallel scripts from getting the same ports.
-var lastPorts struct {
-	sync.Mutex
-	next int
-}
-
-// freePorts returns the first of twenty ports that are free now. They are below
-// those that the kernel gives to outgoing connections.
-func freePorts(t failer) int {
-	lastPorts.Lock()
-	defer lastPorts.Unlock()
-	if lastPorts.next == 0 {
-		lastPorts.next = 12000 + 20*rand.IntN(800)
-		if first, err := strconv.Atoi(os.Getenv("TRIVET_TEST_PORTS")); err == nil {
-			lastPorts.next = first
-		}
-	}
-	for range 100 {
-		first := lastPorts.next
-		if lastPorts.next += 20; lastPorts.next > 31000 {
-			lastPorts.next = 12000
-		}
-		free := 0
-		for free < 20 {
-			ln, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", first+free))
-			if err != nil {
-				break
-			}
-			ln.Close()
-			free++
-		}
-		if free == 20 {
-			return first
-		}
-	}
-	t.Fatalf("no free ports")
-	return 0
 }
 
 // process is a trivet that runs in the background.

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/testports"
 )
 
 // TestInstancesShareTheirState does what the README shows: a cluster of three
@@ -20,7 +22,7 @@ import (
 // one instance takes the other sees; a leader that is killed, and an instance
 // that is killed and replaced, change nothing of it.
 func TestInstancesShareTheirState(t *testing.T) {
-	dir, ports, binary := t.TempDir(), freePorts(t), buildServiceb(t)
+	dir, ports, binary := t.TempDir(), testports.Block(t), buildServiceb(t)
 
 	dev := startProcess(t, dir, os.Environ(), "dev", "--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))
 	t.Cleanup(dev.stop)

@@ -20,6 +20,7 @@ var may = map[string][]string{
 	"trivet/tools/mutants":               {},
 	"trivet/tools/mutants/mutant":        {},
 	"trivet/internal/adminjson":          {},
+	"trivet/internal/testports":          {},
 	"trivet/internal/textfile":           {},
 	"trivet/internal/jsondoc":            {},
 	"trivet/internal/prefix":             {},

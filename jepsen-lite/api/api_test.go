@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/testports"
 	"trivet/jepsen-lite/history"
 )
 
@@ -62,10 +63,7 @@ func problem(status int, body string) http.HandlerFunc {
 }
 
 func TestRefusedConnectionIsAFail(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	l.Close()
-	a := NewCaller(time.Minute).Do(context.Background(), Node{URL: "http://" + l.Addr().String()}, Request{Method: "PUT", Path: "/v1/kv/a"})
+	a := NewCaller(time.Minute).Do(context.Background(), Node{URL: "http://" + testports.Address(t)}, Request{Method: "PUT", Path: "/v1/kv/a"})
 	require.Equal(t, history.Fail, a.Type)
 	require.Equal(t, "refused", a.Code)
 }
@@ -98,7 +96,10 @@ func TestGivingUpIsAnInfo(t *testing.T) {
 // A connection that the node closed while it was idle is not written to, since
 // that would make an Info of a request that nobody got.
 func TestIdleConnectionThatWasClosed(t *testing.T) {
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {}))
+	l, err := net.Listen("tcp", testports.Address(t))
+	require.NoError(t, err)
+	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})}}
+	s.Start()
 	k := NewCaller(time.Minute)
 	defer k.Close()
 	a := k.Do(context.Background(), Node{URL: s.URL}, Request{Method: "POST", Path: "/"})

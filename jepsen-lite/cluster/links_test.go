@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
+	"trivet/internal/testports"
 	"trivet/jepsen-lite/nemesis"
 	"trivet/trivetpb"
 )
@@ -35,10 +36,7 @@ func (m member) accept() net.Conn {
 func forwarder(t *testing.T) (*links, member, func() net.Conn) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	public := free.Addr().String()
-	free.Close()
+	public := testports.Address(t)
 	l, err := openLinks(map[string]string{public: ln.Addr().String()}, map[string]string{public: "n2"})
 	require.NoError(t, err)
 	t.Cleanup(func() { ln.Close(); l.close() })
@@ -183,7 +181,7 @@ func TestStreamWithoutAHello(t *testing.T) {
 
 func TestProcessThatEndsByItself(t *testing.T) {
 	dir := t.TempDir()
-	p := &process{id: "n1", binary: "/bin/sh", args: []string{"-c", "echo gone >&2; exit 3"}, log: dir + "/log", api: "127.0.0.1:1", launch: Launch}
+	p := &process{id: "n1", binary: "/bin/sh", args: []string{"-c", "echo gone >&2; exit 3"}, log: dir + "/log", api: testports.Address(t), launch: Launch}
 	require.ErrorContains(t, p.start(context.Background()), "gone")
 	require.Len(t, p.diedAlone(), 1)
 	require.Contains(t, p.diedAlone()[0], "gone")
@@ -193,7 +191,7 @@ func TestProcessThatEndsByItself(t *testing.T) {
 	require.Empty(t, p.diedAlone(), "it was removed before")
 
 	ctx, cancel := context.WithCancel(context.Background())
-	p = &process{id: "n1", binary: "/bin/sh", args: []string{"-c", "sleep 100"}, log: dir + "/log", api: "127.0.0.1:1", launch: Launch}
+	p = &process{id: "n1", binary: "/bin/sh", args: []string{"-c", "sleep 100"}, log: dir + "/log", api: testports.Address(t), launch: Launch}
 	go cancel()
 	require.Error(t, p.start(ctx))
 	require.NoError(t, p.pause())

@@ -1,7 +1,6 @@
 package connect
 
 import (
-	"net"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -9,14 +8,12 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/testports"
 )
 
 // That no member is listening is said only of calls that nobody has answered.
 func TestWhatAnEndpointThatRefusesExplains(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	at := l.Addr().String()
-	require.NoError(t, l.Close())
+	at := testports.Address(t)
 	cmd := &cobra.Command{Use: "watch"}
 	AddClusterFlags(cmd)
 	require.NoError(t, cmd.Flags().Set("endpoints", "http://"+at))

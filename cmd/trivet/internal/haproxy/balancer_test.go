@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/testports"
 )
 
 // timeout bounds every wait. Nothing takes that long unless it is broken.
@@ -202,9 +204,10 @@ var lastHost atomic.Uint32
 
 // listenAtOwnHost listens at a loopback address other than 127.0.0.1, if the system has any.
 func listenAtOwnHost(t *testing.T) net.Listener {
-	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:0", 2+lastHost.Add(1)%250))
+	port := testports.Block(t)
+	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.%d:%d", 2+lastHost.Add(1)%250, port))
 	if err != nil {
-		l, err = net.Listen("tcp", "127.0.0.1:0")
+		l, err = net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 	}
 	require.NoError(t, err)
 	return l

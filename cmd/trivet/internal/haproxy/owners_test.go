@@ -4,13 +4,14 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/testports"
 )
 
 func partitionOf(key string) int { return int(crc32.ChecksumIEEE([]byte(key)) % 256) }
@@ -104,15 +105,13 @@ func TestRequestsOfADeadOwnerReachTheNextWithItsToken(t *testing.T) {
 func TestUpgradedConnections(t *testing.T) {
 	t.Parallel()
 	b := startBalancer(t, func(s *Settings) { s.Key, s.Wait = "req.hdr(X-Key)", true })
-	front, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	front.Close()
-	b.edit("option forwardfor", "option forwardfor\n    bind "+front.Addr().String())
+	front := testports.Address(t)
+	b.edit("option forwardfor", "option forwardfor\n    bind "+front)
 	x := startBackend(t, "x")
 	f := b.follow()
 	f.tell(exists, x.key("ready"), x.owning("a", 7, "owned"))
 
-	r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+front.Addr().String(), nil)
+	r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+front, nil)
 	require.NoError(t, err)
 	r.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"echo"}, "X-Key": {"a"}}
 	resp, err := new(http.Transport).RoundTrip(r)

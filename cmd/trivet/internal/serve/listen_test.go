@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/testports"
 )
 
 func TestAnAddressIsWaitedForWhileItsLastUserDies(t *testing.T) {
-	dying, err := net.Listen("tcp", "127.0.0.1:0")
+	dying, err := net.Listen("tcp", testports.Address(t))
 	require.NoError(t, err)
 	defer time.AfterFunc(dyingTime/10, func() { dying.Close() }).Stop()
 	ln, err := listen(t.Context(), "api", dying.Addr().String(), false)

@@ -6,15 +6,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"trivet/internal/testports"
 )
 
 // Who connects to a node that starts is refused, and let in once it has. The address is
 // its own all the time, unless somebody else listens there.
 func TestPausedListenerRefuses(t *testing.T) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	address := free.Addr().String()
-	require.NoError(t, free.Close())
+	address := testports.Address(t)
 	ln, err := listen(t.Context(), "api", address, false)
 	require.NoError(t, err)
 	defer ln.Close()

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/testports"
 )
 
 // startVersitygw starts the S3 service whose program TRIVET_TEST_VERSITYGW names, with the bucket "test".
@@ -24,10 +26,7 @@ func startVersitygw(t *testing.T) (endpoint string) {
 	if program == "" {
 		t.Skip("needs a versitygw, which `make s3-check` builds and names in TRIVET_TEST_VERSITYGW")
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	address := l.Addr().String()
-	require.NoError(t, l.Close())
+	address := testports.Address(t)
 	data := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(data, "test"), 0o700))
 	cmd := exec.Command(program, "--port", address, "posix", data)
