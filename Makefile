@@ -177,12 +177,13 @@ alerts: trivet ## inject faults and check that each Prometheus alert fires; take
 from-git: ## check that another module can import this commit from a git server
 	tools/scripts/from-git
 
+# The packages run one at a time, because each picks ports from the same range seconds before its servers bind them.
 .PHONY: bench-check
 bench-check: trivet ## lint and test the side-by-side benchmarks
 	cd tools/bench && $(GO) vet ./...
 	cd tools/bench && $(GO) run $(STATICCHECK) ./...
 	cd tools/bench && $(GO) mod tidy -diff
-	cd tools/bench && $(GO) test -count=1 ./...
+	cd tools/bench && $(GO) test -count=1 -p 1 ./...
 
 .PHONY: s3-check
 s3-check: ## test backups against a real S3 service, which it builds (versitygw)
