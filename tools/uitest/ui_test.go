@@ -78,12 +78,28 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-// freePort returns a port behind which some more are probably free.
+// Each cluster gets its own block of ports, below Linux's ephemeral range.
+const firstPort, blockPorts, blocks = 20000, 20, 450
+
+var lastBlock = os.Getpid() // keeps concurrent runs apart
+
+// freePort returns the first port of the next block in which nothing listens.
 func freePort(t *testing.T) int {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer ln.Close()
-	return 20000 + ln.Addr().(*net.TCPAddr).Port%9000
+search:
+	for range blocks {
+		lastBlock++
+		first := firstPort + lastBlock%blocks*blockPorts
+		for i := range blockPorts {
+			ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+i))
+			if err != nil {
+				continue search
+			}
+			ln.Close()
+		}
+		return first
+	}
+	t.Fatal("no free ports on 127.0.0.1")
+	return 0
 }
 
 // common is the cluster that most tests use, each with keys of its own. It ends with the tests.
