@@ -13,8 +13,9 @@ const (
 	// maxOverduePause limits the pause after an attempt that could not delete a read's overdue keys.
 	maxOverduePause = 100 * time.Millisecond
 	// After freeExpiries commits a read takes turns with others like it, so that many readers of one large
-	// backlog do not fill the log with the same keys.
+	// backlog do not fill the log with the same keys. One with at most fewOverdue keys left needs no turn.
 	freeExpiries = 4
+	fewOverdue   = 32
 )
 
 // MayBeOverdue reports whether a read with this proof has to call AwaitExpiry. It is cheap.
@@ -63,15 +64,16 @@ type expiry struct {
 }
 
 func (e *expiry) attempt(ctx context.Context) (done bool, _ error) {
-	if e.commits >= freeExpiries {
+	keys := e.find(e.now)
+	if e.commits >= freeExpiries && len(keys) > fewOverdue {
 		select {
 		case e.expiryTurn <- struct{}{}:
 			defer func() { <-e.expiryTurn }()
 		case <-ctx.Done():
 			return false, ctx.Err()
 		}
+		keys = e.find(e.now) // earlier turns may have deleted them
 	}
-	keys := e.find(e.now)
 	if len(keys) == 0 {
 		return true, nil
 	}
