@@ -28,6 +28,9 @@ func (a *applier) apply(index uint64, entry *trivetpb.Entry) []*trivetpb.Result 
 		a.left = len(entry.Commands) - i
 		a.command(c, results[i])
 	}
+	if !a.partial {
+		a.expireKeys(a.writtenOverdue)
+	}
 	a.dateJobs(firstRevision)
 	a.rehash()
 	if !a.replaced {
@@ -55,6 +58,9 @@ type applier struct {
 	unixMS uint64
 	// conflicting has the overdue keys that hold unique values of the current command.
 	conflicting []string
+	// writtenOverdue has the keys that expire after the last command, unless the entry is partial.
+	writtenOverdue []string
+	partial        bool
 	// first is where the entry's changes begin in the history, mark where those of the current
 	// command begin. before is the totals at that point.
 	first, mark int

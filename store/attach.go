@@ -94,6 +94,9 @@ func (a *applier) moveLease(key string, from, to uint64) {
 		l.run.keys.Set(key, struct{}{})
 		if l.expires() {
 			a.datedKeys.Insert(key, datetree.Date{Deadline: l.deadlineMS, Lease: to})
+			if l.deadlineMS <= a.unixMS {
+				a.writtenOverdue = append(a.writtenOverdue, key)
+			}
 		}
 	}
 }

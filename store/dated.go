@@ -17,7 +17,8 @@ import (
 // No command sees an overdue key. Every entry begins by ending some overdue leases, which normally are
 // all. During a backlog, a command first expires the keys that it names, or is deferred if it names too
 // many. Reads do the same through Overdue. Either way a key is deleted at a revision, not hidden, so
-// counts, indexes and watches agree.
+// counts, indexes and watches agree. A key that is overdue when it is written expires at the end of its
+// entry, because a concurrent read may already have called Overdue.
 //
 // The constants are part of the state machine and must never change.
 const (
@@ -26,8 +27,10 @@ const (
 	// MaxUnixMS is the end of the year 9999, the last that RFC 3339 can express.
 	MaxUnixMS = 253_402_300_799_999
 
-	// datedPerEntry limits the keys that an entry expires before its commands.
+	// datedPerEntry limits the keys that an entry expires before its commands, and datedWork their work,
+	// which must leave room for an expensive command.
 	datedPerEntry = 512
+	datedWork     = entryWork / 2
 	// datedPerRange limits the overdue keys that are collected from all ranges of a command or read.
 	datedPerRange = 256
 )
@@ -80,7 +83,7 @@ func mayBeDue(deadlineMS, unixMS uint64) bool {
 
 // expireDated ends the earliest overdue leases.
 func (a *applier) expireDated() {
-	for keys := 0; keys < datedPerEntry && a.nextDate() <= a.unixMS; {
+	for keys := 0; keys < datedPerEntry && a.budget.work < datedWork && a.nextDate() <= a.unixMS; {
 		keys += max(1, a.expireLease(a.dates.of[0].id))
 	}
 }

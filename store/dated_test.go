@@ -108,6 +108,36 @@ func TestABacklogDefersOnlyRangesWithManyOverdueKeys(t *testing.T) {
 	require.Zero(t, atUnix(t, s, 3, all).GetTxn().Results[0].GetRange().Count)
 }
 
+func TestABacklogOfIndexedArraysLeavesWorkForCommands(t *testing.T) {
+	s := withIndexOptions(t)
+	puts := []*trivetpb.Op{putOp("large", documentOf(8<<10))}
+	for i := range datedPerEntry + 1 {
+		puts = append(puts, datedPut(fmt.Sprint("a/", i), tagsUpTo(32), 2))
+	}
+	atUnix(t, s, 1, puts...)
+	twin := restored(t, s)
+	for s.MayBeOverdue(2) {
+		patch := patchOp("large", `{"a":1}`)
+		require.Nil(t, atUnix(t, s, 2, patch).Problem)
+		atUnix(t, twin, 2, patch)
+		require.Equal(t, s.Stats(), twin.Stats())
+	}
+}
+
+// A read that has already checked for overdue keys may see the state after any later entry.
+func TestAKeyThatIsWrittenOverdueDoesNotOutlastItsEntry(t *testing.T) {
+	s := storeAt(t, LevelDated)
+	addBacklog(t, s, 2)
+	atUnix(t, s, 1, datedPut("k/first", "", 5), datedPut("k/undone", "", 11))
+	first, _, _ := s.Get([]byte("k/first"))
+	put := atUnix(t, s, 10, leasePut("k/attached", "", first.Lease), txnOp(datedPut("k/undone", "", 5), touchOp("missing")),
+		datedPut("k/replaced", "", 5), putOp("k/replaced", ""), datedPut("k/past", "", 10))
+	require.Empty(t, s.Overdue(10, rangeOp("k/", "k0")))
+	require.EqualValues(t, 2, view(t, s, 0).Count(PrefixRange([]byte("k/"))))
+	require.Contains(t, contents(view(t, s, put.Revision)), "k/past", "watchers see the put and the expiry")
+	require.Equal(t, s.Stats(), restored(t, s).Stats())
+}
+
 func TestAWrongTimeIsNotRemembered(t *testing.T) {
 	s := storeAt(t, LevelDated)
 	atUnix(t, s, MaxUnixMS, putOp("a", ""))

@@ -59,10 +59,9 @@ func (c *cutter) apply(e logstream.Entry) (done bool, err error) {
 		return false, nil
 	}
 	c.view, c.stats = before, stats
-	if within == 0 || within == len(results) {
+	if within == 0 {
 		return true, nil
 	}
-	c.result.At = cmp.Or(e.At, c.result.At)
 	c.decoder.Reset()
 	return true, c.cut(e, within)
 }
@@ -108,10 +107,13 @@ func (c *cutter) cut(e logstream.Entry, commands int) error {
 	if err != nil {
 		return err
 	}
-	first := &trivetpb.Entry{ClockMs: entry.ClockMs, UnixMs: entry.UnixMs, Commands: entry.Commands[:commands]}
-	if _, err := again.Apply(e.Index, first); err != nil {
+	if err := again.ApplyFirst(e.Index, entry, commands); err != nil {
 		return err
 	}
+	if again.Revision() > c.to.Revision {
+		return nil // the commands were retries, whose results hid the expiries before them
+	}
+	c.result.At = cmp.Or(e.At, c.result.At)
 	c.state = again
 	c.view = nil
 	before.Close()
