@@ -173,7 +173,7 @@ func (w *worker) receiveAll(ctx context.Context) error {
 		switch {
 		case err == nil, ctx.Err() != nil:
 			failures = 0
-		case !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)),
+		case errors.Is(err, ErrClosed), !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)),
 			!deniedSince.IsZero() && time.Since(deniedSince) >= deniedFor:
 			return err
 		default:
