@@ -42,8 +42,7 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 
 	// Writers go through those that will survive. Each writes keys of its own,
 	// one after the other.
-	killed := dev.leader()
-	require.NotEmpty(t, killed)
+	killed := dev.awaitLeader(t)
 	var survivors []string
 	for _, id := range []string{"n1", "n2", "n3"} {
 		if id != killed {
@@ -89,7 +88,7 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	}
 	<-enough
 	began := time.Now()
-	require.NoError(t, syscall.Kill(dev.nodePID(killed), syscall.SIGKILL))
+	require.NoError(t, syscall.Kill(dev.nodePID(t, killed), syscall.SIGKILL))
 	require.NoError(t, dev.awaitAll(`^`+killed+`  exited \(signal: killed\)`, `^n\d  is the leader now$`))
 	t.Logf("a new leader was reported %v after the kill of the old one", time.Since(began).Round(time.Millisecond))
 	wg.Wait()
@@ -121,7 +120,7 @@ func TestNoAcknowledgedWriteIsLost(t *testing.T) {
 	_, err = dev.ended()
 	require.NoError(t, err)
 	for _, id := range survivors {
-		require.NoError(t, awaitGone(dev.nodePID(id)))
+		require.NoError(t, awaitGone(dev.nodePID(t, id)))
 	}
 	dev = startDev()
 	for _, id := range []string{"n1", "n2", "n3"} {

@@ -30,8 +30,7 @@ func TestPlainWritesAreAppliedOnce(t *testing.T) {
 		n, _ := strconv.Atoi(id[1:])
 		return fmt.Sprintf("http://127.0.0.1:%d", ports+n-1)
 	}
-	leader, through := dev.leader(), ""
-	require.NotEmpty(t, leader)
+	leader, through := dev.awaitLeader(t), ""
 	for _, id := range []string{"n1", "n2", "n3"} {
 		if id != leader {
 			through = id
@@ -72,7 +71,7 @@ func TestPlainWritesAreAppliedOnce(t *testing.T) {
 		if leader = dev.leader(); leader == through {
 			break
 		}
-		require.NoError(t, syscall.Kill(dev.nodePID(leader), syscall.SIGKILL))
+		require.NoError(t, syscall.Kill(dev.nodePID(t, leader), syscall.SIGKILL))
 		require.NoError(t, poll(func() bool { return dev.leader() != leader || t.Failed() }))
 	}
 	before := added.Load()

@@ -47,6 +47,7 @@ func openPageShell(t *testing.T, serviceb string) *pageShell {
 	endpoints := moved("http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073", s.ports)
 	cmd.Env = append(os.Environ(),
 		"TESTDATA="+testdata,
+		"TRIVET_TIMEOUT="+deadline.String(),
 		"GO=:", // what make would build is there
 		"TRIVET_ENDPOINTS="+endpoints, "SERVICEB_TRIVET="+endpoints,
 		moved("TRIVET_API_PORT=7071", s.ports), moved("TRIVET_PEER_PORT=7171", s.ports), moved("TRIVET_ETCD_PORT=2379", s.ports),

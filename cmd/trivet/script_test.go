@@ -47,7 +47,9 @@ const deadline = 30 * time.Second
 // are those of scriptCommands.
 func TestScripts(t *testing.T) {
 	ports := testports.Block(t)
-	cluster := startProcess(t, t.TempDir(), os.Environ(), "dev", "--dir", "data",
+	// The scripts expect no election and no compaction, however slow the machine is.
+	steady := append(os.Environ(), "TRIVET_TIMING=wan", "TRIVET_HISTORY=1h")
+	cluster := startProcess(t, t.TempDir(), steady, "dev", "--dir", "data",
 		"--api-port", strconv.Itoa(ports), "--peer-port", strconv.Itoa(ports+10))
 	if err := cluster.await(`Ctrl-C stops`); err != nil {
 		t.Fatal(err)
@@ -64,6 +66,7 @@ func TestScripts(t *testing.T) {
 			Cmds:                scriptCommands,
 			Setup: func(env *testscript.Env) error {
 				env.Setenv("TRIVET_ENDPOINTS", strings.Join(urls, ","))
+				env.Setenv("TRIVET_TIMEOUT", deadline.String())
 				for i, url := range urls {
 					env.Setenv(fmt.Sprintf("N%d", i+1), url)
 				}
@@ -135,7 +138,7 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	// start NAME ARGS…: runs trivet in the background.
 	"start": func(ts *testscript.TestScript, neg bool, args []string) {
 		var env []string
-		for _, name := range []string{"PATH", "HOME", "TMPDIR", "TRIVET_LOG_LEVEL", "TRIVET_CERTS"} {
+		for _, name := range []string{"PATH", "HOME", "TMPDIR", "TRIVET_LOG_LEVEL", "TRIVET_CERTS", "TRIVET_TIMEOUT", "TRIVET_TIMER_SLACK", "GOGC", "GOMAXPROCS"} {
 			if v := ts.Getenv(name); v != "" {
 				env = append(env, name+"="+v)
 			}
@@ -143,9 +146,9 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 		p := startProcess(ts, ts.MkAbs("."), env, args[1:]...)
 		ts.Value(processesKey{}).(*processes).byName[args[0]] = p
 	},
-	// await NAME REGEXP: waits for output behind that of the last await.
+	// await NAME REGEXP…: waits for matches, in any order, after those of the last await.
 	"await": func(ts *testscript.TestScript, neg bool, args []string) {
-		ts.Check(processOf(ts, args[0]).await(args[1]))
+		ts.Check(processOf(ts, args[0]).awaitAll(args[1:]...))
 	},
 	// said NAME REGEXP: what it has printed so far matches.
 	"said": func(ts *testscript.TestScript, neg bool, args []string) {
@@ -160,24 +163,24 @@ var scriptCommands = map[string]func(ts *testscript.TestScript, neg bool, args [
 	},
 	// signal-node NAME ID SIGNAL: signals a node of the dev called NAME.
 	"signal-node": func(ts *testscript.TestScript, neg bool, args []string) {
-		ts.Check(syscall.Kill(processOf(ts, args[0]).nodePID(args[1]), signalNamed(args[2])))
+		ts.Check(syscall.Kill(processOf(ts, args[0]).nodePID(ts, args[1]), signalNamed(args[2])))
 	},
 	// kill-leader NAME: kills the node that the dev called NAME last said leads.
 	"kill-leader": func(ts *testscript.TestScript, neg bool, args []string) {
 		p := processOf(ts, args[0])
-		p.killed = p.leader()
-		ts.Check(syscall.Kill(p.nodePID(p.killed), syscall.SIGKILL))
+		p.killed = p.awaitLeader(ts)
+		ts.Check(syscall.Kill(p.nodePID(ts, p.killed), syscall.SIGKILL))
 	},
 	// await-other-leader NAME: waits until the dev called NAME says that another
 	// node leads than the one that kill-leader killed, whose process is gone.
 	"await-other-leader": func(ts *testscript.TestScript, neg bool, args []string) {
 		p := processOf(ts, args[0])
-		ts.Check(awaitGone(p.nodePID(p.killed)))
+		ts.Check(awaitGone(p.nodePID(ts, p.killed)))
 		ts.Check(poll(func() bool { return p.leader() != "" && p.leader() != p.killed }))
 	},
 	// node-gone NAME ID: waits until the node's process is no more.
 	"node-gone": func(ts *testscript.TestScript, neg bool, args []string) {
-		ts.Check(awaitGone(processOf(ts, args[0]).nodePID(args[1])))
+		ts.Check(awaitGone(processOf(ts, args[0]).nodePID(ts, args[1])))
 	},
 	// ended NAME STATUS: waits for the end of a process.
 	"ended": func(ts *testscript.TestScript, neg bool, args []string) {
@@ -474,10 +477,10 @@ func (p *process) stop() {
 }
 
 // nodePID is the process id of a node of a dev, as it last said.
-func (p *process) nodePID(id string) int {
+func (p *process) nodePID(t failer, id string) int {
 	m := regexp.MustCompile(`(?m)^`+id+` .*pid (\d+)`).FindAllStringSubmatch(p.output(), -1)
 	if len(m) == 0 {
-		return -1
+		t.Fatalf("dev has printed no pid of member %q:\n%s", id, p.output())
 	}
 	pid, _ := strconv.Atoi(m[len(m)-1][1])
 	return pid
@@ -490,6 +493,14 @@ func (p *process) leader() string {
 		return ""
 	}
 	return m[len(m)-1][1]
+}
+
+// awaitLeader is leader, once there is one: a dev may list its members before it has seen who leads.
+func (p *process) awaitLeader(t failer) string {
+	if err := poll(func() bool { return p.leader() != "" }); err != nil {
+		t.Fatalf("dev has printed no leader:\n%s", p.output())
+	}
+	return p.leader()
 }
 
 // awaitGone waits until there is no such process.

@@ -62,8 +62,8 @@ func TestInstancesShareTheirState(t *testing.T) {
 		}
 	}
 
-	killed := dev.leader()
-	require.NoError(t, syscall.Kill(dev.nodePID(killed), syscall.SIGKILL))
+	killed := dev.awaitLeader(t)
+	require.NoError(t, syscall.Kill(dev.nodePID(t, killed), syscall.SIGKILL))
 	require.NoError(t, dev.await(`is the leader now$`))
 	call(http.MethodPut, b+"/carts/ann/items/pear?quantity=3")
 	require.Equal(t, `{"items":{"apple":10,"pear":3}}`, call(http.MethodGet, a+"/carts/ann"))

@@ -18,6 +18,7 @@ import (
 	"trivet/cmd/trivet/internal/connect"
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/cmd/trivet/internal/rowfile"
+	"trivet/internal/testports"
 	"trivet/store"
 	"trivet/trivettest"
 )
@@ -101,10 +102,8 @@ func execute(t *testing.T, cmd *cobra.Command, in io.Reader, out io.Writer, args
 }
 
 func TestLoadReadsNothingWithoutACluster(t *testing.T) {
-	cluster := trivettest.Start(t, trivettest.Nodes(1))
-	cluster.Kill(0)
 	in := strings.NewReader("id\n1\n")
-	status, stderr := execute(t, NewLoad(), in, io.Discard, "-", "--key", "{id}", "--timeout", "100ms", "--endpoints", cluster.Endpoints()[0])
+	status, stderr := execute(t, NewLoad(), in, io.Discard, "-", "--key", "{id}", "--timeout", "100ms", "--endpoints", testports.Address(t))
 	require.Equal(t, cli.ExitUnserved, status, stderr)
 	require.EqualValues(t, in.Size(), in.Len())
 }
