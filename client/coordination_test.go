@@ -178,15 +178,17 @@ func TestLocks(t *testing.T) {
 
 // If somebody revokes the lease of a lock, the lock is lost, and its holder notices.
 func TestRevokingItsLeaseLosesALock(t *testing.T) {
-	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
-	lock, err := c.Lock(ctx, "taken", client.WithTTL(time.Second))
-	require.NoError(t, err)
-	_, err = c.LeaseRevoke(ctx, lock.Lease())
-	require.NoError(t, err)
-	<-lock.Lost()
-	require.ErrorIs(t, lock.Err(), client.ErrLockLost)
-	require.ErrorIs(t, context.Cause(lock.Context()), client.ErrLockLost)
-	requireError(t, lock.Unlock(ctx), client.NotApplied, client.ErrGuardFailed)
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		c, ctx := cluster.Client(), within(t)
+		lock, err := c.Lock(ctx, "taken", client.WithTTL(time.Second))
+		require.NoError(t, err)
+		_, err = c.LeaseRevoke(ctx, lock.Lease())
+		require.NoError(t, err)
+		<-lock.Lost()
+		require.ErrorIs(t, lock.Err(), client.ErrLockLost)
+		require.ErrorIs(t, context.Cause(lock.Context()), client.ErrLockLost)
+		requireError(t, lock.Unlock(ctx), client.NotApplied, client.ErrGuardFailed)
+	})
 }
 
 // A waiting request that was given up does not get the lock when its turn comes.

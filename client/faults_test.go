@@ -328,7 +328,7 @@ func TestAWriteIsRetriedAtAnotherNodeIfThatIsSafe(t *testing.T) {
 		require.Equal(t, client.PutResult{Revision: 7, Version: 1, Created: true}, put)
 		require.Equal(t, 1, good.count("PUT"), name)
 	}
-	c := open(t, client.Config{Endpoints: []string{refusing}, DisableDiscovery: true, Timeout: 50 * time.Millisecond})
+	c := open(t, client.Config{Endpoints: []string{refusing}, DisableDiscovery: true, Timeout: time.Second})
 	_, err := c.Put(t.Context(), "k", nil)
 	requireError(t, err, client.NotApplied, client.ErrUnavailable, context.DeadlineExceeded)
 	var dial *net.OpError

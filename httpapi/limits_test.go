@@ -155,7 +155,7 @@ func TestTheBodysDeadlineEndsWithTheBody(t *testing.T) {
 }
 
 func TestHeadersThatDoNotArrive(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: 10 * time.Millisecond, IdleTimeout: 10 * time.Millisecond})
+	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: 200 * time.Millisecond})
 	c := d.dial()
 	c.send("GET /livez HTTP/1.1\r\nHost:")
 	c.requireClosed()
@@ -166,7 +166,8 @@ func TestHeadersThatDoNotArrive(t *testing.T) {
 		_, err := io.Copy(io.Discard, c.in) // a refusal, or nothing
 		require.NoError(t, err)
 	}
-	idle := d.dial()
+	// This request must arrive in time, so its server waits longer.
+	idle := openDoor(t, newSoloNode(), Config{HeaderTimeout: time.Second, IdleTimeout: time.Second}).dial()
 	idle.send("GET /livez HTTP/1.1\r\nHost: x\r\n\r\n")
 	require.Equal(t, 200, idle.receive("GET").status)
 	idle.requireClosed()

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -140,18 +141,20 @@ func TestTheLogIsFollowed(t *testing.T) {
 
 // A caller that reads nothing for too long is cut off.
 func TestLogsThatAreCut(t *testing.T) {
-	node := newSoloNode()
-	node.keepsLog = true
-	for i := range 16 {
-		node.put(t, "k"+itoa(i), noise(1<<20, i))
-	}
-	d := openDoor(t, node, Config{WriteTimeout: 50 * time.Millisecond})
-	c := d.dial()
-	c.send("GET /v1/log?from_index=1&wait=1m HTTP/1.1\r\nHost: x\r\n\r\n")
-	resp, err := http.ReadResponse(c.in, &http.Request{Method: "GET"})
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return d.srv.logs.Used() == 0 }, waitAtMost, waitStep)
-	_, err = io.Copy(io.Discard, resp.Body)
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-	resp.Body.Close()
+	synctest.Test(t, func(t *testing.T) {
+		node := newSoloNode()
+		node.keepsLog = true
+		for i := range 16 {
+			node.put(t, "k"+itoa(i), noise(1<<20, i))
+		}
+		d := openVirtualDoor(t, node, Config{WriteTimeout: 50 * time.Millisecond})
+		c := d.dial()
+		c.send("GET /v1/log?from_index=1&wait=1m HTTP/1.1\r\nHost: x\r\n\r\n")
+		resp, err := http.ReadResponse(c.in, &http.Request{Method: "GET"})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return d.srv.logs.Used() == 0 }, waitAtMost, waitStep)
+		_, err = io.Copy(io.Discard, resp.Body)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		resp.Body.Close()
+	})
 }

@@ -284,17 +284,27 @@ func putOp(key, value string) *trivetpb.Op {
 
 // door is a server on a loopback port.
 type door struct {
-	t      testing.TB
-	node   *soloNode
-	srv    *Server
-	addr   string
-	client *http.Client
-	log    *lockedBuffer
+	t       testing.TB
+	node    *soloNode
+	srv     *Server
+	addr    string
+	connect dialFunc
+	client  *http.Client
+	log     *lockedBuffer
 }
 
 // openDoor serves the node until the end of the test. prepare changes the server before it
 // serves.
 func openDoor(t testing.TB, node *soloNode, cfg Config, prepare ...func(*Server)) *door {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	return serveDoor(t, l, new(net.Dialer).DialContext, node, cfg, prepare...)
+}
+
+type dialFunc func(ctx context.Context, network, address string) (net.Conn, error)
+
+func serveDoor(t testing.TB, l net.Listener, connect dialFunc, node *soloNode, cfg Config, prepare ...func(*Server)) *door {
 	t.Helper()
 	log := &lockedBuffer{}
 	if cfg.ProgressInterval == 0 {
@@ -306,17 +316,15 @@ func openDoor(t testing.TB, node *soloNode, cfg Config, prepare ...func(*Server)
 	for _, f := range prepare {
 		f(srv)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(l) }()
-	transport := &http.Transport{DisableCompression: true}
+	transport := &http.Transport{DisableCompression: true, DialContext: connect}
 	t.Cleanup(func() {
 		transport.CloseIdleConnections()
 		require.NoError(t, srv.Close())
 		require.NoError(t, <-served)
 	})
-	return &door{t: t, node: node, srv: srv, addr: l.Addr().String(), client: &http.Client{Transport: transport}, log: log}
+	return &door{t: t, node: node, srv: srv, addr: l.Addr().String(), connect: connect, client: &http.Client{Transport: transport}, log: log}
 }
 
 // lockedBuffer is a log to read while it is written.
@@ -464,7 +472,7 @@ func (r response) requireProblem(t testing.TB, code trivetpb.Code) problemJSON {
 // dial opens a connection for requests that http.Client would not send.
 func (d *door) dial() *rawConn {
 	d.t.Helper()
-	nc, err := net.Dial("tcp", d.addr)
+	nc, err := d.connect(d.t.Context(), "tcp", d.addr)
 	require.NoError(d.t, err)
 	d.t.Cleanup(func() { nc.Close() })
 	require.NoError(d.t, nc.SetDeadline(time.Now().Add(10*time.Second)))

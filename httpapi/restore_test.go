@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -195,89 +196,93 @@ func mustRequest(t *testing.T, method, url string, body []byte) *http.Request {
 
 func TestRestoresThatAreRefused(t *testing.T) {
 	file := string(backup(t))
-	node := newUploads()
-	d := openDoor(t, node.soloNode, Config{MaxRestoreBytes: 2 << 20, BodyTimeout: 50 * time.Millisecond})
-	for header, code := range map[string]trivetpb.Code{
-		"Content-Type: application/json":                  trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
-		"Content-Type: application/x-www-form-urlencoded": trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
-		"Content-Type: ;":                                 trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
-		"Content-Encoding: gzip":                          trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
-		"If-Match: *":                                     trivetpb.Code_BAD_REQUEST,
-		"Idempotency-Key: k":                              trivetpb.Code_BAD_REQUEST,
-		"Trivet-Session: 5;seq=1":                         trivetpb.Code_BAD_REQUEST,
-		"Trivet-Guard: a=1":                               trivetpb.Code_BAD_REQUEST,
-		"Origin: http://evil.example":                     trivetpb.Code_PERMISSION_DENIED,
-	} {
-		d.do("PUT", "/v1/snapshot", "x", header).requireProblem(t, code)
-	}
-	c := d.dial()
-	c.send("PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 2097153\r\nExpect: 100-continue\r\n\r\n")
-	p := c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
-	require.EqualValues(t, 2<<20, *p.Limit)
-	require.Empty(t, node.taken())
-
-	// A body whose length is not declared.
-	c = d.dial()
-	go func() {
-		_, _ = io.WriteString(c.Conn, "PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
-		for rest := file; len(rest) > 0; rest = rest[min(1<<20, len(rest)):] {
-			part := rest[:min(1<<20, len(rest))]
-			if _, err := io.WriteString(c.Conn, strconv.FormatInt(int64(len(part)), 16)+"\r\n"+part+"\r\n"); err != nil {
-				return
-			}
+	synctest.Test(t, func(t *testing.T) {
+		node := newUploads()
+		d := openVirtualDoor(t, node.soloNode, Config{MaxRestoreBytes: 2 << 20, BodyTimeout: 50 * time.Millisecond})
+		for header, code := range map[string]trivetpb.Code{
+			"Content-Type: application/json":                  trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
+			"Content-Type: application/x-www-form-urlencoded": trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
+			"Content-Type: ;":                                 trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
+			"Content-Encoding: gzip":                          trivetpb.Code_UNSUPPORTED_MEDIA_TYPE,
+			"If-Match: *":                                     trivetpb.Code_BAD_REQUEST,
+			"Idempotency-Key: k":                              trivetpb.Code_BAD_REQUEST,
+			"Trivet-Session: 5;seq=1":                         trivetpb.Code_BAD_REQUEST,
+			"Trivet-Guard: a=1":                               trivetpb.Code_BAD_REQUEST,
+			"Origin: http://evil.example":                     trivetpb.Code_PERMISSION_DENIED,
+		} {
+			d.do("PUT", "/v1/snapshot", "x", header).requireProblem(t, code)
 		}
-	}()
-	p = c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
-	require.EqualValues(t, 2<<20, *p.Limit)
-	require.Equal(t, 2, node.chunks)
-	require.Len(t, node.aborts, 1)
+		c := d.dial()
+		c.send("PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 2097153\r\nExpect: 100-continue\r\n\r\n")
+		p := c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
+		require.EqualValues(t, 2<<20, *p.Limit)
+		require.Empty(t, node.taken())
 
-	// One that does not come, and one that stops coming.
-	for _, body := range []string{"", file[:1<<20+100]} {
+		// A body whose length is not declared.
 		c = d.dial()
-		c.send("PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 2000000\r\n\r\n" + body)
-		p = c.receive("PUT").requireProblem(t, trivetpb.Code_BAD_REQUEST)
-		require.Contains(t, p.Detail, "less than 65536 bytes of the body arrived within 50ms")
-	}
-	require.Len(t, node.aborts, 2)
+		go func() {
+			_, _ = io.WriteString(c.Conn, "PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n")
+			for rest := file; len(rest) > 0; rest = rest[min(1<<20, len(rest)):] {
+				part := rest[:min(1<<20, len(rest))]
+				if _, err := io.WriteString(c.Conn, strconv.FormatInt(int64(len(part)), 16)+"\r\n"+part+"\r\n"); err != nil {
+					return
+				}
+			}
+		}()
+		p = c.receive("PUT").requireProblem(t, trivetpb.Code_TOO_LARGE)
+		require.EqualValues(t, 2<<20, *p.Limit)
+		require.Equal(t, 2, node.chunks)
+		require.Len(t, node.aborts, 1)
 
-	require.True(t, d.srv.restores.Take("", 1))
-	d.do("PUT", "/v1/snapshot", "x").requireProblem(t, trivetpb.Code_OVERLOADED)
-	d.srv.restores.Release("", 1)
-	require.Empty(t, node.commits)
-	_, err := New(node.soloNode, Config{MaxRestoreBytes: HardMaxRestoreBytes + 1})
-	require.ErrorContains(t, err, "MaxRestoreBytes")
-	for range 100 {
-		id := randomID()
-		require.True(t, id > 0 && id <= maxNumber)
-	}
+		// One that does not come, and one that stops coming.
+		for _, body := range []string{"", file[:1<<20+100]} {
+			c = d.dial()
+			c.send("PUT /v1/snapshot HTTP/1.1\r\nHost: x\r\nContent-Length: 2000000\r\n\r\n" + body)
+			p = c.receive("PUT").requireProblem(t, trivetpb.Code_BAD_REQUEST)
+			require.Contains(t, p.Detail, "less than 65536 bytes of the body arrived within 50ms")
+		}
+		require.Len(t, node.aborts, 2)
+
+		require.True(t, d.srv.restores.Take("", 1))
+		d.do("PUT", "/v1/snapshot", "x").requireProblem(t, trivetpb.Code_OVERLOADED)
+		d.srv.restores.Release("", 1)
+		require.Empty(t, node.commits)
+		_, err := New(node.soloNode, Config{MaxRestoreBytes: HardMaxRestoreBytes + 1})
+		require.ErrorContains(t, err, "MaxRestoreBytes")
+		for range 100 {
+			id := randomID()
+			require.True(t, id > 0 && id <= maxNumber)
+		}
+	})
 }
 
 // A body that takes longer than any other may is restored as long as it moves,
 // and what has arrived of it is sent on in time.
 func TestRestoresOfSlowBodies(t *testing.T) {
 	file := backup(t)
-	size := len(file)
-	node := newUploads()
-	d := openDoor(t, node.soloNode, Config{BodyTimeout: 400 * time.Millisecond})
-	r, w := io.Pipe()
-	go func() {
-		for len(file) > 0 {
-			n := min(restorePiece*3, len(file))
-			_, _ = w.Write(file[:n])
-			file = file[n:]
-			time.Sleep(60 * time.Millisecond)
-		}
-		w.Close()
-	}()
-	req, err := http.NewRequest("PUT", "http://"+d.addr+"/v1/snapshot", r)
-	require.NoError(t, err)
-	resp, err := d.client.Do(req)
-	require.NoError(t, err)
-	answer := d.read("PUT", resp)
-	require.Equal(t, 200, answer.status, answer.body)
-	require.Less(t, node.sizes[1], restoreChunk)
-	require.Len(t, node.files[node.commits[0]], size)
+	synctest.Test(t, func(t *testing.T) {
+		size := len(file)
+		node := newUploads()
+		d := openVirtualDoor(t, node.soloNode, Config{BodyTimeout: 400 * time.Millisecond})
+		r, w := io.Pipe()
+		go func() {
+			for len(file) > 0 {
+				n := min(restorePiece*3, len(file))
+				_, _ = w.Write(file[:n])
+				file = file[n:]
+				time.Sleep(60 * time.Millisecond)
+			}
+			w.Close()
+		}()
+		req, err := http.NewRequest("PUT", "http://"+d.addr+"/v1/snapshot", r)
+		require.NoError(t, err)
+		resp, err := d.client.Do(req)
+		require.NoError(t, err)
+		answer := d.read("PUT", resp)
+		require.Equal(t, 200, answer.status, answer.body)
+		require.Less(t, node.sizes[1], restoreChunk)
+		require.Len(t, node.files[node.commits[0]], size)
+	})
 }
 
 // A server that stops gives a restore up; the state is as it was.

@@ -189,7 +189,7 @@ func TestSimpleBodyInParts(t *testing.T) {
 
 // A body that takes longer than the time that the connection may wait has its own time.
 func TestSimpleDeadlinesOfOneRequestAreNotThoseOfTheNext(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: time.Minute, BodyTimeout: 50 * time.Millisecond})
+	d := openDoor(t, newSoloNode(), Config{HeaderTimeout: time.Minute, BodyTimeout: 30 * time.Second})
 	c := d.dial()
 	c.send(head("PUT", "/v1/kv/a", "Content-Length: 2") + "a")
 	require.Eventually(t, func() bool { return d.srv.underWay.Used() == 1 }, waitAtMost, waitStep)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -67,20 +68,22 @@ func TestSnapshots(t *testing.T) {
 // A caller that takes nothing for too long is cut off, and does not take what it
 // has for the whole.
 func TestSnapshotsThatAreCut(t *testing.T) {
-	node := newSoloNode()
-	for i := range 64 {
-		node.put(t, "k"+itoa(i), noise(1<<20, i))
-	}
-	d := openDoor(t, node, Config{WriteTimeout: 50 * time.Millisecond})
-	c := d.dial()
-	c.send("GET /v1/snapshot HTTP/1.1\r\nHost: x\r\n\r\n")
-	resp, err := http.ReadResponse(c.in, &http.Request{Method: "GET"})
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return d.srv.snapshots.Used() == 0 }, waitAtMost, waitStep)
-	_, err = io.Copy(io.Discard, resp.Body)
-	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
-	resp.Body.Close()
-	require.Empty(t, d.log.String())
+	synctest.Test(t, func(t *testing.T) {
+		node := newSoloNode()
+		for i := range 64 {
+			node.put(t, "k"+itoa(i), noise(1<<20, i))
+		}
+		d := openVirtualDoor(t, node, Config{WriteTimeout: 50 * time.Millisecond})
+		c := d.dial()
+		c.send("GET /v1/snapshot HTTP/1.1\r\nHost: x\r\n\r\n")
+		resp, err := http.ReadResponse(c.in, &http.Request{Method: "GET"})
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return d.srv.snapshots.Used() == 0 }, waitAtMost, waitStep)
+		_, err = io.Copy(io.Discard, resp.Body)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		resp.Body.Close()
+		require.Empty(t, d.log.String())
+	})
 }
 
 // A caller learns that the node has begun before any of the snapshot is written, which a busy node may take long over.

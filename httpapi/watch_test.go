@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -448,28 +449,30 @@ func TestWatchIsSyncedWithTheCluster(t *testing.T) {
 
 // timeout bounds the time to the first byte alone.
 func TestWatchTimeout(t *testing.T) {
-	node := newSoloNode()
-	wait := make(chan struct{})
-	node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
-		select {
-		case <-ctx.Done():
-			return raftnode.Proof{}, ctx.Err()
-		case <-wait:
-			return raftnode.Proof{}, nil
+	synctest.Test(t, func(t *testing.T) {
+		node := newSoloNode()
+		wait := make(chan struct{})
+		node.onRead = func(ctx context.Context, _ raftnode.ReadOptions) (raftnode.Proof, error) {
+			select {
+			case <-ctx.Done():
+				return raftnode.Proof{}, ctx.Err()
+			case <-wait:
+				return raftnode.Proof{}, nil
+			}
 		}
-	}
-	d := openDoor(t, node, Config{ProgressInterval: 30 * time.Millisecond})
-	d.do("GET", "/v1/watch?timeout=20ms", "").requireProblem(t, trivetpb.Code_TIMEOUT)
-	close(wait)
-	w := d.watch("timeout=20ms")
-	require.Equal(t, "synced", w.next().Type)
-	for range 3 {
-		require.Equal(t, "progress", w.next().Type)
-	}
-	node.put(t, "k", "")
-	for f := w.next(); f.Type != "change"; f = w.next() {
-		require.Equal(t, "progress", f.Type)
-	}
+		d := openVirtualDoor(t, node, Config{ProgressInterval: 30 * time.Millisecond})
+		d.do("GET", "/v1/watch?timeout=20ms", "").requireProblem(t, trivetpb.Code_TIMEOUT)
+		close(wait)
+		w := d.watch("timeout=20ms")
+		require.Equal(t, "synced", w.next().Type)
+		for range 3 {
+			require.Equal(t, "progress", w.next().Type)
+		}
+		node.put(t, "k", "")
+		for f := w.next(); f.Type != "change"; f = w.next() {
+			require.Equal(t, "progress", f.Type)
+		}
+	})
 }
 
 // Progress comes whether anything is sent or not, and counts what did not

@@ -24,7 +24,7 @@ func ExampleCluster_Fail() {
 	fmt.Println(visits, err)
 
 	cluster.Fail(trivettest.AnyMember, trivettest.Respond(429), trivettest.Times(100))
-	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+	short, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_, err = c.Add(short, "visits", 1)
 	fmt.Println(errors.Is(err, client.ErrOverloaded))

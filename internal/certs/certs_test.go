@@ -296,19 +296,22 @@ func TestNoCertificateIsForAnotherID(t *testing.T) {
 // The clocks of a replica and of the voter that signs may be days apart. Then the new certificate is due at once, and
 // must not be made anew without a pause.
 func TestRenewalPausesWhenClocksDiffer(t *testing.T) {
-	dir := newCluster(t)
-	voter, replica := open(t, dir, "n1"), open(t, dir, "n2")
-	replica.CA = &Authority{Cert: replica.CA.Cert}
-	for _, off := range []time.Duration{48 * time.Hour, -70 * 24 * time.Hour} {
-		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-		asked := 0
-		replica.Keep(ctx, []string{"n2.example"}, func(_ context.Context, request []byte) ([]byte, error) {
-			asked++
-			return voter.SignRequest("n2", request, time.Now().Add(off))
-		}, slog.New(slog.DiscardHandler))
-		cancel()
-		require.Equal(t, 1, asked, "off by %v", off)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(now))
+		dir := newCluster(t)
+		voter, replica := open(t, dir, "n1"), open(t, dir, "n2")
+		replica.CA = &Authority{Cert: replica.CA.Cert}
+		for _, off := range []time.Duration{48 * time.Hour, -70 * 24 * time.Hour} {
+			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+			asked := 0
+			replica.Keep(ctx, []string{"n2.example"}, func(_ context.Context, request []byte) ([]byte, error) {
+				asked++
+				return voter.SignRequest("n2", request, time.Now().Add(off))
+			}, slog.New(slog.DiscardHandler))
+			cancel()
+			require.Equal(t, 1, asked, "off by %v", off)
+		}
+	})
 }
 
 // A member whose folder cannot be read has to say so. It must not ask the cluster for another one.

@@ -115,8 +115,8 @@ func TestPathsGoOutAsTheyAre(t *testing.T) {
 	var got string
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { got = r.RequestURI }))
 	defer s.Close()
-	k := NewCaller(time.Second)
+	k := NewCaller(30 * time.Second)
 	defer k.Close()
 	k.Do(context.Background(), Node{URL: s.URL}, Request{Method: "GET", Path: keyPath("a//b/../c d?")})
-	require.Equal(t, "/v1/kv/a//b/../c%20d%3F?timeout=1s", got)
+	require.Equal(t, "/v1/kv/a//b/../c%20d%3F?timeout=30s", got)
 }
