@@ -39,6 +39,7 @@ var (
 // ApplyBatch applies committed entries in the order of the log. The responses
 // are for raft's futures, which nobody reads.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
+	f.n.firstCommit() // records it
 	for _, l := range logs {
 		f.apply(l)
 	}

@@ -63,7 +63,8 @@ type Node struct {
 	pressure     backpressure
 	health       *health.Judge
 	clocks       wallclock.Clocks
-	dated        atomic.Bool // the state has store.LevelDated; read without the store's lock
+	startCommit  atomic.Uint64 // see firstCommit
+	dated        atomic.Bool   // the state has store.LevelDated; read without the store's lock
 	impaired     atomic.Bool
 
 	silence silence

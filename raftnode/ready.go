@@ -13,7 +13,8 @@ const defaultMaxLag = 1000
 
 // Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
 // knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is 0),
-// is not much slower than a healthy quorum, is not receiving a snapshot, and is not stopping. Without
+// is not much slower than a healthy quorum, is not receiving a snapshot, and is not stopping. Unless
+// maxLag exceeds 1,000, it has also applied all that was committed at its start. Without
 // a leader, the reasons include rejections by peers.
 func (n *Node) Ready(maxLag uint64) []string {
 	reasons, _ := n.Readiness(maxLag)
@@ -64,8 +65,19 @@ func (n *Node) readinessWith(maxLag uint64, slow *health.Verdict) (reasons, publ
 		add("the commit index is not known yet", "")
 	case lag > maxLag:
 		add(fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag), "")
+	case applied < n.firstCommit() && maxLag <= defaultMaxLag: // a few large entries can take many seconds
+		add(fmt.Sprintf("catching up after a start: %d committed entries are not applied yet", lag), "")
 	}
 	return reasons, public
+}
+
+// firstCommit returns the first commit index that the member learned after its start, or 0. It does not
+// grow, so the member reaches it under any load.
+func (n *Node) firstCommit() uint64 {
+	if n.startCommit.Load() == 0 && n.running() {
+		n.startCommit.CompareAndSwap(0, max(n.raft.CommitIndex(), n.transport.HeardCommit()))
+	}
+	return n.startCommit.Load()
 }
 
 // leaderProbes records whether requests reach the leader. Heartbeats do not show that: they arrive

@@ -11,6 +11,7 @@ import (
 
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
+	"trivet/trivetpb"
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/assert"
@@ -214,6 +215,38 @@ func TestSimNotReadyWhileTheLogArrives(t *testing.T) {
 		require.GreaterOrEqual(t, behind.store.Index()+maxLag, uint64(entries))
 		require.Zero(t, behind.snaps.begun.Load(), "it has caught up by a snapshot")
 	})
+}
+
+// A few large entries can take many seconds to replay, so their number says little after a start.
+func TestSimNotReadyWhileReplayingTheLog(t *testing.T) {
+	for _, members := range []int{1, 3} {
+		var slow atomic.Bool
+		runSim(t, members, func(c *Config) {
+			c.onEntry = func(uint64, *trivetpb.Entry) {
+				if slow.Load() {
+					time.Sleep(100 * time.Millisecond)
+				}
+			}
+		}, func(s *sim) {
+			leader := s.leader()
+			for range 50 {
+				require.Nil(t, simPut(leader, "k", "v", time.Second))
+			}
+			s.converge()
+			written := leader.store.Index()
+			s.crash(leader.ID())
+			slow.Store(true)
+			n := s.start(leader.ID())
+			for limit := time.Now().Add(time.Minute); len(n.Ready(0)) > 0; time.Sleep(time.Millisecond) {
+				require.True(t, time.Now().Before(limit), n.Ready(0))
+			}
+			require.GreaterOrEqual(t, n.store.Index(), written)
+
+			require.NotNil(t, simPut(n, "k", "v", 50*time.Millisecond), "the entry is still being applied")
+			require.Empty(t, n.Ready(0), "a small lag is normal from then on")
+			slow.Store(false)
+		})
+	}
 }
 
 // afterRead is a log that calls a function after each read.
