@@ -19,6 +19,8 @@ const (
 	// workPoll is the wait of a worker's polls. They run to their end at shutdown, because canceling one
 	// could lose a job that is on its way.
 	workPoll = 2 * time.Second
+	// workStall is how long a receive may take before the worker warns.
+	workStall = workPoll + pollGrace
 	// handlerExit is how long a canceled handler has to return, and jobEnd how long its job's outcome then
 	// has to commit at shutdown.
 	handlerExit = 3 * time.Second
@@ -70,7 +72,7 @@ func (e permanentError) Unwrap() error { return e.error }
 // If handle returns nil, the job is acknowledged. If it returns an error, panics or exceeds the
 // [JobTimeout], the error is recorded and the job is retried after a [Backoff]. After [MaxAttempts],
 // 25 by default, or a [Permanent] error, it becomes a dead letter. A handler may also end the job
-// itself, for example with [Job.Done] to commit writes exactly once. Failures are logged as warnings
+// itself, for example with [Job.Done] to commit writes exactly once. Failures and outages are logged
 // to Config.Logger, or to [slog.Default] if that is nil.
 //
 // The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job
@@ -159,10 +161,17 @@ func (w *worker) receiveAll(ctx context.Context) error {
 	for w.awaitSlots(ctx) {
 		var jobs []*Job
 		var err error
+		// A poll does not fail while members without a leader keep it waiting.
+		stalled := time.AfterFunc(workStall, func() {
+			w.log.Warn("trivet: the cluster is not responding; waiting for it", "queue", w.q.name)
+		})
 		if idle {
 			jobs, err = w.await(receiving, time.Now().Add(workPoll))
 		} else {
 			jobs, err = w.claimOnce(receiving)
+		}
+		if warned := !stalled.Stop() || failures > 0; warned && err == nil && ctx.Err() == nil {
+			w.log.Info("trivet: receiving jobs again", "queue", w.q.name)
 		}
 		idle, accepted = len(jobs) == 0 && err == nil, accepted || err == nil
 		if !errors.Is(err, ErrDenied) {
@@ -317,13 +326,16 @@ func (w *worker) nackFor(job *Job, err error, interrupted bool) Nack {
 		return Nack{Refund: true}
 	}
 	n := Nack{Error: fmt.Sprint(err), Dead: errors.As(err, new(permanentError)) || w.maxAttempts > 0 && job.attempt >= w.maxAttempts}
-	if !n.Dead {
-		n.Delay = w.firstBackoff
-		for range min(job.attempt-1, 64) {
-			n.Delay = min(2*n.Delay, w.maxBackoff)
-		}
-		n.Delay += rand.N(n.Delay/4 + 1)
+	log := w.log.With("queue", w.q.name, "job", job.id, "group", job.group, "attempt", job.attempt)
+	if n.Dead {
+		log.Error("trivet: a job failed and becomes a dead letter", "error", err)
+		return n
 	}
-	w.log.Warn("trivet: a job failed", "queue", w.q.name, "job", job.id, "attempt", job.attempt, "dead", n.Dead, "error", err)
+	n.Delay = w.firstBackoff
+	for range min(job.attempt-1, 64) {
+		n.Delay = min(2*n.Delay, w.maxBackoff)
+	}
+	n.Delay += rand.N(n.Delay/4 + 1)
+	log.Warn("trivet: a job failed", "retry_in", n.Delay.Round(time.Millisecond), "error", err)
 	return n
 }

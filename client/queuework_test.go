@@ -440,3 +440,25 @@ func TestWorkLogsFailuresWithoutALogger(t *testing.T) {
 	})
 	require.Contains(t, logged.String(), "panic: boom")
 }
+
+func TestAnIdleWorkerLogsAnOutageAndItsEnd(t *testing.T) {
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		cfg, logged := cluster.Config(), new(bytes.Buffer)
+		cfg.Logger = slog.New(slog.NewTextHandler(logged, nil))
+		q := open(t, cfg).Queue("q")
+		stop := startWork(t, q, lasting(0))
+		time.Sleep(30 * time.Second)
+		stop()
+		require.Empty(t, logged.String())
+
+		stop = startWork(t, q, lasting(0))
+		time.Sleep(time.Second)
+		cluster.Kill(0)
+		cluster.Kill(1)
+		time.Sleep(30 * time.Second)
+		cluster.Restart(0)
+		time.Sleep(15 * time.Second)
+		stop()
+		require.Regexp(t, `(?s)WARN.*not responding.*INFO.*receiving jobs again`, logged.String())
+	})
+}
