@@ -172,11 +172,11 @@ func (w *Writer) appendCell(b, value []byte) []byte {
 }
 
 // numeric matches any mix of digits, punctuation, exponents, AM, PM and English months.
-const numeric = `(?:[0-9\s\pZ\p{Sc}.,:/%()+-]|e|[ap]m?|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6})*`
+const numeric = `(?:[\p{Nd}\s\pZ\p{Sc}.,:/%()+−-]|e|[ap]m?|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6})*`
 
 // reinterpreted matches text that a spreadsheet may read as a formula, error, boolean, number or date even if it is
 // quoted, and text that already starts with textMark.
-var reinterpreted = regexp.MustCompile(`(?i)^(?:['\t\r\n]|[\s\pZ]*(?:[=+@#＝＋－＠-]|(?:true|false)\s*$)|` + numeric + `[0-9](?:T[0-9])?` + numeric + `$)`)
+var reinterpreted = regexp.MustCompile(`(?i)^(?:['\t\r\n]|[\s\pZ]*(?:[=+@#＝＋－＠-]|(?:true|false)\s*$)|` + numeric + `\p{Nd}(?:T\p{Nd})?` + numeric + `Z?$)`)
 
 // isLongNumber reports whether a JSON value is a number that a spreadsheet would round.
 func isLongNumber(value []byte) bool {
