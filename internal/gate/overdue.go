@@ -41,7 +41,7 @@ func (g *Gate) ExpireAll(ctx context.Context, proof raftnode.Proof, find func(un
 		case done:
 			return nil
 		case ctx.Err() != nil:
-			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "keys of this read are past their expires_at, and are still being deleted; retry, or read fewer keys"}
+			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: "keys of this read are past their expires_at, and are still being deleted; retry, or narrow a large range"}
 		case err != nil:
 			return g.Problem(err, false)
 		}
