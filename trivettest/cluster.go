@@ -133,7 +133,7 @@ func Open(opts ...Option) (_ *Cluster, err error) {
 		// Where members say that they are: the network finds the port that they listen
 		// on, which is another one after a restart.
 		peers = append(peers, raftnode.Peer{ID: m.id, Addr: peerName(i)})
-		if m.api, err = c.net.listenAPI(i); err != nil {
+		if m.api, m.releasePort, err = c.net.listenAPI(i); err != nil {
 			return nil, err
 		}
 		m.url = "http://" + m.api.Addr().String()

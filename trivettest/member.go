@@ -22,6 +22,8 @@ type member struct {
 	peers []raftnode.Peer
 	token string // of the cluster
 
+	releasePort func()
+
 	mu     sync.Mutex
 	api    net.Listener // the first one, until it is served
 	up     bool
@@ -46,7 +48,6 @@ func (m *member) start() (err error) {
 	api := m.api
 	m.api = nil
 	if api == nil {
-		// The port is as good as its own: nobody else has been told of it.
 		if api, err = m.net.listen(m.url[len("http://"):]); err != nil {
 			return err
 		}
@@ -102,6 +103,7 @@ func (m *member) close() error {
 	err := m.kill()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	defer m.releasePort()
 	m.gone = true
 	if m.api != nil {
 		err = errors.Join(err, m.api.Close())

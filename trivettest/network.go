@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+
+	"trivet/internal/testports"
 )
 
 // network is who reaches whom. Members dial each other through it, and take the
@@ -100,12 +102,20 @@ func (n *network) connect(ctx context.Context, address string) (net.Conn, error)
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
-// listenAPI is where a member takes its clients for the first time.
-func (n *network) listenAPI(i int) (net.Listener, error) {
+// listenAPI opens a member's first API listener. Its port stays reserved until release is called, so that
+// the kernel does not assign it to another socket while the member is down.
+func (n *network) listenAPI(i int) (l net.Listener, release func(), err error) {
+	address := "127.0.0.1:0" // if no port can be reserved
 	if n.memory != nil {
-		return n.listen(fmt.Sprintf("n%d.trivettest:7071", i+1))
+		address = fmt.Sprintf("n%d.trivettest:7071", i+1)
+	} else if port, release, err := testports.Reserve(); err == nil {
+		if l, err := n.listen(fmt.Sprint("127.0.0.1:", port)); err == nil {
+			return l, release, nil
+		}
+		release()
 	}
-	return n.listen("127.0.0.1:0")
+	l, err = n.listen(address)
+	return l, func() {}, err
 }
 
 // listenPeer is where a member takes the others, from now on.

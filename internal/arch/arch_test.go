@@ -124,7 +124,7 @@ var may = map[string][]string{
 	"trivet/jepsen-lite/report":   {"trivet/jepsen-lite/check", "trivet/jepsen-lite/history", "trivet/jepsen-lite/nemesis"},
 	"trivet/jepsen-lite/workload": {"trivet/jepsen-lite/api", "trivet/jepsen-lite/check", "trivet/jepsen-lite/history", "trivet/client"},
 	// Of tests alone, those of services too.
-	"trivet/trivettest": {"trivet/httpapi", "trivet/raftnode", "trivet/client"},
+	"trivet/trivettest": {"trivet/internal/testports", "trivet/httpapi", "trivet/raftnode", "trivet/client"},
 }
 
 // never lists what a package may not import, however good the reason.

@@ -113,6 +113,7 @@ type devCluster struct {
 	restarts chan *devNode
 
 	leader     string    // as last reported
+	term       uint64    // of that leader
 	leaderless time.Time // when the cluster lost its leader; zero while it has one
 }
 
@@ -321,7 +322,7 @@ func urlsOf(nodes []*devNode) string {
 
 // printNodes prints the members, and commands to try.
 func (c *devCluster) printNodes() {
-	c.leader = c.leaderID()
+	c.leader, c.term = c.currentLeader()
 	table := tabwriter.NewWriter(c.out, 0, 0, 2, ' ', 0)
 	nodes := c.running()
 	for _, n := range nodes {

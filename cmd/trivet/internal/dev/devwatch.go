@@ -168,26 +168,25 @@ func (c *devCluster) checkAnyLeft() error {
 	return errors.New("no member is left")
 }
 
-// leaderID returns the ID of the leader, "" if there is none. A leader that was cut off may still
+// currentLeader returns the ID and term of the leader, "" if there is none. A leader that was cut off may still
 // believe that it leads, so the one with the latest term counts.
-func (c *devCluster) leaderID() string {
-	id, term := "", uint64(0)
+func (c *devCluster) currentLeader() (id string, term uint64) {
 	for _, n := range c.nodes {
 		if st := n.seen.status; st.Role == "leader" && !n.absent && st.Term > term {
 			id, term = n.id, st.Term
 		}
 	}
-	return id
+	return id, term
 }
 
-// reportLeader prints a line if the leader has changed.
+// reportLeader prints a line after each election, also one that a restarted leader wins.
 func (c *devCluster) reportLeader() {
-	now := c.leaderID()
+	now, term := c.currentLeader()
 	if now != "" {
 		c.leaderless = time.Time{}
-		if now != c.leader {
+		if now != c.leader || term != c.term {
 			fmt.Fprintf(c.out, "%s  is the leader now\n", now)
-			c.leader = now
+			c.leader, c.term = now, term
 		}
 		return
 	}
