@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -154,7 +153,7 @@ func Open(opts ...Option) (_ *Cluster, err error) {
 func (c *Cluster) begun() error {
 	deadline := time.Now().Add(timeout)
 	for _, m := range c.members {
-		for reasons := m.node.Ready(math.MaxUint64); len(reasons) > 0; reasons = m.node.Ready(math.MaxUint64) {
+		for reasons := m.node.Ready(0); len(reasons) > 0; reasons = m.node.Ready(0) {
 			if time.Now().After(deadline) {
 				return fmt.Errorf("%s is not ready: %s", m.id, strings.Join(reasons, ", "))
 			}
@@ -292,6 +291,7 @@ func (c *Cluster) Close() error {
 	errs := make([]error, len(c.members))
 	var wg sync.WaitGroup
 	for i, m := range c.members {
+		defer m.releasePort() // not in close: after Recover, clients still dial the lost members
 		wg.Go(func() { errs[i] = m.close() })
 	}
 	wg.Wait()

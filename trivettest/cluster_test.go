@@ -3,6 +3,11 @@ package trivettest_test
 import (
 	"context"
 	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -176,4 +181,28 @@ func TestEndpointsOfTwoClusters(t *testing.T) {
 		counts[n]++
 	}
 	require.Equal(t, map[uint64]int{0: 1, 20: 1}, counts)
+}
+
+func TestEveryMemberIsReadyAfterStart(t *testing.T) {
+	everywhere(t, func(t *testing.T, opts ...trivettest.Option) {
+		c := trivettest.Start(t, opts...)
+		for i, endpoint := range c.Endpoints() {
+			response := httptest.NewRecorder()
+			c.Handler(i).ServeHTTP(response, httptest.NewRequest(http.MethodGet, endpoint+"/readyz", nil))
+			// An election on a busy machine may give other reasons.
+			require.NotContains(t, response.Body.String(), "not applied yet")
+		}
+	})
+}
+
+// Clients keep dialing all endpoints, and must not reach the cluster of a parallel test.
+func TestLostMembersKeepTheirPortsUntilClose(t *testing.T) {
+	c := trivettest.Start(t, trivettest.Nodes(2))
+	c.Recover(0)
+	lost := netip.MustParseAddrPort(strings.TrimPrefix(c.Endpoints()[1], "http://"))
+	sentinel, err := net.Listen("tcp", netip.AddrPortFrom(lost.Addr(), lost.Port()-1).String())
+	if err == nil {
+		sentinel.Close()
+	}
+	require.Error(t, err, "the port's block is free")
 }

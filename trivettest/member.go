@@ -103,7 +103,6 @@ func (m *member) close() error {
 	err := m.kill()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	defer m.releasePort()
 	m.gone = true
 	if m.api != nil {
 		err = errors.Join(err, m.api.Close())
