@@ -249,6 +249,49 @@ func TestSimNotReadyWhileReplayingTheLog(t *testing.T) {
 	}
 }
 
+func TestSimReadyOnceAfterAllMembersRestart(t *testing.T) {
+	var slow atomic.Bool
+	runSimWith(t, 3, 1, func(c *Config) {
+		c.onEntry = func(uint64, *trivetpb.Entry) {
+			if slow.Load() {
+				time.Sleep(20 * time.Millisecond)
+			}
+		}
+	}, func(s *sim) {
+		leader, behind := s.leader(), s.followers()[0]
+		s.join("n4", leader, true)
+		s.converge()
+		all := s.up()
+		for _, n := range all {
+			require.NoError(t, n.snapshot())
+		}
+		s.crash(behind.ID())
+		for range 300 {
+			require.Nil(t, simPut(leader, "k", "v", time.Second))
+		}
+		written := leader.store.Index()
+		for _, n := range s.up() {
+			s.crash(n.ID())
+		}
+		slow.Store(true)
+		defer slow.Store(false)
+		for _, n := range all {
+			s.start(n.ID())
+		}
+		ready := map[*Node]bool{}
+		for limit := time.Now().Add(time.Minute); len(ready) < len(all); time.Sleep(5 * time.Millisecond) {
+			for _, n := range s.up() {
+				if reasons := n.Ready(0); len(reasons) == 0 {
+					require.GreaterOrEqual(t, n.store.Index(), written)
+					ready[n] = true
+				} else {
+					require.True(t, !ready[n] && time.Now().Before(limit), reasons)
+				}
+			}
+		}
+	})
+}
+
 // afterRead is a log that calls a function after each read.
 type afterRead struct {
 	raft.LogStore
