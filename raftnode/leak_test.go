@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"trivet/internal/testports"
 	"trivet/trivetpb"
 )
 
@@ -41,8 +42,9 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 	for _, kind := range []string{LogStoreWAL, LogStoreBoltDB} {
 		for _, how := range []string{"gracefully", "at once", "after a failure"} {
 			t.Run(kind+" "+how, func(t *testing.T) {
+				ports := testports.Block(t) // the reservation is an open file
 				before, goroutines := openFiles(t), goleak.IgnoreCurrent()
-				nodes := realCluster(t, 3, func(c *Config) {
+				nodes := realClusterAt(t, ports, 3, func(c *Config) {
 					c.LogStore, c.SnapshotBytes = kind, 16<<10
 				})
 				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)

@@ -36,12 +36,16 @@ func testLog(t testing.TB) *slog.Logger {
 
 // realCluster starts n members on loopback, with real disks.
 func realCluster(t testing.TB, n int, change func(*Config)) []*Node {
+	return realClusterAt(t, testports.Block(t), n, change)
+}
+
+func realClusterAt(t testing.TB, firstPort, n int, change func(*Config)) []*Node {
 	t.Helper()
 	dir := t.TempDir()
 	var peers []Peer
 	var lns []net.Listener
 	for i := range n {
-		ln, err := net.Listen("tcp", testports.Address(t))
+		ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", firstPort+i))
 		require.NoError(t, err)
 		lns = append(lns, ln)
 		peers = append(peers, Peer{ID: fmt.Sprintf("n%d", i+1), Addr: ln.Addr().String()})
