@@ -87,17 +87,17 @@ func (l *changeList) at(i int) change {
 	return change{c, versions.of[at]}
 }
 
-// measure returns the revision of a change, and its size as an item; a tombstone counts as an item without a value. Only the
-// writer calls it.
-func (l *changeList) measure(i int) (revision, bytes uint64) {
+// measure returns the revision of a change, its size as an item, and its obsoleteBytes. A tombstone counts as an item
+// without a value. Only the writer calls it.
+func (l *changeList) measure(i int) (revision, bytes, obsolete uint64) {
 	b, at := l.place(i)
 	versions := b.versions.Load()
 	if versions == nil {
 		c := b.chains[at]
-		return c.Newest().Mod, itemBytes(c.Key(), c.Newest())
+		return c.Newest().Mod, itemBytes(c.Key(), c.Newest()), obsoleteBytes(len(c.Key()), c.Newest())
 	}
-	v := versions.of[at]
-	return v.Mod, itemBytesOf(int(versions.keyLens[at]), v)
+	v, keyLen := versions.of[at], int(versions.keyLens[at])
+	return v.Mod, itemBytesOf(keyLen, v), obsoleteBytes(keyLen, v)
 }
 
 // push makes v the head of the chain, and adds that change. Views may read v from then on.

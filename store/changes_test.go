@@ -102,7 +102,7 @@ func TestChangeListIsASlice(t *testing.T) {
 			}
 			requireEqual(slice, &list)
 			for i, c := range slice {
-				if revision, bytes := list.measure(i); revision != c.v.Mod || bytes != itemBytes(c.chain.Key(), c.v) {
+				if revision, bytes, _ := list.measure(i); revision != c.v.Mod || bytes != itemBytes(c.chain.Key(), c.v) {
 					t.Fatalf("change %d, whose key has %d bytes, is measured as revision %d and %d bytes", i, len(c.chain.Key()), revision, bytes)
 				}
 			}

@@ -64,7 +64,7 @@ func TestGoldenEntry(t *testing.T) {
 	require.Equal(t, map[string]string{"n": "-5"}, contents(view(t, s, 0)))
 	require.Equal(t, Stats{
 		Index: 1, Revision: 4, CompactRevision: 1, ClockMS: 1234,
-		Hash: 0x0, Keys: 1, Bytes: 131, HistoryRevisions: 3, HistoryBytes: 130 + 131 + 129,
+		Hash: 0x0, Keys: 1, Bytes: 131, HistoryRevisions: 3, HistoryBytes: 130 + 131 + 129, ObsoleteBytes: 130 + 129,
 		Settings: Settings{HistoryMS: 1000, HistoryRevisions: 10, QuotaBytes: 1 << 30},
 	}, withoutHash(s.Stats()))
 	require.Equal(t, goldenHash, s.Stats().Hash, "%#x", s.Stats().Hash)

@@ -364,6 +364,17 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 	}
 	require.Equal(t, st.history.done, done)
 	require.Equal(t, retainedBytes, st.history.bytes)
+	var obsolete uint64 // what a snapshot holds beside the live items
+	snapshot := View{stats: Stats{CompactRevision: st.compactRevision}}
+	st.tree.Scan(func(c *keyindex.Chain) bool {
+		for i, v := range snapshot.retained(c.Newest(), nil) {
+			if i > 0 || !v.Live() {
+				obsolete += itemBytes(c.Key(), v)
+			}
+		}
+		return true
+	})
+	require.Equal(t, obsolete, st.history.obsolete)
 	requireRestSound(t, st)
 	requireDerivedSound(t, st)
 }
