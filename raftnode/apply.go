@@ -149,7 +149,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	stats := f.n.store.Stats()
 	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
 	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
-	f.n.diskSpace.setSaved(f.n.retainedBytes())
+	f.n.diskSpace.record(f.n.retainedBytes(), uint64(meta.Size), nil)
 	f.staged = f.n.store.UploadBytes()
 	index := stats.Index
 	f.n.compare.ring.record(index, stats.Hash)
@@ -172,7 +172,12 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fsmSnapshot{view, func(sink raft.SnapshotSink) error { return f.write(view, sink) }}, nil
+	state := f.n.retainedBytes()
+	return fsmSnapshot{
+		view:  view,
+		write: func(sink raft.SnapshotSink) error { return f.write(view, sink) },
+		ended: func(written uint64, err error) { f.n.diskSpace.record(state, written, err) },
+	}, nil
 }
 
 // writtenSnapshot is one that this process has taken, of which the next one copies what has not changed.
@@ -200,14 +205,20 @@ func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 type fsmSnapshot struct {
 	view  *store.View
 	write func(raft.SnapshotSink) error
+	ended func(written uint64, err error) // may be nil
 }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.write(sink); err != nil {
+	err := s.write(sink)
+	if err == nil {
+		err = sink.Close()
+	} else {
 		sink.Cancel()
-		return err
 	}
-	return sink.Close()
+	if s.ended != nil {
+		s.ended(uint64(sink.(*snapshotSink).size), err)
+	}
+	return err
 }
 
 func (s fsmSnapshot) Release() { s.view.Close() }

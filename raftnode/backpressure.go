@@ -26,11 +26,13 @@ type backpressure struct {
 // underPressure reports whether writes are outrunning a snapshot. Until it completes, the log cannot be
 // compacted and overwritten values cannot be freed.
 func (n *Node) underPressure() bool {
-	v := n.pressure.snapshot.Load()
-	if v == nil || n.cfg.Sizing == nil {
+	if n.cfg.Sizing == nil {
 		return false
 	}
-	memory, disk := n.memoryLimit(), n.diskSpace.last()
+	v, memory, disk := n.pressure.snapshot.Load(), n.memoryLimit(), n.diskSpace.last()
+	if v == nil {
+		return disk.low && n.snapshots.isDue() // a busy member can append a segment before it starts
+	}
 	return memory > 0 && v.PinnedBytes() > memory/16 || n.snapshots.outrun(disk.free) || disk.low
 }
 

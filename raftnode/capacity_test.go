@@ -114,3 +114,16 @@ func TestRetriesCountTowardTheDiskSpace(t *testing.T) {
 		require.Equal(t, quota, planCapacity(Sizing{}, store.Stats{Bytes: 2 * retries, RetryBytes: retries}, voters).QuotaBytes)
 	}
 }
+
+func TestFullDisksDoNotRetainDeletedValues(t *testing.T) {
+	history := func(obsolete uint64, full ...bool) uint64 {
+		var voters []voterResources
+		for _, f := range full {
+			voters = append(voters, voterResources{"n", &trivetpb.Resources{DiskFull: f}, true})
+		}
+		return planCapacity(Sizing{}, store.Stats{ObsoleteBytes: obsolete}, voters).HistoryBytes
+	}
+	require.EqualValues(t, 1, history(50<<20, true, true, false))
+	require.EqualValues(t, minLimitBytes, history(0, true, true, false))
+	require.EqualValues(t, store.MaxHistoryBytes, history(50<<20, true, false, false))
+}

@@ -1,9 +1,11 @@
 package raftnode
 
 import (
+	"errors"
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"trivet/internal/sizing"
@@ -25,6 +27,8 @@ const (
 // diskReading is the result of a check.
 type diskReading struct {
 	free, size uint64
+	// next is the estimated size of the next snapshot; 0 if unknown.
+	next uint64
 	// room is the largest state, with its history, that can be snapshotted; 0 if unknown.
 	room uint64
 	// spare is the space that is free or can be freed, beside the latest snapshot; 0 if unknown.
@@ -38,8 +42,21 @@ type diskSpace struct {
 
 	mu      sync.Mutex
 	reading diskReading
-	// saved is the size of the state and its history in the latest snapshot, before compression.
-	saved uint64
+	sample  snapshotSample
+}
+
+// snapshotSample describes the latest snapshot, or a later attempt that ran out of space.
+type snapshotSample struct {
+	state, file uint64 // sizes before and after compression
+	overflowed  bool
+}
+
+// estimate returns the size of a state's snapshot. It assumes that growth is incompressible.
+func (s snapshotSample) estimate(state uint64) uint64 {
+	if state >= s.state {
+		return s.file + state - s.state
+	}
+	return uint64(float64(s.file) * float64(state) / float64(s.state))
 }
 
 func (d *diskSpace) last() diskReading {
@@ -48,27 +65,28 @@ func (d *diskSpace) last() diskReading {
 	return d.reading
 }
 
-func (d *diskSpace) setSaved(stateBytes uint64) {
+func (d *diskSpace) lastSample() snapshotSample {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.saved = stateBytes
+	return d.sample
 }
 
-// nextSnapshot estimates the size of a state's snapshot from that of the latest one. It assumes that
-// growth is incompressible.
-func (d *diskSpace) nextSnapshot(state, latest uint64) uint64 {
+// record notes the outcome of a snapshot.
+func (d *diskSpace) record(state, written uint64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if state >= d.saved {
-		return latest + state - d.saved
+	switch {
+	case err == nil:
+		d.sample = snapshotSample{state: state, file: written}
+	case errors.Is(err, syscall.ENOSPC): // the data may have become less compressible
+		d.sample = snapshotSample{state: state, file: max(d.sample.estimate(state), written+diskCheckBytes), overflowed: true}
 	}
-	return uint64(float64(latest) * float64(state) / float64(d.saved))
 }
 
 // retainedBytes returns the size of what a snapshot would contain.
 func (n *Node) retainedBytes() uint64 {
 	s := n.store.Stats()
-	return s.Bytes + s.HistoryBytes + s.AnswerBytes
+	return s.Bytes + s.ObsoleteBytes + s.AnswerBytes
 }
 
 // reusableBytes returns the size of the log and the snapshots. The member cannot free other files in its
@@ -106,22 +124,26 @@ func (n *Node) keepDiskSpace() {
 
 // checkDiskSpace records a reading and acts on it. available includes this member's own files.
 func (n *Node) checkDiskSpace(free, size, available uint64) {
-	r := diskReading{free: free, size: size}
+	was, r := n.diskSpace.last(), diskReading{free: free, size: size}
 	if size >= sizing.MinDisk {
-		state, latest := n.retainedBytes(), uint64(n.snaps.bytes.Load())
-		next := n.diskSpace.nextSnapshot(state, latest)
+		state, latest, sample := n.retainedBytes(), uint64(n.snaps.bytes.Load()), n.diskSpace.lastSample()
+		next, usable := sample.estimate(state), free+uint64(n.snaps.partial.Load())
+		r.next = next
 		compression := state - min(state, next)
 		r.room = max(1, (available-min(available, sizing.LogReserve))/2+compression)
 		r.spare = max(1, available-min(available, latest))
-		r.full = available < latest+next+2*sizing.SegmentBytes ||
-			free < diskSlack && n.diskSpace.last().low // nothing more could be freed
-		r.low = free+uint64(n.snaps.partial.Load()) < next+next/8+sizing.SegmentBytes+diskSlack
-		if r.full && available >= 2*next+2*sizing.SegmentBytes && free > next {
-			// Keys were deleted. Their space returns with a snapshot, which refused writes would never trigger.
+		// A snapshot that replaces a smaller one leaves less space for its successor.
+		r.low = usable < next+next/8+next-min(next, latest)+sizing.SegmentBytes+diskSlack
+		exhausted := was.free < diskSlack && usable < diskSlack && was.low && !n.freeingSpace()
+		r.full = available < latest+next+2*sizing.SegmentBytes || exhausted ||
+			sample.overflowed && usable < next // the log, however long, cannot be compacted
+		retry := sample.overflowed && was.full && !r.full
+		if retry || r.full && available >= 2*next+2*sizing.SegmentBytes && free > next {
+			// Space was freed or keys were deleted. The rest returns with a snapshot, which refused writes would never trigger.
 			n.snapshots.dueAfter(1)
 		}
 	}
-	if r.full && !n.diskSpace.last().full {
+	if r.full && !was.full {
 		n.log.Error("the disk has no space for the next snapshot; free some, or this member will stop", "free_bytes", free)
 	}
 	n.diskSpace.mu.Lock()
@@ -130,11 +152,7 @@ func (n *Node) checkDiskSpace(free, size, available uint64) {
 	if !r.low {
 		return
 	}
-	for _, release := range n.storage.releaseSpace {
-		if err := release(); err != nil {
-			n.log.Warn("cannot free disk space", "error", err)
-		}
-	}
+	n.removeOptionalFiles()
 	if n.store.UploadBytes() == 0 { // or the snapshot would contain the upload
 		n.snapshots.dueAfter(diskSlack)
 	}

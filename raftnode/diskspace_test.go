@@ -2,13 +2,17 @@ package raftnode
 
 import (
 	"context"
+	"crypto/rand"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/internal/sizing"
 	"trivet/store"
 )
 
@@ -24,7 +28,7 @@ func TestDeletingKeysFreesAFullDisk(t *testing.T) {
 	const snapshot, free, size, available = 100 << 20, 36 << 20, 1 << 30, 200 << 20
 	n := diskOnlyNode()
 	n.snaps.bytes.Store(snapshot)
-	n.diskSpace.setSaved(snapshot)
+	n.diskSpace.record(snapshot, snapshot, nil)
 	n.snapshots.applied(50) // the entry that deleted all keys
 
 	n.checkDiskSpace(free, size, available)
@@ -46,4 +50,37 @@ func TestOtherFilesInTheDataDirectoryAreNotRoom(t *testing.T) {
 	n.ctx, n.space = stopped, func() (free, size uint64) { return 192 << 20, 1 << 30 }
 	n.keepDiskSpace()
 	require.EqualValues(t, 120, n.diskSpace.last().room)
+}
+
+func TestSimHistoryIsNotMistakenForCompression(t *testing.T) {
+	runSim(t, 1, nil, func(s *sim) {
+		const keys, valueBytes, room = 10, 100 << 10, 10 << 20
+		n := s.leader()
+		check := func(when string) {
+			const available = sizing.LogReserve + 2*room
+			require.NoError(s.t, n.snapshot())
+			require.InDelta(s.t, n.snaps.bytes.Load(), n.retainedBytes(), valueBytes, when)
+			n.checkDiskSpace(available, 1<<30, available)
+			require.InDelta(s.t, room, n.diskSpace.last().room, valueBytes, when)
+		}
+		value := make([]byte, valueBytes)
+		for _, when := range []string{"new keys", "overwritten keys"} {
+			for i := range keys {
+				rand.Read(value)
+				require.Nil(s.t, simPut(n, strconv.Itoa(i), string(value), time.Second))
+			}
+			check(when)
+		}
+	})
+}
+
+func TestWritesSlowDownOnALowDiskOnceASnapshotIsDue(t *testing.T) {
+	n := diskOnlyNode()
+	n.cfg.Sizing = &Sizing{}
+	n.snapshots.applied(DefaultSnapshotBytes)
+	require.False(t, n.underPressure())
+	n.checkDiskSpace(sizing.SegmentBytes, 1<<30, sizing.LogReserve)
+	require.True(t, n.underPressure())
+	n.snapshots.ended(DefaultSnapshotBytes, 0, os.ErrPermission)
+	require.False(t, n.underPressure())
 }

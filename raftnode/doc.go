@@ -56,6 +56,8 @@
 //
 // Cluster identity: bootstrap.go, clusterid.go, twins.go, rollback.go and recover.go.
 //
+// Memory and disk space: capacity.go, shortage.go, diskspace.go, diskreclaim.go and backpressure.go.
+//
 // Snapshots and monitoring: snapshotter.go, compare.go, stats.go and status.go.
 //
 // # Tests

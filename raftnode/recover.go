@@ -336,5 +336,5 @@ func (f *recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return fsmSnapshot{view, func(sink raft.SnapshotSink) error { return view.WriteSnapshot(sink) }}, nil
+	return fsmSnapshot{view: view, write: func(sink raft.SnapshotSink) error { return view.WriteSnapshot(sink) }}, nil
 }

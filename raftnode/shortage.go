@@ -38,7 +38,8 @@ func demands(now *store.Stats, r *trivetpb.Resources) [3]demand {
 	if !now.Settings.Capacity.Automatic {
 		memory.has = 2 * min(memory.has, math.MaxInt64)
 	}
-	room := demand{now.Bytes + now.HistoryBytes, r.GetDiskRoomBytes(), "free disk space"}
+	// Deleted values leave the history as other writes arrive, and need not keep a member out until then.
+	room := demand{now.Bytes + min(now.HistoryBytes, now.ObsoleteBytes), r.GetDiskRoomBytes(), "free disk space"}
 	full := demand{resource: room.resource}
 	if r.GetDiskFull() {
 		full.needs, full.has = max(room.needs, minLimitBytes), 1

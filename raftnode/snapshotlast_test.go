@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -97,7 +96,7 @@ func TestALastSnapshotIsOfWhatIsSoonWritten(t *testing.T) {
 // TestAStopDoesNotWaitForASnapshot: what is being written ends with the node.
 func TestAStopDoesNotWaitForASnapshot(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
-	sink := &snapshotSink{SnapshotSink: discardSink{}, stopped: ctx.Done(), partial: new(atomic.Int64)}
+	sink := &snapshotSink{SnapshotSink: discardSink{}, store: &snapshotStore{stopped: ctx.Done()}}
 	_, err := sink.Write([]byte("x"))
 	require.NoError(t, err)
 	stop()

@@ -20,6 +20,10 @@ type snapshotStore struct {
 	taken func(index, term uint64)
 	// unopened is called if the newest of those cannot be opened; nil if there is no node.
 	unopened func(error)
+	// prepare frees space for the given number of bytes; nil if there is no node.
+	prepare func(bytes uint64)
+	// yield makes snapshots fail, because the log needs their space.
+	yield atomic.Bool
 	// stopped is closed when the node stops: what is being written then ends, and
 	// holds up no stop.
 	stopped <-chan struct{}
@@ -97,7 +101,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	s.begun.Store(max(index, s.begun.Load()))
 	s.mu.Unlock()
 	s.writing.Add(1)
-	counted := &snapshotSink{SnapshotSink: sink, stopped: s.stopped, partial: &s.partial, closed: func(size int64) {
+	counted := &snapshotSink{SnapshotSink: sink, store: s, closed: func(size int64) {
 		s.mu.Lock()
 		if index >= s.newestIndex {
 			s.newest, s.newestIndex = sink.ID(), index
@@ -115,22 +119,29 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 
 type snapshotSink struct {
 	raft.SnapshotSink
-	size    int64
-	partial *atomic.Int64
-	stopped <-chan struct{}
-	ended   func()           // after Close and Cancel, whatever came of them
-	closed  func(size int64) // after a Close that has succeeded
+	store    *snapshotStore
+	size     int64
+	prepared int64            // the size up to which space was freed
+	ended    func()           // after Close and Cancel, whatever came of them
+	closed   func(size int64) // after a Close that has succeeded
 }
 
 func (s *snapshotSink) Write(p []byte) (int, error) {
 	select {
-	case <-s.stopped:
+	case <-s.store.stopped:
 		return 0, errStopped
 	default:
 	}
+	if end := s.size + int64(len(p)); end > s.prepared && s.store.prepare != nil {
+		s.prepared = end + diskCheckBytes
+		s.store.prepare(uint64(len(p)) + 2*diskCheckBytes) // with a margin for buffered data and other writers
+	}
+	if s.store.yield.Load() {
+		return 0, errLogNeedsSpace
+	}
 	n, err := s.SnapshotSink.Write(p)
 	s.size += int64(n)
-	s.partial.Add(int64(n))
+	s.store.partial.Add(int64(n))
 	return n, err
 }
 
@@ -140,8 +151,8 @@ func (s *snapshotSink) Cancel() error {
 }
 
 func (s *snapshotSink) Close() error {
-	defer s.ended()
 	err := s.SnapshotSink.Close()
+	s.ended() // first, because closed waits for the log, which may be waiting for this snapshot
 	if err == nil {
 		s.closed(s.size)
 	}

@@ -161,6 +161,11 @@ func (s *snapshotter) due() (bytes int64, due bool) {
 	return s.bytes, s.bytes >= s.next && !s.stopping
 }
 
+func (s *snapshotter) isDue() bool {
+	_, due := s.due()
+	return due
+}
+
 // takeSnapshots runs until the node stops.
 func (n *Node) takeSnapshots() {
 	for {
@@ -170,7 +175,7 @@ func (n *Node) takeSnapshots() {
 			return
 		}
 		woke := time.Now()
-		if _, due := n.snapshots.due(); due && n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes) {
+		if n.snapshots.isDue() && n.snapshots.waitForLull(n.ctx.Done(), n.stateBytes, n.freeBytes) {
 			n.log.Info("not enough disk space to defer a snapshot; if heavy writes are slow, free twice the size of the state plus 10% of the disk",
 				"state_bytes", n.stateBytes(), "usable_bytes", n.freeBytes())
 		}
@@ -255,23 +260,24 @@ func (n *Node) snapshotLast(ctx context.Context) {
 // snapshot takes one now, and drops the log before it but for a quarter of
 // SnapshotBytes, so that a follower that was away shortly needs no snapshot.
 func (n *Node) snapshot() error {
-	trailing := max(1, n.logs.Trailing(n.cfg.SnapshotBytes/4)) // a backup compares the last entry with its archive
-	if n.diskSpace.last().low {
-		trailing = 1
+	trailing := n.logs.Trailing(n.cfg.SnapshotBytes / 4)
+	switch {
+	case !n.diskSpace.last().low:
+	case n.storage.wal != nil:
+		trailing = min(trailing, n.storage.wal.ActiveEntries())
+	default:
+		trailing = 0
 	}
+	trailing = max(1, trailing) // a backup compares the last entry with its archive
 	if err := n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing }); err != nil {
 		return err
 	}
 	done := make(chan error, 1)
-	retained := n.retainedBytes()
 	defer n.pressure.snapshot.Store(nil)
 	f := n.raft.Snapshot()
 	go func() { done <- f.Error() }()
 	select {
 	case err := <-done:
-		if err == nil {
-			n.diskSpace.setSaved(retained)
-		}
 		return err
 	case <-n.raftStopped:
 		return errStopped // the future may hang

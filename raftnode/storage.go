@@ -65,8 +65,9 @@ type storage struct {
 	// reuseLogFiles raises the folder's format, and has the log write over its old files from then
 	// on. It is nil if the log has no such files, and once that is done.
 	reuseLogFiles func() error
-	// releaseSpace deletes the files that the member can do without.
-	releaseSpace []func() error
+	// wal and snapshotDir are log and snapshots if those are of these types, and otherwise nil.
+	wal         *wal.Log
+	snapshotDir *snapshotdir.Dir
 }
 
 // openStorage opens the data folder, or makes it.
@@ -162,6 +163,13 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 	s.becomesVoter.Store(id.BecomesVoter)
 	s.tlsOnly.Store(id.TLSOnly)
 
+	// This removes an unfinished snapshot, whose space the other stores may need.
+	s.snapWhere = dir.file("snapshots")
+	if s.snapshotDir, err = snapshotdir.Open(s.snapWhere, c.Logger.With("node", c.ID)); err != nil {
+		return nil, err
+	}
+	s.snapshots, closers = s.snapshotDir, append(closers, s.snapshotDir.Close)
+
 	stable, err := disk.OpenBolt(s.where, fresh)
 	if err != nil {
 		return nil, err
@@ -190,8 +198,7 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 			return nil, fmt.Errorf("log in %s: %w", s.logWhere, err)
 		}
 		closers = append(closers, func() { w.Close() })
-		s.log = w
-		s.releaseSpace = append(s.releaseSpace, w.RemoveSpares)
+		s.log, s.wal = w, w
 		s.reuseLogFiles = func() error {
 			err := change(func() { id.Format = formatReusedFiles })
 			if err == nil {
@@ -200,14 +207,6 @@ func openStores(dir *dataDir, c *Config, id *identity, fresh bool, openWAL func(
 			return err
 		}
 	}
-
-	s.snapWhere = dir.file("snapshots")
-	snapshots, err := snapshotdir.Open(s.snapWhere, c.Logger.With("node", c.ID))
-	if err != nil {
-		return nil, err
-	}
-	s.snapshots, closers = snapshots, append(closers, snapshots.Close)
-	s.releaseSpace = append(s.releaseSpace, snapshots.RemovePrevious)
 	return s, nil
 }
 

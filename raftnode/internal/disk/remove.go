@@ -3,6 +3,8 @@ package disk
 import (
 	"errors"
 	"os"
+	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -33,22 +35,49 @@ func OpenToRemove(path string) (*os.File, error) {
 	return f, nil
 }
 
-// Shrink gradually frees the space of an unlinked file and closes it. A file that still has a link
-// is only closed. If stop is closed, the remaining space is freed at once.
-func Shrink(f *os.File, stop <-chan struct{}) {
+// Shrinker gradually frees the space of unlinked files. It is safe for concurrent use.
+type Shrinker struct {
+	mu      sync.Mutex // orders Shrink and Close
+	closed  atomic.Bool
+	files   atomic.Int32
+	running sync.WaitGroup
+}
+
+// Shrink takes a file over and frees its space in the background. A file that still has a link is only closed.
+func (s *Shrinker) Shrink(f *os.File) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed.Load() {
+		f.Close()
+		return
+	}
+	s.files.Add(1)
+	s.running.Go(func() {
+		defer s.files.Add(-1)
+		s.shrink(f)
+	})
+}
+
+// Busy reports whether space remains to be freed.
+func (s *Shrinker) Busy() bool { return s.files.Load() > 0 }
+
+// Close frees the remaining space at once. It is idempotent.
+func (s *Shrinker) Close() {
+	s.mu.Lock()
+	s.closed.Store(true)
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+func (s *Shrinker) shrink(f *os.File) {
 	defer f.Close()
 	info, err := f.Stat()
 	if err != nil || !removed(info) {
 		return
 	}
-	for size := info.Size(); size > shrinkStep; {
+	for size := info.Size(); size > shrinkStep && !s.closed.Load(); time.Sleep(shrinkPause) {
 		size -= shrinkStep
 		if f.Truncate(size) != nil {
-			return
-		}
-		select {
-		case <-time.After(shrinkPause):
-		case <-stop:
 			return
 		}
 	}

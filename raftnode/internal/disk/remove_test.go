@@ -25,16 +25,13 @@ func TestSpaceIsGivenBackALittleAtATime(t *testing.T) {
 		defer same.Close()
 		require.NoError(t, os.Remove(path))
 
-		stop := make(chan struct{})
-		done := make(chan struct{})
-		go func() {
-			defer close(done)
-			Shrink(file, stop)
-		}()
+		var s Shrinker
+		s.Shrink(file)
 		synctest.Wait()
 		require.EqualValues(t, 2*shrinkStep, size(same))
-		close(stop)
-		<-done
+		require.True(t, s.Busy())
+		s.Close()
+		require.False(t, s.Busy())
 		require.EqualValues(t, 2*shrinkStep, size(same), "the system gives the rest back")
 		require.ErrorIs(t, file.Close(), os.ErrClosed)
 
@@ -47,7 +44,7 @@ func TestAFileWithANameIsLeftWhole(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, file.Truncate(3*shrinkStep))
 	require.NoError(t, os.Rename(path, path+"b")) // as a snapshot is, once it is whole
-	Shrink(file, nil)
+	new(Shrinker).shrink(file)
 	info, err := os.Stat(path + "b")
 	require.NoError(t, err)
 	require.EqualValues(t, 3*shrinkStep, info.Size())

@@ -11,6 +11,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/disk"
 )
 
 // Dir is a raft.SnapshotStore backed by a directory. It is safe for concurrent use, and its errors
@@ -19,16 +21,13 @@ type Dir struct {
 	path string
 	log  *slog.Logger
 
-	// stop is closed by Close, which waits for shrinking.
-	stop      chan struct{}
-	shrinking sync.WaitGroup
+	removed disk.Shrinker
 
-	mu     sync.Mutex
-	closed bool
+	mu sync.Mutex
 	// millis is the time in the last name that was given, or in the newest one that was found.
 	millis uint64
-	// readers counts who reads a snapshot, by its id.
-	readers map[string]int
+	// readers has the open states.
+	readers map[*State]struct{}
 
 	// removing serializes removals, because a file must be shrunk only once.
 	removing sync.Mutex
@@ -41,7 +40,7 @@ func Open(path string, log *slog.Logger) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, log: log, stop: make(chan struct{}), readers: map[string]int{}}
+	d := &Dir{path: path, log: log, readers: map[*State]struct{}{}}
 	listed, err := d.List()
 	if err != nil {
 		return nil, err
@@ -116,7 +115,7 @@ func (d *Dir) List() ([]*raft.SnapshotMeta, error) {
 }
 
 // Open verifies a snapshot's checksum and opens its state, which stays readable until closed, even if the snapshot is
-// removed.
+// removed, except for EvictReaders.
 func (d *Dir) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	m, state, err := d.open(id)
 	if err != nil {
@@ -147,22 +146,15 @@ func (d *Dir) open(id string) (*meta, *State, error) {
 
 // OpenUnchecked opens the state of a snapshot, for a caller with checksums of its own.
 func (d *Dir) OpenUnchecked(id string) (*State, error) {
-	d.countReader(id, 1) // first, so that remove sees everybody who has the file
-	release := sync.OnceFunc(func() { d.countReader(id, -1) })
+	d.mu.Lock() // so that remove sees everybody who has the file
+	defer d.mu.Unlock()
 	file, err := os.Open(filepath.Join(d.folder(id), stateName))
 	if err != nil {
-		release()
 		return nil, err
 	}
-	return &State{Reader: file, ReaderAt: file, file: file, release: release}, nil
-}
-
-func (d *Dir) countReader(id string, n int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.readers[id] += n; d.readers[id] == 0 {
-		delete(d.readers, id)
-	}
+	s := &State{Reader: file, ReaderAt: file, file: file, dir: d, id: id}
+	d.readers[s] = struct{}{}
+	return s, nil
 }
 
 // State is the open state.bin of a snapshot. Reads are not buffered.
@@ -170,11 +162,15 @@ type State struct {
 	io.Reader
 	io.ReaderAt
 	file    *os.File
-	release func()
+	dir     *Dir
+	id      string
+	removed bool // guarded by dir.mu
 }
 
 // Close closes the file. It may be called more than once.
 func (s *State) Close() error {
-	defer s.release()
+	s.dir.mu.Lock()
+	delete(s.dir.readers, s)
+	s.dir.mu.Unlock()
 	return s.file.Close()
 }

@@ -258,13 +258,13 @@ func TestAFailedSnapshotIsNotKeptOpenToShrink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := open(t, t.TempDir())
 		for _, failure := range []error{nil, io.ErrShortWrite} {
-			sink, began := begin(t, d, 1).(*Sink), time.Now()
+			sink := begin(t, d, 1).(*Sink)
 			_, err := sink.Write(make([]byte, 9<<20))
 			require.NoError(t, err)
 			sink.err = failure
 			require.NoError(t, sink.Cancel())
-			d.shrinking.Wait()
-			require.Equal(t, failure == nil, time.Now().After(began), "virtual time")
+			require.Equal(t, failure == nil, d.Freeing())
+			time.Sleep(time.Second) // virtual
 		}
 	})
 }
@@ -279,7 +279,7 @@ func TestOnlyRemovedSnapshotsThatNobodyReadsLoseTheirSpace(t *testing.T) {
 		require.NoError(t, err)
 		defer unread.Close()
 		kept := []string{take(t, d, 3, state), take(t, d, 4, state)}
-		d.shrinking.Wait()
+		time.Sleep(time.Second) // virtual
 
 		require.Equal(t, kept, folders(t, d))
 		for _, id := range kept {
@@ -347,4 +347,21 @@ func TestRemovingASnapshotKeepsForeignFilesInIt(t *testing.T) {
 		require.FileExists(t, filepath.Join(dir, "state.bin.gz"))
 		require.NoFileExists(t, filepath.Join(dir, stateName))
 	}
+}
+
+func TestOnlyReadersOfRemovedSnapshotsAreEvicted(t *testing.T) {
+	d := open(t, t.TempDir())
+	_, previous, err := d.Open(take(t, d, 1, []byte("a")))
+	require.NoError(t, err)
+	defer previous.Close()
+	_, latest, err := d.Open(take(t, d, 2, []byte("b")))
+	require.NoError(t, err)
+	defer latest.Close()
+	require.NoError(t, d.RemovePrevious())
+	d.EvictReaders()
+	_, err = io.ReadAll(previous)
+	require.ErrorIs(t, err, os.ErrClosed, "an early EOF would leave the follower waiting")
+	state, err := io.ReadAll(latest)
+	require.NoError(t, err)
+	require.Equal(t, "b", string(state))
 }

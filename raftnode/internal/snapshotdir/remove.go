@@ -27,11 +27,16 @@ func (d *Dir) removeOld(keep int) error {
 	return err
 }
 
-// remove removes a folder. Its space is given back a little at a time (disk.Shrink), unless somebody still reads it, as for a slow follower.
+// remove removes a folder. Its space is given back a little at a time (disk.Shrinker), unless somebody still reads it, as for a slow follower.
 func (d *Dir) remove(id string) error {
 	state, unopened := disk.OpenToRemove(filepath.Join(d.folder(id), stateName))
 	err := removeFiles(d.folder(id))
-	if unopened == nil && (err != nil || !d.shrink(id, state)) {
+	unused := err == nil && !d.markReaders(id)
+	switch {
+	case unopened != nil:
+	case unused:
+		d.removed.Shrink(state)
+	default:
 		state.Close()
 	}
 	return err
@@ -48,24 +53,33 @@ func removeFiles(dir string) error {
 	return nil
 }
 
-// shrink begins to shrink the state of a removed snapshot, or returns false. Nobody can begin to read that any more.
-func (d *Dir) shrink(id string, state *os.File) bool {
+// markReaders marks the readers of a removed snapshot, and reports whether it has any. It gets no new ones.
+func (d *Dir) markReaders(id string) (found bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.closed || d.readers[id] > 0 {
-		return false
+	for s := range d.readers {
+		if s.id == id {
+			s.removed, found = true, true
+		}
 	}
-	d.shrinking.Go(func() { disk.Shrink(state, d.stop) })
-	return true
+	return found
 }
 
-// Close immediately frees the remaining space of removed snapshots. It is idempotent.
-func (d *Dir) Close() {
+// EvictReaders frees the space of removed snapshots that are still open. Their reads fail from then on.
+func (d *Dir) EvictReaders() {
 	d.mu.Lock()
-	if !d.closed {
-		d.closed = true
-		close(d.stop)
+	defer d.mu.Unlock()
+	for s := range d.readers {
+		if s.removed {
+			d.log.Warn("interrupting the transfer of a superseded snapshot to free its disk space", "snapshot", s.id)
+			s.file.Close()
+			delete(d.readers, s)
+		}
 	}
-	d.mu.Unlock()
-	d.shrinking.Wait()
 }
+
+// Freeing reports whether removed snapshots are still returning their space.
+func (d *Dir) Freeing() bool { return d.removed.Busy() }
+
+// Close immediately frees the remaining space of removed snapshots. It is idempotent.
+func (d *Dir) Close() { d.removed.Close() }

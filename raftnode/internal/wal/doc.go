@@ -7,6 +7,6 @@
 //   - Files keep raft-wal's format, apart from stale data at the end of a reused file.
 //
 // Start with log.go. files.go and directio.go write batches; tail.go, marks.go and begun.go find
-// the end of the log after a crash; reuse.go and trim.go manage disk space. powerloss_test.go
-// simulates a power loss between any two writes.
+// the end of the log after a crash; reuse.go, trim.go and space.go manage disk space.
+// powerloss_test.go simulates a power loss between any two writes.
 package wal

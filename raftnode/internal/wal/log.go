@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -36,16 +35,17 @@ import (
 // (tail.go), marks batches (marks.go), and reuses encoding buffers (encode.go).
 type Log struct {
 	*wal.WAL
-	logger   hclog.Logger
-	rotation *rotation
-	dir      string
-	files    types.VFS
-	segments *segmentList
-	removed  *removed
-	spares   *spareFiles
-	encoder  *batchEncoder
-	begun    *begunSegment
-	direct   direct // what its files are written with; nil: none
+	logger    hclog.Logger
+	rotation  *rotation
+	dir       string
+	files     types.VFS
+	segments  *segmentList
+	removed   *disk.Shrinker
+	spares    *spareFiles
+	allocator *allocator
+	encoder   *batchEncoder
+	begun     *begunSegment
+	direct    direct // what its files are written with; nil: none
 	// fellBack says that the newest file is not, or no longer, written with direct.
 	fellBack *atomic.Bool
 	// closing keeps readers from DeleteRange and Close. raft-wal may close a file under its reader, which would look like damage,
@@ -57,10 +57,10 @@ type Log struct {
 func (l *Log) Direct() bool { return l.direct != nil && !l.fellBack.Load() }
 
 func (l *Log) Close() error {
+	defer l.removed.Close()
 	l.closing.Lock()
 	defer l.closing.Unlock()
 	err := l.WAL.Close()
-	l.removed.close()
 	if l.direct != nil {
 		l.direct.Close()
 	}
@@ -207,13 +207,14 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	begun.path = filepath.Join(dir, "wal-meta.db")
 	defer disk.RecoverDamage(begun.path, &err)
 	r, encoder, marks := &rotation{}, &batchEncoder{}, &batchMarks{}
-	spares := newSpareFiles(dir, marks, int64(segmentBytes))
+	spares, allocator := newSpareFiles(dir, marks, int64(segmentBytes)), &allocator{}
 	if own, ok := files.(segmentFiles); ok { // tests also run on raft-wal's
-		own.spares = spares
+		allocator.VFS = own.VFS
+		own.VFS, own.spares = allocator, spares
 		files = own
 	}
 	files = markedFiles{files, marks}
-	removed := &removed{stop: make(chan struct{})}
+	removed := &disk.Shrinker{}
 	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, begun, encoder, removed, spares}
 	segments := &segmentList{}
 	w, err := wal.Open(dir, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
@@ -222,7 +223,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 		meta.Close()
 		return nil, err
 	}
-	l = &Log{WAL: w, logger: log, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, encoder: encoder, begun: begun}
+	l = &Log{WAL: w, logger: log, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, allocator: allocator, encoder: encoder, begun: begun}
 	l.trimSealed()
 	return l, nil
 }
@@ -236,37 +237,8 @@ type filer struct {
 	marks    *batchMarks
 	begun    *begunSegment
 	encoder  *batchEncoder
-	removed  *removed
+	removed  *disk.Shrinker
 	spares   *spareFiles
-}
-
-// removed is the files that were removed and still have space (disk.Shrink).
-type removed struct {
-	mu        sync.Mutex
-	closed    bool
-	stop      chan struct{}
-	shrinking sync.WaitGroup
-}
-
-// shrink takes the file over.
-func (r *removed) shrink(f *os.File) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.closed { // a late reader of the log held the file
-		f.Close()
-		return
-	}
-	r.shrinking.Go(func() { disk.Shrink(f, r.stop) })
-}
-
-func (r *removed) close() {
-	r.mu.Lock()
-	if !r.closed {
-		r.closed = true
-		close(r.stop)
-	}
-	r.mu.Unlock()
-	r.shrinking.Wait()
 }
 
 // Delete removes a segment's file, or keeps it for another segment. raft-wal keeps others from writing meanwhile.
@@ -282,7 +254,7 @@ func (f filer) Delete(baseIndex, id uint64) error {
 	case err != nil:
 		file.Close()
 	default:
-		f.removed.shrink(file)
+		f.removed.Shrink(file)
 	}
 	return err
 }

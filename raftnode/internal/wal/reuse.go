@@ -45,17 +45,17 @@ func (l *Log) ReuseFiles() {
 	l.spares.allowed = true
 }
 
-// RemoveSpares frees the space of all spare files but one, which the next segment needs anyway.
+// RemoveSpares frees the space of spare files. A log of one segment keeps one, because it needs two
+// files anyway. A longer log gets one back with the next snapshot, which may need the space first.
 func (l *Log) RemoveSpares() (err error) {
 	s := l.spares
 	s.mu.Lock()
-	kept := min(1, len(s.names))
-	names := s.names[kept:]
-	s.names = s.names[:kept:kept]
-	s.mu.Unlock()
-	for _, name := range names {
+	defer s.mu.Unlock() // a new segment finds either a spare file or its space
+	kept := min(len(s.names), max(0, 2-len(l.segments.now())))
+	for _, name := range s.names[kept:] {
 		err = errors.Join(err, os.Remove(filepath.Join(s.dir, name)))
 	}
+	s.names = s.names[:kept]
 	return err
 }
 

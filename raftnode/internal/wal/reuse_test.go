@@ -174,3 +174,20 @@ func TestDamageInAFileThatIsUsedAgain(t *testing.T) {
 		require.NoError(t, l.Close())
 	}
 }
+
+func TestRemoveSparesLeavesTwoFiles(t *testing.T) {
+	for _, compacted := range []uint64{44, 49} { // leaves two segments, or one
+		dir := t.TempDir()
+		l := openWALFiles(t, dir, segmentFiles{VFS: fs.New(), syncData: fdatasync}, reusedSegment)
+		l.ReuseFiles()
+		storeEven(t, l, firstEven, firstEven+50)
+		require.EqualValues(t, 3, l.ActiveEntries())
+		require.NoError(t, l.DeleteRange(firstEven, firstEven+compacted))
+		require.NoError(t, l.RemoveSpares())
+		paths, _ := filepath.Glob(filepath.Join(dir, "*.wal"))
+		require.Len(t, paths, 2)
+		storeEven(t, l, firstEven+51, firstEven+66)
+		require.EqualValues(t, firstEven+66, requireEven(t, l))
+		require.NoError(t, l.Close())
+	}
+}

@@ -1,0 +1,140 @@
+package raftnode
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"github.com/stretchr/testify/require"
+
+	"trivet/internal/sizing"
+)
+
+// smallDisk is a single member on its own file system.
+type smallDisk struct {
+	*Node
+	t   *testing.T
+	dir string
+}
+
+func onSmallDisk(t *testing.T) smallDisk {
+	dir := t.TempDir()
+	if err := syscall.Mount("trivet-test", dir, "tmpfs", 0, fmt.Sprint("size=", sizing.MinDisk)); err != nil {
+		t.Skipf("mounting a small file system needs root: %v", err)
+	}
+	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	// Without Sizing, no periodic check frees space first or refuses the writes.
+	n, err := openAlone(t, filepath.Join(dir, "data"), func(c *Config) { c.DiskTimeout = time.Minute })
+	require.NoError(t, err)
+	t.Cleanup(func() { closeNode(t, n) })
+	write(t, n, 5)
+	return smallDisk{n, t, dir}
+}
+
+// leave takes all free space but the given MiB, as another program would.
+func (d smallDisk) leave(mib int64) {
+	f, err := os.Create(filepath.Join(d.dir, "clutter"))
+	require.NoError(d.t, err)
+	defer f.Close()
+	var s syscall.Statfs_t
+	require.NoError(d.t, syscall.Statfs(d.dir, &s))
+	err = syscall.EINTR
+	for err == syscall.EINTR {
+		err = syscall.Fallocate(int(f.Fd()), 0, 0, int64(s.Bavail)*int64(s.Bsize)-mib<<20)
+	}
+	require.NoError(d.t, err)
+}
+
+// begin writes the given MiB of a snapshot that is never restored.
+func (d smallDisk) begin(mib int) raft.SnapshotSink {
+	sink, err := d.snaps.Create(raft.SnapshotVersionMax, 1, 1, raft.Configuration{}, 1, nil)
+	require.NoError(d.t, err)
+	zeros := make([]byte, 1<<20)
+	for range mib {
+		_, err := sink.Write(zeros)
+		require.NoError(d.t, err)
+	}
+	return sink
+}
+
+func (d smallDisk) fillSegment() {
+	value := strings.Repeat("x", 1<<20)
+	for range sizing.SegmentBytes>>20 + 2 {
+		require.Nil(d.t, simPut(d.Node, "k", value, time.Minute))
+	}
+}
+
+func TestOptionalFilesGiveWayToTheLogAndToSnapshots(t *testing.T) {
+	for consumer, take64MiB := range map[string]func(smallDisk){
+		"log":      smallDisk.fillSegment,
+		"snapshot": func(d smallDisk) { require.NoError(d.t, d.begin(64).Close()) },
+	} {
+		for _, beingSent := range []bool{false, true} {
+			t.Run(fmt.Sprint(consumer, "/being sent=", beingSent), func(t *testing.T) {
+				d := onSmallDisk(t)
+				previous := d.begin(40)
+				require.NoError(t, previous.Close())
+				if beingSent {
+					defer d.snaps.openState(previous.ID()).Close()
+				}
+				require.NoError(t, d.begin(0).Close())
+				d.leave(40)
+				take64MiB(d)
+			})
+		}
+	}
+}
+
+func TestOptionalFilesStayWhileThereIsSpace(t *testing.T) {
+	d := onSmallDisk(t)
+	previous := d.begin(1)
+	require.NoError(t, previous.Close())
+	require.NoError(t, d.begin(0).Close())
+	unfinished := d.begin(8)
+	d.fillSegment()
+	require.DirExists(t, filepath.Join(d.snaps.where, previous.ID()))
+	require.NoError(t, unfinished.Close())
+}
+
+func TestASlowSnapshotGivesWayToTheLog(t *testing.T) {
+	d := onSmallDisk(t)
+	sink := d.begin(40)
+	d.leave(40)
+	ended := make(chan error, 1)
+	go func() {
+		var err error
+		for tick := time.Tick(time.Millisecond); err == nil; <-tick {
+			_, err = sink.Write([]byte{0})
+		}
+		sink.Cancel()
+		ended <- err
+	}()
+	d.fillSegment()
+	require.ErrorIs(t, <-ended, syscall.ENOSPC)
+	require.NoError(t, d.snapshot(), "the next one may try again")
+}
+
+func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
+	d := onSmallDisk(t)
+	value := make([]byte, 1<<20)
+	for i := range 24 {
+		rand.Read(value)
+		require.Nil(t, simPut(d.Node, fmt.Sprint(i), string(value), time.Minute))
+	}
+	d.leave(20)
+	const longLog = 3 * sizing.SegmentBytes
+	fullWith := func(free uint64) bool {
+		d.checkDiskSpace(free, 1<<30, free+longLog)
+		return d.diskSpace.last().full
+	}
+	require.ErrorContains(t, d.snapshot(), "no space")
+	require.True(t, fullWith(20<<20), "the log cannot be compacted, so its space does not count")
+	d.leave(60)
+	require.False(t, fullWith(60<<20))
+}
