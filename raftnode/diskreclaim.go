@@ -17,11 +17,7 @@ import (
 //  3. A superseded snapshot that is still being sent to a follower.
 //  4. The previous snapshot and spare log files.
 
-const (
-	reclaimPoll = 10 * time.Millisecond
-	// segmentPatience is how long a new segment, and so every write, may wait for a snapshot to finish.
-	segmentPatience = time.Second
-)
+const reclaimPoll = 10 * time.Millisecond
 
 var errLogNeedsSpace = fmt.Errorf("the log needs the space: %w", syscall.ENOSPC)
 
@@ -63,6 +59,9 @@ func (n *Node) reclaim(need func() uint64, afterSnapshot bool, patience time.Dur
 	return true
 }
 
+// segmentPatience is how long a new segment, and so every write, waits for space that may never come.
+func (n *Node) segmentPatience() time.Duration { return min(time.Second, n.cfg.DiskTimeout/4) }
+
 // prepareSegment tries to fit a new log segment beside the rest of a snapshot in progress. If the
 // segment took that snapshot's space, no later one would fit either.
 func (n *Node) prepareSegment() {
@@ -72,16 +71,24 @@ func (n *Node) prepareSegment() {
 		}
 		next := n.diskSpace.last().next
 		return sizing.SegmentBytes + diskCheckBytes + next - min(next, uint64(n.snaps.partial.Load()))
-	}, true, min(segmentPatience, n.cfg.DiskTimeout/4))
+	}, true, n.segmentPatience())
 }
 
 // rescueSegment gives up everything else for a log segment that did not fit.
 func (n *Node) rescueSegment() {
 	n.snaps.yield.Store(true)
 	defer n.snaps.yield.Store(false)
-	n.removeOptionalFiles()
-	n.storage.snapshotDir.EvictReaders()
-	n.reclaim(func() uint64 { return sizing.SegmentBytes + diskCheckBytes }, true, n.cfg.DiskTimeout)
+	// One round is not enough: a snapshot that completes meanwhile supersedes another, and an evicted
+	// file keeps its space until a read in flight returns.
+	deadline := time.Now().Add(n.cfg.DiskTimeout)
+	for range n.segmentPatience()/reclaimPoll + 1 {
+		n.removeOptionalFiles()
+		n.storage.snapshotDir.EvictReaders()
+		if n.reclaim(func() uint64 { return sizing.SegmentBytes + diskCheckBytes }, true, time.Until(deadline)) || n.ctx.Err() != nil {
+			return
+		}
+		time.Sleep(reclaimPoll)
+	}
 }
 
 // prepareSnapshot frees space for the next bytes of a snapshot, taken here or sent by the leader.

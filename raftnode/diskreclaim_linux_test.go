@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -137,4 +138,58 @@ func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
 	require.True(t, fullWith(20<<20), "the log cannot be compacted, so its space does not count")
 	d.leave(60)
 	require.False(t, fullWith(60<<20))
+}
+
+func TestASnapshotThatCompletesLateFreesItsPredecessorForTheLog(t *testing.T) {
+	d := onSmallDisk(t)
+	previous := d.begin(40)
+	require.NoError(t, previous.Close())
+	defer d.snaps.openState(previous.ID()).Close() // it is being sent
+	syncing := d.begin(0)
+	d.leave(40)
+	space, closed := d.space, make(chan error, 1)
+	complete := sync.OnceFunc(func() { go func() { closed <- syncing.Close() }() })
+	d.space = func() (free, size uint64) {
+		if d.snaps.yield.Load() {
+			complete()
+		}
+		return space()
+	}
+	d.fillSegment()
+	complete()
+	require.NoError(t, <-closed)
+}
+
+func TestTheLogWaitsForAnEvictedReaderToReleaseItsFile(t *testing.T) {
+	d := onSmallDisk(t)
+	previous := d.begin(40)
+	require.NoError(t, previous.Close())
+	state := d.snaps.openState(previous.ID())
+	defer state.Close()
+	file, err := state.Reader.(*os.File).SyscallConn()
+	require.NoError(t, err)
+	reading, polls := make(chan struct{}), make(chan struct{})
+	go file.Control(func(uintptr) { // keeps the descriptor open, like a read in flight
+		close(reading)
+		for range 4 {
+			select {
+			case <-polls:
+			case <-t.Context().Done():
+			}
+		}
+	})
+	<-reading
+	require.NoError(t, d.begin(0).Close())
+	d.leave(40)
+	space := d.space
+	d.space = func() (free, size uint64) {
+		if d.snaps.yield.Load() {
+			select {
+			case polls <- struct{}{}:
+			default:
+			}
+		}
+		return space()
+	}
+	d.fillSegment()
 }
