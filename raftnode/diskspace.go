@@ -137,7 +137,10 @@ func (n *Node) checkDiskSpace(free, size, available uint64) {
 		exhausted := was.free < diskSlack && usable < diskSlack && was.low && !n.freeingSpace()
 		r.full = available < latest+next+2*sizing.SegmentBytes || exhausted ||
 			sample.overflowed && usable < next // the log, however long, cannot be compacted
-		retry := sample.overflowed && was.full && !r.full
+		// What was deleted may have been the incompressible part, which only another attempt can show.
+		deleted := sample.state - min(sample.state, state)
+		mayFit := deleted >= diskCheckBytes && usable+deleted >= sample.file
+		retry := sample.overflowed && (was.full && !r.full || r.full && mayFit)
 		if retry || r.full && available >= 2*next+2*sizing.SegmentBytes && free > next {
 			// Space was freed or keys were deleted. The rest returns with a snapshot, which refused writes would never trigger.
 			n.snapshots.dueAfter(1)

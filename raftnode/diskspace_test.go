@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"syscall"
 	"testing"
 	"time"
 
@@ -83,4 +84,29 @@ func TestWritesSlowDownOnALowDiskOnceASnapshotIsDue(t *testing.T) {
 	require.True(t, n.underPressure())
 	n.snapshots.ended(DefaultSnapshotBytes, 0, os.ErrPermission)
 	require.False(t, n.underPressure())
+}
+
+func TestSimAFailedSnapshotIsRetriedOnceDeletesMayHaveMadeItFit(t *testing.T) {
+	runSim(t, 1, nil, func(s *sim) {
+		const deleted, free = 6 << 20, 2 << 20
+		compressible := string(make([]byte, 1<<20))
+		for i := range 8 {
+			require.Nil(s.t, simPut(s.leader(), strconv.Itoa(i), compressible, time.Minute))
+		}
+		n := diskOnlyNode()
+		n.store = s.leader().store
+		state := n.retainedBytes()
+		n.diskSpace.record(state, 0, nil)
+		retriesAfterFailingAt := func(state uint64) bool {
+			n.diskSpace.record(state, free, syscall.ENOSPC)
+			n.snapshots.ended(DefaultSnapshotBytes, 0, syscall.ENOSPC)
+			n.snapshots.applied(50)
+			n.checkDiskSpace(free, 1<<30, free+sizing.LogReserve)
+			require.True(s.t, n.diskSpace.last().full)
+			return n.snapshots.isDue()
+		}
+		require.True(s.t, retriesAfterFailingAt(state+deleted), "the deleted values may have been the incompressible ones")
+		require.False(s.t, retriesAfterFailingAt(state+1<<20), "too little was deleted")
+		require.False(s.t, retriesAfterFailingAt(state), "nothing was deleted")
+	})
 }
