@@ -199,7 +199,7 @@ func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Ca
 	}
 	if c.DiskFull {
 		c.HistoryBytes = min(c.HistoryBytes, minLimitBytes)
-		if now.ObsoleteBytes > 2*minLimitBytes {
+		if now.HistoryBytes <= minLimitBytes && now.ObsoleteBytes > 2*minLimitBytes {
 			c.HistoryBytes = 1 // a few deletes can retain many large values
 		}
 	}

@@ -127,3 +127,9 @@ func TestFullDisksDoNotRetainDeletedValues(t *testing.T) {
 	require.EqualValues(t, minLimitBytes, history(0, true, true, false))
 	require.EqualValues(t, store.MaxHistoryBytes, history(50<<20, true, false, false))
 }
+
+func TestFullDisksKeepAShortHistoryOfOverwrites(t *testing.T) {
+	voters := []voterResources{{"full", &trivetpb.Resources{DiskFull: true}, false}, {"healthy", &trivetpb.Resources{}, true}, {id: "restarting"}}
+	c := planCapacity(Sizing{}, store.Stats{HistoryBytes: 20 << 20, ObsoleteBytes: 20 << 20}, voters)
+	require.EqualValues(t, minLimitBytes, c.HistoryBytes, "watches cannot resume without a history")
+}
