@@ -24,10 +24,10 @@ func (l *Log) OnAllocation(prepare, rescue func()) {
 
 func (a *allocator) Create(dir, name string, size uint64) (types.WritableFile, error) {
 	if a.prepare == nil {
-		return a.VFS.Create(dir, name, size)
+		return a.create(dir, name, size)
 	}
 	a.prepare()
-	f, err := a.VFS.Create(dir, name, size)
+	f, err := a.create(dir, name, size)
 	if !errors.Is(err, syscall.ENOSPC) {
 		return f, err
 	}
@@ -36,7 +36,19 @@ func (a *allocator) Create(dir, name string, size uint64) (types.WritableFile, e
 		return nil, err
 	}
 	a.rescue()
-	return a.VFS.Create(dir, name, size)
+	return a.create(dir, name, size)
+}
+
+func (a *allocator) create(dir, name string, size uint64) (types.WritableFile, error) {
+	f, err := a.VFS.Create(dir, name, size)
+	if file, ok := f.(segmentFile); ok && err == nil {
+		// After other errors the file is usable, as on a file system that cannot preallocate.
+		if err := reserve(file, int64(size)); errors.Is(err, syscall.ENOSPC) {
+			f.Close()
+			return nil, err
+		}
+	}
+	return f, err
 }
 
 // Freeing reports whether removed segments are still returning their space.

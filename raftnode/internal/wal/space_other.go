@@ -1,0 +1,6 @@
+//go:build !linux
+
+package wal
+
+// reserve leaves preallocation to raft-wal.
+func reserve(segmentFile, int64) error { return nil }
