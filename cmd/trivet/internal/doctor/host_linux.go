@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"trivet/internal/memlimit"
 	"trivet/internal/sizing"
 )
@@ -158,10 +160,18 @@ func (m machine) holder(path string) int {
 	if !ok {
 		return 0
 	}
+	return m.holderOf(unix.Major(uint64(stat.Dev)), unix.Minor(uint64(stat.Dev)), stat.Ino)
+}
+
+func (m machine) holderOf(major, minor uint32, inode uint64) int {
+	device := fmt.Sprintf("%02x:%02x:", major, minor)
+	if major == 0 {
+		device = "" // on btrfs and overlayfs, stat can report another device than the lock has
+	}
 	for line := range strings.Lines(m.read("proc/locks")) {
 		// 1: FLOCK  ADVISORY  WRITE 1234 fe:00:5678 0 EOF
 		fields := strings.Fields(line)
-		if len(fields) < 6 || fields[1] != "FLOCK" || !strings.HasSuffix(fields[5], ":"+strconv.FormatUint(stat.Ino, 10)) {
+		if len(fields) < 6 || fields[1] != "FLOCK" || !strings.HasPrefix(fields[5], device) || !strings.HasSuffix(fields[5], fmt.Sprint(":", inode)) {
 			continue
 		}
 		if pid, err := strconv.Atoi(fields[4]); err == nil && pid > 0 {

@@ -66,3 +66,13 @@ func TestTheProcessOfAFolder(t *testing.T) {
 	require.NoError(t, syscall.Flock(int(file.Fd()), syscall.LOCK_EX))
 	require.Equal(t, os.Getpid(), m.holder(path))
 }
+
+func TestALockOnAnotherDiskIsNotTheMembers(t *testing.T) {
+	m := machine{root: t.TempDir()}
+	require.NoError(t, os.Mkdir(filepath.Join(m.root, "proc"), 0o700))
+	locks := "1: FLOCK  ADVISORY  WRITE 100 07:00:13 0 EOF\n2: FLOCK  ADVISORY  WRITE 200 07:1a:13 0 EOF\n3: FLOCK  ADVISORY  WRITE 300 00:20:14 0 EOF\n"
+	require.NoError(t, os.WriteFile(filepath.Join(m.root, "proc/locks"), []byte(locks), 0o600))
+	require.Equal(t, 200, m.holderOf(7, 26, 13))
+	require.Zero(t, m.holderOf(7, 2, 13))
+	require.Equal(t, 300, m.holderOf(0, 33, 14), "a btrfs subvolume")
+}
