@@ -21,6 +21,7 @@ type backpressure struct {
 	// diskFull is a copy of store.Capacity.DiskFull.
 	diskFull atomic.Bool
 	appended atomic.Uint64 // bytes
+	refused  atomic.Uint64 // commands
 }
 
 // underPressure reports whether writes are outrunning a snapshot. Until it completes, the log cannot be
@@ -59,6 +60,7 @@ func (n *Node) proposeOnFullDisks(ctx context.Context, commands []*trivetpb.Comm
 	}
 	refused := func(c *trivetpb.Command) bool { return c.GetRestoreChunk() != nil || storesValue(c.GetOp()) }
 	allowed := slices.DeleteFunc(slices.Clone(commands), refused)
+	n.pressure.refused.Add(uint64(len(commands) - len(allowed)))
 	if len(allowed) == 0 {
 		return nil, refusal
 	}

@@ -89,6 +89,7 @@ func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
 		require.Equal(s.t, trivetpb.Code_OVERLOADED, results[0].Problem.GetCode())
 		require.Nil(s.t, results[1].Problem)
 		require.Zero(s.t, n.store.Stats().Keys)
+		require.EqualValues(s.t, 2, n.Stats().ProposalsFailed[FailedOverloaded], "an alert depends on it")
 
 		time.Sleep(3 * capacityEvery) // virtual
 		require.Nil(s.t, simPut(n, "k", "w", time.Second), "a leader without Sizing lifts the limits of its predecessor")

@@ -12,10 +12,12 @@ type Resources struct {
 	MemoryBytes, MemoryLimitBytes uint64
 	// DiskFreeBytes and DiskSizeBytes describe the data directory's file system.
 	DiskFreeBytes, DiskSizeBytes uint64
+	// DiskFull is set if the member has no space for its next snapshot.
+	DiskFull bool
 }
 
 func resourcesOf(r *trivetpb.Resources) Resources {
-	return Resources{r.GetMemoryBytes(), r.GetMemoryLimitBytes(), r.GetDiskFreeBytes(), r.GetDiskSizeBytes()}
+	return Resources{r.GetMemoryBytes(), r.GetMemoryLimitBytes(), r.GetDiskFreeBytes(), r.GetDiskSizeBytes(), r.GetDiskFull()}
 }
 
 // resources returns this member's report, without waiting for the disk.

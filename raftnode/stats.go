@@ -264,6 +264,7 @@ func (n *Node) Stats() Stats {
 	}
 	s.ProposalsCommitted = st.Committed
 	var failed [FailedUnknown + 1]uint64 = st.Failed // a reason more or less does not compile
+	failed[FailedOverloaded] += n.pressure.refused.Load()
 	for f, count := range failed {
 		s.ProposalsFailed[ProposalFailure(f)] = count
 	}

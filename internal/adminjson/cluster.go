@@ -31,6 +31,7 @@ type Resources struct {
 	MemoryLimitBytes uint64 `json:"memory_limit_bytes"`
 	DiskFreeBytes    uint64 `json:"disk_free_bytes"`
 	DiskSizeBytes    uint64 `json:"disk_size_bytes"`
+	DiskFull         bool   `json:"disk_full,omitempty"`
 }
 
 // MemberAdded is the response to POST /v1/cluster/members.

@@ -77,6 +77,7 @@ func TestTheCauseOfIllHealthIsShown(t *testing.T) {
 	for _, c := range []struct{ fault, want string }{
 		{`fault = { resources: { disk_size_bytes: 1000, disk_free_bytes: 10 } }`, "n2 is low on disk space."},
 		{`fault = { reason: 'cannot reach the leader' }`, "n2 is not ready.n2: cannot reach the leader."},
+		{`fault = { resources: { disk_size_bytes: 1000, disk_free_bytes: 200, disk_full: true } }`, "n2 is low on disk space."},
 		{`reasons = ['draining']`, "n1 is not ready.Draining."},
 	} {
 		p.until(`(window.` + c.fault + `) && document.querySelector('.verdict')?.textContent.startsWith('` + c.want + `')`)

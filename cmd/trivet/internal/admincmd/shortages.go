@@ -13,6 +13,9 @@ func (n nodeRow) lowDisk() string {
 		return ""
 	}
 	r := n.member.Resources
+	if r.DiskFull {
+		return fmt.Sprintf("its disk has no space for the next snapshot: %d of %d MiB are free; writes fail unless a quorum has space", r.DiskFreeBytes>>20, r.DiskSizeBytes>>20)
+	}
 	if r.DiskSizeBytes == 0 || r.DiskFreeBytes >= min(2*sizing.SegmentBytes, r.DiskSizeBytes/8) {
 		return ""
 	}

@@ -15,6 +15,8 @@ func TestStatusNamesShortages(t *testing.T) {
 	require.Empty(t, s.shortages())
 	status.Bytes, m.Resources.DiskFreeBytes, m.Resources.DiskSizeBytes = 99, 1<<20, 1<<30
 	require.Contains(t, s.shortages(), "n1: its disk is nearly full: 1 of 1024 MiB are free\n99% of the quota")
+	m.Resources.DiskFreeBytes, m.Resources.DiskFull = 200<<20, true
+	require.Contains(t, s.shortages(), "n1: its disk has no space for the next snapshot: 200 of 1024 MiB")
 }
 
 func TestAMemberThatItsPeersReachIsNotDown(t *testing.T) {
