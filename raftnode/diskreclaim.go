@@ -81,11 +81,17 @@ func (n *Node) rescueSegment() {
 	// One round is not enough: a snapshot that completes meanwhile supersedes another, and an evicted
 	// file keeps its space until a read in flight returns.
 	deadline := time.Now().Add(n.cfg.DiskTimeout)
-	for range n.segmentPatience()/reclaimPoll + 1 {
+	var retrying time.Time // since the first round, which may wait long for a snapshot
+	for round := range n.segmentPatience()/reclaimPoll + 1 {
 		n.removeOptionalFiles()
 		n.storage.snapshotDir.EvictReaders()
 		if n.reclaim(func() uint64 { return sizing.SegmentBytes + diskCheckBytes }, true, time.Until(deadline)) || n.ctx.Err() != nil {
 			return
+		}
+		if round == 0 {
+			retrying = time.Now()
+		} else if time.Since(retrying) > n.cfg.DiskTimeout/4 {
+			return // slow rounds must not add up to the log's timeout
 		}
 		time.Sleep(reclaimPoll)
 	}

@@ -9,11 +9,13 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/sizing"
+	"trivet/raftnode/internal/snapshotdir"
 	"trivet/store"
 )
 
@@ -108,5 +110,21 @@ func TestSimAFailedSnapshotIsRetriedOnceDeletesMayHaveMadeItFit(t *testing.T) {
 		require.True(s.t, retriesAfterFailingAt(state+deleted), "the deleted values may have been the incompressible ones")
 		require.False(s.t, retriesAfterFailingAt(state+1<<20), "too little was deleted")
 		require.False(s.t, retriesAfterFailingAt(state), "nothing was deleted")
+	})
+}
+
+func TestAFutileRescueEndsBeforeTheDiskTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := diskOnlyNode()
+		dir, err := snapshotdir.Open(t.TempDir(), n.log)
+		require.NoError(t, err)
+		n.ctx, n.cfg.DiskTimeout, n.storage.snapshotDir = t.Context(), 5*time.Second, dir
+		n.space = func() (free, size uint64) {
+			time.Sleep(25 * time.Millisecond) // virtual; a busy machine or a network file system
+			return sizing.SegmentBytes, 1 << 30
+		}
+		began := time.Now()
+		n.rescueSegment()
+		require.Less(t, time.Since(began), n.cfg.DiskTimeout/2, "the log must get its second attempt")
 	})
 }
