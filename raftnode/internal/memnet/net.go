@@ -2,12 +2,10 @@ package memnet
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
-	"os"
 	"sync"
 	"syscall"
 	"time"
@@ -28,6 +26,9 @@ type Net struct {
 	Delay func(from, to string) time.Duration
 	// Refuse, if set, reports whether a dial is refused. It is called with mu held.
 	Refuse func(from, to string) bool
+	// Window, if not 0, is how many unread bytes a stream holds before writes block.
+	Window int
+	hosts  map[string]*host // those with a shape or a fault
 }
 
 type WriteFate int
@@ -45,6 +46,7 @@ func New() *Net {
 		Latency:   func() time.Duration { return 100 * time.Microsecond },
 		changed:   make(chan struct{}),
 		conns:     map[*Conn]bool{},
+		hosts:     map[string]*host{},
 	}
 }
 
@@ -125,7 +127,7 @@ func (n *Net) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 		if l != nil {
 			to = l.id
 		}
-		blocked := n.cut[[2]string{from, to}] || n.cut[[2]string{to, from}]
+		blocked := n.cut[[2]string{from, to}] || n.cut[[2]string{to, from}] || n.hosts[from].isFrozen()
 		rtt := 2 * n.Latency()
 		if n.Refuse != nil && n.Refuse(from, to) {
 			l = nil
@@ -147,7 +149,7 @@ func (n *Net) Dial(ctx context.Context, from, address string) (net.Conn, error) 
 		if l == nil {
 			return nil, refusedBy(address)
 		}
-		out, in := newSimPipe(n, from, to), newSimPipe(n, to, from)
+		out, in := newPipe(from, to), newPipe(to, from)
 		a := &Conn{net: n, r: in, w: out, Local: from, Remote: to, Dialled: true}
 		b := &Conn{net: n, r: out, w: in, Local: to, Remote: from}
 		a.other, b.other = b, a
@@ -179,6 +181,11 @@ func (n *Net) Set(members []string, f func(from, to string) bool) {
 			}
 		}
 	}
+	n.wake()
+}
+
+// wake makes blocked dials and streams check their link again. Mu must be held.
+func (n *Net) wake() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 	for c := range n.conns {
@@ -215,188 +222,6 @@ func (n *Net) Reset(from, to string) {
 		c.Close()
 	}
 }
-
-func (n *Net) isCut(from, to string) bool {
-	n.Mu.Lock()
-	defer n.Mu.Unlock()
-	return n.cut[[2]string{from, to}]
-}
-
-// simPipe is one direction of a stream.
-type simPipe struct {
-	net      *Net
-	from, to string
-
-	mu     sync.Mutex
-	chunks []simChunk
-	closed bool
-	wake   chan struct{} // closed at each change
-}
-
-type simChunk struct {
-	due  time.Time
-	data []byte
-}
-
-func newSimPipe(n *Net, from, to string) *simPipe {
-	return &simPipe{net: n, from: from, to: to, wake: make(chan struct{})}
-}
-
-func (p *simPipe) kick() {
-	p.mu.Lock()
-	p.kickLocked()
-	p.mu.Unlock()
-}
-
-func (p *simPipe) kickLocked() {
-	close(p.wake)
-	p.wake = make(chan struct{})
-}
-
-type Conn struct {
-	net           *Net
-	r, w          *simPipe
-	other         *Conn
-	Local, Remote string
-	Dialled       bool
-	Kind          byte // the first byte that was written, if it was dialled; under net.mu
-
-	mu            sync.Mutex
-	deadline      time.Time
-	deadlineMoved chan struct{}
-	closed        bool
-}
-
-func (c *Conn) Read(b []byte) (int, error) {
-	for {
-		c.mu.Lock()
-		deadline, closed := c.deadline, c.closed
-		if c.deadlineMoved == nil {
-			c.deadlineMoved = make(chan struct{})
-		}
-		moved := c.deadlineMoved
-		c.mu.Unlock()
-		if closed {
-			return 0, net.ErrClosed
-		}
-		now := time.Now()
-		if !deadline.IsZero() && !now.Before(deadline) {
-			return 0, os.ErrDeadlineExceeded
-		}
-		blocked := c.net.isCut(c.r.from, c.r.to)
-		c.r.mu.Lock()
-		wake := c.r.wake
-		var due <-chan time.Time
-		if !blocked {
-			if len(c.r.chunks) > 0 {
-				first := &c.r.chunks[0]
-				if !first.due.After(now) {
-					n := copy(b, first.data)
-					if first.data = first.data[n:]; len(first.data) == 0 {
-						c.r.chunks = c.r.chunks[1:]
-					}
-					c.r.mu.Unlock()
-					return n, nil
-				}
-				due = time.After(first.due.Sub(now))
-			} else if c.r.closed {
-				c.r.mu.Unlock()
-				return 0, io.EOF
-			}
-		}
-		c.r.mu.Unlock()
-		var late <-chan time.Time
-		if !deadline.IsZero() {
-			late = time.After(deadline.Sub(now))
-		}
-		select {
-		case <-wake:
-		case <-due:
-		case <-late:
-		case <-moved:
-		}
-	}
-}
-
-func (c *Conn) Write(b []byte) (int, error) {
-	c.mu.Lock()
-	closed := c.closed
-	c.mu.Unlock()
-	if closed {
-		return 0, net.ErrClosed
-	}
-	c.net.Mu.Lock()
-	latency, onWrite := c.net.Latency(), c.net.OnWrite
-	if c.net.Delay != nil {
-		latency += c.net.Delay(c.Local, c.Remote)
-	}
-	if c.Kind == 0 {
-		c.Kind = b[0]
-	}
-	c.net.Mu.Unlock()
-	if onWrite != nil {
-		switch onWrite(c) {
-		case Lost:
-			c.Close()
-			return 0, errors.New("broken pipe")
-		case Last:
-			defer c.Close() // the bytes are in the pipe, which is read to its end
-		}
-	}
-	c.w.mu.Lock()
-	defer c.w.mu.Unlock()
-	if c.w.closed {
-		return 0, errors.New("broken pipe")
-	}
-	due := time.Now().Add(latency)
-	if n := len(c.w.chunks); n > 0 && c.w.chunks[n-1].due.After(due) {
-		due = c.w.chunks[n-1].due // in order
-	}
-	c.w.chunks = append(c.w.chunks, simChunk{due, append([]byte(nil), b...)})
-	c.w.kickLocked()
-	return len(b), nil
-}
-
-func (c *Conn) Close() error {
-	c.mu.Lock()
-	if c.closed {
-		c.mu.Unlock()
-		return nil
-	}
-	c.closed = true
-	c.moveLocked()
-	c.mu.Unlock()
-	for _, p := range []*simPipe{c.r, c.w} {
-		p.mu.Lock()
-		p.closed = true
-		p.kickLocked()
-		p.mu.Unlock()
-	}
-	c.net.Mu.Lock()
-	delete(c.net.conns, c)
-	c.net.Mu.Unlock()
-	return nil
-}
-
-func (c *Conn) moveLocked() {
-	if c.deadlineMoved != nil {
-		close(c.deadlineMoved)
-		c.deadlineMoved = nil
-	}
-}
-
-func (c *Conn) SetDeadline(t time.Time) error {
-	c.mu.Lock()
-	c.deadline = t
-	c.moveLocked()
-	c.mu.Unlock()
-	return nil
-}
-
-func (c *Conn) SetReadDeadline(t time.Time) error  { return c.SetDeadline(t) }
-func (c *Conn) SetWriteDeadline(t time.Time) error { return nil }
-func (c *Conn) LocalAddr() net.Addr                { return Address(Addr(c.Local)) }
-func (c *Conn) RemoteAddr() net.Addr               { return Address(Addr(c.Remote)) }
 
 // Flood holds idle connections to an address, reopening closed ones. It blocks until the context is
 // done.
