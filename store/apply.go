@@ -175,6 +175,9 @@ func (a *applier) fail(result *trivetpb.Result, problem *trivetpb.Problem) {
 func (a *applier) commitChanges() {
 	if a.history.changes.n > a.mark {
 		a.settleJobs()
+		if a.settings.Level >= levelLeftovers {
+			a.endOrphans() // settleJobs may have deleted or rewritten keys with a TTL
+		}
 		a.unindexErased()
 		a.commit(a.mark)
 		a.mark = a.history.changes.n

@@ -31,8 +31,8 @@ const MaxBackupRevision = 1 << 52
 // its state. memory is the process's memory limit, or 0 if unknown.
 //
 // It returns the errors of VerifySnapshot or a *trivetpb.Problem: QUOTA_EXCEEDED if the keys exceed
-// the memory or, below LevelRestore, the quota; BAD_REQUEST if the cluster has not reached the file's
-// level, which is temporary in a new cluster.
+// the memory or, below LevelRestore, the quota; BAD_REQUEST if the cluster has not reached the level
+// that the file needs, which is temporary in a new cluster.
 func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	in, err := openSnapshot(r, Level)
 	if err != nil {
@@ -45,6 +45,9 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	info, err := in.verify()
 	if err == nil && info.Header.Settings.Level > settings.Level {
 		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is of level %d, and the cluster has level %d until all members are upgraded and, if the level is held, trivet cluster finalize is run", info.Header.Settings.Level, settings.Level)
+	}
+	if err == nil && in.hasLeftovers && settings.Level < levelLeftovers {
+		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is intact, but restoring it needs level %d, and the cluster has level %d: upgrade all members, run trivet cluster finalize if the level is held, and retry", levelLeftovers, settings.Level)
 	}
 	if err == nil && memory != 0 && in.backup > memory {
 		needed, _ := sizing.RestoreNeeds(info.FileBytes, info.Bytes)
@@ -69,7 +72,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		return nil, err
 	}
 	defer in.close()
-	in.keep = keepBackup
+	in.keep, in.noLeftovers = keepBackup, level < levelLeftovers
 	if level >= levelBounded {
 		in.bounds = backupBounds{strict: true, quota: quota}
 	}
@@ -139,6 +142,9 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		}
 		return true
 	})
+	if in.hasLeftovers {
+		st.dropEmptyTTLs()
+	}
 	st.loadDatedKeys()
 	in.rest.pools.m.Scan(func(_ string, p *pool) bool {
 		st.addPool(newPool(p.name, p.id, p.settings)) // its instances belong to the old state

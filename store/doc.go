@@ -34,7 +34,7 @@
 //   - API tokens: apitoken.go.
 //   - Pools: pool.go, poolinstances.go, poolkeys.go and package partitions.
 //   - Watches: watch.go and watchhub.go.
-//   - Snapshots: snapshot.go, restore.go, restorecommit.go, lineage.go and hash.go.
+//   - Snapshots: snapshot.go, restore.go, restorecommit.go, leftovers.go, lineage.go and hash.go.
 //   - Validation and upgrades: check.go, checkcommand.go, level.go and package validate.
 //
 // # Tests

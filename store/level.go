@@ -50,9 +50,10 @@ import (
 //	   renewed and replaced in place (apitoken.go); real-time deadlines (dated.go); job groups and
 //	   outcomes of a nack; index defaults, arrays and cheaper entries; comparisons of times and null;
 //	   prefix quotas (prefixquota.go); rules for indexes, enqueuing and exact names
+//	9  a TTL always ends with its last key, and restores accept leftovers (leftovers.go)
 
 // Level is the highest feature level that this version supports.
-const Level = 8
+const Level = 9
 
 // The level from which on something is so.
 const (

@@ -45,5 +45,8 @@ func (a *applier) raiseLevel(level uint64) {
 	if before < levelDetailUncounted && a.settings.Level >= levelDetailUncounted {
 		a.recount()
 	}
+	if before < levelLeftovers && a.settings.Level >= levelLeftovers {
+		a.dropEmptyTTLs()
+	}
 	a.chargeIndexes()
 }

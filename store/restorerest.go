@@ -36,6 +36,8 @@ type restReader struct {
 	rest    *state
 	keep    keeping
 	section section
+	// noLeftovers makes a leftover an error, and hasLeftovers records that there was one.
+	noLeftovers, hasLeftovers bool
 	// attached counts the keys of each lease, if the keys are not kept.
 	attached btree.Map[uint64, int]
 	leases   [2]int // that count toward MaxLeases: without a lock, and with one
@@ -280,7 +282,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	case !in.ownerFine(m.Owner):
 		return "a session's owner"
 	}
-	if _, taken := in.rest.leases.get(m.Id); taken {
+	if _, taken := in.rest.leases.get(m.Id); taken && in.refusesLeftover() {
 		return "a session has the id of a lease"
 	}
 	in.lastSession, in.lastSeq = m.Id, m.Ack
@@ -400,7 +402,7 @@ func (in *restReader) finishRest() error {
 		return corruptf("a partition of the pool %q is owned by no instance of it", in.stranger)
 	case !slices.Equal(in.foundQuotas, in.rest.quotas):
 		return corruptf("the usage of a prefix does not match its keys")
-	case empty != 0:
+	case empty != 0 && in.refusesLeftover():
 		return corruptf("lease %d is of a single put, and has no key", empty)
 	}
 	return in.verifyIndexes()

@@ -1,0 +1,35 @@
+package store
+
+// A leftover is an irregularity that the state machine can produce, and that does no harm:
+//
+//   - The lease of a TTL has no key. Below levelLeftovers, it survives if settleJobs deletes its key
+//     during an expiry. It ends at its deadline.
+//   - A lease has the ID of a session, because a client chose it. They are in separate tables.
+//
+// Every member has the same leftovers, so a snapshot reader that refused them would stop all members. It
+// loads them unchanged, since they are part of the state hash.
+
+// levelLeftovers is the first level at which a TTL always ends with its last key, and a RestoreCommit
+// accepts leftovers. Members that support only lower levels reject such a file as corrupt.
+const levelLeftovers = 9
+
+// refusesLeftover records that the file has a leftover, and reports whether that is an error.
+func (in *restReader) refusesLeftover() bool {
+	in.hasLeftovers = true
+	return in.noLeftovers
+}
+
+// dropEmptyTTLs removes the leases of TTLs that have no key.
+func (st *state) dropEmptyTTLs() {
+	var empty []uint64 // collected first, because dropLease changes the map
+	st.leases.m.Scan(func(id uint64, l lease) bool {
+		if l.own && l.run.keys.Len() == 0 {
+			empty = append(empty, id)
+		}
+		return true
+	})
+	for _, id := range empty {
+		l, _ := st.leases.get(id)
+		st.dropLease(id, l)
+	}
+}
