@@ -88,7 +88,7 @@ func (a *applier) recall(c *trivetpb.Command) (first *trivetpb.Result, problem *
 func (a *applier) recallKeyed(c *trivetpb.Command) (first *trivetpb.Result, problem *trivetpb.Problem) {
 	key := keyString(c.IdempotencyKey)
 	sameRequest := func(k *keyed) bool { return string(k.fingerprint[:]) == keyString(c.Fingerprint) }
-	k := a.callersKeyed(key)
+	k := a.callersKeyed(key, sameRequest)
 	if revoked := c.Token != 0 && a.caller == nil; revoked && a.settings.Level >= levelFair {
 		// The name is no longer known, and a retry must not be reported as not applied. The gate
 		// withholds the result.

@@ -1,6 +1,9 @@
 package store
 
-import "strings"
+import (
+	"cmp"
+	"strings"
+)
 
 // scopedKey returns the index key of an owner's idempotency key. Index keys sort by idempotency key
 // and then by owner, so the order of snapshots and of expiry is the same at every level.
@@ -19,7 +22,7 @@ func (k *keyed) order() (byDeadline, byKey string) {
 // share one scope.
 func (st *state) keyedOf(key, owner string) *keyed {
 	if st.settings.Level < levelFair {
-		return st.anyKeyed(key, func(*keyed) bool { return true })
+		return st.anyKeyed(key, everyKeyed)
 	}
 	k, _ := st.keys.Get(scopedKey(key, owner))
 	return k
@@ -36,12 +39,24 @@ func (st *state) anyKeyed(key string, matches func(*keyed) bool) (found *keyed) 
 	return found
 }
 
-// callersKeyed returns the caller's entry for the key, or nil. An entry without an owner counts too,
-// so that a retry is recognized while a cluster is being secured.
-func (a *applier) callersKeyed(key string) *keyed {
+// levelSecuring is the first level at which a command without a token sees the keys of every scope.
+const levelSecuring = 9
+
+// callersKeyed returns an entry for the key that the caller may use, or nil. It prefers one that matches.
+//
+// While a cluster is being secured, a client has its token at some members and none at others, and a
+// retry must be recognized in both directions. So every caller may use an entry without an owner, and a
+// command without a token may use any entry. That reveals nothing: such a command has all permissions.
+// A revoked token has no caller either; its command is refused, or the gate withholds the replay.
+func (a *applier) callersKeyed(key string, matches func(*keyed) bool) *keyed {
+	if a.caller == nil && a.settings.Level >= levelSecuring {
+		return cmp.Or(a.anyKeyed(key, matches), a.anyKeyed(key, everyKeyed))
+	}
 	k := a.keyedOf(key, a.ownerName())
 	if k == nil && a.caller != nil {
 		return a.keyedOf(key, "")
 	}
 	return k
 }
+
+func everyKeyed(*keyed) bool { return true }

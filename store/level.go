@@ -50,7 +50,8 @@ import (
 //	   renewed and replaced in place (apitoken.go); real-time deadlines (dated.go); job groups and
 //	   outcomes of a nack; index defaults, arrays and cheaper entries; comparisons of times and null;
 //	   prefix quotas (prefixquota.go); rules for indexes, enqueuing and exact names
-//	9  a TTL always ends with its last key, and restores accept leftovers (leftovers.go)
+//	9  a TTL always ends with its last key, and restores accept leftovers (leftovers.go); a command
+//	   without a token sees the idempotency keys of all token names (identityscope.go)
 
 // Level is the highest feature level that this version supports.
 const Level = 9

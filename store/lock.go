@@ -96,7 +96,11 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 	if len(c.Continues) == 0 || a.settings.Level < levelContinues {
 		return false
 	}
-	earlier := a.callersKeyed(keyString(c.Continues))
+	earlier := a.callersKeyed(keyString(c.Continues), func(k *keyed) bool {
+		token := k.result.GetLock().GetHolder().GetToken()
+		w, _ := a.waiters.get(token)
+		return token == l.token || w.lock == name
+	})
 	if earlier == nil {
 		return false
 	}
