@@ -41,7 +41,8 @@
 //
 // TestStoreIsTheModel runs random entries, views, snapshots and restores against a naive model, and
 // recomputes all derived data after each step. TestDataOperationsMatchTheModel does the same for
-// counters, documents, queues and indexes. TestEveryCommand and TestSnapshotHoldsEveryField
+// counters, documents, queues and indexes. TestEveryReachableStateCanBeLoaded mixes all commands on
+// the same keys, and reloads a snapshot after each entry. TestEveryCommand and TestSnapshotHoldsEveryField
 // fail until a new command or field is handled everywhere. TestWatchersAreGivenTheLog compares
 // watchers with a complete log. TestReadersWhileApplying checks lock-free reads under the race
 // detector.

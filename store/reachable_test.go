@@ -1,0 +1,68 @@
+package store
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
+
+	"trivet/trivetpb"
+)
+
+var (
+	firstSeed = flag.Uint64("first-seed", 0, "first seed of TestEveryReachableStateCanBeLoaded")
+	seedCount = flag.Uint64("seeds", 8, "number of seeds of TestEveryReachableStateCanBeLoaded")
+)
+
+// TestEveryReachableStateCanBeLoaded applies random entries to two stores, one of which is replaced by
+// its own snapshot after each entry. They must have the same results and state.
+func TestEveryReachableStateCanBeLoaded(t *testing.T) {
+	// A run starts at one level, and may be raised to another in its second half.
+	levels := [][2]uint64{{Level, Level}, {Level - 1, Level - 1}, {Level - 1, Level}, {Level, Level}, {LevelData, Level}, {1, LevelEtcd}}
+	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { explore(t, seed, levels[seed%uint64(len(levels))]) })
+	}
+}
+
+func explore(t *testing.T, seed uint64, levels [2]uint64) {
+	const steps = 150
+	replayed, reloaded := New(), New()
+	g := &explorer{Rand: rand.New(rand.NewPCG(seed, 9)), s: replayed, unixMS: 1 << 40}
+	entry := &trivetpb.Entry{Commands: []*trivetpb.Command{g.marker(levels[0])}}
+	defer func() {
+		if t.Failed() {
+			t.Logf("level %d, entry %d: %v", replayed.Level(), replayed.Index(), entry)
+		}
+	}()
+	for step := range steps {
+		// Stores keep what they are given.
+		want, got := apply(t, replayed, proto.CloneOf(entry)), apply(t, reloaded, proto.CloneOf(entry))
+		for i := range want {
+			require.True(t, proto.Equal(want[i], got[i]), "command %d: %v after a replay, %v after a reload", i, want[i], got[i])
+		}
+		file := snapshotOf(t, reloaded).Bytes()
+		require.NoError(t, reloaded.Restore(bytes.NewReader(file)))
+		require.Equal(t, replayed.Stats(), reloaded.Stats())
+		if step%10 == 9 {
+			require.Equal(t, recordsOf(t, replayed), recordsOf(t, reloaded))
+			requireSound(t, replayed, false)
+			_, err := VerifySnapshot(bytes.NewReader(file))
+			require.NoError(t, err)
+			_, err = readBackup(bytes.NewReader(file), g.clockMS, Level, 0)
+			require.NoError(t, err, "as a backup")
+			g.backups = append(g.backups, file)
+		}
+		entry = g.entry(levels[2*step/steps])
+	}
+}
+
+func recordsOf(t *testing.T, s *Store) []byte {
+	v, err := s.View(0)
+	require.NoError(t, err)
+	defer v.Close()
+	return rawRecords(t, v)
+}

@@ -1,0 +1,297 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+
+	"trivet/internal/access"
+	"trivet/trivetpb"
+)
+
+// explorer draws commands of every kind for a store's current state. Unlike a well-behaved client, it
+// aims plain operations at the keys of jobs and pools, and uses any lease or ID for any purpose.
+type explorer struct {
+	*rand.Rand
+	s               *Store
+	clockMS, unixMS uint64
+	// backups are earlier snapshots of s.
+	backups [][]byte
+	// focus is the job that most keys belong to, so that operations affect each other.
+	focus job
+}
+
+func (g *explorer) oneIn(n int) bool { return g.IntN(n) == 0 }
+
+func (g *explorer) ttl() uint64 { return oneOf[uint64](g.Rand, 1000, 1000, 1500, 4000, 3_600_000) }
+
+func (g *explorer) date() uint64 { return g.unixMS + oneOf[uint64](g.Rand, 0, 500, 2000, 3_600_000) }
+
+func (g *explorer) lease() uint64 { return oneOf(g.Rand, append(g.s.state.leases.m.Keys(), 9)...) }
+
+func (g *explorer) session() uint64 { return oneOf(g.Rand, append(g.s.state.sessions.m.Keys(), 9)...) }
+
+// lockToken returns a token that was issued recently.
+func (g *explorer) lockToken(name string) uint64 {
+	if l, held := g.s.state.locks.get(name); held && !g.oneIn(3) {
+		return l.token
+	}
+	return oneOf(g.Rand, append(g.s.state.waiters.m.Keys(), 1)...)
+}
+
+func (g *explorer) liveKeys(prefix string) (keys []string) {
+	v, _ := g.s.View(0) // the current revision is always available
+	defer v.Close()
+	for item := range v.Range(PrefixRange([]byte(prefix)), RangeOptions{}) {
+		keys = append(keys, item.Key)
+	}
+	return keys
+}
+
+func (g *explorer) job() job {
+	if g.focus.id == "" || g.oneIn(8) {
+		key := oneOf(g.Rand, append(g.liveKeys(queuePrefix), "queues/q/data/1", "queues/r/data/2")...)
+		g.focus, _, _ = parseJobKey(key)
+	}
+	return g.focus
+}
+
+func (g *explorer) key() string {
+	switch g.IntN(8) {
+	case 0:
+		return oneOf(g.Rand, "a/1", "a/2", "a/3")
+	case 1:
+		return poolPrefix + g.pool() + oneOf(g.Rand, "/settings", "/instances/i", "/partitions/0", "/holds/i", "/followers/f", "/followers/g")
+	case 2, 3:
+		return oneOf(g.Rand, append(g.liveKeys(""), "a/1")...)
+	}
+	return string(g.job().appendKey(nil, jobPart(g.IntN(int(jobParts)))))
+}
+
+func (g *explorer) pool() string { return oneOf(g.Rand, "p", "p", "o") }
+
+func (g *explorer) keyRange() *trivetpb.KeyRange {
+	key := g.key()
+	return PrefixRange([]byte(key[:len(key)-g.IntN(len(key))/2]))
+}
+
+func (g *explorer) put() *trivetpb.Op {
+	op := putOp(g.key(), oneOf(g.Rand, "", "1", "3", "ann", `{"revision":1}`, `{"n":1,"tags":[1,2]}`, `{"n":2}`))
+	switch put := op.GetPut(); g.IntN(8) {
+	case 0, 1, 2:
+		put.TtlMs = g.ttl()
+	case 3, 4:
+		put.Lease = g.lease()
+	case 5:
+		put.ExpiresAtMs = g.date()
+	case 6:
+		put.KeepLease = true
+	}
+	if put := op.GetPut(); g.oneIn(5) {
+		put.KeepValue, put.Value, put.Prev = true, nil, true
+	}
+	return op
+}
+
+func (g *explorer) enqueue() *trivetpb.Op {
+	op := groupOp(oneOf(g.Rand, "", "", "ann"), "job", 0)
+	switch g.IntN(5) {
+	case 0:
+		op.GetEnqueue().DelayMs = g.ttl()
+	case 1:
+		op.GetEnqueue().RunAtMs = g.date()
+	}
+	return op
+}
+
+func (g *explorer) changeJob() *trivetpb.Op {
+	j := g.job()
+	op := jobOp(oneOf(g.Rand, trivetpb.JobOp_NACK, trivetpb.JobOp_Action(g.IntN(5))), j.queue, j.id, "")
+	change := op.GetJob()
+	if taken, _, _ := g.s.Get(j.appendKey(nil, partTaken)); needsReceipt(change) {
+		change.Receipt = taken.Value
+	}
+	if change.Action == trivetpb.JobOp_NACK {
+		change.Error = []byte(oneOf(g.Rand, "", "boom"))
+		if change.Dead = g.oneIn(3); !change.Dead {
+			change.Refund, change.DelayMs = g.oneIn(4), oneOf(g.Rand, 0, g.ttl())
+		}
+	}
+	return op
+}
+
+// retainJob gives each key of a job its own TTL, and adds some of those that it lacks.
+func (g *explorer) retainJob() *trivetpb.Op {
+	var ops []*trivetpb.Op
+	j := g.job()
+	for part := range jobParts {
+		if key := string(j.appendKey(nil, part)); g.s.state.hasPart(j, part) {
+			ops = append(ops, touchFor(key, g.ttl()))
+		} else if g.oneIn(3) {
+			ops = append(ops, ttlPut(key, "1", g.ttl()))
+		}
+	}
+	return txnOp(ops...)
+}
+
+// op draws an operation that is nested in so many transactions.
+func (g *explorer) op(depth int) *trivetpb.Op {
+	switch n := g.IntN(20); {
+	case n < 6:
+		return g.put()
+	case n < 7:
+		return g.retainJob()
+	case n < 9:
+		return touchFor(g.key(), oneOf(g.Rand, 0, g.ttl(), g.ttl()))
+	case n < 10:
+		return deleteOp(g.key())
+	case n < 11 && g.oneIn(2):
+		return &trivetpb.Op{Op: &trivetpb.Op_Delete{Delete: &trivetpb.DeleteOp{Range: g.keyRange(), Prev: true}}}
+	case n < 11:
+		return patchOp(g.key(), `{"n":3}`)
+	case n < 12:
+		op := addOp(g.key(), 1)
+		op.GetAdd().TtlMs = oneOf(g.Rand, 0, g.ttl())
+		return op
+	case n < 13:
+		return g.enqueue()
+	case n < 15:
+		return g.changeJob()
+	case n < 17 && depth == 0:
+		return receiveOp(&trivetpb.ReceiveOp{
+			Queue: []byte(g.job().queue), Limit: 1 + g.Uint32N(3), VisibilityMs: g.ttl(), MaxAttempts: g.Uint32N(4), Ordered: g.oneIn(5),
+		})
+	case depth > 1:
+		return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: g.keyRange(), Descending: g.oneIn(2)}}}
+	}
+	var ops []*trivetpb.Op
+	for range 1 + g.IntN(3) {
+		ops = append(ops, g.op(depth+1))
+	}
+	if g.oneIn(6) {
+		ops = append(ops, touchOp("missing")) // undoes the others
+	}
+	return txnOp(ops...)
+}
+
+func (g *explorer) leaseOrLock() *trivetpb.Command {
+	name := oneOf(g.Rand, "lock", "other")
+	switch g.IntN(9) {
+	case 0:
+		return grant(g.ttl())
+	case 1: // etcd clients choose their IDs
+		c := grant(g.ttl())
+		c.GetLeaseGrant().Id = oneOf(g.Rand, g.lease(), g.session(), 1<<40+g.s.state.nextID, 1<<63)
+		return c
+	case 2:
+		return keepAlive(g.lease())
+	case 3, 4:
+		return revoke(g.lease())
+	case 5, 6:
+		c := acquire(name, "me", g.ttl(), oneOf[uint64](g.Rand, 0, 500, 5000))
+		c.GetLockAcquire().Continues = []byte(oneOf(g.Rand, "", "", "k0"))
+		return c
+	case 7:
+		return release(name, g.lockToken(name))
+	}
+	return oneOf(g.Rand, keepLock(name, g.lockToken(name)), cancel(name, g.lockToken(name), g.oneIn(2)))
+}
+
+func (g *explorer) poolCommand() *trivetpb.Command {
+	name, id := g.pool(), oneOf(g.Rand, "i", "j")
+	switch g.IntN(8) {
+	case 0, 1:
+		return putPool(name, 3)
+	case 2, 3, 4:
+		return join(name, id, oneOf(g.Rand, "h:1", "h:2"))
+	case 5:
+		return oneOf(g.Rand, drainInstance(name, id, 0), holdInstance(name, id), undrainInstance(name, id))
+	case 6:
+		if p, ok := g.s.state.pools.get(name); ok {
+			return releaseAll(name, OwnershipInfo{Partition: 0, Token: p.parts[0].Token})
+		}
+	}
+	return oneOf(g.Rand, leavePool(name, id, 0), deletePool(name, true))
+}
+
+func (g *explorer) adminCommand() *trivetpb.Command {
+	switch st := g.s.state; g.IntN(9) {
+	case 0:
+		return compactTo(st.revision - g.Uint64N(min(st.revision, 4)))
+	case 1:
+		return quotaCommand(oneOf(g.Rand, "queues/", "queues/q/error/", "pools/"), oneOf[uint64](g.Rand, 0, 2000, 1<<20))
+	case 2:
+		spec := oneOf(g.Rand, indexSpec("x", oneOf(g.Rand, "queues/", "pools/", "a/"), g.oneIn(3), oneOf(g.Rand, "/n", "/owner")), decimalIndex("y", false, "/tags"))
+		return oneOf(g.Rand, createIndex(spec), createIndex(spec), dropIndex(spec.Name))
+	case 3:
+		return oneOf(g.Rand, createAdmin(1), createJoin(4, g.ttl()), useToken(tokenID(4), "n4"), revokeToken(tokenID(1+g.IntN(3))))
+	case 4:
+		return oneOf(g.Rand,
+			createToken("shop", 2, mayWrite(""), &trivetpb.AccessRule{Kind: access.Locks, Right: access.Write}, &trivetpb.AccessRule{Kind: access.Pools, Right: access.Write}),
+			createToken("balancer", 3, &trivetpb.AccessRule{Kind: access.Pools, Right: access.Read}))
+	case 5, 6:
+		return openSession(g.ttl(), g.oneIn(3))
+	case 7:
+		return oneOf(g.Rand, keepSession(g.session()), closeSession(g.session()))
+	}
+	return advanceTo(g.s.Revision() + 100)
+}
+
+// command draws what a client may send, with or without a token and an identity.
+func (g *explorer) command() (c *trivetpb.Command) {
+	switch g.IntN(10) {
+	case 0:
+		c = g.leaseOrLock()
+	case 1:
+		c = g.poolCommand()
+	case 2:
+		c = g.adminCommand()
+	default:
+		c = opCommand(g.op(0))
+	}
+	if ids := g.s.state.apiTokens.m.Keys(); len(ids) > 0 && g.oneIn(4) {
+		c.Token = oneOf(g.Rand, append(ids, tokenID(2))...)
+	}
+	switch s, ok := g.s.state.sessions.get(g.session()); {
+	case ok && g.oneIn(4):
+		in(c, s.id, s.ack+2+g.Uint64N(20), s.ack+g.Uint64N(2))
+	case g.oneIn(12):
+		under(c, fmt.Sprint("k", g.IntN(8)), oneOf(g.Rand, "A", "B"))
+	}
+	return c
+}
+
+// marker draws a leader's settings.
+func (g *explorer) marker(level uint64) *trivetpb.Command {
+	c := clusterMarker(oneOf(g.Rand, "one", "one", "two"), g.unixMS*1000)
+	c.GetMarker().Settings = &trivetpb.Settings{
+		Level: level, HistoryRevisions: oneOf[uint64](g.Rand, 1, 5, 30), QuotaBytes: oneOf[uint64](g.Rand, 0, 0, 0, 6000),
+	}
+	return c
+}
+
+// entry draws the next entry. Its markers raise the state to at most the given level.
+func (g *explorer) entry(level uint64) *trivetpb.Entry {
+	step := oneOf[uint64](g.Rand, 0, 10, 10, 100, 100, 100, 1000)
+	if g.oneIn(200) {
+		step = IdempotencyMS
+	}
+	g.clockMS, g.unixMS = g.clockMS+step, g.unixMS+step
+	e := &trivetpb.Entry{ClockMs: g.clockMS}
+	if g.s.Level() >= LevelDated && !g.oneIn(20) {
+		e.UnixMs = g.unixMS
+	}
+	for range 1 + g.IntN(5) {
+		switch n := g.IntN(200); {
+		case n < 20:
+			e.Commands = append(e.Commands, expire())
+		case n == 20:
+			e.Commands = append(e.Commands, g.marker(level))
+		case n == 21 && len(g.backups) > 0:
+			e.Commands = slices.Concat(e.Commands, restoreAt(oneOf(g.Rand, g.backups...), oneOf(g.Rand, 0, g.unixMS*1000)))
+		default:
+			e.Commands = append(e.Commands, g.command())
+		}
+	}
+	return e
+}
