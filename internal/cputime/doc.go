@@ -1,2 +1,2 @@
-// Package cputime reports the CPU time of this process.
+// Package cputime reports the CPU time and the CPU limit of this process.
 package cputime
