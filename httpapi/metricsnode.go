@@ -54,8 +54,8 @@ func newNodeCollector(s *Server) *nodeCollector {
 
 	gauge("trivet_uptime_seconds", "Time since the member started.", func(f *nodeFigures) float64 { return f.uptime })
 	gauge("trivet_node_failed", "1 if the member has taken itself out of service, otherwise 0.", func(f *nodeFigures) float64 { return bit(f.Failed) })
-	row(prometheus.GaugeValue, "trivet_member_slow", "1 if the member is much slower than a quorum, by cause: cpu, disk or network.", func(f *nodeFigures, emit func(float64, ...string)) {
-		for _, cause := range []string{"cpu", "disk", "network"} {
+	row(prometheus.GaugeValue, "trivet_member_slow", "1 if the member is much slower than a quorum, by cause: cpu, disk, network, lag or link.", func(f *nodeFigures, emit func(float64, ...string)) {
+		for _, cause := range []string{"cpu", "disk", "network", "lag", "link"} {
 			emit(bit(f.Slow == cause), cause)
 		}
 	}, "cause")

@@ -137,7 +137,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 	var ranked []string
 	for {
 		// A slow voter becomes eligible again when the quorum needs it.
-		eligible := slices.DeleteFunc(slices.Clone(voters), n.health.PeerIsSlow)
+		eligible := slices.DeleteFunc(slices.Clone(voters), n.health.PeerDeclines)
 		if len(eligible) == 0 {
 			eligible = voters
 		}
@@ -162,7 +162,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 	ready, cancel := context.WithTimeout(ctx, 2*n.cfg.Timing.Election)
 	defer cancel()
 	var impatient <-chan time.Time
-	if n.health.Verdict() != nil {
+	if n.health.Declines() != nil {
 		impatient = time.After(n.cfg.Timing.Election / 10)
 	}
 	required := n.raft.LastIndex
@@ -294,7 +294,7 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 	wait := min(time.Duration(r.WaitMs)*time.Millisecond, 2*n.cfg.Timing.Election)
 	deadline := time.Now().Add(wait)
 	for {
-		last, slow := n.raft.LastIndex(), n.health.Verdict()
+		last, slow := n.raft.LastIndex(), n.health.Declines()
 		expired := ctx.Err() != nil || !time.Now().Before(deadline)
 		switch {
 		case n.leaving():

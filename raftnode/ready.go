@@ -14,8 +14,8 @@ const defaultMaxLag = 1000
 // Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
 // knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is 0),
 // is not much slower than a healthy quorum, is not receiving a snapshot, and is not stopping. Unless
-// maxLag exceeds 1,000, it has also applied all that was committed at its start. Without
-// a leader, the reasons include rejections by peers.
+// maxLag exceeds 1,000, it has also applied all that was committed at its start, and applies entries
+// about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
 func (n *Node) Ready(maxLag uint64) []string {
 	reasons, _ := n.Readiness(maxLag)
 	return reasons
@@ -24,10 +24,10 @@ func (n *Node) Ready(maxLag uint64) []string {
 // Readiness returns the reasons of Ready, and a version of them for unauthenticated callers that
 // names no member, address or file.
 func (n *Node) Readiness(maxLag uint64) (reasons, public []string) {
-	return n.readinessWith(maxLag, n.health.Verdict())
+	return n.readinessWith(maxLag, n.health.Verdict(), n.health.Behind())
 }
 
-func (n *Node) readinessWith(maxLag uint64, slow *health.Verdict) (reasons, public []string) {
+func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reasons, public []string) {
 	if maxLag == 0 {
 		maxLag = defaultMaxLag
 	}
@@ -67,6 +67,8 @@ func (n *Node) readinessWith(maxLag uint64, slow *health.Verdict) (reasons, publ
 		add(fmt.Sprintf("%d committed entries are not applied yet; the limit is %d", lag, maxLag), "")
 	case applied < n.firstCommit() && maxLag <= defaultMaxLag: // a few large entries can take many seconds
 		add(fmt.Sprintf("catching up after a start: %d committed entries are not applied yet", lag), "")
+	case behind != nil && slow == nil && maxLag <= defaultMaxLag:
+		add("the member is behind", ": "+behind.String())
 	}
 	return reasons, public
 }

@@ -25,7 +25,10 @@ const (
 	frequentProbes = 40
 )
 
-// Impaired reports whether clients would do better at another member, because this one is slow or has
+// cpuLimitTicks is how often the CPU limit is read. It can change at run time, and a verdict takes longer.
+const cpuLimitTicks = 4
+
+// Impaired reports whether clients would do better at another member, because this one is slow, is behind or has
 // been unready for longer than an election takes. It is cheap enough to call for every request.
 func (n *Node) Impaired() bool { return n.impaired.Load() }
 
@@ -33,30 +36,62 @@ func (n *Node) Impaired() bool { return n.impaired.Load() }
 func (n *Node) judgeHealth() {
 	// Probes have their own connections, so that they do not wait behind large forwarded writes.
 	clients, probers := peer.NewClients(n.port), map[string]context.CancelFunc{}
-	for usage := newCPUMeter(); n.sampleCPU(); {
+	ticked := make(chan struct{}, 1)
+	n.spawn(func() { n.runTrials(ticked) })
+	var cpuLimit float64
+	var was *health.Verdict
+	for tick, usage := 0, newCPUMeter(); n.sampleCPU(); tick++ {
 		n.keepProbers(clients, probers)
 		if took, bytes, writing := n.logs.WriteInFlight(); writing {
 			n.health.Wrote(took, bytes)
 		}
-		reasons, _ := n.readinessWith(0, nil)
-		was := n.health.Verdict()
-		n.health.Tick(health.State{
-			Voters:       len(raftconf.Voters(n.configuration())),
-			Replica:      !n.votes(),
-			Ready:        len(reasons) == 0,
-			Snapshotting: n.pressure.snapshot.Load() != nil || n.snaps.begun.Load() > n.store.Index(),
-			CPUs:         usage.lap(),
-		})
-
-		slow := n.health.Verdict()
-		n.impaired.Store(slow != nil || !n.health.Report().Serving)
-		if slow != nil && was == nil {
-			n.log.Warn("this member is much slower than a quorum; it reports not ready and declines leadership", "why", slow.String())
-			n.changed()
-		} else if slow == nil && was != nil {
-			n.log.Info("this member no longer stands aside: it has recovered, or the quorum needs it")
+		if tick%cpuLimitTicks == 0 {
+			cpuLimit = cputime.Limit()
 		}
+		reasons, _ := n.readinessWith(0, nil, nil)
+		conf := n.configuration()
+		voters := len(raftconf.Voters(conf))
+		_, writes := n.proposer.Counted()
+		n.health.Tick(health.State{
+			Voters:        voters,
+			Replicas:      len(conf.Servers) - voters,
+			Replica:       !n.votes(),
+			Leader:        n.leaderID(),
+			LeadsTerm:     n.leads(),
+			Ready:         len(reasons) == 0,
+			Snapshotting:  n.pressure.snapshot.Load() != nil || n.snaps.begun.Load() > n.store.Index(),
+			CPUs:          usage.lap(),
+			CPULimit:      cpuLimit,
+			Applied:       n.store.Index(),
+			AppendedBytes: n.pressure.appended.Load(),
+			PendingBytes:  uint64(writes.PendingBytes),
+		})
+		select {
+		case ticked <- struct{}{}:
+		default:
+		}
+
+		report, fault := n.health.Report(), n.health.Fault()
+		n.impaired.Store(report.Slow || !report.Serving)
+		n.announce(was, fault)
+		was = fault
 	}
+}
+
+// announce logs a change of the verdict, and has a slow leader hand over.
+func (n *Node) announce(was, now *health.Verdict) {
+	switch {
+	case now.CauseName() == was.CauseName():
+		return
+	case now == nil:
+		n.log.Info("this member no longer stands aside: it has recovered, or the quorum needs it")
+		return
+	case now.Cause == health.Link:
+		n.log.Warn("this member's links are too slow for a leader; it declines leadership", "why", now.String())
+	case was == nil || was.Cause == health.Link:
+		n.log.Warn("this member is much slower than a quorum; it reports not ready and declines leadership", "why", now.String())
+	}
+	n.changed()
 }
 
 // sampleCPU measures for one tick how long goroutines wait for a CPU. It returns false if the member stops.
@@ -102,7 +137,7 @@ func (n *Node) standsAside() bool {
 	leader, term := n.silence.leader, n.silence.term
 	n.silence.mu.Unlock()
 	mayStillLead := leader != "" && leader != n.cfg.ID && term == n.raft.CurrentTerm() && !n.liveness.dead(leader)
-	return n.health.Verdict() != nil || mayStillLead && time.Since(n.raft.LastContact()) < n.health.Patience(leader)
+	return n.health.Declines() != nil || mayStillLead && time.Since(n.raft.LastContact()) < n.health.Patience(leader)
 }
 
 // keepProbers starts and stops goroutines so that one probes each other voter.
@@ -151,6 +186,7 @@ func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
 func (n *Node) serveHealth() *trivetpb.HealthReply {
 	r := n.health.Report()
 	r.Serving = r.Serving && !n.leaving() && n.droppedOut() == "" // without the grace period for elections
+	r.AppliedIndex = n.store.Index()
 	r.UnixMicros = n.wallClock().UnixMicro()
 	return r
 }
@@ -165,7 +201,7 @@ func (n *Node) handOverWhenSlow() {
 			n.health.HandedOver()
 		}
 		var retry <-chan time.Time
-		if term != 0 && n.health.Verdict() != nil {
+		if term != 0 && n.health.Fault() != nil {
 			if n.health.MayHandOver() {
 				attempted = term
 				ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)

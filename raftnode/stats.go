@@ -27,7 +27,7 @@ type Stats struct {
 	Failed, Diverged bool
 	// SplitBrain reports whether Status.Twins lists any cluster.
 	SplitBrain bool
-	// Slow is why the member is much slower than a quorum: "cpu", "disk" or "network"; empty if it is not.
+	// Slow is why the member is much slower than a quorum: "cpu", "disk", "network", "lag" or "link"; empty if it is not.
 	Slow string
 
 	// Voters is the number of voters in the member's latest configuration.
@@ -222,7 +222,7 @@ func (n *Node) Stats() Stats {
 		Term: n.raft.CurrentTerm(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.store.Index(), LastIndex: n.raft.LastIndex(),
 		HasLeader:     n.leaderID() != "",
 		LeaderChanges: c.leaderChanges.Load(), Elections: c.elections.Load(), Replacements: c.replacements.Load(), Wins: c.wins.Load(),
-		Failed: n.failure() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeTwins() != "", Slow: n.health.Verdict().CauseName(),
+		Failed: n.failure() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeTwins() != "", Slow: n.health.Fault().CauseName(),
 		EntryCommands: c.entryCommands.read(1), EntryBytes: c.entryBytes.read(1),
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),

@@ -901,7 +901,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{125, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -10998,7 +10998,9 @@ func (x *MemberReply) GetResources() *Resources {
 
 // HealthRequest is the probe with which members compare their delays.
 type HealthRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// padding is ignored. It gives the probe the size that a LinkTrial asks for.
+	Padding       []byte `protobuf:"bytes,1,opt,name=padding,proto3" json:"padding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11033,13 +11035,83 @@ func (*HealthRequest) Descriptor() ([]byte, []int) {
 	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
+func (x *HealthRequest) GetPadding() []byte {
+	if x != nil {
+		return x.Padding
+	}
+	return nil
+}
+
+// LinkTrial compares how long the leader and the other voters take to send the same data to a quorum.
+type LinkTrial struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Bytes uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// micros is how long it took, or the timeout. It is 0 in the leader's request.
+	Micros        int64 `protobuf:"varint,3,opt,name=micros,proto3" json:"micros,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkTrial) Reset() {
+	*x = LinkTrial{}
+	mi := &file_trivet_proto_msgTypes[119]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkTrial) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkTrial) ProtoMessage() {}
+
+func (x *LinkTrial) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[119]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkTrial.ProtoReflect.Descriptor instead.
+func (*LinkTrial) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{119}
+}
+
+func (x *LinkTrial) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *LinkTrial) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *LinkTrial) GetMicros() int64 {
+	if x != nil {
+		return x.Micros
+	}
+	return 0
+}
+
 type HealthReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// occasional_micros has the longest delays that recurred recently: of CPU, disk and network.
+	// occasional_micros has the longest delays that recurred recently: of CPU, disk and network, and then of
+	// the disk over twice as long. Earlier releases omit the last.
 	OccasionalMicros []int64 `protobuf:"varint,1,rep,packed,name=occasional_micros,json=occasionalMicros,proto3" json:"occasional_micros,omitempty"`
 	// persistent_micros is the longest delay, of any cause, that currently occurs most of the time.
 	PersistentMicros int64 `protobuf:"varint,2,opt,name=persistent_micros,json=persistentMicros,proto3" json:"persistent_micros,omitempty"`
-	// peak_cpus is the highest CPU usage of the last minutes.
+	// peak_cpus is how many CPUs the member is known to be able to use, such as its highest usage of the last minutes.
 	PeakCpus float64 `protobuf:"fixed64,3,opt,name=peak_cpus,json=peakCpus,proto3" json:"peak_cpus,omitempty"`
 	// serving is true if the member is ready, apart from slow and from elections.
 	Serving bool `protobuf:"varint,4,opt,name=serving,proto3" json:"serving,omitempty"`
@@ -11054,14 +11126,22 @@ type HealthReply struct {
 	// overloaded is true if the member waits for a CPU because of its own work. Its heartbeats may be late.
 	Overloaded bool `protobuf:"varint,9,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	// unix_micros is the member's wall clock.
-	UnixMicros    int64 `protobuf:"varint,10,opt,name=unix_micros,json=unixMicros,proto3" json:"unix_micros,omitempty"`
+	UnixMicros int64 `protobuf:"varint,10,opt,name=unix_micros,json=unixMicros,proto3" json:"unix_micros,omitempty"`
+	// applied_index is the last entry that the member has applied.
+	AppliedIndex uint64 `protobuf:"varint,11,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	// declines_leadership is true if the member's links were too slow for a leader. It may serve well as a follower.
+	DeclinesLeadership bool `protobuf:"varint,12,opt,name=declines_leadership,json=declinesLeadership,proto3" json:"declines_leadership,omitempty"`
+	// trial_request is the trial that the member, as the leader, asks the other voters to repeat.
+	TrialRequest *LinkTrial `protobuf:"bytes,13,opt,name=trial_request,json=trialRequest,proto3" json:"trial_request,omitempty"`
+	// trial_result is the latest trial that the member has repeated.
+	TrialResult   *LinkTrial `protobuf:"bytes,14,opt,name=trial_result,json=trialResult,proto3" json:"trial_result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11073,7 +11153,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11086,7 +11166,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -11159,6 +11239,34 @@ func (x *HealthReply) GetUnixMicros() int64 {
 	return 0
 }
 
+func (x *HealthReply) GetAppliedIndex() uint64 {
+	if x != nil {
+		return x.AppliedIndex
+	}
+	return 0
+}
+
+func (x *HealthReply) GetDeclinesLeadership() bool {
+	if x != nil {
+		return x.DeclinesLeadership
+	}
+	return false
+}
+
+func (x *HealthReply) GetTrialRequest() *LinkTrial {
+	if x != nil {
+		return x.TrialRequest
+	}
+	return nil
+}
+
+func (x *HealthReply) GetTrialResult() *LinkTrial {
+	if x != nil {
+		return x.TrialResult
+	}
+	return nil
+}
+
 // CertifyRequest requests an API certificate from a member with the CA key.
 type CertifyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -11171,7 +11279,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11183,7 +11291,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11196,7 +11304,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -11217,7 +11325,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11229,7 +11337,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11242,7 +11350,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -11274,7 +11382,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11286,7 +11394,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11299,7 +11407,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -11334,7 +11442,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11346,7 +11454,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11359,7 +11467,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -11399,7 +11507,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11411,7 +11519,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11424,7 +11532,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -11506,7 +11614,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11518,7 +11626,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11531,7 +11639,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -11595,7 +11703,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11607,7 +11715,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11620,7 +11728,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126}
+	return file_trivet_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -12527,8 +12635,13 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04etcd\x18\x18 \x01(\tR\x04etcd\x125\n" +
 	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
 	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x122\n" +
-	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\"\x0f\n" +
-	"\rHealthRequest\"\xc2\x02\n" +
+	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\")\n" +
+	"\rHealthRequest\x12\x18\n" +
+	"\apadding\x18\x01 \x01(\fR\apadding\"I\n" +
+	"\tLinkTrial\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
+	"\x06micros\x18\x03 \x01(\x03R\x06micros\"\x8c\x04\n" +
 	"\vHealthReply\x12+\n" +
 	"\x11occasional_micros\x18\x01 \x03(\x03R\x10occasionalMicros\x12+\n" +
 	"\x11persistent_micros\x18\x02 \x01(\x03R\x10persistentMicros\x12\x1b\n" +
@@ -12544,7 +12657,11 @@ const file_trivet_proto_rawDesc = "" +
 	"overloaded\x12\x1f\n" +
 	"\vunix_micros\x18\n" +
 	" \x01(\x03R\n" +
-	"unixMicros\"*\n" +
+	"unixMicros\x12#\n" +
+	"\rapplied_index\x18\v \x01(\x04R\fappliedIndex\x12/\n" +
+	"\x13declines_leadership\x18\f \x01(\bR\x12declinesLeadership\x129\n" +
+	"\rtrial_request\x18\r \x01(\v2\x14.trivet.v1.LinkTrialR\ftrialRequest\x127\n" +
+	"\ftrial_result\x18\x0e \x01(\v2\x14.trivet.v1.LinkTrialR\vtrialResult\"*\n" +
 	"\x0eCertifyRequest\x12\x18\n" +
 	"\arequest\x18\x01 \x01(\fR\arequest\"J\n" +
 	"\fCertifyReply\x12 \n" +
@@ -12655,7 +12772,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 129)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -12789,16 +12906,17 @@ var file_trivet_proto_goTypes = []any{
 	(*ActivitySample)(nil),        // 129: trivet.v1.ActivitySample
 	(*MemberReply)(nil),           // 130: trivet.v1.MemberReply
 	(*HealthRequest)(nil),         // 131: trivet.v1.HealthRequest
-	(*HealthReply)(nil),           // 132: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 133: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 134: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 135: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 136: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 137: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 138: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 139: trivet.v1.ConfiguredMember
-	nil,                           // 140: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 141: trivet.v1.ProgressRecord.PeersEntry
+	(*LinkTrial)(nil),             // 132: trivet.v1.LinkTrial
+	(*HealthReply)(nil),           // 133: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 134: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 135: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 136: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 137: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 138: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 139: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 140: trivet.v1.ConfiguredMember
+	nil,                           // 141: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 142: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -12933,10 +13051,10 @@ var file_trivet_proto_depIdxs = []int32{
 	111, // 129: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
 	111, // 130: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
 	11,  // 131: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	140, // 132: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	141, // 132: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
 	111, // 133: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
 	111, // 134: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	141, // 135: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	142, // 135: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
 	111, // 136: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
 	111, // 137: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
 	114, // 138: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
@@ -12946,9 +13064,9 @@ var file_trivet_proto_depIdxs = []int32{
 	124, // 142: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
 	128, // 143: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
 	126, // 144: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	135, // 145: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	137, // 146: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	133, // 147: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	136, // 145: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	138, // 146: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	134, // 147: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
 	131, // 148: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
 	119, // 149: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
 	121, // 150: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
@@ -12956,25 +13074,27 @@ var file_trivet_proto_depIdxs = []int32{
 	125, // 152: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
 	130, // 153: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
 	127, // 154: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	136, // 155: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	138, // 156: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	134, // 157: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	132, // 158: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	137, // 155: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	139, // 156: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	135, // 157: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	133, // 158: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
 	32,  // 159: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
 	30,  // 160: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
 	30,  // 161: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
 	129, // 162: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
 	111, // 163: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
 	93,  // 164: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	12,  // 165: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 166: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	139, // 167: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	111, // 168: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	169, // [169:169] is the sub-list for method output_type
-	169, // [169:169] is the sub-list for method input_type
-	169, // [169:169] is the sub-list for extension type_name
-	169, // [169:169] is the sub-list for extension extendee
-	0,   // [0:169] is the sub-list for field type_name
+	132, // 165: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	132, // 166: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 167: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 168: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	140, // 169: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	111, // 170: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	171, // [171:171] is the sub-list for method output_type
+	171, // [171:171] is the sub-list for method input_type
+	171, // [171:171] is the sub-list for extension type_name
+	171, // [171:171] is the sub-list for extension extendee
+	0,   // [0:171] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -13094,7 +13214,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   129,
+			NumMessages:   130,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -39,7 +39,7 @@ groups:
         expr: max_over_time(trivet_member_slow[2m]) == 1
         for: 3m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} is much slower than the other members ({{ $labels.cause }}), and reports not ready."}
+        annotations: {summary: "{{ $labels.instance }} is much slower than the other members ({{ $labels.cause }}), and declines leadership. Unless the cause is link, it reports not ready."}
       - alert: TrivetDiskSlow
         expr: histogram_quantile(0.99, sum by (job, instance, le) (rate(trivet_log_append_duration_seconds_bucket[5m]))) > 0.05
         for: 10m

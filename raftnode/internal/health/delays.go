@@ -7,7 +7,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// Cause is what delays a member. Its values index HealthReply.OccasionalMicros.
+// Cause is what delays a member. The values below causes index HealthReply.OccasionalMicros.
 type Cause int
 
 const (
@@ -15,7 +15,13 @@ const (
 	Disk
 	Network
 	causes
+	// Lag and Link are outcomes, whatever caused them: see lag.go and trial.go.
+	Lag
+	Link
 )
+
+// rareDisk is the index of the disk's rare delay in HealthReply.OccasionalMicros. Earlier releases omit it.
+const rareDisk = int(causes)
 
 // slowestDiskBytesPerSecond discounts large writes, which a member that is catching up makes alone.
 const slowestDiskBytesPerSecond = 20 << 20
@@ -56,9 +62,14 @@ func (j *Judge) Probed(id string, roundTrip time.Duration, report *trivetpb.Heal
 	// Distance and a saturated link delay every probe. Packet loss delays only some, by much more.
 	copy(l.roundTrips[1:], l.roundTrips[:])
 	l.roundTrips[0] = roundTrip
+	l.stalls.observe(roundTrip - 3*l.roundTrip())
+}
+
+// roundTrip returns the median of the recent round trips.
+func (l *link) roundTrip() time.Duration {
 	sorted := l.roundTrips
 	slices.Sort(sorted[:])
-	l.stalls.observe(roundTrip - 3*sorted[len(sorted)/2])
+	return sorted[len(sorted)/2]
 }
 
 // closeTick ends the current tick of every series.
@@ -71,6 +82,10 @@ func (j *Judge) closeTick() {
 	j.cpu.tick()
 	// A tick without a write says nothing about the disk, but old evidence must expire.
 	if j.diskIdleTicks == 0 || j.diskIdleTicks > memoryTicks {
+		if j.now > j.excusedUntil {
+			j.diskUnexcused.observe(j.disk.current)
+		}
+		j.diskUnexcused.tick()
 		j.disk.tick()
 	}
 	j.diskIdleTicks++
@@ -82,17 +97,27 @@ func (j *Judge) closeTick() {
 	}
 }
 
-// delays applies a statistic to each cause. For the network, it takes the worst of the best links that
-// form a quorum with this member, so that a sick peer does not count against it.
-func (j *Judge) delays(statistic func(*series) time.Duration) (d [causes]time.Duration) {
-	d[CPU], d[Disk] = statistic(&j.cpu), statistic(&j.disk)
-	var stalls []time.Duration
+// delays applies a statistic to each cause.
+func (j *Judge) delays(statistic func(*series) time.Duration) [causes]time.Duration {
+	return [causes]time.Duration{
+		CPU:     statistic(&j.cpu),
+		Disk:    statistic(&j.disk),
+		Network: j.overQuorum(func(l *link) time.Duration { return statistic(&l.stalls) }),
+	}
+}
+
+func (j *Judge) quorumRoundTrip() time.Duration { return j.overQuorum((*link).roundTrip) }
+
+// overQuorum returns the worst delay of the best links that form a quorum with this member, so that a sick peer does
+// not count against it.
+func (j *Judge) overQuorum(delay func(*link) time.Duration) time.Duration {
+	var delays []time.Duration
 	for _, l := range j.links {
-		stalls = append(stalls, statistic(&l.stalls))
+		delays = append(delays, delay(l))
 	}
-	slices.Sort(stalls)
-	if needed := min(j.quorum-1, len(stalls)); needed > 0 {
-		d[Network] = stalls[needed-1]
+	slices.Sort(delays)
+	if needed := min(j.quorum-1, len(delays)); needed > 0 {
+		return delays[needed-1]
 	}
-	return d
+	return 0
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"sync"
@@ -15,17 +16,21 @@ const (
 	ratio = 4
 	// confirmTicks gives the peers' reports time to show a slowdown that affects them too.
 	confirmTicks = 3
-	// snapshotTicks replaces confirmTicks during a snapshot.
-	snapshotTicks = 60
+	// snapshotTicks replaces confirmTicks during a snapshot, and severeSnapshotTicks for a delay of severeTicks,
+	// at which requests begin to time out.
+	snapshotTicks, severeSnapshotTicks, severeTicks = 60, 20, 2
 	// A verdict outlasts its evidence by minHoldTicks, doubled at each relapse, because a member may look
 	// healthy only while it has no clients.
 	minHoldTicks, maxHoldTicks = 40, 640
-	// handoverTicks is the minimum interval between the handovers of all members.
-	handoverTicks = 120
 	// electionTicks is how long a member may be unready and still count as serving.
 	electionTicks = 4
 	// peakTicks is how long the highest CPU usage is remembered.
 	peakTicks = 2400
+	// assumedCPUs is how many CPUs a member is taken to have within its limit, even if it has not used them. A
+	// higher limit proves nothing, because other programs may share those CPUs.
+	assumedCPUs = 1
+	// minFloor is the shortest delay that matters to clients, however close the members are.
+	minFloor = 50 * time.Millisecond
 )
 
 // Verdict says why a member is slow.
@@ -35,44 +40,65 @@ type Verdict struct {
 	Delay, Peers time.Duration
 }
 
-// CauseName returns "cpu", "disk" or "network", or "" if v is nil.
+// CauseName returns "cpu", "disk", "network", "lag" or "link", or "" if v is nil.
 func (v *Verdict) CauseName() string {
 	if v == nil {
 		return ""
 	}
-	return [causes]string{CPU: "cpu", Disk: "disk", Network: "network"}[v.Cause]
+	return [...]string{CPU: "cpu", Disk: "disk", Network: "network", Lag: "lag", Link: "link"}[v.Cause]
 }
 
 func (v *Verdict) String() string {
-	what := [causes]string{CPU: "it waited for a CPU for", Disk: "its disk writes took", Network: "its network stalled for"}
+	if v.Cause == Lag {
+		return fmt.Sprintf("it applied entries %v later than a quorum", v.Delay)
+	}
+	what := [...]string{
+		CPU: "it waited for a CPU for", Disk: "its disk writes took", Network: "its network stalled for", Link: "sending to a quorum took",
+	}
 	return fmt.Sprintf("%s %v, against %v on other members", what[v.Cause], v.Delay.Round(time.Millisecond), v.Peers.Round(100*time.Microsecond))
 }
 
 // State is the member's situation during a tick.
 type State struct {
 	// Voters includes this member, if it is one.
-	Voters  int
-	Replica bool
-	// Ready disregards the verdict.
+	Voters, Replicas int
+	Replica          bool
+	// Leader is the leader's ID, if one is known. LeadsTerm is the term that this member leads, or 0.
+	Leader    string
+	LeadsTerm uint64
+	// Ready disregards Verdict and Behind.
 	Ready        bool
 	Snapshotting bool
 	// CPUs is the process's CPU time divided by the elapsed time; 0 if unknown.
 	CPUs float64
+	// CPULimit is how many CPUs the process may use; 0 if unknown.
+	CPULimit float64
+	// Applied is the index of the last applied entry.
+	Applied uint64
+	// AppendedBytes counts all that was written to the log. PendingBytes is the size of the writes that wait for a result.
+	AppendedBytes, PendingBytes uint64
 }
 
 // Judge holds one member's measurements and verdict. It is safe for concurrent use.
 type Judge struct {
-	tick, floor time.Duration
-	verdict     atomic.Pointer[Verdict] // written under mu
+	// floor is the shortest stall of a link or a heartbeat that matters.
+	tick, floor     time.Duration
+	verdict, behind atomic.Pointer[Verdict] // written under mu
 
-	mu             sync.Mutex
-	cpu, disk      series
-	links          map[string]*link // those with a recent report
-	cpus, peakCPUs float64
-	quorum         int
-	replica        bool
+	mu            sync.Mutex
+	cpu, disk     series
+	diskUnexcused series // without the ticks around snapshots
+	// localFloor is the shortest delay of the CPU or disk that matters beside the round trip of a commit.
+	localFloor               time.Duration
+	lag                      lag
+	trials                   trials
+	links                    map[string]*link // those with a recent report
+	cpus, peakCPUs, idleCPUs float64          // used now, used at most, and assumed to be available
+	quorum                   int
+	replica                  bool
 	// persistent and occasional are this member's delays at the last tick.
 	persistent, occasional [causes]time.Duration
+	rare                   time.Duration // of the disk
 	// These count consecutive ticks.
 	diskIdleTicks, unreadyTicks, slowTicks int
 
@@ -81,40 +107,52 @@ type Judge struct {
 	heldUntil, excusedUntil, noHandoverUntil, overloadedUntil int
 }
 
-// New returns a Judge for ticks of this length. It ignores delays below a fifth of that.
+// New returns a Judge for ticks of this length.
 func New(tick time.Duration) *Judge {
-	return &Judge{tick: tick, floor: tick / 5, links: map[string]*link{}, unreadyTicks: electionTicks}
+	return &Judge{tick: tick, floor: tick / 5, localFloor: tick / 5, links: map[string]*link{}, unreadyTicks: electionTicks}
 }
 
 // Verdict returns nil unless the member is slow. It does not block.
 func (j *Judge) Verdict() *Verdict { return j.verdict.Load() }
 
-// Tick updates the verdict.
+// Tick updates the verdicts.
 func (j *Judge) Tick(s State) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.now++
 	j.quorum, j.replica = s.Voters/2+1, s.Replica
-	diskRecovered := j.disk.current < j.floor
-	j.closeTick()
-	j.persistent, j.occasional = j.delays((*series).persistent), j.delays((*series).occasional)
-	j.cpus += (s.CPUs - j.cpus) / 3
-	j.peakCPUs = max(j.cpus, j.peakCPUs*(1-1.0/peakTicks))
-	if j.unreadyTicks++; s.Ready {
-		j.unreadyTicks = 0
-	}
+	j.localFloor = min(max(minFloor, j.quorumRoundTrip()), j.floor)
 	if s.Snapshotting {
 		j.excusedUntil = j.now + windowTicks
 	}
+	diskRecovered := j.disk.current < j.localFloor
+	j.closeTick()
+	j.persistent, j.occasional = j.delays((*series).persistent), j.delays((*series).occasional)
+	j.rare = j.disk.rare()
+	j.cpus += (s.CPUs - j.cpus) / 3
+	j.peakCPUs = max(j.cpus, j.peakCPUs*(1-1.0/peakTicks))
+	j.idleCPUs = min(cmp.Or(s.CPULimit, assumedCPUs), assumedCPUs)
+	if j.unreadyTicks++; s.Ready {
+		j.unreadyTicks = 0
+	}
+	j.judgeTrial(s)
+	j.judgeDelays(diskRecovered)
+	j.judgeLag(s)
+}
 
+// judgeDelays updates Verdict.
+func (j *Judge) judgeDelays(diskRecovered bool) {
 	held, found := j.Verdict(), j.compare()
 	if j.slowTicks++; found == nil {
 		j.slowTicks = 0
+	} else if found.Cause == Disk && diskRecovered {
+		found = nil // one long stall can fill the window, and recurring ones stay in theirs for long
 	}
 	switch {
 	case held != nil && found != nil:
 		j.heldUntil = j.now + j.hold
 		j.verdict.Store(found)
+		j.stillSlow()
 	case held != nil:
 		if len(j.healthyPeers(held.Delay, "")) < j.quorum {
 			j.hold /= 2 // the next verdict is no relapse
@@ -122,8 +160,9 @@ func (j *Judge) Tick(s State) {
 		} else if j.now >= j.heldUntil {
 			j.verdict.Store(nil)
 		}
-	case found == nil, found.Cause == Disk && diskRecovered: // one long stall can fill the window
-	case j.slowTicks >= snapshotTicks, j.slowTicks >= confirmTicks && j.now > j.excusedUntil:
+	case found == nil:
+	case j.slowTicks >= snapshotTicks, j.slowTicks >= confirmTicks && j.now > j.excusedUntil,
+		j.slowTicks >= severeSnapshotTicks && found.Delay >= severeTicks*j.tick:
 		if j.now > j.heldUntil+maxHoldTicks {
 			j.hold = 0
 		}
@@ -136,25 +175,34 @@ func (j *Judge) Tick(s State) {
 // compare looks for a delay that is usual here, and far beyond what a quorum sees even occasionally.
 func (j *Judge) compare() *Verdict {
 	for cause := range causes {
-		delay := j.persistent[cause]
-		if delay < j.floor {
-			continue
+		if v := j.contrast(cause, j.persistent[cause], int(cause)); v != nil {
+			return v
 		}
-		var theirs []time.Duration
-		peakCPUs := 0.0
-		for _, r := range j.healthyPeers(delay, "") {
-			theirs, peakCPUs = append(theirs, micros(r.OccasionalMicros[cause])), max(peakCPUs, r.PeakCpus)
+	}
+	return j.contrast(Disk, j.diskUnexcused.recurring(), rareDisk)
+}
+
+// contrast compares a delay with the peers' at an index of HealthReply.OccasionalMicros.
+func (j *Judge) contrast(cause Cause, delay time.Duration, index int) *Verdict {
+	if delay < j.localFloor || cause == Network && delay < j.floor {
+		return nil
+	}
+	var theirs []time.Duration
+	peakCPUs := 0.0
+	for _, r := range j.healthyPeers(delay, "") {
+		if index < len(r.OccasionalMicros) {
+			theirs, peakCPUs = append(theirs, micros(r.OccasionalMicros[index])), max(peakCPUs, r.PeakCpus)
 		}
-		slices.Sort(theirs)
-		switch {
-		case len(theirs) < j.quorum || delay < ratio*theirs[j.quorum-1]:
-		case cause == CPU && 3*j.cpus >= peakCPUs: // overloaded, not starved: its successor would be too
-		case cause != CPU && delay < ratio*j.occasional[CPU]: // the measurement includes waits for a CPU
-		case j.replica && (cause == Network || cause == CPU && j.cpus >= minWorkingCPUs):
-			// All replicas may share a link or be smaller than the voters, and no quorum rule keeps one ready.
-		default:
-			return &Verdict{cause, delay, theirs[j.quorum-1]}
-		}
+	}
+	slices.Sort(theirs)
+	switch {
+	case len(theirs) < j.quorum || delay < ratio*theirs[j.quorum-1]:
+	case cause == CPU && 3*j.cpus >= peakCPUs: // overloaded, not starved: its successor would be too
+	case cause != CPU && delay < ratio*j.occasional[CPU]: // the measurement includes waits for a CPU
+	case j.replica && (cause == Network || cause == CPU && j.cpus >= minWorkingCPUs):
+		// All replicas may share a link or be smaller than the voters. What matters is whether they keep up.
+	default:
+		return &Verdict{cause, delay, theirs[j.quorum-1]}
 	}
 	return nil
 }
@@ -162,40 +210,11 @@ func (j *Judge) compare() *Verdict {
 // healthyPeers returns the reports of the voters that serve much better than a member with this delay.
 func (j *Judge) healthyPeers(delay time.Duration, except string) (reports []*trivetpb.HealthReply) {
 	for id, l := range j.links {
-		if r := l.report; id != except && r.Serving && !r.Slow && micros(r.PersistentMicros) < max(j.floor, delay/ratio) {
+		if r := l.report; id != except && r.Serving && !r.Slow && micros(r.PersistentMicros) < max(j.localFloor, delay/ratio) {
 			reports = append(reports, r)
 		}
 	}
 	return reports
-}
-
-// StandsAside reports whether the member is slow, and a quorum can replace a lost leader without it.
-func (j *Judge) StandsAside(lostLeader string) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	v := j.Verdict()
-	return v != nil && len(j.healthyPeers(v.Delay, lostLeader)) >= j.quorum
-}
-
-// PeerIsSlow reports another voter's verdict.
-func (j *Judge) PeerIsSlow(id string) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.links[id] != nil && j.links[id].report.Slow
-}
-
-// MayHandOver reports that no member has recently called HandedOver.
-func (j *Judge) MayHandOver() bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.now >= j.noHandoverUntil && !j.anyPeer((*trivetpb.HealthReply).GetHandedOver)
-}
-
-// HandedOver records that the member gave up leadership because it is slow.
-func (j *Judge) HandedOver() {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.noHandoverUntil = j.now + handoverTicks
 }
 
 // ProbeOften reports whether any voter has just seen a stall. All voters then probe at the same higher rate, so
@@ -231,17 +250,25 @@ func (j *Judge) anyPeer(says func(*trivetpb.HealthReply) bool) bool {
 func (j *Judge) Report() *trivetpb.HealthReply {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	r := &trivetpb.HealthReply{
-		OccasionalMicros: make([]int64, causes),
-		PersistentMicros: slices.Max(j.persistent[:]).Microseconds(),
-		PeakCpus:         j.peakCPUs,
-		Serving:          j.unreadyTicks < electionTicks,
-		Slow:             j.Verdict() != nil,
-		Stalled:          j.stalled() && j.Verdict() == nil,
-		Busy:             j.busy(),
-		Overloaded:       j.overloaded(),
-		HandedOver:       j.now < j.noHandoverUntil,
+	persistent := slices.Max(j.persistent[:])
+	if behind := j.Behind(); behind != nil {
+		persistent = max(persistent, behind.Delay)
 	}
+	r := &trivetpb.HealthReply{
+		OccasionalMicros:   make([]int64, rareDisk+1),
+		PersistentMicros:   persistent.Microseconds(),
+		PeakCpus:           max(j.peakCPUs, j.idleCPUs),
+		Serving:            j.unreadyTicks < electionTicks,
+		Slow:               j.Verdict() != nil || j.Behind() != nil,
+		Stalled:            j.stalled() && j.Verdict() == nil,
+		Busy:               j.busy(),
+		Overloaded:         j.overloaded(),
+		HandedOver:         j.now < j.noHandoverUntil,
+		DeclinesLeadership: j.unfit("") != nil,
+		TrialRequest:       j.trials.request,
+		TrialResult:        j.trials.result,
+	}
+	r.OccasionalMicros[rareDisk] = j.rare.Microseconds()
 	for cause, d := range j.occasional {
 		r.OccasionalMicros[cause] = d.Microseconds()
 	}

@@ -15,7 +15,7 @@ const ms = time.Millisecond
 type machine struct {
 	cpuWait, write time.Duration // no write if 0
 	writeBytes     int
-	cpus           float64
+	cpus, cpuLimit float64
 	snapshotting   bool
 	replica        bool
 }
@@ -55,7 +55,7 @@ func (c cluster) run(ticks int, machines ...machine) map[int]string {
 			if j.Woke(m.cpuWait, m.cpus); m.write > 0 {
 				j.Wrote(m.write, m.writeBytes)
 			}
-			j.Tick(State{Voters: len(c), Replica: m.replica, Ready: true, Snapshotting: m.snapshotting, CPUs: m.cpus})
+			j.Tick(State{Voters: len(c), Replica: m.replica, Ready: true, Snapshotting: m.snapshotting, CPUs: m.cpus, CPULimit: m.cpuLimit})
 			if v := j.Verdict(); v != nil {
 				causes[i] = v.CauseName()
 			}

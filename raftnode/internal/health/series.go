@@ -10,12 +10,15 @@ const (
 	windowTicks, persistentTicks = 8, 5
 	// It is occasional if it was reached in occasionalTicks of the last memoryTicks.
 	memoryTicks, occasionalTicks = 32, 3
+	// It is recurring if it was reached in recurringTicks of the last longMemoryTicks, in as many separate
+	// episodes as make it occasional. It is rare if it was reached in occasionalTicks of those.
+	longMemoryTicks, recurringTicks = 64, 16
 )
 
 // series holds the longest delay of each recent tick.
 type series struct {
 	current time.Duration
-	past    [memoryTicks]time.Duration // newest first
+	past    [longMemoryTicks]time.Duration // newest first
 }
 
 func (s *series) observe(d time.Duration) { s.current = max(s.current, d) }
@@ -34,4 +37,18 @@ func (s *series) reached(count, ticks int) time.Duration {
 
 func (s *series) persistent() time.Duration { return s.reached(persistentTicks, windowTicks) }
 func (s *series) occasional() time.Duration { return s.reached(occasionalTicks, memoryTicks) }
+func (s *series) rare() time.Duration       { return s.reached(occasionalTicks, longMemoryTicks) }
 func (s *series) latest() time.Duration     { return max(s.current, slices.Max(s.past[:windowTicks])) }
+
+func (s *series) recurring() time.Duration {
+	delay, episodes := s.reached(recurringTicks, longMemoryTicks), 0
+	for i, d := range s.past {
+		if d >= delay/2 && (i == 0 || s.past[i-1] < delay/2) {
+			episodes++
+		}
+	}
+	if episodes < occasionalTicks {
+		return 0
+	}
+	return delay
+}

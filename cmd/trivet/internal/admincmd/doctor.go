@@ -169,6 +169,8 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 			reasons, remedy := strings.Join(n.Reasons, "; "), "check its log and its connections to the other members"
 			if strings.Contains(reasons, "the member is slow") {
 				remedy = "check its machine for CPU or IOPS limits, other programs and packet loss; it returns by itself"
+			} else if strings.Contains(reasons, "the member is behind") {
+				remedy = "unless it is catching up, check the bandwidth and MTU of its link, then its disk and CPU; it returns by itself"
 			} else if strings.Contains(reasons, "cannot hold the data") {
 				remedy = "give it more memory or disk space, or delete keys"
 			}

@@ -1,0 +1,65 @@
+package health
+
+import (
+	"cmp"
+
+	"trivet/trivetpb"
+)
+
+// handoverTicks is the minimum interval between the handovers of all members.
+const handoverTicks = 120
+
+// Declines returns why the member should not lead, or nil: it is slow, it is behind, or its links are too slow for
+// a leader.
+func (j *Judge) Declines() *Verdict {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return cmp.Or(j.Verdict(), j.Behind(), j.unfit(""))
+}
+
+// Fault is like Declines, but disregards a member that is merely catching up after a start, a snapshot or a partition.
+func (j *Judge) Fault() *Verdict {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.lag.catchingUp {
+		return cmp.Or(j.Verdict(), j.unfit(""))
+	}
+	return cmp.Or(j.Verdict(), j.Behind(), j.unfit(""))
+}
+
+// StandsAside reports whether the member declines leadership, and a quorum can replace a lost leader without it.
+func (j *Judge) StandsAside(lostLeader string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	v := cmp.Or(j.Verdict(), j.Behind())
+	return v != nil && len(j.healthyPeers(v.Delay, lostLeader)) >= j.quorum || j.unfit(lostLeader) != nil
+}
+
+// PeerDeclines reports whether another voter declines leadership.
+func (j *Judge) PeerDeclines(id string) bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.links[id] != nil && !mayLead(j.links[id].report)
+}
+
+// MayHandOver reports that no member has recently called HandedOver, unless it has stayed slow as a follower.
+func (j *Judge) MayHandOver() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.now >= j.noHandoverUntil && !j.anyPeer((*trivetpb.HealthReply).GetHandedOver)
+}
+
+// HandedOver records that the member gave up leadership because it is slow.
+func (j *Judge) HandedOver() {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.noHandoverUntil = j.now + handoverTicks
+}
+
+// stillSlow records new evidence against the member. Once none of it can stem from its time as the leader, the
+// slowness did not follow leadership, and the next slow leader need not wait.
+func (j *Judge) stillSlow() {
+	if j.trials.term == 0 && j.now > j.noHandoverUntil-handoverTicks+windowTicks {
+		j.noHandoverUntil = 0
+	}
+}

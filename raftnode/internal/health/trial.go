@@ -1,0 +1,190 @@
+package health
+
+import (
+	"slices"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// A leader's late commits do not show whose fault they are: all disks may be slow, or all links. So the leader
+// times how long it takes to send one tick's worth of its log to a quorum. If that is late too, the other voters
+// send as much to each other. A leader that loses this trial twice in a row declines leadership.
+
+const (
+	// A trial exceeds any usual MTU, and is small enough to hold in memory.
+	minTrialBytes, maxTrialBytes = 2 << 10, 4 << 20
+	// trialTimeoutTicks ends a measurement. What takes that long is late.
+	trialTimeoutTicks = 2
+	// trialPauseTicks follows a trial that changed nothing, and so limits their traffic to a sixteenth of the log's.
+	trialPauseTicks = 16
+	// trialsToLose keeps chance from deciding.
+	trialsToLose = 2
+	// backlogTicks is how many ticks' worth of writes must wait for the leader to suspect its links.
+	backlogTicks = 2
+)
+
+// Trial asks the caller to send a probe with Bytes of padding to every other voter but Except, and to
+// measure how long it takes until Responses of them have responded.
+type Trial struct {
+	Bytes, Responses int
+	Except           string
+	Timeout          time.Duration
+
+	id uint64
+	// rateLimit is how long the leader takes to commit that many bytes.
+	rateLimit time.Duration
+}
+
+// trials is a member's part in trials.
+type trials struct {
+	term   uint64 // that this member leads, or 0
+	leader string
+	// appended is State.AppendedBytes, newest first.
+	appended [memoryTicks]uint64
+	// backlog is a tick long in each tick with a backlog, and backlogged counts those that are consecutive.
+	backlog    series
+	backlogged int
+	// bytesPerTick is the leader's recent write rate.
+	bytesPerTick uint64
+
+	next int // the tick from which this member may begin another trial
+	// request is the trial that the leader has found late, and waits for until next.
+	request *trivetpb.LinkTrial
+	took    time.Duration // for request
+	lost    int
+	// result is the latest trial that this member has repeated.
+	result *trivetpb.LinkTrial
+
+	// unfit is set from the last lost trial until one of the same size is quick.
+	unfit      *Verdict
+	unfitBytes int
+}
+
+// late is how long a trial or a round trip may take. Beyond it, a leader can hardly renew its lease.
+func (j *Judge) late() time.Duration { return j.tick * 3 / 5 }
+
+// NextTrial returns a measurement to make, if one is due. The caller passes its result to Tried before it
+// calls NextTrial again, and begins at most one per tick.
+func (j *Judge) NextTrial() (trial Trial, due bool) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	t := &j.trials
+	if j.replica || len(j.links) < j.quorum {
+		return Trial{}, false
+	}
+	trial = Trial{Responses: j.quorum - 1, Timeout: trialTimeoutTicks * j.tick}
+	if l := j.links[t.leader]; l != nil && l.report.TrialRequest != nil && l.report.TrialRequest.Id != t.result.GetId() {
+		trial.id, trial.Bytes, trial.Except = l.report.TrialRequest.Id, int(min(l.report.TrialRequest.Bytes, maxTrialBytes)), t.leader
+		return trial, true
+	}
+	switch {
+	case j.now < t.next || t.request != nil:
+		return Trial{}, false
+	case t.unfit != nil:
+		trial.Bytes = t.unfitBytes
+	case t.term != 0 && (t.backlog.persistent() > 0 || j.distant()):
+		trial.id = t.term<<32 | uint64(uint32(j.now))
+		trial.Bytes = int(min(max(t.bytesPerTick, minTrialBytes), maxTrialBytes))
+		trial.rateLimit = j.tick * time.Duration(trial.Bytes) / time.Duration(max(t.bytesPerTick, 1))
+	default:
+		return Trial{}, false
+	}
+	return trial, true
+}
+
+// distant reports whether even small probes of a healthy quorum are late.
+func (j *Judge) distant() bool {
+	return j.quorumRoundTrip() >= j.late() && len(j.healthyPeers(j.late(), "")) >= j.quorum
+}
+
+// Tried records how long a trial took, or its timeout.
+func (j *Judge) Tried(trial Trial, took time.Duration) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	t := &j.trials
+	switch {
+	case trial.Except != "":
+		t.result = &trivetpb.LinkTrial{Id: trial.id, Bytes: uint64(trial.Bytes), Micros: took.Microseconds()}
+	case t.unfit != nil:
+		if t.next = j.now + trialPauseTicks; took < j.late()/2 {
+			t.unfit = nil
+		} else {
+			j.stillSlow()
+		}
+	case took < max(j.late(), ratio*j.occasional[CPU]): // the measurement includes waits for a CPU
+		t.lost, t.next = 0, j.now+trialPauseTicks
+	default:
+		// On a saturated link, the trial also waits behind entries, and the followers' trials do not.
+		t.took, t.next = min(took, trial.rateLimit), j.now+windowTicks
+		t.request = &trivetpb.LinkTrial{Id: trial.id, Bytes: uint64(trial.Bytes)}
+	}
+}
+
+// measureBacklog records whether the leader's writes wait, and the rate at which it takes them.
+func (j *Judge) measureBacklog(s State) {
+	t := &j.trials
+	copy(t.appended[1:], t.appended[:])
+	t.appended[0] = s.AppendedBytes
+	if t.backlogged++; s.LeadsTerm != 0 && s.PendingBytes > s.AppendedBytes-t.appended[backlogTicks] {
+		t.backlog.observe(j.tick)
+	} else {
+		t.backlogged = 0
+	}
+	t.backlog.tick()
+	// The window includes a large entry for as long as it is in flight.
+	window := min(max(t.backlogged+backlogTicks+1, windowTicks), memoryTicks-1)
+	t.bytesPerTick = (s.AppendedBytes - t.appended[window]) / uint64(window)
+	// The leader also sends to replicas, and the followers' trials do not.
+	t.bytesPerTick += t.bytesPerTick * uint64(s.Replicas) / uint64(max(s.Voters-1, 1))
+}
+
+// judgeTrial compares the leader's trial with those that the other voters have reported.
+func (j *Judge) judgeTrial(s State) {
+	t := &j.trials
+	j.measureBacklog(s)
+	if t.term, t.leader = s.LeadsTerm, s.Leader; s.Replica {
+		t.unfit = nil
+	}
+	if t.term == 0 {
+		t.request, t.lost = nil, 0
+	}
+	if t.request == nil {
+		return
+	}
+	var theirs []time.Duration
+	for _, l := range j.links {
+		// A follower need not be ready: the leader's links may be why it is not.
+		if r := l.report; r.TrialResult.GetId() == t.request.Id && mayLead(r) {
+			theirs = append(theirs, micros(r.TrialResult.Micros))
+		}
+	}
+	slices.Sort(theirs)
+	switch {
+	case len(theirs) >= j.quorum && t.took >= ratio*theirs[j.quorum-1]:
+		if t.lost, t.next = t.lost+1, j.now; t.lost == trialsToLose {
+			t.unfit, t.unfitBytes = &Verdict{Link, t.took, theirs[j.quorum-1]}, int(t.request.Bytes)
+			t.lost, t.next = 0, j.now+trialPauseTicks
+		}
+		t.request = nil
+	case j.now >= t.next:
+		t.request, t.lost, t.next = nil, 0, j.now+windowTicks
+	}
+}
+
+// mayLead reports whether a voter would accept leadership.
+func mayLead(r *trivetpb.HealthReply) bool { return !r.Slow && !r.DeclinesLeadership }
+
+// unfit returns nil unless the member's links were too slow for a leader, and a quorum can do without it.
+func (j *Judge) unfit(lostLeader string) *Verdict {
+	able := 0
+	for id, l := range j.links {
+		if id != lostLeader && mayLead(l.report) && (l.report.Serving || j.trials.term != 0) {
+			able++
+		}
+	}
+	if able < j.quorum {
+		return nil
+	}
+	return j.trials.unfit
+}
