@@ -19,8 +19,8 @@ const (
 // reports, because the leader's commit index arrives behind the very entries that are late.
 type lag struct {
 	awaited []awaited // oldest first
-	// lateTicks counts the consecutive ticks with a lag of at least behindTicks.
-	lateTicks       int
+	// recent need not be long in consecutive ticks: a member on a slow link advances by large batches or snapshots.
+	recent          series
 	hold, heldUntil int
 	// catchingUp is true if the member is behind because of a start, a snapshot or a partition, which is no fault.
 	catchingUp bool
@@ -70,18 +70,19 @@ func (j *Judge) measureLag(s State) int {
 func (j *Judge) judgeLag(s State) {
 	l, ticks, held := &j.lag, j.measureLag(s), j.Behind()
 	found := &Verdict{Cause: Lag, Delay: time.Duration(ticks) * j.tick}
-	if l.lateTicks++; ticks < behindTicks || found.Delay < ratio*j.occasional[CPU] {
-		l.lateTicks = 0
-	}
+	l.recent.observe(found.Delay)
+	l.recent.tick()
+	// Waits for a CPU are judged as such, because they may be overload.
+	late := min(found.Delay, l.recent.occasional()) >= max(behindTicks*j.tick, ratio*j.occasional[CPU])
 	switch {
 	case len(j.healthyPeers(max(found.Delay, behindTicks*j.tick), "")) < j.quorum:
 		if held != nil && !l.catchingUp {
 			l.hold /= 2 // the next verdict is no relapse
 		}
-		l.lateTicks = 0
+		l.recent = series{} // gives the peers' reports time to show who else stands aside
 		j.behind.Store(nil)
 		return
-	case held == nil && l.lateTicks < confirmTicks:
+	case held == nil && !late:
 		return
 	case held == nil:
 		if j.now > l.heldUntil+maxHoldTicks {

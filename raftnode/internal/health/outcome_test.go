@@ -89,6 +89,16 @@ func TestRelapsesLengthenTheTimeThatAMemberMustKeepUp(t *testing.T) {
 	}
 }
 
+func TestLagThatRecursPutsAMemberBehind(t *testing.T) {
+	s := newSubject()
+	for range occasionalTicks {
+		require.Nil(t, s.Behind())
+		s.run(1, s.keepUp)
+		s.run(behindTicks+1, s.peersAdvance)
+	}
+	require.NotNil(t, s.Behind())
+}
+
 func TestCatchingUpIsNoFaultAndEndsAtOnce(t *testing.T) {
 	s := newSubject()
 	s.state.Ready = false

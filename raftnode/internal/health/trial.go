@@ -147,7 +147,10 @@ func (j *Judge) judgeTrial(s State) {
 		t.unfit = nil
 	}
 	if t.term == 0 {
-		t.request, t.lost = nil, 0
+		t.request = nil
+	}
+	if t.term == 0 && t.leader != "" { // a leader on a slow link may lose its lease and be elected again
+		t.lost = 0
 	}
 	if t.request == nil {
 		return
