@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -53,6 +54,11 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.cli("token", "create", "held", "--read", "held/")
 	c.cli("put", "held/key", "value", "--ttl", "1h")
 	c.cli("pool", "create", "held")
+	heldLevel, err := strconv.Atoi(level)
+	require.NoError(t, err)
+	if heldLevel >= 8 {
+		c.writeLevel8()
+	}
 	lock, err := c.load.clients[0].Lock(t.Context(), "held")
 	require.NoError(t, err)
 	c.replace(2)
@@ -70,6 +76,9 @@ func testRollback(t *testing.T, released, current, logStore string) {
 	c.requireLevel(level)
 	require.Equal(t, "value", c.cli("get", "held/key"))
 	require.Contains(t, c.cli("token", "list"), "held")
+	if heldLevel >= 8 {
+		c.requireLevel8()
+	}
 	require.NoError(t, lock.Unlock(t.Context()))
 	for _, name := range c.archives() {
 		c.cli("backup", "verify", "--all", "--from", "archive", "--cluster", name)
@@ -132,6 +141,27 @@ func (c *upgradeCluster) requireLevel(level string) {
 	for i := range c.nodes {
 		require.Equal(c.t, level, c.metric(i, "trivet_state_level"), "n%d", i+1)
 	}
+}
+
+// writeLevel8 creates a deadline, a job group, an array index and a prefix quota.
+func (c *upgradeCluster) writeLevel8() {
+	c.cli("quota", "set", "held/tagged/", "1MiB")
+	c.cli("put", "held/tagged/a", `{"tags":["x","y"]}`, "--expires-at", time.Now().Add(time.Hour).Format(time.RFC3339))
+	c.cli("index", "create", "held", "--prefix", "held/tagged/", "--field", "/tags", "--each", "/tags")
+	c.cli("queue", "enqueue", "held", "first", "--group", "g")
+	c.cli("queue", "enqueue", "held", "second", "--group", "g")
+}
+
+// requireLevel8 checks what writeLevel8 created.
+func (c *upgradeCluster) requireLevel8() {
+	require.Contains(c.t, c.cli("quota", "list"), "held/tagged/")
+	require.Contains(c.t, c.cli("index", "query", "held", "y"), "held/tagged/a")
+	require.Contains(c.t, c.cli("queue", "status", "held", "--json"), `"blocked":1`)
+	item, err := c.load.clients[0].Get(c.t.Context(), "held/tagged/a")
+	require.NoError(c.t, err)
+	lease, err := c.load.clients[0].LeaseInfo(c.t.Context(), item.Lease)
+	require.NoError(c.t, err)
+	require.NotZero(c.t, lease.ExpiresAt)
 }
 
 // replace gives a member a new data directory and new certificates.

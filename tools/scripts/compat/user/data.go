@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+	"strings"
 	"time"
 
 	"trivet/client"
@@ -24,6 +25,9 @@ func init() {
 
 // documents is enough for an index build of two steps.
 const documents = 1200
+
+// arrayIndexSuffix ends the names of indexes on arrays, which cannot be queried as a whole.
+const arrayIndexSuffix = "-tags"
 
 func document(i int) []byte {
 	return fmt.Appendf(nil, `{"email":"User%d@example.com","age":%d}`, i, i%90)
@@ -76,7 +80,7 @@ func bytesWithoutIndexes(ctx context.Context, c *client.Client, url string) uint
 func printData(ctx context.Context, c *client.Client) {
 	for _, index := range must(c.Indexes(ctx)) {
 		order := crc32.NewIEEE()
-		if index.State != client.IndexFailed {
+		if index.State != client.IndexFailed && !strings.HasSuffix(index.Name, arrayIndexSuffix) {
 			index = must(c.AwaitIndex(ctx, index.Name, nil))
 			for item, err := range c.Query(ctx, index.Name, client.Query{}) {
 				check(err)

@@ -46,6 +46,9 @@ var comparableBytes = func(ctx context.Context, c *client.Client, url string) ui
 	return must(c.Status(ctx, url)).Bytes
 }
 
+// lifetime returns what determines the end of a lease, in a form that does not change with time.
+var lifetime = func(info client.LeaseInfo) any { return info.TTL }
+
 // contents prints all that a cluster holds, but for what time changes.
 func contents(ctx context.Context, c *client.Client, url string) {
 	item := func(i client.Item) []any {
@@ -61,7 +64,7 @@ func contents(ctx context.Context, c *client.Client, url string) {
 	for l, err := range c.Leases(ctx) {
 		check(err)
 		info := must(c.LeaseInfo(ctx, l.ID))
-		say("lease", info.ID, info.TTL, info.KeyCount, info.Lock, info.Keys)
+		say("lease", info.ID, lifetime(info), info.KeyCount, info.Lock, info.Keys)
 	}
 	lock := must(c.GetLock(ctx, "lock"))
 	if h := lock.Holder; h != nil {
