@@ -1,0 +1,54 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestReleasedExamples runs a release's CLI scripts and documentation examples against another binary.
+// tools/scripts/compat/run overlays this file on the release's source, so TestScripts and TestPages are
+// the release's own, as are the Go client and the example service that they use. The file must
+// therefore use nothing else from this package.
+func TestReleasedExamples(t *testing.T) {
+	binary, checkout, corrections := os.Getenv("COMPAT_BINARY"), os.Getenv("COMPAT_CHECKOUT"), os.Getenv("COMPAT_CORRECTIONS")
+	if binary == "" {
+		t.Skip("needs COMPAT_BINARY; run make compat")
+	}
+
+	// TestMain has put the release's own CLI first in PATH. Replacing it leaves no way to reach it.
+	installed, err := exec.LookPath("trivet")
+	require.NoError(t, err)
+	require.Equal(t, filepath.SplitList(os.Getenv("PATH"))[0], filepath.Dir(installed))
+	require.NoError(t, os.Remove(installed))
+	require.NoError(t, os.Symlink(binary, installed))
+
+	// Corrections go into a copy, because the cached source is shared.
+	require.NoError(t, os.CopyFS(checkout, os.DirFS("../..")))
+	if _, err := os.Stat(corrections); !os.IsNotExist(err) {
+		apply := exec.Command("git", "apply", corrections)
+		apply.Dir = checkout
+		// Inside another repository, git would silently skip the patch's files.
+		apply.Env = append(os.Environ(), "GIT_DIR="+os.DevNull)
+		out, err := apply.CombinedOutput()
+		require.NoError(t, err, "applying %s: %s", corrections, out)
+	}
+	// t.Chdir does not allow parallel subtests.
+	require.NoError(t, os.Chdir(filepath.Join(checkout, "cmd", "trivet")))
+
+	run := func(name string, test func(*testing.T)) {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if t.Skipped() {
+					t.Error("skipped, so nothing was checked")
+				}
+			}()
+			test(t)
+		})
+	}
+	run("scripts", TestScripts)
+	run("pages", TestPages)
+}
