@@ -101,7 +101,10 @@ func (s *Server) recordActivity() {
 		}
 		stats = s.node.Stats()
 		after := s.activity.totals(&stats)
-		s.activity.add(sampleOf(end, &before, &after, &stats, s.node.Store().Revision()))
+		sample := sampleOf(end, &before, &after, &stats, s.node.Store().Revision())
+		sample.AcceptsConnections = s.sampleConnLimit()
+		s.activity.add(sample)
+		s.judgeConnLimit()
 		before = after
 	}
 }

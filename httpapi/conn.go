@@ -67,6 +67,9 @@ func (l *listener) run() {
 			continue
 		}
 		surplus := l.srv.conns.Add(1) > int64(l.srv.cfg.MaxConns)
+		if surplus {
+			l.srv.connLimit.exceeded.Store(true)
+		}
 		c := &conn{Conn: nc, srv: l.srv, overLimit: surplus, accepted: time.Now()}
 		l.srv.addAnonymous(&c.share, nc, l.closed)
 		if l.srv.cfg.TLS != nil {

@@ -77,6 +77,7 @@ type Server struct {
 	// reportSlot is held while an index report is computed.
 	reportSlot chan struct{}
 	conns      atomic.Int64
+	connLimit  connLimit
 	// local counts the requests in the same process.
 	local localCalls
 	// leaving is set by Leave, draining by Drain. Neither is ever reset.

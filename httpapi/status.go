@@ -88,6 +88,9 @@ func (s *Server) readyz(c *call) *trivetpb.Problem {
 	if ready && s.cfg.RequireToken && s.node.Store().Level() < store.LevelTokens {
 		ready, reasons = false, []string{closedTooEarly}
 	}
+	if s.connLimit.unready.Load() {
+		ready, reasons = false, append(reasons[:len(reasons):len(reasons)], atConnLimit)
+	}
 	if s.leaving.Load() || s.draining.Load() {
 		ready, reasons = false, append(reasons[:len(reasons):len(reasons)], "draining")
 	}

@@ -10700,9 +10700,11 @@ type ActivitySample struct {
 	Leads bool   `protobuf:"varint,8,opt,name=leads,proto3" json:"leads,omitempty"`
 	Term  uint64 `protobuf:"varint,9,opt,name=term,proto3" json:"term,omitempty"`
 	// silent lists the members that have not responded to the leader for several seconds.
-	Silent        []string `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Silent []string `protobuf:"bytes,10,rep,name=silent,proto3" json:"silent,omitempty"`
+	// accepts_connections is true if the HTTP API was not near its connection limit. Older members omit it.
+	AcceptsConnections bool `protobuf:"varint,11,opt,name=accepts_connections,json=acceptsConnections,proto3" json:"accepts_connections,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ActivitySample) Reset() {
@@ -10803,6 +10805,13 @@ func (x *ActivitySample) GetSilent() []string {
 		return x.Silent
 	}
 	return nil
+}
+
+func (x *ActivitySample) GetAcceptsConnections() bool {
+	if x != nil {
+		return x.AcceptsConnections
+	}
+	return false
 }
 
 type MemberReply struct {
@@ -12599,7 +12608,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\rMemberRequest\x12$\n" +
 	"\rconfiguration\x18\x01 \x01(\bR\rconfiguration\x12\x1a\n" +
 	"\bactivity\x18\x02 \x01(\bR\bactivity\x12%\n" +
-	"\x0eactivity_after\x18\x03 \x01(\x04R\ractivityAfter\"\x88\x02\n" +
+	"\x0eactivity_after\x18\x03 \x01(\x04R\ractivityAfter\"\xb9\x02\n" +
 	"\x0eActivitySample\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x04R\x04time\x12\x14\n" +
 	"\x05reads\x18\x02 \x01(\x04R\x05reads\x12\x16\n" +
@@ -12613,7 +12622,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x05leads\x18\b \x01(\bR\x05leads\x12\x12\n" +
 	"\x04term\x18\t \x01(\x04R\x04term\x12\x16\n" +
 	"\x06silent\x18\n" +
-	" \x03(\tR\x06silent\"\xd1\x04\n" +
+	" \x03(\tR\x06silent\x12/\n" +
+	"\x13accepts_connections\x18\v \x01(\bR\x12acceptsConnections\"\xd1\x04\n" +
 	"\vMemberReply\x12\x10\n" +
 	"\x03api\x18\x01 \x01(\tR\x03api\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
