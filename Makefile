@@ -71,16 +71,17 @@ race: ## run the tests under the race detector, with fewer simulated clusters
 race-check: ## run the most concurrent packages under the race detector
 	$(GO) test -race -vet=off $(addprefix ./raftnode/internal/,groupcommit peer raftstore transport) ./client/internal/h1 ./store/internal/indextree
 	GODEBUG=clobberfree=1 $(GO) test -vet=off -gcflags=trivet/store/internal/...=-d=checkptr ./store/internal/indextree
-	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimNemesis|RoundsOverlap|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter|IndexesLoad' -skip 'Twins/TLS' ./raftnode ./store
+	TRIVET_SIM_SEEDS=0+1 $(GO) test -race -vet=off -run 'TestSimSearch|RoundsOverlap|OlderCopy|Twins|ReadersWhileApplying|WatchersBesideAWriter|IndexesLoad' -skip 'Twins/TLS' ./raftnode ./store
 	$(GO) test -race -vet=off -run 'Batch|Session|Cache|Recovery' ./client
 
 .PHONY: sim
-sim: ## simulate clusters under random faults in virtual time (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 60m -run 'TestSimNemesis|TestSimMembershipNemesis|TestSimQuietNemesis|TestSimOverlappingRounds' ./raftnode
+sim: DURATION =
+sim: ## search for faults in virtual time, with fresh seeds for DURATION=30m or with SEEDS=FIRST+COUNT; TMPDIR=/dev/shm is faster
+	TRIVET_SIM_SEEDS=$(SEEDS) TRIVET_SIM_DURATION=$(DURATION) $(GO) test -vet=off -count=1 -timeout 0 -failfast -run TestSimSearch ./raftnode
 
-.PHONY: sim-files
-sim-files: ## simulate crashes and partitions with real data directories in $TMPDIR (SEEDS=FIRST+COUNT)
-	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -count=1 -timeout 0 -v -run 'TestSimOnFilesNemesis' ./raftnode
+.PHONY: sim-quiet
+sim-quiet: ## simulate step-by-step faults on clusters with few writes, and overlapping read rounds (SEEDS=FIRST+COUNT)
+	TRIVET_SIM_SEEDS=$(SEEDS) $(GO) test -vet=off -count=1 -timeout 60m -run 'TestSimQuietNemesis|TestSimOverlappingRounds' ./raftnode
 
 .PHONY: calm
 calm: ## check that a simulated hour of load on a slow network causes no election

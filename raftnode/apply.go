@@ -215,8 +215,8 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	} else {
 		sink.Cancel()
 	}
-	if s.ended != nil {
-		s.ended(uint64(sink.(*snapshotSink).size), err)
+	if own, ok := sink.(*snapshotSink); ok && s.ended != nil {
+		s.ended(uint64(own.size), err)
 	}
 	return err
 }

@@ -26,6 +26,7 @@ func TestSimSlowNetworkElectsNobody(t *testing.T) {
 		require.NoError(t, err)
 	}
 	runSim(t, 3, nil, func(s *sim) {
+		s.allow(last + time.Minute)
 		s.leader()
 		s.converge()
 		rnd := newRandom(1)

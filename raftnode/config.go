@@ -86,7 +86,7 @@ type Config struct {
 	// OVERLOADED. Default 64 MiB.
 	QueueBytes int64
 	// DiskTimeout is the maximum duration of a log write, including fsync. The member stops if it is
-	// exceeded. Default 5 s.
+	// exceeded while a quorum of other voters can write, and otherwise keeps waiting. Default 5 s.
 	DiskTimeout time.Duration
 
 	// History is how long old revisions are retained. Default 5 minutes. As with HistoryRevisions and

@@ -41,6 +41,8 @@ import (
 // majority has heard nothing for as long as the shortest timeout. A leader that
 // a majority does not hear has lost its lease, or is about to.
 //
+// A leader that no request reaches (leaderlink.go) counts as dead.
+//
 // Safety. A TimeoutNow is a message that raft must bear at any time, from any
 // leader: it makes a candidate, which needs a majority's votes in a new term
 // like every other. No entry is lost, no term has two leaders and no read is old,
@@ -161,7 +163,7 @@ func (n *Node) deadLeader() (leader string, term uint64) {
 	if leader == "" || leader == n.cfg.ID || n.leaving() || !n.votes() || n.health.StandsAside(leader) {
 		return "", 0
 	}
-	gone := passed || (n.liveness.dead(leader) && n.leaderID() == leader)
+	gone := passed || (n.leaderGone(leader) && n.leaderID() == leader)
 	if !gone || n.raft.State() == raft.Leader || n.raft.CurrentTerm() != term {
 		return "", 0
 	}
@@ -207,6 +209,7 @@ func (n *Node) standForDead(leader string, term uint64, round int) {
 	n.silence.mu.Lock()
 	silent := n.silence.passed == term
 	n.silence.mu.Unlock()
+	silent = silent || n.leaderLink.brokenIn.Load() == term // a voter that hears nothing of it cannot test its link
 	others := n.otherVoters()
 	answers := make(chan *logEnd, len(others)) // nil: does not see it dead
 	for _, id := range others {
@@ -265,13 +268,14 @@ func (n *Node) serveLeaderDead(ctx context.Context, from string, r *trivetpb.Lea
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.Heartbeat/deadWait)
 	defer cancel()
 	no := &trivetpb.LeaderDeadReply{}
+	n.leaderLink.suspect() // this member may have sent nothing large lately
 	for {
 		verdicts := n.liveness.changes()
 		// One that lags in its term knows no later leader either.
 		if n.raft.CurrentTerm() > r.Term || r.Leader == n.cfg.ID || !n.votes() {
 			return no
 		}
-		dead := n.liveness.dead(r.Leader)
+		dead := n.leaderGone(r.Leader)
 		var later <-chan time.Time
 		if r.Silent && !dead {
 			var left time.Duration

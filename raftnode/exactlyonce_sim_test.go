@@ -198,6 +198,7 @@ func TestSimIdleNodeOpensAnotherSession(t *testing.T) {
 		f := s.followers()[0]
 		simDo(t, f, addOne("n"), time.Second)
 		first := f.proposer.SessionID()
+		s.allow(3 * groupcommit.SessionTTLMS * time.Millisecond)
 		time.Sleep(2 * groupcommit.SessionTTLMS * time.Millisecond) // virtual
 		require.False(t, f.store.HasSession(first))
 		simDo(t, f, addOne("n"), time.Second)

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
@@ -21,18 +20,6 @@ func onFiles(dir, logStore string, change func(*Config)) func(*Config) {
 		if change != nil {
 			change(c)
 		}
-	}
-}
-
-// Every third seed has the log in bolt.
-func TestSimOnFilesNemesis(t *testing.T) {
-	first, seeds := simSeeds(t, 0)
-	if seeds == 0 {
-		t.Skip("a seed waits for thousands of syncs: make sim-files")
-	}
-	for seed := first; seed < first+seeds; seed++ {
-		logStore := []string{LogStoreWAL, LogStoreWAL, LogStoreBoltDB}[seed%3]
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { testNemesis(t, seed, logStore) })
 	}
 }
 

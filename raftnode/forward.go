@@ -23,6 +23,7 @@ func (n *Node) forward(leader string, g *groupcommit.Batch) {
 		results, refused, err := n.callForward(g.Ctx, leader, commands)
 		if err != nil && !errors.Is(err, peer.ErrNotSent) {
 			n.log.Debug("a forwarded request was lost", "leader", leader, "commands", len(commands), "error", err)
+			n.leaderLink.suspect()
 		}
 		n.proposer.Forwarded(g, results, refused, err)
 	}) {

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -14,50 +13,6 @@ import (
 	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
 )
-
-// A write through any member, while others come, go, change their roles and
-// fail, is seen by all and done once.
-func TestSimMembershipNemesis(t *testing.T) {
-	first, seeds := simSeeds(t, 4)
-	for seed := first; seed < first+seeds; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			snapshotBytes := int64(4<<10) << (seed % 5)
-			runSimWith(t, 3, 3, func(c *Config) { c.SnapshotBytes = snapshotBytes }, func(s *sim) {
-				rnd := newRandom(int64(seed))
-				s.net.Mu.Lock()
-				s.net.Latency = func() time.Duration { return time.Duration(50+rnd.Intn(300)) * time.Microsecond }
-				s.net.Mu.Unlock()
-				s.leader()
-				ctx, cancel := within(30 * time.Second)
-				defer cancel()
-				wg := s.load(ctx, int64(seed), 8, 4)
-				defer wg.Wait()
-				defer s.stragglers(ctx, int64(seed)).Wait()
-				done := 0
-				for ctx.Err() == nil {
-					if rnd.Intn(3) == 0 {
-						s.nemesis(rnd)
-					} else if s.memberNemesis(rnd) {
-						done++
-					}
-				}
-				s.heal()
-				for _, id := range s.in() {
-					if s.node(id) == nil {
-						s.start(id)
-					}
-				}
-				wg.Wait()
-				s.settleAll()
-				s.converge()
-				s.requireOneConfiguration()
-				s.checkHistory(200)
-				s.checkCounter()
-				require.Greater(t, done, 3, "changes of membership")
-			})
-		})
-	}
-}
 
 // memberNemesis changes the membership in one way, in the middle of which
 // something may fail. It reports whether the change was made.

@@ -67,7 +67,8 @@ type Node struct {
 	dated        atomic.Bool   // the state has store.LevelDated; read without the store's lock
 	impaired     atomic.Bool
 
-	silence silence
+	silence    silence
+	leaderLink leaderLink
 	// concededUntil is until when this voter leaves an election to one that is
 	// ahead of it, in nanoseconds from when it was started (deadleader.go).
 	concededUntil atomic.Int64

@@ -282,3 +282,18 @@ func TestSimSecondSlowLeaderDoesNotWaitIfTheFirstStaysSlow(t *testing.T) {
 		}
 	})
 }
+
+func TestSimLinkVerdictEndsWithTheFault(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.writeFor(2 * time.Second)
+		n := s.leader()
+		s.addLatency(100*time.Millisecond, n.ID())
+		s.still(func() { require.Empty(s.t, s.writeFor(10*time.Second), "its usual distance is no fault") })
+		s.addLatency(180*time.Millisecond, n.ID())
+		s.writeFor(10 * time.Second)
+		require.Equal(s.t, "link", n.Stats().Slow)
+		s.addLatency(100*time.Millisecond, n.ID())
+		time.Sleep(30 * time.Second) // virtual
+		require.Empty(s.t, n.Stats().Slow)
+	})
+}

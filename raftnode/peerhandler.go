@@ -38,7 +38,11 @@ func (h peerHandler) Promote(ctx context.Context, from string, r *trivetpb.Promo
 }
 
 // Member says how this member is: status.go.
-func (h peerHandler) Member(r *trivetpb.MemberRequest) *trivetpb.MemberReply { return h.serveMember(r) }
+func (h peerHandler) Member(r *trivetpb.MemberRequest) *trivetpb.MemberReply {
+	reply := h.serveMember(r)
+	reply.DiskStalled = r.GetTestDisk() && h.diskStalled()
+	return reply
+}
 
 // Membership adds, removes, promotes and demotes: membership.go.
 func (h peerHandler) Membership(ctx context.Context, from string, r *trivetpb.MembershipRequest) *trivetpb.MembershipReply {

@@ -19,7 +19,7 @@ import (
 )
 
 // Under load, the next entry mends a member's log within a millisecond, and a new leader is soon far ahead of what a deposed one left behind. So
-// TestSimNemesis hardly sees a snapshot in the middle of a stale log, or a member that stays in such a state. Here writes are rare, and
+// TestSimSearch hardly sees a snapshot in the middle of a stale log, or a member that stays in such a state. Here writes are rare, and
 // each fault is one step, after which everything is looked at.
 
 // Random steps on a cluster with few writes, over each kind of disk in turn. Over files, every other run ends with a recovery of each member.

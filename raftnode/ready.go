@@ -110,6 +110,9 @@ func (n *Node) probedLeader(term uint64, err error) {
 	}
 	lost := p.failures == maxProbeFailures
 	p.mu.Unlock()
+	if err != nil {
+		n.leaderLink.suspect()
+	}
 	if lost {
 		n.log.Warn("cannot reach the leader; writes and linearizable reads on this member fail", "error", err)
 	}

@@ -60,6 +60,7 @@ func TestSimRemovalOfNobody(t *testing.T) {
 		// The member is added again, and removed again when half of the time for remembering the
 		// first removal is over.
 		half := store.IdempotencyMS / 2 * time.Millisecond
+		s.allow(4 * half)
 		time.Sleep(half) // virtual
 		ctx, cancel := within(10 * time.Second)
 		defer cancel()

@@ -43,6 +43,8 @@ var keyProgress = []byte("TrivetProgress")
 // witness holds the member's ProgressRecord. Only keepProgress writes it to disk after Open.
 type witness struct {
 	urgent chan struct{} // requests a save; capacity 1
+	// forced requests a save even if nothing has changed. The channel that is sent is closed after a successful one.
+	forced chan chan struct{}
 
 	mu     sync.Mutex
 	record *trivetpb.ProgressRecord
@@ -120,7 +122,7 @@ func (n *Node) openProgress() error {
 	if r.Peers == nil {
 		r.Peers = map[string]*trivetpb.Progress{}
 	}
-	n.witness = &witness{record: r, urgent: make(chan struct{}, 1)}
+	n.witness = &witness{record: r, urgent: make(chan struct{}, 1), forced: make(chan chan struct{})}
 	return n.saveProgress(r)
 }
 
@@ -191,9 +193,11 @@ func (n *Node) keepProgress() {
 	defer tick.Stop()
 	var saved *trivetpb.ProgressRecord
 	for stopped := false; !stopped; {
+		var forced chan struct{}
 		select {
 		case <-tick.C:
 		case <-n.witness.urgent:
+		case forced = <-n.witness.forced:
 		case <-n.ctx.Done():
 			stopped = true
 		}
@@ -201,13 +205,15 @@ func (n *Node) keepProgress() {
 			return
 		}
 		r := n.progressRecord()
-		if proto.Equal(r, saved) {
+		if forced == nil && proto.Equal(r, saved) {
 			continue
 		}
 		if err := n.saveProgress(r); err != nil {
 			n.fail(err)
 		} else if saved = r; r.RolledBack != "" {
 			n.fail(n.rolledBack(r.RolledBack))
+		} else if forced != nil {
+			close(forced)
 		}
 	}
 }

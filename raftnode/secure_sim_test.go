@@ -360,6 +360,7 @@ func TestSimMembersComeBackAfterAYear(t *testing.T) {
 		for _, id := range s.first {
 			s.crash(id)
 		}
+		s.allow(366*24*time.Hour + time.Minute)
 		time.Sleep(366 * 24 * time.Hour) // virtual
 		for _, id := range s.first {
 			s.start(id)

@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand"
 	"net"
 	"os"
+	"regexp"
+	"runtime"
+	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,6 +40,10 @@ type sim struct {
 	first   []string // of the first members
 	members map[string]*simMember
 	change  func(*Config)
+	// watchdog ends the process when the simulation exceeds its virtual time.
+	watchdog *time.Timer
+	// pause is the longest time between two requests of a client of load.
+	pause time.Duration
 
 	mu      sync.Mutex
 	leaders map[uint64]string // by term
@@ -67,8 +76,10 @@ func runSimWith(t *testing.T, n, more int, change func(*Config), f func(s *sim))
 	synctest.Test(t, func(t *testing.T) {
 		s := &sim{
 			t: t, net: memnet.New(), members: map[string]*simMember{}, change: change,
-			leaders: map[uint64]string{}, hashes: map[uint64]uint64{},
+			leaders: map[uint64]string{}, hashes: map[uint64]uint64{}, pause: 20 * time.Millisecond,
 		}
+		s.allow(15 * time.Minute)
+		defer func() { s.watchdog.Stop() }()
 		for i := range n + more {
 			id := fmt.Sprintf("n%d", i+1)
 			s.ids = append(s.ids, id)
@@ -86,6 +97,26 @@ func runSimWith(t *testing.T, n, more int, change func(*Config), f func(s *sim))
 		}()
 		f(s)
 	})
+}
+
+// allow gives the simulation this much more virtual time. A cluster's timers never run out, so a test that waits for
+// something that cannot happen would otherwise run until go test's timeout.
+func (s *sim) allow(d time.Duration) {
+	if s.watchdog != nil {
+		s.watchdog.Stop()
+	}
+	s.watchdog = time.AfterFunc(d, func() {
+		fmt.Fprintf(os.Stderr, "%s\n\n", bubbleStacks())
+		panic(fmt.Sprintf("%s exceeded %v of virtual time; its goroutines are listed above", s.t.Name(), d))
+	})
+}
+
+// bubbleStacks returns the stacks of the goroutines in the caller's bubble.
+func bubbleStacks() string {
+	buf := make([]byte, 64<<20)
+	stacks := strings.Split(string(buf[:runtime.Stack(buf, true)]), "\n\n")
+	bubble := regexp.MustCompile(`synctest bubble \d+\]`).FindString(stacks[0]) // the caller comes first
+	return strings.Join(slices.DeleteFunc(stacks, func(stack string) bool { return !strings.Contains(stack, bubble) }), "\n\n")
 }
 
 func (s *sim) peers() []Peer {
@@ -322,11 +353,12 @@ var registerModel = porcupine.Model{
 // loop of reads and writes of few keys, and records what they saw.
 func (s *sim) load(ctx context.Context, seed int64, clients, keys int) *sync.WaitGroup {
 	var wg sync.WaitGroup
+	pause := s.pause
 	for c := range clients {
 		rnd := newRandom(seed*1000 + int64(c))
 		wg.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				time.Sleep(time.Duration(rnd.Intn(20)) * time.Millisecond) // virtual
+				time.Sleep(time.Duration(rnd.Intn(20)) * pause / 20) // virtual
 				id := s.ids[rnd.Intn(len(s.ids))]
 				n := s.node(id)
 				if n == nil {
@@ -337,7 +369,7 @@ func (s *sim) load(ctx context.Context, seed int64, clients, keys int) *sync.Wai
 					continue
 				}
 				key := "k" + strconv.Itoa(rnd.Intn(keys))
-				in := registerInput{write: rnd.Intn(2) == 0, key: key, value: fmt.Sprintf("%d/%d", c, i)}
+				in := registerInput{write: rnd.Intn(2) == 0, key: key, value: fmt.Sprintf("%d/%d/%d", seed, c, i)}
 				call := time.Now().UnixNano()
 				op := porcupine.Operation{ClientId: c, Input: in, Call: call}
 				if in.write {
@@ -348,7 +380,7 @@ func (s *sim) load(ctx context.Context, seed int64, clients, keys int) *sync.Wai
 					op.Return = time.Now().UnixNano()
 					if p != nil {
 						// It may take effect at any time from here on.
-						op.Return = int64(^uint64(0) >> 1)
+						op.Return = math.MaxInt64
 					}
 				} else {
 					v, err := simGet(n, key, 3*time.Second)
@@ -406,6 +438,14 @@ func (s *sim) checkHistory(least int) {
 	if len(s.history) < least {
 		s.t.Errorf("only %d operations went through", len(s.history))
 	}
+	// A write of unknown outcome that nobody read explains nothing, and would double the search.
+	read := map[any]bool{}
+	for _, o := range s.history {
+		read[o.Output] = true
+	}
+	s.history = slices.DeleteFunc(s.history, func(o porcupine.Operation) bool {
+		return o.Return == math.MaxInt64 && !read[o.Input.(registerInput).value]
+	})
 	if r := porcupine.CheckOperationsTimeout(registerModel, s.history, time.Minute); r != porcupine.Ok {
 		s.t.Errorf("the history of %d operations is not linearizable (%v)", len(s.history), r)
 	}
@@ -460,54 +500,6 @@ func simSeeds(t *testing.T, count int) (first, seeds int) {
 		require.NoError(t, err, "TRIVET_SIM_SEEDS is FIRST+COUNT")
 	}
 	return first, seeds
-}
-
-// The members' state survives whatever the seed's nemesis does, and clients see
-// one linearizable history.
-func TestSimNemesis(t *testing.T) {
-	first, seeds := simSeeds(t, 5) // each size of snapshots, and both sizes of clusters
-	for seed := first; seed < first+seeds; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { testNemesis(t, seed, "") })
-	}
-}
-
-// testNemesis runs a seed over files, with a kind of log store, or with "" over disks in memory.
-func testNemesis(t *testing.T, seed int, logStore string) {
-	members := 3
-	if seed%4 == 3 {
-		members = 5
-	}
-	// Snapshots all the time, some keeping hardly any log behind them.
-	snapshotBytes := int64(4<<10) << (seed % 5)
-	change := func(c *Config) { c.SnapshotBytes = snapshotBytes }
-	if logStore != "" {
-		change = onFiles(t.TempDir(), logStore, change)
-	}
-	runSim(t, members, change, func(s *sim) {
-		rnd := newRandom(int64(seed))
-		s.net.Mu.Lock()
-		s.net.Latency = func() time.Duration { return time.Duration(50+rnd.Intn(300)) * time.Microsecond }
-		s.net.Mu.Unlock()
-		s.leader()
-		ctx, cancel := within(30 * time.Second)
-		defer cancel()
-		wg := s.load(ctx, int64(seed), 8, 4)
-		defer wg.Wait()
-		defer s.stragglers(ctx, int64(seed)).Wait()
-		for ctx.Err() == nil {
-			s.nemesis(rnd)
-		}
-		s.heal()
-		for _, id := range s.ids {
-			if s.node(id) == nil {
-				s.start(id)
-			}
-		}
-		wg.Wait()
-		s.converge()
-		s.checkHistory(500)
-		s.checkCounter()
-	})
 }
 
 // nemesis does one bad thing for a while, and ends it.

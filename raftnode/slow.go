@@ -203,10 +203,14 @@ func (n *Node) handOverWhenSlow() {
 		var retry <-chan time.Time
 		if term != 0 && n.health.Fault() != nil {
 			if n.health.MayHandOver() {
+				again := attempted == term
 				attempted = term
 				ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 				if err := n.TransferLeadership(ctx, ""); err != nil {
 					n.log.Warn("this slow member cannot give up leadership yet", "error", err)
+					if again && n.health.StandsAside("") { // its own links may be what defeats the handover
+						n.transport.Abdicate(term)
+					}
 				}
 				cancel()
 			}

@@ -1,6 +1,8 @@
 package raftnode
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -35,6 +37,9 @@ type snapshotStore struct {
 	writing atomic.Int32
 	// partial is how many bytes of those are written.
 	partial atomic.Int64
+
+	// received is the leader's snapshot from the end of its transfer until raft has dealt with it.
+	received atomic.Pointer[receivedSink]
 
 	mu     sync.Mutex
 	err    error                // the last failure, for Open's message: raft logs it and drops it
@@ -90,9 +95,42 @@ func (s *snapshotStore) openedAt(index uint64) *raft.SnapshotMeta {
 	return nil
 }
 
+// receive is Transport.Receive. Calls do not overlap.
+func (s *snapshotStore) receive(req *raft.InstallSnapshotRequest, data io.Reader) (release func(), err error) {
+	sink, err := s.Create(req.SnapshotVersion, req.LastLogIndex, req.LastLogTerm, raft.DecodeConfiguration(req.Configuration), req.ConfigurationIndex, nil)
+	if err != nil {
+		return nil, err
+	}
+	release = func() {
+		s.received.Store(nil)
+		_ = sink.Cancel() // what it leaves behind is removed at the next start
+	}
+	if n, err := io.CopyN(sink, data, req.Size); err != nil {
+		release()
+		return nil, fmt.Errorf("after %d of %d bytes: %w", n, req.Size, err)
+	}
+	s.received.Store(&receivedSink{sink, req.LastLogIndex, req.LastLogTerm})
+	return release, nil
+}
+
+// receivedSink is a complete snapshot that raft only has to close. If the member has meanwhile reached the same entry and
+// takes its own snapshot, that one fails, and leaves this one alone.
+type receivedSink struct {
+	raft.SnapshotSink
+	index, term uint64
+}
+
+func (*receivedSink) Cancel() error { return nil }
+func (*receivedSink) Write([]byte) (int, error) {
+	return 0, errors.New("the leader's snapshot ends at the same entry")
+}
+
 // Create begins a snapshot, taken here or sent by the leader. Once it is whole
 // and on disk, the log is told where it ends.
 func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64, c raft.Configuration, cIndex uint64, t raft.Transport) (raft.SnapshotSink, error) {
+	if r := s.received.Load(); r != nil && r.index == index && r.term == term {
+		return r, nil
+	}
 	sink, err := s.SnapshotStore.Create(version, index, term, c, cIndex, t)
 	if err != nil {
 		return nil, err

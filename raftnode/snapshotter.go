@@ -257,6 +257,22 @@ func (n *Node) snapshotLast(ctx context.Context) {
 	}
 }
 
+// neededByFollowers returns the oldest entry that a leader keeps for followers that are catching up; 0 for none. Without
+// it, each snapshot taken during a transfer would force another transfer. A link that carries the writes receives a
+// snapshot before as many bytes are written, so a follower that is much further behind would never catch up.
+func (n *Node) neededByFollowers() (oldest uint64) {
+	most := 2*(n.snaps.bytes.Load()+n.cfg.SnapshotBytes) + 1<<20
+	if _, size := n.space(); size > 0 {
+		most = min(most, int64(n.freeBytes()/4))
+	}
+	for _, index := range n.transport.Needed(n.leads()) {
+		if n.logs.BytesAfter(index) <= most && (oldest == 0 || index < oldest) {
+			oldest = index
+		}
+	}
+	return oldest
+}
+
 // snapshot takes one now, and drops the log before it but for a quarter of
 // SnapshotBytes, so that a follower that was away shortly needs no snapshot.
 func (n *Node) snapshot() error {
@@ -272,6 +288,7 @@ func (n *Node) snapshot() error {
 	if err := n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing }); err != nil {
 		return err
 	}
+	defer n.logs.Retain(n.neededByFollowers)()
 	done := make(chan error, 1)
 	defer n.pressure.snapshot.Store(nil)
 	f := n.raft.Snapshot()

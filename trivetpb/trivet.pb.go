@@ -9071,9 +9071,11 @@ type HelloReply struct {
 	// seen is the latest progress that the responding member has seen of the caller.
 	Seen *Progress `protobuf:"bytes,30,opt,name=seen,proto3" json:"seen,omitempty"`
 	// progress is the responding member's own.
-	Progress      *Progress `protobuf:"bytes,31,opt,name=progress,proto3" json:"progress,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Progress *Progress `protobuf:"bytes,31,opt,name=progress,proto3" json:"progress,omitempty"`
+	// progress_notices is true if the member can report that it is still receiving or handling a request.
+	ProgressNotices bool `protobuf:"varint,32,opt,name=progress_notices,json=progressNotices,proto3" json:"progress_notices,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *HelloReply) Reset() {
@@ -9188,6 +9190,13 @@ func (x *HelloReply) GetProgress() *Progress {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *HelloReply) GetProgressNotices() bool {
+	if x != nil {
+		return x.ProgressNotices
+	}
+	return false
 }
 
 // Progress describes what a data directory holds durably. No field ever decreases, unless the
@@ -10627,6 +10636,8 @@ type MemberRequest struct {
 	// activity requests the samples after activity_after.
 	Activity      bool   `protobuf:"varint,2,opt,name=activity,proto3" json:"activity,omitempty"`
 	ActivityAfter uint64 `protobuf:"varint,3,opt,name=activity_after,json=activityAfter,proto3" json:"activity_after,omitempty"`
+	// test_disk asks the member to complete a synced write before it responds.
+	TestDisk      bool `protobuf:"varint,4,opt,name=test_disk,json=testDisk,proto3" json:"test_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10680,6 +10691,13 @@ func (x *MemberRequest) GetActivityAfter() uint64 {
 		return x.ActivityAfter
 	}
 	return 0
+}
+
+func (x *MemberRequest) GetTestDisk() bool {
+	if x != nil {
+		return x.TestDisk
+	}
+	return false
 }
 
 // ActivitySample summarizes a few seconds of a member's activity for the web UI.
@@ -10843,8 +10861,10 @@ type MemberReply struct {
 	// activity has the last minutes, oldest first; only if it was asked for.
 	Activity []*ActivitySample `protobuf:"bytes,25,rep,name=activity,proto3" json:"activity,omitempty"`
 	// progress is the member's own; absent while it is bootstrapping.
-	Progress      *Progress  `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
-	Resources     *Resources `protobuf:"bytes,30,opt,name=resources,proto3" json:"resources,omitempty"`
+	Progress  *Progress  `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
+	Resources *Resources `protobuf:"bytes,30,opt,name=resources,proto3" json:"resources,omitempty"`
+	// disk_stalled is true if the write of MemberRequest.test_disk did not complete in time.
+	DiskStalled   bool `protobuf:"varint,31,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11003,6 +11023,13 @@ func (x *MemberReply) GetResources() *Resources {
 		return x.Resources
 	}
 	return nil
+}
+
+func (x *MemberReply) GetDiskStalled() bool {
+	if x != nil {
+		return x.DiskStalled
+	}
+	return false
 }
 
 // HealthRequest is the probe with which members compare their delays.
@@ -12467,7 +12494,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\aforming\x18\x18 \x01(\bR\aforming\x12\x14\n" +
 	"\x05level\x18\x19 \x01(\x04R\x05level\x12'\n" +
 	"\x04seen\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12)\n" +
-	"\x05terms\x18\x1b \x03(\v2\x13.trivet.v1.ProgressR\x05terms\"\xd5\x04\n" +
+	"\x05terms\x18\x1b \x03(\v2\x13.trivet.v1.ProgressR\x05terms\"\x80\x05\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12.\n" +
@@ -12482,7 +12509,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x1d \x01(\tR\tclusterId\x12'\n" +
 	"\x04seen\x18\x1e \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12/\n" +
-	"\bprogress\x18\x1f \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x1a:\n" +
+	"\bprogress\x18\x1f \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x12)\n" +
+	"\x10progress_notices\x18  \x01(\bR\x0fprogressNotices\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
@@ -12604,11 +12632,12 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04dead\x18\x01 \x01(\bR\x04dead\x12\x1b\n" +
 	"\tlast_term\x18\x02 \x01(\x04R\blastTerm\x12\x1d\n" +
 	"\n" +
-	"last_index\x18\x03 \x01(\x04R\tlastIndex\"x\n" +
+	"last_index\x18\x03 \x01(\x04R\tlastIndex\"\x95\x01\n" +
 	"\rMemberRequest\x12$\n" +
 	"\rconfiguration\x18\x01 \x01(\bR\rconfiguration\x12\x1a\n" +
 	"\bactivity\x18\x02 \x01(\bR\bactivity\x12%\n" +
-	"\x0eactivity_after\x18\x03 \x01(\x04R\ractivityAfter\"\xb9\x02\n" +
+	"\x0eactivity_after\x18\x03 \x01(\x04R\ractivityAfter\x12\x1b\n" +
+	"\ttest_disk\x18\x04 \x01(\bR\btestDisk\"\xb9\x02\n" +
 	"\x0eActivitySample\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x04R\x04time\x12\x14\n" +
 	"\x05reads\x18\x02 \x01(\x04R\x05reads\x12\x16\n" +
@@ -12623,7 +12652,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04term\x18\t \x01(\x04R\x04term\x12\x16\n" +
 	"\x06silent\x18\n" +
 	" \x03(\tR\x06silent\x12/\n" +
-	"\x13accepts_connections\x18\v \x01(\bR\x12acceptsConnections\"\xd1\x04\n" +
+	"\x13accepts_connections\x18\v \x01(\bR\x12acceptsConnections\"\xf4\x04\n" +
 	"\vMemberReply\x12\x10\n" +
 	"\x03api\x18\x01 \x01(\tR\x03api\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x12\n" +
@@ -12645,7 +12674,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04etcd\x18\x18 \x01(\tR\x04etcd\x125\n" +
 	"\bactivity\x18\x19 \x03(\v2\x19.trivet.v1.ActivitySampleR\bactivity\x12/\n" +
 	"\bprogress\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x122\n" +
-	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\")\n" +
+	"\tresources\x18\x1e \x01(\v2\x14.trivet.v1.ResourcesR\tresources\x12!\n" +
+	"\fdisk_stalled\x18\x1f \x01(\bR\vdiskStalled\")\n" +
 	"\rHealthRequest\x12\x18\n" +
 	"\apadding\x18\x01 \x01(\fR\apadding\"I\n" +
 	"\tLinkTrial\x12\x0e\n" +

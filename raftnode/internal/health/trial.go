@@ -20,6 +20,8 @@ const (
 	trialPauseTicks = 16
 	// trialsToLose keeps chance from deciding.
 	trialsToLose = 2
+	// trialsToPass consecutive trials that are not late end a verdict, as does one that is quick.
+	trialsToPass = 4
 	// backlogTicks is how many ticks' worth of writes must wait for the leader to suspect its links.
 	backlogTicks = 2
 )
@@ -59,6 +61,7 @@ type trials struct {
 	// unfit is set from the last lost trial until one of the same size is quick.
 	unfit      *Verdict
 	unfitBytes int
+	passed     int
 }
 
 // late is how long a trial or a round trip may take. Beyond it, a leader can hardly renew its lease.
@@ -107,8 +110,11 @@ func (j *Judge) Tried(trial Trial, took time.Duration) {
 	case trial.Except != "":
 		t.result = &trivetpb.LinkTrial{Id: trial.id, Bytes: uint64(trial.Bytes), Micros: took.Microseconds()}
 	case t.unfit != nil:
-		if t.next = j.now + trialPauseTicks; took < j.late()/2 {
-			t.unfit = nil
+		if t.passed++; took >= j.late() {
+			t.passed = 0
+		}
+		if t.next = j.now + trialPauseTicks; took < j.late()/2 || t.passed == trialsToPass {
+			t.unfit, t.passed = nil, 0
 		} else {
 			j.stillSlow()
 		}

@@ -193,17 +193,21 @@ func (n *Net) wake() {
 	}
 }
 
-// Crash resets every stream of a member.
-func (n *Net) Crash(id string) {
+// Streams returns a member's ends of its open streams, in no particular order.
+func (n *Net) Streams(id string) (conns []*Conn) {
 	n.Mu.Lock()
-	var conns []*Conn
+	defer n.Mu.Unlock()
 	for c := range n.conns {
 		if c.Local == id {
 			conns = append(conns, c)
 		}
 	}
-	n.Mu.Unlock()
-	for _, c := range conns {
+	return conns
+}
+
+// Crash resets every stream of a member.
+func (n *Net) Crash(id string) {
+	for _, c := range n.Streams(id) {
 		c.Close()
 	}
 }

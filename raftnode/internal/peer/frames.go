@@ -15,13 +15,20 @@ const MaxFrame = 64 << 20
 
 // Frames reads and writes the frames of a connection, for one goroutine at a time.
 type Frames struct {
-	conn net.Conn
-	r    *bufio.Reader
-	buf  []byte
+	conn     net.Conn
+	r        *bufio.Reader
+	buf      []byte
+	arriving func() // may be nil
 }
 
 // NewFrames wraps a connection, which must have no other reader.
 func NewFrames(c net.Conn) *Frames { return &Frames{conn: c, r: bufio.NewReaderSize(c, 64<<10)} }
+
+// onArriving has a function called, within Read, when part of a frame has arrived and more is to come.
+func (f *Frames) onArriving(arriving func()) {
+	f.arriving = arriving
+	whileArriving(f.conn, arriving)
+}
 
 // Write sends a message in one write.
 func (f *Frames) Write(m frameMessage) error {
@@ -35,7 +42,7 @@ func (f *Frames) Write(m frameMessage) error {
 
 // Read decodes the next frame into an empty message, copying all bytes.
 func (f *Frames) Read(m vtMessage) error {
-	frame, err := readFrame(f.r, f.buf)
+	frame, err := f.readFrame(f.buf)
 	if err == nil {
 		err = m.UnmarshalVT(frame)
 	}
@@ -62,9 +69,9 @@ func encodeFrame(buf []byte, m frameMessage) ([]byte, error) {
 }
 
 // readFrame reads the next frame into buf, grown as needed.
-func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
+func (f *Frames) readFrame(buf []byte) ([]byte, error) {
 	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	if _, err := io.ReadFull(f.r, head[:]); err != nil {
 		return buf, err
 	}
 	n := int(binary.BigEndian.Uint32(head[:]))
@@ -77,16 +84,22 @@ func readFrame(r *bufio.Reader, buf []byte) ([]byte, error) {
 		buf = make([]byte, min(n, 1<<20))
 	}
 	buf = buf[:min(n, cap(buf))]
-	for got := 0; ; {
-		m, err := io.ReadFull(r, buf[got:])
-		if err != nil {
-			return buf, err
+	for got := 0; got < n; {
+		if got == len(buf) {
+			buf = append(buf, make([]byte, min(n-got, got))...)
 		}
+		m, err := f.r.Read(buf[got:])
 		if got += m; got == n {
-			return buf, nil
+			break
 		}
-		buf = append(buf, make([]byte, min(n-got, got))...)
+		if err != nil {
+			return buf, fmt.Errorf("after %d bytes of a frame of %d: %w", got, n, err)
+		}
+		if f.arriving != nil {
+			f.arriving()
+		}
 	}
+	return buf, nil
 }
 
 // keepSmall lets go of a buffer that one large frame has made.

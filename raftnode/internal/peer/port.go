@@ -47,7 +47,9 @@ type Port struct {
 	// Silence is how long a peer may send nothing with a request in flight before an abandoned request
 	// also closes the connection. TCP's own timeout would far outlast a partition.
 	Silence time.Duration
-	log     *slog.Logger
+	// Stall is how long a request that has begun to arrive on a Raft stream may pause.
+	Stall time.Duration
+	log   *slog.Logger
 
 	raft chan net.Conn // accepted streams for raft's transport
 	Stop chan struct{}
@@ -79,6 +81,12 @@ type Conn struct {
 	Met bool
 	// appendFrames: the one that was called has said that it serves streams of entries.
 	appendFrames bool
+	// notices: it can report its progress (progress.go).
+	notices bool
+	// address is the one that was dialed, or that an incoming peer announced.
+	address string
+	// requestsSince is when an incoming stream of peer requests began; zero for any other connection.
+	requestsSince time.Time
 	Proof
 }
 
@@ -125,7 +133,7 @@ var errPlaceLost = errors.New("closed for a newer connection")
 
 func NewPort(ln net.Listener, cluster, id string, log *slog.Logger) *Port {
 	return &Port{
-		Ln: ln, cluster: cluster, ID: id, log: log,
+		Ln: ln, cluster: cluster, ID: id, log: log, Stall: time.Minute,
 		OtherCluster: func(h *trivetpb.Hello, r *trivetpb.HelloReply) bool {
 			if h.ClusterId != cluster {
 				RefuseCluster(h, r, id, cluster)
@@ -227,7 +235,10 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 	if err := readHello(c, &hello); err != nil {
 		return c, 0, Caller{}, err
 	}
-	with := Conn{ID: hello.From, Folder: hello.Incarnation, Incoming: true, Claim: hello.ConfigIndex, Met: true, Proof: proofOf(c)}
+	with := Conn{ID: hello.From, Folder: hello.Incarnation, Incoming: true, Claim: hello.ConfigIndex, Met: true, Proof: proofOf(c), address: hello.Address}
+	if head[0] == StreamRequests {
+		with.requestsSince = time.Now()
+	}
 	refused := p.distrusts(with) // first: nothing else is said to strangers
 	var reply trivetpb.HelloReply
 	switch {
@@ -249,6 +260,10 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 				refused = fmt.Sprintf("member %s is waiting for all initial members before bootstrapping", p.ID)
 			}
 		}
+		if refused == "" {
+			p.leaveOldAddresses(with)
+			p.evictAbandoned(with.ID)
+		}
 		switch {
 		case refused != "":
 		case !p.name(socket, with):
@@ -261,6 +276,7 @@ func (p *Port) answer(socket net.Conn) (c net.Conn, kind byte, from Caller, err 
 		}
 	}
 	reply.Refused, reply.AppendFrames = refused, refused == "" && p.ServeAppends != nil
+	reply.ProgressNotices = reply.AppendFrames
 	if err := writeHello(c, &reply); err != nil {
 		return c, 0, Caller{}, err
 	}
@@ -284,163 +300,36 @@ func (p *Port) member(id string) bool {
 	return err == nil
 }
 
-// Dial opens a stream to a member's last announced address, falling back to its configured one.
-func (p *Port) Dial(ctx context.Context, kind byte, id string) (net.Conn, error) {
-	address, err := p.Address(id)
-	if err != nil {
-		return nil, err
-	}
+// leaveOldAddresses closes the connections, in the direction of a new one, with the member's earlier addresses. Its old host
+// may have vanished without closing them, and they would time out one by one, and count toward maxConnsPerPeer.
+func (p *Port) leaveOldAddresses(now Conn) {
 	p.Mu.Lock()
-	at := p.At[id]
+	conns := maps.Clone(p.Conns)
 	p.Mu.Unlock()
-	if at != "" && at != address {
-		half, cancel := context.WithTimeout(ctx, DialTimeout/2)
-		c, err := p.dialAt(half, kind, id, at)
-		cancel()
-		if err == nil {
-			return c, nil
-		}
-		p.Moved(id, "")
-	}
-	return p.dialAt(ctx, kind, id, address)
-}
-
-// Moved records a member's announced address. An empty address clears it.
-func (p *Port) Moved(id, at string) {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
-	if at == "" {
-		delete(p.At, id)
-	} else {
-		p.At[id] = at
-	}
-}
-
-// dialAt uses TLS if this member has a certificate. Only if the other one does not use it, and need not yet,
-// it does without.
-func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.Conn, error) {
-	if p.TLS == nil {
-		return p.greet(ctx, kind, id, address, false)
-	}
-	c, err := p.greet(ctx, kind, id, address, true)
-	no := errors.Is(err, errNoTLS)
-	if !no && !errors.Is(err, errMaybeNoTLS) {
-		return c, err
-	}
-	why := p.distrusts(Conn{ID: id})
-	if why == "" {
-		return p.greet(ctx, kind, id, address, false)
-	}
-	if no {
-		p.noteDistrust(id, address, why)
-		err = fmt.Errorf("member %s at %s: %w", id, address, &errDistrusted{why})
-	}
-	return nil, err
-}
-
-// greet connects to a member at an address, and is the calling side of the handshake.
-func (p *Port) greet(ctx context.Context, kind byte, id, address string, secure bool) (net.Conn, error) {
-	c, err := p.DialTo(ctx, address)
-	if err != nil {
-		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
-	}
-	if !p.Track(c, Conn{ID: id}) {
-		c.Close()
-		return nil, net.ErrClosed
-	}
-	// Held under one write: a peer must not see half a handshake in two packets
-	// just because it is slow to be sent.
-	deadline := time.Now().Add(helloTimeout)
-	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
-		deadline = d
-	}
-	c.SetDeadline(deadline)
-	if secure {
-		secured, err := p.callTLS(c, id)
-		if err != nil {
+	for c, with := range conns {
+		if with.Met && with.ID == now.ID && with.Folder == now.Folder && with.Incoming == now.Incoming && with.address != now.address {
 			p.Release(c)
-			if distrusted := (*errDistrusted)(nil); errors.As(err, &distrusted) {
-				p.noteDistrust(id, address, distrusted.why)
-			}
-			return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
-		}
-		c = secured
-	}
-	hello := &trivetpb.Hello{Protocol: peerProtocol, ClusterId: p.cluster, From: p.ID, To: id}
-	answered := func(*trivetpb.HelloReply) error { return nil }
-	if p.Members != nil {
-		answered = p.Members.Introduce(id, hello)
-	}
-	var reply trivetpb.HelloReply
-	if err = writeHello(c, hello, kind); err == nil {
-		err = readHello(c, &reply)
-	}
-	if err == nil {
-		p.noteRefusal(id, address, reply.Refused)
-		// First, so that a configuration that comes after answered looked finds it.
-		p.met(c, &reply)
-		err = answered(&reply)
-		if reply.Refused != "" {
-			err = fmt.Errorf("%w: %s", errRefused, reply.Refused)
 		}
 	}
-	if err == nil {
-		err = c.SetDeadline(time.Time{})
-	}
-	if err != nil {
-		p.Release(c)
-		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
-	}
-	return c, nil
 }
 
-// noteRefusal logs why a member refuses this one, once for each reason; "" if it does not.
-func (p *Port) noteRefusal(id, address, reason string) {
-	sentence := ""
-	if reason != "" {
-		sentence = fmt.Sprintf("member %s rejected the connection: %s", id, reason)
-	}
-	if p.newRefusal(id, sentence) {
-		p.log.Warn("a peer rejected this member", "peer", id, "address", address, "reason", reason)
-	}
-}
-
-// noteDistrust logs why this member does not talk to another one, once for each reason.
-func (p *Port) noteDistrust(id, address, why string) {
-	if p.newRefusal(id, why) {
-		p.log.Warn("refusing to connect to a peer", "peer", id, "address", address, "reason", why)
-	}
-}
-
-func (p *Port) newRefusal(id, sentence string) bool {
+// evictAbandoned closes a member's oldest stream of requests if it has far more than it uses. If a request is lost from its first
+// packet, the sender's close waits behind it, and the stream looks idle. Such streams would otherwise lock the member out.
+func (p *Port) evictAbandoned(id string) {
+	var oldest net.Conn
+	count, since := 0, time.Now().Add(-p.Stall)
 	p.Mu.Lock()
-	defer p.Mu.Unlock()
-	again := p.refused[id] == sentence
-	p.refused[id] = sentence
-	return sentence != "" && !again
-}
-
-// Refusals returns the latest reasons for rejected peer connections.
-func (p *Port) Refusals() []string {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
-	var reasons []string
-	for _, sentence := range p.refused {
-		if sentence != "" {
-			reasons = append(reasons, sentence)
+	for c, with := range p.Conns {
+		if with.ID != id || with.requestsSince.IsZero() {
+			continue
+		}
+		if count++; with.requestsSince.Before(since) {
+			oldest, since = c, with.requestsSince
 		}
 	}
-	slices.Sort(reasons)
-	return reasons
-}
-
-// met notes who answered on a connection.
-func (p *Port) met(c net.Conn, reply *trivetpb.HelloReply) {
-	p.Mu.Lock()
-	defer p.Mu.Unlock()
-	if with, ok := p.Conns[socketOf(c)]; ok {
-		with.Folder, with.Met, with.Proof, with.appendFrames = reply.Incarnation, true, proofOf(c), reply.AppendFrames
-		p.Conns[socketOf(c)] = with
+	p.Mu.Unlock()
+	if oldest != nil && count >= maxConnsPerPeer/2 {
+		p.Release(oldest)
 	}
 }
 

@@ -372,17 +372,17 @@ func TestPeerRequestsLeaveASilentConnection(t *testing.T) {
 }
 
 func TestFramesAreReadAsTheyArrive(t *testing.T) {
-	frame := func(n int, body []byte) *bufio.Reader {
-		return bufio.NewReader(bytes.NewReader(append(binary.BigEndian.AppendUint32(nil, uint32(n)), body...)))
+	frame := func(n int, body []byte) *Frames {
+		return &Frames{r: bufio.NewReader(bytes.NewReader(append(binary.BigEndian.AppendUint32(nil, uint32(n)), body...)))}
 	}
 	big := bytes.Repeat([]byte("0123456789"), 300_000)
-	got, err := readFrame(frame(len(big), big), nil)
+	got, err := frame(len(big), big).readFrame(nil)
 	require.NoError(t, err)
 	require.Equal(t, big, got)
-	buf, err := readFrame(frame(MaxFrame, big[:100]), nil)
+	buf, err := frame(MaxFrame, big[:100]).readFrame(nil)
 	require.Error(t, err, "announced, and not sent")
 	require.LessOrEqual(t, cap(buf), 2<<20)
-	_, err = readFrame(frame(MaxFrame+1, nil), nil)
+	_, err = frame(MaxFrame+1, nil).readFrame(nil)
 	require.ErrorContains(t, err, "a frame of")
 }
 

@@ -1,9 +1,13 @@
 package peer
 
 import (
+	"bufio"
 	"context"
+	"encoding/binary"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -33,7 +37,7 @@ func (e DialError) Unwrap() error { return e.error }
 // Dial returns a spare stream to a member, or opens one. Its errors are DialErrors.
 func (s RaftStreams) Dial(id raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if c := s.takeSpare(string(id)); c != nil {
-		return trackedConn{c, s.Port}, nil
+		return trackedConn{c, s.Port, string(id)}, nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
@@ -41,52 +45,109 @@ func (s RaftStreams) Dial(id raft.ServerAddress, timeout time.Duration) (net.Con
 	if err != nil {
 		return nil, DialError{err}
 	}
-	return trackedConn{c, s.Port}, nil
+	return trackedConn{c, s.Port, string(id)}, nil
 }
 
 // beginAppends is the first byte of a stream of raft's that carries entries in Frames. raft's transport begins with the type of
 // a message, 0 to 4. The handshake does not tell the two apart, so that a spare stream can become either.
 const beginAppends = 'A'
 
-// DialAppends opens a stream for entries. If frames is set, its other end is Port.ServeAppends; otherwise raft's transport.
-func (s RaftStreams) DialAppends(id string, timeout time.Duration) (c net.Conn, frames bool, err error) {
-	if c, err = s.Dial(raft.ServerAddress(id), timeout); err != nil {
-		return nil, false, err
-	}
-	s.Mu.Lock()
-	frames = s.Conns[socketOf(c.(trackedConn).Conn)].appendFrames
-	s.Mu.Unlock()
-	if frames {
-		c.SetWriteDeadline(time.Now().Add(timeout))
-		if _, err := c.Write([]byte{beginAppends}); err != nil {
-			c.Close()
-			return nil, false, err
-		}
-	}
-	return c, frames, nil
+// DialAppends opens a stream for entries, on which a request fails once it has made no progress for timeout.
+func (s RaftStreams) DialAppends(id string, timeout time.Duration) (*Exchange, error) {
+	return s.dialExchange(id, timeout, timeout, true)
 }
 
-// serveRaft passes a stream of raft's on, once its first byte says to whom.
-func (p *Port) serveRaft(from Caller, c net.Conn) {
-	first := make([]byte, 1)
-	switch _, err := io.ReadFull(c, first); {
-	case err != nil:
-	case first[0] == beginAppends && p.ServeAppends != nil:
-		p.ServeAppends(from, c)
-	default:
-		select {
-		case p.raft <- &unread{trackedConn{c, p}, first}:
-			return
-		case <-p.Stop:
+// DialSnapshot opens a stream to raft's transport, on which a request fails once it has made no progress for stall.
+func (s RaftStreams) DialSnapshot(id string, timeout, stall time.Duration) (*Exchange, error) {
+	return s.dialExchange(id, timeout, stall, false)
+}
+
+func (s RaftStreams) dialExchange(id string, timeout, stall time.Duration, appends bool) (*Exchange, error) {
+	c, err := s.Dial(raft.ServerAddress(id), timeout)
+	if err != nil {
+		return nil, err
+	}
+	s.Mu.Lock()
+	with := s.Conns[socketOf(c.(trackedConn).Conn)]
+	s.Mu.Unlock()
+	e := &Exchange{Conn: c, Notices: with.notices, Frames: appends && with.appendFrames, r: bufio.NewReaderSize(c, 256), limit: stall}
+	var prefix []byte
+	if e.Notices {
+		prefix = noticesPrefix(timeout / 8)
+	}
+	if e.Frames {
+		prefix = append(prefix, beginAppends)
+	}
+	if len(prefix) > 0 {
+		c.SetWriteDeadline(time.Now().Add(timeout))
+		if _, err := c.Write(prefix); err != nil {
+			c.Close()
+			return nil, err
 		}
 	}
-	p.Release(c)
+	return e, nil
+}
+
+// serveRaft passes a stream of raft's on, once its first bytes say to whom.
+func (p *Port) serveRaft(from Caller, c net.Conn) {
+	first := make([]byte, 1)
+	_, err := io.ReadFull(c, first) // a spare stream is idle for any time
+	var interval uint16
+	if err == nil && first[0] == beginNotices {
+		c.SetReadDeadline(time.Now().Add(p.Stall))
+		if err = binary.Read(c, binary.BigEndian, &interval); err == nil {
+			_, err = io.ReadFull(c, first)
+		}
+	}
+	if err != nil {
+		p.Release(c)
+		return
+	}
+	var served net.Conn = trackedConn{c, p, from.ID}
+	appends := first[0] == beginAppends && p.ServeAppends != nil
+	if !appends {
+		served = &unread{served, first}
+	}
+	stream := newServedStream(served, p.Stall)
+	whileArriving(c, stream.arriving)
+	if interval > 0 {
+		p.spawn(func() {
+			stream.sendNotices(time.Duration(interval)*time.Millisecond, func() bool { return p.isOpen(c) }, p.Stop)
+		})
+	}
+	if appends {
+		p.ServeAppends(from, stream)
+		p.Release(c)
+		return
+	}
+	select {
+	case p.raft <- stream:
+	case <-p.Stop:
+		p.Release(c)
+	}
+}
+
+func (p *Port) isOpen(c net.Conn) bool {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	_, open := p.Conns[socketOf(c)]
+	return open
 }
 
 // trackedConn tells the port when raft's transport closes it.
 type trackedConn struct {
 	net.Conn
 	port *Port
+	id   string // of the other end
+}
+
+// Read drops the spare streams after a timeout. If the peer's host is gone, each would cost another.
+func (c trackedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		c.port.DropSpares(c.id)
+	}
+	return n, err
 }
 
 func (c trackedConn) Close() error {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,11 @@ const (
 	// sendQueue bounds the frames that wait for one connection; whoever has one
 	// more to send waits, so the bound on bytes is that of their makers.
 	sendQueue = 256
+	// A connection is closed if the peer takes no writePiece, or sends no more of a request, for frameStall. That is generous,
+	// because Linux wakes a writer only when a third of the socket's buffer is free. A caller that waits for a response gives up sooner.
+	writePiece, frameStall = 256 << 10, time.Minute
+	// noticeEvery limits the empty replies by which a member shows that a long request is arriving.
+	noticeEvery = 50 * time.Millisecond
 )
 
 var (
@@ -48,7 +54,7 @@ func newFrameWriter(c net.Conn) *frameWriter {
 
 func (w *frameWriter) run(c net.Conn) {
 	defer close(w.done)
-	b := bufio.NewWriterSize(c, 64<<10)
+	b := bufio.NewWriterSize(stallLimited{c}, 64<<10)
 	for {
 		select {
 		case f := <-w.frames:
@@ -73,9 +79,23 @@ func (w *frameWriter) run(c net.Conn) {
 	}
 }
 
-// send queues a message, and waits for room in the queue if it shall; false if
-// it was not queued, as the stream has ended, or there is no room.
-func (w *frameWriter) send(m frameMessage, wait bool) bool {
+// stallLimited fails a write that has stopped making progress.
+type stallLimited struct{ net.Conn }
+
+func (c stallLimited) Write(b []byte) (written int, err error) {
+	for piece := range slices.Chunk(b, writePiece) {
+		c.SetWriteDeadline(time.Now().Add(frameStall))
+		n, err := c.Conn.Write(piece)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+// send queues a message, and waits for room in the queue until ctx is done. It returns
+// false if the message was not queued.
+func (w *frameWriter) send(ctx context.Context, m frameMessage) bool {
 	f, err := encodeFrame(nil, m)
 	if err != nil {
 		return false
@@ -90,18 +110,24 @@ func (w *frameWriter) send(m frameMessage, wait bool) bool {
 		return true
 	default:
 	}
-	if !wait {
-		return false
-	}
 	select {
 	case w.frames <- f:
 		return true
+	case <-ctx.Done():
+		return false
 	case <-w.done:
 		return false
 	case <-w.stop:
 		return false
 	}
 }
+
+// atOnce is a context that waits for nothing.
+var atOnce = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
 
 func (w *frameWriter) end() {
 	w.once.Do(func() { close(w.stop) })
@@ -141,23 +167,38 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 		wg.Wait()
 		w.end()
 	}()
+	answering := context.WithoutCancel(ctx) // a stopping member still responds
 	slots := make(chan struct{}, maxServing)
 	frames := NewFrames(c)
+	var noticed time.Time
+	var timed bool // a read deadline is set
+	frames.onArriving(func() {
+		timed = true
+		c.SetReadDeadline(time.Now().Add(frameStall))
+		if time.Since(noticed) >= noticeEvery {
+			noticed = time.Now()
+			w.send(atOnce, &trivetpb.PeerReply{}) // no request has the ID 0
+		}
+	})
 	for {
 		req := new(trivetpb.PeerRequest)
 		if frames.Read(req) != nil {
 			return
 		}
+		if timed {
+			timed = false
+			c.SetReadDeadline(time.Time{})
+		}
 		switch q := req.Request.(type) {
 		case *trivetpb.PeerRequest_Confirm:
-			w.send(&trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Confirm{Confirm: s.Confirm(q.Confirm)}}, true)
+			w.send(answering, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Confirm{Confirm: s.Confirm(q.Confirm)}})
 			continue
 		case *trivetpb.PeerRequest_Health:
-			w.send(&trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Health{Health: s.Health()}}, true)
+			w.send(answering, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_Health{Health: s.Health()}})
 			continue
 		case *trivetpb.PeerRequest_ReadIndex:
 			if reply := s.ReadIndexAtOnce(caller, q.ReadIndex); reply != nil {
-				w.send(&trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_ReadIndex{ReadIndex: reply}}, true)
+				w.send(answering, &trivetpb.PeerReply{Id: req.Id, Reply: &trivetpb.PeerReply_ReadIndex{ReadIndex: reply}})
 				continue
 			}
 		}
@@ -184,7 +225,7 @@ func Serve(ctx context.Context, s Handler, caller Caller, c net.Conn) {
 			case *trivetpb.PeerRequest_Certify:
 				reply.Reply = &trivetpb.PeerReply_Certify{Certify: s.Certify(caller, q.Certify)}
 			}
-			if !w.send(reply, true) {
+			if !w.send(answering, reply) {
 				c.Close() // too large for a frame: the asker shall not wait for it
 			}
 			<-slots
@@ -225,7 +266,7 @@ func (p *Clients) Begin(id string, req *trivetpb.PeerRequest, to chan<- Answer) 
 	if s == nil {
 		return Call{}, false
 	}
-	call, err := s.begin(req, to, false)
+	call, err := s.begin(atOnce, req, to)
 	return call, err == nil || errors.Is(err, ErrPeerLost)
 }
 
@@ -293,10 +334,10 @@ type Call struct {
 	id uint64
 }
 
-// begin sends a request, and waits for room in the queue if it shall. An error
+// begin sends a request, and waits for room in the queue until ctx is done. An error
 // says that it was certainly not sent: ErrNotSent that nothing goes to the
 // channel, ErrPeerLost that the end of the connection has.
-func (s *stream) begin(req *trivetpb.PeerRequest, to chan<- Answer, wait bool) (Call, error) {
+func (s *stream) begin(ctx context.Context, req *trivetpb.PeerRequest, to chan<- Answer) (Call, error) {
 	s.mu.Lock()
 	if s.ended {
 		s.mu.Unlock()
@@ -310,7 +351,7 @@ func (s *stream) begin(req *trivetpb.PeerRequest, to chan<- Answer, wait bool) (
 	}
 	s.mu.Unlock()
 	req.Id = call.id
-	if s.w.send(req, wait) {
+	if s.w.send(ctx, req) {
 		return call, nil
 	}
 	// Never given to the connection.
@@ -319,7 +360,7 @@ func (s *stream) begin(req *trivetpb.PeerRequest, to chan<- Answer, wait bool) (
 	if _, waits := s.pending[call.id]; !waits {
 		return Call{}, ErrPeerLost
 	}
-	delete(s.pending, call.id)
+	s.drop(call.id)
 	return Call{}, ErrNotSent
 }
 
@@ -332,7 +373,12 @@ func (c Call) Drop() {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.pending, c.id)
+	s.drop(c.id)
+}
+
+// drop needs mu.
+func (s *stream) drop(id uint64) {
+	delete(s.pending, id)
 	if !s.ended && !s.unheard.IsZero() && time.Since(s.unheard) >= s.silence {
 		s.ended = true
 		s.conn.Close() // the reading side does the rest
@@ -345,7 +391,7 @@ func (c *client) call(ctx context.Context, req *trivetpb.PeerRequest) (*trivetpb
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
 	answer := make(chan Answer, 1)
-	call, err := s.begin(req, answer, true)
+	call, err := s.begin(ctx, req, answer)
 	if err != nil {
 		return nil, ErrNotSent
 	}
@@ -427,6 +473,11 @@ func (c *client) set(s *stream, d *dialing) {
 // read hands out replies until the connection ends, then loses what waits.
 func (s *stream) read() {
 	frames := NewFrames(s.conn)
+	frames.onArriving(func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.unheard = time.Time{}
+	})
 	for {
 		reply := new(trivetpb.PeerReply)
 		if frames.Read(reply) != nil {

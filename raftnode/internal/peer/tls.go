@@ -105,7 +105,7 @@ func (p *Port) callTLS(socket net.Conn, id string) (net.Conn, error) {
 		}
 		return nil
 	}
-	c.Conn = tlsconn.Client(socket, config)
+	c.Conn = tlsconn.Client(c.sense(socket), config)
 	err := c.Handshake()
 	header := tls.RecordHeaderError{}
 	switch {
@@ -125,7 +125,7 @@ func (p *Port) answerTLS(socket net.Conn) (net.Conn, error) {
 		return nil, refuseTLS(socket, p.ID)
 	}
 	c := &tlsConn{socket: socket}
-	c.Conn = tlsconn.Server(&unread{socket, []byte{recordHandshake}}, p.TLS.config())
+	c.Conn = tlsconn.Server(c.sense(&unread{socket, []byte{recordHandshake}}), p.TLS.config())
 	if err := c.Handshake(); err != nil {
 		return nil, err
 	}
@@ -156,6 +156,41 @@ type tlsConn struct {
 	*tlsconn.Conn
 	socket net.Conn
 	proof  Proof // of the other side
+	below  sensedConn
+}
+
+// sensedConn lies below TLS, which returns nothing until a record of up to 16 KiB is complete. Its fields belong to the reader.
+type sensedConn struct {
+	net.Conn
+	// arriving, if set, is called when part of a record has arrived and more is to come.
+	arriving func()
+	partial  bool // the current Read of the TLS connection has received something
+}
+
+func (c *tlsConn) sense(socket net.Conn) net.Conn {
+	c.below.Conn = socket
+	return &c.below
+}
+
+func (c *tlsConn) Read(b []byte) (int, error) {
+	c.below.partial = false
+	return c.Conn.Read(b)
+}
+
+func (c *sensedConn) Read(b []byte) (int, error) {
+	if c.partial && c.arriving != nil {
+		c.arriving()
+	}
+	n, err := c.Conn.Read(b)
+	c.partial = n > 0
+	return n, err
+}
+
+// whileArriving has f called, within Read, for the progress that TLS would hide.
+func whileArriving(c net.Conn, f func()) {
+	if c, ok := c.(*tlsConn); ok {
+		c.below.arriving = f
+	}
 }
 
 // Close says no goodbye, as that may wait for a member that does not read: connections are closed by

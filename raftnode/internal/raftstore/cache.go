@@ -127,3 +127,12 @@ func (s *sizeIndex) newest(bytes int64) uint64 {
 	}
 	return 0
 }
+
+func (s *sizeIndex) after(index uint64) int64 {
+	for _, m := range s.marks {
+		if m.index >= index {
+			return s.total - m.total + markBytes
+		}
+	}
+	return markBytes
+}

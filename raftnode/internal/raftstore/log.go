@@ -19,10 +19,10 @@ import (
 //   - Fencing. An entry is rejected if raft stamped it with a term other than its proposer's (logentry/meta.go).
 //   - A checksum, added when an entry is first stored and verified on every store and read. raft-wal verifies its own
 //     only during recovery, and bolt never does.
-//   - A watchdog. A write or sync that fails or exceeds limit poisons the store. A failed fsync is never retried,
-//     because the kernel may have dropped the dirty pages and would then report success (Rebello et al., "Can
-//     Applications Recover from fsync Failures?", 2020). A leader with a hung disk would otherwise stay leader, since
-//     other goroutines send raft's heartbeats (raft issues 503, 666).
+//   - Poisoning after a failed write. A failed fsync is never retried, because the kernel may have dropped the dirty
+//     pages and would then report success (Rebello et al., "Can Applications Recover from fsync Failures?", 2020).
+//   - A watchdog (watchdog.go). A leader with a hung disk would otherwise stay leader, since other goroutines send
+//     raft's heartbeats (raft issues 503, 666).
 //   - A cache of recent entries, so that replicating and applying them needs no disk reads.
 //   - A write queue, so that raft does not wait for the disk (writebehind.go).
 //   - Handling of snapshots received from the leader (snapshot.go).
@@ -56,7 +56,13 @@ type Log struct {
 	Configured func(l *raft.Log)
 	Truncated  func(from uint64)
 
+	// Dispensable reports whether the cluster can write without this member, and may block. While it cannot, a slow write
+	// does not poison the store; Stalled is called when that write exceeds the limit, and when it ends. Set both or neither.
+	Dispensable func() bool
+	Stalled     func(took time.Duration, ended bool)
+
 	inFlight atomic.Pointer[logWrite]
+	retained atomic.Pointer[func() uint64] // see Retain
 
 	mu     sync.Mutex
 	broken error
@@ -281,36 +287,28 @@ func (g *Log) noteConfiguration(l *raft.Log) {
 	}
 }
 
-// watch poisons the store if the returned function is not called within limit.
-// It counts in ticks of its own, not by the clock: a process that was stopped or
-// a machine that was frozen has not had a slow disk.
-func (g *Log) watch(entries int) (stop func()) {
-	const ticks = 10
-	left := ticks
-	var mu sync.Mutex
-	var timer *time.Timer
-	tick := func() {
-		mu.Lock()
-		defer mu.Unlock()
-		if left--; left > 0 {
-			timer.Reset(g.limit / ticks)
-		} else if left == 0 {
-			g.poison(fmt.Errorf("log in %s: writing %d entries takes longer than %v", g.Where, entries, g.limit))
-		}
-	}
-	mu.Lock()
-	defer mu.Unlock()
-	timer = time.AfterFunc(g.limit/ticks, tick)
-	return func() {
-		mu.Lock()
-		left = 0 // a tick under way does nothing more
-		timer.Stop()
-		mu.Unlock()
-	}
+// Retain makes compaction keep the entries from the index that first returns, unless that is 0, until release is called. It
+// also keeps the snapshot's last entry, whose term the leader needs to continue after sending it, even if it has a newer one by then.
+func (g *Log) Retain(first func() uint64) (release func()) {
+	g.retained.Store(&first)
+	return func() { g.retained.CompareAndSwap(&first, nil) }
 }
 
 // DeleteRange removes entries from either end.
 func (g *Log) DeleteRange(from, to uint64) error {
+	g.mu.Lock()
+	covered := g.snapshotIndex
+	compacts := to <= covered && to+1 < g.next
+	g.mu.Unlock()
+	if first := g.retained.Load(); first != nil && compacts {
+		if to = min(to, covered-1, cmp.Or((*first)(), covered)-1); to < from {
+			return nil
+		}
+	}
+	return g.deleteRange(from, to)
+}
+
+func (g *Log) deleteRange(from, to uint64) error {
 	if err := g.awaitQueue(); err != nil {
 		return err
 	}
@@ -346,4 +344,11 @@ func (g *Log) Trailing(bytes int64) uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.sizes.newest(bytes)
+}
+
+// BytesAfter estimates the size of the entries that follow an index. It is accurate to 256 KiB and one entry.
+func (g *Log) BytesAfter(index uint64) int64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.sizes.after(index)
 }

@@ -58,7 +58,7 @@ func (g *Log) Snapshot(index, term uint64) {
 	if g.Inner.GetLog(index, &l) == nil && l.Term == term {
 		return // Log Matching: all before it is what the snapshot holds
 	}
-	_ = g.DeleteRange(first, min(index, last)) // poisons if it fails
+	_ = g.deleteRange(first, min(index, last)) // poisons if it fails
 }
 
 // SnapshotUnopened handles a failure to open the latest snapshot. If that came from the leader and
@@ -115,7 +115,7 @@ func (g *Log) closeGap(next uint64) error {
 	case last == 0 && next > covered+1, last != 0 && next > last+1 && next > covered+1:
 		return fmt.Errorf("raftnode: entry %d after %d, and the newest snapshot ends at %d: not stored", next, last, covered)
 	case last != 0 && next > last+1:
-		return g.DeleteRange(first, last)
+		return g.deleteRange(first, last)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"trivet/raftnode/internal/logentry"
@@ -46,6 +47,8 @@ type Stable struct {
 
 	gate sync.RWMutex
 	Term uint64 // guarded by gate; the term last written
+	// written is a copy of Term for readers that must not wait for the disk.
+	written atomic.Uint64
 
 	mu      sync.Mutex
 	running bool
@@ -71,15 +74,12 @@ func NewStable(inner raft.StableStore, where string, fail func(error)) (*Stable,
 		return nil, err
 	}
 	s.Term = term
+	s.written.Store(term)
 	return s, nil
 }
 
 // CurrentTerm returns the term last written.
-func (s *Stable) CurrentTerm() uint64 {
-	s.gate.RLock()
-	defer s.gate.RUnlock()
-	return s.Term
-}
+func (s *Stable) CurrentTerm() uint64 { return s.written.Load() }
 
 // keyMember names the member whose term and vote these are.
 var keyMember = []byte("TrivetMember")
@@ -221,5 +221,6 @@ func (s *Stable) SetUint64(key []byte, v uint64) error {
 		return err
 	}
 	s.Term = v
+	s.written.Store(v)
 	return nil
 }

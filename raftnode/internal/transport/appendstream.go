@@ -2,21 +2,21 @@ package transport
 
 import (
 	"maps"
-	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"trivet/raftnode/internal/peer"
+	"trivet/raftnode/internal/raftstore"
 )
 
 // appendStreams are the connections over which this node's raft sends entries, one for each follower. Unlike those of raft's
-// own transport, they give a long request more time, and have a cheaper encoding (codec.go).
+// own transport, they let a request take as long as it advances, and have a cheaper encoding (codec.go).
 type appendStreams struct {
 	port *peer.Port
-	// timeout is that of a dial. For each appendBytes of a request, begun ones too, it is that of
-	// the request's way out, and that of the wait for its answer.
+	// timeout is how long a dial may take, and a request may go without progress.
 	timeout time.Duration
 
 	mu sync.Mutex
@@ -27,28 +27,26 @@ type appendStreams struct {
 // appendStream carries one request at a time to one follower, of one term: one of an earlier term may lead to a process that has
 // died since.
 type appendStream struct {
-	net.Conn
+	*peer.Exchange
 	appendCodec
 	term uint64
 }
 
 // append sends a request and waits for the answer.
-func (a *appendStreams) append(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	s, err := a.take(id, req.Term)
+func (a *appendStreams) append(r call, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	s, err := a.take(r.id, req.Term)
 	if err != nil {
 		return err
 	}
-	timeout := a.timeoutOf(req)
-	s.SetWriteDeadline(time.Now().Add(timeout))
+	r.follow(s.Exchange)
 	if err = s.send(req); err == nil {
-		s.SetReadDeadline(time.Now().Add(timeout))
 		err = s.receive(resp)
 	}
 	if err != nil {
 		s.Close() // a late answer would be taken for that of the next request
 		return err
 	}
-	if other := a.swap(id, s); other != nil {
+	if other := a.swap(r.id, s); other != nil {
 		other.Close()
 	}
 	return nil
@@ -63,11 +61,11 @@ func (a *appendStreams) take(id raft.ServerID, term uint64) (*appendStream, erro
 		s.Close()
 	}
 	a.forgetFormerMembers()
-	conn, frames, err := peer.RaftStreams{Port: a.port}.DialAppends(string(id), a.timeout)
+	conn, err := peer.RaftStreams{Port: a.port}.DialAppends(string(id), a.timeout)
 	switch {
 	case err != nil:
 		return nil, err
-	case frames:
+	case conn.Frames:
 		return &appendStream{conn, frameCodec{peer.NewFrames(conn)}, term}, nil
 	}
 	return &appendStream{conn, newMsgpackCodec(conn), term}, nil
@@ -94,8 +92,7 @@ func (a *appendStreams) forgetFormerMembers() {
 }
 
 // appendBytes is how much data a request carries, unless one entry alone has more. raft counts
-// entries, 64 of them, which may be megabytes each: over a link that does not take them all
-// within the timeout the same request would be sent again for ever.
+// entries, 64 of them, which may be megabytes each, and none commits until all have arrived.
 const appendBytes = 1 << 20
 
 // cutRequest leaves of a request's entries no more than appendBytes. raft looks at the
@@ -111,11 +108,29 @@ func cutRequest(req *raft.AppendEntriesRequest) {
 	}
 }
 
-// timeoutOf is how long a request may be on its way, and its answer be waited for.
-func (a *appendStreams) timeoutOf(req *raft.AppendEntriesRequest) time.Duration {
-	bytes := 0
-	for _, l := range req.Entries {
-		bytes += len(l.Data)
+const (
+	// raftEntries is raft's limit on the entries of a request.
+	raftEntries = 64
+	// appendEntries is the limit of extendRequest.
+	appendEntries = 4096
+)
+
+// extendRequest adds committed entries to a request that raft has cut short. With one request in flight, a distant follower would
+// otherwise take fewer small entries per second than a nearby quorum commits. Raising raft's own limit would make it read
+// that many large entries for each request.
+func (t *Transport) extendRequest(r call, req *raft.AppendEntriesRequest) {
+	if len(req.Entries) != raftEntries || !t.followers.get(r.id, r.term).matched {
+		return
 	}
-	return a.timeout * time.Duration(1+bytes/appendBytes)
+	entries, bytes := slices.Clip(req.Entries), raftstore.Bytes(req.Entries)
+	for next := req.PrevLogEntry + raftEntries + 1; next <= req.LeaderCommitIndex && bytes < appendBytes && len(entries) < appendEntries; next++ {
+		l := new(raft.Log)
+		if t.log.Read(next, l) != nil {
+			break
+		}
+		entries, bytes = append(entries, l), bytes+len(l.Data)+len(l.Extensions)
+	}
+	if r.wanted() { // a leader's log only grows, so all entries are of one history
+		req.Entries = entries
+	}
 }

@@ -1,11 +1,6 @@
 package transport
 
-import (
-	"errors"
-	"io"
-
-	"github.com/hashicorp/raft"
-)
+import "github.com/hashicorp/raft"
 
 // A follower may be sent what it has already: its answer was lost, or a request that the leader had given up arrives after all.
 // raft copes only with entries that are still in the log.
@@ -40,67 +35,6 @@ func (t *Transport) skipCompacted(req *raft.AppendEntriesRequest) error {
 		req.PrevLogEntry, req.PrevLogTerm, req.Entries, req.LeaderCommitIndex = 0, 0, nil, 0 // raft has only the term to judge
 	}
 	return nil
-}
-
-// ErrSnapshotNotNeeded aborts a snapshot installation before it changes anything. raft logs it as a failure.
-var ErrSnapshotNotNeeded = errors.New("it is not needed: this member already has all its entries")
-
-// receiveSnapshot has raft install a leader's snapshot, unless this member is that far. It returns once it has answered, or the transport is closed.
-func (t *Transport) receiveSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
-	if t.awaitBegin() != nil {
-		return
-	}
-	reply := make(chan raft.RPCResponse, 1)
-	select {
-	case t.Out <- raft.RPC{Command: req, Reader: &arrivingSnapshot{t: t, req: req, data: rpc.Reader}, RespChan: reply}:
-	case <-t.Stop:
-		return
-	}
-	select {
-	case answer := <-reply:
-		if errors.Is(answer.Error, ErrSnapshotNotNeeded) {
-			answer.Error = t.log.AwaitSynced(req.LastLogIndex)
-			answer.Response.(*raft.InstallSnapshotResponse).Success = answer.Error == nil
-		}
-		rpc.Respond(answer.Response, answer.Error)
-	case <-t.Stop:
-	}
-}
-
-// arrivingSnapshot is the data of a leader's snapshot. Whether it is needed is decided in the first Read, because that runs in raft's
-// main goroutine: no other message can take the member further between the decision and the installation.
-type arrivingSnapshot struct {
-	t       *Transport
-	req     *raft.InstallSnapshotRequest
-	data    io.Reader
-	decided bool
-}
-
-func (s *arrivingSnapshot) Read(p []byte) (int, error) {
-	if !s.decided {
-		s.decided = true
-		if err := s.decide(); err != nil {
-			return 0, err
-		}
-	}
-	return s.data.Read(p)
-}
-
-// decide returns nil if raft is to have the snapshot.
-func (s *arrivingSnapshot) decide() error {
-	t, req := s.t, s.req
-	if req.Term < t.stable.CurrentTerm() {
-		return nil // raft has refused it, and reads it only because its sender hears no answer before it has sent all
-	}
-	has, err := t.has(req.LastLogIndex, req.LastLogTerm)
-	if err != nil {
-		return err
-	}
-	if !has {
-		t.logger.Info("receiving a snapshot: the leader's log does not go back far enough", "from", string(req.ID), "index", req.LastLogIndex, "bytes", req.Size)
-		return nil
-	}
-	return ErrSnapshotNotNeeded
 }
 
 // has reports whether this member has a committed entry and all before it, applied or in its log.

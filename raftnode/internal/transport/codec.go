@@ -3,6 +3,7 @@ package transport
 import (
 	"bufio"
 	"errors"
+	"io"
 	"net"
 	"time"
 
@@ -78,15 +79,15 @@ func (c frameCodec) sendReply(resp *raft.AppendEntriesResponse, err error) error
 	return c.frames.Write(&trivetpb.AppendReply{Term: resp.Term, LastIndex: resp.LastLog, Success: resp.Success, NoRetryBackoff: resp.NoRetryBackoff})
 }
 
-// msgpackCodec is for followers of the first release, whose end is raft's own transport. It sends what that would send.
+// msgpackCodec sends what raft's own transport would. It carries snapshots, and entries for followers of the first release.
 type msgpackCodec struct {
 	w   *bufio.Writer
 	enc *codec.Encoder
 	dec *codec.Decoder
 }
 
-// rpcAppendEntries is the byte that raft's transport puts before the message.
-const rpcAppendEntries = 0
+// The bytes that raft's transport puts before a message.
+const rpcAppendEntries, rpcInstallSnapshot = 0, 2
 
 func newMsgpackCodec(conn net.Conn) msgpackCodec {
 	w := bufio.NewWriterSize(conn, 64<<10)
@@ -102,7 +103,23 @@ func (c msgpackCodec) send(req *raft.AppendEntriesRequest) error {
 	return c.w.Flush()
 }
 
-func (c msgpackCodec) receive(resp *raft.AppendEntriesResponse) error {
+func (c msgpackCodec) receive(resp *raft.AppendEntriesResponse) error { return c.decode(resp) }
+
+func (c msgpackCodec) installSnapshot(req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	c.w.WriteByte(rpcInstallSnapshot)
+	if err := c.enc.Encode(req); err != nil {
+		return err
+	}
+	if _, err := io.CopyN(c.w, data, req.Size); err != nil {
+		return err
+	}
+	if err := c.w.Flush(); err != nil {
+		return err
+	}
+	return c.decode(resp)
+}
+
+func (c msgpackCodec) decode(resp raft.WithRPCHeader) error {
 	var failure string
 	if err := c.dec.Decode(&failure); err != nil {
 		return err

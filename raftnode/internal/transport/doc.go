@@ -4,5 +4,5 @@
 //   - A message never commits an entry that it does not cover.
 //
 // transport.go explains each difference from raft's transport. appendstream.go sends entries, and
-// receive.go receives them.
+// receive.go receives them. snapshot.go does both for snapshots, and followers.go tracks their progress.
 package transport

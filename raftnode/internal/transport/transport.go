@@ -32,6 +32,9 @@ import (
 //   - Nothing is sent until the node's raft instance is set (begun).
 //   - The node can deliver a message to raft on the leader's behalf (Inject).
 //   - Entries reach each follower over a dedicated connection (appendstream.go).
+//   - A transfer lasts for as long as it advances (peer/progress.go).
+//   - A follower that entries do not reach gets no heartbeats either (followers.go).
+//   - A snapshot is received outside raft's main goroutine (snapshot.go).
 //   - An acknowledgment of entries is held until they are synced, first on the follower and then on the leader
 //     (raftstore/writebehind.go).
 type Transport struct {
@@ -60,8 +63,15 @@ type Transport struct {
 	// Patience, if set, returns how long a follower's silence does not count against the lease. Set it before raft starts.
 	Patience func(id string) time.Duration
 
-	appends *appendStreams
-	beats   heartbeats
+	// Receive stores a leader's snapshot, so that raft finds it complete when it creates one with the same last entry. release
+	// discards it unless raft has closed it. Set it before the port starts.
+	Receive func(req *raft.InstallSnapshotRequest, data io.Reader) (release func(), err error)
+
+	appends   *appendStreams
+	beats     heartbeats
+	followers followers
+	abdicated atomic.Uint64             // a term; see Abdicate
+	reception atomic.Pointer[reception] // the latest
 	// heardCommit is the highest commit index that a leader has sent.
 	heardCommit atomic.Uint64
 
@@ -255,32 +265,34 @@ func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *r
 	if err := t.awaitBegin(); err != nil {
 		return err
 	}
+	if req.Term != 0 && req.Term == t.abdicated.Load() {
+		return errAbdicated
+	}
+	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
+		if err := t.unreachable(id, req.Term); err != nil {
+			return err
+		}
+		boundCommit(req)
+		return t.heartbeat(id, req, resp)
+	}
+	r := t.begin(id, req.Term)
+	defer r.end()
+	t.extendRequest(r, req)
 	cutRequest(req)
 	if slices.ContainsFunc(req.Entries, unstamped) {
 		*resp = askForSnapshot(req)
 		return nil
 	}
-	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
-		boundCommit(req)
-		return t.heartbeat(id, req, resp)
-	}
 	for {
-		err := t.appends.append(id, req, resp)
+		err := t.appends.append(r, req, resp)
 		if err == nil {
+			r.responded(req, resp)
 			return t.awaitSynced(req, resp)
 		}
+		r.failed(err)
 		// By the time that this arrives it may be long out of date, and a member that has just started would take itself for ready.
 		req.LeaderCommitIndex = 0
-		leads := t.leads.Load()
-		if leads == nil || (*leads)() != req.Term {
-			return err
-		}
-		if configuration := t.Configuration.Load(); configuration != nil && !raftconf.HasServer((*configuration)(), string(id)) {
-			return err
-		}
-		select {
-		case <-time.After(resendPause):
-		case <-t.portStop:
+		if !r.pause() {
 			return err
 		}
 	}
@@ -340,19 +352,6 @@ func (t *Transport) askVoter(send func() error) error {
 			return err
 		}
 	}
-}
-
-// InstallSnapshot logs only successes, because raft retries and logs failures itself.
-func (t *Transport) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	if err := t.awaitBegin(); err != nil {
-		return err
-	}
-	began := time.Now()
-	err := t.NetworkTransport.InstallSnapshot(id, raft.ServerAddress(id), req, resp, data)
-	if err == nil && resp.Success {
-		t.logger.Info("sent a snapshot", "to", string(id), "index", req.LastLogIndex, "bytes", req.Size, "took", time.Since(began).Round(time.Millisecond))
-	}
-	return err
 }
 
 func (t *Transport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse) error {

@@ -236,7 +236,7 @@ func TestNoMessageCommitsBeyondItself(t *testing.T) {
 		}
 		send := map[string]func(*raft.AppendEntriesRequest) error{
 			"by a stream of entries": func(r *raft.AppendEntriesRequest) error {
-				return n2.appends.append("n1", r, &raft.AppendEntriesResponse{}) // past the sender's own check
+				return n2.appends.append(n2.begin("n1", r.Term), r, &raft.AppendEntriesResponse{}) // past the sender's own check
 			},
 			"by raft's transport": func(r *raft.AppendEntriesRequest) error {
 				return n2.NetworkTransport.AppendEntries("n1", "n1", r, &raft.AppendEntriesResponse{})

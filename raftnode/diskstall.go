@@ -1,0 +1,75 @@
+package raftnode
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"trivet/raftnode/internal/raftconf"
+	"trivet/trivetpb"
+)
+
+// A member whose log write hangs stops, so that the others go on without it. But storage that all members share stalls for
+// all at once, and stopping would add their restarts to the outage. So a member stops only while a quorum of other voters
+// proves that it can write. Otherwise it waits for as long as it takes: a late sync is not a failed one.
+
+// othersCanWrite reports whether a quorum of other voters completes a synced write now. If only some do, a leader whose write
+// has exceeded the timeout steps down: they may be a quorum with those that it cannot reach.
+func (n *Node) othersCanWrite() bool {
+	if !n.running() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
+	others := n.otherVoters()
+	results := make(chan bool, len(others))
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	defer cancel()
+	for _, id := range others {
+		calls.Go(func() {
+			reply, err := n.peers.Call(ctx, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Member{Member: &trivetpb.MemberRequest{TestDisk: true}}})
+			results <- err == nil && !reply.GetMember().GetDiskStalled() && reply.GetMember().GetFailed() == ""
+		})
+	}
+	able, quorum := 0, len(raftconf.Voters(n.configuration()))/2+1
+	for range others {
+		if <-results {
+			if able++; able == quorum {
+				return true
+			}
+		}
+	}
+	if took, _, _ := n.logs.WriteInFlight(); able > 0 && took >= n.cfg.DiskTimeout {
+		n.transport.Abdicate(n.leads())
+	}
+	return false
+}
+
+// diskStalled tests this member's disk for another member.
+func (n *Node) diskStalled() bool {
+	patience := n.cfg.Timing.RPC / 2
+	if took, _, writing := n.logs.WriteInFlight(); writing && took > patience {
+		return true
+	}
+	late, saved := time.After(patience), make(chan struct{})
+	select {
+	case n.witness.forced <- saved:
+	case <-late:
+		return true
+	}
+	select {
+	case <-saved:
+		return false
+	case <-late:
+		return true
+	}
+}
+
+// logStall reports a log write that has exceeded the disk timeout without stopping the member.
+func (n *Node) logStall(took time.Duration, ended bool) {
+	if ended {
+		n.log.Warn("the disk is responding again", "stalled", took.Round(time.Millisecond))
+		return
+	}
+	n.log.Error("a log write is stalled; this member waits for its disk, because no quorum can write without it", "stalled", took.Round(time.Millisecond))
+}

@@ -1,0 +1,174 @@
+package peer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// Dial opens a stream to a member's last announced address, falling back to its configured one.
+func (p *Port) Dial(ctx context.Context, kind byte, id string) (net.Conn, error) {
+	address, err := p.Address(id)
+	if err != nil {
+		return nil, err
+	}
+	p.Mu.Lock()
+	at := p.At[id]
+	p.Mu.Unlock()
+	if at != "" && at != address {
+		half, cancel := context.WithTimeout(ctx, DialTimeout/2)
+		c, err := p.dialAt(half, kind, id, at)
+		cancel()
+		if err == nil {
+			return c, nil
+		}
+		p.Moved(id, "")
+	}
+	return p.dialAt(ctx, kind, id, address)
+}
+
+// Moved records a member's announced address. An empty address clears it.
+func (p *Port) Moved(id, at string) {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	if at == "" {
+		delete(p.At, id)
+	} else {
+		p.At[id] = at
+	}
+}
+
+// dialAt uses TLS if this member has a certificate. Only if the other one does not use it, and need not yet,
+// it does without.
+func (p *Port) dialAt(ctx context.Context, kind byte, id, address string) (net.Conn, error) {
+	if p.TLS == nil {
+		return p.greet(ctx, kind, id, address, false)
+	}
+	c, err := p.greet(ctx, kind, id, address, true)
+	no := errors.Is(err, errNoTLS)
+	if !no && !errors.Is(err, errMaybeNoTLS) {
+		return c, err
+	}
+	why := p.distrusts(Conn{ID: id})
+	if why == "" {
+		return p.greet(ctx, kind, id, address, false)
+	}
+	if no {
+		p.noteDistrust(id, address, why)
+		err = fmt.Errorf("member %s at %s: %w", id, address, &errDistrusted{why})
+	}
+	return nil, err
+}
+
+// greet connects to a member at an address, and is the calling side of the handshake.
+func (p *Port) greet(ctx context.Context, kind byte, id, address string, secure bool) (net.Conn, error) {
+	c, err := p.DialTo(ctx, address)
+	if err != nil {
+		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
+	}
+	if !p.Track(c, Conn{ID: id, address: address}) {
+		c.Close()
+		return nil, net.ErrClosed
+	}
+	// Held under one write: a peer must not see half a handshake in two packets
+	// just because it is slow to be sent.
+	deadline := time.Now().Add(helloTimeout)
+	if d, ok := ctx.Deadline(); ok && d.Before(deadline) {
+		deadline = d
+	}
+	c.SetDeadline(deadline)
+	if secure {
+		secured, err := p.callTLS(c, id)
+		if err != nil {
+			p.Release(c)
+			if distrusted := (*errDistrusted)(nil); errors.As(err, &distrusted) {
+				p.noteDistrust(id, address, distrusted.why)
+			}
+			return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
+		}
+		c = secured
+	}
+	hello := &trivetpb.Hello{Protocol: peerProtocol, ClusterId: p.cluster, From: p.ID, To: id}
+	answered := func(*trivetpb.HelloReply) error { return nil }
+	if p.Members != nil {
+		answered = p.Members.Introduce(id, hello)
+	}
+	var reply trivetpb.HelloReply
+	if err = writeHello(c, hello, kind); err == nil {
+		err = readHello(c, &reply)
+	}
+	if err == nil {
+		p.noteRefusal(id, address, reply.Refused)
+		// First, so that a configuration that comes after answered looked finds it.
+		p.met(c, &reply)
+		err = answered(&reply)
+		if reply.Refused != "" {
+			err = fmt.Errorf("%w: %s", errRefused, reply.Refused)
+		}
+	}
+	if err == nil {
+		err = c.SetDeadline(time.Time{})
+	}
+	if err != nil {
+		p.Release(c)
+		return nil, fmt.Errorf("member %s at %s: %w", id, address, err)
+	}
+	p.leaveOldAddresses(Conn{ID: id, Folder: reply.Incarnation, address: address})
+	return c, nil
+}
+
+// noteRefusal logs why a member refuses this one, once for each reason; "" if it does not.
+func (p *Port) noteRefusal(id, address, reason string) {
+	sentence := ""
+	if reason != "" {
+		sentence = fmt.Sprintf("member %s rejected the connection: %s", id, reason)
+	}
+	if p.newRefusal(id, sentence) {
+		p.log.Warn("a peer rejected this member", "peer", id, "address", address, "reason", reason)
+	}
+}
+
+// noteDistrust logs why this member does not talk to another one, once for each reason.
+func (p *Port) noteDistrust(id, address, why string) {
+	if p.newRefusal(id, why) {
+		p.log.Warn("refusing to connect to a peer", "peer", id, "address", address, "reason", why)
+	}
+}
+
+func (p *Port) newRefusal(id, sentence string) bool {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	again := p.refused[id] == sentence
+	p.refused[id] = sentence
+	return sentence != "" && !again
+}
+
+// Refusals returns the latest reasons for rejected peer connections.
+func (p *Port) Refusals() []string {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	var reasons []string
+	for _, sentence := range p.refused {
+		if sentence != "" {
+			reasons = append(reasons, sentence)
+		}
+	}
+	slices.Sort(reasons)
+	return reasons
+}
+
+// met notes who answered on a connection.
+func (p *Port) met(c net.Conn, reply *trivetpb.HelloReply) {
+	p.Mu.Lock()
+	defer p.Mu.Unlock()
+	if with, ok := p.Conns[socketOf(c)]; ok {
+		with.Folder, with.Met, with.Proof, with.appendFrames = reply.Incarnation, true, proofOf(c), reply.AppendFrames
+		with.notices = reply.ProgressNotices
+		p.Conns[socketOf(c)] = with
+	}
+}

@@ -1,0 +1,158 @@
+package transport
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/peer"
+	"trivet/raftnode/internal/raftconf"
+)
+
+// followers records how replication to each follower is going. It is advice for heartbeats and compaction: no commit
+// depends on it.
+type followers struct {
+	mu   sync.Mutex
+	term uint64
+	by   map[raft.ServerID]*follower // in term
+}
+
+type follower struct {
+	// heard is when the request in flight began or last made progress; zero if there is none, or its progress is unknown.
+	heard time.Time
+	// err is why the last attempt failed; nil after any response.
+	err error
+	// base is the last entry that it has, or is receiving in a snapshot; 0 if unknown.
+	base uint64
+	// matched is true if it accepted the last request.
+	matched bool
+}
+
+// update calls f with a follower's record, unless a later term has begun.
+func (fs *followers) update(id raft.ServerID, term uint64, f func(*follower)) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if term < fs.term {
+		return
+	}
+	if term > fs.term || fs.by == nil {
+		fs.term, fs.by = term, map[raft.ServerID]*follower{}
+	}
+	if fs.by[id] == nil {
+		fs.by[id] = new(follower)
+	}
+	f(fs.by[id])
+}
+
+func (fs *followers) get(id raft.ServerID, term uint64) (copied follower) {
+	fs.update(id, term, func(f *follower) { copied = *f })
+	return copied
+}
+
+var errNoProgress = errors.New("the request makes no progress")
+
+// unreachable returns an error if entries have not reached a follower for longer than the timeout. Heartbeats are small and
+// have their own connection, so they may still arrive. They would keep a leader in office that can commit nothing, and a
+// follower ready that receives nothing.
+func (t *Transport) unreachable(id raft.ServerID, term uint64) error {
+	f := t.followers.get(id, term)
+	if f.heard.IsZero() || time.Since(f.heard) <= t.appends.timeout+t.appends.timeout/4 { // enough to replace one bad connection
+		return nil
+	}
+	return fmt.Errorf("no entry has reached it for %v: %w", time.Since(f.heard).Round(time.Second), cmp.Or(f.err, errNoProgress))
+}
+
+// Abdicate ends a term of this member's without a successor: it sends nothing more in it, so it loses its lease, and the
+// followers elect another leader. It needs neither the disk, nor raft's main goroutine, nor a message.
+func (t *Transport) Abdicate(term uint64) {
+	if term != 0 {
+		t.abdicated.Store(term)
+	}
+}
+
+var errAbdicated = errors.New("this member is giving up leadership")
+
+// Needed returns, for each responsive follower of a term, the entry from which it continues.
+func (t *Transport) Needed(term uint64) (indexes []uint64) {
+	t.followers.mu.Lock()
+	defer t.followers.mu.Unlock()
+	for id, f := range t.followers.by {
+		if f.base != 0 && t.followers.term == term && t.isMember(id) {
+			indexes = append(indexes, f.base)
+		}
+	}
+	return indexes
+}
+
+// call is the record of one request to a follower, with all its attempts.
+type call struct {
+	t     *Transport
+	id    raft.ServerID
+	term  uint64
+	began time.Time
+}
+
+func (t *Transport) begin(id raft.ServerID, term uint64) call {
+	r := call{t, id, term, time.Now()}
+	r.update(func(f *follower) { f.heard = r.began })
+	return r
+}
+
+func (r call) update(f func(*follower)) { r.t.followers.update(r.id, r.term, f) }
+
+// wanted reports whether this member still leads the term, and the follower is still a member.
+func (r call) wanted() bool { return (*r.t.leads.Load())() == r.term && r.t.isMember(r.id) }
+
+// pause waits between two attempts, and reports whether to make another.
+func (r call) pause() bool {
+	if !r.wanted() {
+		return false
+	}
+	select {
+	case <-time.After(resendPause):
+		return true
+	case <-r.t.portStop:
+		return false
+	}
+}
+
+func (t *Transport) isMember(id raft.ServerID) bool {
+	configuration := t.Configuration.Load()
+	return configuration == nil || raftconf.HasServer((*configuration)(), string(id))
+}
+
+var errNotWanted = errors.New("the term has ended, or the member was removed")
+
+// advanced is called when the follower reports progress.
+func (r call) advanced() error {
+	if time.Since(r.began) >= r.t.appends.timeout && !r.wanted() {
+		return errNotWanted
+	}
+	r.update(func(f *follower) { f.heard = time.Now() })
+	return nil
+}
+
+// follow takes the progress of an attempt from its stream. The silence of a release that sends no notices may be a slow disk.
+func (r call) follow(e *peer.Exchange) {
+	if e.OnNotice = r.advanced; !e.Notices {
+		r.end()
+	}
+}
+
+func (r call) failed(err error) {
+	r.update(func(f *follower) { f.err, f.base, f.matched = err, 0, false })
+}
+
+func (r call) responded(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
+	base := req.PrevLogEntry + uint64(len(req.Entries))
+	if !resp.Success {
+		base = min(req.PrevLogEntry, resp.LastLog)
+	}
+	r.update(func(f *follower) { *f = follower{base: base, matched: resp.Success} })
+}
+
+func (r call) end() { r.update(func(f *follower) { f.heard = time.Time{} }) }

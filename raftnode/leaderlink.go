@@ -1,0 +1,83 @@
+package raftnode
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"trivet/raftnode/internal/peer"
+	"trivet/trivetpb"
+)
+
+// A leader's heartbeats and small entries can arrive while requests to it do not, as when it loses large packets. Only its
+// followers can tell. A voter that cannot get a probe through counts that leader as dead (deadleader.go), so it is replaced if
+// a quorum agrees. The probe has its own connection: a request that is merely slow, or waits behind others, is no evidence.
+
+const (
+	// linkProbeBytes exceeds any usual MTU.
+	linkProbeBytes = 2 << 10
+	// linkProbesToFail consecutive probes must fail, which packet loss alone hardly causes.
+	linkProbesToFail = 2
+)
+
+// leaderLink is what a voter knows about the way to its leader.
+type leaderLink struct {
+	suspected chan struct{} // capacity 1
+	// brokenIn is the term whose leader cannot be reached, or 0.
+	brokenIn atomic.Uint64
+}
+
+// suspect has the link tested.
+func (l *leaderLink) suspect() {
+	select {
+	case l.suspected <- struct{}{}:
+	default:
+	}
+}
+
+// leaderGone reports whether the current term's leader refuses connections, or no request reaches it.
+func (n *Node) leaderGone(leader string) bool {
+	broken := n.leaderLink.brokenIn.Load()
+	return n.liveness.dead(leader) || broken != 0 && broken == n.raft.CurrentTerm() && n.health.Patience(leader) == 0
+}
+
+// testLeaderLink runs until the member stops.
+func (n *Node) testLeaderLink() {
+	clients := peer.NewClients(n.port)
+	for {
+		select {
+		case <-n.leaderLink.suspected:
+		case <-n.ctx.Done():
+			return
+		}
+		term, leader := n.raft.CurrentTerm(), n.leaderID()
+		follows := func() bool {
+			return leader != "" && leader != n.cfg.ID && n.votes() && n.leaderID() == leader && n.raft.CurrentTerm() == term && n.ctx.Err() == nil
+		}
+		for failures := 1; follows() && !n.probeLink(clients, leader); failures++ {
+			if failures == linkProbesToFail && follows() {
+				n.log.Warn("the leader's heartbeats arrive, but a probe of 2 KiB does not reach it; check the network's MTU", "leader", leader)
+				n.leaderLink.brokenIn.Store(term)
+			}
+			n.changed()
+		}
+		n.leaderLink.brokenIn.Store(0)
+		select {
+		case <-time.After(n.cfg.Timing.Heartbeat):
+		case <-n.ctx.Done():
+		}
+	}
+}
+
+// probeLink reports whether a padded probe gets through within the timeout.
+func (n *Node) probeLink(clients *peer.Clients, leader string) bool {
+	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
+	defer cancel()
+	for ; ctx.Err() == nil; n.awaitChange(ctx, nil) {
+		probe := &trivetpb.HealthRequest{Padding: make([]byte, linkProbeBytes)}
+		if _, err := clients.Call(ctx, leader, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Health{Health: probe}}); err == nil {
+			return true
+		}
+	}
+	return false
+}

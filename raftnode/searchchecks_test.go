@@ -1,0 +1,121 @@
+package raftnode
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+// With the default timing:
+const (
+	// recoveryTime is how long the cluster has to recover from a fault, apart from the time that snapshots need on limited links.
+	recoveryTime = 20 * time.Second
+	// steadyTime is how long it must then pass every check.
+	steadyTime = 8 * time.Second
+	checkEvery = time.Second
+)
+
+// recoveryLimit allows for a transfer that the fault interrupts, another one, and the log that grows meanwhile.
+func (r *search) recoveryLimit() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var transfer time.Duration
+	for _, rate := range r.rates {
+		if rate > r.loadRate() {
+			for _, n := range r.up() {
+				transfer = max(transfer, time.Duration(n.store.Stats().Bytes+uint64(r.snapshotBytes))*time.Second/time.Duration(rate))
+			}
+		}
+	}
+	return r.scaled(recoveryTime) + 4*transfer
+}
+
+// requireRecovery fails the test if a check fails after the recovery limit. It returns once all have passed for a while, which
+// for some seeds is long enough to see a member that relapses.
+func (r *search) requireRecovery() {
+	struck, limit := time.Now(), r.recoveryLimit()
+	steady := r.scaled(oneOf(r.rnd, steadyTime, steadyTime, steadyTime, recoveryTime+steadyTime))
+	var applied []uint64                                                                            // the highest index at each check
+	for lastFailure := struck; time.Since(lastFailure) < steady; time.Sleep(r.scaled(checkEvery)) { // virtual
+		began, highest := time.Now(), uint64(0)
+		for _, n := range r.up() {
+			highest = max(highest, n.store.Index())
+		}
+		applied = append(applied, highest)
+		if failures := r.check(applied[max(0, len(applied)-4)]); len(failures) > 0 {
+			lastFailure = time.Now()
+			require.Less(r.t, began.Sub(struck), limit, "the cluster has not recovered:\n%s\n%s", strings.Join(failures, "\n"), r.describe())
+		}
+	}
+}
+
+// check checks all members at once, and returns what failed. earlier is an index that was applied a few seconds ago.
+func (r *search) check(earlier uint64) []string {
+	nodes := r.up()
+	failures := make([]string, len(nodes))
+	var wg sync.WaitGroup
+	for i, n := range nodes {
+		wg.Go(func() {
+			if failure := r.checkMember(n, earlier); failure != "" {
+				failures[i] = n.ID() + " " + failure
+			}
+		})
+	}
+	wg.Wait()
+	return slices.DeleteFunc(failures, func(f string) bool { return f == "" })
+}
+
+func (r *search) checkMember(n *Node, earlier uint64) (failure string) {
+	r.mu.Lock()
+	leaving := n.ID() == r.leaving
+	r.mu.Unlock()
+	h := r.harmOf(n.ID())
+	if leaving {
+		h = harm{mayStop: true}
+	}
+	if err := n.Err(); err != nil {
+		if !h.mayStop {
+			r.t.Errorf("%s has stopped: %v", n.ID(), err)
+		}
+		return ""
+	}
+	reasons := n.Ready(0)
+	switch {
+	case h.catchesUp && n.store.Index() < earlier:
+		return "does not catch up"
+	case h.recovers && len(reasons) > 0:
+		return "is not ready"
+	case len(reasons) > 0:
+		return ""
+	}
+	if h.recovers {
+		if p := simPut(n, "check", r.rnd.noise(2000), r.timing.RPC); p != nil {
+			return fmt.Sprint("does not commit a write: ", p)
+		}
+	}
+	if _, err := simGet(n, "check", r.timing.RPC); err != nil && (h.recovers || len(n.Ready(0)) == 0) {
+		return fmt.Sprint("is ready, but does not serve a read: ", err)
+	}
+	view, err := n.store.View(0)
+	require.NoError(r.t, err)
+	defer view.Close()
+	if index, ok := view.Index("rows"); ok && index.State != trivetpb.SnapshotIndex_READY && h.recovers {
+		return "has not built the index"
+	}
+	return ""
+}
+
+func (r *search) describe() string {
+	var b strings.Builder
+	for _, n := range r.up() {
+		fmt.Fprintf(&b, "%s: %v of %q in term %d, last %d, commit %d, applied %d, %d snapshots installed, not ready: %q\n", n.ID(), n.raft.State(), n.leaderID(),
+			n.Term(), n.raft.LastIndex(), n.raft.CommitIndex(), n.store.Index(), n.counters.snapshotsRestored.Load(), n.Ready(0))
+	}
+	return b.String()
+}
