@@ -22,6 +22,8 @@ type scenario struct {
 	leader, follower, all fault
 	// calm means that the scenario must not cause an election.
 	calm bool
+	// inSnapshot means that the faults begin while the leader sends a snapshot to the follower.
+	inSnapshot bool
 }
 
 type fault func(ctx context.Context, t *trial, id string) error
@@ -33,6 +35,7 @@ func scenarios() []scenario {
 		inject fault
 	}{
 		{"kill", kill}, {"pause", pause}, {"isolated", isolate}, {"one-way", cutOneWay}, {"loss", losePackets},
+		{"black-hole", dropLargePackets},
 		{"slow-disk", slowDisk}, {"hung-disk", hangDisk}, {"full-disk", fillDisk}, {"slow-cpu", limitCPU(1)},
 	} {
 		list = append(list,
@@ -45,6 +48,9 @@ func scenarios() []scenario {
 		scenario{name: "tls:leader:slow-disk", tls: true, leader: slowDisk},
 		scenario{name: "tls:leader:isolated", tls: true, leader: isolate},
 		scenario{name: "tls:follower:slow-cpu", tls: true, follower: limitCPU(1)},
+		scenario{name: "snapshot:leader:lost", inSnapshot: true, leader: loseHost},
+		scenario{name: "snapshot:leader:pause", inSnapshot: true, leader: pause},
+		scenario{name: "after:disk-stall", all: stallDisk(7 * time.Second)},
 		scenario{name: "after:leader-stall", leader: stall(2 * time.Second)},
 		scenario{name: "after:outage", all: stall(4 * time.Second)},
 		scenario{name: "after:overload", all: overload, calm: true},
@@ -80,6 +86,28 @@ func losePackets(_ context.Context, t *trial, id string) error {
 	t.env.Links.Set(func(_, to string) nemesis.Rule { return rules[to == id] })
 	t.env.ClientLinks.SetClients(func(member string, inbound bool) nemesis.Rule { return rules[inbound && member == id] })
 	return nil
+}
+
+// loseHost makes a member vanish without closing its connections.
+func loseHost(ctx context.Context, t *trial, id string) error {
+	t.env.ClientLinks.SetClients(func(member string, _ bool) nemesis.Rule { return nemesis.Rule{Cut: member == id} })
+	return errors.Join(isolate(ctx, t, id), kill(ctx, t, id))
+}
+
+// dropLargePackets drops the full-sized packets between a member and its peers, and starts a write that needs one.
+func dropLargePackets(ctx context.Context, t *trial, id string) error {
+	rules := map[bool]nemesis.Rule{true: {MaxPacketBytes: 1400}}
+	t.env.Links.Set(func(from, to string) nemesis.Rule { return rules[from == id || to == id] })
+	ctx, cancel := context.WithTimeout(ctx, service.Quick)
+	defer cancel()
+	_, _ = t.admin.Put(ctx, "large", make([]byte, 2000)) // it may well time out
+	return nil
+}
+
+func stallDisk(d time.Duration) fault {
+	return func(ctx context.Context, t *trial, id string) error {
+		return errors.Join(hangDisk(ctx, t, id), sleep(ctx, d), t.env.Disks.Slow(id, 0))
+	}
 }
 
 var slowDisk, hangDisk = delaySyncs(200 * time.Millisecond), delaySyncs(time.Hour)

@@ -98,6 +98,11 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 	if err != nil {
 		return o, err
 	}
+	if t.inSnapshot {
+		if err := t.beginSnapshot(ctx); err != nil {
+			return o, err
+		}
+	}
 	began := time.Now()
 	if err := t.inject(ctx, before.Leader); err != nil {
 		return o, err
@@ -124,9 +129,13 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 
 // start starts the cluster and stores its data.
 func (t *trial) start(ctx context.Context) (err error) {
+	args := []string{"--log-store", "wal"}
+	if t.inSnapshot {
+		args = append(args, "--snapshot-bytes", "4MiB")
+	}
 	t.cluster, err = cluster.Open(ctx, cluster.Config{
 		Binary: t.Binary, Dir: t.dir, Nodes: cmp.Or(t.voters, 3), Root: true, TLS: t.tls,
-		Args: []string{"--log-store", "wal"}, EtcdPort: etcdPort,
+		Args: args, EtcdPort: etcdPort,
 	})
 	if err != nil {
 		return err
@@ -143,6 +152,9 @@ func (t *trial) start(ctx context.Context) (err error) {
 	}
 	admin, err := t.open(ctx, t.config)
 	t.admin = admin.Client
+	if t.inSnapshot && err == nil {
+		err = t.leaveBehind(ctx)
+	}
 	value := make([]byte, 256<<10)
 	for i := 0; i < dataMiB<<20/len(value) && err == nil; i++ {
 		rand.Read(value)
@@ -161,7 +173,7 @@ func (t *trial) inject(ctx context.Context, leader string) error {
 	if len(followers) == len(t.env.Nodes) {
 		return errors.New("there is no leader even before the fault")
 	}
-	t.leader, t.follower = leader, followers[t.Seed%uint64(len(followers))]
+	t.leader, t.follower = leader, cmp.Or(t.follower, followers[t.Seed%uint64(len(followers))])
 	var group errgroup.Group
 	begin := func(f fault, id string) {
 		if f != nil {

@@ -56,6 +56,8 @@ type Rule struct {
 	// Loss is how much of the traffic is lost, from 0 to 1. Where the
 	// environment works above TCP, it costs what sending again costs.
 	Loss float64
+	// MaxPacketBytes, if not 0, drops larger packets. It has no effect above TCP.
+	MaxPacketBytes int
 }
 
 // Links are the ways between members, each direction by itself.

@@ -24,7 +24,7 @@ type pair struct {
 // admit says when a packet of n bytes arrives that is sent now, no sooner than
 // those before it; false where it never does.
 func (p *pair) admit(now time.Time, n int) (time.Time, bool) {
-	if p.rule.Cut || p.rule.Loss > 0 && p.rand.Float64() < p.rule.Loss {
+	if p.rule.Cut || p.rule.MaxPacketBytes > 0 && n > p.rule.MaxPacketBytes || p.rule.Loss > 0 && p.rand.Float64() < p.rule.Loss {
 		return time.Time{}, false
 	}
 	at := now.Add(p.rule.Delay)
