@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
 	"trivet/internal/fair"
@@ -38,8 +37,6 @@ type call struct {
 	// redirect is the error that sends the call to another member, or nil if that is not possible. It also belongs
 	// to the handler's goroutine.
 	redirect error
-	// unary is the request of a unary call, and nil for a stream.
-	unary proto.Message
 
 	// These are only set for calls that net/http serves.
 	host   string // the client's address, without the port

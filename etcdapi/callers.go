@@ -99,7 +99,7 @@ func (s *Server) awaitRead(ctx context.Context, op *trivetpb.Op, serializable bo
 	o := raftnode.ReadOptions{Consistency: raftnode.Linearizable}
 	if serializable {
 		o.Consistency = raftnode.Stale
-	} else if err := s.redirectIfUnfit(ctx); err != nil {
+	} else if err := s.redirectIfIsolated(ctx); err != nil {
 		return err
 	}
 	if _, limited := ctx.Deadline(); !limited && !serializable {
@@ -145,7 +145,7 @@ func (s *Server) proposeAll(ctx context.Context, caller *access.Token, commands 
 			}
 		}
 	}
-	if err := s.redirectIfUnfit(ctx); err != nil {
+	if err := s.redirectIfIsolated(ctx); err != nil {
 		return nil, err
 	}
 	gate.Sign(caller, commands)

@@ -24,7 +24,6 @@ type fakeMember struct {
 	data *store.Store
 	// Writes wait for commits to be set. While cutOff is set, there is no leader and only stale reads succeed.
 	commits, cutOff atomic.Bool
-	impaired        atomic.Bool
 	applying        sync.Mutex
 	// failNext is the result of the next write, if set.
 	failNext atomic.Pointer[trivetpb.Problem]
@@ -36,8 +35,6 @@ func (*fakeMember) ClusterID() string     { return "c1" }
 func (*fakeMember) Term() uint64          { return 1 }
 func (*fakeMember) FollowClosely()        {}
 func (n *fakeMember) Store() *store.Store { return n.data }
-
-func (n *fakeMember) Impaired() bool { return n.impaired.Load() || n.cutOff.Load() }
 
 func (n *fakeMember) Status() raftnode.Status {
 	if n.cutOff.Load() {

@@ -73,7 +73,7 @@ func (s *Server) interceptUnary(ctx context.Context, request any, info *grpc.Una
 	if c.writer == nil && !c.request.grow(int64(proto.Size(request.(proto.Message)))) { // net/http counts it as it arrives
 		return nil, errTooManyCalls
 	}
-	c.redirect, c.unary = errRedirect, request.(proto.Message)
+	c.redirect = errRedirect
 	if info.FullMethod == v3lockpb.Lock_Lock_FullMethodName || info.FullMethod == v3electionpb.Election_Campaign_FullMethodName {
 		err = s.runLong(ctx, c, func(ctx context.Context) (err error) {
 			response, err = handle(ctx, request)

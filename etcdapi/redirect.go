@@ -2,25 +2,17 @@ package etcdapi
 
 import (
 	"context"
-	"hash/maphash"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-
-	"trivet/raftnode"
 )
 
 // etcd's Go client sends calls to its endpoints in rotation, including an isolated member. That member redirects
 // them with a status that the client retries at its next endpoint. Other clients would report the status, so their
 // calls keep waiting for a leader.
-//
-// A member that is slow or far behind redirects too, but serves a request that comes back: the client may have no
-// other endpoint.
 
 var (
 	// errRedirect makes the client retry a unary call, even a write, so nothing may have been applied. After its last
@@ -28,14 +20,7 @@ var (
 	errRedirect = status.Error(codes.DeadlineExceeded, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	// errRedirectRenewal does the same for KeepAliveOnce, which gives up on any text that it knows.
 	errRedirectRenewal = status.Error(codes.Unavailable, "etcdserver: this member cannot reach a leader")
-	// errRedirectSlow is retried like errRedirect. The client logs its text.
-	errRedirectSlow = status.Error(codes.DeadlineExceeded, "etcdserver: this member is slow or behind; nothing was applied, retry at another")
 )
-
-// impairedNode is optional, because the released Node interface cannot grow.
-type impairedNode interface{ Impaired() bool }
-
-var _ impairedNode = (*raftnode.Node)(nil)
 
 const (
 	// isolatedChecks is the number of consecutive checks without a leader from which calls are redirected. Until
@@ -46,28 +31,19 @@ const (
 )
 
 // followsRedirects reports whether the call is from etcd's Go client, and has not asked to fail without a leader.
-func followsRedirects(ctx context.Context) bool { return fromGoClient(ctx) && !needsLeader(ctx) }
-
-func fromGoClient(ctx context.Context) bool {
-	return len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0
+func followsRedirects(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataClientAPIVersionKey)) > 0 && !needsLeader(ctx)
 }
 
-// redirectIfUnfit precedes each step of a call that needs a quorum. Only the first can be redirected.
-func (s *Server) redirectIfUnfit(ctx context.Context) error {
+// redirectIfIsolated precedes each step of a call that needs a quorum. Only the first can be redirected.
+func (s *Server) redirectIfIsolated(ctx context.Context) error {
 	c := callOf(ctx)
 	if c == nil {
 		return nil
 	}
 	redirect := c.redirect
 	c.redirect = nil
-	if redirect == nil {
-		return nil
-	}
-	// Lease renewals are not redirected for this: the client pauses before it opens another stream.
-	if c.unary != nil && s.impaired() && fromGoClient(ctx) && s.gate.ReachesLeader() && !s.redirected.toggle(c.unary) {
-		return errRedirectSlow
-	}
-	if !s.isolated.Load() || !followsRedirects(ctx) || s.gate.ReachesLeader() {
+	if redirect == nil || !s.isolated.Load() || !followsRedirects(ctx) || s.gate.ReachesLeader() {
 		return nil
 	}
 	time.Sleep(redirectPause(ctx))
@@ -84,23 +60,4 @@ func redirectPause(ctx context.Context) time.Duration {
 		return time.Second / (clientAttempts / 2)
 	}
 	return (requestTimeout - time.Second) / (clientAttempts / 2)
-}
-
-func (s *Server) impaired() bool {
-	n, ok := s.node.(impairedNode)
-	return ok && n.Impaired()
-}
-
-// redirectedRequests recognizes retries by a hash of the request, since attempts carry no identity. A collision, or
-// an identical request of another call, only changes which attempt is served.
-type redirectedRequests [4096]atomic.Uint64
-
-var requestSeed = maphash.MakeSeed()
-
-// toggle reports whether the request was recorded. If so it forgets the request, and otherwise records it.
-func (r *redirectedRequests) toggle(request proto.Message) (recorded bool) {
-	encoded, _ := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte(proto.MessageName(request)), request)
-	hash := maphash.Bytes(requestSeed, encoded)
-	slot := &r[hash%uint64(len(r))]
-	return slot.CompareAndSwap(hash, 0) || slot.Swap(hash) == hash
 }

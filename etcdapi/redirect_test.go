@@ -3,8 +3,6 @@ package etcdapi
 import (
 	"context"
 	"net"
-	"strconv"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,11 +21,7 @@ import (
 
 // goClient connects etcd's client to servers, which accept writes from then on.
 func goClient(t *testing.T, servers ...*virtualServer) *clientv3.Client {
-	return goClientWithAttempts(t, clientAttempts, servers...)
-}
-
-func goClientWithAttempts(t *testing.T, attempts uint, servers ...*virtualServer) *clientv3.Client {
-	cfg := clientv3.Config{MaxUnaryRetries: attempts, Token: servers[0].token, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{
+	cfg := clientv3.Config{Token: servers[0].token, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{
 		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 			return servers[address[0]-'a'].listener.DialContext(ctx)
 		}),
@@ -105,57 +99,5 @@ func TestOnlyUnappliedWritesAreRetried(t *testing.T) {
 		v.member.failNext.Store(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER})
 		_, err := c.Put(t.Context(), "k", "v")
 		require.NoError(t, err)
-	})
-}
-
-func TestGoClientLeavesASlowMember(t *testing.T) {
-	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
-		c := goClient(t, v, newVirtualServer(t, false))
-		putsServed := func(ctx context.Context, prefix string) uint64 {
-			before := v.member.data.Revision()
-			for i := range 10 {
-				_, err := c.Put(ctx, prefix+strconv.Itoa(i), "v")
-				require.NoError(t, err)
-			}
-			return v.member.data.Revision() - before
-		}
-		require.EqualValues(t, 5, putsServed(t.Context(), "healthy"))
-		v.member.impaired.Store(true)
-		require.Zero(t, putsServed(t.Context(), "slow"))
-		require.Zero(t, putsServed(clientv3.WithRequireLeader(t.Context()), "leader required"))
-		v.member.impaired.Store(false)
-		require.EqualValues(t, 5, putsServed(t.Context(), "recovered"))
-	})
-}
-
-func TestSlowMemberServesClientsWithoutAnAlternative(t *testing.T) {
-	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
-		v.member.impaired.Store(true)
-		c := goClientWithAttempts(t, 2, v)
-		for version := range int64(3) {
-			lease, err := c.Grant(t.Context(), 60)
-			require.NoError(t, err)
-			_, err = c.KeepAliveOnce(t.Context(), lease.ID)
-			require.NoError(t, err)
-			_, err = c.Put(t.Context(), "k", "v")
-			require.NoError(t, err)
-			got, err := pb.NewKVClient(v.conn).Range(v.ctx, &pb.RangeRequest{Key: []byte("k")}) // never retries
-			require.NoError(t, err)
-			require.Equal(t, version+1, got.Kvs[0].Version)
-		}
-
-		c = goClient(t, v)
-		var identical sync.WaitGroup
-		for range 200 {
-			identical.Go(func() {
-				if _, err := c.Put(t.Context(), "same", "v"); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		identical.Wait()
-		got, err := c.Get(t.Context(), "same")
-		require.NoError(t, err)
-		require.EqualValues(t, 200, got.Kvs[0].Version)
 	})
 }

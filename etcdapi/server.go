@@ -159,8 +159,6 @@ type Server struct {
 	caughtUp atomic.Bool
 	// isolated is set while the member has reached no leader for longer than an election takes.
 	isolated atomic.Bool
-	// redirected has the requests that were redirected because the member is impaired.
-	redirected redirectedRequests
 
 	grpc     *grpc.Server
 	http     *http.Server
