@@ -13,33 +13,36 @@ import (
 // all at once, and stopping would add their restarts to the outage. So a member stops only while a quorum of other voters
 // proves that it can write. Otherwise it waits for as long as it takes: a late sync is not a failed one.
 
-// othersCanWrite reports whether a quorum of other voters completes a synced write now. If only some do, a leader whose write
-// has exceeded the timeout steps down: they may be a quorum with those that it cannot reach.
+// othersCanWrite reports whether a quorum of other voters completes a synced write now. A leader whose write has exceeded the
+// timeout steps down if those that do may be a quorum with those that it cannot reach.
 func (n *Node) othersCanWrite() bool {
 	if !n.running() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 	others := n.otherVoters()
-	results := make(chan bool, len(others))
+	replies := make(chan *trivetpb.MemberReply, len(others))
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	defer cancel()
 	for _, id := range others {
 		calls.Go(func() {
-			reply, err := n.peers.Call(ctx, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Member{Member: &trivetpb.MemberRequest{TestDisk: true}}})
-			results <- err == nil && !reply.GetMember().GetDiskStalled() && reply.GetMember().GetFailed() == ""
+			reply, _ := n.peers.Call(ctx, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Member{Member: &trivetpb.MemberRequest{TestDisk: true}}})
+			replies <- reply.GetMember()
 		})
 	}
-	able, quorum := 0, len(raftconf.Voters(n.configuration()))/2+1
+	able, unknown, quorum := 0, 0, len(raftconf.Voters(n.configuration()))/2+1
 	for range others {
-		if <-results {
+		switch r := <-replies; {
+		case r == nil:
+			unknown++
+		case !r.DiskStalled && r.Failed == "":
 			if able++; able == quorum {
 				return true
 			}
 		}
 	}
-	if took, _, _ := n.logs.WriteInFlight(); able > 0 && took >= n.cfg.DiskTimeout {
+	if took, _, _ := n.logs.WriteInFlight(); able > 0 && able+unknown >= quorum && took >= n.cfg.DiskTimeout {
 		n.transport.Abdicate(n.leads())
 	}
 	return false

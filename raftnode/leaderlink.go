@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -10,8 +11,9 @@ import (
 )
 
 // A leader's heartbeats and small entries can arrive while requests to it do not, as when it loses large packets. Only its
-// followers can tell. A voter that cannot get a probe through counts that leader as dead (deadleader.go), so it is replaced if
-// a quorum agrees. The probe has its own connection: a request that is merely slow, or waits behind others, is no evidence.
+// followers can tell. A voter whose probe reaches another voter but not the leader counts the leader as dead (deadleader.go), so
+// it is replaced if a quorum agrees. The probe has its own connection: a request that is merely slow, or waits behind others,
+// is no evidence.
 
 const (
 	// linkProbeBytes exceeds any usual MTU.
@@ -54,10 +56,16 @@ func (n *Node) testLeaderLink() {
 		follows := func() bool {
 			return leader != "" && leader != n.cfg.ID && n.votes() && n.leaderID() == leader && n.raft.CurrentTerm() == term && n.ctx.Err() == nil
 		}
+		reaches := func(id string) bool { return id != leader && n.probeLink(clients, id) }
 		for failures := 1; follows() && !n.probeLink(clients, leader); failures++ {
-			if failures == linkProbesToFail && follows() {
-				n.log.Warn("the leader's heartbeats arrive, but a probe of 2 KiB does not reach it; check the network's MTU", "leader", leader)
-				n.leaderLink.brokenIn.Store(term)
+			if failures < linkProbesToFail {
+				continue
+			}
+			if !slices.ContainsFunc(n.otherVoters(), reaches) {
+				break // the fault is here, or everywhere
+			}
+			if follows() && n.leaderLink.brokenIn.Swap(term) == 0 {
+				n.log.Warn("a probe of 2 KiB reaches another voter but not the leader, whose heartbeats arrive; check its network's MTU", "leader", leader)
 			}
 			n.changed()
 		}
@@ -70,12 +78,12 @@ func (n *Node) testLeaderLink() {
 }
 
 // probeLink reports whether a padded probe gets through within the timeout.
-func (n *Node) probeLink(clients *peer.Clients, leader string) bool {
+func (n *Node) probeLink(clients *peer.Clients, id string) bool {
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 	defer cancel()
 	for ; ctx.Err() == nil; n.awaitChange(ctx, nil) {
 		probe := &trivetpb.HealthRequest{Padding: make([]byte, linkProbeBytes)}
-		if _, err := clients.Call(ctx, leader, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Health{Health: probe}}); err == nil {
+		if _, err := clients.Call(ctx, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Health{Health: probe}}); err == nil {
 			return true
 		}
 	}

@@ -313,23 +313,25 @@ func (p *Port) leaveOldAddresses(now Conn) {
 	}
 }
 
-// evictAbandoned closes a member's oldest stream of requests if it has far more than it uses. If a request is lost from its first
-// packet, the sender's close waits behind it, and the stream looks idle. Such streams would otherwise lock the member out.
+// evictAbandoned closes one of a member's streams of requests if it has far more than it uses. If a request is lost from its first
+// packet, the sender's close waits behind it, and the stream looks idle. Such streams would otherwise lock the member out. Those
+// that work are the oldest or the very newest, so it takes the newest that is older than Stall.
 func (p *Port) evictAbandoned(id string) {
-	var oldest net.Conn
-	count, since := 0, time.Now().Add(-p.Stall)
+	var abandoned net.Conn
+	var since time.Time
+	count := 0
 	p.Mu.Lock()
 	for c, with := range p.Conns {
 		if with.ID != id || with.requestsSince.IsZero() {
 			continue
 		}
-		if count++; with.requestsSince.Before(since) {
-			oldest, since = c, with.requestsSince
+		if count++; with.requestsSince.After(since) && time.Since(with.requestsSince) > p.Stall {
+			abandoned, since = c, with.requestsSince
 		}
 	}
 	p.Mu.Unlock()
-	if oldest != nil && count >= maxConnsPerPeer/2 {
-		p.Release(oldest)
+	if abandoned != nil && count >= maxConnsPerPeer/2 {
+		p.Release(abandoned)
 	}
 }
 
