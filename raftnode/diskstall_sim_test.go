@@ -54,6 +54,11 @@ func TestSimDiskThatStaysHungAloneStopsItsMember(t *testing.T) {
 		follower := s.followers()[0]
 		require.NotNil(s.t, simPut(leader, "k", "v", 19*time.Second))
 		require.NoError(s.t, leader.Err())
+		status, err := leader.Cluster(s.t.Context())
+		require.NoError(s.t, err)
+		for _, m := range status.Members {
+			require.True(s.t, m.Resources.DiskStalled, m.ID)
+		}
 		require.ErrorContains(s.t, s.awaitFailure(leader), "takes longer than 5s")
 		require.Nil(s.t, simPut(follower, "k", "v", 5*time.Second))
 	})
@@ -69,4 +74,26 @@ func TestSimHungLeaderThatMissesAVoterStepsDown(t *testing.T) {
 		defer s.hangDisk(leader)()
 		require.Nil(s.t, simPut(near, "k", "v", 15*time.Second))
 	})
+}
+
+// The leader hears from every voter, so it knows that no quorum can replace it.
+func TestSimStalledLeaderWithoutASuccessorKeepsServingReads(t *testing.T) {
+	for _, c := range []struct{ voters, stalled int }{{3, 3}, {3, 2}, {2, 1}} {
+		t.Run(fmt.Sprintf("%d of %d disks", c.stalled, c.voters), func(t *testing.T) {
+			runSim(t, c.voters, nil, func(s *sim) {
+				s.converge()
+				s.writeFor(time.Second)
+				leader := s.leader()
+				for _, n := range append([]*Node{leader}, s.followers()...)[:c.stalled] {
+					defer s.hangDisk(n.ID())()
+				}
+				simPut(leader, "k", "v", time.Second)
+				for second := 1; second < 15; second++ {
+					_, err := simGet(leader, "k", time.Second)
+					require.NoError(s.t, err, "after %d s", second)
+					time.Sleep(time.Second) // virtual
+				}
+			})
+		})
+	}
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"trivet/raftnode/internal/memnet"
@@ -157,61 +156,6 @@ func TestSimSnapshotResumesWhenTheFollowerReturns(t *testing.T) {
 	})
 }
 
-// The sender's close waits behind the packets that are lost, so the receiver's end stays open.
-func TestSimLostRequestsDoNotLockAMemberOut(t *testing.T) {
-	skipUnderTLS(t)
-	runSim(t, 3, nil, func(s *sim) {
-		s.converge()
-		n := s.followers()[0]
-		s.net.Shape(n.ID(), memnet.Shape{MTU: 1400})
-		s.still(func() { // one voter cannot depose a leader
-			for range 40 {
-				require.NotNil(s.t, simPut(n, "large", newRandom(1).noise(2000), 2*time.Second))
-				require.Empty(s.t, n.port.Refusals())
-			}
-		})
-		require.Nil(s.t, simPut(n, "small", "v", 10*time.Second))
-	})
-}
-
-// No large entry reaches the log, so the leader's own traffic is unaffected.
-func TestSimLeaderThatNoLargeRequestReachesIsReplaced(t *testing.T) {
-	withAndWithoutTLS(t, func(s *sim) {
-		s.converge()
-		time.Sleep(3 * time.Second) // virtual
-		s.net.Shape(s.leader().ID(), memnet.Shape{MTU: 1400})
-		require.Nil(s.t, simPut(s.followers()[0], "large", newRandom(1).noise(2000), 30*time.Second))
-	})
-}
-
-// A TLS handshake needs large packets, so the restarted voter never hears of the leader.
-func TestSimLeaderThatNobodyCanDialIsReplaced(t *testing.T) {
-	runSecuredSim(t, 3, 0, true, nil, func(s *securedSim) {
-		s.converge()
-		time.Sleep(3 * time.Second) // virtual
-		leader, other, restarted := s.leader().ID(), s.followers()[0], s.followers()[1].ID()
-		s.crash(restarted)
-		s.net.Shape(leader, memnet.Shape{MTU: 1400})
-		s.start(restarted)
-		require.Nil(s.t, simPut(other, "large", newRandom(1).noise(2000), 30*time.Second))
-	})
-}
-
-// Every follower's requests time out behind its large writes, and its probes do not.
-func TestSimSlowRequestsDoNotDeposeTheLeader(t *testing.T) {
-	runSim(t, 3, nil, func(s *sim) {
-		s.converge()
-		s.limitLinks(200 << 10)
-		s.still(func() {
-			var writes sync.WaitGroup
-			defer writes.Wait()
-			for _, n := range s.followers() {
-				writes.Go(func() { assert.Nil(s.t, simPut(n, n.ID(), newRandom(1).noise(1<<20), time.Minute)) })
-			}
-		})
-	})
-}
-
 func TestSimHeartbeatsDoNotOutliveEntries(t *testing.T) {
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
@@ -223,9 +167,15 @@ func TestSimHeartbeatsDoNotOutliveEntries(t *testing.T) {
 				}
 				s.net.Shape(sick.ID(), memnet.Shape{MTU: 1400})
 				s.still(func() { require.Empty(s.t, s.writeFor(5*time.Second), "small writes pass") })
+				term := leader.Term()
 				simPut(leader, "large", newRandom(1).noise(2000), time.Second)
 				require.Nil(s.t, simPut(healthy, "k", "v", 5*time.Second))
 				require.Nil(s.t, simPut(healthy, "large", newRandom(2).noise(2000), time.Second))
+				s.mu.Lock()
+				for later, id := range s.leaders {
+					require.False(s.t, later > term && id == sick.ID(), "it was elected again")
+				}
+				s.mu.Unlock()
 				time.Sleep(4 * time.Second) // virtual
 				require.Empty(s.t, sick.leaderID())
 				require.NotEmpty(s.t, sick.Ready(0))

@@ -57,10 +57,12 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	}
 	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
 	switch lag := max(commit, n.transport.HeardCommit(), applied) - applied; {
-	case applied == 0:
-		add("nothing has been applied yet", "")
+	case snapshot > applied && n.snaps.partial.Load() >= 1<<20:
+		add("receiving a snapshot from the leader", fmt.Sprintf(": %d MiB so far", n.snaps.partial.Load()>>20))
 	case snapshot > applied: // raft tells it of no commit meanwhile
 		add("receiving a snapshot from the leader", "")
+	case applied == 0:
+		add("nothing has been applied yet", "")
 	case commit == 0: // heartbeats name the leader, and do not say how far the log is
 		add("the commit index is not known yet", "")
 	case lag > maxLag:

@@ -14,23 +14,27 @@ type Resources struct {
 	DiskFreeBytes, DiskSizeBytes uint64
 	// DiskFull is set if the member has no space for its next snapshot.
 	DiskFull bool
+	// DiskStalled is set while a write to the log has been waiting for longer than Config.DiskTimeout.
+	DiskStalled bool
 }
 
 func resourcesOf(r *trivetpb.Resources) Resources {
-	return Resources{r.GetMemoryBytes(), r.GetMemoryLimitBytes(), r.GetDiskFreeBytes(), r.GetDiskSizeBytes(), r.GetDiskFull()}
+	return Resources{r.GetMemoryBytes(), r.GetMemoryLimitBytes(), r.GetDiskFreeBytes(), r.GetDiskSizeBytes(), r.GetDiskFull(), r.GetDiskStalled()}
 }
 
 // resources returns this member's report, without waiting for the disk.
 func (n *Node) resources() *trivetpb.Resources {
+	took, _, _ := n.logs.WriteInFlight()
+	stalled := took > n.cfg.DiskTimeout
 	if n.cfg.Sizing == nil {
-		return &trivetpb.Resources{}
+		return &trivetpb.Resources{DiskStalled: stalled}
 	}
 	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(memory)
 	d := n.diskSpace.last()
 	return &trivetpb.Resources{
 		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(), MemoryMaxBytes: n.cfg.Sizing.MaxMemoryBytes,
-		DiskFreeBytes: d.free, DiskSizeBytes: d.size, DiskRoomBytes: d.room, DiskFull: d.full, DiskSpareBytes: d.spare,
+		DiskFreeBytes: d.free, DiskSizeBytes: d.size, DiskRoomBytes: d.room, DiskFull: d.full, DiskSpareBytes: d.spare, DiskStalled: stalled,
 	}
 }
 

@@ -7283,8 +7283,10 @@ type Resources struct {
 	DiskSpareBytes uint64 `protobuf:"varint,7,opt,name=disk_spare_bytes,json=diskSpareBytes,proto3" json:"disk_spare_bytes,omitempty"`
 	// memory_max_bytes is the memory that the member cannot exceed. memory_limit_bytes may be a soft limit.
 	MemoryMaxBytes uint64 `protobuf:"varint,8,opt,name=memory_max_bytes,json=memoryMaxBytes,proto3" json:"memory_max_bytes,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// disk_stalled is true if a write to the log has been waiting for longer than the disk timeout.
+	DiskStalled   bool `protobuf:"varint,9,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Resources) Reset() {
@@ -7371,6 +7373,13 @@ func (x *Resources) GetMemoryMaxBytes() uint64 {
 		return x.MemoryMaxBytes
 	}
 	return 0
+}
+
+func (x *Resources) GetDiskStalled() bool {
+	if x != nil {
+		return x.DiskStalled
+	}
+	return false
 }
 
 type SnapshotRecord struct {
@@ -12334,7 +12343,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\tautomatic\x18\x05 \x01(\bR\tautomatic\x12\x1b\n" +
 	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\x12\x1d\n" +
 	"\n" +
-	"limited_by\x18\a \x01(\tR\tlimitedBy\"\xc5\x02\n" +
+	"limited_by\x18\a \x01(\tR\tlimitedBy\"\xe8\x02\n" +
 	"\tResources\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x04R\vmemoryBytes\x12,\n" +
 	"\x12memory_limit_bytes\x18\x02 \x01(\x04R\x10memoryLimitBytes\x12&\n" +
@@ -12343,7 +12352,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\x0fdisk_room_bytes\x18\x05 \x01(\x04R\rdiskRoomBytes\x12\x1b\n" +
 	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\x12(\n" +
 	"\x10disk_spare_bytes\x18\a \x01(\x04R\x0ediskSpareBytes\x12(\n" +
-	"\x10memory_max_bytes\x18\b \x01(\x04R\x0ememoryMaxBytes\"\xec\x05\n" +
+	"\x10memory_max_bytes\x18\b \x01(\x04R\x0ememoryMaxBytes\x12!\n" +
+	"\fdisk_stalled\x18\t \x01(\bR\vdiskStalled\"\xec\x05\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.trivet.v1.SnapshotHeaderH\x00R\x06header\x126\n" +
 	"\aversion\x18\x02 \x01(\v2\x1a.trivet.v1.SnapshotVersionH\x00R\aversion\x120\n" +

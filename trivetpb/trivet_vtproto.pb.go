@@ -5931,6 +5931,16 @@ func (m *Resources) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.DiskStalled {
+		i--
+		if m.DiskStalled {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
 	if m.MemoryMaxBytes != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MemoryMaxBytes))
 		i--
@@ -12680,6 +12690,9 @@ func (m *Resources) SizeVT() (n int) {
 	}
 	if m.MemoryMaxBytes != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.MemoryMaxBytes))
+	}
+	if m.DiskStalled {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -28761,6 +28774,26 @@ func (m *Resources) unmarshalVT(dAtA []byte, depth int) error {
 					break
 				}
 			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field DiskStalled", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.DiskStalled = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

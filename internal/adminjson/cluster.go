@@ -32,6 +32,7 @@ type Resources struct {
 	DiskFreeBytes    uint64 `json:"disk_free_bytes"`
 	DiskSizeBytes    uint64 `json:"disk_size_bytes"`
 	DiskFull         bool   `json:"disk_full,omitempty"`
+	DiskStalled      bool   `json:"disk_stalled,omitempty"`
 }
 
 // MemberAdded is the response to POST /v1/cluster/members.

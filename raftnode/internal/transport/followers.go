@@ -28,6 +28,8 @@ type follower struct {
 	err error
 	// base is the last entry that it has, or is receiving in a snapshot; 0 if unknown.
 	base uint64
+	// withheld is when it was last denied a heartbeat.
+	withheld time.Time
 	// matched is true if it accepted the last request.
 	matched bool
 }
@@ -53,7 +55,7 @@ func (fs *followers) get(id raft.ServerID, term uint64) (copied follower) {
 	return copied
 }
 
-var errNoProgress = errors.New("the request makes no progress")
+var errNoProgress = errors.New("the request makes no progress; the network may be dropping large packets")
 
 // unreachable returns an error if entries have not reached a follower for longer than the timeout. Heartbeats are small and
 // have their own connection, so they may still arrive. They would keep a leader in office that can commit nothing, and a
@@ -63,7 +65,26 @@ func (t *Transport) unreachable(id raft.ServerID, term uint64) error {
 	if f.heard.IsZero() || time.Since(f.heard) <= t.appends.timeout+t.appends.timeout/4 { // enough to replace one bad connection
 		return nil
 	}
+	t.followers.update(id, term, func(f *follower) { f.withheld = time.Now() })
 	return fmt.Errorf("no entry has reached it for %v: %w", time.Since(f.heard).Round(time.Second), cmp.Or(f.err, errNoProgress))
+}
+
+// failedAsLeader reports whether this member's entries have just failed to reach a quorum of the other voters. Its log is the
+// longest, so it would be likely to win the election that this causes.
+func (t *Transport) failedAsLeader() bool {
+	configuration := t.Configuration.Load()
+	if configuration == nil {
+		return false
+	}
+	voters, unreached := raftconf.Voters((*configuration)()), 0
+	t.followers.mu.Lock()
+	defer t.followers.mu.Unlock()
+	for _, id := range voters {
+		if f := t.followers.by[raft.ServerID(id)]; f != nil && time.Since(f.withheld) < t.appends.timeout {
+			unreached++
+		}
+	}
+	return unreached > len(voters)/2
 }
 
 // Abdicate ends a term of this member's without a successor: it sends nothing more in it, so it loses its lease, and the

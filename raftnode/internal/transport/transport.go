@@ -328,7 +328,7 @@ func (t *Transport) RequestVote(id raft.ServerID, _ raft.ServerAddress, req *raf
 }
 
 func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.StandsAside != nil && t.StandsAside() {
+	if t.StandsAside != nil && t.StandsAside() || t.failedAsLeader() {
 		*resp = raft.RequestPreVoteResponse{Term: req.Term} // denied
 		return nil
 	}

@@ -176,7 +176,9 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 			}
 			add("readiness of "+n.name(), reasons, true, remedy)
 		}
-		if low := n.lowDisk(); low != "" {
+		if low := n.lowDisk(); low != "" && n.member.Resources.DiskStalled {
+			add("disk of "+n.name(), low, true, "!check its storage; the member continues by itself when the disk returns")
+		} else if low != "" {
 			add("disk of "+n.name(), low, true, "!free space, or use a larger disk")
 		}
 	}

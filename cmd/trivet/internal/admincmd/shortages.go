@@ -7,12 +7,15 @@ import (
 	"trivet/internal/sizing"
 )
 
-// lowDisk describes a member's disk if it is nearly full, or returns "".
+// lowDisk describes a member's disk if it is stalled or nearly full, or returns "".
 func (n nodeRow) lowDisk() string {
 	if n.member == nil {
 		return ""
 	}
 	r := n.member.Resources
+	if r.DiskStalled {
+		return "its disk is not responding; writes wait until a quorum of disks does"
+	}
 	if r.DiskFull {
 		return fmt.Sprintf("its disk has no space for the next snapshot: %d of %d MiB are free; writes fail unless a quorum has space", r.DiskFreeBytes>>20, r.DiskSizeBytes>>20)
 	}
@@ -22,7 +25,7 @@ func (n nodeRow) lowDisk() string {
 	return fmt.Sprintf("its disk is nearly full: %d of %d MiB are free", r.DiskFreeBytes>>20, r.DiskSizeBytes>>20)
 }
 
-// shortages returns a line for each nearly full disk, and one for a nearly full quota.
+// shortages returns a line for each such disk, and one for a nearly full quota.
 func (s clusterStatus) shortages() string {
 	var text strings.Builder
 	for _, n := range s.Nodes {

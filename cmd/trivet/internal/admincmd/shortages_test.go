@@ -17,6 +17,8 @@ func TestStatusNamesShortages(t *testing.T) {
 	require.Contains(t, s.shortages(), "n1: its disk is nearly full: 1 of 1024 MiB are free\n99% of the quota")
 	m.Resources.DiskFreeBytes, m.Resources.DiskFull = 200<<20, true
 	require.Contains(t, s.shortages(), "n1: its disk has no space for the next snapshot: 200 of 1024 MiB")
+	m.Resources.DiskStalled = true
+	require.Contains(t, s.shortages(), "n1: its disk is not responding")
 }
 
 func TestAMemberThatItsPeersReachIsNotDown(t *testing.T) {
