@@ -24,6 +24,8 @@ type scenario struct {
 	calm bool
 	// inSnapshot means that the faults begin while the leader sends a snapshot to the follower.
 	inSnapshot bool
+	// outage is added to the TTLs of the holdings, if it is longer than the default TTL allows for.
+	outage time.Duration
 }
 
 type fault func(ctx context.Context, t *trial, id string) error
@@ -50,7 +52,7 @@ func scenarios() []scenario {
 		scenario{name: "tls:follower:slow-cpu", tls: true, follower: limitCPU(1)},
 		scenario{name: "snapshot:leader:lost", inSnapshot: true, leader: loseHost},
 		scenario{name: "snapshot:leader:pause", inSnapshot: true, leader: pause},
-		scenario{name: "after:disk-stall", all: stallDisk(7 * time.Second)},
+		scenario{name: "after:disk-stall", all: stallDisk(7 * time.Second), outage: 7 * time.Second},
 		scenario{name: "after:leader-stall", leader: stall(2 * time.Second)},
 		scenario{name: "after:outage", all: stall(4 * time.Second)},
 		scenario{name: "after:overload", all: overload, calm: true},

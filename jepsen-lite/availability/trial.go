@@ -83,7 +83,7 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 			err = service.Prepare(ctx, store)
 		}
 		if c, ok := store.(service.GoClient); ok && err == nil {
-			holdings[i], err = service.Hold(ctx, c.Client, fmt.Sprint("path", i))
+			holdings[i], err = service.HoldThrough(ctx, c.Client, fmt.Sprint("path", i), t.outage)
 		}
 		if err != nil {
 			return o, fmt.Errorf("%s: %w", p.name, err)

@@ -25,6 +25,12 @@ type Holdings struct {
 
 // Hold acquires Holdings under a unique name. They last until ctx is done and the client is closed.
 func Hold(ctx context.Context, c *client.Client, name string) (*Holdings, error) {
+	return HoldThrough(ctx, c, name, 0)
+}
+
+// HoldThrough is Hold for a cluster that will accept no write, and so no renewal, during an outage of that length.
+func HoldThrough(ctx context.Context, c *client.Client, name string, outage time.Duration) (*Holdings, error) {
+	ttl := holdTTL + outage
 	h := &Holdings{client: c, name: name, watched: make(chan error, 1)}
 	put, err := c.Put(ctx, name, nil)
 	if err != nil {
@@ -36,10 +42,10 @@ func Hold(ctx context.Context, c *client.Client, name string) (*Holdings, error)
 			return
 		}
 	}()
-	if h.lock, err = c.Lock(ctx, name, client.WithTTL(holdTTL)); err != nil {
+	if h.lock, err = c.Lock(ctx, name, client.WithTTL(ttl)); err != nil {
 		return nil, err
 	}
-	if _, err = c.Pool(name).Create(ctx, client.PoolSettings{Partitions: 4, TTL: holdTTL}); err != nil {
+	if _, err = c.Pool(name).Create(ctx, client.PoolSettings{Partitions: 4, TTL: ttl}); err != nil {
 		return nil, err
 	}
 	if h.member, err = c.Pool(name).Join(ctx, client.Instance{Address: "127.0.0.1:1"}); err != nil {
@@ -48,7 +54,7 @@ func Hold(ctx context.Context, c *client.Client, name string) (*Holdings, error)
 	if _, err = c.Queue(name).Enqueue(ctx, []byte(Value)); err != nil {
 		return nil, err
 	}
-	h.job, err = c.Queue(name).Receive(ctx, client.Visibility(holdTTL))
+	h.job, err = c.Queue(name).Receive(ctx, client.Visibility(ttl))
 	return h, err
 }
 
