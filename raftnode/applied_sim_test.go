@@ -137,10 +137,15 @@ func TestSimSnapshotThatTheLogHas(t *testing.T) {
 		require.True(s.t, raftconf.HasServer(follower.configuration(), "n4"), "the scenario")
 		require.Less(s.t, follower.store.Index(), late.request.LastLogIndex, "the scenario")
 
-		s.heal()
+		// Over another member's link, so that the leader's commit index does not arrive first.
+		late.from = others(s.followers(), follower)[0]
+		s.net.Set(s.ids, func(from, to string) bool {
+			return from == leader.ID() && to == follower.ID() || from == follower.ID() && to == leader.ID()
+		})
 		answer, err := late.deliver(follower)
 		require.NoError(s.t, err)
 		require.True(s.t, answer.Success)
+		s.heal()
 		s.converge()
 		require.True(s.t, raftconf.HasServer(leader.configuration(), "n4"))
 		s.requireOneConfiguration()
