@@ -157,6 +157,23 @@ func TestSimLeaderWhoseLinkCannotCarryTheLoadHandsOver(t *testing.T) {
 	}
 }
 
+// The leader's link keeps that follower behind, so it must not be a reason to stay.
+func TestSimLeaderWithASlowLinkHandsOverThoughAFollowerIsBehind(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.converge()
+		sick, healthy, behind := s.leader(), s.followers()[0], s.followers()[1]
+		defer s.steadily(healthy)()
+		s.limitRate(behind.ID(), 0.1)
+		time.Sleep(8 * time.Second) // virtual
+		require.Equal(s.t, "lag", behind.Stats().Slow, "the scenario")
+		s.limitRate(sick.ID(), 0.8)
+		s.limitRate(behind.ID(), 0)
+		time.Sleep(15 * time.Second) // virtual
+		require.Zero(s.t, sick.leads())
+		s.requireServes(healthy)
+	})
+}
+
 func (s *sim) deadlineIn(d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(s.t.Context(), d)
 	s.t.Cleanup(cancel)

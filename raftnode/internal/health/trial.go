@@ -163,8 +163,8 @@ func (j *Judge) judgeTrial(s State) {
 	}
 	var theirs []time.Duration
 	for _, l := range j.links {
-		// A follower need not be ready: the leader's links may be why it is not.
-		if r := l.report; r.TrialResult.GetId() == t.request.Id && mayLead(r) {
+		// A follower may be unready or behind: the leader's links may be why.
+		if r := l.report; r.TrialResult.GetId() == t.request.Id && !r.DeclinesLeadership {
 			theirs = append(theirs, micros(r.TrialResult.Micros))
 		}
 	}
@@ -186,13 +186,13 @@ func mayLead(r *trivetpb.HealthReply) bool { return !r.Slow && !r.DeclinesLeader
 
 // unfit returns nil unless the member's links were too slow for a leader, and a quorum can do without it.
 func (j *Judge) unfit(lostLeader string) *Verdict {
-	able := 0
+	able, successor := 0, false
 	for id, l := range j.links {
-		if id != lostLeader && mayLead(l.report) && (l.report.Serving || j.trials.term != 0) {
-			able++
+		if id != lostLeader && !l.report.DeclinesLeadership && (l.report.Serving || j.trials.term != 0) {
+			able, successor = able+1, successor || mayLead(l.report)
 		}
 	}
-	if able < j.quorum {
+	if able < j.quorum || !successor {
 		return nil
 	}
 	return j.trials.unfit
