@@ -129,7 +129,7 @@ func TestNothingIsSentBeforeTheNodeKnowsItsRaft(t *testing.T) {
 			return tr.AppendEntries("n2", "", &raft.AppendEntriesRequest{}, &raft.AppendEntriesResponse{})
 		},
 		"snapshot": func(tr *Transport) error {
-			return tr.InstallSnapshot("n2", "", &raft.InstallSnapshotRequest{}, &raft.InstallSnapshotResponse{}, strings.NewReader(""))
+			return tr.InstallSnapshot("n2", "", &raft.InstallSnapshotRequest{Term: 5}, &raft.InstallSnapshotResponse{}, strings.NewReader(""))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
