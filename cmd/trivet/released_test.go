@@ -26,7 +26,7 @@ func TestReleasedExamples(t *testing.T) {
 	require.Equal(t, filepath.SplitList(os.Getenv("PATH"))[0], filepath.Dir(installed))
 	require.NoError(t, os.Remove(installed))
 	// Like the CLI that it replaces, it serves no etcd API by default, since all clusters would want the same ports.
-	wrapper := "#!/bin/sh\nTRIVET_ETCD_PORT=${TRIVET_ETCD_PORT:-0} exec '" + strings.ReplaceAll(binary, "'", `'\''`) + "' \"$@\"\n"
+	wrapper := "#!/usr/bin/env bash\nTRIVET_ETCD_PORT=${TRIVET_ETCD_PORT:-0} exec -a trivet '" + strings.ReplaceAll(binary, "'", `'\''`) + "' \"$@\"\n"
 	require.NoError(t, os.WriteFile(installed, []byte(wrapper), 0o755))
 
 	// Corrections go into a copy, because the cached source is shared.
