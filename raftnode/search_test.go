@@ -135,6 +135,9 @@ func (p plan) String() string {
 		p.latency, p.window, p.logStore, p.level, p.uptime, p.turbulence, p.valueBytes, p.stateBytes(), p.snapshotBytes)
 }
 
+// leastHistory is the number of operations below which a history shows nothing.
+const leastHistory = 10
+
 // search is the run of a plan.
 type search struct {
 	*sim
@@ -217,6 +220,11 @@ func (r *search) run() {
 	running.Go(func() { r.writeSteadily(ctx) })
 	r.startChecked(int64(r.seed)*2, 3, r.scaled(300*time.Millisecond))
 	defer r.stopChecked()
+	r.eventually("the clients have a history", func() bool { // a restore ends it
+		r.sim.mu.Lock()
+		defer r.sim.mu.Unlock()
+		return len(r.history) >= leastHistory && r.added > 0
+	})
 	time.Sleep(r.scaled(time.Second + time.Duration(r.rnd.Intn(int(time.Second))))) // virtual
 
 	running.Go(func() {
@@ -235,7 +243,7 @@ func (r *search) run() {
 	r.settleAll()
 	r.converge()
 	r.requireOneConfiguration()
-	r.checkHistory(10)
+	r.checkHistory(leastHistory)
 	r.checkCounter()
 }
 
