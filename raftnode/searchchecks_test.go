@@ -21,15 +21,23 @@ const (
 	checkEvery = time.Second
 )
 
+// handshakeBytes is what the dozen TLS connections between two members cost in one direction. On a link of 40 kB/s, they keep a
+// member that has just started busy for many seconds.
+const handshakeBytes = 48 << 10
+
 // recoveryLimit allows for a transfer that the fault interrupts, another one, and the log that grows meanwhile.
 func (r *search) recoveryLimit() time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	var handshakes uint64
+	if r.tls || len(r.secured) > 0 {
+		handshakes = uint64(r.voters+r.replicas) * handshakeBytes
+	}
 	var transfer time.Duration
 	for _, rate := range r.rates {
 		if rate > r.loadRate() {
 			for _, n := range r.up() {
-				transfer = max(transfer, time.Duration(n.store.Stats().Bytes+uint64(r.snapshotBytes))*time.Second/time.Duration(rate))
+				transfer = max(transfer, time.Duration(n.store.Stats().Bytes+uint64(r.snapshotBytes)+handshakes)*time.Second/time.Duration(rate))
 			}
 		}
 	}
