@@ -110,6 +110,8 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 			return fmt.Errorf("transferring leadership of term %d: %w: member %s won", term, ErrNotElected, leader)
 		case ctx.Err() != nil:
 			return fmt.Errorf("transferring leadership of term %d: %w: no leader is known", term, ErrNotElected)
+		case n.ctx.Err() != nil:
+			return fmt.Errorf("transferring leadership of term %d: %w: %w", term, ErrNotElected, errStopped)
 		}
 		n.awaitChange(ctx, signal)
 	}
@@ -186,7 +188,7 @@ func (n *Node) transfer(ctx context.Context, term uint64, voters []string) error
 		}
 		n.log.Info("transferring leadership", "to", id, "term", term)
 		elected, cancel := context.WithTimeout(ctx, n.cfg.Timing.Election)
-		for signal := n.changes(); n.leads() == term && elected.Err() == nil; signal = n.changes() {
+		for signal := n.changes(); n.leads() == term && elected.Err() == nil && n.ctx.Err() == nil; signal = n.changes() {
 			n.awaitChange(elected, signal)
 		}
 		cancel()

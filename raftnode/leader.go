@@ -127,7 +127,8 @@ func (n *Node) changed() {
 }
 
 // awaitChange waits until something about the leader changes, for a moment at
-// most. The channel was taken before the caller looked.
+// most. The channel was taken before the caller looked. It returns at once on a
+// stopped member, so a caller that loops must check for that.
 func (n *Node) awaitChange(ctx context.Context, signal <-chan struct{}) {
 	timer := time.NewTimer(groupcommit.RetryPause)
 	defer timer.Stop()

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -28,7 +29,14 @@ import (
 
 // TestSimSearch runs fixed seeds, or fresh ones for the duration in TRIVET_SIM_DURATION.
 func TestSimSearch(t *testing.T) {
-	run := func(seed int) { t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runSearch(t, drawPlan(seed)) }) }
+	run := func(seed int) {
+		// A goroutine that spins, or waits for a mutex, stops virtual time and so the simulation's own watchdog.
+		defer time.AfterFunc(10*time.Minute, func() {
+			debug.SetTraceback("all")
+			panic(fmt.Sprint("seed ", seed, " has run for ten minutes of real time"))
+		}).Stop()
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runSearch(t, drawPlan(seed)) })
+	}
 	first, seeds := simSeeds(t, 12)
 	more := func(i int) bool { return i < seeds }
 	if env := os.Getenv("TRIVET_SIM_DURATION"); env != "" {

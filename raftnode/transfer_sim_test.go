@@ -218,3 +218,19 @@ func TestSimAllResignAtOnce(t *testing.T) {
 		require.Less(t, time.Since(start), time.Second) // virtual
 	})
 }
+
+// The former leader stops before it learns who has won. A loop that missed that would spin, and stop virtual time.
+func TestSimTransferEndsWhenItsMemberStops(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.converge()
+		old, to := s.leader(), s.followers()[0].ID()
+		s.delaySyncs(to, 20*time.Millisecond)
+		ended := make(chan error, 1)
+		go func() { ended <- old.TransferLeadership(s.t.Context(), to) }()
+		for old.leads() != 0 {
+			time.Sleep(100 * time.Microsecond) // virtual
+		}
+		s.crash(old.ID())
+		require.ErrorIs(s.t, <-ended, errStopped)
+	})
+}
