@@ -1,179 +1,133 @@
 package arch
 
 import (
-	"encoding/json"
-	"errors"
-	"io"
+	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
 
-// may lists, for each package of the module, the packages of the module that it
-// may import. Imports run one way: cmd → httpapi → raftnode → store → trivetpb,
-// and client → trivetpb.
-var may = map[string][]string{
-	"trivet/trivetpb":                    {},
-	"trivet/internal/protoout":           {},
-	"trivet/tools/mutants":               {},
-	"trivet/tools/mutants/mutant":        {},
-	"trivet/internal/adminjson":          {},
-	"trivet/internal/testports":          {},
-	"trivet/internal/textfile":           {},
-	"trivet/internal/jsondoc":            {},
-	"trivet/internal/prefix":             {},
-	"trivet/internal/fsspace":            {},
-	"trivet/internal/memberfiles":        {},
-	"trivet/internal/fair":               {},
-	"trivet/internal/units":              {},
-	"trivet/internal/sizing":             {},
-	"trivet/internal/memlimit":           {"trivet/internal/sizing"},
-	"trivet/tools/soak":                  {"trivet/client"},
-	"trivet/client/internal/failover":    {},
-	"trivet/internal/arch":               {},
-	"trivet/internal/dial":               {},
-	"trivet/internal/histogram":          {},
-	"trivet/internal/bufpool":            {},
-	"trivet/internal/logstream":          {},
-	"trivet/internal/tlsconn":            {"trivet/internal/bufpool"},
-	"trivet/internal/access":             {"trivet/internal/prefix", "trivet/trivetpb"},
-	"trivet/internal/atomicfile":         {},
-	"trivet/internal/certs":              {"trivet/internal/textfile", "trivet/internal/access", "trivet/internal/atomicfile"},
-	"trivet/store":                       {"trivet/store/internal/datetree", "trivet/internal/sizing", "trivet/internal/fair", "trivet/store/internal/validate", "trivet/internal/prefix", "trivet/trivetpb", "trivet/internal/access", "trivet/internal/jsondoc", "trivet/store/internal/indextree", "trivet/store/internal/keyindex", "trivet/store/internal/partitions"},
-	"trivet/store/internal/datetree":     {},
-	"trivet/store/internal/indextree":    {"trivet/store/internal/keyindex"},
-	"trivet/store/internal/keyindex":     {"trivet/trivetpb"},
-	"trivet/store/internal/validate":     {"trivet/trivetpb"},
-	"trivet/store/internal/partitions":   {},
-	"trivet/internal/cputime":            {},
-	"trivet/raftnode/internal/health":    {"trivet/trivetpb"},
-	"trivet/raftnode/internal/wallclock": {},
-	"trivet/raftnode": {"trivet/raftnode/internal/wallclock", "trivet/internal/memberfiles", "trivet/internal/cputime", "trivet/raftnode/internal/health", "trivet/internal/sizing", "trivet/internal/atomicfile", "trivet/store", "trivet/trivetpb", "trivet/internal/certs", "trivet/internal/bufpool",
-		"trivet/raftnode/internal/cpu", "trivet/raftnode/internal/disk", "trivet/raftnode/internal/groupcommit", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer",
-		"trivet/raftnode/internal/raftconf", "trivet/raftnode/internal/raftstore", "trivet/raftnode/internal/snapshotdir", "trivet/raftnode/internal/transport", "trivet/raftnode/internal/wal"},
-	"trivet/raftnode/internal/cpu": {},
-	"trivet/raftnode/internal/groupcommit": {"trivet/internal/fair", "trivet/raftnode/internal/cpu", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer",
-		"trivet/trivetpb", "trivet/internal/bufpool"},
-	"trivet/raftnode/internal/raftconf": {},
-	"trivet/raftnode/internal/transport": {"trivet/trivetpb", "trivet/raftnode/internal/logentry", "trivet/raftnode/internal/peer", "trivet/raftnode/internal/raftconf",
-		"trivet/raftnode/internal/raftstore", "trivet/internal/bufpool"},
-	"trivet/raftnode/internal/disk":        {"trivet/internal/fsspace"},
-	"trivet/raftnode/internal/logentry":    {},
-	"trivet/raftnode/internal/peer":        {"trivet/internal/tlsconn", "trivet/raftnode/internal/raftconf", "trivet/trivetpb", "trivet/internal/certs", "trivet/internal/bufpool"},
-	"trivet/raftnode/internal/raftstore":   {"trivet/raftnode/internal/logentry"},
-	"trivet/raftnode/internal/snapshotdir": {"trivet/raftnode/internal/disk"},
-	"trivet/raftnode/internal/wal":         {"trivet/raftnode/internal/disk", "trivet/raftnode/internal/logentry"},
-	// Of tests alone: a disk and a network in memory and in virtual time.
-	"trivet/raftnode/internal/memdisk":         {"trivet/raftnode/internal/logentry"},
-	"trivet/raftnode/internal/memnet":          {},
-	"trivet/httpapi/internal/strictjson":       {"trivet/trivetpb"},
-	"trivet/internal/gate":                     {"trivet/internal/fair", "trivet/raftnode", "trivet/store", "trivet/trivetpb", "trivet/internal/access"},
-	"trivet/etcdapi":                           {"trivet/internal/fair", "trivet/internal/protoout", "trivet/internal/tlsconn", "trivet/internal/gate", "trivet/raftnode", "trivet/internal/access", "trivet/store", "trivet/trivetpb"},
-	"trivet/ui":                                {},
-	"trivet/httpapi":                           {"trivet/internal/adminjson", "trivet/internal/sizing", "trivet/internal/memlimit", "trivet/internal/fair", "trivet/internal/units", "trivet/internal/jsondoc", "trivet/ui", "trivet/internal/protoout", "trivet/internal/logstream", "trivet/internal/gate", "trivet/internal/tlsconn", "trivet/raftnode", "trivet/httpapi/internal/strictjson", "trivet/internal/access", "trivet/store", "trivet/trivetpb", "trivet/internal/bufpool"},
-	"trivet/client":                            {"trivet/internal/adminjson", "trivet/internal/units", "trivet/internal/dial", "trivet/internal/prefix", "trivet/internal/tlsconn", "trivet/internal/protoout", "trivet/trivetpb", "trivet/client/internal/failover", "trivet/client/internal/h1", "trivet/client/internal/apitoken", "trivet/client/internal/jsonmerge", "trivet/internal/jsondoc", "trivet/client/internal/routebody"},
-	"trivet/client/internal/routebody":         {},
-	"trivet/client/internal/apitoken":          {"trivet/internal/textfile"},
-	"trivet/client/internal/jsonmerge":         {},
-	"trivet/client/internal/h1":                {"trivet/internal/dial", "trivet/internal/tlsconn"},
-	"trivet/cmd/trivet":                        {"trivet/cmd/trivet/internal/admincmd", "trivet/cmd/trivet/internal/backupcmd", "trivet/cmd/trivet/internal/benchcmd", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/dev", "trivet/cmd/trivet/internal/hosttune", "trivet/cmd/trivet/internal/indexcmd", "trivet/cmd/trivet/internal/kvcmd", "trivet/cmd/trivet/internal/poolcmd", "trivet/cmd/trivet/internal/queuecmd", "trivet/cmd/trivet/internal/serve"},
-	"trivet/cmd/trivet/internal/admincmd":      {"trivet/internal/adminjson", "trivet/internal/sizing", "trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/doctor", "trivet/cmd/trivet/internal/serve", "trivet/internal/access", "trivet/internal/atomicfile", "trivet/internal/certs", "trivet/internal/textfile", "trivet/internal/units", "trivet/raftnode", "trivet/trivetpb"},
-	"trivet/cmd/trivet/internal/backup":        {"trivet/client", "trivet/cmd/trivet/internal/backup/target", "trivet/internal/atomicfile", "trivet/internal/logstream", "trivet/internal/textfile", "trivet/store", "trivet/trivetpb"},
-	"trivet/cmd/trivet/internal/backup/target": {"trivet/internal/atomicfile"},
-	"trivet/cmd/trivet/internal/backupcmd":     {"trivet/internal/sizing", "trivet/client", "trivet/cmd/trivet/internal/backup", "trivet/cmd/trivet/internal/backup/target", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/duplicates", "trivet/cmd/trivet/internal/etcdcopy", "trivet/cmd/trivet/internal/kvfile", "trivet/cmd/trivet/internal/rowfile", "trivet/internal/atomicfile", "trivet/internal/textfile", "trivet/internal/tlsconn", "trivet/store", "trivet/trivetpb"},
-	"trivet/cmd/trivet/internal/benchcmd":      {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/internal/histogram", "trivet/internal/units", "trivet/store"},
-	"trivet/cmd/trivet/internal/cli":           {"trivet/client", "trivet/internal/units", "trivet/raftnode", "trivet/store"},
-	"trivet/cmd/trivet/internal/connect":       {"trivet/internal/adminjson", "trivet/internal/dial", "trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/internal/access", "trivet/internal/certs", "trivet/internal/textfile", "trivet/internal/tlsconn", "trivet/internal/units", "trivet/trivetpb"},
-	"trivet/cmd/trivet/internal/dev":           {"trivet/internal/memberfiles", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/proc", "trivet/cmd/trivet/internal/serve", "trivet/internal/atomicfile", "trivet/raftnode"},
-	"trivet/cmd/trivet/internal/doctor":        {"trivet/internal/fsspace", "trivet/internal/sizing", "trivet/internal/memlimit"},
-	"trivet/cmd/trivet/internal/etcdcopy":      {},
-	"trivet/cmd/trivet/internal/haproxy":       {"trivet/internal/atomicfile"},
-	"trivet/cmd/trivet/internal/hosttune":      {"trivet/internal/cputime"},
-	"trivet/cmd/trivet/internal/indexcmd":      {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/internal/units"},
-	"trivet/cmd/trivet/internal/queuecmd":      {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/internal/units"},
-	"trivet/cmd/trivet/internal/kvcmd":         {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/proc", "trivet/internal/textfile", "trivet/internal/units", "trivet/store"},
-	"trivet/cmd/trivet/internal/kvfile":        {"trivet/cmd/trivet/internal/jsonobj", "trivet/internal/textfile", "trivet/internal/units", "trivet/store"},
-	"trivet/cmd/trivet/internal/rowfile":       {"trivet/cmd/trivet/internal/jsonobj", "trivet/cmd/trivet/internal/kvfile", "trivet/internal/textfile"},
-	"trivet/cmd/trivet/internal/jsonobj":       {"trivet/internal/jsondoc", "trivet/internal/textfile"},
-	"trivet/cmd/trivet/internal/duplicates":    {},
-	"trivet/cmd/trivet/internal/otlp":          {},
-	"trivet/cmd/trivet/internal/poolcmd":       {"trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/haproxy", "trivet/cmd/trivet/internal/proc", "trivet/store"},
-	"trivet/cmd/trivet/internal/proc":          {"trivet/cmd/trivet/internal/cli"},
-	"trivet/cmd/trivet/internal/serve":         {"trivet/internal/adminjson", "trivet/internal/sizing", "trivet/internal/memlimit", "trivet/client", "trivet/cmd/trivet/internal/cli", "trivet/cmd/trivet/internal/connect", "trivet/cmd/trivet/internal/hosttune", "trivet/cmd/trivet/internal/otlp", "trivet/etcdapi", "trivet/httpapi", "trivet/internal/access", "trivet/internal/atomicfile", "trivet/internal/certs", "trivet/internal/textfile", "trivet/internal/units", "trivet/raftnode", "trivet/store", "trivet/trivetpb"},
-	"trivet/examples/serviceb":                 {"trivet/client"},
-	"trivet/examples/shop":                     {"trivet/client"},
-	"trivet/examples/shop/check":               {"trivet/client"},
-	"trivet/examples/pooldemo":                 {"trivet/client"},
-	// It sees the cluster as a user's service does: the API, the client, and of
-	// the schema the Hello by which members' connections are told apart.
-	"trivet/jepsen-lite/cgroup":       {},
-	"trivet/jepsen-lite/availability": {"trivet/jepsen-lite/cgroup", "trivet/client", "trivet/jepsen-lite/cluster", "trivet/jepsen-lite/nemesis", "trivet/jepsen-lite/service"},
-	"trivet/jepsen-lite/service":      {"trivet/client"},
-	"trivet/jepsen-lite": {"trivet/jepsen-lite/api", "trivet/jepsen-lite/availability", "trivet/jepsen-lite/check", "trivet/jepsen-lite/cluster", "trivet/jepsen-lite/history",
-		"trivet/jepsen-lite/monitor", "trivet/jepsen-lite/nemesis", "trivet/jepsen-lite/report", "trivet/jepsen-lite/workload"},
-	"trivet/jepsen-lite/history":  {},
-	"trivet/jepsen-lite/api":      {"trivet/jepsen-lite/history"},
-	"trivet/jepsen-lite/check":    {"trivet/jepsen-lite/history"},
-	"trivet/jepsen-lite/nemesis":  {"trivet/jepsen-lite/api", "trivet/jepsen-lite/history"},
-	"trivet/jepsen-lite/cluster":  {"trivet/jepsen-lite/api", "trivet/jepsen-lite/disk", "trivet/jepsen-lite/nemesis", "trivet/jepsen-lite/network", "trivet/trivetpb"},
-	"trivet/jepsen-lite/disk":     {},
-	"trivet/jepsen-lite/network":  {"trivet/jepsen-lite/nemesis"},
-	"trivet/jepsen-lite/monitor":  {"trivet/jepsen-lite/api", "trivet/jepsen-lite/check", "trivet/jepsen-lite/history"},
-	"trivet/jepsen-lite/report":   {"trivet/jepsen-lite/check", "trivet/jepsen-lite/history", "trivet/jepsen-lite/nemesis"},
-	"trivet/jepsen-lite/workload": {"trivet/jepsen-lite/api", "trivet/jepsen-lite/check", "trivet/jepsen-lite/history", "trivet/client"},
-	// Of tests alone, those of services too.
-	"trivet/trivettest": {"trivet/internal/testports", "trivet/httpapi", "trivet/raftnode", "trivet/client"},
+// layer is a set of directories. A package belongs to the layer with the most specific one that contains it.
+type layer struct {
+	dirs []string
+	// uses lists the other layers that it may import.
+	uses []string
+	// isolated keeps the directories from importing each other.
+	isolated bool
+	// never lists packages outside the module that it may not import.
+	never []string
 }
 
-// never lists what a package may not import, however good the reason.
-var never = map[string][]string{
-	// Pure: no network, no raft, no clock, no randomness, no environment.
-	"trivet/store":                     {"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand", "github.com/hashicorp/raft"},
-	"trivet/store/internal/keyindex":   {"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand"},
-	"trivet/store/internal/partitions": {"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand"},
-	"trivet/internal/jsondoc":          {"encoding/json", "time", "unicode"},
-	// A service that uses the client gets nothing of the server.
-	"trivet/client": {"github.com/hashicorp/raft", "github.com/gorilla/mux", "go.etcd.io/bbolt"},
+// impure is what would make a state depend on more than the log.
+var impure = []string{"net", "net/http", "os", "time", "math/rand", "math/rand/v2", "crypto/rand", "github.com/hashicorp/raft"}
+
+// server is what a service must not get by importing the client.
+var server = []string{"github.com/hashicorp/raft", "github.com/gorilla/mux", "go.etcd.io/bbolt"}
+
+var layers = map[string]layer{
+	"schema": {dirs: []string{"trivetpb"}},
+	// Its results are part of the state, so they must not change with Go's version.
+	"jsondoc": {dirs: []string{"internal/jsondoc"}, never: append([]string{"encoding/json", "unicode"}, impure...)},
+	"shared":  {dirs: []string{"internal", "ui"}, uses: []string{"schema", "jsondoc"}, never: server},
+	// The shape of a treap is random, but no result depends on it.
+	"datetree": {dirs: []string{"store/internal/datetree"}, never: []string{"net", "os", "time"}},
+	"store":    {dirs: []string{"store"}, uses: []string{"schema", "jsondoc", "shared", "datetree"}, never: impure},
+	"client":   {dirs: []string{"client"}, uses: []string{"schema", "jsondoc", "shared"}, never: server},
+
+	// Storage, transport and batching know nothing of the state machine.
+	"replication": {dirs: []string{"raftnode/internal"}, uses: []string{"schema", "shared"}, never: []string{"net/http"}},
+	// The parts of a member meet only in package raftnode.
+	"parts": {
+		dirs: []string{
+			"raftnode/internal/capacity", "raftnode/internal/diskguard", "raftnode/internal/failover",
+			"raftnode/internal/readindex", "raftnode/internal/statecheck",
+		},
+		uses: []string{"schema", "shared", "store", "replication"}, isolated: true, never: []string{"net/http"},
+	},
+	"member": {dirs: []string{"raftnode"}, uses: []string{"schema", "shared", "store", "replication", "parts"}, never: []string{"net/http"}},
+
+	"gate":       {dirs: []string{"internal/gate"}, uses: []string{"schema", "shared", "store", "member"}},
+	"apis":       {dirs: []string{"httpapi", "etcdapi"}, uses: []string{"schema", "jsondoc", "shared", "store", "member", "gate"}, isolated: true},
+	"binary":     {dirs: []string{"cmd"}, uses: []string{"schema", "jsondoc", "shared", "store", "client", "member", "apis"}},
+	"trivettest": {dirs: []string{"trivettest"}, uses: []string{"shared", "client", "member", "apis"}},
+
+	// These see the cluster as a service does. Fault injection also decodes the handshake between members.
+	"users":  {dirs: []string{"examples", "tools"}, uses: []string{"client"}, isolated: true},
+	"faults": {dirs: []string{"jepsen-lite"}, uses: []string{"schema", "client"}},
+}
+
+// layerOf returns a package's layer and the directory that puts it there; "" if it has none.
+func layerOf(pkg string) (name, dir string) {
+	for candidate, l := range layers {
+		for _, d := range l.dirs {
+			if strings.HasPrefix(pkg+"/", "trivet/"+d+"/") && len(d) > len(dir) {
+				name, dir = candidate, d
+			}
+		}
+	}
+	return name, dir
+}
+
+func checkImport(pkg, imported string) error {
+	from, fromDir := layerOf(pkg)
+	to, toDir := layerOf(imported)
+	switch l := layers[from]; {
+	case slices.Contains(l.never, imported):
+		return fmt.Errorf("%s imports %s, which layer %s must not use", pkg, imported, from)
+	case !strings.HasPrefix(imported, "trivet/"):
+	case from == to && l.isolated && fromDir != toDir:
+		return fmt.Errorf("%s imports %s, but the directories of layer %s are isolated from each other", pkg, imported, from)
+	case from != to && !slices.Contains(l.uses, to):
+		return fmt.Errorf("%s imports %s, but layer %s may use only %v", pkg, imported, from, l.uses)
+	}
+	return nil
 }
 
 func TestImportsRunOneWay(t *testing.T) {
-	out, err := exec.Command("go", "list", "-pgo=off", "-json=ImportPath,Imports", "trivet/...").Output()
+	out, err := exec.Command("go", "list", "-pgo=off", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "trivet/...").Output()
 	require.NoError(t, err)
-	seen := 0
-	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
-		var p struct {
-			ImportPath string
-			Imports    []string
-		}
-		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
-			break
-		} else {
-			require.NoError(t, err)
-		}
-		seen++
-		allowed, known := may[p.ImportPath]
-		if !known {
-			t.Errorf("package %s is not in the rule: say what it may import", p.ImportPath)
-		}
-		for _, imported := range p.Imports {
-			if strings.HasPrefix(imported, "trivet/") && !contains(allowed, imported) {
-				t.Errorf("%s imports %s", p.ImportPath, imported)
-			}
-			if contains(never[p.ImportPath], imported) {
-				t.Errorf("%s imports %s", p.ImportPath, imported)
+	seen := map[string]bool{}
+	for line := range strings.Lines(string(out)) {
+		pkg, imports, _ := strings.Cut(line, " ")
+		name, _ := layerOf(pkg)
+		require.NotEmpty(t, name, "package %s belongs to no layer", pkg)
+		seen[name] = true
+		for imported := range strings.FieldsSeq(imports) {
+			if err := checkImport(pkg, imported); err != nil {
+				t.Error(err)
 			}
 		}
 	}
-	require.GreaterOrEqual(t, seen, len(may))
+	require.Len(t, seen, len(layers), "a layer has no package")
 }
 
-func contains(list []string, s string) bool {
-	for _, l := range list {
-		if l == s {
-			return true
+func TestLayersHaveNoCycle(t *testing.T) {
+	var visit func(path []string, name string)
+	visit = func(path []string, name string) {
+		require.Contains(t, layers, name)
+		require.NotContains(t, path, name)
+		for _, next := range layers[name].uses {
+			visit(append(path, name), next)
 		}
 	}
-	return false
+	for name := range layers {
+		visit(nil, name)
+	}
+}
+
+func TestLayersRefuseTheWrongDirection(t *testing.T) {
+	for pkg, imported := range map[string]string{
+		"trivet/client":                      "trivet/store",
+		"trivet/internal/access":             "trivet/internal/gate",
+		"trivet/store/internal/keyindex":     "time",
+		"trivet/raftnode/internal/wal":       "trivet/raftnode/internal/readindex",
+		"trivet/raftnode/internal/readindex": "trivet/raftnode/internal/failover",
+		"trivet/etcdapi":                     "trivet/httpapi",
+		"trivet/examples/shop":               "trivet/internal/units",
+	} {
+		require.Error(t, checkImport(pkg, imported), "%s imports %s", pkg, imported)
+	}
 }
