@@ -1,12 +1,9 @@
 package raftnode
 
 import (
-	"container/heap"
-	"context"
 	"fmt"
 	"io"
 	"runtime"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -44,8 +41,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		f.apply(l)
 	}
 	last := logs[len(logs)-1].Index
-	f.n.appliedIndex.advance(last)
-	f.n.appliedRevision.advance(f.n.store.Revision())
+	f.n.reads.Applied(last, f.n.store.Revision())
 	return make([]any, len(logs))
 }
 
@@ -92,7 +88,7 @@ func (f *fsm) apply(l *raft.Log) {
 	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
 	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
 	hash := stats.Hash
-	f.n.compare.ring.record(l.Index, hash)
+	f.n.states.Record(l.Index, hash)
 	if f.n.cfg.onApplied != nil {
 		f.n.cfg.onApplied(l.Index, hash)
 	}
@@ -152,13 +148,12 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	f.n.diskSpace.record(f.n.retainedBytes(), uint64(meta.Size), nil)
 	f.staged = f.n.store.UploadBytes()
 	index := stats.Index
-	f.n.compare.ring.record(index, stats.Hash)
+	f.n.states.Record(index, stats.Hash)
 	f.n.committedConfiguration(meta.ConfigurationIndex, meta.Configuration, index)
 	f.n.snapshots.restored(f.n.snaps.bytes.Load())
 	f.n.counters.snapshotsRestored.Add(1)
 	f.n.proposer.Skipped(index)
-	f.n.appliedIndex.advance(index)
-	f.n.appliedRevision.advance(f.n.store.Revision())
+	f.n.reads.Applied(index, f.n.store.Revision())
 	if f.n.running() {
 		f.n.log.Info("restored the leader's snapshot", "index", index, "revision", f.n.store.Revision())
 	}
@@ -222,76 +217,3 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 }
 
 func (s fsmSnapshot) Release() { s.view.Close() }
-
-// waiters wait for a number that only grows.
-type waiters struct {
-	mu   sync.Mutex
-	at   uint64
-	heap waiterHeap
-}
-
-type waiter struct {
-	target uint64
-	done   chan struct{}
-	place  int // in the heap; -1 once out of it
-}
-
-// advance says that the number has reached at.
-func (w *waiters) advance(at uint64) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.at = max(w.at, at)
-	for len(w.heap) > 0 && w.heap[0].target <= w.at {
-		close(heap.Pop(&w.heap).(*waiter).done)
-	}
-}
-
-// wait returns once the number has reached target, or with the context's error,
-// or once stop is closed.
-func (w *waiters) wait(ctx context.Context, stop <-chan struct{}, target uint64) error {
-	w.mu.Lock()
-	if w.at >= target {
-		w.mu.Unlock()
-		return nil
-	}
-	me := &waiter{target: target, done: make(chan struct{})}
-	heap.Push(&w.heap, me)
-	w.mu.Unlock()
-	var err error
-	select {
-	case <-me.done:
-		return nil
-	case <-ctx.Done():
-		err = ctx.Err()
-	case <-stop:
-		err = errStopped
-	}
-	w.mu.Lock()
-	if me.place >= 0 {
-		heap.Remove(&w.heap, me.place)
-	}
-	w.mu.Unlock()
-	return err
-}
-
-type waiterHeap []*waiter
-
-func (h waiterHeap) Len() int           { return len(h) }
-func (h waiterHeap) Less(i, j int) bool { return h[i].target < h[j].target }
-func (h waiterHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].place, h[j].place = i, j
-}
-func (h *waiterHeap) Push(x any) {
-	w := x.(*waiter)
-	w.place = len(*h)
-	*h = append(*h, w)
-}
-func (h *waiterHeap) Pop() any {
-	last := len(*h) - 1
-	w := (*h)[last]
-	(*h)[last] = nil
-	*h = (*h)[:last]
-	w.place = -1
-	return w
-}

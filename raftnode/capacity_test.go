@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,46 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/sizing"
-	"trivet/store"
+	"trivet/raftnode/internal/capacity"
 	"trivet/trivetpb"
 )
-
-func TestPlanCapacity(t *testing.T) {
-	const MiB = 1 << 20
-	type report = trivetpb.Resources
-	large := &report{MemoryLimitBytes: 64 << 30, DiskSizeBytes: 1 << 40, DiskRoomBytes: 1 << 38}
-	small, crowded, full := &report{MemoryLimitBytes: 512 * MiB}, &report{DiskRoomBytes: 50 * MiB}, &report{DiskRoomBytes: 1, DiskFull: true}
-	compressed := &report{DiskSizeBytes: 1000 * MiB, DiskRoomBytes: 2200 * MiB}
-	auto, fixed := Sizing{Quota: QuotaAutomatic}, Sizing{Quota: QuotaFixed}
-	for name, c := range map[string]struct {
-		cfg                  Sizing
-		others               [2]*report
-		data, quota, history uint64 // in MiB
-		full                 bool
-	}{
-		"large machines":            {auto, [2]*report{large, large}, 0, 8192, 512, false},
-		"one small member":          {auto, [2]*report{small, large}, 0, 8192, 24, false},
-		"one outgrown member":       {auto, [2]*report{small, large}, 300, 8192, 512, false},
-		"one crowded disk":          {fixed, [2]*report{crowded, large}, 0, 8192, 512, false},
-		"the quorum's memory":       {auto, [2]*report{small, {DiskSizeBytes: 512 * MiB}}, 0, 96, 20, false},
-		"the quorum's disk":         {auto, [2]*report{{MemoryLimitBytes: 256 * MiB}, {DiskSizeBytes: 512 * MiB}}, 0, 80, 8, false},
-		"history goes first":        {auto, [2]*report{small, small}, 73, 96, 6, false},
-		"an upgraded cluster":       {Sizing{}, [2]*report{small, small}, 150, 8192, 6, false},
-		"explicit flags":            {Sizing{Quota: QuotaFixed, HistoryBytes: 99 * MiB}, [2]*report{small, small}, 0, 8192, 99, false},
-		"little free space":         {fixed, [2]*report{crowded, crowded}, 0, 40, 10, false},
-		"a crowded disk is needed":  {fixed, [2]*report{crowded, nil}, 0, 40, 10, false},
-		"compressible data":         {fixed, [2]*report{compressed, compressed}, 2000, 2100, 12, false},
-		"one full disk":             {fixed, [2]*report{full, large}, 0, 8192, 512, false},
-		"a full disk in the quorum": {fixed, [2]*report{full, nil}, 0, 8192, 1, true},
-	} {
-		now := store.Stats{Bytes: c.data * MiB, Settings: store.Settings{QuotaBytes: sizing.MaxQuota}}
-		voters := []voterResources{{"n1", large, true}, {"n2", c.others[0], true}, {"n3", c.others[1], true}}
-		s := &now.Settings
-		s.Capacity = planCapacity(c.cfg, now, voters)
-		require.Equal(t, fmt.Sprint(c.quota, c.history, c.full), fmt.Sprint(s.Quota()/MiB, s.HistoryLimit()/MiB, s.Capacity.DiskFull), name)
-		require.Equal(t, s.Capacity, planCapacity(c.cfg, now, voters), "%s: the plan is stable", name)
-	}
-}
 
 func TestSimQuotaFollowsAQuorum(t *testing.T) {
 	memory := map[string]uint64{"n1": 1 << 30, "n2": 256 << 20, "n3": 512 << 20}
@@ -91,7 +53,7 @@ func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
 		require.Zero(s.t, n.store.Stats().Keys)
 		require.EqualValues(s.t, 2, n.Stats().ProposalsFailed[FailedOverloaded], "an alert depends on it")
 
-		time.Sleep(3 * capacityEvery) // virtual
+		time.Sleep(3 * capacity.Interval) // virtual
 		require.Nil(s.t, simPut(n, "k", "w", time.Second), "a leader without Sizing lifts the limits of its predecessor")
 	})
 }
@@ -107,30 +69,4 @@ func TestSimADiskThatStaysWithoutFreeSpaceIsFull(t *testing.T) {
 		n.checkDiskSpace(size/2, size, size/2+ownFiles)
 		require.False(s.t, n.diskSpace.last().full)
 	})
-}
-
-func TestRetriesCountTowardTheDiskSpace(t *testing.T) {
-	voters := []voterResources{{"n1", &trivetpb.Resources{DiskRoomBytes: 50 << 20}, true}}
-	for retries, quota := range map[uint64]uint64{0: 40 << 20, 10 << 20: 30 << 20, 60 << 20: minLimitBytes} {
-		require.Equal(t, quota, planCapacity(Sizing{}, store.Stats{Bytes: 2 * retries, RetryBytes: retries}, voters).QuotaBytes)
-	}
-}
-
-func TestFullDisksDoNotRetainDeletedValues(t *testing.T) {
-	history := func(obsolete uint64, full ...bool) uint64 {
-		var voters []voterResources
-		for _, f := range full {
-			voters = append(voters, voterResources{"n", &trivetpb.Resources{DiskFull: f}, true})
-		}
-		return planCapacity(Sizing{}, store.Stats{ObsoleteBytes: obsolete}, voters).HistoryBytes
-	}
-	require.EqualValues(t, 1, history(50<<20, true, true, false))
-	require.EqualValues(t, minLimitBytes, history(0, true, true, false))
-	require.EqualValues(t, store.MaxHistoryBytes, history(50<<20, true, false, false))
-}
-
-func TestFullDisksKeepAShortHistoryOfOverwrites(t *testing.T) {
-	voters := []voterResources{{"full", &trivetpb.Resources{DiskFull: true}, false}, {"healthy", &trivetpb.Resources{}, true}, {id: "restarting"}}
-	c := planCapacity(Sizing{}, store.Stats{HistoryBytes: 20 << 20, ObsoleteBytes: 20 << 20}, voters)
-	require.EqualValues(t, minLimitBytes, c.HistoryBytes, "watches cannot resume without a history")
 }

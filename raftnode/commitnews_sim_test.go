@@ -2,11 +2,14 @@ package raftnode
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/readindex"
 )
 
 // After the last write, a stale read on any follower that follows closely soon sees it, though nobody watches or waits there. That costs one question of each.
@@ -22,7 +25,7 @@ func TestSimIdleFollowersSoonHaveTheLastWrite(t *testing.T) {
 				for i := range 20 {
 					asked := asksOf(followers)
 					require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
-					time.Sleep(quietPause + 2*time.Millisecond) // virtual
+					time.Sleep(readindex.QuietPause + 2*time.Millisecond) // virtual
 					for _, f := range followers {
 						require.Equal(t, leader.store.Revision(), f.store.Revision(), f.ID())
 					}
@@ -36,7 +39,7 @@ func TestSimIdleFollowersSoonHaveTheLastWrite(t *testing.T) {
 
 // While entries follow each other, each brings the news of the one before, and nobody asks, however long the disks take for one.
 func TestSimBusyFollowersAskForNoNews(t *testing.T) {
-	for _, sync := range []time.Duration{0, 2 * quietPause} {
+	for _, sync := range []time.Duration{0, 2 * readindex.QuietPause} {
 		runSim(t, 3, nil, func(s *sim) {
 			leader, followers := s.leader(), followClosely(s.followers())
 			s.slow(sync, 100*time.Microsecond)
@@ -44,7 +47,7 @@ func TestSimBusyFollowersAskForNoNews(t *testing.T) {
 			asked := asksOf(followers)
 			for i := range 100 {
 				require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
-				time.Sleep(quietPause / 2) // virtual
+				time.Sleep(readindex.QuietPause / 2) // virtual
 			}
 			require.Equal(t, asked, asksOf(followers), "a sync takes %v", sync)
 		})
@@ -63,18 +66,18 @@ func TestSimPausingWatchesAskForNoNews(t *testing.T) {
 			time.Sleep(time.Second) // virtual: idle
 			asked := asksOf(f)
 			for i := range writes {
-				time.Sleep(quietPause / 2) // virtual
+				time.Sleep(readindex.QuietPause / 2) // virtual
 				f[0].WatchPauses(pause)
 				require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
 			}
-			time.Sleep(quietPause + 2*time.Millisecond) // virtual
+			time.Sleep(readindex.QuietPause + 2*time.Millisecond) // virtual
 			require.Equal(t, leader.store.Revision(), f[0].store.Revision())
 			return int(asksOf(f) - asked)
 		}
-		require.Equal(t, 1, asks(3*quietPause))
-		require.Equal(t, writes, asks(quietPause-1), "that pause is over, and these are too short")
-		f[0].news.waiting.Add(1)
-		require.Equal(t, writes, asks(3*quietPause))
+		require.Equal(t, 1, asks(3*readindex.QuietPause))
+		require.Equal(t, writes, asks(readindex.QuietPause-1), "that pause is over, and these are too short")
+		go f[0].reads.AwaitRevision(s.t.Context(), math.MaxUint64)
+		require.Equal(t, writes, asks(3*readindex.QuietPause))
 	})
 }
 
@@ -92,7 +95,7 @@ func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
 		for i := range 10 {
 			time.Sleep(200 * time.Millisecond) // virtual
 			require.Nil(t, simPut(leader, "k", strconv.Itoa(i), time.Second))
-			time.Sleep(quietPause + 2*time.Millisecond) // virtual
+			time.Sleep(readindex.QuietPause + 2*time.Millisecond) // virtual
 			require.Equal(t, leader.store.Revision(), closely.store.Revision())
 			require.Equal(t, leader.store.Revision(), watched.store.Revision())
 		}
@@ -103,15 +106,14 @@ func TestSimFollowersAskAgainUntilTheCommit(t *testing.T) {
 func TestSimNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		f := s.followers()[:1]
+		go f[0].reads.AwaitRevision(s.t.Context(), math.MaxUint64)
 		time.Sleep(time.Second) // virtual: idle
-		f[0].news.waiting.Add(1)
 		asked, last := asksOf(f), f[0].raft.LastIndex()
-		f[0].commits.stored(last + 1)
-		f[0].storedNews()
-		time.Sleep(2 * newsPause) // virtual
+		f[0].reads.Stored(last + 1)
+		time.Sleep(2 * readindex.NewsPause) // virtual
 		require.Equal(t, asked+1, asksOf(f))
-		f[0].commits.stored(last)
-		time.Sleep(10 * newsPauseMost) // virtual
+		f[0].reads.Stored(last)
+		time.Sleep(10 * readindex.MaxNewsPause) // virtual
 		require.Equal(t, asked+1, asksOf(f))
 	})
 }
@@ -122,12 +124,12 @@ func TestSimQuietNewsIsWantedOfWhatTheLogStoreHas(t *testing.T) {
 		f := followClosely(s.followers()[:1])
 		time.Sleep(time.Second) // virtual: idle
 		asked, last := asksOf(f), f[0].raft.LastIndex()
-		f[0].commits.stored(last + 1)
-		f[0].syncedNews(last + 1)
-		time.Sleep(quietPause * 3 / 2) // virtual
+		f[0].reads.Stored(last + 1)
+		f[0].reads.Synced(last + 1)
+		time.Sleep(readindex.QuietPause * 3 / 2) // virtual
 		require.Equal(t, asked+1, asksOf(f))
-		f[0].commits.stored(last)
-		time.Sleep(10 * quietPause) // virtual
+		f[0].reads.Stored(last)
+		time.Sleep(10 * readindex.QuietPause) // virtual
 		require.Equal(t, asked+1, asksOf(f))
 	})
 }
@@ -155,7 +157,7 @@ func followClosely(nodes []*Node) []*Node {
 // asksOf returns how often the nodes have asked a leader what is committed.
 func asksOf(nodes []*Node) (asks uint64) {
 	for _, n := range nodes {
-		asks += n.counters.asks.Load() + n.counters.asksFailed.Load()
+		asks += n.reads.Stats().Asks.Done + n.reads.Stats().Asks.Failed
 	}
 	return asks
 }

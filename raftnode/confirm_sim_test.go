@@ -64,7 +64,7 @@ func TestSimWhoseAckCounts(t *testing.T) {
 		term := leader.leads()
 		is := func(n *Node) peer.Caller { return peer.Caller{ID: n.ID(), Folder: n.storage.incarnation} }
 		counts := func(who peer.Caller, term uint64) bool {
-			return leader.readIndexAtOnce(who, &trivetpb.ReadIndexRequest{Term: term}) != nil
+			return leader.reads.ReadIndexAtOnce(who, &trivetpb.ReadIndexRequest{Term: term}) != nil
 		}
 		require.NotZero(t, term)
 		require.True(t, counts(is(f), term))
@@ -75,7 +75,7 @@ func TestSimWhoseAckCounts(t *testing.T) {
 		require.False(t, counts(peer.Caller{ID: f.ID(), Folder: "f00d"}, term), "another folder is another voter")
 		require.False(t, counts(peer.Caller{ID: f.ID(), Folder: ""}, term), "nor does nobody know whose it is")
 		require.False(t, counts(peer.Caller{ID: "n8", Folder: is(f).Folder}, term), "no member")
-		require.False(t, f.readIndexAtOnce(is(leader), &trivetpb.ReadIndexRequest{Term: term}) != nil, "it does not lead")
+		require.False(t, f.reads.ReadIndexAtOnce(is(leader), &trivetpb.ReadIndexRequest{Term: term}) != nil, "it does not lead")
 
 		q := leader.proposer
 		lead := q.Leading()
@@ -115,7 +115,7 @@ func (s *sim) electBehind(old, f *Node) {
 			next = n
 		}
 	}
-	require.True(t, next.standNow(old.ID()))
+	require.True(t, next.failover.StandNow(old.ID()))
 	time.Sleep(50 * time.Millisecond) // virtual
 	require.Nil(t, simPut(next, "k", "new", time.Second))
 	require.Equal(t, raft.Leader, old.raft.State(), "the scenario: it does not know yet")
@@ -149,7 +149,7 @@ func TestSimAnAckIsForItsReadsAlone(t *testing.T) {
 		}()
 		time.Sleep(50 * time.Millisecond) // virtual
 		s.net.Set(s.ids, func(from, _ string) bool { return from == old.ID() })
-		require.True(t, next.standNow(old.ID()))
+		require.True(t, next.failover.StandNow(old.ID()))
 		time.Sleep(50 * time.Millisecond) // virtual
 		require.Nil(t, simPut(next, "k", "new", time.Second))
 		time.Sleep(2020*time.Millisecond - time.Since(asked)) // virtual
@@ -185,7 +185,7 @@ func TestSimReadJoinsNoRoundUnderWay(t *testing.T) {
 			simGet(f, "k", 5*time.Second)
 		}()
 		time.Sleep(50 * time.Millisecond) // virtual
-		require.True(t, next.standNow(old.ID()))
+		require.True(t, next.failover.StandNow(old.ID()))
 		time.Sleep(50 * time.Millisecond) // virtual
 		require.Nil(t, simPut(next, "k", "new", time.Second))
 		// It has the entry, and does not hear that it is committed.

@@ -9,16 +9,17 @@ import (
 	"time"
 
 	"trivet/internal/sizing"
+	"trivet/raftnode/internal/capacity"
 	"trivet/raftnode/internal/disk"
 )
 
 // A member can only discard its log after a snapshot, and the previous snapshot only after the next
 // is complete. So it must always have space for one more snapshot and one more log file. When that
 // margin is reached, it deletes optional files and takes a snapshot early. It also reports how large
-// a state would fit, from which the leader derives the quota (capacity.go).
+// a state would fit, from which the leader derives the quota (package capacity).
 
 const (
-	// Free space is checked every capacityEvery, and after every diskCheckBytes of log.
+	// Free space is checked every capacity.Interval, and after every diskCheckBytes of log.
 	diskCheckBytes = 4 << 20
 	// diskSlack is for what is written between two checks.
 	diskSlack = 16 << 20
@@ -100,7 +101,7 @@ func (n *Node) keepDiskSpace() {
 	if n.cfg.Sizing == nil {
 		return
 	}
-	tick := time.NewTicker(capacityEvery)
+	tick := time.NewTicker(capacity.Interval)
 	defer tick.Stop()
 	// Deleted files return their space gradually, so the best of the recent samples counts.
 	var available [3]uint64

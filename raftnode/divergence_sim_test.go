@@ -295,13 +295,13 @@ func TestSimFarVoterIsDialledOnce(t *testing.T) {
 func TestSimConfirmEndsWithTheLastAnswer(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		l := s.leader()
-		_, err := l.confirm(l.ctx, 0)
+		_, err := l.reads.ConfirmLeadership(l.ctx)
 		require.NoError(t, err)
 		for _, f := range s.followers() {
 			s.crash(f.ID())
 		}
 		start := time.Now()
-		_, err = l.confirm(l.ctx, 0)
+		_, err = l.reads.ConfirmLeadership(l.ctx)
 		require.Error(t, err)
 		require.Less(t, time.Since(start), 50*time.Millisecond) // virtual
 	})

@@ -21,7 +21,17 @@
 //     nor acknowledges entries: raftconf/folder.go, rollback.go.
 //  7. A member stops, and names the file, if its disk fails, hangs or returns corrupt data.
 //
-// # Internal packages
+// # Parts
+//
+// Each part owns its state and goroutines, and declares the methods that it needs in a Member interface. parts.go
+// connects them. New background work belongs in such a part, not in Node.
+//
+//	readindex        linearizable reads
+//	failover         replacing a crashed or unreachable leader
+//	statecheck       comparing state hashes between members
+//	capacity         the quota, the history limit, and members that are too small
+//
+// # Other internal packages
 //
 //	groupcommit      queueing, batching and retrying of writes
 //	transport        Raft messages between members
@@ -43,12 +53,10 @@
 // written while it is replicated (raftstore/writebehind.go). A follower sends the batch to the
 // leader (forward.go). apply.go passes committed entries to the store.
 //
-// Reads: readindex.go decides what must be proven. Concurrent reads share one round (rounds.go), in
-// which the leader confirms its term with a quorum (confirm.go). The read then waits until the
-// confirmed index is applied locally (commits.go, commitnews.go).
+// Reads: reads.go decides what must be proven, and package readindex proves it.
 //
-// Leadership: leader.go, clock.go and level.go run on the leader. liveness.go and deadleader.go
-// replace a crashed leader, and handover.go transfers leadership.
+// Leadership: leader.go, clock.go and level.go run on the leader, and handover.go transfers
+// leadership.
 //
 // Membership: membership.go sends a change to the leader, memberchange.go makes it, and
 // reconfigure.go reacts to it. admission.go and secure.go decide which peers to accept.
@@ -56,9 +64,9 @@
 //
 // Cluster identity: bootstrap.go, clusterid.go, twins.go, rollback.go and recover.go.
 //
-// Memory and disk space: capacity.go, shortage.go, diskspace.go, diskreclaim.go and backpressure.go.
+// Memory and disk space: resources.go, diskspace.go, diskreclaim.go and backpressure.go.
 //
-// Snapshots and monitoring: snapshotter.go, compare.go, stats.go and status.go.
+// Snapshots and monitoring: snapshotter.go, stats.go and status.go.
 //
 // # Tests
 //

@@ -21,10 +21,6 @@ func (n *Node) voteTook(d time.Duration) {
 	}
 }
 
-func (n *Node) resetElectionTimeout() {
-	_ = n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.ElectionTimeout = n.cfg.Timing.Election }) // Open has validated it
-}
-
 // reloadRaft changes raft's settings atomically.
 func (n *Node) reloadRaft(change func(*raft.ReloadableConfig)) error {
 	n.reloadMu.Lock()

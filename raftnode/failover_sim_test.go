@@ -133,7 +133,7 @@ func (s *sim) still(f func()) {
 func (s *sim) awaitDead(n *Node, id string) {
 	s.t.Helper()
 	for range 1000 {
-		if n.liveness.dead(id) {
+		if n.failover.Dead(id) {
 			return
 		}
 		time.Sleep(2 * time.Millisecond) // virtual
@@ -159,12 +159,12 @@ func TestSimOneWrongVerdictElectsNobody(t *testing.T) {
 				require.Nil(t, simPut(leader, "k", "v", time.Second))
 			}
 			s.awaitDead(f, leader.ID())
-			l, term := f.deadLeader()
+			l, term := f.failover.DeadLeader()
 			require.Equal(t, leader.ID(), l)
 			ctx, cancel := within(time.Second)
 			defer cancel()
 			for _, other := range s.up() {
-				r := other.serveLeaderDead(ctx, "x", &trivetpb.LeaderDeadRequest{Leader: l, Term: term})
+				r := other.failover.LeaderDead(ctx, "x", &trivetpb.LeaderDeadRequest{Leader: l, Term: term})
 				require.Equal(t, other == f, r.Dead, other.ID())
 			}
 		})
@@ -172,7 +172,7 @@ func TestSimOneWrongVerdictElectsNobody(t *testing.T) {
 		s.net.Refuse = nil
 		s.net.Mu.Unlock()
 		time.Sleep(2 * time.Second) // virtual
-		require.False(t, f.liveness.dead(leader.ID()), "it looks again")
+		require.False(t, f.failover.Dead(leader.ID()), "it looks again")
 		s.converge()
 	})
 }
@@ -232,7 +232,7 @@ func TestSimPartitionedLeaderIsNotDead(t *testing.T) {
 		for s.leader() == old {
 			for _, n := range s.up() {
 				for _, id := range s.ids {
-					require.False(t, n.liveness.dead(id), "%s to %s", id, n.ID())
+					require.False(t, n.failover.Dead(id), "%s to %s", id, n.ID())
 				}
 			}
 			time.Sleep(5 * time.Millisecond) // virtual
@@ -326,11 +326,11 @@ func TestSimNonvotersDoNotStand(t *testing.T) {
 		time.Sleep(100 * time.Millisecond) // virtual
 		s.awaitDead(f, leader.ID())
 		s.awaitDead(g, leader.ID())
-		l, _ := g.deadLeader()
+		l, _ := g.failover.DeadLeader()
 		require.Empty(t, l)
 		ctx, cancel := within(time.Second)
 		defer cancel()
-		r := g.serveLeaderDead(ctx, "x", &trivetpb.LeaderDeadRequest{Leader: leader.ID(), Term: term})
+		r := g.failover.LeaderDead(ctx, "x", &trivetpb.LeaderDeadRequest{Leader: leader.ID(), Term: term})
 		require.False(t, r.Dead)
 		time.Sleep(3 * time.Second) // virtual
 		require.Equal(t, term, g.raft.CurrentTerm(), "one of two voters is no majority")
@@ -396,7 +396,7 @@ func TestSimLoneWriteLeavesASilentLeader(t *testing.T) {
 		done := make(chan *trivetpb.Problem)
 		go func() { done <- simPut(f, "k", "v", 5*time.Second) }()
 		time.Sleep(10 * time.Millisecond) // virtual: it is under way
-		require.True(t, g.standNow(old.ID()))
+		require.True(t, g.failover.StandNow(old.ID()))
 		began := time.Now()
 		require.Nil(t, <-done)
 		require.Less(t, time.Since(began), atOnce)

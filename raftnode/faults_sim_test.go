@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/raftnode/internal/readindex"
 	"trivet/trivetpb"
 )
 
@@ -67,12 +68,12 @@ func TestSimNoReadBeforeTheTermsMarker(t *testing.T) {
 		lead := q.Leading()
 		require.NotNil(t, lead)
 		q.Serve(nil) // as between winning and the marker
-		_, err := n.confirmRounds.join(n.ctx)
-		require.ErrorIs(t, err, errNotLeading)
+		_, err := n.reads.ConfirmLeadership(n.ctx)
+		require.ErrorIs(t, err, readindex.ErrNotLeading)
 		q.Serve(lead)
-		ri, err := n.confirmRounds.join(n.ctx)
+		ri, err := n.reads.ConfirmLeadership(n.ctx)
 		require.NoError(t, err)
-		require.GreaterOrEqual(t, ri.index, lead.Start)
+		require.GreaterOrEqual(t, ri.Index, lead.Start)
 		require.GreaterOrEqual(t, n.store.Index(), lead.Start, "the marker is applied")
 	})
 }
@@ -122,7 +123,7 @@ func TestSimNonvotersConfirmNothing(t *testing.T) {
 		}
 		ctx, cancel := within(100 * time.Millisecond)
 		defer cancel()
-		_, err := n.confirmRounds.join(ctx)
+		_, err := n.reads.ConfirmLeadership(ctx)
 		require.Error(t, err)
 	})
 }
@@ -291,8 +292,8 @@ func TestSimAForwardTellsOfItsCommit(t *testing.T) {
 			_, err := f.AwaitRead(ctx, read)
 			cancel()
 			require.NoError(t, err)
-			require.Less(t, time.Since(start), newsPause) // virtual
-			time.Sleep(200 * time.Millisecond)            // virtual
+			require.Less(t, time.Since(start), readindex.NewsPause) // virtual
+			time.Sleep(200 * time.Millisecond)                      // virtual
 		}
 	})
 }

@@ -23,7 +23,7 @@ func (n *Node) forward(leader string, g *groupcommit.Batch) {
 		results, refused, err := n.callForward(g.Ctx, leader, commands)
 		if err != nil && !errors.Is(err, peer.ErrNotSent) {
 			n.log.Debug("a forwarded request was lost", "leader", leader, "commands", len(commands), "error", err)
-			n.leaderLink.suspect()
+			n.failover.SuspectLink()
 		}
 		n.proposer.Forwarded(g, results, refused, err)
 	}) {
@@ -44,7 +44,7 @@ func (n *Node) callForward(ctx context.Context, leader string, commands [][]byte
 	if f.GetProblem() == nil && len(f.GetResults()) != len(commands) {
 		return nil, nil, fmt.Errorf("member %s received %d commands but returned %d results", leader, len(commands), len(f.GetResults()))
 	}
-	n.commits.overhear(leader, f.GetTerm(), f.GetIndex())
+	n.reads.Overhear(leader, f.GetTerm(), f.GetIndex())
 	return f.GetResults(), f.GetProblem(), nil
 }
 
@@ -78,8 +78,8 @@ func (n *Node) serveForward(ctx context.Context, from string, r *trivetpb.Forwar
 		ctx, cancel := context.WithTimeout(ctx, maxForwardWait)
 		defer cancel()
 		results = n.proposer.Wait(ctx, p)
-		if done, err := n.committed(); err == nil {
-			reply.Term, reply.Index = done.term, done.index
+		if done, err := n.reads.Committed(); err == nil {
+			reply.Term, reply.Index = done.Term, done.Index
 		}
 	}
 	size := 0

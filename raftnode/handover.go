@@ -13,6 +13,7 @@ import (
 
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
+	"trivet/raftnode/internal/raftconf"
 	"trivet/trivetpb"
 )
 
@@ -117,16 +118,8 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	}
 }
 
-// otherVoters lists the voters but this node.
-func (n *Node) otherVoters() []string {
-	var ids []string
-	for _, s := range n.configuration().Servers {
-		if s.Suffrage == raft.Voter && string(s.ID) != n.cfg.ID {
-			ids = append(ids, string(s.ID))
-		}
-	}
-	return ids
-}
+// otherVoters lists the voters except this member.
+func (n *Node) otherVoters() []string { return raftconf.OtherVoters(n.configuration(), n.cfg.ID) }
 
 // transferLag is how far behind, in entries, a target may be when the proposer
 // pauses for it: what is sent in one message or two.
@@ -309,7 +302,7 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 				return refuse("does not follow %s in term %d", from, r.Term)
 			}
 		case last >= r.LastIndex:
-			if !n.standNow(from) {
+			if !n.failover.StandNow(from) {
 				return refuse("is stopping")
 			}
 			return &trivetpb.PromoteReply{}
@@ -318,16 +311,6 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 		}
 		time.Sleep(time.Millisecond) // an entry takes about as long
 	}
-}
-
-// standNow makes raft stand for election now, as if the member named had asked
-// for it; false if the transport has closed. raft asks nobody beforehand
-// (pre-vote) and the voters grant though they know a leader: the vote requests
-// say that it is a transfer.
-func (n *Node) standNow(from string) bool {
-	return n.transport.Inject(&raft.TimeoutNowRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from)},
-	}, nil)
 }
 
 // Resign prepares the member to stop: it transfers leadership, declines it from then on while

@@ -101,7 +101,7 @@ func TestSimLeaderStaysWhileNobodyCanDial(t *testing.T) {
 		s.writeFor(3 * time.Second)
 		noDNS.Store(true)
 		for _, n := range s.followers() {
-			n.leaderLink.suspect()
+			n.failover.SuspectLink()
 		}
 		s.still(func() { s.writeFor(20 * time.Second) })
 	})
@@ -123,7 +123,7 @@ func TestSimEvictionSparesStreamsInUse(t *testing.T) {
 		}
 		s.delayLinks(func(_, _ string) time.Duration { return 10 * time.Millisecond })
 		for began := time.Now(); time.Since(began) < time.Minute; {
-			n.leaderLink.suspect()
+			n.failover.SuspectLink()
 			require.NoError(s.t, health(), "after %v", time.Since(began))
 		}
 	})

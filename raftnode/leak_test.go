@@ -81,7 +81,7 @@ func TestCloseLeavesNothingBehind(t *testing.T) {
 				if how == "after a failure" {
 					nodes[0].fail(errors.New("a disk that broke"))
 					<-nodes[0].Failed()
-					nodes[1].diverge(hashAt{1, 2}, "for the test")
+					member{nodes[1]}.Diverge(errors.New("diverged for the test"))
 				}
 				for i, n := range nodes {
 					if i > 0 {

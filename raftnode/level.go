@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"trivet/raftnode/internal/groupcommit"
+	"trivet/raftnode/internal/readindex"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -129,7 +130,7 @@ func (n *Node) finalizeHere(ctx context.Context) *trivetpb.Problem {
 	case n.store.Level() >= level:
 		return nil
 	case lead == nil:
-		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: errNotLeading.Error()}
+		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: readindex.ErrNotLeading.Error()}
 	}
 	if p := n.checkUpgraded(ctx); p != nil {
 		return p
@@ -150,7 +151,7 @@ func (n *Node) raiseLevel(lead *groupcommit.Leadership, level uint64) error {
 	settings := n.cfg.settings()
 	settings.Level = level
 	if level >= store.LevelCapacity {
-		settings.Capacity = n.measureCapacity().Proto()
+		settings.Capacity = n.capacity.Measure().Proto()
 	}
 	return n.proposeSettings(lead, settings)
 }

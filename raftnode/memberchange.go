@@ -15,6 +15,7 @@ import (
 
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
+	"trivet/raftnode/internal/readindex"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -55,7 +56,7 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 	for {
 		lead := n.proposer.Leading()
 		if lead == nil {
-			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: errNotLeading.Error()})
+			return refuse(&trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: readindex.ErrNotLeading.Error()})
 		}
 		conf, index, _ := n.confs.Now()
 		step, p := n.decide(req, conf)
@@ -81,8 +82,8 @@ func (n *Node) changeHere(ctx context.Context, req *trivetpb.MembershipRequest) 
 			continue // its folder is known now
 		}
 		if step.catchUp {
-			if p := n.checkPromotion(ctx, req.Id); p != nil {
-				return refuse(p)
+			if err := n.capacity.CheckPromotion(ctx, req.Id); err != nil {
+				return refuse(conflict("%v", err))
 			}
 		}
 		if step.voters != nil {
@@ -363,12 +364,12 @@ func (n *Node) noteRemoval(ctx context.Context, lead *groupcommit.Leadership, id
 	}
 	done := n.proposer.ProposeIn(lead, command)
 	if done == nil {
-		return errNotLeading
+		return readindex.ErrNotLeading
 	}
 	select {
 	case <-done:
 		if n.proposer.Leading() != lead {
-			return errNotLeading
+			return readindex.ErrNotLeading
 		}
 		return nil
 	case <-ctx.Done():
@@ -385,7 +386,7 @@ func (n *Node) neverRemoved(ctx context.Context, id string) bool {
 		return false
 	}
 	// A leader that was deposed may not know of the removal, nor that there was such a member.
-	if _, err := n.confirmRounds.join(ctx); err != nil {
+	if _, err := n.reads.ConfirmLeadership(ctx); err != nil {
 		return false
 	}
 	return !n.store.HasIdempotencyKey(removalKey(id))
@@ -430,7 +431,7 @@ func (n *Node) askMember(ctx context.Context, id string) *trivetpb.MemberReply {
 	if err != nil {
 		return nil
 	}
-	n.heard(id, reply.GetMember()) // so that this member can name the others to its clients once it is isolated
+	n.contacts.heard(id, reply.GetMember()) // so that this member can name the others to its clients once it is isolated
 	return reply.GetMember()
 }
 
@@ -517,7 +518,7 @@ func (n *Node) awaitLeader(ctx context.Context) string {
 // stillLeads says to look again if a leadership is over.
 func (n *Node) stillLeads(lead *groupcommit.Leadership) *trivetpb.Problem {
 	if n.proposer.Leading() != lead {
-		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: errNotLeading.Error()}
+		return &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: readindex.ErrNotLeading.Error()}
 	}
 	return nil
 }

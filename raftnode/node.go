@@ -11,11 +11,15 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/raftnode/internal/capacity"
+	"trivet/raftnode/internal/failover"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/health"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/raftnode/internal/raftstore"
+	"trivet/raftnode/internal/readindex"
+	"trivet/raftnode/internal/statecheck"
 	"trivet/raftnode/internal/transport"
 	"trivet/raftnode/internal/wallclock"
 	"trivet/store"
@@ -43,39 +47,31 @@ type Node struct {
 	store        *store.Store
 	counters     *counters
 	activity     atomic.Pointer[ActivitySource]
-	compare      comparison
 	proposer     *groupcommit.Queue
 	beganLeading chan struct{} // one notice for keepLevel
 	snapshots    *snapshotter
-	commits      *commits
-	news         *commitNews
 	confs        *raftconf.Configurations
 	bootstrapper *bootstrapper
 	changing     chan struct{} // holds a place for each change of the membership that waits
 	formed       atomic.Bool
-	liveness     *liveness
 	witness      *witness
 	twins        twins
 	introduce    introductions
 	space        func() (free, size uint64) // of the data folder's disk
 	diskSpace    diskSpace
-	shortage     atomic.Pointer[string] // see droppedOut
 	pressure     backpressure
 	health       *health.Judge
 	clocks       wallclock.Clocks
 	startCommit  atomic.Uint64 // see firstCommit
 	dated        atomic.Bool   // the state has store.LevelDated; read without the store's lock
 	impaired     atomic.Bool
+	contacts     contacts
 
-	silence    silence
-	leaderLink leaderLink
-	// concededUntil is until when this voter leaves an election to one that is
-	// ahead of it, in nanoseconds from when it was started (deadleader.go).
-	concededUntil atomic.Int64
-
-	confirmRounds, askRounds      rounds
-	polls                         [maxRounds]poll // one for each lane of confirmRounds
-	appliedIndex, appliedRevision waiters
+	// The parts own their state and goroutines, and reach the Node only through member (parts.go).
+	reads    *readindex.Reader
+	failover *failover.Monitor
+	states   *statecheck.Checker
+	capacity *capacity.Planner
 
 	ctx         context.Context // ends when the node stops
 	cancel      context.CancelFunc
@@ -91,12 +87,6 @@ type Node struct {
 	signal   chan struct{} // closed at the next change of leader
 
 	clockWake chan struct{} // has room for one: look at the next deadline again
-
-	proofMu    sync.Mutex
-	provenAsOf time.Time
-
-	contactMu sync.Mutex
-	contacts  map[string]contact
 
 	// spawn's goroutines; the mutex orders Add before Wait.
 	spawnMu  sync.Mutex

@@ -18,18 +18,18 @@ func (h peerHandler) Forward(ctx context.Context, from string, r *trivetpb.Forwa
 	return h.serveForward(ctx, from, r)
 }
 
-// ReadIndexAtOnce and ReadIndex prove a follower's read: confirm.go.
+// ReadIndexAtOnce and ReadIndex prove a follower's read.
 func (h peerHandler) ReadIndexAtOnce(from peer.Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
-	return h.readIndexAtOnce(from, r)
+	return h.reads.ReadIndexAtOnce(from, r)
 }
 
 func (h peerHandler) ReadIndex(ctx context.Context, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
-	return h.serveReadIndex(ctx, r)
+	return h.reads.ReadIndex(ctx, r)
 }
 
-// Confirm tells a leader whether its term is still this member's: confirm.go.
+// Confirm tells a leader whether its term is still this member's.
 func (h peerHandler) Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
-	return h.serveConfirm(r)
+	return h.reads.Confirm(r)
 }
 
 // Promote has this member stand for election, for a leader that is to go: handover.go.
@@ -49,9 +49,9 @@ func (h peerHandler) Membership(ctx context.Context, from string, r *trivetpb.Me
 	return h.serveMembership(ctx, from, r)
 }
 
-// LeaderDead finds out with the others whether the leader's process is dead: deadleader.go.
+// LeaderDead finds out with the others whether the leader's process is dead.
 func (h peerHandler) LeaderDead(ctx context.Context, from string, r *trivetpb.LeaderDeadRequest) *trivetpb.LeaderDeadReply {
-	return h.serveLeaderDead(ctx, from, r)
+	return h.failover.LeaderDead(ctx, from, r)
 }
 
 // Certify signs a certificate for another member's API: certify.go.
@@ -59,9 +59,9 @@ func (h peerHandler) Certify(from peer.Caller, r *trivetpb.CertifyRequest) *triv
 	return h.serveCertify(from, r)
 }
 
-// Hash compares the members' states: compare.go.
+// Hash compares the members' states.
 func (h peerHandler) Hash(ctx context.Context, from string, r *trivetpb.HashRequest) *trivetpb.HashReply {
-	return h.serveHash(ctx, from, r)
+	return h.states.Hash(ctx, from, r)
 }
 
 // Health reports this member's delays: slow.go.

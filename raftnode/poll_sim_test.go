@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"trivet/raftnode/internal/memnet"
 	"trivet/raftnode/internal/peer"
-
-	"github.com/hashicorp/raft"
-	"github.com/stretchr/testify/require"
+	"trivet/raftnode/internal/readindex"
 )
 
 // Whom a leader's rounds ask, and when. Times are virtual: a round trip is 0.2 ms.
@@ -44,15 +44,6 @@ func (s *sim) read(n *Node) time.Duration {
 	return time.Since(start)
 }
 
-// lineOf is the line of a node that makes no round now.
-func lineOf(n *Node) []string {
-	var ids []string
-	for _, v := range n.polls[0].line {
-		ids = append(ids, v.id)
-	}
-	return ids
-}
-
 // A round asks one of two others, and two of four.
 func TestSimARoundAsksNoMoreThanItNeeds(t *testing.T) {
 	skipUnderTLS(t)
@@ -60,14 +51,14 @@ func TestSimARoundAsksNoMoreThanItNeeds(t *testing.T) {
 		runSim(t, members, nil, func(s *sim) {
 			leader := s.leader()
 			s.converge()
-			time.Sleep(2 * askAllEvery) // virtual
-			s.read(leader)              // asks all
+			time.Sleep(2 * readindex.AskAllEvery) // virtual
+			s.read(leader)                        // asks all
 			time.Sleep(10 * time.Millisecond)
 			counts := s.questions(leader)
 			for range 20 {
 				require.Less(t, s.read(leader), time.Millisecond)
 			}
-			line, needed := lineOf(leader), members/2
+			line, needed := leader.reads.PollOrder(), members/2
 			for i, id := range line {
 				if i < needed {
 					require.EqualValues(t, 20, counts[id].Load(), "%s of %v", id, line)
@@ -75,7 +66,7 @@ func TestSimARoundAsksNoMoreThanItNeeds(t *testing.T) {
 					require.Zero(t, counts[id].Load(), "%s of %v", id, line)
 				}
 			}
-			time.Sleep(askAllEvery) // virtual
+			time.Sleep(readindex.AskAllEvery) // virtual
 			s.read(leader)
 			for _, id := range line {
 				require.NotZero(t, counts[id].Load(), "now and then all are asked")
@@ -92,23 +83,23 @@ func TestSimASilentVoterHoldsUpOneRound(t *testing.T) {
 			leader := s.leader()
 			s.converge()
 			s.read(leader)
-			front := lineOf(leader)[0]
+			front := leader.reads.PollOrder()[0]
 			s.isolate(front)
 			took := s.read(leader)
-			require.GreaterOrEqual(t, took, minPollWait)
-			require.Less(t, took, minPollWait+time.Millisecond)
-			require.Equal(t, front, lineOf(leader)[members-2])
+			require.GreaterOrEqual(t, took, readindex.MinPollWait)
+			require.Less(t, took, readindex.MinPollWait+time.Millisecond)
+			require.Equal(t, front, leader.reads.PollOrder()[members-2])
 			for range 10 {
 				require.Less(t, s.read(leader), time.Millisecond)
 			}
 			for range 5 { // those that ask all wait for it no more than others
-				time.Sleep(askAllEvery) // virtual
+				time.Sleep(readindex.AskAllEvery) // virtual
 				require.Less(t, s.read(leader), time.Millisecond)
 			}
 			// The next one too, if a majority is left.
 			if members == 5 {
-				s.isolate(front, lineOf(leader)[0])
-				require.Less(t, s.read(leader), minPollWait+time.Millisecond)
+				s.isolate(front, leader.reads.PollOrder()[0])
+				require.Less(t, s.read(leader), readindex.MinPollWait+time.Millisecond)
 				require.Less(t, s.read(leader), time.Millisecond)
 			}
 			s.heal()
@@ -122,11 +113,11 @@ func TestSimADeadVoterHoldsUpNoRound(t *testing.T) {
 		leader := s.leader()
 		s.converge()
 		s.read(leader)
-		front := lineOf(leader)[0]
+		front := leader.reads.PollOrder()[0]
 		s.crash(front)
 		for range 5 {
-			require.Less(t, s.read(leader), minPollWait)
-			require.Equal(t, front, lineOf(leader)[1])
+			require.Less(t, s.read(leader), readindex.MinPollWait)
+			require.Equal(t, front, leader.reads.PollOrder()[1])
 		}
 	})
 }
@@ -137,65 +128,15 @@ func TestSimANearerVoterComesToTheFront(t *testing.T) {
 		leader := s.leader()
 		s.converge()
 		s.read(leader)
-		front, other := lineOf(leader)[0], lineOf(leader)[1]
-		s.slowTo(s.node(front), minPollWait/2)
-		time.Sleep(askAllEvery) // virtual
+		front, other := leader.reads.PollOrder()[0], leader.reads.PollOrder()[1]
+		s.slowTo(s.node(front), readindex.MinPollWait/2)
+		time.Sleep(readindex.AskAllEvery) // virtual
 		require.Less(t, s.read(leader), time.Millisecond)
-		require.Equal(t, []string{other, front}, lineOf(leader))
+		require.Equal(t, []string{other, front}, leader.reads.PollOrder())
 		for range 10 {
 			require.Less(t, s.read(leader), time.Millisecond)
 		}
 	})
-}
-
-// The wait grows with what rounds take, so that far members are not all asked, and
-// has a bound.
-func TestThePollWaitsAsLongAsTheNetworkTakes(t *testing.T) {
-	for _, row := range []struct{ round, want time.Duration }{
-		{0, minPollWait},
-		{100 * time.Microsecond, minPollWait},
-		{5 * time.Millisecond, 20 * time.Millisecond},
-		{time.Second, 125 * time.Millisecond},
-	} {
-		p := poll{}
-		for range 100 {
-			p.took(row.round)
-		}
-		require.InDelta(t, row.want, p.wait(Timing{Heartbeat: 250 * time.Millisecond}), float64(row.want)/100)
-	}
-	p := poll{average: time.Second}
-	require.Equal(t, minPollWait, p.wait(Timing{Heartbeat: time.Millisecond}))
-}
-
-// The line has who votes in the configuration, each once, and keeps the order.
-func TestTheLineFollowsTheConfiguration(t *testing.T) {
-	p := poll{}
-	server := func(id string, s raft.ServerSuffrage) raft.Server {
-		return raft.Server{ID: raft.ServerID(id), Suffrage: s}
-	}
-	ids := func() (ids []string) {
-		for _, v := range p.line {
-			ids = append(ids, v.id)
-		}
-		return ids
-	}
-	conf := raft.Configuration{Servers: []raft.Server{
-		server("a", raft.Voter), server("b", raft.Voter), server("c", raft.Voter), server("d", raft.Nonvoter),
-	}}
-	own, voters := p.begin(conf, "a")
-	require.Equal(t, []int{1, 3}, []int{own, voters})
-	require.Equal(t, []string{"b", "c"}, ids())
-	p.alarm(time.Hour)
-	p.answered(p.find("c"))
-	p.end()
-	p.begin(conf, "a")
-	require.Equal(t, []string{"c", "b"}, ids())
-	p.end()
-	conf.Servers[1].Suffrage, conf.Servers[3].Suffrage = raft.Nonvoter, raft.Voter
-	own, voters = p.begin(conf, "x")
-	require.Equal(t, []int{0, 3}, []int{own, voters})
-	require.Equal(t, []string{"c", "a", "d"}, ids())
-	p.end()
 }
 
 // Who waits for a round when the node ends is told; so is who comes later.
@@ -207,7 +148,7 @@ func TestSimRoundsEndWithTheNode(t *testing.T) {
 		errs := make(chan error)
 		for range 2 { // one is under way, one waits for the next
 			go func() {
-				_, err := leader.confirmRounds.join(context.Background())
+				_, err := leader.reads.ConfirmLeadership(context.Background())
 				errs <- err
 			}()
 			time.Sleep(10 * time.Millisecond) // virtual
@@ -215,7 +156,7 @@ func TestSimRoundsEndWithTheNode(t *testing.T) {
 		s.crash(leader.ID())
 		require.Error(t, <-errs)
 		require.Error(t, <-errs)
-		_, err := leader.confirmRounds.join(context.Background())
+		_, err := leader.reads.ConfirmLeadership(context.Background())
 		require.True(t, errors.Is(err, errStopped))
 	})
 }

@@ -45,5 +45,5 @@ func (n *Node) ReadLog(index uint64, visit func(LogEntry) bool) (next uint64, er
 
 // AwaitApplied waits until this member has applied the entry. It fails if ctx is done or the member stops.
 func (n *Node) AwaitApplied(ctx context.Context, index uint64) error {
-	return n.appliedIndex.wait(ctx, n.ctx.Done(), index)
+	return n.reads.AwaitIndex(ctx, index)
 }

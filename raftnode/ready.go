@@ -3,7 +3,6 @@ package raftnode
 import (
 	"fmt"
 	"strings"
-	"sync"
 
 	"trivet/raftnode/internal/health"
 )
@@ -43,7 +42,7 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	if slow != nil {
 		add("the member is slow", ": "+slow.String())
 	}
-	if why := n.droppedOut(); why != "" {
+	if why := n.capacity.DroppedOut(); why != "" {
 		add("the member cannot hold the data", ": "+why)
 	}
 	if absent := n.absent(); len(absent) > 0 {
@@ -52,7 +51,7 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	if leader := n.leaderID(); leader == "" {
 		add("no leader is known", "")
 		reasons = append(reasons, n.port.Refusals()...)
-	} else if err := n.leaderUnreachable(leader); err != nil {
+	} else if err := n.failover.LeaderUnreachable(leader); err != nil {
 		add("cannot reach the leader", ": "+err.Error())
 	}
 	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
@@ -82,58 +81,4 @@ func (n *Node) firstCommit() uint64 {
 		n.startCommit.CompareAndSwap(0, max(n.raft.CommitIndex(), n.transport.HeardCommit()))
 	}
 	return n.startCommit.Load()
-}
-
-// leaderProbes records whether requests reach the leader. Heartbeats do not show that: they arrive
-// on the leader's connections, while writes and reads leave on this member's. The probes are the
-// periodic state comparisons.
-type leaderProbes struct {
-	mu        sync.Mutex
-	succeeded bool   // at least once since the member started
-	term      uint64 // of the latest probe
-	failures  int    // consecutive, within that term
-	err       error
-}
-
-// maxProbeFailures keeps a single lost request from taking a member out of a load balancer.
-const maxProbeFailures = 2
-
-// probedLeader records the outcome of a request to the leader of a term.
-func (n *Node) probedLeader(term uint64, err error) {
-	p := &n.compare.probes
-	p.mu.Lock()
-	if err == nil || term != p.term {
-		p.failures = 0
-	}
-	if p.term, p.err = term, err; err == nil {
-		p.succeeded = true
-	} else {
-		p.failures++
-	}
-	lost := p.failures == maxProbeFailures
-	p.mu.Unlock()
-	if err != nil {
-		n.leaderLink.suspect()
-	}
-	if lost {
-		n.log.Warn("cannot reach the leader; writes and linearizable reads on this member fail", "error", err)
-	}
-}
-
-// leaderUnreachable returns why requests cannot be forwarded to the leader, or nil.
-func (n *Node) leaderUnreachable(leader string) error {
-	if leader == n.cfg.ID {
-		return nil
-	}
-	connected := n.liveness.isConnected(leader)
-	p := &n.compare.probes
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	switch {
-	case p.failures >= maxProbeFailures && p.term == n.raft.CurrentTerm():
-		return p.err
-	case !p.succeeded && !connected: // or a rolling restart would move on before the first probe
-		return fmt.Errorf("not connected to member %s yet", leader)
-	}
-	return nil
 }

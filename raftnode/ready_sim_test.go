@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/statecheck"
 )
 
 func TestSimAFollowerThatCannotReachTheLeaderIsNotReady(t *testing.T) {
@@ -55,10 +57,10 @@ func TestSimAStrayHeartbeatDoesNotMakeAPartitionedMemberReady(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		leader := []byte(s.leader().ID())
 		s.converge()
-		time.Sleep(5 * compareEvery) // virtual
+		time.Sleep(5 * statecheck.Interval) // virtual
 		follower := s.followers()[0]
 		s.isolate(follower.ID())
-		time.Sleep(10 * compareEvery) // virtual
+		time.Sleep(10 * statecheck.Interval) // virtual
 		handled := make(chan raft.RPCResponse, 1)
 		follower.transport.Inject(&raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: leader, Addr: leader},

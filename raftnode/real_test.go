@@ -200,7 +200,12 @@ func BenchmarkLagAfterWrite(b *testing.B) {
 				if closely {
 					follower.FollowClosely() // for the writes after the first
 				}
-				return follower.appliedRevision.wait(b.Context(), nil, revision)
+				for follower.store.Revision() < revision { // AwaitRevision would ask the leader
+					if err := follower.AwaitApplied(b.Context(), follower.store.Index()+1); err != nil {
+						return err
+					}
+				}
+				return nil
 			})
 		})
 	}

@@ -167,8 +167,6 @@ func (r *recovery) open(c *Config) error {
 		return err
 	}
 	r.snaps = &snapshotStore{SnapshotStore: s.snapshots, where: s.snapWhere, taken: r.logs.Snapshot}
-	// What Node checks at a start.
-	n := &Node{cfg: *c, storage: s, logs: r.logs, stable: r.stable, snaps: r.snaps, commits: &commits{}}
 	metas, err := r.snaps.List()
 	if err != nil {
 		return err
@@ -176,10 +174,10 @@ func (r *recovery) open(c *Config) error {
 	if len(metas) > 0 {
 		r.before, r.last, r.term = metas[0].Configuration, metas[0].Index, metas[0].Term
 	}
-	if err := n.adoptSnapshot(); err != nil {
+	if err := adoptSnapshot(r.snaps, r.stable); err != nil {
 		return err
 	}
-	if err := n.checkLog(); err != nil || len(metas) == 0 {
+	if _, err := checkLog(s, r.logs, r.snaps); err != nil || len(metas) == 0 {
 		return err
 	}
 	return r.leaveOutStaleLog(metas[0])

@@ -6,6 +6,37 @@ import (
 	"trivet/trivetpb"
 )
 
+// Sizing configures the limits that follow memory and disk space; see docs/sizing.md. The leader's
+// Quota and HistoryBytes apply cluster-wide.
+type Sizing struct {
+	// MemoryBytes is the memory that the member may use; 0 if unknown.
+	MemoryBytes uint64
+	// Quota selects whether Config.Quota is lowered to what a quorum can hold. It is
+	// always lowered when disk space runs out.
+	Quota QuotaMode
+	// HistoryBytes limits the history, up to store.MaxHistoryBytes. 0 follows the capacity.
+	HistoryBytes uint64
+	// MaxMemoryBytes is the memory that the member cannot exceed, whereas MemoryBytes may be a soft
+	// limit; 0 if unknown. It limits restores.
+	MaxMemoryBytes uint64
+}
+
+// QuotaMode selects how the quota is chosen.
+type QuotaMode int
+
+const (
+	// QuotaDefault is QuotaAutomatic in a new cluster. One that was upgraded from a release without
+	// automatic quotas keeps QuotaFixed, because its workload may need more than the formula allows.
+	QuotaDefault QuotaMode = iota
+	// QuotaAutomatic follows the memory limits and disk sizes of a quorum.
+	QuotaAutomatic
+	// QuotaFixed uses Config.Quota.
+	QuotaFixed
+)
+
+// Upgraded reports whether the data directory was created by a release with fixed limits.
+func (n *Node) Upgraded() bool { return !n.storage.sized }
+
 // Resources describes a member's memory and disk. 0 means unknown.
 type Resources struct {
 	// MemoryBytes is the memory that the Go runtime holds, and MemoryLimitBytes is Sizing.MemoryBytes.

@@ -89,7 +89,7 @@ func (n *Node) rolledBack(evidence string) error {
 }
 
 // openProgress loads the record, checks the log against it, and records this start.
-func (n *Node) openProgress() error {
+func (n *Node) openProgress(logEnd uint64) error {
 	r := new(trivetpb.ProgressRecord)
 	b, err := n.stable.GetOptional(keyProgress)
 	if err != nil {
@@ -105,7 +105,7 @@ func (n *Node) openProgress() error {
 		return n.rolledBack(r.RolledBack)
 	}
 	snapshot, _ := n.logs.SnapshotEnd()
-	last := max(n.commits.held, snapshot)
+	last := max(logEnd, snapshot)
 	if last < r.Committed {
 		return n.rolledBack(fmt.Sprintf("the log in %s ends at entry %d, but once held committed entry %d", n.logs.Where, last, r.Committed))
 	}
@@ -246,7 +246,7 @@ func (n *Node) witnessPeers() {
 			continue
 		}
 		for _, id := range n.others() {
-			if n.liveness.isConnected(id) && n.witness.seen(id).GetIndex() < n.store.Index() {
+			if n.failover.Connected(id) && n.witness.seen(id).GetIndex() < n.store.Index() {
 				n.spawn(func() { // an unresponsive peer must not delay the others
 					ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
 					defer cancel()

@@ -45,8 +45,8 @@ func (s *sim) testOverlappingRounds(seed int64) {
 	for range 2000 {
 		time.Sleep(time.Millisecond) // virtual
 		for _, n := range s.up() {
-			confirms = confirms || busyLanes(&n.confirmRounds) > 1
-			asks = asks || busyLanes(&n.askRounds) > 1
+			confirms = confirms || n.reads.Stats().Confirms.InFlight > 1
+			asks = asks || n.reads.Stats().Asks.InFlight > 1
 		}
 	}
 	require.True(s.t, confirms, "the leader's rounds never overlapped")
@@ -115,15 +115,4 @@ func (s *sim) readBehindWriter(ctx context.Context, wg *sync.WaitGroup, seed int
 			}
 		})
 	}
-}
-
-func busyLanes(r *rounds) (busy int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for i := range r.lanes {
-		if r.lanes[i].busy {
-			busy++
-		}
-	}
-	return busy
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // This file feeds package health, and has a slow leader hand over. The verdict also affects readiness
-// (ready.go) and who campaigns (handover.go, deadleader.go, Transport.StandsAside), but never a vote, a
+// (ready.go) and who campaigns (handover.go and package failover), but never a vote, a
 // commit or a read. Nothing here may wait for the disk.
 
 // Rates per heartbeat timeout. Without a recent stall, there is one probe.
@@ -55,7 +55,7 @@ func (n *Node) judgeHealth() {
 		n.health.Tick(health.State{
 			Voters:        voters,
 			Replicas:      len(conf.Servers) - voters,
-			Replica:       !n.votes(),
+			Replica:       !raftconf.IsVoter(conf, n.cfg.ID),
 			Leader:        n.leaderID(),
 			LeadsTerm:     n.leads(),
 			Ready:         len(reasons) == 0,
@@ -127,19 +127,6 @@ func (m *cpuMeter) lap() float64 {
 	return float64(m.used-before.used) / float64(max(m.at.Sub(before.at), 1))
 }
 
-// standsAside reports whether this member should not campaign after raft's timeout, because it is slow or
-// because an overload explains the leader's silence.
-func (n *Node) standsAside() bool {
-	if !n.running() {
-		return false
-	}
-	n.silence.mu.Lock()
-	leader, term := n.silence.leader, n.silence.term
-	n.silence.mu.Unlock()
-	mayStillLead := leader != "" && leader != n.cfg.ID && term == n.raft.CurrentTerm() && !n.liveness.dead(leader)
-	return n.health.Declines() != nil || mayStillLead && time.Since(n.raft.LastContact()) < n.health.Patience(leader)
-}
-
 // keepProbers starts and stops goroutines so that one probes each other voter.
 func (n *Node) keepProbers(clients *peer.Clients, running map[string]context.CancelFunc) {
 	voters := n.otherVoters()
@@ -185,7 +172,7 @@ func (n *Node) probe(ctx context.Context, clients *peer.Clients, id string) {
 
 func (n *Node) serveHealth() *trivetpb.HealthReply {
 	r := n.health.Report()
-	r.Serving = r.Serving && !n.leaving() && n.droppedOut() == "" // without the grace period for elections
+	r.Serving = r.Serving && !n.leaving() && n.capacity.DroppedOut() == "" // without the grace period for elections
 	r.AppliedIndex = n.store.Index()
 	r.UnixMicros = n.wallClock().UnixMicro()
 	return r

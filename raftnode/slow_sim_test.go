@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/capacity"
 )
 
 func (s *sim) delaySyncs(id string, d time.Duration) {
@@ -202,7 +204,7 @@ func TestSimOverloadDelaysHeartbeatsWithoutAnElection(t *testing.T) {
 
 func TestSimSlowMemberAndFullMemberDoNotBothDropOut(t *testing.T) {
 	// With these delays, both members reach their verdicts at about the same time.
-	for phase := 4 * time.Second; phase <= 5*time.Second; phase += capacityEvery / 2 {
+	for phase := 4 * time.Second; phase <= 5*time.Second; phase += capacity.Interval / 2 {
 		var used simDisks
 		runSim(t, 3, used.configure, func(s *sim) {
 			s.makeLead(s.node("n3"))

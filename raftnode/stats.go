@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftstore"
 	"trivet/raftnode/internal/wal"
 	"trivet/trivetpb"
@@ -131,18 +132,13 @@ func (f ProposalFailure) String() string {
 // goroutine.
 type counters struct {
 	leaderChanges, elections, wins       atomic.Uint64
-	replacements                         atomic.Uint64
 	appends, applies, snapshots, bounded histogram
 	entryCommands, entryBytes            histogram
 	appendedEntries, appendedBytes       atomic.Uint64
 	appliedCommands                      atomic.Uint64
 	snapshotFailures, snapshotsRestored  atomic.Uint64
 	snapshotCopied                       atomic.Uint64
-	confirms, confirmsFailed             atomic.Uint64
-	asks, asksFailed                     atomic.Uint64
-	confirmedByAsker                     atomic.Uint64
 	reads                                [Stale + 1]atomic.Uint64
-	comparisons, mismatches              atomic.Uint64
 	diverged                             atomic.Bool
 
 	mu          sync.Mutex
@@ -217,24 +213,23 @@ func (n *Node) WritesSnapshot() bool { return n.snaps.writing.Load() > 0 }
 
 // Stats returns the member's metrics. It is cheap to call.
 func (n *Node) Stats() Stats {
-	c, q := n.counters, n.proposer
+	c, q, reads := n.counters, n.proposer, n.reads.Stats()
 	s := Stats{
 		Term: n.raft.CurrentTerm(), CommitIndex: n.raft.CommitIndex(), AppliedIndex: n.store.Index(), LastIndex: n.raft.LastIndex(),
 		HasLeader:     n.leaderID() != "",
-		LeaderChanges: c.leaderChanges.Load(), Elections: c.elections.Load(), Replacements: c.replacements.Load(), Wins: c.wins.Load(),
+		LeaderChanges: c.leaderChanges.Load(), Elections: c.elections.Load(), Replacements: n.failover.Replacements(), Wins: c.wins.Load(),
 		Failed: n.failure() != nil, Diverged: c.diverged.Load(), SplitBrain: n.describeTwins() != "", Slow: n.health.Fault().CauseName(),
 		EntryCommands: c.entryCommands.read(1), EntryBytes: c.entryBytes.read(1),
 		AppendSeconds: c.appends.seconds(), AppendedEntries: c.appendedEntries.Load(), AppendedBytes: c.appendedBytes.Load(),
 		ApplySeconds: c.applies.seconds(), AppliedCommands: c.appliedCommands.Load(),
 		SnapshotSeconds: c.snapshots.seconds(), SnapshotFailures: c.snapshotFailures.Load(),
 		SnapshotsRestored: c.snapshotsRestored.Load(), SnapshotBytes: n.snaps.bytes.Load(), SnapshotCopiedBytes: c.snapshotCopied.Load(),
-		Confirmations: c.confirms.Load(), ConfirmationsFailed: c.confirmsFailed.Load(),
-		Asks: c.asks.Load(), AsksFailed: c.asksFailed.Load(),
-		ConfirmedByAsker: c.confirmedByAsker.Load(),
+		Confirmations: reads.Confirms.Done, ConfirmationsFailed: reads.Confirms.Failed,
+		Asks: reads.Asks.Done, AsksFailed: reads.Asks.Failed,
+		ConfirmedByAsker: reads.ConfirmedByAsker,
 		Reads:            map[Consistency]uint64{}, ReadsFailed: map[trivetpb.Code]uint64{},
 		BoundedStaleness: c.bounded.seconds(),
-		HashComparisons:  c.comparisons.Load(), HashMismatches: c.mismatches.Load(),
-		ProposalsFailed: map[ProposalFailure]uint64{},
+		ProposalsFailed:  map[ProposalFailure]uint64{},
 	}
 	s.LogDirect = n.LogDirect()
 	for i := range c.reads {
@@ -245,7 +240,10 @@ func (n *Node) Stats() Stats {
 		s.ReadsFailed[code] = count
 	}
 	c.mu.Unlock()
-	s.Staleness, s.Proven = n.staleness()
+	s.HashComparisons, s.HashMismatches = n.states.Counts()
+	if asOf := n.reads.ProvenAsOf(); !asOf.IsZero() {
+		s.Staleness, s.Proven = time.Since(asOf), true
+	}
 	for _, server := range n.configuration().Servers {
 		if server.Suffrage == raft.Voter {
 			s.Voters++
@@ -260,7 +258,7 @@ func (n *Node) Stats() Stats {
 	if s.Leading = lead != nil; s.Leading {
 		s.Peers = n.peerStats(lead)
 	} else {
-		s.LeaderRoundTrip = time.Duration(n.compare.roundTrip.Load())
+		s.LeaderRoundTrip = n.states.RoundTrip()
 	}
 	s.ProposalsCommitted = st.Committed
 	var failed [FailedUnknown + 1]uint64 = st.Failed // a reason more or less does not compile
@@ -270,4 +268,22 @@ func (n *Node) Stats() Stats {
 	}
 	s.Forwards, s.Forwarded, s.Received, s.Retried = st.Forwards, st.Forwarded, st.Received, st.Retried
 	return s
+}
+
+// peerStats returns what the others have reported since this member began to lead.
+func (n *Node) peerStats(lead *groupcommit.Leadership) []PeerStats {
+	commit := n.raft.CommitIndex()
+	var all []PeerStats
+	for _, s := range n.configuration().Servers {
+		id := string(s.ID)
+		if id == n.cfg.ID {
+			continue
+		}
+		p := PeerStats{ID: id, Lag: commit, LastContact: time.Since(lead.Since)}
+		if r := n.states.ReportOf(id); r.At.After(lead.Since) {
+			p.AppliedIndex, p.Lag, p.LastContact = r.Applied, r.Lag, time.Since(r.At)
+		}
+		all = append(all, p)
+	}
+	return all
 }

@@ -136,7 +136,7 @@ func (n *Node) Cluster(ctx context.Context) (ClusterStatus, error) {
 				Request: &trivetpb.PeerRequest_Member{Member: &trivetpb.MemberRequest{}},
 			}); err == nil {
 				r = reply.GetMember()
-				n.heard(id, r)
+				n.contacts.heard(id, r)
 			} else {
 				m.Reason = n.cfg.ID + " cannot reach " + err.Error()
 			}
@@ -171,7 +171,7 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		StateHash:      s.Hash,
 		Leader:         n.leaderID(),
 		NotReady:       n.Ready(0),
-		Resigned:       n.leaving() || n.droppedOut() != "",
+		Resigned:       n.leaving() || n.capacity.DroppedOut() != "",
 		Level:          n.automaticLevel(),
 		SupportedLevel: n.store.KnownLevel(),
 		Progress:       n.progress(),
@@ -188,42 +188,4 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		r.Configuration, r.ConfigIndex = raft.EncodeConfiguration(k.Newest), k.NewestIndex
 	}
 	return r
-}
-
-// contact is what a member said when it last answered.
-type contact struct {
-	at                 time.Time
-	api, etcd, version string
-}
-
-// heard notes that a member has just answered.
-func (n *Node) heard(id string, r *trivetpb.MemberReply) {
-	n.contactMu.Lock()
-	n.contacts[id] = contact{time.Now(), r.GetApi(), r.GetEtcd(), r.GetVersion()}
-	n.contactMu.Unlock()
-}
-
-// spoke notes that a member has just been heard of, with nothing new about itself.
-func (n *Node) spoke(id string) {
-	n.contactMu.Lock()
-	defer n.contactMu.Unlock()
-	if c, ok := n.contacts[id]; ok {
-		c.at = time.Now()
-		n.contacts[id] = c
-	}
-}
-
-// lastHeard returns how long ago a member answered, negative for never, and
-// what it said of itself then.
-func (n *Node) lastHeard(id string) (ago time.Duration, told contact) {
-	if id == n.cfg.ID {
-		return 0, contact{api: n.cfg.AdvertiseAPI, etcd: n.cfg.AdvertiseEtcd, version: n.cfg.Version}
-	}
-	n.contactMu.Lock()
-	defer n.contactMu.Unlock()
-	c, ok := n.contacts[id]
-	if !ok {
-		return -1, contact{}
-	}
-	return time.Since(c.at), c
 }

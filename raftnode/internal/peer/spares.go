@@ -11,7 +11,7 @@ import (
 // entries. It would make them while nobody can write, and under TLS that takes longer than the election.
 //
 // A spare stream to a process that is dead would cost the vote that goes over it. So they end with the
-// stream that is watched (DropSpares, raftnode/liveness.go). Those that the port itself has closed are no
+// stream that is watched (DropSpares, failover/liveness.go). Those that the port itself has closed are no
 // longer in Port.Conns.
 
 // SparesPerMember is how many spare streams there are to one member.

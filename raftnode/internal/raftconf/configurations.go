@@ -166,3 +166,14 @@ func Voters(conf raft.Configuration) []string {
 	}
 	return ids
 }
+
+// OtherVoters returns the IDs of the voters except self.
+func OtherVoters(conf raft.Configuration, self string) []string {
+	return slices.DeleteFunc(Voters(conf), func(id string) bool { return id == self })
+}
+
+// IsVoter reports whether a member votes.
+func IsVoter(conf raft.Configuration, id string) bool {
+	s, ok := ServerOf(conf, id)
+	return ok && s.Suffrage == raft.Voter
+}

@@ -1,4 +1,4 @@
-package raftnode
+package failover
 
 import (
 	"context"
@@ -38,50 +38,50 @@ func (l *leaderLink) suspect() {
 }
 
 // leaderGone reports whether the current term's leader refuses connections, or no request reaches it.
-func (n *Node) leaderGone(leader string) bool {
-	broken := n.leaderLink.brokenIn.Load()
-	return n.liveness.dead(leader) || broken != 0 && broken == n.raft.CurrentTerm() && n.health.Patience(leader) == 0
+func (f *Monitor) leaderGone(leader string) bool {
+	broken := f.leaderLink.brokenIn.Load()
+	return f.liveness.dead(leader) || broken != 0 && broken == f.member.CurrentTerm() && f.cfg.Health.Patience(leader) == 0
 }
 
 // testLeaderLink runs until the member stops.
-func (n *Node) testLeaderLink() {
-	clients := peer.NewClients(n.port)
+func (f *Monitor) testLeaderLink() {
+	clients := peer.NewClients(f.cfg.Port)
 	for {
 		select {
-		case <-n.leaderLink.suspected:
-		case <-n.ctx.Done():
+		case <-f.leaderLink.suspected:
+		case <-f.ctx.Done():
 			return
 		}
-		term, leader := n.raft.CurrentTerm(), n.leaderID()
+		term, leader := f.member.CurrentTerm(), f.member.LeaderID()
 		follows := func() bool {
-			return leader != "" && leader != n.cfg.ID && n.votes() && n.leaderID() == leader && n.raft.CurrentTerm() == term && n.ctx.Err() == nil
+			return leader != "" && leader != f.cfg.ID && f.votes() && f.member.LeaderID() == leader && f.member.CurrentTerm() == term && f.ctx.Err() == nil
 		}
-		reaches := func(id string) bool { return id != leader && n.probeLink(clients, id) }
-		for failures := 1; follows() && !n.probeLink(clients, leader); failures++ {
+		reaches := func(id string) bool { return id != leader && f.probeLink(clients, id) }
+		for failures := 1; follows() && !f.probeLink(clients, leader); failures++ {
 			if failures < linkProbesToFail {
 				continue
 			}
-			if !slices.ContainsFunc(n.otherVoters(), reaches) {
+			if !slices.ContainsFunc(f.otherVoters(), reaches) {
 				break // the fault is here, or everywhere
 			}
-			if follows() && n.leaderLink.brokenIn.Swap(term) == 0 {
-				n.log.Warn("a probe of 2 KiB reaches another voter but not the leader, whose heartbeats arrive; check its network's MTU", "leader", leader)
+			if follows() && f.leaderLink.brokenIn.Swap(term) == 0 {
+				f.cfg.Log.Warn("a probe of 2 KiB reaches another voter but not the leader, whose heartbeats arrive; check its network's MTU", "leader", leader)
 			}
-			n.changed()
+			f.member.Changed()
 		}
-		n.leaderLink.brokenIn.Store(0)
+		f.leaderLink.brokenIn.Store(0)
 		select {
-		case <-time.After(n.cfg.Timing.Heartbeat):
-		case <-n.ctx.Done():
+		case <-time.After(f.cfg.Heartbeat):
+		case <-f.ctx.Done():
 		}
 	}
 }
 
 // probeLink reports whether a padded probe gets through within the timeout.
-func (n *Node) probeLink(clients *peer.Clients, id string) bool {
-	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Timing.RPC)
+func (f *Monitor) probeLink(clients *peer.Clients, id string) bool {
+	ctx, cancel := context.WithTimeout(f.ctx, f.cfg.RPC)
 	defer cancel()
-	for ; ctx.Err() == nil; n.awaitChange(ctx, nil) {
+	for ; ctx.Err() == nil; f.member.AwaitChange(ctx, nil) {
 		probe := &trivetpb.HealthRequest{Padding: make([]byte, linkProbeBytes)}
 		if _, err := clients.Call(ctx, id, &trivetpb.PeerRequest{Request: &trivetpb.PeerRequest_Health{Health: probe}}); err == nil {
 			return true

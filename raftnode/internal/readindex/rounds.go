@@ -1,4 +1,4 @@
-package raftnode
+package readindex
 
 import (
 	"context"
@@ -25,11 +25,11 @@ const (
 // a round in flight, because that round may miss a write that was acknowledged before the read began.
 type rounds struct {
 	// f runs one round. Concurrent calls have different lanes, below maxRounds.
-	f     func(ctx context.Context, lane int) (readIndex, error)
-	ctx   context.Context // the node's: a round outlives its readers
+	f     func(ctx context.Context, lane int) (Index, error)
+	ctx   context.Context // the member's: a round outlives its readers
 	spawn func(func()) bool
 	// done and failed count rounds.
-	done, failed *atomic.Uint64
+	done, failed atomic.Uint64
 
 	mu    sync.Mutex
 	next  *round // has not begun; nil if no reader is waiting for one
@@ -38,7 +38,7 @@ type rounds struct {
 	fastest time.Duration
 }
 
-// A lane is a goroutine that runs one round at a time. It is kept until the node stops, because a new
+// A lane is a goroutine that runs one round at a time. It is kept until the member stops, because a new
 // one would have to grow its stack again.
 type lane struct {
 	wake  chan struct{} // nil until the goroutine is started; guarded by rounds.mu
@@ -52,7 +52,7 @@ type round struct {
 	// done is closed once ri and err are set. soon is closed then too, or earlier by late.
 	done, soon chan struct{}
 	late       *time.Timer
-	ri         readIndex
+	ri         Index
 	err        error
 }
 
@@ -62,7 +62,7 @@ func newRound() *round {
 	return o
 }
 
-func (o *round) conclude(ri readIndex, err error) {
+func (o *round) conclude(ri Index, err error) {
 	o.ri, o.err = ri, err
 	close(o.done)
 	if o.late.Stop() {
@@ -71,12 +71,12 @@ func (o *round) conclude(ri readIndex, err error) {
 }
 
 // join waits for the outcome of a round that begins after the call.
-func (r *rounds) join(ctx context.Context) (readIndex, error) {
+func (r *rounds) join(ctx context.Context) (Index, error) {
 	r.mu.Lock()
 	if r.next == nil {
 		if r.ctx.Err() != nil || !r.wakeLane() {
 			r.mu.Unlock()
-			return readIndex{}, errStopped
+			return Index{}, context.Cause(r.ctx)
 		}
 		r.next = newRound()
 	}
@@ -95,11 +95,11 @@ func (r *rounds) join(ctx context.Context) (readIndex, error) {
 	case <-me.done:
 		return me.ri, me.err
 	case <-ctx.Done():
-		return readIndex{}, ctx.Err()
+		return Index{}, ctx.Err()
 	}
 }
 
-// wakeLane wakes the first idle lane, if there is one. It returns false if the node has stopped. The
+// wakeLane wakes the first idle lane, if there is one. It returns false if the member has stopped. The
 // caller must hold mu.
 func (r *rounds) wakeLane() bool {
 	for i := range r.width() {
@@ -174,4 +174,16 @@ func (r *rounds) waiting() int {
 		return 0
 	}
 	return r.next.joined
+}
+
+func (r *rounds) stats() RoundStats {
+	s := RoundStats{Done: r.done.Load(), Failed: r.failed.Load()}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range r.lanes {
+		if r.lanes[i].busy {
+			s.InFlight++
+		}
+	}
+	return s
 }

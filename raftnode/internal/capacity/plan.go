@@ -1,80 +1,30 @@
-package raftnode
+package capacity
 
 import (
 	"cmp"
-	"context"
 	"math"
 	"slices"
-	"sync"
 	"time"
 
 	"trivet/internal/sizing"
-	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
 	"trivet/trivetpb"
 )
 
-// Sizing configures the limits that follow memory and disk space; see docs/sizing.md. The leader's
-// Quota and HistoryBytes apply cluster-wide.
-type Sizing struct {
-	// MemoryBytes is the memory that the member may use; 0 if unknown.
-	MemoryBytes uint64
-	// Quota selects whether Config.Quota is lowered to what a quorum can hold. It is
-	// always lowered when disk space runs out.
-	Quota QuotaMode
-	// HistoryBytes limits the history, up to store.MaxHistoryBytes. 0 follows the capacity.
-	HistoryBytes uint64
-	// MaxMemoryBytes is the memory that the member cannot exceed, whereas MemoryBytes may be a soft
-	// limit; 0 if unknown. It limits restores.
-	MaxMemoryBytes uint64
-}
-
-// QuotaMode selects how the quota is chosen.
-type QuotaMode int
-
 const (
-	// QuotaDefault is QuotaAutomatic in a new cluster. One that was upgraded from a release without
-	// automatic quotas keeps QuotaFixed, because its workload may need more than the formula allows.
-	QuotaDefault QuotaMode = iota
-	// QuotaAutomatic follows the memory limits and disk sizes of a quorum.
-	QuotaAutomatic
-	// QuotaFixed uses Config.Quota.
-	QuotaFixed
-)
-
-const (
-	capacityEvery = time.Second
+	// Interval is the time between two checks.
+	Interval = time.Second
 	// minLimitBytes is the least quota and history, so that a cluster can still coordinate.
 	minLimitBytes = 1 << 20
 	// smallHistoryBytes is the history of a member with 512 MiB of memory.
 	smallHistoryBytes = 24 << 20
 )
 
-// Upgraded reports whether the data directory was created by a release with fixed limits.
-func (n *Node) Upgraded() bool { return !n.storage.sized }
-
 // voterResources is a voter's report. Resources is nil if it did not respond.
 type voterResources struct {
 	id string
 	*trivetpb.Resources
 	ready bool
-}
-
-// askVoters returns the reports of all voters.
-func (n *Node) askVoters(ctx context.Context) []voterResources {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
-	defer cancel()
-	ids := raftconf.Voters(n.configuration())
-	voters := make([]voterResources, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() {
-			r := n.askMember(ctx, id)
-			voters[i] = voterResources{id, r.GetResources(), r != nil && len(r.NotReady) == 0}
-		})
-	}
-	wg.Wait()
-	return voters
 }
 
 // machine is a member's memory limit and disk size in bytes. 0 limits nothing.
@@ -95,54 +45,11 @@ func largest[T any](s []T, n int, size func(T) uint64) []T {
 	return s[:min(n, len(s))]
 }
 
-// keepCapacity replicates changes of the voters' capacity while this member leads. Without Sizing,
-// it lifts the limits of earlier leaders, which would otherwise never change.
-func (n *Node) keepCapacity() {
-	for {
-		select {
-		case <-time.After(capacityEvery):
-		case <-n.ctx.Done():
-			return
-		}
-		lead := n.proposer.Leading()
-		if lead == nil || n.store.Level() < store.LevelCapacity {
-			continue
-		}
-		if c := n.measureCapacity(); c != n.store.Stats().Settings.Capacity {
-			n.log.Info("changing the cluster's limits", "quota_bytes", sizing.Least(n.cfg.Quota, c.QuotaBytes), "limited_by", c.LimitedBy,
-				"history_bytes", c.HistoryBytes, "disk_full", c.DiskFull)
-			settings := n.cfg.settings()
-			settings.Capacity = cmp.Or(c.Proto(), &trivetpb.Capacity{}) // nil would change nothing
-			if err := n.proposeSettings(lead, settings); err != nil {
-				n.log.Error("cannot change the cluster's limits", "error", err)
-			}
-		}
-	}
-}
-
-// measureCapacity asks the voters for their resources and returns the limits that follow.
-func (n *Node) measureCapacity() store.Capacity {
-	if n.cfg.Sizing == nil {
-		return store.Capacity{}
-	}
-	return n.capacityOn(n.askVoters(n.ctx))
-}
-
-// capacityOn is planCapacity with this member's Sizing and state.
-func (n *Node) capacityOn(voters []voterResources) store.Capacity {
-	now, cfg := n.store.Stats(), *n.cfg.Sizing
-	// Only the initial members of a cluster bootstrapped by this release or a later one have an origin.
-	if cfg.Quota == QuotaDefault && (now.Settings.Capacity.Automatic || n.storage.origin != "") {
-		cfg.Quota = QuotaAutomatic
-	}
-	return planCapacity(cfg, now, voters)
-}
-
 // planCapacity returns the limits for a state on the largest quorum of the given voters. The others
 // drop out if the state outgrows them (shortage.go).
-func planCapacity(cfg Sizing, now store.Stats, voters []voterResources) store.Capacity {
+func planCapacity(cfg Policy, now store.Stats, voters []voterResources) store.Capacity {
 	was := now.Settings.Capacity
-	c := store.Capacity{Automatic: cfg.Quota == QuotaAutomatic}
+	c := store.Capacity{Automatic: cfg.Automatic || cfg.Inherit && was.Automatic}
 	quorum := len(voters)/2 + 1
 	var machines []machine
 	var usable []voterResources

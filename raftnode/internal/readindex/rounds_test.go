@@ -1,4 +1,4 @@
-package raftnode
+package readindex
 
 import (
 	"context"
@@ -18,17 +18,17 @@ import (
 // heldRounds are rounds that take what each receives from the channel.
 func heldRounds(ctx context.Context) (*rounds, chan time.Duration, *atomic.Uint64) {
 	takes, began := make(chan time.Duration, 16), new(atomic.Uint64)
-	r := &rounds{ctx: ctx, done: new(atomic.Uint64), failed: new(atomic.Uint64)}
+	r := &rounds{ctx: ctx}
 	r.spawn = func(f func()) bool { go f(); return true }
-	r.f = func(ctx context.Context, _ int) (readIndex, error) {
+	r.f = func(ctx context.Context, _ int) (Index, error) {
 		index := began.Add(1)
 		select {
 		case d := <-takes:
 			time.Sleep(d) // virtual
 		case <-ctx.Done():
-			return readIndex{}, ctx.Err()
+			return Index{}, ctx.Err()
 		}
-		return readIndex{index: index}, nil
+		return Index{Index: index}, nil
 	}
 	return r, takes, began
 }
@@ -82,7 +82,7 @@ func TestRoundsThatTakeLong(t *testing.T) {
 				if !errors.Is(err, row.wants) {
 					require.Equal(t, row.wants, err)
 				}
-				require.Equal(t, row.wantsOutcome, ri.index)
+				require.Equal(t, row.wantsOutcome, ri.Index)
 				end()
 				time.Sleep(2 * never) // virtual: what is under way ends
 				first.Wait()
@@ -114,7 +114,7 @@ func TestRoundsAreShared(t *testing.T) {
 			wg.Go(func() {
 				ri, err := r.join(unasked{t.Context(), t})
 				if err == nil {
-					got[i].Store(ri.index)
+					got[i].Store(ri.Index)
 				}
 			})
 			synctest.Wait() // the first begins the round
@@ -129,7 +129,7 @@ func TestRoundsAreShared(t *testing.T) {
 		end()
 		synctest.Wait()
 		_, err := r.join(life)
-		require.ErrorIs(t, err, errStopped)
+		require.ErrorIs(t, err, context.Canceled)
 	})
 }
 
@@ -138,9 +138,9 @@ func TestRoundsWaitForWhoCanRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		life, end := context.WithCancel(t.Context())
 		defer end()
-		r := &rounds{ctx: life, done: new(atomic.Uint64), failed: new(atomic.Uint64)}
+		r := &rounds{ctx: life}
 		r.spawn = func(f func()) bool { go f(); return true }
-		r.f = func(context.Context, int) (readIndex, error) { return readIndex{}, nil }
+		r.f = func(context.Context, int) (Index, error) { return Index{}, nil }
 		var answered atomic.Int32
 		ask := func(callers int) {
 			for range callers {
@@ -172,13 +172,13 @@ func TestRoundsOverlapOnlyOverADistance(t *testing.T) {
 			defer end()
 			r, _, _ := heldRounds(life)
 			var inUse [maxRounds]atomic.Bool
-			r.f = func(_ context.Context, lane int) (readIndex, error) {
+			r.f = func(_ context.Context, lane int) (Index, error) {
 				assert.False(t, inUse[lane].Swap(true), "two rounds in one lane")
 				defer inUse[lane].Store(false)
 				assert.True(t, overlaps || lane == 0)
 				asked := time.Now()
 				time.Sleep(roundTrip + roundTrip/20*time.Duration(lane%2)) // virtual
-				return readIndex{asked: asked}, nil
+				return Index{Asked: asked}, nil
 			}
 			const readers = 4000
 			var wg sync.WaitGroup
@@ -190,7 +190,7 @@ func TestRoundsOverlapOnlyOverADistance(t *testing.T) {
 					began := time.Now()
 					ri, err := r.join(life)
 					assert.NoError(t, err)
-					assert.False(t, ri.asked.Before(began), "the round began before the read")
+					assert.False(t, ri.Asked.Before(began), "the round began before the read")
 					total.Add(int64(time.Since(began)))
 				})
 			}
@@ -205,11 +205,11 @@ func TestRoundsOverlapOnlyOverADistance(t *testing.T) {
 func BenchmarkRoundsJoin(b *testing.B) {
 	ctx, cancel := context.WithTimeout(b.Context(), time.Hour)
 	defer cancel()
-	r := &rounds{ctx: ctx, done: new(atomic.Uint64), failed: new(atomic.Uint64)}
+	r := &rounds{ctx: ctx}
 	r.spawn = func(f func()) bool { go f(); return true }
-	r.f = func(context.Context, int) (readIndex, error) {
+	r.f = func(context.Context, int) (Index, error) {
 		runtime.Gosched() // all others come meanwhile
-		return readIndex{}, nil
+		return Index{}, nil
 	}
 	b.ReportAllocs()
 	b.SetParallelism(64)

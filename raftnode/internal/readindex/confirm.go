@@ -1,4 +1,4 @@
-package raftnode
+package readindex
 
 import (
 	"context"
@@ -33,17 +33,18 @@ import (
 //
 // The leader acks for itself. Other acks arrive with a follower's request (ackOfAsker) or in a round (confirm).
 
-var errNotLeading = errors.New("raftnode: this member is not the leader, or has not applied its term-start entry yet")
+// ErrNotLeading means that this member cannot confirm reads.
+var ErrNotLeading = errors.New("raftnode: this member is not the leader, or has not applied its term-start entry yet")
 
-// committed returns the commit index of the term that this member leads, and is this member's own ack.
-func (n *Node) committed() (readIndex, error) {
-	lead := n.proposer.Leading() // its marker is applied
+// Committed returns the commit index of the term that this member leads, and is this member's own ack.
+func (rd *Reader) Committed() (Index, error) {
+	lead := rd.member.Leading() // its marker is applied
 	if lead == nil {
-		return readIndex{}, errNotLeading
+		return Index{}, ErrNotLeading
 	}
-	ri := readIndex{term: lead.Term, asked: time.Now(), index: max(n.raft.CommitIndex(), lead.Start), unixMS: n.unixMS()}
-	if n.raft.CurrentTerm() != lead.Term {
-		return readIndex{}, errNotLeading
+	ri := Index{Term: lead.Term, Asked: time.Now(), Index: max(rd.member.CommitIndex(), lead.Start), UnixMS: rd.member.UnixMS()}
+	if rd.member.CurrentTerm() != lead.Term {
+		return Index{}, ErrNotLeading
 	}
 	return ri, nil
 }
@@ -57,20 +58,20 @@ func (n *Node) committed() (readIndex, error) {
 //
 // With four or more voters, the follower joins an ordinary round. A round of its own would need one ack less,
 // but could not be shared.
-func (n *Node) ackOfAsker(asker peer.Caller, term uint64) (readIndex, bool) {
-	ri, err := n.committed()
-	if err != nil || term != ri.term {
-		return readIndex{}, false
+func (rd *Reader) ackOfAsker(asker peer.Caller, term uint64) (Index, bool) {
+	ri, err := rd.Committed()
+	if err != nil || term != ri.Term {
+		return Index{}, false
 	}
 	yes, voters := 0, 0
-	for _, s := range n.configuration().Servers {
+	for _, s := range rd.member.Configuration().Servers {
 		if s.Suffrage == raft.Voter {
 			voters++
 		} else {
 			continue
 		}
 		switch string(s.ID) {
-		case n.cfg.ID:
+		case rd.cfg.ID:
 			yes++
 		case asker.ID:
 			if folder := raftconf.FolderOf(s); folder != "" && folder == asker.Folder {
@@ -81,34 +82,39 @@ func (n *Node) ackOfAsker(asker peer.Caller, term uint64) (readIndex, bool) {
 	return ri, yes > voters/2
 }
 
-// readIndexAtOnce responds to a follower using its own ack; nil if that is not enough.
-func (n *Node) readIndexAtOnce(from peer.Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
-	ri, ok := n.ackOfAsker(from, r.GetTerm())
+// ReadIndexAtOnce responds to a follower using its own ack; nil if that is not enough.
+func (rd *Reader) ReadIndexAtOnce(from peer.Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
+	ri, ok := rd.ackOfAsker(from, r.GetTerm())
 	if !ok {
 		return nil
 	}
-	n.counters.confirmedByAsker.Add(1)
-	return &trivetpb.ReadIndexReply{Term: ri.term, Index: ri.index, UnixMs: ri.unixMS}
+	rd.confirmedByAsker.Add(1)
+	return &trivetpb.ReadIndexReply{Term: ri.Term, Index: ri.Index, UnixMs: ri.UnixMS}
 }
 
-// serveReadIndex answers a follower after a round.
-func (n *Node) serveReadIndex(ctx context.Context, _ *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
-	ri, err := n.confirmRounds.join(ctx)
+// ReadIndex answers a follower after a round.
+func (rd *Reader) ReadIndex(ctx context.Context, _ *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
+	ri, err := rd.confirmRounds.join(ctx)
 	if err != nil {
 		return &trivetpb.ReadIndexReply{Problem: &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: err.Error()}}
 	}
-	return &trivetpb.ReadIndexReply{Term: ri.term, Index: ri.index, UnixMs: ri.unixMS}
+	return &trivetpb.ReadIndexReply{Term: ri.Term, Index: ri.Index, UnixMs: ri.UnixMS}
+}
+
+// ConfirmLeadership proves that this member was the leader at some time after the call began.
+func (rd *Reader) ConfirmLeadership(ctx context.Context) (Index, error) {
+	return rd.confirmRounds.join(ctx)
 }
 
 // confirm is a round: it asks voters whether T is their current term. It first asks only
 // the fastest that a quorum needs (poll), and the others once one of those fails or is late.
-func (n *Node) confirm(ctx context.Context, lane int) (readIndex, error) {
-	ri, err := n.committed()
+func (rd *Reader) confirm(ctx context.Context, lane int) (Index, error) {
+	ri, err := rd.Committed()
 	if err != nil {
 		return ri, err
 	}
-	p := &n.polls[lane]
-	yes, voters := p.begin(n.configuration(), n.cfg.ID)
+	p := &rd.polls[lane]
+	yes, voters := p.begin(rd.member.Configuration(), rd.cfg.ID)
 	need := voters/2 + 1
 	if yes >= need {
 		return ri, nil
@@ -120,20 +126,20 @@ func (n *Node) confirm(ctx context.Context, lane int) (readIndex, error) {
 	answers := make(chan peer.Answer, len(p.line))
 	ask := func(voters []*voter) {
 		for _, v := range voters {
-			n.askTerm(ctx, v, ri.term, answers)
+			rd.askTerm(ctx, v, ri.Term, answers)
 		}
 	}
-	first := p.first(need-yes, ri.asked)
+	first := p.first(need-yes, ri.Asked)
 	ask(p.line[:first])
-	p.alarm(p.wait(n.cfg.Timing))
+	p.alarm(p.wait(rd.cfg.Heartbeat))
 	for patient := true; ; {
 		askAll := false
 		select {
 		case a := <-answers:
-			if v := p.find(a.From); a.Reply.GetConfirm().GetTerm() == ri.term {
+			if v := p.find(a.From); a.Reply.GetConfirm().GetTerm() == ri.Term {
 				p.answered(v)
 				if yes++; yes == need {
-					p.took(time.Since(ri.asked))
+					p.took(time.Since(ri.Asked))
 					return ri, nil
 				}
 			} else {
@@ -142,39 +148,39 @@ func (n *Node) confirm(ctx context.Context, lane int) (readIndex, error) {
 			}
 		case <-p.timer.C:
 			if !patient {
-				return readIndex{}, fmt.Errorf("%d of %d voters confirmed term %d in time", yes, voters, ri.term)
+				return Index{}, fmt.Errorf("%d of %d voters confirmed term %d in time", yes, voters, ri.Term)
 			}
 			patient, askAll = false, true
 			p.late()
-			p.alarm(2 * n.cfg.Timing.Election)
+			p.alarm(2 * rd.cfg.Election)
 		case <-ctx.Done():
-			return readIndex{}, fmt.Errorf("%d of %d voters confirmed term %d: %w", yes, voters, ri.term, ctx.Err())
-		case <-n.ctx.Done():
-			return readIndex{}, errStopped
+			return Index{}, fmt.Errorf("%d of %d voters confirmed term %d: %w", yes, voters, ri.Term, ctx.Err())
+		case <-rd.ctx.Done():
+			return Index{}, context.Cause(rd.ctx)
 		}
 		if askAll && first < len(p.line) {
 			ask(p.line[first:])
 			first = len(p.line)
 		}
 		if yes+p.open() < need {
-			return readIndex{}, fmt.Errorf("%d of %d voters confirmed term %d", yes, voters, ri.term)
+			return Index{}, fmt.Errorf("%d of %d voters confirmed term %d", yes, voters, ri.Term)
 		}
 	}
 }
 
 // askTerm asks a voter for its ack. It sends exactly one result to answers.
-func (n *Node) askTerm(ctx context.Context, v *voter, term uint64, answers chan<- peer.Answer) {
+func (rd *Reader) askTerm(ctx context.Context, v *voter, term uint64, answers chan<- peer.Answer) {
 	v.state = voterAsked
 	request := &trivetpb.PeerRequest{
 		Request: &trivetpb.PeerRequest_Confirm{Confirm: &trivetpb.ConfirmRequest{Term: term}},
 	}
 	var sent bool
-	if v.call, sent = n.peers.Begin(v.id, request, answers); sent {
+	if v.call, sent = rd.cfg.Peers.Begin(v.id, request, answers); sent {
 		return
 	}
 	// There is no connection, or its buffer is full, so the call may block.
-	waits := n.spawn(func() {
-		reply, _ := n.peers.Call(ctx, v.id, request)
+	waits := rd.member.Spawn(func() {
+		reply, _ := rd.cfg.Peers.Call(ctx, v.id, request)
 		answers <- peer.Answer{From: v.id, Reply: reply}
 	})
 	if !waits {
@@ -182,9 +188,9 @@ func (n *Node) askTerm(ctx context.Context, v *voter, term uint64, answers chan<
 	}
 }
 
-// serveConfirm returns this voter's ack. raft raises its current term, in
+// Confirm returns this voter's ack. raft raises its current term, in
 // its stable store and then in memory, before it answers any vote request of
 // that term, so a term read here was still this voter's at the time.
-func (n *Node) serveConfirm(*trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
-	return &trivetpb.ConfirmReply{Term: n.raft.CurrentTerm()}
+func (rd *Reader) Confirm(*trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
+	return &trivetpb.ConfirmReply{Term: rd.member.CurrentTerm()}
 }

@@ -1,4 +1,4 @@
-package raftnode
+package failover
 
 import (
 	"context"
@@ -7,10 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"trivet/raftnode/internal/peer"
-	"trivet/raftnode/internal/raftconf"
 )
 
 // liveness tells which members' processes are dead, long before a timeout does.
@@ -25,7 +22,7 @@ import (
 // a link that is cut, answer nothing: the stream stays as it is, or its redial
 // waits. Those are found out by raft's timeouts.
 //
-// A member whose port is closed while its process lives (Node.fail) is dead too.
+// A member whose port is closed while its process lives (it has failed) is dead too.
 // It cannot lead, so that is as it should be. One whose host refuses for it (a
 // firewall) is taken for dead, if the stream that it had is ended as well; what
 // that may cost is argued in deadleader.go.
@@ -193,62 +190,26 @@ func (l *liveness) changes() <-chan struct{} {
 // before; every change of leader has it looked too.
 const membersEvery = time.Second
 
-// keepLiveness keeps the streams until the node stops.
-func (n *Node) keepLiveness() {
+// keepLiveness keeps the streams until the member stops.
+func (f *Monitor) keepLiveness() {
 	for {
-		signal := n.changes()
+		signal := f.member.Changes()
 		var ids []string
-		for _, s := range n.configuration().Servers {
-			if string(s.ID) != n.cfg.ID {
+		for _, s := range f.member.Configuration().Servers {
+			if string(s.ID) != f.cfg.ID {
 				ids = append(ids, string(s.ID))
 			}
 		}
-		n.liveness.keep(n.ctx, ids, n.spawn)
+		f.liveness.keep(f.ctx, ids, f.member.Spawn)
 		timer := time.NewTimer(membersEvery)
 		select {
 		case <-signal:
 		case <-timer.C:
-		case <-n.ctx.Done():
+		case <-f.ctx.Done():
 		}
 		timer.Stop()
-		if n.ctx.Err() != nil {
+		if f.ctx.Err() != nil {
 			return
-		}
-	}
-}
-
-// sparesEvery is the pause between two looks for missing spare streams. They are missing after an election,
-// and the new leader needs the processor for better things then.
-const sparesEvery = time.Second
-
-// keepSpares has spare streams from each voter to the others (peer/spares.go), while there is a leader.
-func (n *Node) keepSpares() {
-	tick := time.NewTicker(sparesEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-n.ctx.Done():
-			return
-		}
-		conf := n.configuration()
-		if self, there := raftconf.ServerOf(conf, n.cfg.ID); !there || self.Suffrage != raft.Voter || n.forming() {
-			continue
-		}
-		for _, s := range conf.Servers {
-			id := string(s.ID)
-			for enough := id == n.cfg.ID || s.Suffrage != raft.Voter; !enough && n.leaderID() != "" && n.liveness.isConnected(id); {
-				ctx, cancel := context.WithTimeout(n.ctx, peer.DialTimeout)
-				var err error
-				enough, err = n.port.AddSpare(ctx, id)
-				cancel()
-				if !n.liveness.isConnected(id) {
-					n.port.DropSpares(id) // its process has died, perhaps after it was dialled
-				}
-				if err != nil {
-					break // the liveness stream, or the next look, finds out more
-				}
-			}
 		}
 	}
 }

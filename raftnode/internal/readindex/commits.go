@@ -1,4 +1,4 @@
-package raftnode
+package readindex
 
 import (
 	"sync"
@@ -7,14 +7,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commits brings this follower the news of a commit that it has learnt by
-// asking, or from the answer to a write that it forwarded. Raft would bring it
-// with the next AppendEntries only, up to twice CommitTimeout later. So the node
-// gives its own raft that very message: one without entries, after entry C of
-// term T, of a leader of term T whose commit index is C. The leader could have
-// sent it: it said that C is committed, and C is an entry of its term, since it
-// is not before the term's marker. Where this log does not hold that entry, raft
-// refuses the message.
+// commits passes to Raft a commit index that this follower learned from a read or a forwarded write. Raft would
+// learn it only with the next AppendEntries, up to twice CommitTimeout later.
+//
+// If the leader of term T reported commit index C, the follower injects an empty AppendEntries of term T, with the
+// previous entry (C, T) and the commit index C. That leader could have sent the same message: C is committed, and is
+// of term T because it does not precede the term-start entry. If this log lacks that entry, Raft rejects the message.
 type commits struct {
 	wake chan struct{} // has room for one
 
@@ -99,22 +97,22 @@ func (c *commits) kick() {
 	}
 }
 
-// tellCommits runs until the node stops.
-func (n *Node) tellCommits() {
-	c := n.commits
+// tellCommits runs until the member stops.
+func (rd *Reader) tellCommits() {
+	c := rd.commits
 	for {
 		select {
 		case <-c.wake:
-		case <-n.ctx.Done():
+		case <-rd.ctx.Done():
 			return
 		}
 		c.mu.Lock()
 		at, done, held := c.asked, c.done, c.held
 		c.mu.Unlock()
-		if at.index <= done || n.raft.CommitIndex() >= at.index || held < at.index {
+		if at.index <= done || rd.member.CommitIndex() >= at.index || held < at.index {
 			continue // known already, or not here yet: stored kicks again
 		}
-		n.transport.Inject(&raft.AppendEntriesRequest{
+		rd.cfg.Transport.Inject(&raft.AppendEntriesRequest{
 			RPCHeader:         raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(at.leader), Addr: []byte(at.leader)},
 			Term:              at.term,
 			PrevLogEntry:      at.index,
@@ -125,4 +123,15 @@ func (n *Node) tellCommits() {
 		c.done = max(c.done, at.index)
 		c.mu.Unlock()
 	}
+}
+
+// Overhear records the commit index in the leader's response to a forwarded write.
+func (rd *Reader) Overhear(leader string, term, index uint64) {
+	rd.commits.overhear(leader, term, index)
+}
+
+// Stored must be called with the log's last index at the start, and whenever the log store accepts entries.
+func (rd *Reader) Stored(last uint64) {
+	rd.commits.stored(last)
+	rd.storedNews()
 }

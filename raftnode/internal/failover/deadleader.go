@@ -1,4 +1,4 @@
-package raftnode
+package failover
 
 import (
 	"context"
@@ -78,24 +78,24 @@ const (
 // and so on: long enough for an election on a slow disk.
 const deadRounds = 4
 
-// replaceDeadLeader runs until the node stops.
-func (n *Node) replaceDeadLeader() {
-	pause := n.cfg.Timing.Heartbeat / deadPause
+// replaceDeadLeader runs until the member stops.
+func (f *Monitor) replaceDeadLeader() {
+	pause := f.cfg.Heartbeat / deadPause
 	var leader string
 	var term uint64
 	var round int
 	var next time.Time
 	for {
-		verdicts, changes := n.liveness.changes(), n.changes()
-		n.noteTimeout()
+		verdicts, changes := f.liveness.changes(), f.member.Changes()
+		f.noteTimeout()
 		var again <-chan time.Time
-		switch l, t := n.deadLeader(); {
+		switch l, t := f.DeadLeader(); {
 		case l == "":
 		case l != leader || t != term:
 			leader, term, round, next = l, t, 0, time.Time{}
 			fallthrough
 		case !time.Now().Before(next):
-			n.standForDead(leader, term, round)
+			f.standForDead(leader, term, round)
 			// If there is no majority for long, ask less and less often.
 			next = time.Now().Add(pause << min(max(round-2*deadRounds, 0), 5))
 			round++
@@ -107,7 +107,7 @@ func (n *Node) replaceDeadLeader() {
 		case <-verdicts:
 		case <-changes:
 		case <-again:
-		case <-n.ctx.Done():
+		case <-f.ctx.Done():
 			return
 		}
 	}
@@ -126,58 +126,48 @@ type silence struct {
 // noteTimeout notes whom this voter follows, and that its own timeout has passed
 // if it does not any more: raft forgets the leader then, and asks for
 // pre-votes in the same term.
-func (n *Node) noteTimeout() {
-	term, leader := n.raft.CurrentTerm(), n.leaderID()
-	if n.raft.CurrentTerm() != term {
+func (f *Monitor) noteTimeout() {
+	term, leader := f.member.CurrentTerm(), f.member.LeaderID()
+	if f.member.CurrentTerm() != term {
 		return // it changes: there is another notice
 	}
-	s := &n.silence
+	s := &f.silence
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if leader != "" {
 		s.leader, s.term = leader, term
-		n.resetElectionTimeout()
-	} else if s.term == term && n.raft.State() == raft.Candidate {
+		f.member.ResetElectionTimeout()
+	} else if s.term == term && f.member.State() == raft.Candidate {
 		s.passed = term
 	}
 }
 
 // silent reports whether nothing was heard of the leader for a heartbeat timeout, or longer
 // during an overload, and how much of that time is left.
-func (n *Node) silent(leader string) (bool, time.Duration) {
-	left := max(n.cfg.Timing.Heartbeat, n.health.Patience(leader)) - time.Since(n.raft.LastContact())
+func (f *Monitor) silent(leader string) (bool, time.Duration) {
+	left := max(f.cfg.Heartbeat, f.cfg.Health.Patience(leader)) - time.Since(f.member.LastContact())
 	return left <= 0, left
 }
 
-// deadLeader returns the leader of this voter's term that it sees dead, or
+// DeadLeader returns the leader of this voter's term that it sees dead, or
 // silent if somebody's timeout has passed; "" if there is none.
-func (n *Node) deadLeader() (leader string, term uint64) {
-	s := &n.silence
+func (f *Monitor) DeadLeader() (leader string, term uint64) {
+	s := &f.silence
 	s.mu.Lock()
-	if quiet, _ := n.silent(s.leader); !quiet {
+	if quiet, _ := f.silent(s.leader); !quiet {
 		s.passed = 0 // it was heard of since, whoever's timeout had passed
 	}
 	leader, term = s.leader, s.term
 	passed := s.passed == term
 	s.mu.Unlock()
-	if leader == "" || leader == n.cfg.ID || n.leaving() || !n.votes() || n.health.StandsAside(leader) {
+	if leader == "" || leader == f.cfg.ID || f.member.Leaving() || !f.votes() || f.cfg.Health.StandsAside(leader) {
 		return "", 0
 	}
-	gone := passed || (n.leaderGone(leader) && n.leaderID() == leader)
-	if !gone || n.raft.State() == raft.Leader || n.raft.CurrentTerm() != term {
+	gone := passed || (f.leaderGone(leader) && f.member.LeaderID() == leader)
+	if !gone || f.member.State() == raft.Leader || f.member.CurrentTerm() != term {
 		return "", 0
 	}
 	return leader, term
-}
-
-// votes reports whether this node is a voter.
-func (n *Node) votes() bool {
-	for _, s := range n.configuration().Servers {
-		if string(s.ID) == n.cfg.ID {
-			return s.Suffrage == raft.Voter
-		}
-	}
-	return false
 }
 
 // logEnd is where a log ends, and whose it is.
@@ -199,29 +189,29 @@ func (a logEnd) before(b logEnd) bool {
 
 // standForDead asks the voters once, and stands for election if a majority
 // sees the leader dead and it is this one's turn.
-func (n *Node) standForDead(leader string, term uint64, round int) {
-	ctx, cancel := context.WithTimeout(n.ctx, 2*n.cfg.Timing.Heartbeat/deadWait)
+func (f *Monitor) standForDead(leader string, term uint64, round int) {
+	ctx, cancel := context.WithTimeout(f.ctx, 2*f.cfg.Heartbeat/deadWait)
 	defer cancel()
-	mine, ok := n.logEnd(ctx)
+	mine, ok := f.logEnd(ctx)
 	if !ok {
 		return // raft hangs: it could not stand either
 	}
-	n.silence.mu.Lock()
-	silent := n.silence.passed == term
-	n.silence.mu.Unlock()
-	silent = silent || n.leaderLink.brokenIn.Load() == term // a voter that hears nothing of it cannot test its link
-	others := n.otherVoters()
+	f.silence.mu.Lock()
+	silent := f.silence.passed == term
+	f.silence.mu.Unlock()
+	silent = silent || f.leaderLink.brokenIn.Load() == term // a voter that hears nothing of it cannot test its link
+	others := f.otherVoters()
 	answers := make(chan *logEnd, len(others)) // nil: does not see it dead
 	for _, id := range others {
-		if id == leader || !n.spawn(func() {
-			reply, err := n.peers.Call(ctx, id, &trivetpb.PeerRequest{
+		if id == leader || !f.member.Spawn(func() {
+			reply, err := f.cfg.Peers.Call(ctx, id, &trivetpb.PeerRequest{
 				Request: &trivetpb.PeerRequest_LeaderDead{LeaderDead: &trivetpb.LeaderDeadRequest{
 					Leader: leader, Term: term, LastTerm: mine.term, LastIndex: mine.index, Silent: silent,
 				}},
 			})
 			r := reply.GetLeaderDead()
 			if err != nil || !r.GetDead() {
-				n.log.Debug("a voter still considers the leader alive", "voter", id, "leader", leader, "term", term, "error", err)
+				f.cfg.Log.Debug("a voter still considers the leader alive", "voter", id, "leader", leader, "term", term, "error", err)
 				answers <- nil
 				return
 			}
@@ -241,60 +231,60 @@ func (n *Node) standForDead(leader string, term uint64, round int) {
 			rank++
 		}
 	}
-	n.log.Debug("the leader is down or unresponsive", "leader", leader, "term", term, "silent", silent, "agree", agree, "rank", rank, "round", round)
-	if agree <= (len(others)+1)/2 || (rank > 0 && round <= rank*deadRounds) || time.Since(n.started) < time.Duration(n.concededUntil.Load()) {
+	f.cfg.Log.Debug("the leader is down or unresponsive", "leader", leader, "term", term, "silent", silent, "agree", agree, "rank", rank, "round", round)
+	if agree <= (len(others)+1)/2 || (rank > 0 && round <= rank*deadRounds) || time.Since(f.started) < time.Duration(f.concededUntil.Load()) {
 		return
 	}
 	// As late as can be: raft takes a TimeoutNow in any state. What changes from
 	// here until it does costs an election.
-	if l, t := n.deadLeader(); l != leader || t != term {
+	if l, t := f.DeadLeader(); l != leader || t != term {
 		return
 	}
-	n.log.Info("starting an election: the leader is down or unresponsive", "leader", leader, "term", term, "silent", silent, "agree", agree)
-	if n.raft.State() == raft.Candidate {
+	f.cfg.Log.Info("starting an election: the leader is down or unresponsive", "leader", leader, "term", term, "silent", silent, "agree", agree)
+	if f.member.State() == raft.Candidate {
 		// It asks for pre-votes, and would not begin anew before its timer says
 		// so. A heartbeat of the leader that it had makes it a follower again.
-		n.transport.Inject(&raft.AppendEntriesRequest{
+		f.cfg.Transport.Inject(&raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(leader)},
 			Term:      term,
 		}, nil)
 	}
-	n.counters.replacements.Add(1)
-	n.standNow(leader)
+	f.replacements.Add(1)
+	f.StandNow(leader)
 }
 
-// serveLeaderDead answers another voter's question.
-func (n *Node) serveLeaderDead(ctx context.Context, from string, r *trivetpb.LeaderDeadRequest) *trivetpb.LeaderDeadReply {
-	ctx, cancel := context.WithTimeout(ctx, n.cfg.Timing.Heartbeat/deadWait)
+// LeaderDead answers another voter's question.
+func (f *Monitor) LeaderDead(ctx context.Context, from string, r *trivetpb.LeaderDeadRequest) *trivetpb.LeaderDeadReply {
+	ctx, cancel := context.WithTimeout(ctx, f.cfg.Heartbeat/deadWait)
 	defer cancel()
 	no := &trivetpb.LeaderDeadReply{}
-	n.leaderLink.suspect() // this member may have sent nothing large lately
+	f.leaderLink.suspect() // this member may have sent nothing large lately
 	for {
-		verdicts := n.liveness.changes()
+		verdicts := f.liveness.changes()
 		// One that lags in its term knows no later leader either.
-		if n.raft.CurrentTerm() > r.Term || r.Leader == n.cfg.ID || !n.votes() {
+		if f.member.CurrentTerm() > r.Term || r.Leader == f.cfg.ID || !f.votes() {
 			return no
 		}
-		dead := n.leaderGone(r.Leader)
+		dead := f.leaderGone(r.Leader)
 		var later <-chan time.Time
 		if r.Silent && !dead {
 			var left time.Duration
-			if dead, left = n.silent(r.Leader); !dead {
+			if dead, left = f.silent(r.Leader); !dead {
 				later = time.After(left)
 			}
 		}
-		if dead && n.health.StandsAside(r.Leader) {
+		if dead && f.cfg.Health.StandsAside(r.Leader) {
 			return &trivetpb.LeaderDeadReply{Dead: true} // an empty log ranks last
 		}
 		if dead {
-			end, ok := n.logEnd(ctx)
+			end, ok := f.logEnd(ctx)
 			if !ok {
 				return no // raft hangs: it would not vote
 			}
 			if (logEnd{r.LastTerm, r.LastIndex, from}).before(end) {
-				n.concededUntil.Store(int64(time.Since(n.started) + n.cfg.Timing.Heartbeat/deadPause))
+				f.concededUntil.Store(int64(time.Since(f.started) + f.cfg.Heartbeat/deadPause))
 			}
-			n.heardOfTimeout(r)
+			f.heardOfTimeout(r)
 			return &trivetpb.LeaderDeadReply{Dead: true, LastTerm: end.term, LastIndex: end.index}
 		}
 		select {
@@ -308,8 +298,8 @@ func (n *Node) serveLeaderDead(ctx context.Context, from string, r *trivetpb.Lea
 
 // heardOfTimeout notes that another voter's timeout has passed: this one may be
 // the one to stand.
-func (n *Node) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
-	s := &n.silence
+func (f *Monitor) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
+	s := &f.silence
 	s.mu.Lock()
 	news := r.Silent && s.term == r.Term && s.leader == r.Leader && s.passed < r.Term
 	if news {
@@ -317,23 +307,23 @@ func (n *Node) heardOfTimeout(r *trivetpb.LeaderDeadRequest) {
 	}
 	s.mu.Unlock()
 	if news {
-		n.changed()
+		f.member.Changed()
 	}
 }
 
-// logEnd returns where this node's log ends once raft's main goroutine has done
+// logEnd returns where this member's log ends once raft's main goroutine has done
 // what it was at: the last messages of a leader may have arrived just before
 // its death was noticed. The question goes the way of those messages, as one
 // that means nothing: of term 0, and so of a leader that was deposed long ago.
 // false if raft does not come to it in time.
-func (n *Node) logEnd(ctx context.Context) (logEnd, bool) {
+func (f *Monitor) logEnd(ctx context.Context) (logEnd, bool) {
 	reply := make(chan raft.RPCResponse, 1)
 	rpc := raft.RPC{RespChan: reply, Command: &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(n.cfg.ID), Addr: []byte(n.cfg.ID)},
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(f.cfg.ID), Addr: []byte(f.cfg.ID)},
 	}}
 	select {
-	case n.transport.Out <- rpc:
-	case <-n.transport.Stop:
+	case f.cfg.Transport.Out <- rpc:
+	case <-f.cfg.Transport.Stop:
 		return logEnd{}, false
 	case <-ctx.Done():
 		return logEnd{}, false
@@ -343,8 +333,8 @@ func (n *Node) logEnd(ctx context.Context) (logEnd, bool) {
 	case <-ctx.Done():
 		return logEnd{}, false
 	}
-	end := logEnd{id: n.cfg.ID}
-	stats := n.raft.Stats()
+	end := logEnd{id: f.cfg.ID}
+	stats := f.member.RaftStats()
 	for _, of := range []string{"last_log", "last_snapshot"} {
 		index, _ := strconv.ParseUint(stats[of+"_index"], 10, 64) // raft wrote them
 		term, _ := strconv.ParseUint(stats[of+"_term"], 10, 64)
@@ -353,4 +343,24 @@ func (n *Node) logEnd(ctx context.Context) (logEnd, bool) {
 		}
 	}
 	return end, true
+}
+
+// StandNow makes raft stand for election now, as if the member named had asked
+// for it; false if the transport has closed. raft asks nobody beforehand
+// (pre-vote) and the voters grant though they know a leader: the vote requests
+// say that it is a transfer.
+func (f *Monitor) StandNow(from string) bool {
+	return f.cfg.Transport.Inject(&raft.TimeoutNowRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from)},
+	}, nil)
+}
+
+// StandsAside reports whether this member should not campaign after raft's timeout, because it is slow or
+// because an overload explains the leader's silence.
+func (f *Monitor) StandsAside() bool {
+	f.silence.mu.Lock()
+	leader, term := f.silence.leader, f.silence.term
+	f.silence.mu.Unlock()
+	mayStillLead := leader != "" && leader != f.cfg.ID && term == f.member.CurrentTerm() && !f.liveness.dead(leader)
+	return f.cfg.Health.Declines() != nil || mayStillLead && time.Since(f.member.LastContact()) < f.cfg.Health.Patience(leader)
 }

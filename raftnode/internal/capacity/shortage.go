@@ -1,11 +1,9 @@
-package raftnode
+package capacity
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"slices"
-	"time"
 
 	"trivet/internal/sizing"
 	"trivet/store"
@@ -71,63 +69,3 @@ func shortage(now *store.Stats, member *trivetpb.Resources, margin float64, vote
 }
 
 func ceilMiB(bytes uint64) uint64 { return (bytes + 1<<20 - 1) >> 20 }
-
-// droppedOut returns why this member cannot hold the data; "" if it has not dropped out.
-func (n *Node) droppedOut() string {
-	if why := n.shortage.Load(); why != nil {
-		return *why
-	}
-	return ""
-}
-
-// watchShortage runs until the member stops.
-func (n *Node) watchShortage() {
-	if n.cfg.Sizing == nil {
-		return
-	}
-	for margin := dropOutMargin; ; {
-		select {
-		case <-time.After(capacityEvery):
-		case <-n.ctx.Done():
-			return
-		}
-		now := n.store.Stats()
-		was, why := n.droppedOut(), shortage(&now, n.resources(), margin, func() []voterResources { return n.askVoters(n.ctx) })
-		n.shortage.Store(&why)
-		switch {
-		case was == "" && why != "":
-			margin = 0
-			n.log.Warn("this member cannot hold the data and is not ready; give it more memory or disk space, or delete keys", "why", why)
-		case was != "" && why == "":
-			margin = dropOutMargin
-			n.log.Info("this member serves again: it can hold the data, or the quorum needs it")
-		}
-		if why != "" && n.leads() != 0 {
-			ctx, cancel := context.WithTimeout(n.ctx, 4*n.cfg.Timing.Election)
-			if err := n.TransferLeadership(ctx, ""); err != nil {
-				n.log.Warn("cannot give up leadership; will retry", "error", err)
-			}
-			cancel()
-		}
-	}
-}
-
-// checkPromotion refuses to make a voter of a member that cannot hold the data. It would add no fault
-// tolerance, or would lower the quota below the live data.
-func (n *Node) checkPromotion(ctx context.Context, id string) *trivetpb.Problem {
-	if n.cfg.Sizing == nil {
-		return nil
-	}
-	ask, cancel := context.WithTimeout(ctx, memberTimeout)
-	defer cancel()
-	member := voterResources{id: id, Resources: n.askMember(ask, id).GetResources()}
-	now, voters := n.store.Stats(), n.askVoters(ctx)
-	if why := shortage(&now, member.Resources, dropOutMargin, func() []voterResources { return voters }); why != "" {
-		return conflict("member %s remains a replica: %s", id, why)
-	}
-	before, after := n.capacityOn(voters).QuotaBytes, n.capacityOn(append(voters, member)).QuotaBytes
-	if after != 0 && steady(before, after) < sizing.Least(before, max(now.Bytes, 1)) {
-		return conflict("member %s remains a replica: its memory or disk would lower the quota to %d MiB, and the cluster holds %d MiB", id, after>>20, ceilMiB(now.Bytes))
-	}
-	return nil
-}

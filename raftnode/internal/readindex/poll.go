@@ -1,4 +1,4 @@
-package raftnode
+package readindex
 
 import (
 	"cmp"
@@ -47,15 +47,15 @@ const (
 )
 
 const (
-	// askAllEvery is how often a round asks all voters, if there are so many.
-	askAllEvery = time.Second
-	// minPollWait is what a voter that is asked may take before others are asked
+	// AskAllEvery is how often a round asks all voters, if there are so many.
+	AskAllEvery = time.Second
+	// MinPollWait is what a voter that is asked may take before others are asked
 	// too: less than that is nothing but a processor that is busy.
-	minPollWait = 2 * time.Millisecond
+	MinPollWait = 2 * time.Millisecond
 )
 
 // begin makes the line that of a configuration. It returns how many voters that
-// has, and whether this node is one, which has given its word.
+// has, and whether this member is one, which has given its word.
 func (p *poll) begin(conf raft.Configuration, self string) (own, voters int) {
 	p.answers = 0
 	for _, v := range p.line {
@@ -89,7 +89,7 @@ func (p *poll) find(id string) *voter {
 
 // first is how many of the line a round asks at once that needs some words.
 func (p *poll) first(need int, now time.Time) int {
-	if now.Sub(p.askedAll) < askAllEvery {
+	if now.Sub(p.askedAll) < AskAllEvery {
 		return min(need, len(p.line))
 	}
 	p.askedAll = now
@@ -97,8 +97,8 @@ func (p *poll) first(need int, now time.Time) int {
 }
 
 // wait is how long they may take until the others are asked.
-func (p *poll) wait(t Timing) time.Duration {
-	return min(max(minPollWait, 4*p.average), max(minPollWait, t.Heartbeat/2))
+func (p *poll) wait(heartbeat time.Duration) time.Duration {
+	return min(max(MinPollWait, 4*p.average), max(MinPollWait, heartbeat/2))
 }
 
 // alarm sets the timer.
@@ -157,4 +157,13 @@ func (p *poll) end() {
 		}
 	}
 	slices.SortStableFunc(p.line, func(a, b *voter) int { return cmp.Compare(a.place, b.place) })
+}
+
+// PollOrder returns the other voters in the order in which the first lane asks them. It is for simulations, and must
+// not be called during a round.
+func (rd *Reader) PollOrder() (ids []string) {
+	for _, v := range rd.polls[0].line {
+		ids = append(ids, v.id)
+	}
+	return ids
 }

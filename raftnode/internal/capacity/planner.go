@@ -1,0 +1,188 @@
+package capacity
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/internal/sizing"
+	"trivet/raftnode/internal/groupcommit"
+	"trivet/raftnode/internal/raftconf"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// Member is what a Planner needs of its member.
+type Member interface {
+	Configuration() raft.Configuration
+	// Resources returns this member's report, and AskMember any member's, or nil if it does not respond.
+	Resources() *trivetpb.Resources
+	AskMember(ctx context.Context, id string) *trivetpb.MemberReply
+	// State is Raft's. Leading returns nil until the leader has also applied its term-start entry.
+	State() raft.RaftState
+	Leading() *groupcommit.Leadership
+	// ProposeCapacity replicates limits, and waits until they are applied or abandoned.
+	ProposeCapacity(lead *groupcommit.Leadership, c store.Capacity) error
+	// HandOver transfers leadership to any other voter.
+	HandOver(ctx context.Context) error
+	// Spawn runs f in a goroutine that the member joins. It returns false if the member has stopped.
+	Spawn(f func()) bool
+}
+
+// Policy selects how the limits follow the voters.
+type Policy struct {
+	// Automatic makes the quota follow memory and disk sizes. Inherit does so if the cluster's quota already does.
+	Automatic, Inherit bool
+	// HistoryBytes limits the history. 0 follows the capacity.
+	HistoryBytes uint64
+}
+
+// Config holds a Planner's constants.
+type Config struct {
+	ID string
+	// Policy is nil if the member does not limit the cluster by its resources.
+	Policy *Policy
+	// QuotaBytes is the configured quota; 0 for none.
+	QuotaBytes uint64
+	// AskTimeout limits a request for a report, and HandOverTimeout a transfer of leadership.
+	AskTimeout, HandOverTimeout time.Duration
+	Store                       *store.Store
+	Log                         *slog.Logger
+}
+
+// Planner applies this package's rules to a running member. It is safe for concurrent use.
+type Planner struct {
+	ctx      context.Context
+	cfg      Config
+	member   Member
+	shortage atomic.Pointer[string] // see DroppedOut
+}
+
+// New returns a Planner that works until ctx is done.
+func New(ctx context.Context, cfg Config, member Member) *Planner {
+	return &Planner{ctx: ctx, cfg: cfg, member: member}
+}
+
+// Start starts the background goroutines. Raft must be running.
+func (p *Planner) Start() {
+	p.member.Spawn(p.keepCapacity)
+	p.member.Spawn(p.watchShortage)
+}
+
+// RestoreRoom asks the voters what they have for a restore.
+func (p *Planner) RestoreRoom(ctx context.Context) RestoreRoom {
+	return newRestoreRoom(p.cfg.Store.Stats(), voterResources{id: p.cfg.ID, Resources: p.member.Resources()}, p.askVoters(ctx))
+}
+
+// askVoters returns the reports of all voters.
+func (p *Planner) askVoters(ctx context.Context) []voterResources {
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.AskTimeout)
+	defer cancel()
+	ids := raftconf.Voters(p.member.Configuration())
+	voters := make([]voterResources, len(ids))
+	var wg sync.WaitGroup
+	for i, id := range ids {
+		wg.Go(func() {
+			r := p.member.AskMember(ctx, id)
+			voters[i] = voterResources{id, r.GetResources(), r != nil && len(r.NotReady) == 0}
+		})
+	}
+	wg.Wait()
+	return voters
+}
+
+// keepCapacity replicates changes of the voters' capacity while this member leads. Without a Policy,
+// it lifts the limits of earlier leaders, which would otherwise never change.
+func (p *Planner) keepCapacity() {
+	for {
+		select {
+		case <-time.After(Interval):
+		case <-p.ctx.Done():
+			return
+		}
+		lead := p.member.Leading()
+		if lead == nil || p.cfg.Store.Level() < store.LevelCapacity {
+			continue
+		}
+		if c := p.Measure(); c != p.cfg.Store.Stats().Settings.Capacity {
+			p.cfg.Log.Info("changing the cluster's limits", "quota_bytes", sizing.Least(p.cfg.QuotaBytes, c.QuotaBytes), "limited_by", c.LimitedBy,
+				"history_bytes", c.HistoryBytes, "disk_full", c.DiskFull)
+			if err := p.member.ProposeCapacity(lead, c); err != nil {
+				p.cfg.Log.Error("cannot change the cluster's limits", "error", err)
+			}
+		}
+	}
+}
+
+// Measure asks the voters for their resources and returns the limits that follow.
+func (p *Planner) Measure() store.Capacity {
+	if p.cfg.Policy == nil {
+		return store.Capacity{}
+	}
+	return planCapacity(*p.cfg.Policy, p.cfg.Store.Stats(), p.askVoters(p.ctx))
+}
+
+// DroppedOut returns why this member cannot hold the data; "" if it has not dropped out.
+func (p *Planner) DroppedOut() string {
+	if why := p.shortage.Load(); why != nil {
+		return *why
+	}
+	return ""
+}
+
+// watchShortage runs until the member stops.
+func (p *Planner) watchShortage() {
+	if p.cfg.Policy == nil {
+		return
+	}
+	for margin := dropOutMargin; ; {
+		select {
+		case <-time.After(Interval):
+		case <-p.ctx.Done():
+			return
+		}
+		now := p.cfg.Store.Stats()
+		was, why := p.DroppedOut(), shortage(&now, p.member.Resources(), margin, func() []voterResources { return p.askVoters(p.ctx) })
+		p.shortage.Store(&why)
+		switch {
+		case was == "" && why != "":
+			margin = 0
+			p.cfg.Log.Warn("this member cannot hold the data and is not ready; give it more memory or disk space, or delete keys", "why", why)
+		case was != "" && why == "":
+			margin = dropOutMargin
+			p.cfg.Log.Info("this member serves again: it can hold the data, or the quorum needs it")
+		}
+		if why != "" && p.member.State() == raft.Leader {
+			ctx, cancel := context.WithTimeout(p.ctx, p.cfg.HandOverTimeout)
+			if err := p.member.HandOver(ctx); err != nil {
+				p.cfg.Log.Warn("cannot give up leadership; will retry", "error", err)
+			}
+			cancel()
+		}
+	}
+}
+
+// CheckPromotion refuses to make a voter of a member that cannot hold the data. It would add no fault
+// tolerance, or would lower the quota below the live data.
+func (p *Planner) CheckPromotion(ctx context.Context, id string) error {
+	if p.cfg.Policy == nil {
+		return nil
+	}
+	ask, cancel := context.WithTimeout(ctx, p.cfg.AskTimeout)
+	defer cancel()
+	member := voterResources{id: id, Resources: p.member.AskMember(ask, id).GetResources()}
+	now, voters := p.cfg.Store.Stats(), p.askVoters(ctx)
+	if why := shortage(&now, member.Resources, dropOutMargin, func() []voterResources { return voters }); why != "" {
+		return fmt.Errorf("member %s remains a replica: %s", id, why)
+	}
+	before, after := planCapacity(*p.cfg.Policy, now, voters).QuotaBytes, planCapacity(*p.cfg.Policy, now, append(voters, member)).QuotaBytes
+	if after != 0 && steady(before, after) < sizing.Least(before, max(now.Bytes, 1)) {
+		return fmt.Errorf("member %s remains a replica: its memory or disk would lower the quota to %d MiB, and the cluster holds %d MiB", id, after>>20, ceilMiB(now.Bytes))
+	}
+	return nil
+}

@@ -1,0 +1,121 @@
+package readindex
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// Applied wakes the readers that wait for the given index or revision. The state machine must call it
+// after every change.
+func (rd *Reader) Applied(index, revision uint64) {
+	rd.appliedIndex.advance(index)
+	rd.appliedRevision.advance(revision)
+}
+
+// AwaitIndex waits until an entry is applied. It fails if ctx is done or the member stops.
+func (rd *Reader) AwaitIndex(ctx context.Context, index uint64) error {
+	return rd.appliedIndex.wait(ctx, rd.ctx, index)
+}
+
+// AwaitRevision waits until the local state has a revision. The error is a *trivetpb.Problem.
+func (rd *Reader) AwaitRevision(ctx context.Context, revision uint64) error {
+	if revision <= rd.cfg.Store.Revision() {
+		return nil
+	}
+	rd.news.waiting.Add(1)
+	defer rd.news.waiting.Add(-1)
+	rd.storedNews() // it may be here, and not known to be committed
+	rd.commits.tell(rd.member.CommitIndex())
+	if err := rd.appliedRevision.wait(ctx, rd.ctx, revision); err != nil {
+		if failed := rd.member.Stopped(); failed != nil {
+			return failed
+		}
+		return &trivetpb.Problem{
+			Code:     trivetpb.Code_NOT_FRESH,
+			Detail:   fmt.Sprintf("revision %d has not been applied yet; this member is at %d", revision, rd.cfg.Store.Revision()),
+			Revision: rd.cfg.Store.Revision(),
+		}
+	}
+	return nil
+}
+
+// AwaitFresh waits until the local state holds every write that was acknowledged before the call.
+// The error is a *trivetpb.Problem.
+func (rd *Reader) AwaitFresh(ctx context.Context) (Index, error) {
+	for {
+		signal := rd.member.Changes()
+		var ri Index
+		var err error
+		if rd.member.LeaderID() == rd.cfg.ID {
+			ri, err = rd.confirmRounds.join(ctx)
+		} else {
+			ri, err = rd.askRounds.join(ctx)
+		}
+		if err == nil {
+			err = rd.appliedIndex.wait(ctx, rd.ctx, ri.Index)
+		}
+		if err == nil {
+			rd.proved(ri.Asked)
+			return ri, nil
+		}
+		if failed := rd.member.Stopped(); failed != nil {
+			return Index{}, failed
+		}
+		if ctx.Err() != nil {
+			if rd.member.LeaderID() == "" {
+				return Index{}, &trivetpb.Problem{Code: trivetpb.Code_NO_LEADER, Detail: "the read timed out waiting for a leader"}
+			}
+			return Index{}, &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Detail: fmt.Sprintf("the read timed out waiting for the leader's confirmation (%v)", err)}
+		}
+		// A read changes nothing: it may be tried again in any case.
+		rd.member.AwaitChange(ctx, signal)
+	}
+}
+
+// proved notes that the local state was proven as of a moment.
+func (rd *Reader) proved(asOf time.Time) {
+	rd.proofMu.Lock()
+	if asOf.After(rd.provenAsOf) {
+		rd.provenAsOf = asOf
+	}
+	rd.proofMu.Unlock()
+}
+
+// ProvenAsOf is the moment that the local state was last proven as of; zero if
+// nothing has been proven since the member started.
+func (rd *Reader) ProvenAsOf() time.Time {
+	rd.proofMu.Lock()
+	defer rd.proofMu.Unlock()
+	return rd.provenAsOf
+}
+
+// ask is a round on a follower.
+func (rd *Reader) ask(ctx context.Context, _ int) (Index, error) {
+	leader := rd.member.LeaderID()
+	if leader == "" || leader == rd.cfg.ID {
+		return Index{}, errors.New("raftnode: no other leader is known")
+	}
+	// As long as a confirmation may take there, and some for the way.
+	ctx, cancel := context.WithTimeout(ctx, 3*rd.cfg.Election)
+	defer cancel()
+	asked := time.Now()
+	// Read here, after all reads of this round have begun: this member's ack
+	// (ackOfAsker).
+	term := rd.member.CurrentTerm()
+	reply, err := rd.cfg.Peers.Call(ctx, leader, &trivetpb.PeerRequest{
+		Request: &trivetpb.PeerRequest_ReadIndex{ReadIndex: &trivetpb.ReadIndexRequest{Term: term}},
+	})
+	if err != nil {
+		return Index{}, err
+	}
+	r := reply.GetReadIndex()
+	if r.GetProblem() != nil {
+		return Index{}, r.Problem
+	}
+	rd.commits.learn(leader, r.GetTerm(), r.GetIndex())
+	return Index{Term: r.GetTerm(), Index: r.GetIndex(), UnixMS: r.GetUnixMs(), Asked: asked}, nil
+}

@@ -1,0 +1,37 @@
+package statecheck
+
+import "sync"
+
+// hashRing is the state hashes at the last indexes that were applied.
+type hashRing struct {
+	mu    sync.Mutex
+	slots [RingSlots]hashAt // by index modulo their number
+	last  hashAt
+}
+
+// RingSlots is some seconds' worth of entries under full load.
+const RingSlots = 1 << 14
+
+type hashAt struct{ index, hash uint64 }
+
+func (r *hashRing) record(index, hash uint64) {
+	r.mu.Lock()
+	r.last = hashAt{index, hash}
+	r.slots[index%RingSlots] = r.last
+	r.mu.Unlock()
+}
+
+func (r *hashRing) newest() hashAt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.last
+}
+
+// at returns the hash at an index, false if it is not known (any more). An
+// index whose entry never reached the state machine has none.
+func (r *hashRing) at(index uint64) (hash uint64, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.slots[index%RingSlots]
+	return s.hash, s.index == index && index != 0
+}

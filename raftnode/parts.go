@@ -1,0 +1,95 @@
+package raftnode
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/raftnode/internal/capacity"
+	"trivet/raftnode/internal/failover"
+	"trivet/raftnode/internal/groupcommit"
+	"trivet/raftnode/internal/readindex"
+	"trivet/raftnode/internal/statecheck"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// openParts creates the parts that raft and the log call back into. They use raft only once they are started.
+func (n *Node) openParts() {
+	cfg, timing, self := n.cfg, n.cfg.Timing, member{n}
+	n.reads = readindex.New(n.ctx, readindex.Config{
+		ID: cfg.ID, Heartbeat: timing.Heartbeat, Election: timing.Election, Store: n.store, Peers: n.peers, Transport: n.transport,
+	}, self)
+	n.failover = failover.New(n.ctx, failover.Config{
+		ID: cfg.ID, Heartbeat: timing.Heartbeat, RPC: timing.RPC, Port: n.port, Peers: n.peers, Transport: n.transport, Health: n.health, Log: n.log,
+	}, self)
+	n.states = statecheck.New(n.ctx, statecheck.Config{ID: cfg.ID, Peers: n.peers, Log: n.log}, self)
+
+	var policy *capacity.Policy
+	if s := cfg.Sizing; s != nil {
+		// Only the initial members of a cluster that was bootstrapped with automatic quotas have an origin.
+		automatic := s.Quota == QuotaAutomatic || s.Quota == QuotaDefault && n.storage.origin != ""
+		policy = &capacity.Policy{Automatic: automatic, Inherit: s.Quota == QuotaDefault, HistoryBytes: s.HistoryBytes}
+	}
+	n.capacity = capacity.New(n.ctx, capacity.Config{
+		ID: cfg.ID, Policy: policy, QuotaBytes: cfg.Quota, AskTimeout: memberTimeout, HandOverTimeout: 4 * timing.Election, Store: n.store, Log: n.log,
+	}, self)
+}
+
+// member implements the Member interface of each part, which documents the methods. They are not Node's, because
+// they would become part of its API.
+type member struct{ n *Node }
+
+func (m member) CurrentTerm() uint64               { return m.n.raft.CurrentTerm() }
+func (m member) CommitIndex() uint64               { return m.n.raft.CommitIndex() }
+func (m member) LastIndex() uint64                 { return m.n.raft.LastIndex() }
+func (m member) State() raft.RaftState             { return m.n.raft.State() }
+func (m member) LastContact() time.Time            { return m.n.raft.LastContact() }
+func (m member) RaftStats() map[string]string      { return m.n.raft.Stats() }
+func (m member) LeaderID() string                  { return m.n.leaderID() }
+func (m member) Configuration() raft.Configuration { return m.n.configuration() }
+func (m member) Leading() *groupcommit.Leadership  { return m.n.proposer.Leading() }
+func (m member) AppliedIndex() uint64              { return m.n.store.Index() }
+func (m member) UnixMS() uint64                    { return m.n.unixMS() }
+func (m member) Resources() *trivetpb.Resources    { return m.n.resources() }
+
+func (m member) Spawn(f func()) bool      { return m.n.spawn(f) }
+func (m member) Stopped() error           { return m.n.stopped() }
+func (m member) Forming() bool            { return m.n.forming() }
+func (m member) Leaving() bool            { return m.n.leaving() }
+func (m member) Changes() <-chan struct{} { return m.n.changes() }
+func (m member) Changed()                 { m.n.changed() }
+func (m member) Spoke(id string)          { m.n.contacts.spoke(id) }
+
+func (m member) AwaitChange(ctx context.Context, changes <-chan struct{}) {
+	m.n.awaitChange(ctx, changes)
+}
+
+func (m member) AwaitApplied(ctx context.Context, index uint64) error {
+	return m.n.reads.AwaitIndex(ctx, index)
+}
+
+func (m member) AskMember(ctx context.Context, id string) *trivetpb.MemberReply {
+	return m.n.askMember(ctx, id)
+}
+
+func (m member) ProbedLeader(term uint64, err error) { m.n.failover.ProbedLeader(term, err) }
+
+func (m member) HandOver(ctx context.Context) error { return m.n.TransferLeadership(ctx, "") }
+
+func (m member) ResetElectionTimeout() {
+	_ = m.n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.ElectionTimeout = m.n.cfg.Timing.Election }) // Open has validated it
+}
+
+func (m member) ProposeCapacity(lead *groupcommit.Leadership, c store.Capacity) error {
+	settings := m.n.cfg.settings()
+	settings.Capacity = cmp.Or(c.Proto(), &trivetpb.Capacity{}) // nil would change nothing
+	return m.n.proposeSettings(lead, settings)
+}
+
+func (m member) Diverge(err error) {
+	m.n.counters.diverged.Store(true) // first, so that no read is served in between
+	m.n.fail(err)
+}

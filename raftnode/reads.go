@@ -1,0 +1,148 @@
+package raftnode
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"trivet/trivetpb"
+)
+
+// Consistency is how fresh a read must be (docs/http-api.md).
+type Consistency int
+
+const (
+	// Linearizable sees every write acknowledged before the read began.
+	Linearizable Consistency = iota
+	// Bounded sees every write acknowledged more than MaxStaleness before.
+	Bounded
+	// Session sees MinRevision and all before it.
+	Session
+	// Stale sees some past state.
+	Stale
+)
+
+func (c Consistency) String() string {
+	switch c {
+	case Linearizable:
+		return "linearizable"
+	case Bounded:
+		return "bounded"
+	case Session:
+		return "session"
+	case Stale:
+		return "stale"
+	}
+	return fmt.Sprintf("Consistency(%d)", int(c))
+}
+
+// ReadOptions specifies how fresh the local state must be.
+type ReadOptions struct {
+	Consistency Consistency
+	// MaxStaleness applies to Bounded reads.
+	MaxStaleness time.Duration
+	// MinRevision, if not 0, is a revision to wait for, at any Consistency.
+	MinRevision uint64
+}
+
+// Proof describes the freshness that AwaitRead established.
+type Proof struct {
+	// Consistency is the level actually served: a Bounded read that needed a confirmation is
+	// Linearizable.
+	Consistency Consistency
+	// AsOf is when the last successful confirmation was requested, on the local monotonic clock. The
+	// state includes every write acknowledged before then. It is valid only if Proven is set.
+	AsOf time.Time
+	// Staleness is the time since AsOf when AwaitRead returned; 0 for Linearizable.
+	Staleness time.Duration
+	// Proven is false if no confirmation has succeeded since the member started.
+	Proven bool
+	// UnixMS is the cluster's time during a Linearizable read, or 0 if unknown. Keys that expire by then
+	// may still be in the store: see Store.Overdue.
+	UnixMS uint64
+}
+
+// AwaitRead blocks until the local state is as fresh as requested. The error is a
+// *trivetpb.Problem: NO_LEADER or TIMEOUT if no leader confirmed before ctx was done; NOT_FRESH if
+// MinRevision was not reached or nothing has been applied yet; DRAINING if the member has stopped
+// or its state has diverged. A diverged member rejects even stale reads.
+func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
+	proof, err := n.awaitRead(ctx, o)
+	n.counters.read(proof, err)
+	return proof, err
+}
+
+func (n *Node) awaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
+	if n.counters.diverged.Load() {
+		if err := n.stopped(); err != nil {
+			return Proof{}, err
+		}
+		// It is about to fail for that (diverge).
+		return Proof{}, &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "this member's state has diverged"}
+	}
+	if o.Consistency == Linearizable {
+		proof, err := n.confirmRead(ctx)
+		if err == nil {
+			err = n.reads.AwaitRevision(ctx, o.MinRevision)
+		}
+		if err != nil {
+			return Proof{}, err
+		}
+		return proof, nil
+	}
+	// The revision first: a proof grows older while it is waited for.
+	if err := n.reads.AwaitRevision(ctx, o.MinRevision); err != nil {
+		return Proof{}, err
+	}
+	if o.Consistency != Bounded { // which is confirmed below, if nothing was proven yet
+		if err := n.awaitState(ctx, o.Consistency); err != nil {
+			return Proof{}, err
+		}
+	}
+	asOf := n.reads.ProvenAsOf()
+	p := Proof{Consistency: o.Consistency, AsOf: asOf, Staleness: time.Since(asOf), Proven: !asOf.IsZero()}
+	if !p.Proven {
+		p.Staleness = 0
+	}
+	// The bound counts from when the read began, which was before.
+	if o.Consistency != Bounded || (p.Proven && p.Staleness <= o.MaxStaleness) {
+		return p, nil
+	}
+	return n.confirmRead(ctx)
+}
+
+// awaitState refuses a read before the member has applied anything. It may have a log, and does
+// not know what of that is committed before it hears of a leader: an empty state would say that
+// keys do not exist. A stale read waits for nothing.
+func (n *Node) awaitState(ctx context.Context, c Consistency) error {
+	if n.store.Index() > 0 {
+		return nil
+	}
+	if c != Stale && n.reads.AwaitIndex(ctx, 1) == nil {
+		return nil
+	}
+	if failed := n.stopped(); failed != nil {
+		return failed
+	}
+	return &trivetpb.Problem{Code: trivetpb.Code_NOT_FRESH, Detail: "this member has just started and has no state until it finds a leader"}
+}
+
+// confirmRead waits until the local state is proven to be current.
+func (n *Node) confirmRead(ctx context.Context) (Proof, error) {
+	ri, err := n.reads.AwaitFresh(ctx)
+	if err != nil {
+		return Proof{}, err
+	}
+	return Proof{Consistency: Linearizable, AsOf: ri.Asked, Proven: true, UnixMS: ri.UnixMS}, nil
+}
+
+// FollowClosely reduces the lag of Stale reads until the member stops. By default, a follower
+// without waiters or watches may apply the last write of a burst up to 100 ms late. After this
+// call, it polls the leader every 5 ms until that write is committed.
+func (n *Node) FollowClosely() { n.reads.FollowClosely() }
+
+// WatchPauses notifies the member that a busy watch will buffer its events for the given duration.
+// If that is at least 5 ms, a follower meanwhile polls the leader's commit index after 5 ms without
+// an entry, instead of 1 ms after each, and so may lag further. Callers that wait for a revision
+// are not affected.
+func (n *Node) WatchPauses(left time.Duration) { n.reads.WatchPauses(left) }
