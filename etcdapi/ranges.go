@@ -226,7 +226,7 @@ func (s *Server) RangeStream(r *pb.RangeRequest, stream grpc.ServerStreamingServ
 	}
 	now, revision, keys, sent := s.node.Store().Revision(), uint64(max(r.Revision, 0)), keyRange(r.Key, r.RangeEnd), int64(0)
 	for {
-		if err := callOf(ctx).reserve(ctx, 2*streamBytes); err != nil {
+		if err := callOf(ctx).reserve(ctx, 3*streamBytes); err != nil {
 			return err
 		}
 		// Use a new view for each part, so that a slow client does not pin the history.
@@ -268,7 +268,7 @@ func readPart(v *store.View, r *pb.RangeRequest, keys *trivetpb.KeyRange, sent *
 		case r.Limit > 0 && *sent == r.Limit:
 			part.More = true
 			return true
-		case size >= streamBytes:
+		case size >= streamBytes || len(part.Kvs)*kvBytes >= streamBytes:
 			keys.Start = []byte(item.Key)
 			return false
 		}

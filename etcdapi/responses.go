@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"trivet/internal/access"
+	"trivet/store"
 )
 
 // A large response counts against MaxResponseBytes from before it is encoded until the transport has sent
@@ -124,6 +125,16 @@ func (c *call) dropResponse() {
 		c.response.unref()
 		c.response = nil
 	}
+}
+
+// responseSize returns what to reserve before a result that takes so much memory is built: the result, its
+// copy in etcd's messages, and a guess at their encoding. If the guess is too low, the call waits again
+// with its result in memory, but that has few items then.
+func responseSize(resultMemory int64) int {
+	if resultMemory <= freeResponseBytes {
+		return 0
+	}
+	return int(2*resultMemory + min(16*resultMemory, store.MaxResultBytes))
 }
 
 // needMemory is the error of a read that discarded its result, and can be repeated with this many bytes.

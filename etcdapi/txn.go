@@ -55,6 +55,9 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 			return errorOf(ctx, s.gate.Problem(err, false))
 		}
 		defer v.Close()
+		if err := reserveOrRetry(ctx, responseSize(v.ResultMemory(op))); err != nil {
+			return err
+		}
 		done := v.Do(op)
 		if done.Problem != nil {
 			return errorOf(ctx, done.Problem)

@@ -143,8 +143,7 @@ func (w *watcher) sendNext(revision uint64, alike []*watcher) (more bool, err er
 	defer w.stream.call.dropResponse()
 	var t taken
 	if w.compacted != 0 {
-		t = w.takeCompacted(scratch)
-		err = w.stream.call.reserve(w.stream.ctx, scratch.size())
+		t, err = w.takeCompacted(scratch)
 	} else {
 		t, err = w.take(revision, scratch)
 	}
@@ -244,33 +243,63 @@ func (w *watcher) take(through uint64, events *parts) (t taken, _ error) {
 
 // takeCompacted replaces take for a watch that starts at the compacted revision. It appends the puts of that
 // revision and then its deletes, or cancels the watch if those are unknown.
-func (w *watcher) takeCompacted(events *parts) taken {
+func (w *watcher) takeCompacted(events *parts) (taken, error) {
+	for {
+		t, err := w.tryTakeCompacted(events)
+		size, retry := err.(needMemory)
+		if !retry {
+			w.compacted = 0
+			return t, err
+		}
+		if err := w.stream.call.reserve(w.stream.ctx, int(size)); err != nil {
+			return t, err
+		}
+	}
+}
+
+// tryTakeCompacted returns needMemory instead of waiting, because its view pins the history.
+func (w *watcher) tryTakeCompacted(events *parts) (taken, error) {
 	t := taken{last: w.compacted, more: true}
-	w.compacted = 0
 	v, err := w.stream.srv.node.Store().View(t.last)
 	if t.err = err; err != nil {
-		return t
+		return t, nil
 	}
 	defer v.Close()
 	deleted, known := v.CompactDeletes()
 	if !known && !w.noDel { // clients restart from the revision in the error
-		return taken{err: &trivetpb.Problem{Code: trivetpb.Code_COMPACTED, CompactRevision: t.last + 1}}
+		return taken{err: &trivetpb.Problem{Code: trivetpb.Code_COMPACTED, CompactRevision: t.last + 1}}, nil
 	}
-	var standing []byte
-	for item := range v.Range(w.keys, store.RangeOptions{}) {
-		if item.ModRevision == t.last && !w.noPut {
-			standing = appendPut(standing, &item)
+	each := func(visit func(item *store.Item, deleted bool)) {
+		for item := range v.Range(w.keys, store.RangeOptions{}) {
+			if item.ModRevision == t.last && !w.noPut {
+				put := item // only this copy escapes
+				visit(&put, false)
+			}
+		}
+		for _, key := range deleted {
+			if !w.noDel && bytes.Compare(key, w.keys.Start) >= 0 && (len(w.keys.End) == 0 || bytes.Compare(key, w.keys.End) < 0) {
+				visit(&store.Item{Key: string(key), ModRevision: t.last}, true)
+			}
 		}
 	}
-	for _, key := range deleted {
-		if !w.noDel && bytes.Compare(key, w.keys.Start) >= 0 && (len(w.keys.End) == 0 || bytes.Compare(key, w.keys.End) < 0) {
-			standing = appendDelete(standing, &store.Item{Key: string(key), ModRevision: t.last})
+	size := 0
+	each(func(item *store.Item, _ bool) { size += itemOverhead + len(item.Key) + len(item.Value) })
+	if size == 0 {
+		return t, nil
+	}
+	if !w.stream.call.tryReserve(size) {
+		return t, needMemory(size)
+	}
+	standing := make([]byte, 0, size)
+	each(func(item *store.Item, deleted bool) {
+		if deleted {
+			standing = appendDelete(standing, item)
+		} else {
+			standing = appendPut(standing, item)
 		}
-	}
-	if len(standing) > 0 {
-		*events = append(*events, standing)
-	}
-	return t
+	})
+	*events = append(*events, standing)
+	return t, nil
 }
 
 // eventsOf returns the encoded events of the frame that pass the watch's filters. The bytes must not be
@@ -281,6 +310,9 @@ func (w *watcher) eventsOf(f *store.Frame) (b []byte) {
 	}
 	for i := range f.Events {
 		if e := &f.Events[i]; e.Deleted() && !w.noDel || !e.Deleted() && !w.noPut {
+			if b == nil { // growing it would take several times what was reserved
+				b = make([]byte, 0, frameSize(f, w.request.PrevKv))
+			}
 			b = appendEvent(b, e, w.request.PrevKv)
 		}
 	}
@@ -295,7 +327,10 @@ func (w *watcher) send(events parts, revision uint64) error {
 	if !w.request.Fragment || events.size() < limit {
 		return w.sendPart(events, revision, false)
 	}
-	whole := bytes.Join(events, nil)
+	whole := events[0]
+	if len(events) > 1 { // only small revisions are combined
+		whole = bytes.Join(events, nil)
+	}
 	for {
 		n := firstEvents(whole, limit)
 		err := w.sendPart([][]byte{whole[:n]}, revision, n < len(whole))

@@ -89,11 +89,36 @@ func (b *batchRun) answer(c *call, freshness raftnode.ReadOptions, form string) 
 		return b.refused
 	}
 	if form == protobuf {
-		b.writeProto(c)
+		parts := partBytes(c.r.Header)
+		b.reserveReads(c, parts)
+		b.writeProto(c, parts)
 	} else {
+		b.reserveReads(c, 0)
 		b.writeJSON(c)
 	}
 	return nil
+}
+
+// reserveReads reserves the largest result of the reads, which are done one at a time. If that fails, so do
+// the reads that need memory.
+func (b *batchRun) reserveReads(c *call, partBytes int) {
+	if b.view == nil {
+		return
+	}
+	var large []int
+	var most int64
+	for _, place := range b.reads {
+		if op := b.ops[place].Op; b.results[place] == nil && !inParts(op, partBytes) {
+			if memory := b.view.ResultMemory(op); memory > freeResponseBytes {
+				large, most = append(large, place), max(most, memory)
+			}
+		}
+	}
+	if p := c.reserveResults(c.resultBytes + most); p != nil {
+		for _, place := range large {
+			b.results[place] = &trivetpb.Result{Problem: p}
+		}
+	}
 }
 
 // batchRun is a batch that is being executed. Its memory is reused after the answer, which is safe
@@ -136,6 +161,7 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 	b.ops = req.Ops
 	b.results = slices.Grow(b.results, len(b.ops))[:len(b.ops)]
 	var print []byte
+	var resultBytes int64 // of the writes, which are all in memory together
 	if c.id.key != "" {
 		print = batchFingerprint(req.Ops)
 	}
@@ -155,6 +181,13 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 		if op.Op.GetReceive() != nil && print != nil {
 			b.results[i] = &trivetpb.Result{Problem: badRequest("Idempotency-Key cannot be used with a receive")}
 			continue
+		}
+		if memory := c.srv.node.Store().ResultMemory(op.Op); memory > 0 {
+			if resultBytes > 0 && resultBytes+memory > max(c.srv.maxResultBytes(), answerBytes) {
+				b.results[i] = &trivetpb.Result{Problem: c.overloaded(refusedResponses, "the writes of the batch return too many items together: retry this one")}
+				continue
+			}
+			resultBytes += memory
 		}
 		store.LimitPatches(op.Op, c.srv.limits)
 		guards, p := mergeGuards(c.guards, op.Guards)
@@ -377,11 +410,10 @@ func (b *batchRun) writeJSON(c *call) {
 }
 
 // writeProto writes a BatchResponse field by field, so that the whole answer is never in memory.
-func (b *batchRun) writeProto(c *call) {
+func (b *batchRun) writeProto(c *call, partBytes int) {
 	const revisionField = 1
-	pageBytes := partBytes(c.r.Header)
 	var doc *document
-	if pageBytes > 0 && b.view != nil {
+	if partBytes > 0 && b.view != nil {
 		doc = c.newRangesDocument(protobuf)
 	} else {
 		doc = c.newDocument(protobuf)
@@ -390,14 +422,15 @@ func (b *batchRun) writeProto(c *call) {
 	doc.buf.b = protowire.AppendVarint(doc.buf.b, c.shownRevision())
 	for i, op := range b.ops {
 		// The frequent reads are encoded without messages.
-		read, ranged := b.results[i] == nil && b.readBytes < answerBytes, op.Op.GetRange()
-		switch {
+		switch read := b.results[i] == nil && b.readBytes < answerBytes; {
 		case read && b.view == nil:
-			doc.buf.b = b.appendNextGet(c, doc.buf.b, op.Op)
-		case read && ranged != nil && pageBytes > 0 && !ranged.CountOnly && store.PlainRange(ranged):
-			doc.buf.b = b.appendRanged(doc.buf.b, ranged, pageBytes)
+			b.appendNextGet(doc, op.Op)
+		case read && inParts(op.Op, partBytes):
+			b.appendRanged(doc, op.Op.GetRange(), partBytes)
 		default:
-			doc.buf.b = protoout.Message(doc.buf.b, resultsField, b.result(c, i))
+			if r := b.result(c, i); doc.room(protoout.SizeLen(r.SizeVT())) {
+				doc.buf.b = protoout.Message(doc.buf.b, resultsField, r)
+			}
 		}
 		if !doc.spill() {
 			break

@@ -57,12 +57,13 @@ func (b *batchRun) nextGetResult() *trivetpb.Result {
 }
 
 // appendNextGet does the next read, which is op, and appends its result to a BatchResponse.
-func (b *batchRun) appendNextGet(c *call, to []byte, op *trivetpb.Op) []byte {
+func (b *batchRun) appendNextGet(doc *document, op *trivetpb.Op) {
 	it, revision := b.nextGet()
-	if p := c.mayDo(op); p != nil { // after the read: see may
+	if p := doc.c.mayDo(op); p != nil { // after the read: see may
 		refused := &trivetpb.Result{Problem: p}
 		b.readBytes += refused.SizeVT()
-		return protoout.Message(to, resultsField, refused)
+		doc.buf.b = protoout.Message(doc.buf.b, resultsField, refused)
+		return
 	}
 	get := 0
 	if it != nil {
@@ -70,9 +71,11 @@ func (b *batchRun) appendNextGet(c *call, to []byte, op *trivetpb.Op) []byte {
 	}
 	size := protoout.SizeUint(revision) + protoout.SizeLen(get)
 	b.readBytes += size
-	to = protoout.Len(protoout.Uint(protoout.Len(to, resultsField, size), resultRevision, revision), resultGet, get)
-	if it == nil {
-		return to
+	if !doc.room(protoout.SizeLen(size)) {
+		return
 	}
-	return appendItemField(to, gotItem, it, false)
+	doc.buf.b = protoout.Len(protoout.Uint(protoout.Len(doc.buf.b, resultsField, size), resultRevision, revision), resultGet, get)
+	if it != nil {
+		doc.buf.b = appendItemField(doc.buf.b, gotItem, it, false)
+	}
 }

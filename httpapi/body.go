@@ -145,8 +145,12 @@ func (c *call) readChunked(limit int, what string) ([]byte, *trivetpb.Problem) {
 	var body []byte
 	for {
 		if len(body) == cap(body) {
-			next := min(max(2*cap(body), 4096), limit+1)
-			if p := c.reserveBytes(next - cap(body)); p != nil {
+			// The byte that shows an oversized body is not reserved: the budget may be as small as the limit.
+			next := max(2*cap(body), 4096)
+			if next >= limit {
+				next = limit + 1
+			}
+			if p := c.reserveBytes(min(next, limit) - cap(body)); p != nil {
 				c.abandonBody()
 				return nil, p
 			}

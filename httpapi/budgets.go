@@ -9,11 +9,12 @@ import (
 	"trivet/trivetpb"
 )
 
-// budgets are the server's bounded resources, charged to token names. A request that does not fit is
-// rejected immediately, because a queue here would only hide that another one is full.
+// budgets are the server's bounded resources, charged to token names. A request waits only for the memory
+// of its response. Otherwise it is rejected immediately, because a queue would hide that another one is full.
 type budgets struct {
-	// held and responses count the bytes of request bodies and of response buffers.
-	held, responses *fair.Budget
+	// held, results and responses count the bytes of request bodies, of what was read from the store for
+	// responses, and of response buffers: see memory.go.
+	held, results, responses *fair.Budget
 	// underWay counts requests. Those that may wait for long move to one of the others.
 	underWay, watching, lockWaits, receiving *fair.Budget
 	// connections counts connections that have shown a token. See serveStream for the others.
@@ -22,17 +23,14 @@ type budgets struct {
 	activities, snapshots, restores, logs, scrapes *fair.Budget
 }
 
-const (
-	// maxQueueWaits leaves room for its reserve within the store's limit.
-	maxQueueWaits = store.MaxQueueWaiters * 4 / 5
-	// freeResponseBytes is the largest response buffer that is covered by its request's slot.
-	freeResponseBytes = 16 << 10
-)
+// maxQueueWaits leaves room for its reserve within the store's limit.
+const maxQueueWaits = store.MaxQueueWaiters * 4 / 5
 
 func newBudgets(cfg Config) budgets {
 	slots := int64(cfg.MaxRequests + cfg.MaxWatchers + cfg.MaxLockWaits + maxQueueWaits)
 	return budgets{
 		held:             fair.NewBudget("http_request_bytes", cfg.MaxHeldBytes),
+		results:          fair.NewBudget("http_result_bytes", cfg.MaxResponseBytes),
 		responses:        fair.NewBudget("http_response_bytes", cfg.MaxResponseBytes),
 		underWay:         fair.NewBudget("http_requests", int64(cfg.MaxRequests)),
 		watching:         fair.NewBudget("http_watches", int64(cfg.MaxWatchers)),
@@ -72,31 +70,4 @@ func (c *call) overloaded(what refusal, detail string) *trivetpb.Problem {
 		detail = fmt.Sprintf("%s (token name %q)", detail, c.name())
 	}
 	return &trivetpb.Problem{Code: trivetpb.Code_OVERLOADED, Detail: detail}
-}
-
-// responseMemory is the part of Server.responses that one buffer has reserved.
-type responseMemory int64
-
-// cover grows the reservation to the buffer's size. Call it before a write, which a slow client can block.
-func (m *responseMemory) cover(c *call, buffer []byte) *trivetpb.Problem {
-	size := min(int64(len(buffer)), c.srv.responses.Limit())
-	if size <= max(freeResponseBytes, int64(*m)) {
-		return nil
-	}
-	if !c.srv.responses.Take(c.name(), size-int64(*m)) {
-		p := c.overloaded(refusedResponses, "the memory limit for unread responses has been reached")
-		if !c.safe() { // it has been executed, and 429 promises the opposite
-			p.Code, p.Unknown = trivetpb.Code_TIMEOUT, true
-		}
-		return p
-	}
-	*m = responseMemory(size)
-	return nil
-}
-
-func (m *responseMemory) release(c *call) {
-	if *m != 0 {
-		c.srv.responses.Release(c.name(), int64(*m))
-		*m = 0
-	}
 }

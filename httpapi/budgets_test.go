@@ -71,8 +71,6 @@ func TestOnlyTheNameThatExhaustsABudgetIsRejected(t *testing.T) {
 		{"http_request_bytes", Config{MaxHeldBytes: 8 * size, MaxValueBytes: size, MaxDocumentBytes: size}, "PUT", "/v1/kv/k", value},
 		{"http_response_bytes", responses, "GET", "/v1/kv/k?values=json", ""},
 		{"http_response_bytes", responses, "GET", "/v1/kv?prefix=k", ""},
-		{"http_response_bytes", responses, "GET", "/v1/watch?prefix=k&initial=true&follow=false", ""},
-		{"http_response_bytes", responses, "GET", "/v1/watch?prefix=k&from_revision=2&follow=false", ""},
 		{"http_watches", Config{MaxWatchers: 8}, "GET", "/v1/kv/k?wait_revision=2", ""},
 		{"http_lock_waits", Config{MaxLockWaits: 8}, "POST", "/v1/locks/l", `{"wait":"1s"}`},
 		{"http_connections", Config{MaxConns: 16}, "GET", "/v1/kv/none", ""},

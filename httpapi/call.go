@@ -34,9 +34,8 @@ type call struct {
 	caller *access.Token
 	// proof says how fresh the store was when it was read, for the headers of the answer. It is
 	// valid if fresh is set.
-	proof        raftnode.Proof
-	maxStaleness time.Duration // of a read with consistency=bounded
-	fresh        bool
+	proof raftnode.Proof
+	fresh bool
 	// cacheable is set if caches may keep the answer and must ask before each use whether it is
 	// still current. All other answers are sent with no-store.
 	cacheable bool
@@ -55,8 +54,8 @@ type call struct {
 	// admitted is the budget in which the request has a slot: that of the requests or that of the
 	// watches. It is nil once the slot is released.
 	admitted *fair.Budget
-	// held is the number of bytes that the request's body reserves in Server.held.
-	held int64
+	// held and resultBytes are what the request has reserved in Server.held and Server.results.
+	held, resultBytes int64
 	// hostProblem is set if the request must be refused because of its Host; see checkHost.
 	hostProblem *trivetpb.Problem
 	// deadline ends when the caller's ?timeout= is over; see begin.
@@ -106,6 +105,7 @@ func (c *call) end() {
 		c.cancel()
 	}
 	c.releaseBody()
+	c.releaseResults()
 }
 
 // releaseBody returns the body's share of Server.held.

@@ -14,6 +14,7 @@
 //     request never reached a handler.
 //  6. An identity, guard or condition that a route does not support is a 400, never ignored.
 //  7. Sizes, counts and durations are all bounded (limits.go).
+//  8. A response is streamed, or its memory is reserved before it is built (memory.go).
 //
 // # Life of a request
 //
@@ -46,7 +47,7 @@
 //   - Pools: pools.go, poolinstances.go, pooldrain.go, poolfollowers.go, pooldocs.go, poolnames.go.
 //   - Watches: watch.go, watchstream.go, watchframe.go, watchprogress.go.
 //   - The node and the cluster: status.go, members.go, snapshot.go, restore.go, compact.go, openapi.go.
-//   - Encoding: strictjson/decode.go (strict decoding), jsonout.go and protoout.go.
+//   - Encoding: strictjson/decode.go (strict decoding), jsonout.go, protoout.go and pieces.go.
 //   - Connections: conn.go and linger.go; framing.go (what net/http hides about a request);
 //     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); streamlimits.go
 //     (deadlines and unread bodies over HTTP/2).

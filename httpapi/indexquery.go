@@ -1,8 +1,10 @@
 package httpapi
 
 import (
+	"cmp"
 	"encoding/base64"
 	"math"
+	"unsafe"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/protoout"
@@ -55,6 +57,9 @@ func (s *Server) queryIndex(c *call) *trivetpb.Problem {
 			return p
 		}
 		defer v.Close()
+	}
+	if p := c.reserveResults(int64(cmp.Or(q.Limit, defaultLimit)) * int64(unsafe.Sizeof(store.Item{}))); p != nil {
+		return p
 	}
 	page, p := v.Query(name, q.IndexQuery)
 	if p != nil {
@@ -146,7 +151,7 @@ func (d *document) appendIndexPage(revision uint64, page store.IndexPage, count 
 	if form == jsonValues {
 		form = validDocuments // only those have index entries
 	}
-	d.appendArray(len(page.Items), func(b []byte, i int) []byte { return appendItem(b, page.Items[i], form) })
+	d.appendEach(len(page.Items), func(i int) { d.appendItem(page.Items[i], form) })
 	if count {
 		d.buf.b = appendNumber(d.buf.b, `,"count":`, page.Count)
 	}
@@ -160,6 +165,9 @@ func (d *document) appendIndexPage(revision uint64, page store.IndexPage, count 
 func (d *document) appendProtoIndexPage(revision uint64, page store.IndexPage, count bool) {
 	d.buf.b = protoout.Uint(d.buf.b, pageRevision, revision)
 	for i := range page.Items {
+		if !roomFor(d, page.Items[i].Key, page.Items[i].Value, textValues) {
+			return
+		}
 		if d.buf.b = appendItemField(d.buf.b, pageItems, &page.Items[i], false); !d.spill() {
 			return
 		}

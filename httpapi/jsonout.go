@@ -30,11 +30,43 @@ func appendItem(b []byte, it store.Item, form valueForm) []byte {
 	return append(b, '}')
 }
 
-// appendProtoItem is appendItem for an item of a result.
-func appendProtoItem(b []byte, it *trivetpb.Item, form valueForm) []byte {
-	b = append(b, '{')
-	b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
-	return append(b, '}')
+// appendItem waits for the item's memory, and appends it.
+func (d *document) appendItem(it store.Item, form valueForm) {
+	if roomFor(d, it.Key, it.Value, form) {
+		d.buf.b = appendItem(d.buf.b, it, form)
+	}
+}
+
+// appendProtoItem appends before, then an item of a result.
+func (d *document) appendProtoItem(before string, it *trivetpb.Item, form valueForm) {
+	d.buf.b = append(append(d.buf.b, before...), '{')
+	d.appendProtoItemFields(it, form)
+	d.buf.b = append(d.buf.b, '}')
+}
+
+func (d *document) appendProtoItemFields(it *trivetpb.Item, form valueForm) {
+	if roomFor(d, it.Key, it.Value, form) {
+		d.buf.b = appendItemFields(d.buf.b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
+	}
+}
+
+// appendArray appends an array of n small elements. Between two of them, the document may send what it has.
+func (d *document) appendArray(n int, element func(b []byte, i int) []byte) {
+	d.appendEach(n, func(i int) { d.buf.b = element(d.buf.b, i) })
+}
+
+// appendEach is appendArray for elements that append themselves, because they may need room.
+func (d *document) appendEach(n int, element func(i int)) {
+	d.buf.b = append(d.buf.b, '[')
+	for i := range n {
+		if i > 0 {
+			d.buf.b = append(d.buf.b, ',')
+		}
+		if element(i); !d.spill() {
+			return
+		}
+	}
+	d.buf.b = append(d.buf.b, ']')
 }
 
 func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create, mod, version, lease uint64, form valueForm) []byte {
@@ -42,6 +74,10 @@ func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create
 	if form != noValues {
 		b = appendValue(append(b, ','), value, form)
 	}
+	return appendItemNumbers(b, create, mod, version, lease)
+}
+
+func appendItemNumbers(b []byte, create, mod, version, lease uint64) []byte {
 	b = appendNumber(b, `,"create_revision":`, create)
 	b = appendNumber(b, `,"mod_revision":`, mod)
 	b = appendNumber(b, `,"version":`, version)
@@ -51,17 +87,7 @@ func appendItemFields[K ~string | ~[]byte](b []byte, key K, value []byte, create
 // appendResults appends the results of several operations as a JSON array. Between two results, the
 // document may send what it has.
 func (d *document) appendResults(ops []*trivetpb.Op, results []*trivetpb.Result, inTxn bool) {
-	d.buf.b = append(d.buf.b, '[')
-	for i, res := range results {
-		if i > 0 {
-			d.buf.b = append(d.buf.b, ',')
-		}
-		d.appendResult(opAt(ops, i), res, inTxn)
-		if !d.spill() {
-			return
-		}
-	}
-	d.buf.b = append(d.buf.b, ']')
+	d.appendEach(len(results), func(i int) { d.appendResult(opAt(ops, i), results[i], inTxn) })
 }
 
 func opAt(ops []*trivetpb.Op, i int) *trivetpb.Op {
@@ -120,12 +146,11 @@ func hasFields(res *trivetpb.Result) bool {
 func (d *document) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 	switch r := res.Result.(type) {
 	case *trivetpb.Result_Put:
-		d.buf.b = appendPut(d.buf.b, r.Put, d.c.valueForm)
+		d.appendPut(r.Put)
 	case *trivetpb.Result_Delete:
 		d.appendDelete(op.GetDelete(), r.Delete)
 	case *trivetpb.Result_Get:
-		it := r.Get.Item
-		d.buf.b = appendItemFields(d.buf.b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, d.c.valueForm)
+		d.appendProtoItemFields(r.Get.Item, d.c.valueForm)
 	case *trivetpb.Result_Range:
 		d.appendRange(op.GetRange(), r.Range)
 	case *trivetpb.Result_Add:
@@ -133,7 +158,7 @@ func (d *document) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 	case *trivetpb.Result_Txn:
 		d.appendTxn(op.GetTxn(), r.Txn)
 	case *trivetpb.Result_Touch:
-		d.buf.b = appendProtoItem(append(d.buf.b, `"item":`...), r.Touch.Item, d.c.valueForm)
+		d.appendProtoItem(`"item":`, r.Touch.Item, d.c.valueForm)
 		d.buf.b = appendDuration(d.buf.b, `,"ttl":`, r.Touch.TtlMs)
 	case *trivetpb.Result_Patch:
 		d.buf.b = appendPatch(d.buf.b, r.Patch)
@@ -179,15 +204,12 @@ func appendCounter(b []byte, value int64) []byte {
 	return b
 }
 
-func appendPut(b []byte, r *trivetpb.PutResult, form valueForm) []byte {
-	b = appendNumber(b, `"version":`, r.GetVersion())
-	b = append(b, `,"created":`...)
-	b = strconv.AppendBool(b, r.GetCreated())
+func (d *document) appendPut(r *trivetpb.PutResult) {
+	d.buf.b = appendNumber(d.buf.b, `"version":`, r.GetVersion())
+	d.buf.b = strconv.AppendBool(append(d.buf.b, `,"created":`...), r.GetCreated())
 	if r.GetPrev() != nil {
-		b = append(b, `,"prev":`...)
-		b = appendProtoItem(b, r.Prev, form)
+		d.appendProtoItem(`,"prev":`, r.Prev, d.c.valueForm)
 	}
-	return b
 }
 
 // appendDelete appends the result of a delete. prev is a single item if one key was deleted, and a
@@ -199,8 +221,7 @@ func (d *document) appendDelete(op *trivetpb.DeleteOp, r *trivetpb.DeleteResult)
 		d.buf.b = append(d.buf.b, `,"prev":`...)
 		d.appendItems(r.GetPrev(), d.c.valueForm)
 	case len(r.GetPrev()) == 1:
-		d.buf.b = append(d.buf.b, `,"prev":`...)
-		d.buf.b = appendProtoItem(d.buf.b, r.Prev[0], d.c.valueForm)
+		d.appendProtoItem(`,"prev":`, r.Prev[0], d.c.valueForm)
 	}
 }
 
@@ -213,17 +234,7 @@ func (d *document) appendRange(op *trivetpb.RangeOp, r *trivetpb.RangeResult) {
 }
 
 func (d *document) appendItems(items []*trivetpb.Item, form valueForm) {
-	d.buf.b = append(d.buf.b, '[')
-	for i, it := range items {
-		if i > 0 {
-			d.buf.b = append(d.buf.b, ',')
-		}
-		d.buf.b = appendProtoItem(d.buf.b, it, form)
-		if !d.spill() {
-			return
-		}
-	}
-	d.buf.b = append(d.buf.b, ']')
+	d.appendEach(len(items), func(i int) { d.appendProtoItem("", items[i], form) })
 }
 
 // appendTxn appends the result of a txn. It needs the operations of the branch that was executed,

@@ -94,10 +94,10 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	c.setNumber("Trivet-Version", it.Version)
 	c.setNumber("Trivet-Lease", it.Lease)
 	if mediaType == jsonType {
-		buf := takeBuffer()
-		defer buf.release()
-		buf.b = append(appendItem(buf.b, it, c.valueForm), '\n')
-		c.answer(http.StatusOK, jsonType, buf.b)
+		doc := c.newDocument(jsonType)
+		doc.appendItem(it, c.valueForm)
+		doc.buf.b = append(doc.buf.b, '\n')
+		doc.end()
 		return nil
 	}
 	c.answer(http.StatusOK, octetStream, it.Value)
@@ -195,16 +195,12 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	status := http.StatusOK
-	if result.GetPut().GetCreated() {
-		status = http.StatusCreated
-	}
-	buf := takeBuffer()
-	defer buf.release()
-	buf.b = appendNumber(buf.b, `{"revision":`, result.Revision)
-	buf.b = append(buf.b, ',')
-	buf.b = append(appendPut(buf.b, result.GetPut(), c.valueForm), '}', '\n')
-	c.answer(status, jsonType, buf.b)
+	doc := c.newDocument(jsonType)
+	doc.status = resultStatus(result, nil)
+	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, result.Revision), ',')
+	doc.appendPut(result.GetPut())
+	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.end()
 	return nil
 }
 

@@ -411,3 +411,10 @@ func TestAPutHasNothingOfTheOneBefore(t *testing.T) {
 		}
 	}
 }
+
+// appendProtoItem appends an item of a result as a document does.
+func appendProtoItem(b []byte, it *trivetpb.Item, form valueForm) []byte {
+	d := document{buf: &buffer{b: b}, memory: 1 << 30}
+	d.appendProtoItem("", it, form)
+	return d.buf.b
+}

@@ -96,6 +96,9 @@ func (c *call) awaitFreshness() *trivetpb.Problem {
 	if p := c.awaitRead(freshness); p != nil {
 		return p
 	}
+	if p := c.reserveList(); p != nil {
+		return p
+	}
 	c.revision = c.srv.node.Store().Revision()
 	return nil
 }

@@ -70,8 +70,9 @@ type Config struct {
 	// are refused as overloaded. Default 256 MiB, at least MaxDocumentBytes and MaxValueBytes.
 	// A body counts with its length, though one of up to 256 KiB may have a buffer twice as large.
 	MaxHeldBytes int64
-	// MaxResponseBytes limits the buffers of responses that clients have yet to read, if larger than
-	// 16 KiB. Further ones fail. Default MaxHeldBytes, but at least 16 MiB.
+	// MaxResponseBytes limits the buffers of responses that clients have yet to read, and separately the
+	// results from which they are encoded, if larger than 32 KiB. A request waits for this memory until its
+	// timeout. Default MaxHeldBytes, but at least 16 MiB.
 	MaxResponseBytes int64
 	// MaxRestoreBytes is the largest snapshot that can be restored. By default, only the members'
 	// memory and disks limit it.

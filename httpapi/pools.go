@@ -361,19 +361,3 @@ func appendOwnership(b []byte, o *store.OwnershipInfo) []byte {
 	}
 	return appendDuration(append(b, `,"state":"releasing"`...), `,"remaining":`, o.RemainingMS)
 }
-
-// appendArray appends an array of n elements. Between two elements, the document may send what it
-// has.
-func (d *document) appendArray(n int, element func(b []byte, i int) []byte) {
-	d.buf.b = append(d.buf.b, '[')
-	for i := range n {
-		if i > 0 {
-			d.buf.b = append(d.buf.b, ',')
-		}
-		d.buf.b = element(d.buf.b, i)
-		if !d.spill() {
-			return
-		}
-	}
-	d.buf.b = append(d.buf.b, ']')
-}

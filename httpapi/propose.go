@@ -10,7 +10,15 @@ import (
 )
 
 // propose has the commands committed and applied for the caller, and returns one result for each.
+// Every member builds the results, so the reservation here bounds their memory too.
 func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trivetpb.Problem) {
+	var memory int64
+	for _, command := range commands {
+		memory += c.srv.node.Store().ResultMemory(command.GetOp())
+	}
+	if p := c.reserveResults(memory); p != nil {
+		return nil, p
+	}
 	gate.Sign(c.caller, commands)
 	return c.srv.gate.Propose(c.begin(), commands)
 }
@@ -71,7 +79,7 @@ func (c *call) awaitRead(o raftnode.ReadOptions) *trivetpb.Problem {
 	if err != nil {
 		return c.srv.problemOf(err, false)
 	}
-	c.proof, c.fresh, c.maxStaleness = proof, true, o.MaxStaleness
+	c.proof, c.fresh = proof, true
 	return nil
 }
 

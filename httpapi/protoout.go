@@ -41,6 +41,10 @@ func appendItemField(b []byte, field protowire.Number, it *store.Item, keysOnly 
 	if !keysOnly {
 		b = protoout.Content(b, itemValue, it.Value)
 	}
+	return appendProtoItemNumbers(b, it)
+}
+
+func appendProtoItemNumbers(b []byte, it *store.Item) []byte {
 	b = protoout.Uint(b, itemCreate, it.CreateRevision)
 	b = protoout.Uint(b, itemMod, it.ModRevision)
 	b = protoout.Uint(b, itemVersion, it.Version)
@@ -55,8 +59,10 @@ const lengthRoom = 5
 // were appended since.
 func appendRoom(b []byte) []byte { return append(b, 0x80, 0x80, 0x80, 0x80, 0) }
 
-func setLength(b []byte, at int) {
-	n := uint64(len(b) - at - lengthRoom)
+func setLength(b []byte, at int) { putLength(b, at, len(b)-at-lengthRoom) }
+
+func putLength(b []byte, at, length int) {
+	n := uint64(length)
 	for i := range lengthRoom - 1 {
 		b[at+i] = byte(n>>(7*i)) | 0x80
 	}
@@ -68,41 +74,64 @@ func appendFrameHead(b []byte, kind trivetpb.WatchFrame_Type, revision uint64) [
 	return protoout.Uint(protoout.Uint(b, frameType, uint64(kind)), frameRevision, revision)
 }
 
-// appendProtoChange appends a frame of changes, with its length.
-func appendProtoChange(b []byte, frame *store.Frame, prev bool) []byte {
+// beginFrame appends the length and the first fields of a frame whose other fields have so many bytes.
+func beginFrame(b []byte, kind trivetpb.WatchFrame_Type, revision uint64, rest int) []byte {
 	at := len(b)
-	b = appendFrameHead(appendRoom(b), trivetpb.WatchFrame_CHANGE, frame.Revision)
-	for i := range frame.Events {
-		e := &frame.Events[i]
-		it := e.Item()
-		before, hasPrev := store.Item{}, false
-		if prev {
-			before, hasPrev = e.Prev()
-		}
-		n := protoout.SizeLen(sizeItem(&it, false))
-		if e.Deleted() {
-			n += 2
-		}
-		if e.Expired() {
-			n += 2
-		}
-		if hasPrev {
+	b = appendFrameHead(appendRoom(b), kind, revision)
+	putLength(b, at, len(b)-at-lengthRoom+rest)
+	return b
+}
+
+func sizeEvent(e *store.Event, prev bool) int {
+	it := e.Item()
+	n := protoout.SizeLen(sizeItem(&it, false))
+	if e.Deleted() {
+		n += 2
+	}
+	if e.Expired() {
+		n += 2
+	}
+	if prev {
+		if before, ok := e.Prev(); ok {
 			n += protoout.SizeLen(sizeItem(&before, false))
 		}
-		b = protoout.Len(b, frameEvents, n)
-		b = appendItemField(b, eventItem, &it, false)
+	}
+	return n
+}
+
+// appendProtoChange appends a frame of changes, with its length.
+func appendProtoChange(b []byte, frame *store.Frame, prev bool, out spiller) []byte {
+	size := 0
+	for i := range frame.Events {
+		size += protoout.SizeLen(sizeEvent(&frame.Events[i], prev))
+	}
+	b = beginFrame(b, trivetpb.WatchFrame_CHANGE, frame.Revision, size)
+	for i := range frame.Events {
+		if i > 0 {
+			b = out.spill(b)
+		}
+		e := &frame.Events[i]
+		it := e.Item()
+		b = streamItemField(protoout.Len(b, frameEvents, sizeEvent(e, prev)), eventItem, &it, out)
 		if e.Deleted() {
 			b = protoout.Uint(b, eventDeleted, 1)
 		}
 		if e.Expired() {
 			b = protoout.Uint(b, eventExpired, 1)
 		}
-		if hasPrev {
-			b = appendItemField(b, eventPrev, &before, false)
+		if prev {
+			if before, ok := e.Prev(); ok {
+				b = streamItemField(b, eventPrev, &before, out)
+			}
 		}
 	}
-	setLength(b, at)
 	return b
+}
+
+// appendProtoItemFrame appends a frame with one initial item, with its length.
+func appendProtoItemFrame(b []byte, revision uint64, it *store.Item, out spiller) []byte {
+	b = beginFrame(b, trivetpb.WatchFrame_ITEMS, revision, protoout.SizeLen(sizeItem(it, false)))
+	return streamItemField(b, frameItems, it, out)
 }
 
 // appendProtoProblem appends a frame with a problem, with its length.

@@ -226,17 +226,25 @@ func (s *Server) getRange(c *call) *trivetpb.Problem {
 	case protobuf:
 		c.pageRangeProto(v, &rq)
 	default:
+		if rq.delimiter != nil { // the common prefixes are collected, and follow the items
+			if p := c.reserveResults(int64(rq.limit) * prefixEntryBytes); p != nil {
+				return p
+			}
+		}
 		c.pageRange(v, &rq)
 	}
 	return nil
 }
+
+// prefixEntryBytes is the memory for a common prefix in a growing slice. It points into a key.
+const prefixEntryBytes = 32
 
 // pageRange writes one page.
 func (c *call) pageRange(v *store.View, rq *rangeQuery) {
 	doc := c.newDocument(jsonType)
 	doc.buf.b = appendNumber(doc.buf.b, `{"revision":`, v.Revision())
 	doc.buf.b = append(doc.buf.b, `,"items":[`...)
-	var prefixes [][]byte
+	var prefixes []string
 	items, size := 0, 0
 	var next []byte
 	if !rq.countOnly {
@@ -245,14 +253,14 @@ func (c *call) pageRange(v *store.View, rq *rangeQuery) {
 				return false
 			}
 			if prefix != nil {
-				prefixes = append(prefixes, prefix)
+				prefixes = append(prefixes, it.Key[:len(prefix)])
 				size += len(prefix)
 				return true
 			}
 			if items++; items > 1 {
 				doc.buf.b = append(doc.buf.b, ',')
 			}
-			doc.buf.b = appendItem(doc.buf.b, it, c.valueForm.unless(rq.keysOnly))
+			doc.appendItem(it, c.valueForm.unless(rq.keysOnly))
 			if size += len(it.Key); !rq.keysOnly {
 				size += len(it.Value)
 			}
@@ -289,7 +297,7 @@ func (rq *rangeQuery) count(v *store.View, items int, next []byte) uint64 {
 }
 
 // walk calls visit with each remaining item of the range, in order. Items with a common prefix are
-// replaced by a single call with that prefix. If visit returns false, walk stops and returns the
+// replaced by a single call with that prefix and the first of them. If visit returns false, walk stops and returns the
 // position of the item that was not accepted. At the end of the range it returns nil.
 func (rq *rangeQuery) walk(v *store.View, visit func(it store.Item, prefix []byte) bool) (next []byte) {
 	from := rq.from
@@ -313,7 +321,7 @@ func (rq *rangeQuery) walkTo(v *store.View, from *trivetpb.KeyRange, visit func(
 			}
 			continue
 		}
-		if !visit(store.Item{}, prefix) {
+		if !visit(it, prefix) {
 			return nil, rq.position(it.Key)
 		}
 		group := store.PrefixRange(prefix)

@@ -27,7 +27,9 @@ func (c *call) pageRangeProto(v *store.View, rq *rangeQuery) {
 				doc.buf.b = protoout.Content(doc.buf.b, pagePrefixes, prefix)
 				return doc.spill()
 			}
-			items++
+			if items++; !roomFor(doc, it.Key, it.Value, textValues.unless(rq.keysOnly)) {
+				return false
+			}
 			doc.buf.b = appendItemField(doc.buf.b, pageItems, &it, rq.keysOnly)
 			if size += len(it.Key); !rq.keysOnly {
 				size += len(it.Value)
@@ -62,9 +64,23 @@ func partBytes(h http.Header) int {
 // resultsField is the field number of the results in a BatchResponse.
 const resultsField = 2
 
-// appendRanged executes a range of a batch, up to most bytes, and appends its result. The range must be
-// plain (store.PlainRange).
-func (b *batchRun) appendRanged(to []byte, op *trivetpb.RangeOp, most int) []byte {
+// inParts reports whether appendRanged serves the operation, in a batch with this part size.
+func inParts(op *trivetpb.Op, partBytes int) bool {
+	ranged := op.GetRange()
+	return ranged != nil && partBytes > 0 && !ranged.CountOnly && store.PlainRange(ranged)
+}
+
+// appendRanged executes a range of a batch, up to most bytes, and appends its result. The part ends early
+// if there is no memory for more.
+func (b *batchRun) appendRanged(doc *document, op *trivetpb.RangeOp, most int) {
+	form := textValues.unless(op.KeysOnly)
+	for first := range b.view.Range(op.Range, store.RangeOptions{}) {
+		if !roomFor(doc, first.Key, first.Value, form) {
+			return
+		}
+		break
+	}
+	to := doc.buf.b
 	limit := int(op.Limit)
 	if limit == 0 {
 		limit = store.DefaultRangeItems
@@ -77,15 +93,16 @@ func (b *batchRun) appendRanged(to []byte, op *trivetpb.RangeOp, most int) []byt
 	to = appendRoom(append(to, resultRange<<3|byte(protowire.BytesType)))
 	items, size, more := 0, 0, false
 	for it := range b.view.Range(op.Range, store.RangeOptions{}) {
-		if items == limit || size >= most {
-			more = true
+		bytes := len(it.Key)
+		if !op.KeysOnly {
+			bytes += len(it.Value)
+		}
+		if more = items == limit || size >= most || items > 0 && !doc.memory.spare(doc.c, len(to)+bytes+itemFramingBytes); more {
 			break
 		}
 		items++
 		to = appendItemField(to, rangedItems, &it, op.KeysOnly)
-		if size += len(it.Key); !op.KeysOnly {
-			size += len(it.Value)
-		}
+		size += bytes
 	}
 	count := uint64(items)
 	if more {
@@ -96,5 +113,5 @@ func (b *batchRun) appendRanged(to []byte, op *trivetpb.RangeOp, most int) []byt
 	setLength(to, inner)
 	setLength(to, at)
 	b.readBytes += len(to) - at
-	return to
+	doc.buf.b = to
 }

@@ -82,8 +82,8 @@ func (c *call) setFreshness() {
 		staleness = "0"
 	case proof.Proven:
 		age := time.Since(proof.AsOf)
-		if proof.Consistency == raftnode.Bounded && c.maxStaleness > 0 {
-			age = min(age, c.maxStaleness)
+		if bound, _, _ := c.query.duration("max_staleness"); proof.Consistency == raftnode.Bounded && bound > 0 {
+			age = min(age, bound)
 		}
 		ms := (age + time.Millisecond - 1) / time.Millisecond // rounded up, because it is an upper bound
 		staleness = strconv.FormatInt(int64(ms), 10)
@@ -102,6 +102,9 @@ func (c *call) viewFor(op *trivetpb.Op, o raftnode.ReadOptions, revision uint64)
 	p := c.awaitRead(o)
 	if p == nil && revision == 0 {
 		p = c.awaitExpiry(op)
+	}
+	if p == nil {
+		p = c.reserveList()
 	}
 	if p != nil {
 		return nil, p

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"trivet/httpapi/internal/strictjson"
@@ -117,9 +118,12 @@ func (c *call) readReceive() (op *trivetpb.ReceiveOp, wait time.Duration, p *tri
 // appendJobs appends the field jobs.
 func (d *document) appendJobs(jobs []*trivetpb.Job) {
 	d.buf.b = append(d.buf.b, `"jobs":`...)
-	d.appendArray(len(jobs), func(b []byte, i int) []byte {
+	d.appendEach(len(jobs), func(i int) {
 		job := jobs[i]
-		b = strictjson.AppendBytes(append(b, '{'), "id", job.Id)
+		if !roomFor(d, slices.Concat(job.Id, job.Group, job.Receipt), job.Value, d.c.valueForm) {
+			return
+		}
+		b := strictjson.AppendBytes(append(d.buf.b, '{'), "id", job.Id)
 		b = appendValue(append(b, ','), job.Value, d.c.valueForm)
 		b = appendNumber(b, `,"attempt":`, job.Attempt)
 		if len(job.Group) > 0 {
@@ -129,6 +133,6 @@ func (d *document) appendJobs(jobs []*trivetpb.Job) {
 			b = append(b, `,"suspect":true`...)
 		}
 		b = strictjson.AppendBytes(append(b, ','), "receipt", job.Receipt)
-		return append(appendNumber(b, `,"lease":`, job.Lease), '}')
+		d.buf.b = append(appendNumber(b, `,"lease":`, job.Lease), '}')
 	})
 }

@@ -140,13 +140,18 @@ func (c *call) writeAtOnce(p []byte) error {
 // answer writes an answer with the given media type and body.
 func (c *call) answer(status int, mediaType string, body []byte) {
 	var memory responseMemory
-	// Raw values are not copied, and an overloaded member must still report on itself.
-	if mediaType != octetStream && !c.resource.always {
+	defer memory.release(c)
+	c.answerWith(&memory, status, mediaType, body)
+}
+
+// answerWith is answer for a body whose memory may be reserved already.
+func (c *call) answerWith(memory *responseMemory, status int, mediaType string, body []byte) {
+	c.releaseResults()            // they are encoded
+	if mediaType != octetStream { // raw values are not copied
 		if p := memory.cover(c, body); p != nil {
 			c.writeProblem(p)
 			return
 		}
-		defer memory.release(c)
 	}
 	c.header()
 	c.set("Content-Type", mediaType)
@@ -157,8 +162,8 @@ func (c *call) answer(status int, mediaType string, body []byte) {
 }
 
 // document is an answer that is written piece by piece and can become large. A short one is sent at
-// once, with its Content-Length. Beyond most bytes, it is sent in chunks, each with its own write
-// deadline.
+// once, with its Content-Length. Beyond most bytes, or earlier if memory is short, it is sent in
+// chunks, each with its own write deadline.
 type document struct {
 	c         *call
 	mediaType string
@@ -182,11 +187,13 @@ func (c *call) newRangesDocument(mediaType string) *document {
 // spill sends what has been written if that is enough for a chunk. It must be called between
 // pieces. It returns false if the caller no longer reads.
 func (d *document) spill() bool {
-	if len(d.buf.b) >= d.most {
+	if len(d.buf.b) >= pieceBytes && d.full() {
 		d.flush()
 	}
 	return d.err == nil
 }
+
+func (d *document) full() bool { return d.memory.full(d.c, d.buf.b, d.most) }
 
 func (d *document) flush() {
 	if d.err != nil {
@@ -221,9 +228,9 @@ func (d *document) end() {
 	case !d.c.started && overloaded:
 		d.c.writeProblem(p)
 	case !d.c.started:
-		d.c.answer(d.status, d.mediaType, d.buf.b)
+		d.c.answerWith(&d.memory, d.status, d.mediaType, d.buf.b)
 	case overloaded && d.mediaType == ndjsonType:
-		_ = d.c.write(appendErrorLine(nil, p))
+		_ = d.c.write(appendErrorLine(d.buf.b, p)) // after the lines that were not sent yet
 	case overloaded:
 		panic(http.ErrAbortHandler) // so that the response does not look complete
 	}

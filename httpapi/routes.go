@@ -37,6 +37,9 @@ type resource struct {
 	watch bool
 	// lasting is set if the caller says how long the answer goes on. Its time is no sign of anything.
 	lasting bool
+	// sized is set if reads get little from the store at a time, or reserve their results themselves.
+	// Otherwise they reserve a page of a list: see memory.go.
+	sized bool
 }
 
 type method struct {
@@ -50,7 +53,7 @@ type method struct {
 // resources returns all resources. A test compares them with the OpenAPI document.
 func (s *Server) resources() []*resource {
 	return []*resource{
-		{path: "/v1/kv/{key}", methods: map[string]method{
+		{path: "/v1/kv/{key}", sized: true, methods: map[string]method{
 			http.MethodGet:    {s.getKey, with(readParams, "revision", "wait_revision", "values", "raw"), needsRule},
 			http.MethodPut:    {s.putKey, []string{"lease", "ttl", "expires_at", "keep_lease", "prev", "values"}, needsRule},
 			http.MethodPatch:  {s.patchKey, nil, needsRule},
@@ -60,10 +63,10 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/batch", methods: map[string]method{
 			http.MethodPost: {s.batch, with(readParams, "values"), needsRule},
 		}},
-		{path: "/v1/txn", methods: map[string]method{
+		{path: "/v1/txn", sized: true, methods: map[string]method{
 			http.MethodPost: {s.txn, with(readParams, "values"), needsRule},
 		}},
-		{path: "/v1/kv", methods: map[string]method{
+		{path: "/v1/kv", sized: true, methods: map[string]method{
 			http.MethodGet: {s.getRange, with(readParams, "revision", "prefix", "prefix64", "start", "start64", "end", "end64",
 				"limit", "cursor", "after", "after64", "keys_only", "count_only", "reverse", "expiry", "delimiter", "values"), needsRule},
 			http.MethodDelete: {s.deleteRange, []string{"prefix", "prefix64", "start", "start64", "end", "end64", "all"}, needsRule},
@@ -71,7 +74,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/queues", methods: map[string]method{
 			http.MethodGet: {s.listQueues, with(readParams, "limit", "cursor"), needsRule},
 		}},
-		{path: "/v1/queues/{queue}", methods: map[string]method{
+		{path: "/v1/queues/{queue}", sized: true, methods: map[string]method{
 			http.MethodGet: {s.getQueue, readParams, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/receive", lasting: true, methods: map[string]method{
@@ -98,7 +101,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/indexes", methods: map[string]method{
 			http.MethodGet: {s.listIndexes, readParams, needsRule},
 		}},
-		{path: "/v1/indexes/{index}", methods: map[string]method{
+		{path: "/v1/indexes/{index}", sized: true, methods: map[string]method{
 			http.MethodGet:    {s.getIndex, readParams, needsRule},
 			http.MethodPut:    {s.createIndex, nil, needsRule},
 			http.MethodDelete: {s.dropIndex, nil, needsRule},
@@ -106,7 +109,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/indexes/{index}/report", methods: map[string]method{
 			http.MethodGet: {s.reportIndex, with(readParams, "limit"), needsRule},
 		}},
-		{path: "/v1/indexes/{index}/query", methods: map[string]method{
+		{path: "/v1/indexes/{index}/query", sized: true, methods: map[string]method{
 			http.MethodPost: {s.queryIndex, with(readParams, "values"), needsRule},
 		}},
 		{path: "/v1/leases", methods: map[string]method{
@@ -121,7 +124,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/locks", methods: map[string]method{
 			http.MethodGet: {s.listLocks, with(readParams, "prefix", "prefix64", "limit", "cursor"), needsRule},
 		}},
-		{path: "/v1/locks/{name}", methods: map[string]method{
+		{path: "/v1/locks/{name}", sized: true, methods: map[string]method{
 			http.MethodPost:   {s.acquireLock, nil, needsRule},
 			http.MethodGet:    {s.getLock, readParams, needsRule},
 			http.MethodPut:    {s.keepLock, nil, needsRule},
@@ -135,7 +138,7 @@ func (s *Server) resources() []*resource {
 			http.MethodPut:    {s.putPool, nil, needsRule},
 			http.MethodDelete: {s.deletePool, []string{"force"}, needsRule},
 		}},
-		{path: "/v1/pools/{pool}/instances/{id}", methods: map[string]method{
+		{path: "/v1/pools/{pool}/instances/{id}", sized: true, methods: map[string]method{
 			http.MethodGet:    {s.getInstance, readParams, needsRule},
 			http.MethodPut:    {s.putInstance, nil, needsRule},
 			http.MethodDelete: {s.removeInstance, []string{"token"}, needsRule},
@@ -151,7 +154,7 @@ func (s *Server) resources() []*resource {
 			http.MethodPut:    {s.putFollower, nil, needsRule},
 			http.MethodDelete: {s.deleteFollower, nil, needsRule},
 		}},
-		{path: "/v1/pools/{pool}/owner", methods: map[string]method{
+		{path: "/v1/pools/{pool}/owner", sized: true, methods: map[string]method{
 			http.MethodGet: {s.getOwner, with(readParams, "key", "key64", "partition"), needsRule},
 		}},
 		{path: "/v1/pools/{pool}/targets", methods: map[string]method{
@@ -181,10 +184,10 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/tokens/{id}", methods: map[string]method{
 			http.MethodDelete: {s.revokeToken, nil, needsAdmin},
 		}},
-		{path: "/v1/free", methods: map[string]method{
+		{path: "/v1/free", sized: true, methods: map[string]method{
 			http.MethodPost: {s.free, nil, needsAdmin},
 		}},
-		{path: "/v1/snapshot", methods: map[string]method{
+		{path: "/v1/snapshot", sized: true, methods: map[string]method{
 			http.MethodGet: {s.getSnapshot, nil, needsAdmin},
 			http.MethodPut: {s.putSnapshot, nil, needsAdmin},
 		}},

@@ -42,7 +42,9 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 		}
 		lines++
 		if prefix == nil {
-			doc.buf.b = appendItem(doc.buf.b, it, c.valueForm.unless(rq.keysOnly))
+			if doc.appendItem(it, c.valueForm.unless(rq.keysOnly)); doc.err != nil {
+				return false
+			}
 			if rq.expiry && it.Lease != 0 {
 				doc.buf.b = insertExpiry(doc.buf.b, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())))
 			}
@@ -52,7 +54,7 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 			doc.buf.b = append(doc.buf.b, '}')
 		}
 		doc.buf.b = append(doc.buf.b, '\n')
-		if len(doc.buf.b) < spillBytes {
+		if !doc.full() {
 			return true
 		}
 		doc.flush()

@@ -289,6 +289,9 @@ func (c *call) readTxn(op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivet
 	if p := c.mayDo(op); p != nil {
 		return nil, p
 	}
+	if p := c.reserveResults(v.ResultMemory(op)); p != nil {
+		return nil, p
+	}
 	result := v.Do(op)
 	return result, result.Problem
 }

@@ -43,11 +43,26 @@ func (f valueForm) unless(keysOnly bool) valueForm {
 
 // appendValue appends a value as the field value, value64 or json.
 func appendValue(b, value []byte, form valueForm) []byte {
-	if form != validDocuments && (form != jsonValues || !jsondoc.Valid(value)) {
+	if !form.embeds(value) {
 		return strictjson.AppendBytes(b, "value", value)
 	}
-	b = append(b, `"json":`...)
-	// Streams need one item per line. A valid document has line breaks only between tokens.
+	return appendOnOneLine(append(b, `"json":`...), value)
+}
+
+// embeds reports whether the value is represented as the field json.
+func (f valueForm) embeds(value []byte) bool {
+	return f == validDocuments || f == jsonValues && isDocument(value)
+}
+
+func isDocument(text []byte) bool {
+	jsondoc.AwaitTurn(len(text))
+	defer jsondoc.EndTurn(len(text))
+	return jsondoc.Valid(text)
+}
+
+// appendOnOneLine appends a part of a valid document, which has line breaks only between tokens. Streams
+// need one item per line.
+func appendOnOneLine(b, value []byte) []byte {
 	for line := range bytes.SplitSeq(value, []byte("\n")) {
 		for part := range bytes.SplitSeq(line, []byte("\r")) {
 			b = append(b, part...)
@@ -60,7 +75,7 @@ func appendValue(b, value []byte, form valueForm) []byte {
 // request.
 func (d *decoder) document() ([]byte, *strictjson.Error) {
 	text, err := d.Value()
-	if err == nil && !jsondoc.Valid(text) {
+	if err == nil && !isDocument(text) {
 		d.Pos -= len(text)
 		return nil, d.Fail("is malformed JSON, has duplicate names, or is nested more than %d deep", jsondoc.MaxDepth)
 	}

@@ -139,14 +139,14 @@ func (f watchForm) beginItems(b []byte, revision uint64) []byte {
 	return append(b, `,"items":[`...)
 }
 
-func (f watchForm) appendItem(b []byte, it store.Item, first bool) []byte {
+func (f watchForm) appendItem(b []byte, it store.Item, first bool, out spiller) []byte {
 	if f&formProto != 0 {
-		return appendItemField(b, frameItems, &it, false)
+		return appendItemField(b, frameItems, &it, false) // not in pieces: endItems fills in the frame's length
 	}
 	if !first {
 		b = append(b, ',')
 	}
-	return appendItem(b, it, f.values())
+	return append(streamItemFields(append(b, '{'), &it, f.values(), out), '}')
 }
 
 func (f watchForm) endItems(b []byte, at int) []byte {
@@ -163,39 +163,39 @@ var watchEncoders = func() (encoders [watchForms]func(*store.Frame) []byte) {
 		encoders[form] = func(f *store.Frame) []byte {
 			buf := takeBuffer()
 			defer buf.release()
-			buf.b = form.appendChange(buf.b, f)
+			buf.b = form.appendChange(buf.b, f, neverSpill{})
 			return bytes.Clone(buf.b)
 		}
 	}
 	return encoders
 }()
 
-// encode returns the encoded frame. A cached form is encoded once for all watches.
-func (f watchForm) encode(frame *store.Frame) []byte {
-	if f&formJSONValues != 0 {
-		return f.appendChange(nil, frame)
+// appendFrame appends a frame of changes. A small one is encoded once for all watches.
+func (f watchForm) appendFrame(b []byte, frame *store.Frame, out spiller) []byte {
+	if f&formJSONValues != 0 || !frame.Small() {
+		return f.appendChange(b, frame, out)
 	}
-	return frame.Encoded(int(f), watchEncoders[f])
+	return appendPieces(b, frame.Encoded(int(f), watchEncoders[f]), out, appendRaw)
 }
 
-// appendChange appends a frame of changes.
-func (f watchForm) appendChange(b []byte, frame *store.Frame) []byte {
+// appendChange encodes a frame of changes.
+func (f watchForm) appendChange(b []byte, frame *store.Frame, out spiller) []byte {
 	if f&formProto != 0 {
-		return appendProtoChange(b, frame, f&formPrev != 0)
+		return appendProtoChange(b, frame, f&formPrev != 0, out)
 	}
 	b = f.appendBegin(b, "change", frame.Revision)
 	b = appendNumber(b, `{"type":"change","revision":`, frame.Revision)
 	b = append(b, `,"events":[`...)
 	for i := range frame.Events {
 		if i > 0 {
-			b = append(b, ',')
+			b = append(out.spill(b), ',')
 		}
-		b = appendEvent(b, &frame.Events[i], f&formPrev != 0, f.values())
+		b = appendEvent(b, &frame.Events[i], f&formPrev != 0, f.values(), out)
 	}
 	return f.appendEnd(append(b, ']', '}'))
 }
 
-func appendEvent(b []byte, e *store.Event, prev bool, form valueForm) []byte {
+func appendEvent(b []byte, e *store.Event, prev bool, form valueForm, out spiller) []byte {
 	it := e.Item()
 	if e.Deleted() {
 		b = append(b, `{"type":"delete",`...)
@@ -208,12 +208,11 @@ func appendEvent(b []byte, e *store.Event, prev bool, form valueForm) []byte {
 		}
 	} else {
 		b = append(b, `{"type":"put",`...)
-		b = appendItemFields(b, it.Key, it.Value, it.CreateRevision, it.ModRevision, it.Version, it.Lease, form)
+		b = streamItemFields(b, &it, form, out)
 	}
 	if prev {
 		if it, ok := e.Prev(); ok {
-			b = append(b, `,"prev":`...)
-			b = appendItem(b, it, form)
+			b = append(streamItemFields(append(b, `,"prev":{`...), &it, form, out), '}')
 		}
 	}
 	return append(b, '}')

@@ -26,6 +26,9 @@ type watchStream struct {
 	w    *store.Watcher
 	form watchForm
 	buf  *buffer // nil if nothing is collected
+	// memory is the spare memory of buf. split is set while a frame has been written in part.
+	memory responseMemory
+	split  bool
 	// synced is set once the synced frame is written. That happens when everything was sent that
 	// was committed before the watch was opened. The last such revision is syncAt or an earlier
 	// one. syncAt is 0 until confirmed delivers it.
@@ -109,6 +112,7 @@ const confirmAgain = 100 * time.Millisecond
 // run writes frames until the watch ends. The last frame gives the reason, unless the caller has
 // disconnected.
 func (ws *watchStream) run(items *store.View, keys *trivetpb.KeyRange) {
+	defer ws.memory.release(ws.c) // in case of a panic
 	p := ws.writeItems(items, keys)
 	if p == nil && ws.err == nil {
 		leave := ws.c.srv.progress.join(ws)
@@ -132,18 +136,27 @@ func (ws *watchStream) writeItems(items *store.View, keys *trivetpb.KeyRange) *t
 	ws.begin()
 	// open is set while a frame is being written, which began at index at.
 	open, at := false, 0
-	for it := range items.Range(keys, store.RangeOptions{}) {
-		first := !open
-		if first {
-			open, at = true, len(ws.buf.b)
-			ws.buf.b = ws.form.beginItems(ws.buf.b, items.Revision())
+	endFrame := func() {
+		if open {
+			open, ws.buf.b = false, ws.form.endItems(ws.buf.b, at)
 		}
-		ws.buf.b = ws.form.appendItem(ws.buf.b, it, first)
-		if len(ws.buf.b) < spillBytes {
+	}
+	for it := range items.Range(keys, store.RangeOptions{}) {
+		if ws.form&formProto != 0 && len(it.Value) > pieceBytes {
+			endFrame()
+			ws.buf.b = appendProtoItemFrame(ws.buf.b, items.Revision(), &it, ws)
+		} else {
+			first := !open
+			if first {
+				open, at = true, len(ws.buf.b)
+				ws.buf.b = ws.form.beginItems(ws.buf.b, items.Revision())
+			}
+			ws.buf.b = ws.form.appendItem(ws.buf.b, it, first, ws)
+		}
+		if !ws.mustSend() {
 			continue
 		}
-		ws.buf.b = ws.form.endItems(ws.buf.b, at)
-		open = false
+		endFrame()
 		if ws.send(); ws.err != nil {
 			return nil
 		}
@@ -152,9 +165,7 @@ func (ws *watchStream) writeItems(items *store.View, keys *trivetpb.KeyRange) *t
 		}
 		ws.begin()
 	}
-	if open {
-		ws.buf.b = ws.form.endItems(ws.buf.b, at)
-	}
+	endFrame()
 	return nil
 }
 
@@ -271,7 +282,7 @@ var always = func() chan struct{} {
 	return c
 }()
 
-// gather collects frames up to spillBytes, or writes a single larger one. drained is set if there
+// gather collects frames, and writes them once they fill the buffer. drained is set if there
 // are no more. It returns after that much, so that the caller can check whether the watch must end.
 func (ws *watchStream) gather() (drained bool, p *trivetpb.Problem) {
 	frames := 0
@@ -295,17 +306,8 @@ func (ws *watchStream) gather() (drained bool, p *trivetpb.Problem) {
 		}
 		frames++
 		ws.begin()
-		encoded := ws.form.encode(f)
-		if len(encoded) > spillBytes {
+		if ws.buf.b = ws.form.appendFrame(ws.buf.b, f, ws); ws.mustSend() {
 			ws.send()
-			if f.Shared() && ws.form&formJSONValues == 0 {
-				ws.write(encoded)
-			} else {
-				ws.writeOwn(encoded)
-			}
-			return false, nil
-		}
-		if ws.buf.b = append(ws.buf.b, encoded...); len(ws.buf.b) >= spillBytes {
 			return false, nil
 		}
 	}
@@ -336,22 +338,26 @@ func (ws *watchStream) send() {
 	if ws.buf == nil {
 		return
 	}
-	ws.writeOwn(ws.buf.b)
+	ws.write(ws.buf.b)
 	ws.buf.release()
-	ws.buf = nil
+	ws.memory.release(ws.c)
+	ws.buf, ws.split = nil, false
 }
 
-// writeOwn writes frames whose memory no other watch shares. If they exceed the budget, it ends the
-// watch instead, and the client resumes after the last frame that it got.
-func (ws *watchStream) writeOwn(frames []byte) {
-	var memory responseMemory
-	defer memory.release(ws.c)
-	if p := memory.cover(ws.c, frames); p != nil {
-		ws.write(ws.form.appendError(nil, p))
-		ws.err = p
-		return
+// spill implements spiller: it writes a full buffer in the middle of a frame.
+func (ws *watchStream) spill(b []byte) []byte {
+	if len(b) < pieceBytes || !ws.memory.full(ws.c, b, spillBytes) {
+		return b
 	}
-	ws.write(frames)
+	ws.write(b)
+	ws.split = true
+	return b[:0]
+}
+
+// mustSend reports whether send must follow the end of the current frame. The rest of a split frame is
+// written alone, because the caller's permissions can only be checked between frames.
+func (ws *watchStream) mustSend() bool {
+	return ws.split || ws.memory.full(ws.c, ws.buf.b, spillBytes)
 }
 
 // errNotAllowed ends a watch whose caller may no longer see the keys. It was told so.
@@ -360,7 +366,7 @@ var errNotAllowed = errors.New("the caller may no longer read the keys")
 // checkRights ends the watch with a last frame if its caller may no longer read the keys. It is called
 // before each write, so after the events were read: see call.may. What was collected is dropped.
 func (ws *watchStream) checkRights() {
-	if ws.c.caller == nil || ws.err != nil {
+	if ws.c.caller == nil || ws.err != nil || ws.split {
 		return
 	}
 	now := ws.c.srv.node.Store().APITokens()
@@ -375,26 +381,22 @@ func (ws *watchStream) checkRights() {
 	}
 }
 
-// write writes b to the connection, in pieces that each have WriteTimeout.
+// write writes b to the connection, within WriteTimeout.
 func (ws *watchStream) write(b []byte) {
-	const piece = 4 * spillBytes
-	ws.checkRights()
-	for ws.err == nil && len(b) > 0 {
-		n := min(piece, len(b))
-		ws.extendDeadline()
-		before := ws.c.bytesOut
-		ws.err = ws.writePiece(b[:n])
-		ws.c.srv.metrics.http.writes.Inc()
-		ws.bytesOut.Add(float64(ws.c.bytesOut - before))
-		b = b[n:]
+	if ws.checkRights(); ws.err != nil || len(b) == 0 {
+		return
 	}
+	ws.extendDeadline()
+	before := ws.c.bytesOut
+	ws.err = ws.writePiece(b)
+	ws.c.srv.metrics.http.writes.Inc()
+	ws.bytesOut.Add(float64(ws.c.bytesOut - before))
 }
 
-// writePiece writes b to the connection. Pieces of the size that gather collects take one system
-// call, because with a hundred watches most of the cost is in these calls and in waking the
-// readers. For larger pieces it hardly matters.
+// writePiece writes b to the connection in one system call, because with a hundred watches most of
+// the cost is in these calls and in waking the readers.
 func (ws *watchStream) writePiece(b []byte) error {
-	cork := ws.conn != nil && len(b) <= spillBytes
+	cork := ws.conn != nil
 	if cork {
 		ws.conn.cork()
 	}

@@ -56,6 +56,10 @@ func (r *reading) compareField(c *trivetpb.Compare) bool {
 	if v != nil {
 		r.budget.charge(documentWork(v.ValueLen(), 1, 1))
 	}
+	if v != nil && r.writer == nil {
+		jsondoc.AwaitTurn(v.ValueLen())
+		defer jsondoc.EndTurn(v.ValueLen())
+	}
 	if v == nil || !r.budget.walk(uint64(v.ValueLen())/parsedAsKey) || !d.Parse(v.Bytes()) {
 		return c.Relation == trivetpb.Compare_NOT_EQUAL
 	}

@@ -70,7 +70,7 @@ func (r *reading) rangeOp(result *trivetpb.Result, op *trivetpb.RangeOp) *trivet
 func limitOf(op *trivetpb.RangeOp) int {
 	switch {
 	case op.All: // it ends at MaxResultBytes
-		return MaxResultBytes / answerItemBytes
+		return maxResultItems
 	case op.Limit == 0:
 		return DefaultRangeItems
 	}

@@ -7,7 +7,7 @@ import (
 // Watcher iterates over the changes to a key range. It returns each revision exactly once, in
 // order, until it fails.
 //
-// It buffers about readBytes, or one revision if that is larger. It blocks neither writes nor
+// It buffers about readBytes, and shares larger revisions with all other watchers. It blocks neither writes nor
 // compaction, and fails with COMPACTED if it falls behind the retained history.
 //
 // A Watcher is not safe for concurrent use, and must be closed.
@@ -17,11 +17,8 @@ type Watcher struct {
 
 	// at is the link after the last frame returned; nil while the watcher reads the history.
 	at *link
-	// These are used while at is nil. seen is the last revision that was read completely. Of the
-	// next one, the changes before sub were read, and part has those in the range.
+	// seen is the last revision that was read from the history. It is used while at is nil.
 	seen uint64
-	sub  uint32
-	part *Frame
 	// backlog has frames that were read from the history and not returned yet.
 	backlog []*Frame
 	// through is what Through returns.
@@ -70,9 +67,9 @@ func (w *Watcher) Sharing() int { return int(w.group.members.Load()) }
 // Through returns a revision up to which everything was returned.
 func (w *Watcher) Through() uint64 { return w.through }
 
-// Next returns the next frame. It does not wait: if it returns nil, all changes up to Through were
-// returned, and Ready says when there are more. It takes a lock only if the watcher has fallen
-// behind, and then the store's read lock for short times. An error is final. It is a
+// Next returns the next frame. It does not wait for one: if it returns nil, all changes up to Through were
+// returned, and Ready says when there are more. Only a watcher that has fallen behind waits
+// for its turn, and then takes the store's read lock for short times. An error is final. It is a
 // *trivetpb.Problem: COMPACTED, or FUTURE_REVISION if the store was set back.
 func (w *Watcher) Next() (*Frame, error) {
 	for {
@@ -81,6 +78,9 @@ func (w *Watcher) Next() (*Frame, error) {
 			w.backlog[0] = nil
 			w.backlog = w.backlog[1:]
 			w.through = f.Revision
+			if len(f.whole().Events) == 0 { // a large revision that did not change the range
+				continue
+			}
 			return f, nil
 		}
 		w.backlog = nil

@@ -82,7 +82,7 @@ type Frame struct {
 	Events []Event
 
 	one   [1]Event    // memory for Events: most frames have one
-	late  *lateEvents // nil except in some frames of large revisions: watchlarge.go
+	late  *lateEvents // nil except in frames of large revisions: watchlarge.go
 	after *link
 	bytes int64 // size of the events
 
@@ -129,6 +129,15 @@ func (f *Frame) Encoded(kind int, encode func(*Frame) []byte) []byte {
 
 // Shared reports whether the frame caches its encodings for all watchers.
 func (f *Frame) Shared() bool { return f.ring != nil && f.kept.Load() >= 0 }
+
+// maxSmallFrameBytes is the size of the events of the largest frame that is Small.
+const maxSmallFrameBytes = 64 << 10
+
+// Small reports whether the frame is shared, and small enough to be encoded without reserving memory. No
+// frame is while the encodings of all frames take too much.
+func (f *Frame) Small() bool {
+	return f.Shared() && f.late == nil && f.bytes <= maxSmallFrameBytes && f.ring.bytes.Load()/2 <= f.ring.mostBytes
+}
 
 // link connects two frames of a group. A watcher keeps only the link after the last frame that it
 // has returned.

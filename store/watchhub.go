@@ -2,8 +2,10 @@ package store
 
 import (
 	"encoding/binary"
+	"runtime"
 	"sync"
 	"sync/atomic"
+	"weak"
 
 	"github.com/tidwall/btree"
 
@@ -28,7 +30,7 @@ import (
 //     revision. Through relies on that.
 //
 // The writer never waits for a watcher. It takes mu, which others hold only while a watcher is
-// opened or closed, and a group's mu, which is held for a few instructions.
+// opened or closed or has the read lock, and a group's mu, which is held for a few instructions.
 //
 // # From a frame to a watcher
 //
@@ -41,12 +43,17 @@ type watches struct {
 	present atomic.Int64
 	// watchers is the number of watchers.
 	watchers atomic.Int64
+	// catchingUp has a slot for each watcher that is reading the history. Thousands that resume at once
+	// would otherwise keep the writer from the store's lock and from the CPU.
+	catchingUp chan struct{}
 
 	mu sync.Mutex
 	// groups is sorted by groupID. index has the same groups, to be found by key.
 	groups btree.Map[string, *watchGroup]
 	index  watchIndex
 	ring   frameRing
+	// large has the events of large revisions, for as long as any frame refers to them.
+	large map[uint64]weak.Pointer[revisionEvents]
 	// readChanges and eventsApart are the constants with these names; tests change them.
 	readChanges, eventsApart int
 	// published is the last revision whose frames were made, if there are groups.
@@ -61,7 +68,11 @@ type watches struct {
 }
 
 func newWatches() watches {
-	return watches{readChanges: readChanges, eventsApart: eventsApart, ring: frameRing{mostFrames: ringFrames, mostBytes: ringBytes}}
+	return watches{
+		catchingUp:  make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		large:       map[uint64]weak.Pointer[revisionEvents]{},
+		readChanges: readChanges, eventsApart: eventsApart, ring: frameRing{mostFrames: ringFrames, mostBytes: ringBytes},
+	}
 }
 
 // groupID returns the range as a single string, different for every range.
@@ -242,11 +253,12 @@ func (h *watches) wake() {
 // the changes of the entry's earlier commands are in no frame, and are also looked for there.
 func (h *watches) jump(st *state) {
 	st.watches = h
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	clear(h.large)
 	if h.present.Load() == 0 {
 		return
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
 	h.ring.clear()
 	h.groups.Scan(func(_ string, g *watchGroup) bool {
 		g.tail.lose(h.published + 1)

@@ -2,15 +2,18 @@ package store
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sort"
 	"sync"
+	"weak"
 )
 
 // One revision can change a hundred thousand keys, and thousands of watched ranges may have all of
 // them. An event for each key and each range would take seconds under the store's lock, and
 // gigabytes. So if there are too many events, the frames of a revision are made in another way:
-// there is one list of its events, and the frame of each range is a part of that.
+// there is one list of its events, and the frame of each range is a part of that. Watchers that
+// read such a revision from the history share the same list.
 
 // Up to eventsApart events of a revision, and groupEvents for each watched range, are made one by
 // one. Beyond that the other way is faster.
@@ -29,73 +32,116 @@ func (h *watches) together(changes *changeList, first int) (next int) {
 	}
 	h.touched = h.touched[:0]
 
-	revision := changes.at(first).v.Mod
-	next = first + sort.Search(changes.n-first, func(i int) bool { return changes.at(first+i).v.Mod > revision })
-	events := make([]Event, next-first)
-	var bytes int64
-	for i := range events {
-		events[i] = newEvent(changes.at(first + i))
-		bytes += events[i].bytes()
-	}
-	byKey := events
-	compare := func(a, b Event) int { return cmp.Compare(a.Key, b.Key) }
-	if !slices.IsSortedFunc(events, compare) {
-		byKey = slices.Clone(events)
-		slices.SortFunc(byKey, compare)
-	}
-	rank := func(key string) int {
-		return sort.Search(len(byKey), func(i int) bool { return byKey[i].Key >= key })
+	all := h.eventsOf(changes, first)
+	byKey := all.events
+	if !all.sorted {
+		byKey = slices.SortedFunc(slices.Values(byKey), compareKeys)
 	}
 	var parts int64
 	h.groups.Scan(func(_ string, g *watchGroup) bool {
-		from, to := rank(g.start), len(byKey)
-		if g.end != "" {
-			to = rank(g.end)
+		if n := int64(len(g.partOf(byKey))); n > 0 {
+			g.making = all.frameFor(g)
+			g.making.bytes = n
+			parts += n
+			h.touched = append(h.touched, g)
 		}
-		if from >= to {
-			return true
-		}
-		f := newFrame(revision)
-		switch {
-		case to-from == len(events):
-			f.Events = events
-		case &byKey[0] == &events[0]:
-			f.Events = events[from:to:to]
-		default:
-			f.late = &lateEvents{of: events, group: g}
-		}
-		f.bytes = int64(to - from)
-		parts += f.bytes
-		g.making = f
-		h.touched = append(h.touched, g)
 		return true
 	})
 	for _, g := range h.touched {
 		// All frames together count as much as the list, and a little more for each.
-		g.making.bytes = eventBytes + int64(float64(bytes)*float64(g.making.bytes)/float64(parts))
+		g.making.bytes = eventBytes + int64(float64(all.bytes)*float64(g.making.bytes)/float64(parts))
 	}
-	return next
+	return first + len(all.events)
 }
 
-// lateEvents is for frames whose events are not one part of the list, because its keys are in no
-// order. The first watcher that gets the frame picks them, so that the writer need not.
+// revisionEvents is the list of all events of a large revision.
+type revisionEvents struct {
+	events []Event
+	bytes  int64
+	sorted bool // by key
+
+	// picked has the events of each range that was asked for, unless the list is sorted.
+	mu     sync.Mutex
+	picked map[*watchGroup][]Event
+}
+
+func compareKeys(a, b Event) int { return cmp.Compare(a.Key, b.Key) }
+
+// eventsOf returns the list of the revision whose changes begin at first. The caller must hold h.mu, and
+// the store's lock as newEvent requires.
+func (h *watches) eventsOf(changes *changeList, first int) *revisionEvents {
+	revision := changes.at(first).v.Mod
+	if all := h.large[revision].Value(); all != nil {
+		return all
+	}
+	n := sort.Search(changes.n-first, func(i int) bool { return changes.at(first+i).v.Mod > revision })
+	all := &revisionEvents{events: make([]Event, n)}
+	for i := range all.events {
+		all.events[i] = newEvent(changes.at(first + i))
+		all.bytes += all.events[i].bytes()
+	}
+	all.sorted = slices.IsSortedFunc(all.events, compareKeys)
+	maps.DeleteFunc(h.large, func(_ uint64, p weak.Pointer[revisionEvents]) bool { return p.Value() == nil })
+	h.large[revision] = weak.Make(all)
+	return all
+}
+
+// frameFor returns a group's frame, which has no events until whole is called.
+func (all *revisionEvents) frameFor(g *watchGroup) *Frame {
+	return &Frame{Revision: all.events[0].Revision(), late: &lateEvents{of: all, group: g}}
+}
+
+// in returns the events in a group's range.
+func (all *revisionEvents) in(g *watchGroup) []Event {
+	if all.sorted {
+		return g.partOf(all.events)
+	}
+	outside := func(e Event) bool { return !g.holds(e.Key) }
+	if !slices.ContainsFunc(all.events, outside) {
+		return all.events
+	}
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	events, ok := all.picked[g]
+	if ok {
+		return events
+	}
+	for _, e := range all.events {
+		if !outside(e) {
+			events = append(events, e)
+		}
+	}
+	if all.picked == nil {
+		all.picked = map[*watchGroup][]Event{}
+	}
+	all.picked[g] = events
+	return events
+}
+
+// partOf returns the events in the group's range, of events that are sorted by key.
+func (g *watchGroup) partOf(byKey []Event) []Event {
+	rank := func(key string) int {
+		return sort.Search(len(byKey), func(i int) bool { return byKey[i].Key >= key })
+	}
+	from, to := rank(g.start), len(byKey)
+	if g.end != "" {
+		to = max(from, rank(g.end))
+	}
+	return byKey[from:to:to]
+}
+
+// lateEvents is for the frames of a large revision. The first watcher that gets the frame picks its
+// events, so that the writer need not.
 type lateEvents struct {
 	once  sync.Once
-	of    []Event
+	of    *revisionEvents
 	group *watchGroup
 }
 
 // whole returns the frame with its events.
 func (f *Frame) whole() *Frame {
 	if l := f.late; l != nil {
-		l.once.Do(func() {
-			for _, e := range l.of {
-				if l.group.holds(e.Key) {
-					f.Events = append(f.Events, e)
-				}
-			}
-			l.of = nil
-		})
+		l.once.Do(func() { f.Events = l.of.in(l.group) })
 	}
 	return f
 }

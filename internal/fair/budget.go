@@ -2,6 +2,7 @@ package fair
 
 import (
 	"context"
+	"slices"
 	"sync"
 )
 
@@ -12,8 +13,14 @@ type Budget struct {
 
 	mu     sync.Mutex
 	ledger Ledger
-	// released is closed by the next Release. It is nil while nobody waits.
-	released chan struct{}
+	// waiters are in order of arrival. None of them fits.
+	waiters []*waiter
+}
+
+type waiter struct {
+	name    string
+	units   int64
+	granted chan struct{}
 }
 
 // NewBudget returns an unused budget. The resource is its label in metrics.
@@ -39,26 +46,37 @@ func (b *Budget) take(name string, n int64) bool {
 	return ok
 }
 
-// Wait is like Take, but blocks until the units are available or ctx is done. Waiters are served in
-// no particular order, and the caller must bound their number. n must not exceed the limit.
+// TakeSpare is Take for units that the caller can do without. It leaves half of the limit to the others.
+func (b *Budget) TakeSpare(name string, n int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.ledger.Total()+n <= b.limit/2 && b.take(name, n)
+}
+
+// Wait is like Take, but blocks until the units are available or ctx is done. Released units go to the
+// oldest waiters that fit, so a large waiter does not delay small ones. The caller must bound the number
+// of waiters, and n must not exceed the limit.
 func (b *Budget) Wait(ctx context.Context, name string, n int64) bool {
-	for {
-		b.mu.Lock()
-		if b.take(name, n) {
-			b.mu.Unlock()
-			return true
-		}
-		if b.released == nil {
-			b.released = make(chan struct{})
-		}
-		released := b.released
+	b.mu.Lock()
+	if b.take(name, n) {
 		b.mu.Unlock()
-		select {
-		case <-released:
-		case <-ctx.Done():
-			return false
-		}
+		return true
 	}
+	w := &waiter{name: name, units: n, granted: make(chan struct{})}
+	b.waiters = append(b.waiters, w)
+	b.mu.Unlock()
+	select {
+	case <-w.granted:
+		return true
+	case <-ctx.Done():
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	i := slices.Index(b.waiters, w)
+	if i >= 0 {
+		b.waiters = slices.Delete(b.waiters, i, i+1)
+	}
+	return i < 0 // it was granted in the meantime
 }
 
 // Release returns n units that the name took.
@@ -66,10 +84,13 @@ func (b *Budget) Release(name string, n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.ledger.Add(name, -n)
-	if b.released != nil {
-		close(b.released)
-		b.released = nil
-	}
+	b.waiters = slices.DeleteFunc(b.waiters, func(w *waiter) bool {
+		fits := b.take(w.name, w.units)
+		if fits {
+			close(w.granted)
+		}
+		return fits
+	})
 }
 
 // Used returns what all names hold together.

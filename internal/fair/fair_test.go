@@ -61,3 +61,27 @@ func TestWaitEndsWithAReleaseOrItsContext(t *testing.T) {
 		require.EqualValues(t, 8, b.Used())
 	})
 }
+
+func TestReleasedUnitsGoToTheOldestWaiterThatFits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget("slots", 8)
+		exhaust(b, "shop")
+		served := make(chan string, 3)
+		for _, w := range []struct {
+			label string
+			units int64
+		}{{"large", 6}, {"first", 2}, {"second", 2}} {
+			go func() {
+				if b.Wait(t.Context(), "shop", w.units) {
+					served <- w.label
+				}
+			}()
+			synctest.Wait()
+		}
+		b.Release("shop", 2)
+		require.Equal(t, "first", <-served)
+		b.Release("shop", 6)
+		require.Equal(t, "large", <-served)
+		require.EqualValues(t, 8, b.Used())
+	})
+}

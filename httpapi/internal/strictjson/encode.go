@@ -39,8 +39,36 @@ func plain(x uint64) bool {
 // AppendString appends s as a JSON string. It must be valid UTF-8.
 func AppendString[T ~string | ~[]byte](b []byte, s T) []byte { return appendQuoted(b, TextOf(s)) }
 
-func appendQuoted(b []byte, s string) []byte {
-	b = append(b, '"')
+func appendQuoted(b []byte, s string) []byte { return append(AppendEscaped(append(b, '"'), s), '"') }
+
+// MaxExpansion is the most bytes that one byte takes in a JSON string.
+const MaxExpansion = len(`\u0000`)
+
+// EncodedLen returns how many bytes AppendBytes puts between the quotes of s.
+func EncodedLen(s string) int {
+	if !utf8.ValidString(s) {
+		return base64.StdEncoding.EncodedLen(len(s))
+	}
+	n := len(s)
+	for i := 0; i < len(s); {
+		if i+8 <= len(s) && plain(eight(s, i)) {
+			i += 8
+			continue
+		}
+		for end := min(i+8, len(s)); i < end; i++ {
+			switch ch := s[i]; {
+			case ch == '"', ch == '\\', ch == '\n', ch == '\r', ch == '\t':
+				n++
+			case ch < ' ':
+				n += MaxExpansion - 1
+			}
+		}
+	}
+	return n
+}
+
+// AppendEscaped appends a part of a JSON string, without quotes. It may begin or end inside a character.
+func AppendEscaped(b []byte, s string) []byte {
 	from := 0
 	for i := 0; i < len(s); {
 		if i+8 <= len(s) && plain(eight(s, i)) {
@@ -69,8 +97,7 @@ func appendQuoted(b []byte, s string) []byte {
 			}
 		}
 	}
-	b = append(b, s[from:]...)
-	return append(b, '"')
+	return append(b, s[from:]...)
 }
 
 // AppendBytes appends `"name":"text"` if s is UTF-8, `"name64":"base64"`

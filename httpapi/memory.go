@@ -1,0 +1,188 @@
+package httpapi
+
+import (
+	"context"
+	"slices"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/fair"
+	"trivet/trivetpb"
+)
+
+// A response takes memory twice, and both are reserved before they are allocated:
+//
+//  1. Results are what a handler gets from the store. Every write reserves them in propose, and every read
+//     in awaitFreshness or view, unless its resource is marked as sized.
+//  2. Buffers hold the encoded bytes. A document is sent in pieces, which need no reservation. It takes
+//     spare memory to send larger chunks, and waits only for an item that is larger than a piece. A watch
+//     splits even its values, so it never waits.
+//
+// They have a budget each. A request waits for results before it has a buffer, and gives up its buffer
+// before it waits for a larger one, so waiting requests do not deadlock.
+
+const (
+	// freeResponseBytes is how much of each budget is covered by a request's slot.
+	freeResponseBytes = 32 << 10
+	// pieceBytes is how much is collected before it is sent, if there is no spare memory.
+	pieceBytes = freeResponseBytes / 2
+	// listEntryBytes is the memory for an entry of a list from the store, whose strings are not copied.
+	listEntryBytes = 256
+	// itemFramingBytes is more than an encoded item takes beside its key and value.
+	itemFramingBytes = 256
+)
+
+// awaitMemory waits for a budget until the request's deadline. Once the response has begun, which may take
+// much longer, each wait has the request's timeout.
+func (c *call) awaitMemory(budget *fair.Budget, bytes int64) bool {
+	if budget.Take(c.name(), bytes) {
+		return true
+	}
+	if !c.started {
+		return budget.Wait(c.begin(), c.name(), bytes)
+	}
+	ctx, cancel := context.WithTimeout(c.r.Context(), c.query.timeout)
+	defer cancel()
+	return budget.Wait(ctx, c.name(), bytes)
+}
+
+// maxResultBytes is the most that one request reserves for results. Larger ones are served one at a time,
+// and leave room for small ones.
+func (s *Server) maxResultBytes() int64 { return s.results.Limit() * 3 / 4 }
+
+// reserveResults grows the request's reservation for results to so many bytes.
+func (c *call) reserveResults(bytes int64) *trivetpb.Problem {
+	if bytes <= freeResponseBytes {
+		return nil
+	}
+	missing := min(bytes, c.srv.maxResultBytes()) - c.resultBytes
+	if missing <= 0 {
+		return nil
+	}
+	if !c.awaitMemory(c.srv.results, missing) {
+		return c.overloaded(refusedResponses, "timed out waiting for memory for the result: retry, or read fewer items at once")
+	}
+	c.resultBytes += missing
+	return nil
+}
+
+// reserveList reserves the results of a read, as a page of a list.
+func (c *call) reserveList() *trivetpb.Problem {
+	if c.resource.sized {
+		return nil
+	}
+	entries := uint64(maxLimit)
+	if limit, given, p := c.query.uint("limit", 1, maxLimit); given && p == nil {
+		entries = limit
+	}
+	return c.reserveResults(int64(entries) * listEntryBytes)
+}
+
+func (c *call) releaseResults() {
+	if c.resultBytes != 0 {
+		c.srv.results.Release(c.name(), c.resultBytes)
+		c.resultBytes = 0
+	}
+}
+
+// responseMemory is the part of Server.responses that one buffer has reserved.
+type responseMemory int64
+
+func (m *responseMemory) holds(size int) bool {
+	return int64(size) <= max(freeResponseBytes, int64(*m))
+}
+
+// grow grows the reservation to size if the memory is available now.
+func (m *responseMemory) grow(c *call, size int) bool {
+	size = int(min(int64(size), c.srv.responses.Limit()))
+	if m.holds(size) {
+		return true
+	}
+	ok := c.srv.responses.Take(c.name(), int64(size)-int64(*m))
+	if ok {
+		*m = responseMemory(size)
+	}
+	return ok
+}
+
+// spare is grow for a buffer that could be sent instead.
+func (m *responseMemory) spare(c *call, size int) bool {
+	if m.holds(size) {
+		return true
+	}
+	size += spillBytes - pieceBytes // so that the following pieces need not ask
+	ok := c.srv.responses.TakeSpare(c.name(), int64(size)-int64(*m))
+	if ok {
+		*m = responseMemory(size)
+	}
+	return ok
+}
+
+// full reports whether a buffer must be sent before another piece is appended.
+func (m *responseMemory) full(c *call, buffer []byte, most int) bool {
+	return len(buffer) >= most || !m.spare(c, len(buffer)+pieceBytes)
+}
+
+// cover grows the reservation to a buffer that is already filled, and therefore must not wait. Call it
+// before a write, which a slow client can block.
+func (m *responseMemory) cover(c *call, buffer []byte) *trivetpb.Problem {
+	// An overloaded member must still report on itself.
+	if m.holds(len(buffer)) || c.resource.always || m.grow(c, len(buffer)) {
+		return nil
+	}
+	return c.noResponseMemory()
+}
+
+func (m *responseMemory) release(c *call) {
+	if *m != 0 {
+		c.srv.responses.Release(c.name(), int64(*m))
+		*m = 0
+	}
+}
+
+func (c *call) noResponseMemory() *trivetpb.Problem {
+	p := c.overloaded(refusedResponses, "the memory limit for unread responses has been reached")
+	if !c.safe() { // it has been executed, and 429 promises the opposite
+		p.Code, p.Unknown = trivetpb.Code_TIMEOUT, true
+	}
+	return p
+}
+
+// room waits until the document may grow by size bytes. If it returns false, the document has failed.
+func (d *document) room(size int) bool {
+	if d.err != nil || d.memory.holds(len(d.buf.b)+size) {
+		return d.err == nil
+	}
+	if !d.memory.grow(d.c, len(d.buf.b)+size) {
+		if len(d.buf.b) > freeResponseBytes {
+			if d.flush(); d.err != nil {
+				return false
+			}
+		}
+		d.buf.b = append([]byte(nil), d.buf.b...) // drops the capacity
+		d.memory.release(d.c)
+		need := min(int64(len(d.buf.b)+size), d.c.srv.responses.Limit())
+		if !d.c.awaitMemory(d.c.srv.responses, need) {
+			d.err = d.c.noResponseMemory()
+			return false
+		}
+		d.memory = responseMemory(need)
+	}
+	d.buf.b = slices.Grow(d.buf.b, size)
+	return true
+}
+
+// roomFor is room for a key and its value.
+func roomFor[K ~string | ~[]byte](d *document, key K, value []byte, form valueForm) bool {
+	if form == noValues {
+		value = nil
+	}
+	size := len(key) + len(value)
+	if d.mediaType == protobuf {
+		return d.room(size + itemFramingBytes)
+	}
+	// Measuring takes almost as long as encoding.
+	if most := strictjson.MaxExpansion*size + itemFramingBytes; size <= spillBytes && d.memory.spare(d.c, len(d.buf.b)+most) {
+		return d.err == nil
+	}
+	return d.room(strictjson.EncodedLen(strictjson.TextOf(key)) + strictjson.EncodedLen(strictjson.TextOf(value)) + itemFramingBytes)
+}

@@ -1,0 +1,108 @@
+package httpapi
+
+import (
+	"bytes"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// collector is a spiller that sends everything at once, and remembers the largest piece.
+type collector struct {
+	sent    []byte
+	largest int
+}
+
+func (c *collector) spill(b []byte) []byte {
+	c.sent, c.largest = append(c.sent, b...), max(c.largest, len(b))
+	return b[:0]
+}
+
+func TestAnItemInPiecesHasTheSameBytes(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 200 {
+		alphabet := [][]string{{"a", "é", "😀", `\"`, " "}, {"a", "\x00", "\n", "\t", `"`}, {"\x01"}, {"a", "\xff"}}[random.IntN(4)]
+		var text strings.Builder
+		for range random.IntN(3 * valuePieceBytes) {
+			text.WriteString(alphabet[random.IntN(len(alphabet))])
+		}
+		for _, value := range []string{text.String(), "[\r\n\"" + text.String() + "\"\n]", ""} {
+			it := store.Item{Key: "k", Value: []byte(value), CreateRevision: 2, ModRevision: 3, Version: 4}
+			require.Len(t, bytes.Replace(strictjson.AppendBytes(nil, "", value), []byte(`"64"`), []byte(`""`), 1), len(`"":""`)+strictjson.EncodedLen(value))
+			for _, form := range []valueForm{textValues, jsonValues} {
+				var out collector
+				out.spill(append(streamItemFields([]byte{'{'}, &it, form, &out), '}'))
+				require.Equal(t, string(appendItem(nil, it, form)), string(out.sent))
+				require.LessOrEqual(t, out.largest, pieceBytes)
+			}
+			var out collector
+			out.spill(streamItemField(nil, frameItems, &it, &out))
+			require.Equal(t, appendItemField(nil, frameItems, &it, false), out.sent)
+		}
+	}
+}
+
+func TestAWatchSendsTheSameFramesWithoutMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSharedDoor(t, Config{})
+		for i := range 2000 {
+			d.node.put(t, fmt.Sprint("k", i), "v")
+		}
+		d.node.put(t, "k", strings.Repeat("\x01", 300_000), "large", strings.Repeat("\xff", 300_000))
+		require.Equal(t, http.StatusOK, d.do("DELETE", "/v1/kv?prefix=k", "", d.shop).status)
+		for _, query := range []string{"from_revision=2&prev=true", "initial=true"} {
+			for _, form := range []string{ndjsonType, eventStream, protobuf} {
+				watch := func() string { return d.do("GET", "/v1/watch?follow=false&"+query, "", d.shop, "Accept: "+form).body }
+				want := watch()
+				require.Greater(t, len(want), 300_000)
+				require.True(t, d.srv.responses.Take("shop", d.srv.responses.Limit()))
+				require.True(t, want == watch(), "%s as %s", query, form)
+				d.srv.responses.Release("shop", d.srv.responses.Limit())
+			}
+		}
+		require.Contains(t, d.do("GET", "/v1/watch?follow=false&initial=true", "", d.shop).body,
+			base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{0xff}, 300_000)))
+	})
+}
+
+func TestARequestWaitsForMemoryUntilItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSharedDoor(t, Config{})
+		for i := range 1000 {
+			d.node.put(t, fmt.Sprint("k", i), "v")
+		}
+		const txn = `{"then":[{"op":"delete","prefix":"k","prev":true}]}`
+		all := d.srv.results.Limit()
+		require.True(t, d.srv.results.Take("shop", all))
+		refused := d.do("POST", "/v1/txn?timeout=2s", txn, d.shop).requireProblem(t, trivetpb.Code_OVERLOADED)
+		require.Equal(t, "not_applied", refused.Outcome)
+		require.Equal(t, http.StatusOK, d.do("POST", "/v1/txn", `{"then":[{"op":"range","prefix":"k99"}]}`, d.shop).status, "a small result needs no memory")
+
+		time.AfterFunc(time.Second, func() { d.srv.results.Release("shop", all) })
+		require.Contains(t, d.do("POST", "/v1/txn?timeout=2s", txn, d.shop).body, `"deleted":1000`)
+	})
+}
+
+func TestAnOversizedChunkedBodyIsTooLargeOnASmallMember(t *testing.T) {
+	const limit = 1 << 20
+	s, err := New(newSoloNode(), Config{MaxDocumentBytes: limit, MaxHeldBytes: limit})
+	require.NoError(t, err)
+	for size, want := range map[int]int{limit: http.StatusOK, limit + 1: http.StatusRequestEntityTooLarge} {
+		w := httptest.NewRecorder()
+		s.ServeHTTP(w, httptest.NewRequest("POST", "/v1/txn", io.MultiReader(strings.NewReader("{}"+strings.Repeat(" ", size-2)))))
+		require.Equal(t, want, w.Code, w.Body.String())
+	}
+}

@@ -1,0 +1,63 @@
+package httpapi
+
+import (
+	"encoding/base64"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/protoout"
+	"trivet/store"
+)
+
+// A watch sends a frame of any size from a small buffer. These encoders produce the same bytes as those
+// of jsonout.go and protoout.go, and let a spiller send the buffer between the pieces of a value.
+
+// spiller may send what was encoded so far. It returns the buffer to continue with.
+type spiller interface{ spill(b []byte) []byte }
+
+// neverSpill encodes into one buffer.
+type neverSpill struct{}
+
+func (neverSpill) spill(b []byte) []byte { return b }
+
+// valuePieceBytes fits into pieceBytes in any encoding. It is a multiple of three, as base64 needs.
+const valuePieceBytes = 2400
+
+// appendPieces appends data with encode, one piece at a time.
+func appendPieces(b, data []byte, out spiller, encode func(b, piece []byte) []byte) []byte {
+	for ; len(data) > valuePieceBytes; data = data[valuePieceBytes:] {
+		b = out.spill(encode(b, data[:valuePieceBytes]))
+	}
+	return encode(b, data)
+}
+
+func appendRaw(b, piece []byte) []byte { return append(b, piece...) }
+
+func appendEscaped(b, piece []byte) []byte {
+	return strictjson.AppendEscaped(b, strictjson.TextOf(piece))
+}
+
+// streamItemFields is appendItemFields in pieces.
+func streamItemFields(b []byte, it *store.Item, form valueForm, out spiller) []byte {
+	b = append(strictjson.AppendBytes(b, "key", it.Key), ',')
+	switch {
+	case form.embeds(it.Value):
+		b = appendPieces(append(b, `"json":`...), it.Value, out, appendOnOneLine)
+	case utf8.Valid(it.Value):
+		b = append(appendPieces(append(b, `"value":"`...), it.Value, out, appendEscaped), '"')
+	default:
+		b = append(appendPieces(append(b, `"value64":"`...), it.Value, out, base64.StdEncoding.AppendEncode), '"')
+	}
+	return appendItemNumbers(b, it.CreateRevision, it.ModRevision, it.Version, it.Lease)
+}
+
+// streamItemField is appendItemField in pieces.
+func streamItemField(b []byte, field protowire.Number, it *store.Item, out spiller) []byte {
+	b = protoout.Content(protoout.Len(b, field, sizeItem(it, false)), itemKey, it.Key)
+	if len(it.Value) > 0 {
+		b = appendPieces(protoout.Len(b, itemValue, len(it.Value)), it.Value, out, appendRaw)
+	}
+	return appendProtoItemNumbers(b, it)
+}

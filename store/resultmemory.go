@@ -1,0 +1,73 @@
+package store
+
+import (
+	"runtime"
+
+	"trivet/trivetpb"
+)
+
+// resultItemMemory is the memory that an item of a result takes while it is found and sent. Its key and
+// value are not copied.
+const resultItemMemory = 192
+
+// fewItems is the limit up to which a range is assumed to be full, because counting would cost more.
+const fewItems = 64
+
+// ResultMemory returns an upper bound on the bytes that Do allocates for the items of op's ranges. The rest
+// of a result is proportional to op itself.
+func (v *View) ResultMemory(op *trivetpb.Op) int64 {
+	v.mustBeOpen()
+	defer runtime.KeepAlive(v)
+	return resultItems(op, v.keysIn) * resultItemMemory
+}
+
+// ResultMemory is [View.ResultMemory] for an operation that is about to be proposed, including the
+// previous values of deleted ranges. Every member builds that result. It is an estimate, because the keys
+// may change before the operation is applied.
+func (s *Store) ResultMemory(op *trivetpb.Op) int64 {
+	return resultItems(op, s.keysIn) * resultItemMemory
+}
+
+// resultItems returns the most items that the ranges of op can return.
+func resultItems(op *trivetpb.Op, keysIn func(keys *trivetpb.KeyRange, past bool) int64) (items int64) {
+	switch op := op.GetOp().(type) {
+	case *trivetpb.Op_Range:
+		if op.Range.GetCountOnly() {
+			return 0
+		}
+		if items = int64(limitOf(op.Range)); items > fewItems {
+			items = min(items, keysIn(op.Range.Range, op.Range.Revision != 0))
+		}
+	case *trivetpb.Op_Delete:
+		if op.Delete.GetPrev() && op.Delete.Range != nil {
+			items = keysIn(op.Delete.Range, false)
+		}
+	case *trivetpb.Op_Txn:
+		for _, branch := range [...][]*trivetpb.Op{op.Txn.GetThen(), op.Txn.GetElse()} {
+			var sum int64
+			for i := 0; i < len(branch) && sum < maxResultItems; i++ {
+				sum += resultItems(branch[i], keysIn)
+			}
+			items = max(items, sum)
+		}
+	}
+	return min(items, maxResultItems)
+}
+
+// maxResultItems is the number of items at which a result exceeds MaxResultBytes.
+const maxResultItems = MaxResultBytes / answerItemBytes
+
+// keysIn returns the number of keys in a range. For an earlier revision, it includes the deleted ones.
+func (r *reading) keysIn(keys *trivetpb.KeyRange, past bool) int64 {
+	if past {
+		return int64(ranks(r.tree, keyString(keys.GetStart()), keyString(keys.GetEnd())))
+	}
+	return int64(r.count(keys))
+}
+
+func (s *Store) keysIn(keys *trivetpb.KeyRange, past bool) int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	r := reading{tree: s.state.tree, tombstones: &s.state.tombstones, revision: s.state.revision}
+	return r.keysIn(keys, past)
+}
