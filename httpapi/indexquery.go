@@ -112,7 +112,7 @@ func (c *call) readIndexQuery() (q indexQuery, p *trivetpb.Problem) {
 		}
 		return err
 	}})
-	if q.count && seen.Has(queryLimit) && q.Limit == 0 {
+	if q.NoCount = !q.count; q.count && seen.Has(queryLimit) && q.Limit == 0 {
 		q.countOnly, q.Limit = true, 1 // to the store, 0 means the default
 	}
 	return q, p

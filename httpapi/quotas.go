@@ -12,13 +12,16 @@ import (
 	"trivet/trivetpb"
 )
 
-var quotaFields = []string{"limit_bytes"}
+var quotaFields = []string{"limit_bytes", "indexes"}
 
 // putQuota serves PUT /v1/quotas.
 func (s *Server) putQuota(c *call) *trivetpb.Problem {
-	var limit uint64
-	_, p := c.readForm(smallDocumentBytes, form{quotaFields, strictjson.Fields(0), func(d *decoder, _ int) (err *strictjson.Error) {
-		if limit, err = d.Uint(maxNumber); err == nil && limit == 0 {
+	set := &trivetpb.QuotaSet{}
+	_, p := c.readForm(smallDocumentBytes, form{quotaFields, strictjson.Fields(0), func(d *decoder, place int) (err *strictjson.Error) {
+		if quotaFields[place] == "indexes" {
+			set.Indexes = new(bool)
+			*set.Indexes, err = d.Bool()
+		} else if set.LimitBytes, err = d.Uint(maxNumber); err == nil && set.LimitBytes == 0 {
 			err = d.Fail("must be positive; DELETE removes a quota")
 		}
 		return err
@@ -26,7 +29,7 @@ func (s *Server) putQuota(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
-	return c.setQuota(limit)
+	return c.setQuota(set)
 }
 
 // deleteQuota serves DELETE /v1/quotas.
@@ -34,19 +37,20 @@ func (s *Server) deleteQuota(c *call) *trivetpb.Problem {
 	if p := c.noBody(); p != nil {
 		return p
 	}
-	return c.setQuota(0)
+	return c.setQuota(&trivetpb.QuotaSet{})
 }
 
-func (c *call) setQuota(limit uint64) *trivetpb.Problem {
+func (c *call) setQuota(set *trivetpb.QuotaSet) *trivetpb.Problem {
 	prefix, _ := c.query.get("prefix")
-	command := &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: &trivetpb.QuotaSet{Prefix: []byte(prefix), LimitBytes: limit}}}
+	set.Prefix = []byte(prefix)
+	command := &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: set}}
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
 		return p
 	}
 	if _, p := c.proposeOne(command); p != nil {
 		return p
 	}
-	c.answer(http.StatusOK, jsonType, append(appendQuotaLimit(nil, prefix, limit), '}', '\n'))
+	c.answer(http.StatusOK, jsonType, append(appendQuotaLimit(nil, prefix, set.LimitBytes), '}', '\n'))
 	return nil
 }
 
@@ -74,6 +78,7 @@ func (s *Server) listQuotas(c *call) *trivetpb.Problem {
 	doc.appendArray(len(quotas), func(b []byte, i int) []byte {
 		q := quotas[i]
 		b = appendNumber(appendQuotaLimit(b, q.Prefix, q.LimitBytes), `,"used_bytes":`, q.UsedBytes)
+		b = strconv.AppendBool(append(b, `,"indexes":`...), q.Indexes)
 		return append(strconv.AppendBool(append(b, `,"counting":`...), q.Counting()), '}')
 	})
 	doc.buf.b = append(doc.buf.b, '}', '\n')
@@ -100,6 +105,6 @@ func quotaRows(row func(kind prometheus.ValueType, name, help string, collect fu
 			}
 		}, "prefix")
 	}
-	perQuota("trivet_prefix_bytes", "Size of the keys under a prefix that has a quota.", func(q store.PrefixQuota) uint64 { return q.UsedBytes })
+	perQuota("trivet_prefix_bytes", "Size of the keys under a prefix that has a quota, with their index entries if it counts them.", func(q store.PrefixQuota) uint64 { return q.UsedBytes })
 	perQuota("trivet_prefix_quota_bytes", "Maximum size of the keys under the prefix.", func(q store.PrefixQuota) uint64 { return q.LimitBytes })
 }

@@ -7,7 +7,6 @@ import (
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/raftconf"
 	"trivet/store"
-	"trivet/trivetpb"
 )
 
 // The replicated clock. Whatever ends by itself (a lease, a session, somebody's
@@ -45,13 +44,13 @@ func nextTick(clock, deadline uint64) uint64 {
 // keepTime proposes the clock's entries while this node leads. It runs until the
 // node stops.
 func (n *Node) keepTime() {
-	var pace buildPace
+	var pace stepPace
 	for {
 		wait := make(<-chan time.Time)
 		if lead := n.proposer.Leading(); lead != nil {
 			ms := n.untilTick(lead)
 			if ms == 0 {
-				if n.pacedTick(lead, &pace) {
+				if n.tick(lead, &pace) {
 					continue // there may be more to end
 				}
 				ms = tickLeast
@@ -107,12 +106,6 @@ func (n *Node) wakeClock() {
 	}
 }
 
-// tick proposes an entry that ends what is due, and waits until it is applied
-// or given up; false if the node does not lead that term any more.
-func (n *Node) tick(lead *groupcommit.Leadership) bool {
-	return n.awaitProposed(n.proposer.ProposeExpire(lead, expireCommand))
-}
-
 // awaitProposed waits for a command of the leader's own, by what the proposer returned for it; false if it was not proposed.
 func (n *Node) awaitProposed(done <-chan struct{}) bool {
 	if done == nil {
@@ -124,12 +117,3 @@ func (n *Node) awaitProposed(done <-chan struct{}) bool {
 	}
 	return true
 }
-
-// expireCommand is an encoded trivetpb.Command with an Expire.
-var expireCommand = func() []byte {
-	b, err := (&trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: &trivetpb.Expire{}}}).MarshalVT()
-	if err != nil {
-		panic(err) // it has no field
-	}
-	return b
-}()

@@ -159,7 +159,7 @@ func (a *applier) allowed(c *trivetpb.Command) *trivetpb.Problem {
 	case *trivetpb.Command_LeaseRevoke:
 		return a.mayEndLease(c.LeaseRevoke.Lease)
 	case *trivetpb.Command_Op:
-		return a.mayAttach(c.Op)
+		return a.mayAttach(c.Op, new([]uint64))
 	case *trivetpb.Command_IndexCreate:
 		return a.mayCreateIndex(c.IndexCreate.Name)
 	case *trivetpb.Command_IndexDrop:
@@ -189,15 +189,17 @@ func (a *applier) mayCreateIndex(name string) *trivetpb.Problem {
 	return nil
 }
 
-// mayAttach refuses puts that attach a key to a lease that the caller may not use.
-func (a *applier) mayAttach(op *trivetpb.Op) *trivetpb.Problem {
-	if put := op.GetPut(); put.GetLease() != 0 {
-		return a.mayUseLease(put.Lease)
+// mayAttach refuses puts that attach a key to a lease that the caller may not use. It checks each lease
+// once, because that can take as long as the lease has keys.
+func (a *applier) mayAttach(op *trivetpb.Op, checked *[]uint64) *trivetpb.Problem {
+	if id := op.GetPut().GetLease(); id != 0 && !slices.Contains(*checked, id) {
+		*checked = append(*checked, id)
+		return a.mayUseLease(id)
 	}
 	if txn := op.GetTxn(); txn != nil {
 		for _, ops := range [...][]*trivetpb.Op{txn.Then, txn.Else} {
 			for _, op := range ops {
-				if p := a.mayAttach(op); p != nil {
+				if p := a.mayAttach(op, checked); p != nil {
 					return p
 				}
 			}
@@ -211,6 +213,9 @@ func (a *applier) mayUseLease(id uint64) *trivetpb.Problem {
 	if !ok {
 		return nil // which is said when the lease is looked up
 	}
+	if l.own {
+		a.meter(uint64(l.run.keys.Len()))
+	}
 	if !l.usableBy(a.caller) {
 		return a.caller.DenyLease(id)
 	}
@@ -221,7 +226,7 @@ func (a *applier) mayUseLease(id uint64) *trivetpb.Problem {
 // is for everybody, and its keys are not.
 func (a *applier) mayEndLease(id uint64) *trivetpb.Problem {
 	if l, ok := a.leases.get(id); ok && l.owner == "" && l.lock == "" && l.pool == "" {
-		if !l.keysWritableBy(a.caller) {
+		if a.meter(uint64(l.run.keys.Len())); !l.keysWritableBy(a.caller) {
 			return a.caller.DenyLease(id)
 		}
 		return nil
@@ -231,12 +236,12 @@ func (a *applier) mayEndLease(id uint64) *trivetpb.Problem {
 
 // keysWritableBy reports whether the caller may write all keys of the lease.
 func (l *lease) keysWritableBy(caller *access.Token) bool {
-	for _, key := range l.run.keys.Keys() {
-		if caller.One(access.Keys, keyBytes(key), access.Write) != nil {
-			return false
-		}
-	}
-	return true
+	writable := true
+	l.run.keys.Scan(func(key string, _ struct{}) bool {
+		writable = caller.One(access.Keys, keyBytes(key), access.Write) == nil
+		return writable
+	})
+	return writable
 }
 
 // usableBy reports whether the caller may renew or revoke the lease, or attach keys to it. The lease
@@ -351,7 +356,7 @@ func (a *applier) tokenRevoke(c *trivetpb.TokenRevoke, result *trivetpb.Result) 
 	if !ok {
 		return problemf(trivetpb.Code_NOT_FOUND, "there is no token %s", access.FormatID(c.Id))
 	}
-	a.removeAPIToken(found)
+	a.endAPIToken(found)
 	answerToken(result, found)
 	return nil
 }
@@ -389,6 +394,12 @@ func (st *state) addAPIToken(m *trivetpb.APIToken) {
 	st.apiTokens.set(m.Id, t)
 	st.hadAPITokens = true
 	st.totals.rest += t.hash()
+}
+
+// endAPIToken removes a token that was revoked or has expired.
+func (a *applier) endAPIToken(t apiToken) {
+	a.removeAPIToken(t)
+	a.endFollowersOf(t.Name)
 }
 
 func (a *applier) removeAPIToken(t apiToken) {

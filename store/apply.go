@@ -78,12 +78,16 @@ type applier struct {
 	unsettled     unsettledJobs
 	// erased has the deleted keys that are still in the indexes.
 	erased []*keyindex.Chain
+	// removedStale has the stale documents that the current command has removed.
+	removedStale []staleDocument
 	// expiring: keys that are deleted now are marked as expired. expires: the entry has an Expire
 	// command.
 	expiring, expires bool
 	// budget is the current command's. walked and work are those of the entry's earlier commands.
 	budget       *budget
 	walked, work uint64
+	// spentAt is the entry's work after the command that reached EntryWork; 0 until then.
+	spentAt uint64
 	// ranged is how many keys the command's delete ranges have found; see also limitArrayEntries.
 	ranged, rangedEntries uint64
 
@@ -116,7 +120,7 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 		replay(result, first)
 		return
 	}
-	if problem == nil && !a.expireNamed(c.GetOp()) {
+	if problem == nil && (!a.hasRoomFor(c) || !a.expireNamed(c.GetOp())) {
 		problem = trivetpb.NewDeferral()
 	}
 	if problem != nil {
@@ -126,9 +130,9 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	a.begin()
 	if problem = a.try(c, result); problem == nil && (c.GetOp() != nil || a.settings.Level < LevelPools) {
 		a.settleJobs()
-		a.unindexErased()
+		a.unindexErased(a.eagerWork())
 		// Other commands that change keys have checked the room before, and cannot be undone.
-		problem = cmp.Or(a.conflictsWithOverdue(), a.violatesIndex(), a.overPrefixQuota(c.GetOp()), a.overQuota(c.GetOp()), a.overLeases())
+		problem = cmp.Or(a.conflictsWithOverdue(), a.violatesIndex(), a.overQuotas(c.GetOp()), a.overLeases())
 		if len(problem.GetKey()) > 0 {
 			locateWrite(problem, c.GetOp().GetTxn(), result.GetTxn())
 		}
@@ -159,7 +163,7 @@ func (a *applier) begin() {
 	a.work += a.budget.done()
 	*a.budget = newBudget(a.settings.Level, a.walked, a.work)
 	a.nextIDBefore = a.nextID
-	a.granted, a.indexChanges, a.enqueued = a.granted[:0], a.indexChanges[:0], 0
+	a.granted, a.indexChanges, a.removedStale, a.enqueued = a.granted[:0], a.indexChanges[:0], a.removedStale[:0], 0
 }
 
 // fail undoes the current command.
@@ -178,7 +182,8 @@ func (a *applier) commitChanges() {
 		if a.settings.Level >= levelLeftovers {
 			a.endOrphans() // settleJobs may have deleted or rewritten keys with a TTL
 		}
-		a.unindexErased()
+		a.unindexErased(a.eagerWork())
+		a.leaveStale()
 		a.commit(a.mark)
 		a.mark = a.history.changes.n
 	}
@@ -225,6 +230,9 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 	if a.settings.Level < levelIndexOptions && usesIndexOptions(c) {
 		return unknownBefore(indexOptionsFeature)
 	}
+	if what := meteredIn(c); what != "" && a.settings.Level < LevelMeter {
+		return unknownBefore(what)
+	}
 	if p := checkPlain(c, longestTTL(a.settings.Level)); p != nil {
 		return p
 	}
@@ -252,7 +260,11 @@ func (a *applier) plain(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.
 	case *trivetpb.Command_Marker:
 		a.marker(c.Marker)
 	case *trivetpb.Command_Expire:
-		a.expire(c.Expire.GetBuildKeys())
+		if a.expires = true; a.settings.Level < LevelMeter {
+			a.expireFixed(c.Expire.GetBuildKeys())
+		} else {
+			a.background(c.Expire.GetWork())
+		}
 	case *trivetpb.Command_Compact:
 		return a.compactTo(c.Compact.Revision)
 	case *trivetpb.Command_QuotaSet:
@@ -337,6 +349,9 @@ func (a *applier) poolCommand(c *trivetpb.Command, result *trivetpb.Result) *tri
 
 // op executes one operation and writes its answer. The operation must have been checked.
 func (a *applier) op(op *trivetpb.Op, result *trivetpb.Result) (problem *trivetpb.Problem) {
+	if a.budget.metered && a.budget.light && a.budget.work > lightWork {
+		return trivetpb.NewDeferral()
+	}
 	if p := a.checkFollower(op); p != nil {
 		return p
 	}

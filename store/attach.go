@@ -1,6 +1,7 @@
 package store
 
 import (
+	"trivet/internal/access"
 	"trivet/store/internal/datetree"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
@@ -22,7 +23,7 @@ func (a *applier) leaseFor(op *trivetpb.PutOp, key string) (uint64, *trivetpb.Pr
 				return 0, p
 			}
 		}
-		return a.grantOwn(lease{ttlMS: op.TtlMs, owner: a.followerOwner(op.Key)}), nil
+		return a.grantOwn(lease{ttlMS: op.TtlMs, owner: a.followerOwner(op.Key), urgent: access.FollowedPool(op.Key) != nil}), nil
 	case op.Lease != 0:
 		l, p := a.findLease(op.Lease)
 		if p != nil {
@@ -47,7 +48,8 @@ func (a *applier) grantTTL(ttlMS uint64, delay bool) uint64 {
 }
 
 func (a *applier) grantOwn(l lease) uint64 {
-	l.own = true
+	a.meter(deadlineWork)
+	l.own, l.urgent = true, l.urgent && a.settings.Level >= LevelMeter
 	id := a.grant(l)
 	a.granted = append(a.granted, id)
 	return id

@@ -30,6 +30,8 @@ type budget struct {
 	// work includes walked. If light is set, the command is deferred beyond lightWork.
 	work            uint64
 	light, deferred bool
+	// metered is set from LevelMeter.
+	metered bool
 }
 
 // newBudget returns the budget of a command. walked and work are those of the earlier commands of its
@@ -39,7 +41,7 @@ func newBudget(level, walked, work uint64) budget {
 	case level < levelBounded:
 		return budget{}
 	case level >= levelWork:
-		return budget{most: MaxWalkedKeys, light: work >= entryWork}
+		return budget{most: MaxWalkedKeys, light: work >= EntryWork, metered: level >= LevelMeter}
 	}
 	return budget{most: min(MaxWalkedKeys, max(entryWalk-min(walked, entryWalk), leastWalk))}
 }

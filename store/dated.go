@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"trivet/store/internal/datetree"
-	"trivet/store/internal/indextree"
 	"trivet/trivetpb"
 )
 
@@ -27,10 +26,10 @@ const (
 	// MaxUnixMS is the end of the year 9999, the last that RFC 3339 can express.
 	MaxUnixMS = 253_402_300_799_999
 
-	// datedPerEntry limits the keys that an entry expires before its commands, and datedWork their work,
-	// which must leave room for an expensive command.
-	datedPerEntry = 512
-	datedWork     = entryWork / 2
+	// datedShare is the work that an entry spends on overdue leases before its commands.
+	datedShare = EntryWork / 8
+	// namedChanges is the number of changes after which an entry expires nothing for a command that it defers.
+	namedChanges = 1024
 	// datedPerRange limits the overdue keys that are collected from all ranges of a command or read.
 	datedPerRange = 256
 )
@@ -47,7 +46,7 @@ func (st *state) heapOf(l *lease) *dueHeap {
 	if l.dated {
 		return &st.dates
 	}
-	return &st.dues
+	return &st.dues[l.run.due.class]
 }
 
 // loadDatedKeys derives datedKeys for a state that was read from a snapshot.
@@ -83,8 +82,16 @@ func mayBeDue(deadlineMS, unixMS uint64) bool {
 
 // expireDated ends the earliest overdue leases.
 func (a *applier) expireDated() {
-	for keys := 0; keys < datedPerEntry && a.budget.work < datedWork && a.nextDate() <= a.unixMS; {
-		keys += max(1, a.expireLease(a.dates.of[0].id))
+	if a.settings.Level < LevelMeter {
+		a.expireDatedFixed()
+	} else {
+		a.expireDatedUntil(datedShare)
+	}
+}
+
+func (a *applier) expireDatedUntil(work uint64) {
+	for a.budget.work < work && a.nextDate() <= a.unixMS {
+		a.expireLease(a.dates.of[0].id)
 	}
 }
 
@@ -98,7 +105,7 @@ func (a *applier) expireNamed(op *trivetpb.Op) bool {
 		return len(keys) == 0
 	}
 	// A command that is deferred anyway makes progress only while its entry is short.
-	if !all && a.history.changes.n-a.first > 2*datedPerEntry {
+	if !all && a.history.changes.n-a.first > namedChanges {
 		return false
 	}
 	a.expireKeys(keys)
@@ -125,12 +132,10 @@ func (a *applier) conflictsWithOverdue() *trivetpb.Problem {
 		if x.violation(change.new) != trivetpb.Code_NOT_UNIQUE {
 			continue
 		}
-		cursor := x.entries.Cursor()
 		for values := range x.entriesIn(change.new.values) {
-			first := x.entries.Rank(indextree.Entry{Values: values})
 			// With more than two holders, the command conflicts with itself.
-			for i := first; i < min(first+2, x.entries.Len()) && cursor.At(i).Values == values; i++ {
-				holder := cursor.At(i).Chain
+			holders, n := x.holders(values)
+			for _, holder := range holders[:n] {
 				if d, ok := a.datedKeys.Get(holder.Key()); ok && mayBeDue(d.Deadline, a.unixMS) && holder.Newest().Mod <= a.revision {
 					a.conflicting = append(a.conflicting, holder.Key())
 				}

@@ -8,7 +8,7 @@ import (
 
 // NextDeadline returns the replicated clock value at which the leader should propose Expire, or
 // false if nothing is scheduled. It covers leases, lock waits, sessions, idempotency keys, uploads,
-// pools, index builds and compaction. The deadline can be in the past. It does not lock.
+// pools, other background work and compaction. The deadline can be in the past. It does not lock.
 func (s *Store) NextDeadline() (clockMS uint64, ok bool) {
 	next := s.next.Load()
 	return next, next != never
@@ -45,13 +45,39 @@ type due struct {
 	id         uint64
 	index      int32 // in the heap
 	kind       dueKind
+	class      dueClass
 }
+
+func (d *due) isDue(clockMS uint64) bool { return d.deadlineMS <= clockMS && d.deadlineMS != never }
+
+// dueClass groups deadlines that may wait behind each other. From LevelMeter, each class has its own share
+// of background work.
+type dueClass uint8
+
+const (
+	classHolders  dueClass = iota // locks and their waiters, pools and their instances, tokens, uploads
+	classTimeouts                 // jobs in flight and follower entries
+	classLeases                   // granted by clients
+	classTTLs
+	classDelays
+	classRetries // sessions and idempotency keys
+	dueClasses
+)
+
+// urgent reports whether a failover waits for the class.
+func (c dueClass) urgent() bool { return c <= classTimeouts }
+
+// dueQueue has the deadlines on the replicated clock, by class.
+type dueQueue [dueClasses]dueHeap
+
+func (q *dueQueue) push(d *due)   { q[d.class].push(d) }
+func (q *dueQueue) remove(d *due) { q[d.class].remove(d) }
 
 func (d *due) before(e *due) bool {
 	return cmp.Or(cmp.Compare(d.at, e.at), cmp.Compare(d.kind, e.kind), cmp.Compare(d.id, e.id)) < 0
 }
 
-// dueHeap has the deadlines of leases, waits, sessions and pools, the earliest first.
+// dueHeap has deadlines, the earliest first.
 //
 // A deadline usually only moves to a later time, and that of a busy session or lease does so with
 // every entry. So only deadlineMS is changed then. The position in the heap is corrected when the
@@ -124,20 +150,25 @@ func (h *dueHeap) down(i int) {
 	}
 }
 
-// earliest returns what Expire would end next, however late that is. For idempotency keys and
-// uploads the id is 0.
-func (st *state) earliest() (deadlineMS uint64, kind dueKind, id uint64) {
-	deadlineMS = never
-	if d := st.dues.first(); d != nil {
-		deadlineMS, kind, id = d.deadlineMS, d.kind, d.id
+// earliest returns what ends next, however late that is. Its deadline is never if there is nothing.
+func (st *state) earliest() due { return st.earliestAmong(func(dueClass) bool { return true }) }
+
+// earliestAmong is earliest for some classes. For idempotency keys and uploads the id is 0.
+func (st *state) earliestAmong(include func(dueClass) bool) due {
+	next := due{at: never, deadlineMS: never}
+	for class := range dueClasses {
+		if d := st.dues[class].first(); d != nil && d.before(&next) && include(class) {
+			next = *d
+		}
 	}
-	if _, k, ok := st.keyed.m.Min(); ok && k.deadlineMS < deadlineMS {
-		deadlineMS, kind, id = k.deadlineMS, dueKeyed, 0
+	// These two lose every tie, whatever their kind.
+	if _, k, ok := st.keyed.m.Min(); ok && k.deadlineMS < next.deadlineMS && include(classRetries) {
+		next = due{deadlineMS: k.deadlineMS, kind: dueKeyed, class: classRetries}
 	}
-	if st.upload != nil && st.upload.deadlineMS < deadlineMS {
-		deadlineMS, kind, id = st.upload.deadlineMS, dueUpload, 0
+	if u := st.upload; u != nil && u.deadlineMS < next.deadlineMS && include(classHolders) {
+		next = due{deadlineMS: u.deadlineMS, kind: dueUpload, class: classHolders}
 	}
-	return deadlineMS, kind, id
+	return next
 }
 
 // cutPauseMS is how long after an entry the leader proposes another one only to cut history. If
@@ -146,10 +177,10 @@ const cutPauseMS = 10
 
 // nextDeadline returns what NextDeadline does.
 func (st *state) nextDeadline() uint64 {
-	if st.building() != nil || st.quotas.counting() != nil {
+	if st.hasSteps() {
 		return 0 // the leader paces the steps
 	}
-	next, _, _ := st.earliest()
+	next := st.earliest().deadlineMS
 	if st.canCut() {
 		next = min(next, after(st.clockMS, cutPauseMS))
 	}

@@ -57,7 +57,7 @@ func (a *applier) deleteRange(op *trivetpb.DeleteOp, answer *trivetpb.DeleteResu
 		p.Limit = MaxDeleteKeys
 		return p
 	}
-	if p := a.budget.afford(left * deleteWork); p != nil {
+	if p := a.budget.afford(left * keyWork); p != nil {
 		return p
 	}
 	rest := trivetpb.KeyRange{Start: op.Range.Start, End: op.Range.End}

@@ -27,9 +27,10 @@
 //   - State and commands: store.go, apply.go, write.go, then put.go, delete.go, add.go, touch.go,
 //     patch.go, txn.go and marker.go. Package keyindex stores the keys, and jsondoc parses documents.
 //   - Queues: queue.go, queueops.go and queuewait.go.
-//   - Indexes: index.go, indexbuild.go, indexread.go and indexsnapshot.go.
+//   - Indexes: index.go, indexbuild.go, indexread.go, indexstale.go and indexsnapshot.go.
 //   - Reads and history: read.go, view.go, history.go, budget.go, quota.go and prefixquota.go.
-//   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and expire.go.
+//   - Leases, locks and expiry: lease.go, lock.go, guard.go, deadlines.go and dated.go.
+//   - Bounds on work: work.go, background.go and, for old log entries, fixedsteps.go.
 //   - Exactly-once writes: session.go, answers.go and identity.go.
 //   - API tokens: apitoken.go.
 //   - Pools: pool.go, poolinstances.go, poolkeys.go and package partitions.

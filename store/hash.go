@@ -45,6 +45,7 @@ const (
 
 	hashIndex      = 'X'
 	hashIndexEntry = 'x'
+	hashStale      = 's'
 
 	hashPool      = 'P'
 	hashPartition = 'p'

@@ -25,8 +25,6 @@ const (
 	// MaxIndexedElements limits an indexed array, and MaxIndexedArrayBytes the values of all its entries.
 	MaxIndexedElements   = 64
 	MaxIndexedArrayBytes = 8 << 10
-	// MaxDeletedArrayEntries limits the entries for array elements that a command's range deletes remove.
-	MaxDeletedArrayEntries = 1024 * MaxIndexedElements * MaxIndexesPerKey
 	// IndexEntryOverheadBytes is the most that the quota charges for an entry beside its key and values.
 	IndexEntryOverheadBytes = 128
 )
@@ -49,6 +47,8 @@ type index struct {
 	// cached has the values of documents above reparsedBytes, unless they are absent. Smaller documents
 	// are parsed again when they change. It belongs to the writer, and is never iterated.
 	cached map[*keyindex.Chain]string
+	// quotaBytes has what the entries add to each prefix quota that counts them. It belongs to the writer.
+	quotaBytes map[string]uint64
 	// frozen is a copy of the index for Views; nil until one needs it.
 	frozen *index
 }
@@ -90,17 +90,19 @@ func (st *state) chargeIndexes() {
 
 // newIndex returns an empty index that is being built. It retains the spec, which must be valid.
 func newIndex(spec *trivetpb.IndexSpec) *index {
-	return &index{indexDefinition: newDefinition(spec), entries: indextree.New(), cached: map[*keyindex.Chain]string{}}
+	return &index{indexDefinition: newDefinition(spec), entries: indextree.New(), cached: map[*keyindex.Chain]string{}, quotaBytes: map[string]uint64{}}
 }
 
 func (x *index) hash() uint64 {
 	return mix(hashIndex, x.digest, uint64(x.state), textHash(x.cursor), uint64(x.failure), x.count, x.skipped, x.bytes, x.checksum)
 }
 
+func (x *index) building() bool { return x.state == trivetpb.SnapshotIndex_BUILDING }
+
 // covers reports whether the index contains and constrains the key.
 func (x *index) covers(key string) bool {
 	return strings.HasPrefix(key, x.prefix) &&
-		(x.state == trivetpb.SnapshotIndex_READY || x.state == trivetpb.SnapshotIndex_BUILDING && key <= x.cursor)
+		(x.state == trivetpb.SnapshotIndex_READY || x.building() && key <= x.cursor)
 }
 
 // indexed is what an index holds for a key. The zero value is nothing.
@@ -166,12 +168,30 @@ func (t *indexTotals) add(def *indexDefinition, key string, held indexed, sign i
 	}
 }
 
+// entryBytes returns what a quota charges for the entries of a key, from levelIndexOptions.
+func (def *indexDefinition) entryBytes(key string, held indexed) uint64 {
+	var t indexTotals
+	t.add(def, key, held, +1)
+	return t.packedBytes
+}
+
+// uncharge removes all entries of an index from the quotas.
+func (st *state) uncharge(x *index) {
+	st.totals.indexBytes -= x.charge(st.settings.Level)
+	for i := range st.quotas {
+		st.quotas[i].UsedBytes -= x.quotaBytes[st.quotas[i].Prefix]
+	}
+	clear(x.quotaBytes)
+}
+
 // setEntries replaces what an index holds for a key.
 func (st *state) setEntries(x *index, c *keyindex.Chain, old, new indexed) {
-	st.totals.indexBytes -= x.charge(st.settings.Level)
+	before := x.charge(st.settings.Level)
 	x.add(x.indexDefinition, c.Key(), old, -1)
 	x.add(x.indexDefinition, c.Key(), new, +1)
-	st.totals.indexBytes += x.charge(st.settings.Level)
+	added := x.charge(st.settings.Level) - before // modulo 2^64
+	st.totals.indexBytes += added
+	st.quotas.chargeEntries(x, c.Key(), added)
 	for values := range x.entriesIn(old.values) {
 		x.entries.Delete(indextree.Entry{Values: values, Chain: c})
 	}
@@ -218,53 +238,26 @@ func (a *applier) changeEntries(change indexChange) {
 	}
 }
 
-// unindexErased removes the entries of the keys that the command has deleted, and cannot write again.
-// It runs after the last operation, so that a transaction that fails earlier pays nothing, and in the
-// order of the values, which avoids most cache misses.
-func (a *applier) unindexErased() {
-	if len(a.erased) == 0 {
-		return
-	}
-	first := len(a.indexChanges)
-	for _, c := range a.erased {
-		old := a.oldSource(c.Newest().Prev())
-		for _, x := range a.indexes {
-			if x.covers(c.Key()) {
-				a.indexChanges = append(a.indexChanges, indexChange{index: x, chain: c, old: old.held(x, c)})
-			}
-		}
-	}
-	changes := a.indexChanges[first:]
-	slices.SortFunc(changes, func(a, b indexChange) int {
-		return indextree.Compare(indextree.Entry{Values: a.old.values, Chain: a.chain}, indextree.Entry{Values: b.old.values, Chain: b.chain})
-	})
-	a.indexChanges, a.erased = a.indexChanges[:first], a.erased[:0]
-	for _, change := range changes {
-		a.changeEntries(change)
-	}
-}
-
-// limitArrayEntries counts the entries for array elements that deleting a live key of a range removes.
-func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
-	old := a.oldSource(c.Newest())
-	for _, x := range a.indexes {
-		if x.each >= 0 && x.covers(c.Key()) {
-			a.rangedEntries += x.countEntries(old.held(x, c).values)
-		}
-	}
-	if a.rangedEntries <= MaxDeletedArrayEntries {
-		return nil
-	}
-	p := problemf(trivetpb.Code_TOO_LARGE, "the keys have more than %d index entries for array elements: delete smaller ranges", MaxDeletedArrayEntries)
-	p.Limit = MaxDeletedArrayEntries
-	return p
-}
-
 func (a *applier) undoIndexChanges() {
 	for _, change := range slices.Backward(a.indexChanges) {
 		a.setEntries(change.index, change.chain, change.new, change.old)
 	}
-	a.indexChanges, a.erased = a.indexChanges[:0], a.erased[:0]
+	for _, d := range a.removedStale {
+		a.stale.set(d.chain.Key(), d)
+	}
+	a.indexChanges, a.erased, a.removedStale = a.indexChanges[:0], a.erased[:0], a.removedStale[:0]
+}
+
+// holders returns the first two live keys that have an entry with these values.
+func (x *index) holders(values string) (holders [2]*keyindex.Chain, n int) {
+	cursor := x.entries.Cursor()
+	for i := x.entries.Rank(indextree.Entry{Values: values}); i < x.entries.Len() && n < len(holders) && cursor.At(i).Values == values; i++ {
+		if c := cursor.At(i).Chain; c.Newest().Live() {
+			holders[n] = c
+			n++
+		}
+	}
+	return holders, n
 }
 
 // violation returns the reason why the index rejects a document that it already holds, or OK.
@@ -275,9 +268,8 @@ func (x *index) violation(held indexed) trivetpb.Code {
 	case held.values == unindexable:
 		return trivetpb.Code_NOT_INDEXABLE
 	}
-	cursor := x.entries.Cursor()
 	for values := range x.entriesIn(held.values) {
-		if second := x.entries.Rank(indextree.Entry{Values: values}) + 1; second < x.entries.Len() && cursor.At(second).Values == values {
+		if _, n := x.holders(values); n > 1 {
 			return trivetpb.Code_NOT_UNIQUE
 		}
 	}
@@ -304,7 +296,7 @@ func (a *applier) violatesIndex() *trivetpb.Problem {
 var indexFailures = map[trivetpb.Code]string{
 	trivetpb.Code_NOT_UNIQUE:     "another document has the same values",
 	trivetpb.Code_NOT_INDEXABLE:  "the value is not valid JSON, or an indexed field has the wrong type or is too large",
-	trivetpb.Code_QUOTA_EXCEEDED: "the index does not fit in the quota",
+	trivetpb.Code_QUOTA_EXCEEDED: "the index does not fit in the quota of the store, or that of a prefix",
 }
 
 // freezeIndexes makes the copies that the next Views share.

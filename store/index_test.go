@@ -50,6 +50,7 @@ func queryKeys(t testing.TB, v *View, name string, q IndexQuery) (keys []string)
 func requireDerivedSound(t require.TestingT, st *state) {
 	again := newState()
 	again.tree, again.table, again.settings = st.tree, st.table, st.settings
+	again.quotas = slices.Clone(st.quotas)
 	for _, x := range st.indexes {
 		rebuilt := newIndex(x.spec)
 		var d jsondoc.Document
@@ -60,6 +61,16 @@ func requireDerivedSound(t require.TestingT, st *state) {
 			}
 			return true
 		})
+		st.stale.m.Scan(func(key string, stale staleDocument) bool {
+			if x.covers(key) {
+				source := indexSource{version: stale.version, document: &d}
+				again.setEntries(rebuilt, stale.chain, indexed{}, source.compute(x))
+			}
+			return true
+		})
+		for _, q := range st.quotas {
+			require.Equal(t, rebuilt.quotaBytes[q.Prefix], x.quotaBytes[q.Prefix], "index %q in the quota of %q", x.spec.Name, q.Prefix)
+		}
 		require.Equal(t, rebuilt.indexTotals, x.indexTotals)
 		want, got, same := rebuilt.entries.Cursor(), x.entries.Cursor(), rebuilt.entries.Len() == x.entries.Len()
 		for i := range x.entries.Len() {

@@ -11,8 +11,8 @@ import (
 	"trivet/trivetpb"
 )
 
-// A step of a build indexes at most this many live keys, or bytes beyond its first key. Both are part
-// of the state machine.
+// The first step of a build indexes at most this many live keys, or bytes beyond its first key. Below
+// LevelMeter, so do the others. Both are part of the state machine.
 const (
 	buildStepKeys  = 1000
 	buildStepBytes = 1 << 20
@@ -27,6 +27,7 @@ func findIndex(indexes []*index, name string) (int, bool) {
 // an index on few keys is enforced at once. Expire commands run the other steps.
 func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result) *trivetpb.Problem {
 	i, exists := findIndex(a.indexes, spec.Name)
+	a.frozenIndexes = nil
 	x, changed := newIndex(proto.CloneOf(spec)), true
 	switch {
 	case !exists:
@@ -42,8 +43,8 @@ func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result)
 	default:
 		changed = false
 	}
-	if changed {
-		a.buildStep(x, buildStepKeys)
+	if _, stale := firstStale(&a.stale.m, x.prefix); changed && !stale {
+		a.buildStep(x, afterKeys(buildStepKeys))
 	}
 	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: changed}}
 	return nil
@@ -59,7 +60,7 @@ func usesIndexOptions(c *trivetpb.Command) bool {
 func (a *applier) dropIndex(name string, result *trivetpb.Result) {
 	i, exists := findIndex(a.indexes, name)
 	if exists {
-		a.totals.indexBytes -= a.indexes[i].charge(a.settings.Level)
+		a.uncharge(a.indexes[i])
 		a.indexes, a.frozenIndexes = slices.Delete(a.indexes, i, i+1), nil
 	}
 	result.Result = &trivetpb.Result_Index{Index: &trivetpb.IndexResult{Changed: exists}}
@@ -72,19 +73,35 @@ func (s *Store) Building() bool {
 	return s.state.building() != nil
 }
 
-// building returns the index whose build continues next, or nil.
+// building returns the first index that is being built, or nil.
 func (st *state) building() *index {
 	for _, x := range st.indexes {
-		if x.state == trivetpb.SnapshotIndex_BUILDING {
+		if x.building() {
 			return x
 		}
 	}
 	return nil
 }
 
+// stepEnd reports whether a step ends before its next key. keys counts the earlier ones, and bytes includes the next.
+type stepEnd func(keys, bytes int) bool
+
+func afterKeys(most int) stepEnd {
+	return func(keys, bytes int) bool {
+		return keys >= most || keys > 0 && bytes > most*buildStepBytes/buildStepKeys
+	}
+}
+
+// buildUntil is the background step of a build.
+func (a *applier) buildUntil(x *index, work uint64) {
+	if a.removeStaleUnder(x.prefix, work) {
+		a.buildStep(x, func(int, int) bool { return a.budget.work >= work })
+	}
+}
+
 // buildStep indexes the next keys after the cursor. It counts only live keys, because members differ
 // in how many tombstones they still hold. A key with several entries counts once for each.
-func (a *applier) buildStep(x *index, maxKeys int) {
+func (a *applier) buildStep(x *index, ends stepEnd) {
 	x.frozen, a.frozenIndexes = nil, nil
 	keys, bytes, done := 0, 0, true
 	a.tree.Ascend(max(x.prefix, x.cursor+"\x00"), func(c *keyindex.Chain) bool {
@@ -95,7 +112,7 @@ func (a *applier) buildStep(x *index, maxKeys int) {
 		if !v.Live() {
 			return true
 		}
-		if bytes += v.ValueLen(); keys >= maxKeys || keys > 0 && bytes > maxKeys*buildStepBytes/buildStepKeys {
+		if bytes += v.ValueLen(); ends(keys, bytes) {
 			done = false
 			return false
 		}
@@ -105,15 +122,21 @@ func (a *applier) buildStep(x *index, maxKeys int) {
 		keys += int(entries)
 		a.budget.charge(indexWork * entries)
 		a.setEntries(x, c, indexed{}, held)
-		x.cursor, x.failure = c.Key(), x.violation(held)
-		if quota := a.settings.Quota(); quota != 0 && a.charged(a.totals) > max(quota, before) {
+		quota := a.settings.Quota()
+		full := quota != 0 && a.charged(a.totals) > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
+		if full && a.stale.len() > 0 { // their removal may make room
+			a.setEntries(x, c, held, indexed{})
+			done = false
+			return false
+		}
+		if x.cursor, x.failure = c.Key(), x.violation(held); full {
 			x.failure = trivetpb.Code_QUOTA_EXCEEDED
 		}
 		return x.failure == trivetpb.Code_OK
 	})
 	switch {
 	case x.failure != trivetpb.Code_OK:
-		a.totals.indexBytes -= x.charge(a.settings.Level)
+		a.uncharge(x)
 		x.state, x.indexTotals, x.cached = trivetpb.SnapshotIndex_FAILED, indexTotals{}, nil
 		x.entries = indextree.New()
 	case done:

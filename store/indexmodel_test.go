@@ -192,7 +192,7 @@ func TestIndexOptionsHaveLimits(t *testing.T) {
 }
 
 func TestIndexedArraysCountByEntry(t *testing.T) {
-	s, keys := storeAt(t, Level), MaxDeletedArrayEntries/MaxIndexedElements+1
+	s, keys := storeAt(t, levelIndexOptions), MaxDeletedArrayEntries/MaxIndexedElements+1
 	puts := make([]*trivetpb.Op, keys)
 	for i := range puts {
 		puts[i] = putOp(fmt.Sprintf("a/%04d", i), tagsUpTo(MaxIndexedElements))

@@ -34,6 +34,8 @@ type IndexQuery struct {
 	Offset uint64
 	// After is the Next of the previous page. It never expires.
 	After []byte
+	// NoCount says that the page's Count is not needed. Just after a large delete, it takes linear time.
+	NoCount bool
 }
 
 // IndexPage is a page of documents in index order, with ties in key order. It holds at most
@@ -56,7 +58,9 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 	if p != nil {
 		return page, p
 	}
-	page.Count = m.count
+	if !q.NoCount {
+		page.Count = m.exactCount(x, q)
+	}
 	m.skip(q.Offset)
 	limit, size := cmp.Or(q.Limit, DefaultRangeItems), 0
 	page.Items = slices.Grow(page.Items, min(limit, int(m.count)))
@@ -119,7 +123,11 @@ func (v *View) match(name string, q IndexQuery) (x *index, m matches, p *trivetp
 	if p := x.checkQuery(q); p != nil {
 		return nil, m, p
 	}
-	m, p = x.match(q)
+	var live *View
+	if v.hasStale(x) {
+		live = v
+	}
+	m, p = x.match(q, live)
 	return x, m, p
 }
 
@@ -205,7 +213,25 @@ type matches struct {
 	// spans is sorted by first entry. None is empty.
 	spans []*entrySpan
 	step  int // -1 in reverse, otherwise 1
+	// count includes stale entries.
 	count uint64
+	// live tells stale entries from the others. It is nil if there are none.
+	live *View
+}
+
+// exactCount returns the number of matches that are not stale.
+func (m *matches) exactCount(x *index, q IndexQuery) (n uint64) {
+	if m.live == nil {
+		return m.count
+	}
+	q.After, q.Reverse = nil, false
+	all, _ := x.match(q, nil)
+	for _, s := range all.spans {
+		for i := range s.left {
+			n += bit(m.live.at(s.cursor.At(s.rank+i).Chain) != nil)
+		}
+	}
+	return n
 }
 
 // entrySpan is a range of adjacent entries.
@@ -217,13 +243,13 @@ type entrySpan struct {
 	unordered int
 }
 
-func (x *index) match(q IndexQuery) (m matches, _ *trivetpb.Problem) {
+func (x *index) match(q IndexQuery, live *View) (m matches, _ *trivetpb.Problem) {
 	prefixes, start, end, p := x.bounds(q)
 	resume, invalid := x.resumeAt(q)
 	if p = cmp.Or(p, invalid); p != nil {
 		return m, p
 	}
-	m.step = 1 - 2*int(bit(q.Reverse))
+	m.step, m.live = 1-2*int(bit(q.Reverse)), live
 	for _, prefix := range prefixes {
 		from, to := x.entries.Rank(indextree.Entry{Values: prefix + start}), x.entries.Rank(indextree.Entry{Values: prefix + end})
 		m.count += uint64(max(to-from, 0))
@@ -247,6 +273,9 @@ func (x *index) match(q IndexQuery) (m matches, _ *trivetpb.Problem) {
 }
 
 func (m *matches) add(s *entrySpan) {
+	for m.live != nil && s.left > 0 && m.live.at(s.cursor.At(s.rank).Chain) == nil {
+		s.rank, s.left = s.rank+m.step, s.left-1
+	}
 	if s.left <= 0 {
 		return
 	}
@@ -256,11 +285,11 @@ func (m *matches) add(s *entrySpan) {
 	m.spans = slices.Insert(m.spans, i, s)
 }
 
-// skip drops n results. With a single span it takes logarithmic time.
+// skip drops n results. With a single span and no stale entries it takes logarithmic time.
 func (m *matches) skip(n uint64) {
 	for n > 0 && len(m.spans) > 0 {
 		s, dropped := m.spans[0], 1
-		if m.spans = slices.Delete(m.spans, 0, 1); len(m.spans) == 0 {
+		if m.spans = slices.Delete(m.spans, 0, 1); len(m.spans) == 0 && m.live == nil {
 			dropped = int(min(n, uint64(s.left)))
 		}
 		s.rank, s.left, n = s.rank+m.step*dropped, s.left-dropped, n-uint64(dropped)

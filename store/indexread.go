@@ -14,7 +14,8 @@ type IndexInfo struct {
 	// Error explains why the build failed.
 	Error string
 	// Documents counts the keys that have entries, and Skipped those that are invalid or have a field of
-	// the wrong type or size. Bytes is the index's share of the quota.
+	// the wrong type or size. Bytes is the index's share of the quota. After a large delete, they take a
+	// moment to fall.
 	Entries, Documents, Skipped, Bytes uint64
 	// Total counts the keys with the prefix, and Scanned those that the build has reached.
 	Scanned, Total uint64

@@ -60,17 +60,18 @@ func (v *View) ReportIndex(ctx context.Context, name string, limit int) (IndexRe
 			}
 		}
 	}
-	r.findOmitted(x, documents, uint64(limit))
+	r.findOmitted(x, documents, uint64(limit), x.state == trivetpb.SnapshotIndex_READY && !v.hasStale(x))
 	if x.spec.Unique && x.state != trivetpb.SnapshotIndex_READY {
 		r.findDuplicates(x, documents, limit)
 	}
 	return r, ctx.Err()
 }
 
-func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], limit uint64) {
+// findOmitted stops early if the index's totals are exact.
+func (r *IndexReport) findOmitted(x *index, documents iter.Seq2[Item, string], limit uint64, exact bool) {
 	incomplete := r.Total - x.documents - x.skipped
 	for item, values := range documents {
-		if x.state == trivetpb.SnapshotIndex_READY && r.SkippedCount >= min(limit, x.skipped) && r.IncompleteCount >= min(limit, incomplete) {
+		if exact && r.SkippedCount >= min(limit, x.skipped) && r.IncompleteCount >= min(limit, incomplete) {
 			r.SkippedCount, r.IncompleteCount = x.skipped, incomplete
 			return
 		}

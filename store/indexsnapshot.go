@@ -28,11 +28,14 @@ type indexLoad struct {
 	// Together, kept and dropped must match the record.
 	kept, dropped indexTotals
 	entries       indextree.Builder
+	// foundBytes and restoredBytes are the index's quotaBytes for foundQuotas and restoredQuotas.
+	foundBytes, restoredBytes map[string]uint64
 }
 
 func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 	in.backlog.worker.Wait() // a corrupt file may have an index among the keys
 	st := in.rest
+	waiting := len(m.GetCursor()) == 0 && m.GetState() == trivetpb.SnapshotIndex_BUILDING && st.settings.Level >= LevelMeter
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()) || validate.KnownIndexSpec(m.Spec) != nil || st.settings.Level < LevelData,
 		st.settings.Level < levelIndexOptions && slices.ContainsFunc(m.Spec.GetFields(), hasOptions):
@@ -42,12 +45,12 @@ func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 	case len(st.indexes) > 0 && m.Spec.Name <= st.indexes[len(st.indexes)-1].spec.Name:
 		return "the indexes are not sorted by name"
 	case m.State < 0 || m.State > trivetpb.SnapshotIndex_FAILED, (m.State == trivetpb.SnapshotIndex_FAILED) != (m.Failure != trivetpb.Code_OK),
-		len(m.Cursor) > MaxKeyBytes, m.State != trivetpb.SnapshotIndex_READY && !strings.HasPrefix(keyString(m.Cursor), keyString(m.Spec.Prefix)):
+		len(m.Cursor) > MaxKeyBytes, m.State != trivetpb.SnapshotIndex_READY && !waiting && !strings.HasPrefix(keyString(m.Cursor), keyString(m.Spec.Prefix)):
 		return "an index has an invalid state"
 	}
 	x := newIndex(m.Spec)
 	x.indexStatus = indexStatus{m.State, keyString(m.Cursor), m.Failure, indexTotals{recordedTotals: recordedTotals{m.Entries, m.Skipped, m.Bytes, m.Checksum}}}
-	st.indexes, in.indexLoads = append(st.indexes, x), append(in.indexLoads, indexLoad{})
+	st.indexes, in.indexLoads = append(st.indexes, x), append(in.indexLoads, indexLoad{foundBytes: map[string]uint64{}, restoredBytes: map[string]uint64{}})
 	if checkIndexCount(st.indexes) != nil {
 		return "there are too many indexes"
 	}
@@ -58,6 +61,8 @@ func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 type indexBacklog struct {
 	keys, spare []loadedKey
 	bytes       int
+	// stale has the stale documents that have not joined keys yet. A Builder needs all in order.
+	stale []hit
 	// While the worker runs, it owns spare, the document, the indexLoads and the indexes' caches.
 	worker   sync.WaitGroup
 	_        [64]byte // the two goroutines must not write to one cache line
@@ -83,6 +88,9 @@ func (in *snapshotReader) indexKey(c *keyindex.Chain, v *keyindex.Version, dropp
 	if b.bytes >= 1<<20 { // without k, whose version the caller still writes to
 		in.startBacklog()
 	}
+	for ; len(b.stale) > 0 && b.stale[0].chain.Key() < c.Key(); b.stale = b.stale[1:] {
+		b.keys = append(b.keys, loadedKey{hit: b.stale[0]})
+	}
 	b.keys, b.bytes = append(b.keys, k), b.bytes+v.ValueLen()+ItemOverheadBytes
 	return 0
 }
@@ -107,6 +115,7 @@ func (in *restReader) addEntries(k loadedKey) (bytes uint64) {
 			continue
 		}
 		load, held := &in.indexLoads[i], source.compute(x)
+		load.chargeQuotas(in.rest.quotas, x, k, held)
 		if k.dropped {
 			load.dropped.add(x.indexDefinition, k.chain.Key(), held, +1)
 			continue
@@ -126,10 +135,24 @@ func (in *restReader) addEntries(k loadedKey) (bytes uint64) {
 	return bytes
 }
 
+func (load *indexLoad) chargeQuotas(quotas prefixQuotas, x *index, k loadedKey, held indexed) {
+	key := k.chain.Key()
+	for i := range quotas {
+		if q := &quotas[i]; q.Indexes && strings.HasPrefix(key, q.Prefix) {
+			bytes := x.entryBytes(key, held)
+			load.foundBytes[q.Prefix] += bytes * bit(q.counts(key))
+			load.restoredBytes[q.Prefix] += bytes * bit(!k.dropped)
+		}
+	}
+}
+
 func (in *restReader) verifyIndexes() error {
 	in.backlog.worker.Wait()
 	for _, k := range in.backlog.keys {
 		in.addEntries(k)
+	}
+	for _, k := range in.backlog.stale {
+		in.addEntries(loadedKey{hit: k})
 	}
 	for i, x := range in.rest.indexes {
 		k, d := in.indexLoads[i].kept, in.indexLoads[i].dropped
@@ -137,6 +160,14 @@ func (in *restReader) verifyIndexes() error {
 			return corruptf("index %q does not match the documents", x.spec.Name)
 		}
 		x.packedBytes = k.packedBytes + d.packedBytes
+		load := &in.indexLoads[i]
+		for j, q := range in.rest.quotas {
+			in.foundQuotas[j].UsedBytes += load.foundBytes[q.Prefix]
+			in.restoredQuotas[j].UsedBytes += load.restoredBytes[q.Prefix]
+		}
+		if x.quotaBytes = load.foundBytes; in.keep == keepBackup {
+			x.quotaBytes = load.restoredBytes
+		}
 	}
 	in.rest.chargeIndexes()
 	return nil

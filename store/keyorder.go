@@ -94,6 +94,9 @@ func (k *keyOrder) finishKey() error {
 	if !k.last.Live() {
 		return nil
 	}
+	if _, ok := k.in.rest.stale.get(k.chain.Key()); ok {
+		return corruptf("a key of revision %d is also a stale document", k.last.Mod)
+	}
 	bytes := itemBytes(k.chain.Key(), k.last)
 	ends := false
 	if id := k.last.Lease(); id != 0 {

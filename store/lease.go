@@ -30,6 +30,8 @@ type lease struct {
 	delay bool
 	// dated marks an own lease whose deadline is a Unix time. It has no TTL.
 	dated bool
+	// urgent marks the own lease of a job in flight or a follower entry, from LevelMeter.
+	urgent bool
 	// run belongs to the writer, and stays the same while the lease lives.
 	run *leaseRun
 	// owner is the name of the API token that made the lease, if any. The leases of locks, instances
@@ -48,7 +50,21 @@ func (l *lease) hash(id uint64) uint64 {
 	if l.pool != "" {
 		return mix(hashLease, id, l.ttlMS<<1, l.deadlineMS, textHash(l.pool), l.instance) + ownerHash(id, l.owner)
 	}
-	return mix(hashLease, id, bit(l.delay)<<63|bit(l.dated)<<62|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
+	return mix(hashLease, id, bit(l.delay)<<63|bit(l.dated)<<62|bit(l.urgent)<<61|l.ttlMS<<1|bit(l.own), l.deadlineMS, textHash(l.lock)) + ownerHash(id, l.owner)
+}
+
+func (l *lease) class() dueClass {
+	switch {
+	case l.holds():
+		return classHolders
+	case l.urgent:
+		return classTimeouts
+	case l.delay:
+		return classDelays
+	case l.own:
+		return classTTLs
+	}
+	return classLeases
 }
 
 // holds reports whether a lock or an instance depends on the lease. A restored backup has neither.
@@ -58,6 +74,7 @@ func (a *applier) leaseGrant(c *trivetpb.LeaseGrant, result *trivetpb.Result) *t
 	if p := a.roomForLease(false); p != nil {
 		return p
 	}
+	a.meter(deadlineWork)
 	id := c.Id
 	if id == 0 {
 		id = a.drawID()
@@ -89,7 +106,7 @@ func (a *applier) leaseRevoke(c *trivetpb.LeaseRevoke, result *trivetpb.Result) 
 	if p != nil {
 		return p
 	}
-	if p := a.budget.afford(uint64(l.run.keys.Len()) * deleteWork); p != nil {
+	if p := a.budget.afford(uint64(l.run.keys.Len()) * keyWork); p != nil {
 		return p
 	}
 	answerLease(result, c.Lease, l.ttlMS, a.endLease(c.Lease, l))
@@ -165,7 +182,7 @@ func (st *state) countLease(l *lease, n int64) {
 
 // addLease adds a lease without keys.
 func (st *state) addLease(id uint64, l lease) {
-	l.run = &leaseRun{due: due{deadlineMS: l.deadlineMS, kind: dueLease, id: id}}
+	l.run = &leaseRun{due: due{deadlineMS: l.deadlineMS, kind: dueLease, class: l.class(), id: id}}
 	st.leases.set(id, l)
 	st.heapOf(&l).push(&l.run.due)
 	st.countLease(&l, 1)

@@ -51,7 +51,9 @@ import (
 //	   outcomes of a nack; index defaults, arrays and cheaper entries; comparisons of times and null;
 //	   prefix quotas (prefixquota.go); rules for indexes, enqueuing and exact names
 //	9  a TTL always ends with its last key, and restores accept leftovers (leftovers.go); a command
-//	   without a token sees the idempotency keys of all token names (identityscope.go)
+//	   without a token sees the idempotency keys of all token names (identityscope.go); all work is
+//	   charged (work.go) and background work takes turns (background.go); large deletes leave stale index
+//	   entries (indexstale.go); prefix quotas can count index entries; follower entries end with their token
 
 // Level is the highest feature level that this version supports.
 const Level = 9
@@ -97,8 +99,10 @@ func formatOf(level uint64) uint32 {
 		return 5 // 5 added API tokens
 	case level < LevelDated:
 		return 6 // 6 added the lineage, indexes and delayed jobs
+	case level < LevelMeter:
+		return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
 	}
-	return 7 // 7 added dated leases, prefix quotas, and options of indexes and access rules
+	return 8 // 8 added stale documents, urgent leases, and quotas that count index entries
 }
 
 // Level returns the state's level.
@@ -114,6 +118,9 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 // LevelOf returns the level required to propose a valid command, and the name of the feature that
 // requires it. It returns 0 if every version supports the command.
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
+	if what := meteredIn(c); what != "" {
+		return LevelMeter, what
+	}
 	if c.GetTokenCreate().GetReplace() {
 		return LevelRebind, rebindFeature
 	}
@@ -163,6 +170,17 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 		return LevelPools, "pools"
 	}
 	return 0, ""
+}
+
+// meteredIn returns what in the command needs LevelMeter; "" if nothing does.
+func meteredIn(c *trivetpb.Command) string {
+	if set := c.GetQuotaSet(); set != nil && set.Indexes != nil {
+		return "prefix quotas that count index entries"
+	}
+	if c.GetExpire().GetWork() != 0 {
+		return "limits on background work"
+	}
+	return ""
 }
 
 const revisionJumps = "revision jumps"

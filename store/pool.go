@@ -198,6 +198,7 @@ func (st *state) schedule(p *pool) {
 func (a *applier) poolDue(id uint64) (freed int) {
 	name, _ := a.poolByID.Get(id)
 	p, _ := a.pools.get(name)
+	a.meter(uint64(len(p.parts)))
 	p = a.changePool(p)
 	if p.balanceMS != 0 && p.balanceMS <= a.clockMS {
 		p.balanceMS, p.balancing = 0, true
@@ -251,6 +252,7 @@ func (a *applier) reconcilePools() {
 			continue // it was deleted, and perhaps created again
 		}
 		p.run.changed = false
+		a.meter(uint64(4*p.instances.Len() + 2*len(p.parts)))
 		a.assign(p)
 		if p.balancing {
 			a.balance(p)
@@ -292,7 +294,7 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 	// Partitions without an owner have no keys yet. Those must find room later, whatever else is in
 	// the store then.
 	if quota := a.settings.Quota(); quota != 0 && a.charged(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
-		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota)
+		return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota))
 	}
 	if key := a.keyInTheWay(c.Name); key != "" {
 		return problemf(trivetpb.Code_POOL_CONFLICT, "key %q already exists under the pool's prefix: delete it, or give the pool another name", key)

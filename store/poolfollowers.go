@@ -2,6 +2,8 @@ package store
 
 import (
 	"bytes"
+	"slices"
+	"strings"
 
 	"trivet/internal/access"
 	"trivet/internal/jsondoc"
@@ -62,12 +64,49 @@ func (a *applier) checkFollowerLease(id uint64, l lease) *trivetpb.Problem {
 	if a.caller == nil || !l.own || a.caller.Owns(l.owner) {
 		return nil
 	}
-	for _, key := range l.run.keys.Keys() {
+	var denied *trivetpb.Problem
+	l.run.keys.Ascend(poolPrefix, func(key string, _ struct{}) bool {
 		if a.caller.OnlyFollows(keyBytes(key)) {
-			return a.caller.DenyLease(id)
+			denied = a.caller.DenyLease(id)
 		}
+		return denied == nil && strings.HasPrefix(key, poolPrefix)
+	})
+	return denied
+}
+
+// endFollowersOf deletes the follower entries of a name whose last token has ended. They could no longer
+// report progress, so every drain would wait for their TTL.
+func (a *applier) endFollowersOf(name string) {
+	if a.settings.Level < LevelMeter || name == "" {
+		return
 	}
-	return nil
+	var entries []*keyindex.Chain
+	a.pools.m.Scan(func(pool string, _ *pool) bool {
+		a.meter(keyWork)
+		prefix := poolPrefix + pool + "/followers/"
+		a.tree.Ascend(prefix, func(c *keyindex.Chain) bool {
+			if !strings.HasPrefix(c.Key(), prefix) {
+				return false
+			}
+			if l, ok := a.leases.get(leaseOf(c.Newest())); ok {
+				if a.meter(keyWork); l.own && l.owner == name {
+					entries = append(entries, c)
+				}
+			}
+			return true
+		})
+		return true
+	})
+	if len(entries) == 0 {
+		return
+	}
+	a.meter(uint64(a.apiTokens.len()))
+	if slices.ContainsFunc(a.apiTokens.m.Values(), func(t apiToken) bool { return t.Name == name }) {
+		return
+	}
+	for _, c := range entries {
+		a.erase(c, c.Newest())
+	}
 }
 
 // roomForFollower rejects a report that would take the caller's entries in its pool beyond their limit.

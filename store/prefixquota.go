@@ -15,8 +15,8 @@ const (
 	levelPrefixQuotas = 8
 	// MaxPrefixQuotas is the maximum number of prefixes with a quota.
 	MaxPrefixQuotas = 64
-	// countStepKeys is the number of existing keys that one command counts for a new quota.
-	countStepKeys = 4096
+	// firstCountWork is what the command that sets a quota spends on counting.
+	firstCountWork = 1 << 14
 )
 
 const prefixQuotasFeature = "prefix quotas"
@@ -26,12 +26,19 @@ type PrefixQuota struct {
 	Prefix string
 	// UsedBytes counts keys, values and ItemOverheadBytes for each. It can exceed LimitBytes.
 	LimitBytes, UsedBytes uint64
+	// Indexes says that UsedBytes also counts the keys' index entries.
+	Indexes bool
 	// uncounted is the first key that UsedBytes does not include yet, or empty if it includes all.
 	uncounted string
 }
 
 // Counting reports whether UsedBytes still lacks keys that existed when the quota was set.
 func (q PrefixQuota) Counting() bool { return q.uncounted != "" }
+
+// counts reports whether UsedBytes includes the key.
+func (q *PrefixQuota) counts(key string) bool {
+	return strings.HasPrefix(key, q.Prefix) && (!q.Counting() || key < q.uncounted)
+}
 
 // PrefixQuotas returns the quotas as of when the View was opened, sorted by prefix.
 func (v *View) PrefixQuotas() []PrefixQuota { return slices.Clone(v.rest.quotas) }
@@ -42,10 +49,25 @@ type prefixQuotas []PrefixQuota
 // charge records that a key changed from one version to another. Either may be nil or a tombstone.
 func (all prefixQuotas) charge(key string, from, to *keyindex.Version) {
 	for i := range all {
-		if q := &all[i]; strings.HasPrefix(key, q.Prefix) && (!q.Counting() || key < q.uncounted) {
+		if q := &all[i]; q.counts(key) {
 			q.UsedBytes += liveBytes(key, to) - liveBytes(key, from)
 		}
 	}
+}
+
+// chargeEntries records that a key's entries in an index grew, modulo 2^64.
+func (all prefixQuotas) chargeEntries(x *index, key string, bytes uint64) {
+	for i := range all {
+		if q := &all[i]; q.Indexes && q.counts(key) {
+			q.UsedBytes += bytes
+			x.quotaBytes[q.Prefix] += bytes
+		}
+	}
+}
+
+// entriesExceed reports whether a quota that counts the key's index entries is exceeded.
+func (all prefixQuotas) entriesExceed(key string) bool {
+	return slices.ContainsFunc(all, func(q PrefixQuota) bool { return q.Indexes && q.counts(key) && q.UsedBytes > q.LimitBytes })
 }
 
 func liveBytes(key string, v *keyindex.Version) uint64 {
@@ -55,7 +77,7 @@ func liveBytes(key string, v *keyindex.Version) uint64 {
 	return itemBytes(key, v)
 }
 
-// counting returns the quota whose count continues next, or nil.
+// counting returns the first quota that is still counting, or nil.
 func (all prefixQuotas) counting() *PrefixQuota {
 	if i := slices.IndexFunc(all, PrefixQuota.Counting); i >= 0 {
 		return &all[i]
@@ -65,7 +87,7 @@ func (all prefixQuotas) counting() *PrefixQuota {
 
 func (all prefixQuotas) hash() (sum uint64) {
 	for _, q := range all {
-		sum += mix(hashPrefixQuota, textHash(q.Prefix), q.LimitBytes, q.UsedBytes, textHash(q.uncounted))
+		sum += mix(hashPrefixQuota, textHash(q.Prefix), q.LimitBytes, q.UsedBytes, textHash(q.uncounted)) + bit(q.Indexes)*mix(hashPrefixQuota, textHash(q.Prefix))
 	}
 	return sum
 }
@@ -86,48 +108,92 @@ func (a *applier) setQuota(c *trivetpb.QuotaSet) *trivetpb.Problem {
 	case a.settings.Level < levelPrefixQuotas:
 		return unknownBefore(prefixQuotasFeature)
 	case exists && c.LimitBytes == 0:
+		a.forgetEntries(prefix)
 		a.quotas = slices.Delete(a.quotas, i, i+1)
-	case exists:
+	case exists && (c.Indexes == nil || *c.Indexes == a.quotas[i].Indexes):
 		a.quotas[i].LimitBytes = c.LimitBytes
+	case exists:
+		a.forgetEntries(prefix)
+		a.startQuota(&a.quotas[i], c)
 	case c.LimitBytes == 0:
 		return problemf(trivetpb.Code_NOT_FOUND, "the prefix %q has no quota", prefix)
 	case len(a.quotas) == MaxPrefixQuotas:
 		return problemf(trivetpb.Code_BAD_REQUEST, "the cluster already has the maximum of %d prefix quotas", MaxPrefixQuotas)
 	default:
-		a.quotas = slices.Insert(a.quotas, i, PrefixQuota{Prefix: prefix, LimitBytes: c.LimitBytes, uncounted: prefix})
-		a.countStep(&a.quotas[i])
+		a.quotas = slices.Insert(a.quotas, i, PrefixQuota{})
+		a.startQuota(&a.quotas[i], c)
 	}
 	return nil
 }
 
-// countStep counts the next keys. It skips tombstones, because members differ in how many they hold.
-func (a *applier) countStep(q *PrefixQuota) {
-	from, keys := q.uncounted, uint64(0)
+func (a *applier) startQuota(q *PrefixQuota, c *trivetpb.QuotaSet) {
+	prefix := string(c.Prefix)
+	*q = PrefixQuota{Prefix: prefix, LimitBytes: c.LimitBytes, Indexes: c.GetIndexes(), uncounted: prefix}
+	if a.settings.Level < LevelMeter {
+		a.countFixed(q)
+	} else {
+		a.countUntil(q, a.budget.work+firstCountWork)
+	}
+}
+
+// forgetEntries forgets what the indexes add to a quota.
+func (st *state) forgetEntries(prefix string) {
+	for _, x := range st.indexes {
+		delete(x.quotaBytes, prefix)
+	}
+}
+
+// countUntil counts the next keys, until the command has done so much work. It skips tombstones, because
+// members differ in how many they hold.
+func (a *applier) countUntil(q *PrefixQuota, work uint64) {
+	if q.Indexes && !a.removeStaleUnder(q.Prefix, work) {
+		return
+	}
+	from := q.uncounted
 	q.uncounted = ""
 	a.tree.Ascend(from, func(c *keyindex.Chain) bool {
 		switch v := c.Newest(); {
 		case !strings.HasPrefix(c.Key(), q.Prefix):
 			return false
 		case !v.Live():
-		case keys == countStepKeys:
+		case a.budget.work >= work:
 			q.uncounted = strings.Clone(c.Key())
 			return false
 		default:
-			keys++
+			a.budget.charge(1)
+			a.meter(3) // reading the version misses the cache
 			q.UsedBytes += itemBytes(c.Key(), v)
+			if q.Indexes {
+				a.countEntries(q, c)
+			}
 		}
 		return true
 	})
-	a.budget.charge(keys)
+}
+
+func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
+	source := a.oldSource(c.Newest())
+	for _, x := range a.indexes {
+		if x.covers(c.Key()) {
+			held := source.held(x, c)
+			a.meter(x.countEntries(held.values))
+			bytes := x.entryBytes(c.Key(), held)
+			q.UsedBytes += bytes
+			x.quotaBytes[q.Prefix] += bytes
+		}
+	}
 }
 
 // overPrefixQuota is overQuota for the quotas of prefixes.
 func (a *applier) overPrefixQuota(op *trivetpb.Op) *trivetpb.Problem {
 	for _, q := range a.quotas {
-		if q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && a.grew(q.Prefix) {
+		if q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && a.grew(q) {
 			p := problemf(trivetpb.Code_QUOTA_EXCEEDED, "the prefix %q would hold %d bytes, and its quota is %d: delete keys or finish jobs there, or raise it with trivet quota set",
 				q.Prefix, q.UsedBytes, q.LimitBytes)
-			p.Limit = q.LimitBytes
+			if p.Limit = q.LimitBytes; q.Indexes {
+				p.Detail += "; index entries count toward it"
+				return a.unlessStale(q.Prefix, p)
+			}
 			return p
 		}
 	}
@@ -155,13 +221,19 @@ func storesUnder(op *trivetpb.Op, prefix string) bool {
 	return strings.HasPrefix(keyString(key), prefix)
 }
 
-// grew reports whether the current command has added bytes under prefix.
-func (a *applier) grew(prefix string) bool {
+// grew reports whether the current command has added bytes under the quota's prefix.
+func (a *applier) grew(q PrefixQuota) bool {
 	var added, removed uint64
 	for i := a.mark; i < a.history.changes.n; i++ {
-		if c := a.history.changes.at(i); strings.HasPrefix(c.chain.Key(), prefix) {
+		if c := a.history.changes.at(i); strings.HasPrefix(c.chain.Key(), q.Prefix) {
 			added += liveBytes(c.chain.Key(), c.v)
 			removed += liveBytes(c.chain.Key(), c.v.Prev())
+		}
+	}
+	for _, c := range a.indexChanges {
+		if key := c.chain.Key(); q.Indexes && strings.HasPrefix(key, q.Prefix) {
+			added += c.index.entryBytes(key, c.new)
+			removed += c.index.entryBytes(key, c.old)
 		}
 	}
 	return added > removed
@@ -171,17 +243,18 @@ func (a *applier) grew(prefix string) bool {
 func (v *View) writeQuotas(out *recordWriter) {
 	for _, q := range v.rest.quotas {
 		out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Quota{Quota: &trivetpb.SnapshotQuota{
-			Prefix: keyBytes(q.Prefix), LimitBytes: q.LimitBytes, UsedBytes: q.UsedBytes, Uncounted: keyBytes(q.uncounted),
+			Prefix: keyBytes(q.Prefix), LimitBytes: q.LimitBytes, UsedBytes: q.UsedBytes, Uncounted: keyBytes(q.uncounted), Indexes: q.Indexes,
 		}}})
 	}
 }
 
 func (in *restReader) addQuota(m *trivetpb.SnapshotQuota) string {
+	in.backlog.worker.Wait() // a corrupt file may have a quota among the keys
 	st := in.rest
-	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas {
+	if m == nil || validate.AnyUnknown(m.ProtoReflect()) || st.settings.Level < levelPrefixQuotas || m.Indexes && st.settings.Level < LevelMeter {
 		return "a quota has an unknown field"
 	}
-	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, string(m.Uncounted)}
+	q := PrefixQuota{string(m.Prefix), m.LimitBytes, m.UsedBytes, m.Indexes, string(m.Uncounted)}
 	switch n := len(st.quotas); {
 	case checkQuotaPrefix(m.Prefix) != nil, q.LimitBytes == 0, len(q.uncounted) > MaxKeyBytes, q.Counting() && !strings.HasPrefix(q.uncounted, q.Prefix):
 		return "a quota is invalid"
@@ -191,7 +264,7 @@ func (in *restReader) addQuota(m *trivetpb.SnapshotQuota) string {
 		return "the quotas are not sorted by prefix"
 	}
 	st.quotas = append(st.quotas, q)
-	in.foundQuotas = append(in.foundQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes, uncounted: q.uncounted})
-	in.restoredQuotas = append(in.restoredQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes})
+	in.foundQuotas = append(in.foundQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes, Indexes: q.Indexes, uncounted: q.uncounted})
+	in.restoredQuotas = append(in.restoredQuotas, PrefixQuota{Prefix: q.Prefix, LimitBytes: q.LimitBytes, Indexes: q.Indexes})
 	return ""
 }

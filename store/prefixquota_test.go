@@ -87,7 +87,7 @@ func TestPrefixUsageIsExactAcrossCountingSnapshotsAndRestores(t *testing.T) {
 		stats := s.Stats()
 		require.NoError(t, s.Restore(bytes.NewReader(file.Bytes())))
 		require.Equal(t, stats, s.Stats())
-		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{{Command: &trivetpb.Command_Expire{Expire: &trivetpb.Expire{}}}}})
+		apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{expireWith(firstCountWork)}})
 	}
 	requireExact(s)
 

@@ -108,7 +108,7 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 		if size += len(payload); (alone || size > MaxReceiveBytes) && len(received.Jobs) > 0 {
 			break
 		}
-		lease := a.grantTTL(cmp.Or(op.VisibilityMs, DefaultVisibilityMS), false)
+		lease := a.grantOwn(lease{ttlMS: cmp.Or(op.VisibilityMs, DefaultVisibilityMS), urgent: true})
 		receipt := fmt.Appendf(nil, receiptFormat, lease) // never issued twice
 		if last && (op.Ordered || len(a.groupOf(j)) > 0) {
 			receipt = append(receipt, lastAttempt...)

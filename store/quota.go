@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"slices"
 
 	"trivet/trivetpb"
@@ -61,6 +62,16 @@ func (st *state) retryAllowance(t totals) uint64 {
 // charged returns the bytes that count toward the quota.
 func (st *state) charged(t totals) uint64 { return st.usage(t) - st.retryAllowance(t) }
 
+// overQuotas checks the quotas of the prefixes and of the store.
+func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
+	p := cmp.Or(a.overPrefixQuota(op), a.overQuota(op))
+	if p == nil || len(a.erased) == 0 {
+		return p
+	}
+	a.unindexErased(never) // a transaction may need the room of the entries that it deletes
+	return a.overQuotas(op)
+}
+
 // overQuota rejects a command that increases the usage beyond the quota. Deleting and shrinking are
 // therefore always possible, and a transaction is judged as a whole.
 func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
@@ -72,7 +83,7 @@ func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	if a.charged(now) <= quota || a.usage(now) <= a.usage(a.before) {
 		return nil
 	}
-	return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.settings.quotaCause())
+	return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.settings.quotaCause()))
 }
 
 // drainsQueue reports whether workers need the operation to empty a queue in a full store. It can

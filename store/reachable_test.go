@@ -31,6 +31,9 @@ func TestEveryReachableStateCanBeLoaded(t *testing.T) {
 func explore(t *testing.T, seed uint64, levels [2]uint64) {
 	const steps = 150
 	replayed, reloaded := New(), New()
+	if seed%2 == 1 { // every deleted document becomes stale
+		replayed.eagerWork, reloaded.eagerWork = 0, 0
+	}
 	g := &explorer{Rand: rand.New(rand.NewPCG(seed, 9)), s: replayed, unixMS: 1 << 40}
 	entry := &trivetpb.Entry{Commands: []*trivetpb.Command{g.marker(levels[0])}}
 	defer func() {

@@ -219,7 +219,8 @@ func (g *explorer) adminCommand() *trivetpb.Command {
 	case 0:
 		return compactTo(st.revision - g.Uint64N(min(st.revision, 4)))
 	case 1:
-		return quotaCommand(oneOf(g.Rand, "queues/", "queues/q/error/", "pools/"), oneOf[uint64](g.Rand, 0, 2000, 1<<20))
+		prefix, limit := oneOf(g.Rand, "queues/", "queues/q/error/", "pools/", "a/", "a/"), oneOf[uint64](g.Rand, 0, 400, 2000, 1<<20)
+		return oneOf(g.Rand, quotaCommand(prefix, limit), quotaWithIndexes(prefix, limit, !g.oneIn(4)))
 	case 2:
 		spec := oneOf(g.Rand, indexSpec("x", oneOf(g.Rand, "queues/", "pools/", "a/"), g.oneIn(3), oneOf(g.Rand, "/n", "/owner")), decimalIndex("y", false, "/tags"))
 		return oneOf(g.Rand, createIndex(spec), createIndex(spec), dropIndex(spec.Name))
@@ -284,7 +285,7 @@ func (g *explorer) entry(level uint64) *trivetpb.Entry {
 	for range 1 + g.IntN(5) {
 		switch n := g.IntN(200); {
 		case n < 20:
-			e.Commands = append(e.Commands, expire())
+			e.Commands = append(e.Commands, expireWith(uint32(bit(g.s.Level() >= LevelMeter && g.oneIn(2)))))
 		case n == 20:
 			e.Commands = append(e.Commands, g.marker(level))
 		case n == 21 && len(g.backups) > 0:

@@ -18,6 +18,7 @@ const (
 	sectionHeader section = iota
 	sectionIndexes
 	sectionQuotas
+	sectionStale
 	sectionLeases
 	sectionVersions
 	sectionClocks
@@ -56,7 +57,7 @@ type restReader struct {
 	lastToken              uint64
 	session                *session // its answers may follow
 	lastSeq                uint64
-	lastKeyed              string
+	lastKeyed, lastStale   string
 	// pool is the last one; its instances may follow. stranger is the name of a pool in which a
 	// partition's owner is not an instance; empty if there is none.
 	pool               *pool
@@ -115,6 +116,8 @@ func (in *snapshotReader) addRest(m *trivetpb.SnapshotRecord) error {
 		at, bad = sectionIndexes, in.addIndex(r.Index)
 	case *trivetpb.SnapshotRecord_Quota:
 		at, bad = sectionQuotas, in.addQuota(r.Quota)
+	case *trivetpb.SnapshotRecord_Stale:
+		at, bad = sectionStale, in.addStale(r.Stale)
 	case *trivetpb.SnapshotRecord_Lock:
 		at, bad = sectionLocks, in.addLock(r.Lock)
 	case *trivetpb.SnapshotRecord_Pool:
@@ -177,7 +180,8 @@ func (in *restReader) accountFine(name string) bool {
 func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	limited := !m.GetOwn() || in.rest.settings.Level < LevelData
 	switch {
-	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < LevelDated):
+	case m == nil || validate.HasUnknown(m), m.Delay && limited, m.Dated && (!m.Own || in.rest.settings.Level < LevelDated),
+		m.Urgent && (!m.Own || m.Dated || in.rest.settings.Level < LevelMeter):
 		return "a lease has a field that is not known"
 	case m.Id <= in.lastLease || m.Id >= 1<<idBits && in.rest.settings.Level < LevelEtcd: // callers may choose it
 		return "a lease's id is not after the one before"
@@ -195,7 +199,7 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 	}
 	in.lastLease = m.Id
 	in.leases[bit(len(m.Lock) > 0)] += int(bit(limited))
-	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, delay: m.Delay, dated: m.Dated, owner: m.Owner}
+	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, delay: m.Delay, dated: m.Dated, urgent: m.Urgent, owner: m.Owner}
 	in.rest.addLease(m.Id, l)
 	if in.keep != keepAll && l.lock != "" {
 		l, _ = in.rest.leases.get(m.Id)
@@ -400,10 +404,14 @@ func (in *restReader) finishRest() error {
 		return corruptf("leases are of instances that are not there")
 	case in.stranger != "":
 		return corruptf("a partition of the pool %q is owned by no instance of it", in.stranger)
-	case !slices.Equal(in.foundQuotas, in.rest.quotas):
-		return corruptf("the usage of a prefix does not match its keys")
 	case empty != 0 && in.refusesLeftover():
 		return corruptf("lease %d is of a single put, and has no key", empty)
 	}
-	return in.verifyIndexes()
+	if err := in.verifyIndexes(); err != nil {
+		return err
+	}
+	if !slices.Equal(in.foundQuotas, in.rest.quotas) {
+		return corruptf("the usage of a prefix does not match its keys")
+	}
+	return nil
 }

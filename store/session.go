@@ -94,7 +94,7 @@ func answerSession(result *trivetpb.Result, id, ttlMS uint64) {
 // addSession adds a session with the answers that it has.
 func (st *state) addSession(s *session) {
 	s.generation = st.generation
-	s.due = &due{deadlineMS: s.deadlineMS, kind: dueSession, id: s.id}
+	s.due = &due{deadlineMS: s.deadlineMS, kind: dueSession, class: classRetries, id: s.id}
 	st.dues.push(s.due)
 	st.sessions.set(s.id, s)
 	s.hash = s.hashNow()

@@ -158,3 +158,23 @@ func TestAPoolReaderWritesOnlyItsOwnReports(t *testing.T) {
 	fine(t, s, 0, by(viewer, followerPut("own", 50<<10)), by(balancer, followerPut("lb", 50<<10)),
 		by(viewer, deleteCommand(prefix+"own")), by(shop, deleteCommand(prefix+"lb")))
 }
+
+func TestFollowerEntriesEndWithTheLastTokenOfTheirName(t *testing.T) {
+	for _, level := range []uint64{LevelMeter - 1, LevelMeter} {
+		s := storeAt(t, level)
+		reads := &trivetpb.AccessRule{Kind: access.Pools, Right: access.Read}
+		expiring := createToken("lb", 2, reads)
+		expiring.GetTokenCreate().TtlMs = 1000
+		fine(t, s, 0, putPool("p", 1), createToken("lb", 1, reads), expiring, createToken("other", 3, reads))
+		for n, id := range map[int]string{1: "lb", 3: "other"} {
+			fine(t, s, 0, by(n, opCommand(ttlPut("pools/p/followers/"+id, `{"revision":1}`, MaxTTLMS))))
+		}
+		followers := func() uint64 { return view(t, s, 0).Count(PrefixRange([]byte("pools/p/followers/"))) }
+		fine(t, s, 0, revokeToken(tokenID(1)))
+		require.EqualValues(t, 2, followers(), "a rotation keeps the entry")
+		fine(t, s, 1000, expire())
+		require.Equal(t, 2-bit(level >= LevelMeter), followers())
+		fine(t, s, 1000, revokeToken(tokenID(3)))
+		require.Equal(t, 2-2*bit(level >= LevelMeter), followers())
+	}
+}

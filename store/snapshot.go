@@ -34,6 +34,7 @@ import (
 //   - one SnapshotHeader;
 //   - the SnapshotIndexes, by name;
 //   - the SnapshotQuotas, by prefix;
+//   - the SnapshotStales, by key;
 //   - the SnapshotLeases, by id;
 //   - the SnapshotVersions: keys in byte order, and the versions of a key oldest first. Each key
 //     has its versions of revisions after the compact revision C, and before them the one that
@@ -134,6 +135,7 @@ func (v *View) writeAround(out *recordWriter, versions func()) error {
 	out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Header{Header: v.snapshotHeader()}})
 	v.writeIndexes(out)
 	v.writeQuotas(out)
+	v.writeStale(out)
 	v.writeLeases(out)
 	versions()
 	first := v.stats.CompactRevision + 1

@@ -24,7 +24,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		derived map[string]string // the others
 	}{
 		{reflect.TypeFor[state](), "index revision compactRevision clockMS settings tree history seed nextID nextToken " +
-			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens lineage readyTimes indexes quotas", map[string]string{
+			"leases locks waiters sessions pools keyed upload apiTokens hadAPITokens lineage readyTimes indexes stale quotas", map[string]string{
 			"sweptTo":    "compactRevision, between entries",
 			"table":      "the chains of tree, by hash",
 			"tombstones": "keys whose head is a tombstone",
@@ -70,16 +70,17 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"hash":      "of the item",
 		}},
 		{reflect.TypeFor[keyindex.Numbers](), "Create Number Lease", nil},
-		{reflect.TypeFor[index](), "indexDefinition indexStatus", map[string]string{"entries": "the documents", "cached": "as entries", "frozen": "a copy"}},
+		{reflect.TypeFor[index](), "indexDefinition indexStatus", map[string]string{"entries": "the documents", "cached": "as entries", "quotaBytes": "as entries", "frozen": "a copy"}},
 		{reflect.TypeFor[indexDefinition](), "spec", map[string]string{"prefix": "spec", "fields": "spec", "defaults": "spec", "each": "spec", "digest": "spec"}},
 		{reflect.TypeFor[indexStatus](), "state cursor failure indexTotals", nil},
 		{reflect.TypeFor[indexTotals](), "recordedTotals", map[string]string{"documents": "the entries", "packedBytes": "the entries"}},
 		{reflect.TypeFor[recordedTotals](), "count skipped bytes checksum", nil},
-		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes uncounted", nil},
+		{reflect.TypeFor[PrefixQuota](), "Prefix LimitBytes UsedBytes Indexes uncounted", nil},
+		{reflect.TypeFor[staleDocument](), "chain version", nil},
 		{reflect.TypeFor[clockRun](), "revision clockMS", nil},
 		{reflect.TypeFor[Settings](), "HistoryMS HistoryRevisions QuotaBytes Level Capacity", nil},
 		{reflect.TypeFor[Capacity](), "QuotaBytes HistoryBytes MemoryBytes DiskBytes Automatic DiskFull LimitedBy", nil},
-		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay dated owner", map[string]string{
+		{reflect.TypeFor[lease](), "ttlMS deadlineMS lock pool own delay dated urgent owner", map[string]string{
 			"run": "see leaseRun", "instance": "of the instance that has the lease",
 		}},
 		{reflect.TypeFor[pool](), "name id settings balanceMS balancing parts instances", map[string]string{
@@ -131,7 +132,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
 	for _, s := range []*Store{fullStore(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), recoveredStore(t),
-		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), fullLevel8(t)} {
+		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), fullLevel8(t), fullLevel9(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)
 		}
@@ -142,6 +143,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		&trivetpb.SnapshotSession{}, &trivetpb.SnapshotAnswer{}, &trivetpb.SnapshotUpload{}, &trivetpb.SnapshotFooter{},
 		&trivetpb.SnapshotPool{}, &trivetpb.SnapshotInstance{}, &trivetpb.PoolPut{},
 		&trivetpb.APIToken{}, &trivetpb.AccessRule{}, &trivetpb.SnapshotIndex{}, &trivetpb.IndexSpec{}, &trivetpb.IndexField{},
+		&trivetpb.SnapshotStale{},
 	} {
 		fields := m.ProtoReflect().Descriptor().Fields()
 		for i := range fields.Len() {

@@ -166,17 +166,26 @@ func requireRestSound(t require.TestingT, st *state) {
 		return true
 	})
 	require.True(t, st.hadAPITokens || st.apiTokens.len() == 0)
+	st.stale.m.Scan(func(key string, _ staleDocument) bool {
+		require.False(t, st.table.Find(key).Newest().Live(), "stale document %q", key)
+		rest += staleHash(key)
+		return true
+	})
 	require.Equal(t, rest, st.totals.rest)
 
-	require.Len(t, st.dues.of, len(dues))
-	for i, d := range st.dues.of {
-		require.EqualValues(t, i, d.index)
-		deadline, ok := dues[d]
-		require.True(t, ok)
-		require.Equal(t, deadline, d.deadlineMS)
-		require.LessOrEqual(t, d.at, d.deadlineMS)
-		require.False(t, i > 0 && d.before(st.dues.of[(i-1)/2]), "the heap's order")
+	for class, heap := range st.dues {
+		for i, d := range heap.of {
+			require.EqualValues(t, i, d.index)
+			require.EqualValues(t, class, d.class)
+			deadline, ok := dues[d]
+			require.True(t, ok)
+			delete(dues, d)
+			require.Equal(t, deadline, d.deadlineMS)
+			require.LessOrEqual(t, d.at, d.deadlineMS)
+			require.False(t, i > 0 && d.before(heap.of[(i-1)/2]), "the heap's order")
+		}
 	}
+	require.Empty(t, dues, "deadlines that are in no heap")
 	if u := st.upload; u != nil {
 		again := upload{id: u.id, deadlineMS: u.deadlineMS}
 		for _, c := range u.chunks {
@@ -191,6 +200,7 @@ func requireRestSound(t require.TestingT, st *state) {
 	requireFrozen(t, &st.sessions.m, st.sessions.frozen)
 	requireFrozen(t, &st.pools.m, st.pools.frozen)
 	requireFrozen(t, &st.keyed.m, st.keyed.frozen)
+	requireFrozen(t, &st.stale.m, st.stale.frozen)
 	requireFrozen(t, &st.apiTokens.m, st.apiTokens.frozen)
 }
 

@@ -52,6 +52,7 @@ type frozenRest struct {
 	hadAPITokens            bool
 	keyed                   *btree.Map[string, *keyed]
 	indexes                 []*index
+	stale                   *btree.Map[string, staleDocument]
 	quotas                  prefixQuotas
 	upload                  *upload // a copy; nil if there is none
 }
@@ -77,7 +78,7 @@ func (s *Store) View(revision uint64) (*View, error) {
 func (st *state) frozen() bool {
 	return st.frozenTombstones != nil && st.sessions.frozen != nil && st.leases.frozen != nil &&
 		st.locks.frozen != nil && st.waiters.frozen != nil && st.keyed.frozen != nil &&
-		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil
+		st.pools.frozen != nil && st.apiTokens.frozen != nil && st.frozenIndexes != nil && st.stale.frozen != nil
 }
 
 // freeze makes the missing ones.
@@ -96,6 +97,7 @@ func (st *state) freeze() {
 	st.keyed.freeze()
 	st.apiTokens.freeze()
 	st.freezeIndexes()
+	st.stale.freeze()
 	if st.pools.frozen == nil {
 		st.pools.freeze()
 		st.poolGeneration++ // from here on, Views may have all pools
@@ -131,6 +133,7 @@ func (st *state) view(revision uint64) (*View, error) {
 			pools:     st.pools.frozen,
 			apiTokens: st.apiTokens.frozen,
 			indexes:   st.frozenIndexes,
+			stale:     st.stale.frozen,
 			quotas:    slices.Clone(st.quotas),
 
 			readyTimes:   st.readyTimes,

@@ -2,23 +2,31 @@ package store
 
 import "trivet/trivetpb"
 
-// Work measures the time that a command takes beyond what its size in the log accounts for. A unit is
-// one visited key, which takes about as long as replaying one byte of small puts.
+// Work is the one measure of the time that an entry takes to apply. A unit is one visited key, about 50 ns,
+// which is also about as long as replaying one byte of small puts. It is charged where keys are written,
+// erased, scanned, parsed and indexed, so a new command is bounded without doing anything.
 //
-// From levelWork, commands run until their entry has done entryWork. A later command that needs more
-// than lightWork is undone and deferred, and the member that proposed it puts it in another entry. So
-// an entry takes little longer than its largest command, and work alone never fails a request.
+// From levelWork, commands run until their entry has done EntryWork. A later command that needs more
+// than lightWork is undone and deferred, and the member that proposed it puts it in another entry. From
+// LevelMeter, once the light commands have done another EntryWork, all but renewals are deferred. So an
+// entry takes little longer than its largest command, and work alone never fails a request.
 //
 // The constants are part of the state machine and must never change.
 const (
 	levelWork = 8
+	// LevelMeter is the first level at which all work is charged, and background work takes turns.
+	LevelMeter = 9
 
-	entryWork = 1 << 19
+	// EntryWork is the work after which an entry defers expensive commands.
+	EntryWork = 1 << 19
 	lightWork = 1 << 10
 
-	// deleteWork is for each key of a deleted range or revoked lease, indexWork for each changed index entry.
-	deleteWork = 16
-	indexWork  = 48
+	// keyWork is for each written or erased key, and indexWork for each changed index entry. Below
+	// LevelMeter, keyWork is charged only for deleted ranges and revoked leases.
+	keyWork   = 16
+	indexWork = 48
+	// deadlineWork is for starting or ending a lease, or anything else with a deadline.
+	deadlineWork = 96
 )
 
 // documentWork returns the work of parsing a document and of looking up fields in it. It assumes the
@@ -27,27 +35,80 @@ func documentWork(bytes, parses, lookups int) uint64 {
 	return uint64(bytes) * uint64(8*parses+lookups) / 16
 }
 
-// charge records work. The command is deferred, if at all, at its next walk or afford.
+// charge records work. The command is deferred, if at all, at its next operation, walk or afford.
 func (b *budget) charge(work uint64) {
 	if b != nil {
 		b.work += work
 	}
 }
 
-// afford charges for work that is about to be done, and returns a problem if the command must stop.
+// meter is charge for work that was free below LevelMeter.
+func (a *applier) meter(work uint64) {
+	if a.settings.Level >= LevelMeter {
+		a.budget.work += work
+	}
+}
+
+// afford returns a problem if the command must stop before it does so much more work.
 func (b *budget) afford(work uint64) *trivetpb.Problem {
-	b.charge(work)
+	switch {
+	case !b.metered:
+		b.charge(work) // nothing else does
+	case b.light && b.work+work > lightWork:
+		return trivetpb.NewDeferral()
+	}
 	return b.walkedTooFar()
 }
 
 // done returns the command's work, without what a deferred command was about to do.
 func (b *budget) done() uint64 {
-	if b.deferred {
+	if b.deferred && !b.metered {
 		return 0
 	}
 	return b.work
 }
 
+// workSoFar returns the work of the entry.
+func (a *applier) workSoFar() uint64 { return a.work + a.budget.done() }
+
+// hasRoomFor reports whether the entry may start another command.
+func (a *applier) hasRoomFor(c *trivetpb.Command) bool {
+	work := a.workSoFar()
+	if work < EntryWork || a.settings.Level < LevelMeter {
+		return true
+	}
+	if a.spentAt == 0 {
+		a.spentAt = work
+	}
+	return work-a.spentAt < EntryWork || a.neverDeferred(c)
+}
+
+// neverDeferred reports whether a command is a cheap renewal, or one that a member proposes for itself.
+func (a *applier) neverDeferred(c *trivetpb.Command) bool {
+	switch c.Command.(type) {
+	case *trivetpb.Command_LeaseKeepAlive: // that of a TTL checks the permission for each key
+		l, _ := a.leases.get(c.GetLeaseKeepAlive().GetLease())
+		return !l.own || l.run.keys.Len() <= lightWork
+	case *trivetpb.Command_LockKeepAlive, *trivetpb.Command_SessionKeepAlive,
+		*trivetpb.Command_SessionOpen, *trivetpb.Command_SessionClose, *trivetpb.Command_Marker, *trivetpb.Command_Expire:
+		return true
+	}
+	return c.GetOp().GetJob().GetAction() == trivetpb.JobOp_EXTEND
+}
+
 // Work returns the work of the last entry, as the bytes of ordinary log that take about as long to
 // replay. It must not be called concurrently with Apply or Advance.
 func (s *Store) Work() uint64 { return s.work }
+
+// WorkStats describes the entries that this Store has applied. It is not part of the state.
+type WorkStats struct {
+	// Work is the total, and MaxEntryWork the most of one entry.
+	Work, MaxEntryWork uint64
+}
+
+// WorkStats returns the work so far. It briefly takes the read lock.
+func (s *Store) WorkStats() WorkStats {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.workStats
+}

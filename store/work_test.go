@@ -42,7 +42,7 @@ func TestASpentEntryDefersOnlyExpensiveCommands(t *testing.T) {
 					require.Nil(t, r.Problem, "%s at level %d", name, level)
 				}
 			}
-			require.Greater(t, s.Work(), uint64(entryWork), "work counts toward snapshots at every level")
+			require.Greater(t, s.Work(), uint64(EntryWork), "work counts toward snapshots at every level")
 			require.Equal(t, level < levelWork, fine(t, s, 0, e.Commands[1]).Replayed, name)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Every change of a key goes through write, erase or undo, which maintain all that is derived from
-// keys: totals, quotas, leases, queues and indexes.
+// keys: totals, quotas, leases, queues and indexes. They also charge the work.
 
 // writable rejects a write to a pool's key, or to a key that the command has already written. Check
 // finds the latter in advance, except for the keys of jobs. c is the key's chain, or nil.
@@ -31,6 +31,7 @@ func owned(value []byte) []byte {
 // c is the key's chain, nil if there is none. The previous version is the result's Prev. A command
 // may write a key only once.
 func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint64) *keyindex.Version {
+	a.meter(keyWork)
 	old := c.Newest()
 	mod := a.revision + 1
 	n := keyindex.Numbers{Create: mod, Number: 1, Lease: lease}
@@ -39,6 +40,9 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 		a.totals.bytes -= itemBytes(key, old)
 		a.totals.sum -= hashOf(key, old)
 	} else {
+		if d, ok := a.stale.get(key); ok {
+			a.removeStale(d)
+		}
 		a.totals.keys++
 		if c == nil {
 			c = keyindex.NewChain(key)
@@ -62,6 +66,7 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 
 // erase writes a tombstone after old, the live head of the chain.
 func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
+	a.meter(keyWork)
 	v := keyindex.NewTombstone(old, a.revision+1, uint32(a.history.changes.n-a.mark), a.expiring)
 	if lease := old.Lease(); lease != 0 {
 		a.moveLease(c.Key(), lease, 0)

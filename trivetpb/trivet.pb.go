@@ -778,7 +778,7 @@ func (x SnapshotIndex_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SnapshotIndex_State.Descriptor instead.
 func (SnapshotIndex_State) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{88, 0}
 }
 
 type HelloReply_Code int32
@@ -834,7 +834,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{98, 0}
 }
 
 type MembershipRequest_Change int32
@@ -901,7 +901,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{126, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -6733,7 +6733,9 @@ type QuotaSet struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Prefix []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	// limit_bytes is the new limit, or 0 to remove it.
-	LimitBytes    uint64 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
+	LimitBytes uint64 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
+	// indexes says whether the keys' index entries count too. If absent, it is unchanged. From level 9.
+	Indexes       *bool `protobuf:"varint,3,opt,name=indexes,proto3,oneof" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6782,12 +6784,21 @@ func (x *QuotaSet) GetLimitBytes() uint64 {
 	return 0
 }
 
-// Expire processes a bounded number of elapsed deadlines, earliest first, and one step of an index
-// build. Only the leader proposes it.
+func (x *QuotaSet) GetIndexes() bool {
+	if x != nil && x.Indexes != nil {
+		return *x.Indexes
+	}
+	return false
+}
+
+// Expire does a bounded amount of background work, such as elapsed deadlines and index builds. Only the
+// leader proposes it.
 type Expire struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// build_keys makes the step of an index build smaller than the maximum, which 0 means. From level 8.
-	BuildKeys     uint32 `protobuf:"varint,1,opt,name=build_keys,json=buildKeys,proto3" json:"build_keys,omitempty"`
+	// build_keys makes the step of an index build smaller than the maximum, which 0 means. Only level 8 uses it.
+	BuildKeys uint32 `protobuf:"varint,1,opt,name=build_keys,json=buildKeys,proto3" json:"build_keys,omitempty"`
+	// work limits the command to less than the maximum, which 0 means. From level 9.
+	Work          uint32 `protobuf:"varint,2,opt,name=work,proto3" json:"work,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6825,6 +6836,13 @@ func (*Expire) Descriptor() ([]byte, []int) {
 func (x *Expire) GetBuildKeys() uint32 {
 	if x != nil {
 		return x.BuildKeys
+	}
+	return 0
+}
+
+func (x *Expire) GetWork() uint32 {
+	if x != nil {
+		return x.Work
 	}
 	return 0
 }
@@ -7400,6 +7418,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Token
 	//	*SnapshotRecord_Index
 	//	*SnapshotRecord_Quota
+	//	*SnapshotRecord_Stale
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7568,6 +7587,15 @@ func (x *SnapshotRecord) GetQuota() *SnapshotQuota {
 	return nil
 }
 
+func (x *SnapshotRecord) GetStale() *SnapshotStale {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Stale); ok {
+			return x.Stale
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -7628,6 +7656,10 @@ type SnapshotRecord_Quota struct {
 	Quota *SnapshotQuota `protobuf:"bytes,15,opt,name=quota,proto3,oneof"`
 }
 
+type SnapshotRecord_Stale struct {
+	Stale *SnapshotStale `protobuf:"bytes,16,opt,name=stale,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Version) isSnapshotRecord_Record() {}
@@ -7656,6 +7688,61 @@ func (*SnapshotRecord_Index) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Quota) isSnapshotRecord_Record() {}
 
+func (*SnapshotRecord_Stale) isSnapshotRecord_Record() {}
+
+// SnapshotStale is a deleted document whose index entries have not been removed yet (format 8).
+type SnapshotStale struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotStale) Reset() {
+	*x = SnapshotStale{}
+	mi := &file_trivet_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotStale) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotStale) ProtoMessage() {}
+
+func (x *SnapshotStale) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotStale.ProtoReflect.Descriptor instead.
+func (*SnapshotStale) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *SnapshotStale) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SnapshotStale) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 // SnapshotQuota is the quota of a prefix.
 type SnapshotQuota struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
@@ -7663,14 +7750,16 @@ type SnapshotQuota struct {
 	LimitBytes uint64                 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
 	UsedBytes  uint64                 `protobuf:"varint,3,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`
 	// uncounted is the first key that used_bytes does not include yet, or empty if it includes all.
-	Uncounted     []byte `protobuf:"bytes,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	Uncounted []byte `protobuf:"bytes,4,opt,name=uncounted,proto3" json:"uncounted,omitempty"`
+	// indexes means that used_bytes includes index entries (format 8).
+	Indexes       bool `protobuf:"varint,5,opt,name=indexes,proto3" json:"indexes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotQuota) Reset() {
 	*x = SnapshotQuota{}
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7682,7 +7771,7 @@ func (x *SnapshotQuota) String() string {
 func (*SnapshotQuota) ProtoMessage() {}
 
 func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[82]
+	mi := &file_trivet_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7695,7 +7784,7 @@ func (x *SnapshotQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotQuota.ProtoReflect.Descriptor instead.
 func (*SnapshotQuota) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{82}
+	return file_trivet_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SnapshotQuota) GetPrefix() []byte {
@@ -7724,6 +7813,13 @@ func (x *SnapshotQuota) GetUncounted() []byte {
 		return x.Uncounted
 	}
 	return nil
+}
+
+func (x *SnapshotQuota) GetIndexes() bool {
+	if x != nil {
+		return x.Indexes
+	}
+	return false
 }
 
 // SnapshotHeader comes first.
@@ -7760,7 +7856,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7772,7 +7868,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[83]
+	mi := &file_trivet_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7785,7 +7881,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{83}
+	return file_trivet_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SnapshotHeader) GetIndex() uint64 {
@@ -7922,7 +8018,7 @@ type SnapshotVersion struct {
 
 func (x *SnapshotVersion) Reset() {
 	*x = SnapshotVersion{}
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7934,7 +8030,7 @@ func (x *SnapshotVersion) String() string {
 func (*SnapshotVersion) ProtoMessage() {}
 
 func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[84]
+	mi := &file_trivet_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7947,7 +8043,7 @@ func (x *SnapshotVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotVersion.ProtoReflect.Descriptor instead.
 func (*SnapshotVersion) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{84}
+	return file_trivet_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SnapshotVersion) GetKey() []byte {
@@ -8025,7 +8121,7 @@ type SnapshotClock struct {
 
 func (x *SnapshotClock) Reset() {
 	*x = SnapshotClock{}
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8037,7 +8133,7 @@ func (x *SnapshotClock) String() string {
 func (*SnapshotClock) ProtoMessage() {}
 
 func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[85]
+	mi := &file_trivet_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8050,7 +8146,7 @@ func (x *SnapshotClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotClock.ProtoReflect.Descriptor instead.
 func (*SnapshotClock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{85}
+	return file_trivet_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SnapshotClock) GetRevision() uint64 {
@@ -8085,14 +8181,16 @@ type SnapshotLease struct {
 	// delay marks the lease of a delayed job, which becomes ready when the lease ends. From level 7.
 	Delay bool `protobuf:"varint,8,opt,name=delay,proto3" json:"delay,omitempty"`
 	// dated means that deadline_ms is a Unix time (format 7).
-	Dated         bool `protobuf:"varint,9,opt,name=dated,proto3" json:"dated,omitempty"`
+	Dated bool `protobuf:"varint,9,opt,name=dated,proto3" json:"dated,omitempty"`
+	// urgent marks a job's visibility timeout or a follower's TTL, which waits for no other TTL (format 8).
+	Urgent        bool `protobuf:"varint,10,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SnapshotLease) Reset() {
 	*x = SnapshotLease{}
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8104,7 +8202,7 @@ func (x *SnapshotLease) String() string {
 func (*SnapshotLease) ProtoMessage() {}
 
 func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[86]
+	mi := &file_trivet_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8117,7 +8215,7 @@ func (x *SnapshotLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLease.ProtoReflect.Descriptor instead.
 func (*SnapshotLease) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{86}
+	return file_trivet_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotLease) GetId() uint64 {
@@ -8183,6 +8281,13 @@ func (x *SnapshotLease) GetDated() bool {
 	return false
 }
 
+func (x *SnapshotLease) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
+}
+
 // SnapshotIndex is an index without its entries, which the reader rebuilds and verifies. From level 7.
 type SnapshotIndex struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8203,7 +8308,7 @@ type SnapshotIndex struct {
 
 func (x *SnapshotIndex) Reset() {
 	*x = SnapshotIndex{}
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8215,7 +8320,7 @@ func (x *SnapshotIndex) String() string {
 func (*SnapshotIndex) ProtoMessage() {}
 
 func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[87]
+	mi := &file_trivet_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8228,7 +8333,7 @@ func (x *SnapshotIndex) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotIndex.ProtoReflect.Descriptor instead.
 func (*SnapshotIndex) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{87}
+	return file_trivet_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SnapshotIndex) GetSpec() *IndexSpec {
@@ -8299,7 +8404,7 @@ type SnapshotLock struct {
 
 func (x *SnapshotLock) Reset() {
 	*x = SnapshotLock{}
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8311,7 +8416,7 @@ func (x *SnapshotLock) String() string {
 func (*SnapshotLock) ProtoMessage() {}
 
 func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[88]
+	mi := &file_trivet_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8324,7 +8429,7 @@ func (x *SnapshotLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotLock.ProtoReflect.Descriptor instead.
 func (*SnapshotLock) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{88}
+	return file_trivet_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotLock) GetName() []byte {
@@ -8360,7 +8465,7 @@ type SnapshotWaiter struct {
 
 func (x *SnapshotWaiter) Reset() {
 	*x = SnapshotWaiter{}
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8372,7 +8477,7 @@ func (x *SnapshotWaiter) String() string {
 func (*SnapshotWaiter) ProtoMessage() {}
 
 func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[89]
+	mi := &file_trivet_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8385,7 +8490,7 @@ func (x *SnapshotWaiter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotWaiter.ProtoReflect.Descriptor instead.
 func (*SnapshotWaiter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{89}
+	return file_trivet_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotWaiter) GetWaiter() *LockHolder {
@@ -8425,7 +8530,7 @@ type SnapshotSession struct {
 
 func (x *SnapshotSession) Reset() {
 	*x = SnapshotSession{}
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8437,7 +8542,7 @@ func (x *SnapshotSession) String() string {
 func (*SnapshotSession) ProtoMessage() {}
 
 func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[90]
+	mi := &file_trivet_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8450,7 +8555,7 @@ func (x *SnapshotSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotSession.ProtoReflect.Descriptor instead.
 func (*SnapshotSession) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{90}
+	return file_trivet_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SnapshotSession) GetId() uint64 {
@@ -8515,7 +8620,7 @@ type SnapshotAnswer struct {
 
 func (x *SnapshotAnswer) Reset() {
 	*x = SnapshotAnswer{}
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8527,7 +8632,7 @@ func (x *SnapshotAnswer) String() string {
 func (*SnapshotAnswer) ProtoMessage() {}
 
 func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[91]
+	mi := &file_trivet_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8540,7 +8645,7 @@ func (x *SnapshotAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotAnswer.ProtoReflect.Descriptor instead.
 func (*SnapshotAnswer) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{91}
+	return file_trivet_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SnapshotAnswer) GetSession() uint64 {
@@ -8612,7 +8717,7 @@ type SnapshotUpload struct {
 
 func (x *SnapshotUpload) Reset() {
 	*x = SnapshotUpload{}
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8624,7 +8729,7 @@ func (x *SnapshotUpload) String() string {
 func (*SnapshotUpload) ProtoMessage() {}
 
 func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[92]
+	mi := &file_trivet_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8637,7 +8742,7 @@ func (x *SnapshotUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotUpload.ProtoReflect.Descriptor instead.
 func (*SnapshotUpload) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{92}
+	return file_trivet_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *SnapshotUpload) GetUpload() uint64 {
@@ -8689,7 +8794,7 @@ type SnapshotPool struct {
 
 func (x *SnapshotPool) Reset() {
 	*x = SnapshotPool{}
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8701,7 +8806,7 @@ func (x *SnapshotPool) String() string {
 func (*SnapshotPool) ProtoMessage() {}
 
 func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[93]
+	mi := &file_trivet_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8714,7 +8819,7 @@ func (x *SnapshotPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPool.ProtoReflect.Descriptor instead.
 func (*SnapshotPool) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{93}
+	return file_trivet_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SnapshotPool) GetSettings() *PoolPut {
@@ -8783,7 +8888,7 @@ type SnapshotInstance struct {
 
 func (x *SnapshotInstance) Reset() {
 	*x = SnapshotInstance{}
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8795,7 +8900,7 @@ func (x *SnapshotInstance) String() string {
 func (*SnapshotInstance) ProtoMessage() {}
 
 func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[94]
+	mi := &file_trivet_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8808,7 +8913,7 @@ func (x *SnapshotInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInstance.ProtoReflect.Descriptor instead.
 func (*SnapshotInstance) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{94}
+	return file_trivet_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SnapshotInstance) GetId() []byte {
@@ -8877,7 +8982,7 @@ type SnapshotFooter struct {
 
 func (x *SnapshotFooter) Reset() {
 	*x = SnapshotFooter{}
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8889,7 +8994,7 @@ func (x *SnapshotFooter) String() string {
 func (*SnapshotFooter) ProtoMessage() {}
 
 func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[95]
+	mi := &file_trivet_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8902,7 +9007,7 @@ func (x *SnapshotFooter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFooter.ProtoReflect.Descriptor instead.
 func (*SnapshotFooter) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{95}
+	return file_trivet_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *SnapshotFooter) GetRecords() uint64 {
@@ -8943,7 +9048,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9060,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[96]
+	mi := &file_trivet_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9073,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{96}
+	return file_trivet_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Hello) GetProtocol() uint32 {
@@ -9089,7 +9194,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9101,7 +9206,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[97]
+	mi := &file_trivet_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9114,7 +9219,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{97}
+	return file_trivet_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -9224,7 +9329,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9236,7 +9341,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9249,7 +9354,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -9303,7 +9408,7 @@ type ProgressRecord struct {
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9315,7 +9420,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9328,7 +9433,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -9395,7 +9500,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9407,7 +9512,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9420,7 +9525,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -9474,7 +9579,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9486,7 +9591,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9499,7 +9604,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -9560,7 +9665,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9572,7 +9677,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9585,7 +9690,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -9647,7 +9752,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9659,7 +9764,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9672,7 +9777,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -9865,7 +9970,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9877,7 +9982,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9890,7 +9995,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -10073,7 +10178,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10085,7 +10190,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10098,7 +10203,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -10124,7 +10229,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10136,7 +10241,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10149,7 +10254,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -10192,7 +10297,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10204,7 +10309,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10217,7 +10322,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -10241,7 +10346,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10253,7 +10358,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10266,7 +10371,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -10307,7 +10412,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10319,7 +10424,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10332,7 +10437,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -10352,7 +10457,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10364,7 +10469,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10377,7 +10482,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -10401,7 +10506,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10413,7 +10518,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10426,7 +10531,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -10459,7 +10564,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10471,7 +10576,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10484,7 +10589,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -10512,7 +10617,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10524,7 +10629,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10537,7 +10642,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -10588,7 +10693,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10600,7 +10705,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10613,7 +10718,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -10653,7 +10758,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10665,7 +10770,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10678,7 +10783,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -10736,7 +10841,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10748,7 +10853,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10761,7 +10866,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -10880,7 +10985,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10892,7 +10997,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10905,7 +11010,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -11052,7 +11157,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11064,7 +11169,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11077,7 +11182,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *HealthRequest) GetPadding() []byte {
@@ -11100,7 +11205,7 @@ type LinkTrial struct {
 
 func (x *LinkTrial) Reset() {
 	*x = LinkTrial{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11112,7 +11217,7 @@ func (x *LinkTrial) String() string {
 func (*LinkTrial) ProtoMessage() {}
 
 func (x *LinkTrial) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11125,7 +11230,7 @@ func (x *LinkTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkTrial.ProtoReflect.Descriptor instead.
 func (*LinkTrial) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *LinkTrial) GetId() uint64 {
@@ -11186,7 +11291,7 @@ type HealthReply struct {
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11198,7 +11303,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11211,7 +11316,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -11324,7 +11429,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11336,7 +11441,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11349,7 +11454,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -11370,7 +11475,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11382,7 +11487,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11395,7 +11500,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -11427,7 +11532,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11439,7 +11544,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11452,7 +11557,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -11487,7 +11592,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11499,7 +11604,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11512,7 +11617,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -11552,7 +11657,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11564,7 +11669,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11577,7 +11682,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -11659,7 +11764,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11671,7 +11776,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11684,7 +11789,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126}
+	return file_trivet_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -11748,7 +11853,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11760,7 +11865,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11773,7 +11878,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{127}
+	return file_trivet_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -12298,14 +12403,18 @@ const file_trivet_proto_rawDesc = "" +
 	"\aBOOLEAN\x10\x02\x12\b\n" +
 	"\x04TIME\x10\x03\"\x1f\n" +
 	"\tIndexDrop\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"C\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"n\n" +
 	"\bQuotaSet\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1f\n" +
 	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
-	"limitBytes\"'\n" +
+	"limitBytes\x12\x1d\n" +
+	"\aindexes\x18\x03 \x01(\bH\x00R\aindexes\x88\x01\x01B\n" +
+	"\n" +
+	"\b_indexes\";\n" +
 	"\x06Expire\x12\x1d\n" +
 	"\n" +
-	"build_keys\x18\x01 \x01(\rR\tbuildKeys\"R\n" +
+	"build_keys\x18\x01 \x01(\rR\tbuildKeys\x12\x12\n" +
+	"\x04work\x18\x02 \x01(\rR\x04work\"R\n" +
 	"\fRestoreChunk\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -12353,7 +12462,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\tdisk_full\x18\x06 \x01(\bR\bdiskFull\x12(\n" +
 	"\x10disk_spare_bytes\x18\a \x01(\x04R\x0ediskSpareBytes\x12(\n" +
 	"\x10memory_max_bytes\x18\b \x01(\x04R\x0ememoryMaxBytes\x12!\n" +
-	"\fdisk_stalled\x18\t \x01(\bR\vdiskStalled\"\xec\x05\n" +
+	"\fdisk_stalled\x18\t \x01(\bR\vdiskStalled\"\x9e\x06\n" +
 	"\x0eSnapshotRecord\x123\n" +
 	"\x06header\x18\x01 \x01(\v2\x19.trivet.v1.SnapshotHeaderH\x00R\x06header\x126\n" +
 	"\aversion\x18\x02 \x01(\v2\x1a.trivet.v1.SnapshotVersionH\x00R\aversion\x120\n" +
@@ -12369,15 +12478,20 @@ const file_trivet_proto_rawDesc = "" +
 	"\binstance\x18\v \x01(\v2\x1b.trivet.v1.SnapshotInstanceH\x00R\binstance\x12+\n" +
 	"\x05token\x18\f \x01(\v2\x13.trivet.v1.APITokenH\x00R\x05token\x120\n" +
 	"\x05index\x18\r \x01(\v2\x18.trivet.v1.SnapshotIndexH\x00R\x05index\x120\n" +
-	"\x05quota\x18\x0f \x01(\v2\x18.trivet.v1.SnapshotQuotaH\x00R\x05quotaB\b\n" +
-	"\x06record\"\x85\x01\n" +
+	"\x05quota\x18\x0f \x01(\v2\x18.trivet.v1.SnapshotQuotaH\x00R\x05quota\x120\n" +
+	"\x05stale\x18\x10 \x01(\v2\x18.trivet.v1.SnapshotStaleH\x00R\x05staleB\b\n" +
+	"\x06record\"7\n" +
+	"\rSnapshotStale\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"\x9f\x01\n" +
 	"\rSnapshotQuota\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x1f\n" +
 	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
 	"limitBytes\x12\x1d\n" +
 	"\n" +
 	"used_bytes\x18\x03 \x01(\x04R\tusedBytes\x12\x1c\n" +
-	"\tuncounted\x18\x04 \x01(\fR\tuncounted\"\xa9\x04\n" +
+	"\tuncounted\x18\x04 \x01(\fR\tuncounted\x12\x18\n" +
+	"\aindexes\x18\x05 \x01(\bR\aindexes\"\xa9\x04\n" +
 	"\x0eSnapshotHeader\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12)\n" +
@@ -12411,7 +12525,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\aexpired\x18\t \x01(\bR\aexpired\"F\n" +
 	"\rSnapshotClock\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x19\n" +
-	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xd3\x01\n" +
+	"\bclock_ms\x18\x02 \x01(\x04R\aclockMs\"\xeb\x01\n" +
 	"\rSnapshotLease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\x12\x1f\n" +
@@ -12422,7 +12536,9 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04pool\x18\x06 \x01(\fR\x04pool\x12\x14\n" +
 	"\x05owner\x18\a \x01(\tR\x05owner\x12\x14\n" +
 	"\x05delay\x18\b \x01(\bR\x05delay\x12\x14\n" +
-	"\x05dated\x18\t \x01(\bR\x05dated\"\xc6\x02\n" +
+	"\x05dated\x18\t \x01(\bR\x05dated\x12\x16\n" +
+	"\x06urgent\x18\n" +
+	" \x01(\bR\x06urgent\"\xc6\x02\n" +
 	"\rSnapshotIndex\x12(\n" +
 	"\x04spec\x18\x01 \x01(\v2\x14.trivet.v1.IndexSpecR\x04spec\x124\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1e.trivet.v1.SnapshotIndex.StateR\x05state\x12\x16\n" +
@@ -12822,7 +12938,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -12919,54 +13035,55 @@ var file_trivet_proto_goTypes = []any{
 	(*Capacity)(nil),              // 92: trivet.v1.Capacity
 	(*Resources)(nil),             // 93: trivet.v1.Resources
 	(*SnapshotRecord)(nil),        // 94: trivet.v1.SnapshotRecord
-	(*SnapshotQuota)(nil),         // 95: trivet.v1.SnapshotQuota
-	(*SnapshotHeader)(nil),        // 96: trivet.v1.SnapshotHeader
-	(*SnapshotVersion)(nil),       // 97: trivet.v1.SnapshotVersion
-	(*SnapshotClock)(nil),         // 98: trivet.v1.SnapshotClock
-	(*SnapshotLease)(nil),         // 99: trivet.v1.SnapshotLease
-	(*SnapshotIndex)(nil),         // 100: trivet.v1.SnapshotIndex
-	(*SnapshotLock)(nil),          // 101: trivet.v1.SnapshotLock
-	(*SnapshotWaiter)(nil),        // 102: trivet.v1.SnapshotWaiter
-	(*SnapshotSession)(nil),       // 103: trivet.v1.SnapshotSession
-	(*SnapshotAnswer)(nil),        // 104: trivet.v1.SnapshotAnswer
-	(*SnapshotUpload)(nil),        // 105: trivet.v1.SnapshotUpload
-	(*SnapshotPool)(nil),          // 106: trivet.v1.SnapshotPool
-	(*SnapshotInstance)(nil),      // 107: trivet.v1.SnapshotInstance
-	(*SnapshotFooter)(nil),        // 108: trivet.v1.SnapshotFooter
-	(*Hello)(nil),                 // 109: trivet.v1.Hello
-	(*HelloReply)(nil),            // 110: trivet.v1.HelloReply
-	(*Progress)(nil),              // 111: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 112: trivet.v1.ProgressRecord
-	(*AppendRequest)(nil),         // 113: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 114: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 115: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 116: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 117: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 118: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 119: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 120: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 121: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 122: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 123: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 124: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 125: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 126: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 127: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 128: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 129: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 130: trivet.v1.MemberReply
-	(*HealthRequest)(nil),         // 131: trivet.v1.HealthRequest
-	(*LinkTrial)(nil),             // 132: trivet.v1.LinkTrial
-	(*HealthReply)(nil),           // 133: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 134: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 135: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 136: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 137: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 138: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 139: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 140: trivet.v1.ConfiguredMember
-	nil,                           // 141: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 142: trivet.v1.ProgressRecord.PeersEntry
+	(*SnapshotStale)(nil),         // 95: trivet.v1.SnapshotStale
+	(*SnapshotQuota)(nil),         // 96: trivet.v1.SnapshotQuota
+	(*SnapshotHeader)(nil),        // 97: trivet.v1.SnapshotHeader
+	(*SnapshotVersion)(nil),       // 98: trivet.v1.SnapshotVersion
+	(*SnapshotClock)(nil),         // 99: trivet.v1.SnapshotClock
+	(*SnapshotLease)(nil),         // 100: trivet.v1.SnapshotLease
+	(*SnapshotIndex)(nil),         // 101: trivet.v1.SnapshotIndex
+	(*SnapshotLock)(nil),          // 102: trivet.v1.SnapshotLock
+	(*SnapshotWaiter)(nil),        // 103: trivet.v1.SnapshotWaiter
+	(*SnapshotSession)(nil),       // 104: trivet.v1.SnapshotSession
+	(*SnapshotAnswer)(nil),        // 105: trivet.v1.SnapshotAnswer
+	(*SnapshotUpload)(nil),        // 106: trivet.v1.SnapshotUpload
+	(*SnapshotPool)(nil),          // 107: trivet.v1.SnapshotPool
+	(*SnapshotInstance)(nil),      // 108: trivet.v1.SnapshotInstance
+	(*SnapshotFooter)(nil),        // 109: trivet.v1.SnapshotFooter
+	(*Hello)(nil),                 // 110: trivet.v1.Hello
+	(*HelloReply)(nil),            // 111: trivet.v1.HelloReply
+	(*Progress)(nil),              // 112: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 113: trivet.v1.ProgressRecord
+	(*AppendRequest)(nil),         // 114: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 115: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 116: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 117: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 118: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 119: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 120: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 121: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 122: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 123: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 124: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 125: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 126: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 127: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 128: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 129: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 130: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 131: trivet.v1.MemberReply
+	(*HealthRequest)(nil),         // 132: trivet.v1.HealthRequest
+	(*LinkTrial)(nil),             // 133: trivet.v1.LinkTrial
+	(*HealthReply)(nil),           // 134: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 135: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 136: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 137: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 138: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 139: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 140: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 141: trivet.v1.ConfiguredMember
+	nil,                           // 142: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 143: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -13075,76 +13192,77 @@ var file_trivet_proto_depIdxs = []int32{
 	9,   // 103: trivet.v1.IndexField.type:type_name -> trivet.v1.IndexField.Type
 	91,  // 104: trivet.v1.Marker.settings:type_name -> trivet.v1.Settings
 	92,  // 105: trivet.v1.Settings.capacity:type_name -> trivet.v1.Capacity
-	96,  // 106: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
-	97,  // 107: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
-	98,  // 108: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
-	108, // 109: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
-	99,  // 110: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
-	101, // 111: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
-	103, // 112: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
-	104, // 113: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
-	105, // 114: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
-	106, // 115: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
-	107, // 116: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
+	97,  // 106: trivet.v1.SnapshotRecord.header:type_name -> trivet.v1.SnapshotHeader
+	98,  // 107: trivet.v1.SnapshotRecord.version:type_name -> trivet.v1.SnapshotVersion
+	99,  // 108: trivet.v1.SnapshotRecord.clock:type_name -> trivet.v1.SnapshotClock
+	109, // 109: trivet.v1.SnapshotRecord.footer:type_name -> trivet.v1.SnapshotFooter
+	100, // 110: trivet.v1.SnapshotRecord.lease:type_name -> trivet.v1.SnapshotLease
+	102, // 111: trivet.v1.SnapshotRecord.lock:type_name -> trivet.v1.SnapshotLock
+	104, // 112: trivet.v1.SnapshotRecord.session:type_name -> trivet.v1.SnapshotSession
+	105, // 113: trivet.v1.SnapshotRecord.answer:type_name -> trivet.v1.SnapshotAnswer
+	106, // 114: trivet.v1.SnapshotRecord.upload:type_name -> trivet.v1.SnapshotUpload
+	107, // 115: trivet.v1.SnapshotRecord.pool:type_name -> trivet.v1.SnapshotPool
+	108, // 116: trivet.v1.SnapshotRecord.instance:type_name -> trivet.v1.SnapshotInstance
 	75,  // 117: trivet.v1.SnapshotRecord.token:type_name -> trivet.v1.APIToken
-	100, // 118: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
-	95,  // 119: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
-	91,  // 120: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
-	82,  // 121: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
-	10,  // 122: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
-	0,   // 123: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
-	31,  // 124: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
-	102, // 125: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
-	31,  // 126: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
-	32,  // 127: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
-	69,  // 128: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	111, // 129: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	111, // 130: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	11,  // 131: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	141, // 132: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	111, // 133: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	111, // 134: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	142, // 135: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	111, // 136: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	111, // 137: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	114, // 138: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	118, // 139: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	120, // 140: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	122, // 141: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	124, // 142: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	128, // 143: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	126, // 144: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	136, // 145: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	138, // 146: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	134, // 147: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	131, // 148: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	119, // 149: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	121, // 150: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	123, // 151: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	125, // 152: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	130, // 153: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	127, // 154: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	137, // 155: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	139, // 156: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	135, // 157: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	133, // 158: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	32,  // 159: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 160: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 161: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	129, // 162: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	111, // 163: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	93,  // 164: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	132, // 165: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
-	132, // 166: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
-	12,  // 167: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 168: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	140, // 169: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	111, // 170: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	171, // [171:171] is the sub-list for method output_type
-	171, // [171:171] is the sub-list for method input_type
-	171, // [171:171] is the sub-list for extension type_name
-	171, // [171:171] is the sub-list for extension extendee
-	0,   // [0:171] is the sub-list for field type_name
+	101, // 118: trivet.v1.SnapshotRecord.index:type_name -> trivet.v1.SnapshotIndex
+	96,  // 119: trivet.v1.SnapshotRecord.quota:type_name -> trivet.v1.SnapshotQuota
+	95,  // 120: trivet.v1.SnapshotRecord.stale:type_name -> trivet.v1.SnapshotStale
+	91,  // 121: trivet.v1.SnapshotHeader.settings:type_name -> trivet.v1.Settings
+	82,  // 122: trivet.v1.SnapshotIndex.spec:type_name -> trivet.v1.IndexSpec
+	10,  // 123: trivet.v1.SnapshotIndex.state:type_name -> trivet.v1.SnapshotIndex.State
+	0,   // 124: trivet.v1.SnapshotIndex.failure:type_name -> trivet.v1.Code
+	31,  // 125: trivet.v1.SnapshotLock.holder:type_name -> trivet.v1.LockHolder
+	103, // 126: trivet.v1.SnapshotLock.queue:type_name -> trivet.v1.SnapshotWaiter
+	31,  // 127: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
+	32,  // 128: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
+	69,  // 129: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
+	112, // 130: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	112, // 131: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	11,  // 132: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	142, // 133: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	112, // 134: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	112, // 135: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	143, // 136: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	112, // 137: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	112, // 138: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	115, // 139: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	119, // 140: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	121, // 141: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	123, // 142: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	125, // 143: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	129, // 144: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	127, // 145: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	137, // 146: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	139, // 147: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	135, // 148: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	132, // 149: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	120, // 150: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	122, // 151: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	124, // 152: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	126, // 153: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	131, // 154: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	128, // 155: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	138, // 156: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	140, // 157: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	136, // 158: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	134, // 159: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	32,  // 160: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 161: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 162: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	130, // 163: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	112, // 164: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	93,  // 165: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	133, // 166: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	133, // 167: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 168: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 169: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	141, // 170: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	112, // 171: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	172, // [172:172] is the sub-list for method output_type
+	172, // [172:172] is the sub-list for method input_type
+	172, // [172:172] is the sub-list for extension type_name
+	172, // [172:172] is the sub-list for extension extendee
+	0,   // [0:172] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -13218,6 +13336,7 @@ func file_trivet_proto_init() {
 		(*Command_QuotaSet)(nil),
 	}
 	file_trivet_proto_msgTypes[56].OneofWrappers = []any{}
+	file_trivet_proto_msgTypes[72].OneofWrappers = []any{}
 	file_trivet_proto_msgTypes[81].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Version)(nil),
@@ -13233,8 +13352,9 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Token)(nil),
 		(*SnapshotRecord_Index)(nil),
 		(*SnapshotRecord_Quota)(nil),
+		(*SnapshotRecord_Stale)(nil),
 	}
-	file_trivet_proto_msgTypes[103].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[104].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -13246,7 +13366,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Certify)(nil),
 		(*PeerRequest_Health)(nil),
 	}
-	file_trivet_proto_msgTypes[104].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[105].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -13264,7 +13384,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   130,
+			NumMessages:   131,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -9,10 +9,11 @@
 //
 // Package store does so as follows:
 //
-//  1. Between commands, only live keys have entries, and the key tree holds their chains.
+//  1. Between commands, live keys have entries, whose chains the key tree holds, and so do stale
+//     documents, which hold their own.
 //  2. Within a command, the history holds deleted keys, and the list of index changes undone ones.
-//  3. A View copies the key tree and the indexes under one lock, and stays reachable during a query.
-//  4. A snapshot's reader adds only keys that it also puts into the key tree.
+//  3. A View copies the key tree, the stale documents and the indexes under one lock, and stays reachable during a query.
+//  4. A snapshot's reader adds only keys that it also puts into the key tree or the stale documents.
 //
 // A deleted entry's chain is never accessed again, because inner nodes have their own copies of keys.
 //

@@ -24,6 +24,7 @@ type quotasJSON struct {
 		Limit    uint64 `json:"limit_bytes"`
 		Used     uint64 `json:"used_bytes"`
 		Counting bool   `json:"counting"`
+		Indexes  bool   `json:"indexes,omitzero"`
 	}
 }
 
@@ -48,13 +49,18 @@ workers still succeed. These commands require admin permission.`,
 
 func newQuotaSet() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "set PREFIX SIZE",
-		Short:   "Set or change the quota of a prefix",
-		Long:    "Set or change the quota of a prefix. Existing keys are kept, even beyond it.",
-		Example: "  trivet quota set queues/mail/ 100MiB",
-		Args:    cli.TakesNames(2, 2),
+		Use:   "set PREFIX SIZE",
+		Short: "Set or change the quota of a prefix",
+		Long: `Set or change the quota of a prefix. Existing keys are kept, even beyond it.
+
+Use --indexes for a prefix with documents: index entries can be larger than the
+documents, and would otherwise fill the store for everyone.`,
+		Example: `  trivet quota set shop/ 1GiB --indexes
+  trivet quota set queues/mail/ 100MiB`,
+		Args: cli.TakesNames(2, 2),
 	}
 	f := connect.AddClusterFlags(cmd)
+	indexes := cmd.Flags().Bool("indexes", false, "count the keys' index entries too; an existing quota keeps its setting unless this is given")
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(_ *cobra.Command, args []string) error {
 		size, err := units.ParseSize(args[1])
 		if err != nil {
@@ -63,7 +69,11 @@ func newQuotaSet() *cobra.Command {
 		if size == 0 {
 			return cli.Failf(cli.ExitUsage, "SIZE must be positive: trivet quota remove removes a quota")
 		}
-		return changeQuota(f, http.MethodPut, args[0], fmt.Appendf(nil, `{"limit_bytes":%d}`, size), "is limited to "+size.String())
+		body := fmt.Appendf(nil, `{"limit_bytes":%d`, size)
+		if cmd.Flags().Changed("indexes") {
+			body = fmt.Appendf(body, `,"indexes":%t`, *indexes)
+		}
+		return changeQuota(f, http.MethodPut, args[0], append(body, '}'), "is limited to "+size.String())
 	})
 	return cmd
 }
@@ -125,6 +135,9 @@ func newQuotaList() *cobra.Command {
 		fmt.Fprintln(table, "PREFIX\tQUOTA\tBYTES\tUSED")
 		for _, q := range list.Quotas {
 			used := fmt.Sprintf("%.0f%%", 100*float64(q.Used)/float64(q.Limit))
+			if q.Indexes {
+				used += " with indexes"
+			}
 			if q.Counting {
 				used += ", still counting"
 			}

@@ -1,0 +1,125 @@
+package store
+
+import "cmp"
+
+// Background work is what no request waits for: ending what is due, building indexes, counting a prefix
+// for its quota, and removing stale index entries. The leader proposes an Expire command while there is any.
+//
+// Each command divides its work equally among the sources that have some, and each source completes at
+// least one item. So no backlog delays another, and an Expire does no harm if a leader proposes it twice.
+//
+// The constants are part of the state machine and must never change.
+const (
+	// MaxBackgroundWork is the work of one Expire, unless it asks for less.
+	MaxBackgroundWork = EntryWork / 2
+)
+
+// step continues one source of background work until the command has done so much work.
+type step func(until uint64)
+
+// background executes an Expire from LevelMeter on.
+func (a *applier) background(work uint32) {
+	steps := a.steps()
+	share := min(cmp.Or(uint64(work), MaxBackgroundWork), MaxBackgroundWork) / uint64(max(1, len(steps)+a.classesDue()))
+	a.endDue(max(share, 1))
+	// Items can be large, so the last steps may get no turn. They are different ones each time.
+	first := int(a.turn() % uint64(max(1, len(steps))))
+	for i := 0; i < len(steps) && a.budget.work < EntryWork; i++ {
+		steps[(first+i)%len(steps)](a.budget.work + max(share, 1))
+	}
+}
+
+// turn returns a number that all members agree on, and that varies between commands.
+func (a *applier) turn() uint64 { return scramble(a.clockMS + a.revision) }
+
+// steps returns the sources of background work other than deadlines on the replicated clock.
+func (a *applier) steps() (steps []step) {
+	if a.nextDate() <= a.unixMS {
+		steps = append(steps, a.expireDatedUntil)
+	}
+	if a.stale.len() > 0 {
+		steps = append(steps, a.sweepStale)
+	}
+	for i := range a.quotas {
+		if q := &a.quotas[i]; q.Counting() {
+			steps = append(steps, func(until uint64) { a.countUntil(q, until) })
+		}
+	}
+	for _, x := range a.indexes {
+		if x.building() {
+			steps = append(steps, func(until uint64) { a.buildUntil(x, until) })
+		}
+	}
+	return steps
+}
+
+// hasSteps reports whether there is background work that needs no deadline.
+func (st *state) hasSteps() bool {
+	return st.stale.len() > 0 || st.building() != nil || st.quotas.counting() != nil
+}
+
+func (a *applier) classesDue() (n int) {
+	for class := range dueClasses {
+		if next := a.earliestAmong(func(c dueClass) bool { return c == class }); next.isDue(a.clockMS) {
+			n++
+		}
+	}
+	return n
+}
+
+// endDue ends what is due, the earliest first, until each class has used its share.
+func (a *applier) endDue(share uint64) {
+	var used [dueClasses]uint64
+	for {
+		// The end of one lease can use up the entry.
+		next := a.earliestAmong(func(class dueClass) bool {
+			return used[class] < share && (class.urgent() || a.budget.work < EntryWork)
+		})
+		if !next.isDue(a.clockMS) {
+			return
+		}
+		before := a.budget.work
+		a.end(next)
+		used[next.class] += a.budget.work - before
+	}
+}
+
+// end ends what is due, and returns the number of keys or partitions that went with it.
+func (a *applier) end(d due) (keys int) {
+	if d.kind == dueLease {
+		return a.expireLease(d.id)
+	}
+	a.meter(deadlineWork)
+	switch d.kind {
+	case dueWaiter:
+		w, _ := a.waiters.get(d.id)
+		a.leaveQueue(d.id, w)
+	case dueSession:
+		s, _ := a.sessions.get(d.id)
+		a.closeSession(s)
+	case dueKeyed:
+		_, k, _ := a.keyed.m.Min()
+		a.forgetKeyed(k)
+	case dueUpload:
+		a.upload = nil
+	case dueAPIToken:
+		t, _ := a.apiTokens.get(d.id)
+		a.endAPIToken(t)
+		a.commitChanges()
+	case duePool:
+		return a.poolDue(d.id)
+	}
+	return 0
+}
+
+// expireLease ends a lease, and returns the number of its keys. It is a revision of its own, so a watcher
+// sees the keys of one lease deleted together, whatever else was due.
+func (a *applier) expireLease(id uint64) int {
+	a.meter(deadlineWork)
+	l, _ := a.leases.get(id)
+	a.expiring = true
+	keys := a.endLease(id, l)
+	a.expiring = false
+	a.commitChanges()
+	return int(keys)
+}

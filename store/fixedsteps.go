@@ -1,0 +1,79 @@
+package store
+
+import (
+	"cmp"
+
+	"trivet/store/internal/keyindex"
+	"trivet/trivetpb"
+)
+
+// Below LevelMeter, each kind of work had a limit of its own. Members must still apply such entries as
+// those releases do, so nothing here may change.
+const (
+	// MaxExpired and MaxExpiredKeys limit one Expire command below LevelMeter. A lease is always deleted
+	// completely.
+	MaxExpired     = 256
+	MaxExpiredKeys = 4096
+	// MaxDeletedArrayEntries limits the entries for array elements that a command's range deletes remove
+	// below LevelMeter.
+	MaxDeletedArrayEntries = 1024 * MaxIndexedElements * MaxIndexesPerKey
+
+	// countStepKeys is the number of existing keys that one command counts for a new quota.
+	countStepKeys = 4096
+	// datedPerEntry limits the keys that an entry expires before its commands, and datedWork their work.
+	datedPerEntry = 512
+	datedWork     = EntryWork / 2
+)
+
+// expireFixed continues the first count and the first build, and ends what is due, the earliest first.
+func (a *applier) expireFixed(buildKeys uint32) {
+	if q := a.quotas.counting(); q != nil {
+		a.countFixed(q)
+	}
+	if x := a.building(); x != nil {
+		a.buildStep(x, afterKeys(int(min(cmp.Or(buildKeys, buildStepKeys), buildStepKeys))))
+	}
+	deleted := 0
+	for ended := range MaxExpired {
+		next := a.earliest()
+		if !next.isDue(a.clockMS) {
+			return
+		}
+		if l, _ := a.leases.get(next.id); next.kind == dueLease && ended > 0 && deleted+l.run.keys.Len() > MaxExpiredKeys {
+			return
+		}
+		if deleted += a.end(next); next.kind == duePool && deleted > MaxExpiredKeys {
+			return
+		}
+	}
+}
+
+func (a *applier) countFixed(q *PrefixQuota) {
+	start := a.budget.work
+	a.countUntil(q, start+countStepKeys) // a key costs one unit
+}
+
+func (a *applier) expireDatedFixed() {
+	for keys := 0; keys < datedPerEntry && a.budget.work < datedWork && a.nextDate() <= a.unixMS; {
+		keys += max(1, a.expireLease(a.dates.of[0].id))
+	}
+}
+
+// limitArrayEntries counts the entries for array elements that deleting a live key of a range removes.
+func (a *applier) limitArrayEntries(c *keyindex.Chain) *trivetpb.Problem {
+	if a.settings.Level >= LevelMeter {
+		return nil
+	}
+	old := a.oldSource(c.Newest())
+	for _, x := range a.indexes {
+		if x.each >= 0 && x.covers(c.Key()) {
+			a.rangedEntries += x.countEntries(old.held(x, c).values)
+		}
+	}
+	if a.rangedEntries <= MaxDeletedArrayEntries {
+		return nil
+	}
+	p := problemf(trivetpb.Code_TOO_LARGE, "the keys have more than %d index entries for array elements: delete smaller ranges", MaxDeletedArrayEntries)
+	p.Limit = MaxDeletedArrayEntries
+	return p
+}

@@ -1,0 +1,173 @@
+package store
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tidwall/btree"
+
+	"trivet/store/internal/indextree"
+	"trivet/store/internal/keyindex"
+	"trivet/store/internal/validate"
+	"trivet/trivetpb"
+)
+
+// Removing a document's index entries costs many times as much as deleting its key. From LevelMeter, a
+// large delete erases all its keys at one revision, but leaves most entries to background work. Those
+// entries, and their documents, are stale. The invariants are:
+//
+//   - A stale document has entries in exactly the indexes that cover its key. A build, or a count for a
+//     quota, therefore first removes the stale documents under its prefix.
+//   - The key of a stale document does not exist. A write removes the stale document first.
+//   - Queries and unique checks ignore entries whose chain is not live.
+//   - Stale entries count toward quotas, but a write that exceeds one is deferred until they are gone.
+
+// defaultEagerWork is how much index upkeep a delete does before the rest becomes stale. It is part of the
+// state machine and must never change.
+const defaultEagerWork = EntryWork / 4
+
+// staleDocument keeps alive the chain that its entries point to, which the key tree may have dropped.
+type staleDocument struct {
+	chain *keyindex.Chain
+	// version is the last live one.
+	version *keyindex.Version
+}
+
+func staleHash(key string) uint64 { return mix(hashStale, textHash(key)) }
+
+// eagerWork returns the limit for unindexErased.
+func (a *applier) eagerWork() uint64 {
+	if a.settings.Level < LevelMeter {
+		return never
+	}
+	return a.store.eagerWork
+}
+
+// unindexErased removes the entries of the keys that the command has deleted, and cannot write again, for
+// about so much work. It runs after the last operation, so that a transaction that fails earlier pays
+// nothing, and in the order of the values, which avoids most cache misses.
+func (a *applier) unindexErased(work uint64) {
+	if len(a.erased) == 0 {
+		return
+	}
+	first, start := len(a.indexChanges), a.budget.work
+	keys, entries := 0, uint64(0)
+	for ; keys < len(a.erased) && a.budget.work-start+entries*indexWork < work; keys++ {
+		c := a.erased[keys]
+		old := a.oldSource(c.Newest().Prev())
+		for _, x := range a.indexes {
+			if x.covers(c.Key()) {
+				change := indexChange{index: x, chain: c, old: old.held(x, c)}
+				a.indexChanges = append(a.indexChanges, change)
+				entries += max(1, x.countEntries(change.old.values))
+			}
+		}
+	}
+	changes := a.indexChanges[first:]
+	slices.SortFunc(changes, func(a, b indexChange) int {
+		return indextree.Compare(indextree.Entry{Values: a.old.values, Chain: a.chain}, indextree.Entry{Values: b.old.values, Chain: b.chain})
+	})
+	a.indexChanges, a.erased = a.indexChanges[:first], slices.Delete(a.erased, 0, keys)
+	for _, change := range changes {
+		a.changeEntries(change)
+	}
+}
+
+// leaveStale leaves the remaining entries of deleted keys to background work. It cannot be undone.
+func (a *applier) leaveStale() {
+	for _, c := range a.erased {
+		if slices.ContainsFunc(a.indexes, func(x *index) bool { return x.covers(c.Key()) }) {
+			a.stale.m.Load(c.Key(), staleDocument{c, c.Newest().Prev()}) // the keys are usually in order
+			a.stale.frozen = nil
+			a.totals.rest += staleHash(c.Key())
+		}
+	}
+	a.erased = a.erased[:0]
+}
+
+// removeStale removes a stale document and its entries. An undo puts them back.
+func (a *applier) removeStale(d staleDocument) {
+	a.meter(keyWork)
+	key, old := d.chain.Key(), a.oldSource(d.version)
+	for _, x := range a.indexes {
+		if x.covers(key) {
+			a.changeEntries(indexChange{index: x, chain: d.chain, old: old.held(x, d.chain)})
+		}
+	}
+	a.stale.remove(key)
+	a.totals.rest -= staleHash(key)
+	a.removedStale = append(a.removedStale, d)
+}
+
+// removeStaleUnder removes the stale documents with a prefix until the command has done so much work, and
+// reports whether there were none.
+func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
+	d, ok := firstStale(&a.stale.m, prefix)
+	for none = !ok; ok && a.budget.work < until; d, ok = firstStale(&a.stale.m, prefix) {
+		a.removeStale(d)
+	}
+	return none
+}
+
+// sweepStale is the background step. It starts at any index, so that each gets its turn.
+func (a *applier) sweepStale(until uint64) {
+	if n := uint64(len(a.indexes)); n > 0 {
+		a.removeStaleUnder(a.indexes[a.turn()>>32%n].prefix, until)
+	}
+	a.removeStaleUnder("", until)
+}
+
+func firstStale(all *btree.Map[string, staleDocument], prefix string) (first staleDocument, ok bool) {
+	all.Ascend(prefix, func(key string, d staleDocument) bool {
+		first, ok = d, strings.HasPrefix(key, prefix)
+		return false
+	})
+	return first, ok
+}
+
+// hasStale reports whether an index may have stale entries.
+func (v *View) hasStale(x *index) bool {
+	_, ok := firstStale(v.rest.stale, x.prefix)
+	return ok
+}
+
+// unlessStale turns an exceeded quota into a deferral while stale entries with its prefix count toward it.
+func (a *applier) unlessStale(prefix string, exceeded *trivetpb.Problem) *trivetpb.Problem {
+	if _, ok := firstStale(&a.stale.m, prefix); ok {
+		return trivetpb.NewDeferral()
+	}
+	return exceeded
+}
+
+// writeStale writes the stale documents, from which a reader derives their entries like any others.
+func (v *View) writeStale(out *recordWriter) {
+	m := &trivetpb.SnapshotStale{}
+	record := &trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Stale{Stale: m}}
+	v.rest.stale.Scan(func(key string, d staleDocument) bool {
+		m.Key, m.Value = keyBytes(key), d.version.Bytes()
+		out.write(record)
+		return out.err == nil
+	})
+}
+
+func (in *restReader) addStale(m *trivetpb.SnapshotStale) string {
+	in.backlog.worker.Wait() // a corrupt file may have one among the keys
+	switch {
+	case m == nil || validate.HasUnknown(m) || in.rest.settings.Level < LevelMeter:
+		return "a stale document has an unknown field"
+	case len(m.Key) > MaxKeyBytes || len(m.Value) > HardMaxValueBytes:
+		return "a stale document is too large"
+	case keyString(m.Key) <= in.lastStale:
+		return "the stale documents are not sorted by key"
+	}
+	d := staleDocument{keyindex.NewChain(keyString(m.Key)), keyindex.NewVersion(nil, 2, 0, keyindex.Numbers{Create: 2, Number: 1}, m.Value)}
+	in.lastStale = d.chain.Key()
+	in.rest.totals.rest += staleHash(in.lastStale)
+	if k := (hit{d.chain, d.version}); in.keep == keepAll {
+		in.rest.stale.set(in.lastStale, d)
+		in.backlog.stale = append(in.backlog.stale, k)
+	} else {
+		in.addEntries(loadedKey{k, true})
+	}
+	return ""
+}
