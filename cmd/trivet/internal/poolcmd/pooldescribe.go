@@ -84,14 +84,14 @@ func printPool(out io.Writer, p client.PoolStatus) error {
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "\nFOLLOWER\tREVISION")
 	for _, f := range p.Followers {
-		fmt.Fprintf(table, "%s\t%d\n", f.ID, f.Revision)
+		fmt.Fprintf(table, "%s\t%d\n", connect.Printable(f.ID), f.Revision)
 	}
 	if len(p.Down) > 0 {
 		fmt.Fprintln(table, "\nDOWN\tAT FOLLOWER\tREASON")
 	}
 	for _, f := range p.Followers {
 		for _, d := range p.Down[f.ID] {
-			fmt.Fprintf(table, "%s\t%s\t%s\n", connect.Printable(d.Instance), f.ID, connect.Printable(d.Reason))
+			fmt.Fprintf(table, "%s\t%s\t%s\n", connect.Printable(d.Instance), connect.Printable(f.ID), connect.Printable(d.Reason))
 		}
 	}
 	return table.Flush()

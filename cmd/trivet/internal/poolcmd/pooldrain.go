@@ -101,7 +101,11 @@ func waitingFor(s client.DrainStatus) string {
 		missing = append(missing, fmt.Sprintf("it has %d partitions to release", s.Partitions))
 	}
 	if len(s.WaitingFor) > 0 {
-		missing = append(missing, "waiting for removal by "+strings.Join(s.WaitingFor, ", "))
+		var ids []string
+		for _, id := range s.WaitingFor {
+			ids = append(ids, connect.Printable(id))
+		}
+		missing = append(missing, "waiting for removal by "+strings.Join(ids, ", "))
 	}
 	return strings.Join(missing, "; ")
 }
