@@ -109,6 +109,7 @@ func (a *applier) moveLease(key string, from, to uint64) {
 func (a *applier) endOrphans() {
 	for _, id := range a.orphans {
 		if l, ok := a.leases.get(id); ok && l.run.keys.Len() == 0 {
+			a.meter(deadlineWork)
 			a.dropLease(id, l)
 		}
 	}
