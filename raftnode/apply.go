@@ -22,8 +22,8 @@ type fsm struct {
 	decoder trivetpb.Decoder
 	// deadline and date are the state's nearest ones after the last entry.
 	deadline, date uint64
-	// staged is the state's UploadBytes after the last entry.
-	staged uint64
+	// restoreErr is why the last Restore failed. raft logs it, but does not return it.
+	restoreErr error
 	// written is the last snapshot. It belongs to the goroutine of raft that takes them.
 	written writtenSnapshot
 }
@@ -85,7 +85,7 @@ func (f *fsm) apply(l *raft.Log) {
 		}
 	}
 	stats := f.n.store.Stats()
-	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
+	f.n.disksFull.Store(stats.Settings.Capacity.DiskFull)
 	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
 	hash := stats.Hash
 	f.n.states.Record(l.Index, hash)
@@ -99,7 +99,7 @@ func (f *fsm) apply(l *raft.Log) {
 	if term != 0 {
 		f.n.markerApplied(term, l.Index)
 	}
-	f.countReplay(l)
+	f.n.disk.Applied(uint64(len(l.Data)) + f.n.store.Work())
 	// Nearly every write puts off the end of its session. keepTime finds a later deadline by itself, when its timer fires.
 	deadline, _ := f.n.store.NextDeadline()
 	date, _ := f.n.store.NextDate()
@@ -107,17 +107,6 @@ func (f *fsm) apply(l *raft.Log) {
 		f.n.wakeClock()
 	}
 	f.deadline, f.date = deadline, date
-}
-
-// countReplay counts the time to replay an entry toward the next snapshot.
-func (f *fsm) countReplay(l *raft.Log) {
-	staged := f.n.store.UploadBytes()
-	// A file that is being restored counts when its upload ends. Until then, every snapshot would contain it.
-	f.n.snapshots.applied(int(uint64(len(l.Data)) + f.n.store.Work() + f.staged - staged))
-	if staged < f.staged && f.n.stateBytes() >= diskSlack {
-		f.n.snapshots.dueAfter(1) // the quota depends on how well a restored state compresses
-	}
-	f.staged = staged
 }
 
 // Restore replaces the state by a snapshot, or leaves it as it is.
@@ -132,7 +121,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		err = fmt.Errorf("the latest snapshot has index %d, which does not match its meta.json", f.n.store.Index())
 	}
 	if err != nil {
-		f.n.snapshots.failed(err)
+		f.restoreErr = err
 		if f.n.running() {
 			// The leader's log does not go back far enough for this member, and
 			// its snapshot cannot be read: there is no way on. The snapshot
@@ -143,14 +132,12 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return err
 	}
 	stats := f.n.store.Stats()
-	f.n.pressure.diskFull.Store(stats.Settings.Capacity.DiskFull)
+	f.n.disksFull.Store(stats.Settings.Capacity.DiskFull)
 	f.n.dated.Store(stats.Settings.Level >= store.LevelDated)
-	f.n.diskSpace.record(f.n.retainedBytes(), uint64(meta.Size), nil)
-	f.staged = f.n.store.UploadBytes()
 	index := stats.Index
 	f.n.states.Record(index, stats.Hash)
 	f.n.committedConfiguration(meta.ConfigurationIndex, meta.Configuration, index)
-	f.n.snapshots.restored(f.n.snaps.bytes.Load())
+	f.n.disk.Restored(meta.Size)
 	f.n.counters.snapshotsRestored.Add(1)
 	f.n.proposer.Skipped(index)
 	f.n.reads.Applied(index, f.n.store.Revision())
@@ -167,11 +154,11 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	state := f.n.retainedBytes()
+	state := f.n.disk.RetainedBytes()
 	return fsmSnapshot{
 		view:  view,
 		write: func(sink raft.SnapshotSink) error { return f.write(view, sink) },
-		ended: func(written uint64, err error) { f.n.diskSpace.record(state, written, err) },
+		ended: func(written uint64, err error) { f.n.disk.Wrote(state, written, err) },
 	}, nil
 }
 
@@ -183,7 +170,7 @@ type writtenSnapshot struct {
 
 func (f *fsm) write(view *store.View, sink raft.SnapshotSink) error {
 	n := f.n
-	n.pressure.snapshot.Store(view)
+	n.disk.Writing(view)
 	var last io.ReaderAt
 	if file := n.snaps.openState(f.written.id); file != nil {
 		defer file.Close()

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"trivet/internal/sizing"
 	"trivet/raftnode/internal/capacity"
 	"trivet/trivetpb"
 )
@@ -55,18 +54,5 @@ func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
 
 		time.Sleep(3 * capacity.Interval) // virtual
 		require.Nil(s.t, simPut(n, "k", "w", time.Second), "a leader without Sizing lifts the limits of its predecessor")
-	})
-}
-
-func TestSimADiskThatStaysWithoutFreeSpaceIsFull(t *testing.T) {
-	runSim(t, 1, onFiles(t.TempDir(), LogStoreWAL, nil), func(s *sim) {
-		n := s.leader()
-		const size, ownFiles = 1 << 30, 3 * sizing.SegmentBytes
-		n.checkDiskSpace(0, size, ownFiles)
-		require.False(s.t, n.diskSpace.last().full, "it may yet free some of its files")
-		n.checkDiskSpace(0, size, ownFiles)
-		require.True(s.t, n.diskSpace.last().full)
-		n.checkDiskSpace(size/2, size, size/2+ownFiles)
-		require.False(s.t, n.diskSpace.last().full)
 	})
 }

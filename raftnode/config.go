@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
@@ -188,6 +189,10 @@ var (
 		RPC:       10 * time.Second,
 	}
 )
+
+// DefaultSnapshotBytes is the default of Config.SnapshotBytes. With a smaller value, snapshots are
+// never deferred.
+const DefaultSnapshotBytes = diskguard.DefaultLogBytes
 
 // Names of the log stores.
 const (

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/internal/sizing"
+	"trivet/raftnode/internal/disk"
 )
 
 // smallDisk is a single member on its own file system.
@@ -22,20 +24,34 @@ type smallDisk struct {
 	*Node
 	t   *testing.T
 	dir string
+	// rescuing, if set, is called when the log measures the disk during a rescue.
+	rescuing *atomic.Pointer[func()]
 }
 
-func onSmallDisk(t *testing.T) smallDisk {
+// onSmallDisk has no Sizing, so no periodic check frees space first or refuses the writes.
+func onSmallDisk(t *testing.T) smallDisk { return onSmallDiskWith(t, nil) }
+
+func onSmallDiskWith(t *testing.T, sized *Sizing) smallDisk {
 	dir := t.TempDir()
 	if err := syscall.Mount("trivet-test", dir, "tmpfs", 0, fmt.Sprint("size=", sizing.MinDisk)); err != nil {
 		t.Skipf("mounting a small file system needs root: %v", err)
 	}
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
-	// Without Sizing, no periodic check frees space first or refuses the writes.
-	n, err := openAlone(t, filepath.Join(dir, "data"), func(c *Config) { c.DiskTimeout = time.Minute })
+	d, space := smallDisk{t: t, dir: dir, rescuing: new(atomic.Pointer[func()])}, disk.SpaceOf(dir)
+	n, err := openAlone(t, filepath.Join(dir, "data"), func(c *Config) {
+		c.DiskTimeout, c.Sizing = time.Minute, sized
+		c.space = func() (free, size uint64) {
+			if f := d.rescuing.Load(); f != nil && d.disk.Rescuing() {
+				(*f)()
+			}
+			return space.Bytes()
+		}
+	})
+	d.Node = n
 	require.NoError(t, err)
 	t.Cleanup(func() { closeNode(t, n) })
 	write(t, n, 5)
-	return smallDisk{n, t, dir}
+	return d
 }
 
 // leave takes all free space but the given MiB, as another program would.
@@ -121,25 +137,6 @@ func TestASlowSnapshotGivesWayToTheLog(t *testing.T) {
 	require.NoError(t, d.snapshot(), "the next one may try again")
 }
 
-func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
-	d := onSmallDisk(t)
-	value := make([]byte, 1<<20)
-	for i := range 24 {
-		rand.Read(value)
-		require.Nil(t, simPut(d.Node, fmt.Sprint(i), string(value), time.Minute))
-	}
-	d.leave(20)
-	const longLog = 3 * sizing.SegmentBytes
-	fullWith := func(free uint64) bool {
-		d.checkDiskSpace(free, 1<<30, free+longLog)
-		return d.diskSpace.last().full
-	}
-	require.ErrorContains(t, d.snapshot(), "no space")
-	require.True(t, fullWith(20<<20), "the log cannot be compacted, so its space does not count")
-	d.leave(60)
-	require.False(t, fullWith(60<<20))
-}
-
 func TestASnapshotThatCompletesLateFreesItsPredecessorForTheLog(t *testing.T) {
 	d := onSmallDisk(t)
 	previous := d.begin(40)
@@ -147,14 +144,9 @@ func TestASnapshotThatCompletesLateFreesItsPredecessorForTheLog(t *testing.T) {
 	defer d.snaps.openState(previous.ID()).Close() // it is being sent
 	syncing := d.begin(0)
 	d.leave(40)
-	space, closed := d.space, make(chan error, 1)
+	closed := make(chan error, 1)
 	complete := sync.OnceFunc(func() { go func() { closed <- syncing.Close() }() })
-	d.space = func() (free, size uint64) {
-		if d.snaps.yield.Load() {
-			complete()
-		}
-		return space()
-	}
+	d.rescuing.Store(&complete)
 	d.fillSegment()
 	complete()
 	require.NoError(t, <-closed)
@@ -181,15 +173,30 @@ func TestTheLogWaitsForAnEvictedReaderToReleaseItsFile(t *testing.T) {
 	<-reading
 	require.NoError(t, d.begin(0).Close())
 	d.leave(40)
-	space := d.space
-	d.space = func() (free, size uint64) {
-		if d.snaps.yield.Load() {
-			select {
-			case polls <- struct{}{}:
-			default:
-			}
+	d.rescuing.Store(new(func() {
+		select {
+		case polls <- struct{}{}:
+		default:
 		}
-		return space()
-	}
+	}))
 	d.fillSegment()
+}
+
+func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
+	d := onSmallDiskWith(t, &Sizing{Quota: QuotaFixed})
+	longLog := filepath.Join(d.cfg.DataDir, "raft", "sparse")
+	require.NoError(t, os.WriteFile(longLog, nil, 0o600))
+	require.NoError(t, os.Truncate(longLog, 3*sizing.SegmentBytes))
+	d.disk.Postpone()
+	value := make([]byte, 1<<20)
+	for i := range 24 {
+		rand.Read(value)
+		require.Nil(t, simPut(d.Node, fmt.Sprint(i), string(value), time.Minute))
+	}
+	d.leave(20)
+	require.ErrorContains(t, d.snapshot(), "no space")
+	fullIs := func(want bool) func() bool { return func() bool { return d.disk.Budget().Full == want } }
+	require.Eventually(t, fullIs(true), time.Minute, 10*time.Millisecond, "the log cannot be compacted, so its space does not count")
+	d.leave(60)
+	require.Eventually(t, fullIs(false), time.Minute, 10*time.Millisecond)
 }

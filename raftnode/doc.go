@@ -30,6 +30,7 @@
 //	failover         replacing a crashed or unreachable leader
 //	statecheck       comparing state hashes between members
 //	capacity         the quota, the history limit, and members that are too small
+//	diskguard        the disk budget, and when snapshots are taken
 //
 // # Other internal packages
 //
@@ -64,9 +65,9 @@
 //
 // Cluster identity: bootstrap.go, clusterid.go, twins.go, rollback.go and recover.go.
 //
-// Memory and disk space: resources.go, diskspace.go, diskreclaim.go and backpressure.go.
+// Memory and disk space: resources.go and fulldisks.go.
 //
-// Snapshots and monitoring: snapshotter.go, stats.go and status.go.
+// Snapshots and monitoring: takesnapshot.go, stats.go and status.go.
 //
 // # Tests
 //

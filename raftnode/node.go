@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/raftnode/internal/capacity"
+	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/failover"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/health"
@@ -49,7 +50,6 @@ type Node struct {
 	activity     atomic.Pointer[ActivitySource]
 	proposer     *groupcommit.Queue
 	beganLeading chan struct{} // one notice for keepLevel
-	snapshots    *snapshotter
 	confs        *raftconf.Configurations
 	bootstrapper *bootstrapper
 	changing     chan struct{} // holds a place for each change of the membership that waits
@@ -57,9 +57,7 @@ type Node struct {
 	witness      *witness
 	twins        twins
 	introduce    introductions
-	space        func() (free, size uint64) // of the data folder's disk
-	diskSpace    diskSpace
-	pressure     backpressure
+	disksFull    atomic.Bool // a copy of store.Capacity.DiskFull
 	health       *health.Judge
 	clocks       wallclock.Clocks
 	startCommit  atomic.Uint64 // see firstCommit
@@ -72,6 +70,7 @@ type Node struct {
 	failover *failover.Monitor
 	states   *statecheck.Checker
 	capacity *capacity.Planner
+	disk     *diskguard.Guard
 
 	ctx         context.Context // ends when the node stops
 	cancel      context.CancelFunc
@@ -142,7 +141,7 @@ func (n *Node) spawn(f func()) bool {
 //
 // The caller must not modify the results, and may reuse the commands after Propose returns.
 func (n *Node) Propose(ctx context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
-	if n.pressure.diskFull.Load() {
+	if n.disksFull.Load() {
 		return n.proposeOnFullDisks(ctx, commands)
 	}
 	return n.proposer.Propose(ctx, commands)

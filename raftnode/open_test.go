@@ -68,9 +68,7 @@ func snapshotted(t *testing.T) string {
 		require.NoError(t, n.snapshot())
 	}
 	write(t, n, 20)
-	n.snapshots.mu.Lock()
-	n.snapshots.limit = 1 << 30 // its stop takes none
-	n.snapshots.mu.Unlock()
+	n.disk.Postpone() // its stop takes none
 	closeNode(t, n)
 	return dir
 }

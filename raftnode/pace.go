@@ -79,7 +79,7 @@ func (n *Node) PaceLog(w io.Writer) io.Writer { return n.Pace(w) }
 // paceOwn is Pace for the member's own snapshot, which is not throttled once it is late.
 func (n *Node) paceOwn(w io.Writer) io.Writer {
 	p := newPacer(w, n.served, n.ctx.Done())
-	p.hurry = func() bool { return n.snapshots.late() || n.underPressure() }
+	p.hurry = n.disk.Urgent
 	return p
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/raftnode/internal/diskguard"
 	"trivet/store"
 )
 
@@ -97,8 +98,9 @@ func TestOnlyALateSnapshotIsNotThrottled(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				n := &Node{ctx: t.Context(), store: store.New(), counters: new(counters), snapshots: newSnapshotter(limit)}
-				n.snapshots.applied(c.log)
+				n := &Node{ctx: t.Context(), store: store.New(), counters: new(counters)}
+				n.disk = diskguard.New(n.ctx, diskguard.Config{LogBytes: limit, Store: n.store}, member{n})
+				n.disk.Applied(uint64(c.log))
 				w := c.pace(n, io.Discard)
 				n.counters.reads[0].Add(1)
 				time.Sleep(time.Millisecond) // the work
@@ -109,25 +111,6 @@ func TestOnlyALateSnapshotIsNotThrottled(t *testing.T) {
 			})
 		})
 	}
-}
-
-// Members that apply the same do not take their snapshots at the same entry, and
-// none later than it was told to.
-func TestSnapshotsAreStaggered(t *testing.T) {
-	const limit, each = 1 << 20, 1 << 10
-	at := map[int]bool{}
-	for range 10 {
-		s := newSnapshotter(limit)
-		entries := 0
-		for due := false; !due; _, due = s.due() {
-			s.applied(each)
-			entries++
-		}
-		require.LessOrEqual(t, entries, limit/each)
-		require.GreaterOrEqual(t, entries, 3*limit/each/4)
-		at[entries] = true
-	}
-	require.Greater(t, len(at), 3)
 }
 
 type writerFunc func([]byte) (int, error)

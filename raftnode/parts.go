@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"trivet/raftnode/internal/capacity"
+	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/failover"
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/readindex"
@@ -26,6 +27,10 @@ func (n *Node) openParts() {
 		ID: cfg.ID, Heartbeat: timing.Heartbeat, RPC: timing.RPC, Port: n.port, Peers: n.peers, Transport: n.transport, Health: n.health, Log: n.log,
 	}, self)
 	n.states = statecheck.New(n.ctx, statecheck.Config{ID: cfg.ID, Peers: n.peers, Log: n.log}, self)
+	n.disk = diskguard.New(n.ctx, diskguard.Config{
+		Managed: cfg.Sizing != nil, MemoryBytes: n.memoryLimit(), LogBytes: cfg.SnapshotBytes, Timeout: cfg.DiskTimeout,
+		Dir: cfg.DataDir, Space: cfg.space, WAL: n.storage.wal, SnapshotDir: n.storage.snapshotDir, Store: n.store, Log: n.log,
+	}, self)
 
 	var policy *capacity.Policy
 	if s := cfg.Sizing; s != nil {
@@ -78,6 +83,13 @@ func (m member) AskMember(ctx context.Context, id string) *trivetpb.MemberReply 
 func (m member) ProbedLeader(term uint64, err error) { m.n.failover.ProbedLeader(term, err) }
 
 func (m member) HandOver(ctx context.Context) error { return m.n.TransferLeadership(ctx, "") }
+
+func (m member) TakeSnapshot() error { return m.n.takeSnapshot() }
+
+func (m member) Snapshots() diskguard.Snapshots {
+	s := m.n.snaps
+	return diskguard.Snapshots{LatestBytes: uint64(s.bytes.Load()), PartialBytes: uint64(s.partial.Load()), Writing: m.n.WritesSnapshot()}
+}
 
 func (m member) ResetElectionTimeout() {
 	_ = m.n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.ElectionTimeout = m.n.cfg.Timing.Election }) // Open has validated it

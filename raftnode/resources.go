@@ -62,10 +62,10 @@ func (n *Node) resources() *trivetpb.Resources {
 	}
 	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(memory)
-	d := n.diskSpace.last()
+	d := n.disk.Budget()
 	return &trivetpb.Resources{
 		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(), MemoryMaxBytes: n.cfg.Sizing.MaxMemoryBytes,
-		DiskFreeBytes: d.free, DiskSizeBytes: d.size, DiskRoomBytes: d.room, DiskFull: d.full, DiskSpareBytes: d.spare, DiskStalled: stalled,
+		DiskFreeBytes: d.FreeBytes, DiskSizeBytes: d.SizeBytes, DiskRoomBytes: d.RoomBytes, DiskFull: d.Full, DiskSpareBytes: d.RestoreBytes, DiskStalled: stalled,
 	}
 }
 

@@ -59,11 +59,11 @@ func (n *Node) judgeHealth() {
 			Leader:        n.leaderID(),
 			LeadsTerm:     n.leads(),
 			Ready:         len(reasons) == 0,
-			Snapshotting:  n.pressure.snapshot.Load() != nil || n.snaps.begun.Load() > n.store.Index(),
+			Snapshotting:  n.disk.Snapshotting() || n.snaps.begun.Load() > n.store.Index(),
 			CPUs:          usage.lap(),
 			CPULimit:      cpuLimit,
 			Applied:       n.store.Index(),
-			AppendedBytes: n.pressure.appended.Load(),
+			AppendedBytes: n.disk.AppendedBytes(),
 			PendingBytes:  uint64(writes.PendingBytes),
 		})
 		select {

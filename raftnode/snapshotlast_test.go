@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"trivet/raftnode/internal/diskguard"
 	"trivet/trivetpb"
 )
 
@@ -34,7 +35,7 @@ func TestAStopSparesTheNextStartTheLog(t *testing.T) {
 	require.Zero(t, newest(n), "20 small writes")
 	ctx, cancel := within(30 * time.Second)
 	defer cancel()
-	rs, err := n.Propose(ctx, []*trivetpb.Command{put("large", strings.Repeat("x", 1<<20/stopShare))})
+	rs, err := n.Propose(ctx, []*trivetpb.Command{put("large", strings.Repeat("x", 1<<20/diskguard.StopShare))})
 	require.NoError(t, err)
 	require.Nil(t, rs[0].Problem)
 	applied := n.store.Index()
@@ -79,18 +80,6 @@ func TestARestoreOfAStartIsTold(t *testing.T) {
 	require.ErrorContains(t, err, "does not match its meta.json")
 	require.Len(t, told, 2)
 	require.Equal(t, 2, over)
-}
-
-// TestALastSnapshotIsOfWhatIsSoonWritten: a state that takes long to write is not.
-func TestALastSnapshotIsOfWhatIsSoonWritten(t *testing.T) {
-	s := newSnapshotter(1 << 20)
-	s.applied(1 << 20)
-	require.False(t, s.last(maxStopBytes+1))
-	require.False(t, s.late())
-	require.True(t, s.last(maxStopBytes))
-	require.True(t, s.late(), "it does not give way")
-	s.restored(0)
-	require.False(t, s.last(0), "nothing was applied since")
 }
 
 // TestAStopDoesNotWaitForASnapshot: what is being written ends with the node.

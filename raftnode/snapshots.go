@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/raftnode/internal/diskguard"
 	"trivet/raftnode/internal/snapshotdir"
 )
 
@@ -22,10 +23,8 @@ type snapshotStore struct {
 	taken func(index, term uint64)
 	// unopened is called if the newest of those cannot be opened; nil if there is no node.
 	unopened func(error)
-	// prepare frees space for the given number of bytes; nil if there is no node.
-	prepare func(bytes uint64)
-	// yield makes snapshots fail, because the log needs their space.
-	yield atomic.Bool
+	// disk frees space for what is written; nil if there is no node.
+	disk *diskguard.Guard
 	// stopped is closed when the node stops: what is being written then ends, and
 	// holds up no stop.
 	stopped <-chan struct{}
@@ -170,12 +169,12 @@ func (s *snapshotSink) Write(p []byte) (int, error) {
 		return 0, errStopped
 	default:
 	}
-	if end := s.size + int64(len(p)); end > s.prepared && s.store.prepare != nil {
-		s.prepared = end + diskCheckBytes
-		s.store.prepare(uint64(len(p)) + 2*diskCheckBytes) // with a margin for buffered data and other writers
+	if end := s.size + int64(len(p)); end > s.prepared && s.store.disk != nil {
+		s.prepared = end + diskguard.CheckBytes
+		s.store.disk.PrepareSnapshot(uint64(len(p)) + 2*diskguard.CheckBytes) // with a margin for buffered data and other writers
 	}
-	if s.store.yield.Load() {
-		return 0, errLogNeedsSpace
+	if s.store.disk != nil && s.store.disk.Rescuing() {
+		return 0, diskguard.ErrLogNeedsSpace
 	}
 	n, err := s.SnapshotSink.Write(p)
 	s.size += int64(n)

@@ -118,9 +118,7 @@ func TestSimSnapshotInTheMiddleOfALog(t *testing.T) {
 		next := s.leader()
 		time.Sleep(time.Second)    // virtual: for a snapshot of its no-op and marker
 		for _, n := range s.up() { // from here on, entries must do
-			n.snapshots.mu.Lock()
-			n.snapshots.next = 1 << 40
-			n.snapshots.mu.Unlock()
+			n.disk.Postpone()
 		}
 		d := s.members[next.ID()].disk
 		d.Mu.Lock()

@@ -139,6 +139,7 @@ type counters struct {
 	snapshotFailures, snapshotsRestored  atomic.Uint64
 	snapshotCopied                       atomic.Uint64
 	reads                                [Stale + 1]atomic.Uint64
+	refused                              atomic.Uint64 // commands, because the disks were full
 	diverged                             atomic.Bool
 
 	mu          sync.Mutex
@@ -249,8 +250,8 @@ func (n *Node) Stats() Stats {
 			s.Voters++
 		}
 	}
-	s.BytesSinceSnapshot = n.snapshots.behind()
-	s.DiskFree, s.DiskSize = n.space()
+	s.BytesSinceSnapshot = n.disk.Behind()
+	s.DiskFree, s.DiskSize = n.cfg.space()
 	s.MemoryLimit = n.memoryLimit()
 
 	lead, st := q.Counted()
@@ -262,7 +263,7 @@ func (n *Node) Stats() Stats {
 	}
 	s.ProposalsCommitted = st.Committed
 	var failed [FailedUnknown + 1]uint64 = st.Failed // a reason more or less does not compile
-	failed[FailedOverloaded] += n.pressure.refused.Load()
+	failed[FailedOverloaded] += c.refused.Load()
 	for f, count := range failed {
 		s.ProposalsFailed[ProposalFailure(f)] = count
 	}

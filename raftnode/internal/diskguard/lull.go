@@ -1,4 +1,4 @@
-package raftnode
+package diskguard
 
 import "time"
 
@@ -14,7 +14,7 @@ const (
 // otherwise spend much of its time on snapshots under full load. It returns early if the log
 // reaches the size of the state, disk space runs low, or done is closed, and reports whether disk
 // space was the reason. state returns the store's Stats.Bytes and free the usable disk space.
-func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint64) (lowOnSpace bool) {
+func (s *schedule) waitForLull(done <-chan struct{}, state, free func() uint64) (lowOnSpace bool) {
 	before, _ := s.due()
 	initial := state() // new keys grow the state faster than the log, which would never catch up
 	// Count iterations instead of reading the clock, so that a paused process sees no lull.
@@ -48,7 +48,7 @@ func (s *snapshotter) waitForLull(done <-chan struct{}, state, free func() uint6
 
 // mayWait reports whether the log may keep growing. The limit is the size of the state, reduced by
 // this member's jitter.
-func (s *snapshotter) mayWait(state uint64) bool {
+func (s *schedule) mayWait(state uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	limit := float64(state) * float64(s.next) / float64(s.span())

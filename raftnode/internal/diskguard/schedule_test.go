@@ -1,7 +1,7 @@
-package raftnode
+package diskguard
 
 import (
-	"strconv"
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,14 +12,14 @@ import (
 // TestALargeSnapshotPutsOffTheNext: until as much was applied as it has bytes, whether this
 // member took it or got it, while one that is less than large has nothing to say.
 func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
-	const limit, large = DefaultSnapshotBytes, 4 * largeSnapshot
-	after := func(s *snapshotter) (bytes int64) {
+	const limit, large = DefaultLogBytes, 4 * largeSnapshot
+	after := func(s *schedule) (bytes int64) {
 		for due := false; !due; bytes, due = s.due() {
 			s.applied(limit / 8)
 		}
 		return bytes
 	}
-	s := newSnapshotter(limit)
+	s := newSchedule(limit)
 	require.LessOrEqual(t, after(s), int64(limit))
 	for _, size := range []int64{large, largeSnapshot, large} {
 		bytes, _ := s.due()
@@ -38,18 +38,18 @@ func TestALargeSnapshotPutsOffTheNext(t *testing.T) {
 	s.restored(large)
 	require.GreaterOrEqual(t, after(s), int64(3*large/4))
 
-	s = newSnapshotter(2 * large)
+	s = newSchedule(2 * large)
 	s.restored(large)
 	require.GreaterOrEqual(t, after(s), int64(3*large/2), "who wants fewer has fewer")
 
-	s = newSnapshotter(limit / 2)
+	s = newSchedule(limit / 2)
 	s.restored(large)
 	require.LessOrEqual(t, after(s), int64(limit/2), "who wants more has more")
 }
 
 func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 	const (
-		limit = DefaultSnapshotBytes
+		limit = DefaultLogBytes
 		heavy = 8 << 20 // a second
 		state = 4 * limit
 		full  = 3 * limit / heavy * time.Second // from the limit until the log is as large as the state
@@ -82,14 +82,14 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 		{name: "a stall of a second is no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
 			rate: func(at time.Duration) int { return int(at/time.Second) % 2 * heavy }},
 		{name: "until the disk is short of room", limit: limit, state: state, free: 2*state + 10*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + time.Second, shortOfRoom: true},
-		{name: "until the node stops", limit: limit, state: state, free: 10 * state, rate: always(heavy), stops: time.Second, least: time.Second, most: time.Second},
+		{name: "until the member stops", limit: limit, state: state, free: 10 * state, rate: always(heavy), stops: time.Second, least: time.Second, most: time.Second},
 		{name: "the room is not known", limit: limit, state: state, rate: always(heavy), shortOfRoom: true},
 		{name: "a small state", limit: limit, state: limit, free: 10 * state, rate: always(heavy)},
 		{name: "a lowered limit", limit: limit - 1, state: state, free: 10 * state, rate: always(heavy)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := newSnapshotter(c.limit)
+				s := newSchedule(c.limit)
 				s.next = c.limit
 				s.applied(int(c.limit))
 				began, stopped, done := time.Now(), make(chan struct{}), make(chan struct{})
@@ -136,10 +136,10 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 // A process that is stopped applies nothing, however many callers wait.
 func TestStandingStillIsNoLull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const state = 2 * DefaultSnapshotBytes
-		s := newSnapshotter(DefaultSnapshotBytes)
-		s.next = DefaultSnapshotBytes
-		s.applied(DefaultSnapshotBytes)
+		const state = 2 * DefaultLogBytes
+		s := newSchedule(DefaultLogBytes)
+		s.next = DefaultLogBytes
+		s.applied(DefaultLogBytes)
 		s.waitForLull(nil, func() uint64 { return state }, func() uint64 {
 			time.Sleep(2 * lullWindow) // virtual
 			time.AfterFunc(time.Second/2, func() { s.applied(state / 8) })
@@ -151,9 +151,9 @@ func TestStandingStillIsNoLull(t *testing.T) {
 
 // Members wait for different amounts under heavy writes too.
 func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
-	const state = 8 * DefaultSnapshotBytes
-	s := newSnapshotter(DefaultSnapshotBytes)
-	s.next = DefaultSnapshotBytes * 3 / 4
+	const state = 8 * DefaultLogBytes
+	s := newSchedule(DefaultLogBytes)
+	s.next = DefaultLogBytes * 3 / 4
 	s.applied(state*3/4 - 1)
 	require.True(t, s.mayWait(state))
 	s.applied(1)
@@ -162,10 +162,10 @@ func TestASnapshotThatIsPutOffKeepsWhatWasDrawn(t *testing.T) {
 
 // What a snapshot has failed to save still counts, so its retry is not put off as long again.
 func TestAFailedSnapshotLeavesTheLogBehind(t *testing.T) {
-	const state = 4 * DefaultSnapshotBytes
-	s := newSnapshotter(DefaultSnapshotBytes)
+	const state = 4 * DefaultLogBytes
+	s := newSchedule(DefaultLogBytes)
 	s.applied(state + 1)
-	s.ended(state, 0, errStopped)
+	s.ended(state, 0, context.Canceled)
 	_, due := s.due()
 	require.False(t, due, "it is not tried again at once")
 	require.EqualValues(t, state+1, s.behind())
@@ -175,61 +175,46 @@ func TestAFailedSnapshotLeavesTheLogBehind(t *testing.T) {
 	require.Zero(t, s.behind())
 
 	s.applied(state)
-	s.ended(state, 0, errStopped)
+	s.ended(state, 0, context.Canceled)
 	s.restored(0)
 	require.Zero(t, s.behind())
 }
 
 func TestNoSnapshotIsDueBesideTheLast(t *testing.T) {
-	s := newSnapshotter(1 << 20)
+	s := newSchedule(1 << 20)
 	s.applied(1 << 20)
 	require.True(t, s.last(0))
 	_, due := s.due()
 	require.False(t, due)
 }
 
-// A member takes no snapshot during heavy writes, and says how much log is behind its newest.
-func TestSimASnapshotWaitsForALull(t *testing.T) {
-	const valueBytes, keys, overwritten, diskSize = 256 << 10, 32, 20, 1 << 40
-	for _, c := range []struct {
-		name string
-		free uint64
-		then func(s *sim, n *Node, taken func() uint64)
-	}{
-		{"a lull", diskSize, func(s *sim, n *Node, taken func() uint64) {
-			require.Zero(s.t, taken())
-			require.Greater(s.t, n.Stats().BytesSinceSnapshot, int64(overwritten*valueBytes))
-			time.Sleep(2 * lullWindow) // virtual
-			require.EqualValues(s.t, 1, taken())
-			require.Less(s.t, n.Stats().BytesSinceSnapshot, int64(valueBytes))
-		}},
-		{"a crash", diskSize, func(s *sim, n *Node, taken func() uint64) {
-			began := time.Now()
-			s.crash(n.ID())
-			require.Less(s.t, time.Since(began), 300*time.Millisecond, "the wait holds up no stop")
-			require.Zero(s.t, taken())
-		}},
-		{"a disk near its last tenth", diskSize/10 + keys*valueBytes, func(s *sim, _ *Node, taken func() uint64) {
-			require.Greater(s.t, taken(), uint64(2))
-		}},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			runSim(t, 1, func(c *Config) { c.SnapshotBytes = 1 << 20 }, func(s *sim) {
-				n, value := s.leader(), string(make([]byte, valueBytes))
-				write := func(keys int) {
-					for i := range keys {
-						require.Nil(s.t, simPut(n, strconv.Itoa(i), value, time.Second))
-						time.Sleep(200 * time.Millisecond) // virtual
-					}
-				}
-				write(keys)
-				n.snapshots.mu.Lock()
-				n.snapshots.patient, n.space = true, func() (uint64, uint64) { return c.free, diskSize }
-				n.snapshots.mu.Unlock()
-				before := n.Stats().SnapshotSeconds.Count
-				write(overwritten)
-				c.then(s, n, func() uint64 { return n.Stats().SnapshotSeconds.Count - before })
-			})
-		})
+// TestALastSnapshotIsOfWhatIsSoonWritten: a state that takes long to write is not.
+func TestALastSnapshotIsOfWhatIsSoonWritten(t *testing.T) {
+	s := newSchedule(1 << 20)
+	s.applied(1 << 20)
+	require.False(t, s.last(maxStopBytes+1))
+	require.False(t, s.late())
+	require.True(t, s.last(maxStopBytes))
+	require.True(t, s.late(), "it does not give way")
+	s.restored(0)
+	require.False(t, s.last(0), "nothing was applied since")
+}
+
+// Members that apply the same do not take their snapshots at the same entry, and
+// none later than it was told to.
+func TestSnapshotsAreStaggered(t *testing.T) {
+	const limit, each = 1 << 20, 1 << 10
+	at := map[int]bool{}
+	for range 10 {
+		s := newSchedule(limit)
+		entries := 0
+		for due := false; !due; _, due = s.due() {
+			s.applied(each)
+			entries++
+		}
+		require.LessOrEqual(t, entries, limit/each)
+		require.GreaterOrEqual(t, entries, 3*limit/each/4)
+		at[entries] = true
 	}
+	require.Greater(t, len(at), 3)
 }

@@ -1,0 +1,169 @@
+package diskguard
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"trivet/raftnode/internal/disk"
+	"trivet/raftnode/internal/snapshotdir"
+	"trivet/raftnode/internal/wal"
+	"trivet/store"
+)
+
+// Member is what a Guard needs of its member.
+type Member interface {
+	Snapshots() Snapshots
+	// TakeSnapshot writes a snapshot and compacts the log.
+	TakeSnapshot() error
+	// Spawn runs f in a goroutine that the member joins. It returns false if the member has stopped.
+	Spawn(f func()) bool
+}
+
+// Snapshots describes the latest snapshot, and those being written or received.
+type Snapshots struct {
+	LatestBytes, PartialBytes uint64
+	Writing                   bool
+}
+
+// Config holds a Guard's constants.
+type Config struct {
+	// Managed enables the budget and the throttle. Without it, space is only reclaimed when it is needed.
+	Managed bool
+	// MemoryBytes is the member's memory limit; 0 if unknown.
+	MemoryBytes uint64
+	// LogBytes is the log between snapshots if there is enough space.
+	LogBytes int64
+	// Timeout is the longest that a log write may take.
+	Timeout time.Duration
+	// Dir is the data directory. Space measures its file system, or returns zeros.
+	Dir   string
+	Space func() (free, size uint64)
+	// WAL and SnapshotDir are nil if the member uses other stores.
+	WAL         *wal.Log
+	SnapshotDir *snapshotdir.Dir
+	Store       *store.Store
+	Log         *slog.Logger
+}
+
+// Guard keeps a member within its disk. It is safe for concurrent use.
+type Guard struct {
+	ctx      context.Context
+	cfg      Config
+	member   Member
+	schedule *schedule
+	staged   uint64 // the state's UploadBytes after the last entry; owned by the state machine
+
+	check    chan struct{} // requests a measurement; capacity 1
+	appended atomic.Uint64
+	view     atomic.Pointer[store.View] // of the snapshot being written
+	rescuing atomic.Bool                // the log needs the space of snapshots
+
+	mu     sync.Mutex
+	budget Budget
+	sample sample
+}
+
+// New returns a Guard that works until ctx is done.
+func New(ctx context.Context, cfg Config, member Member) *Guard {
+	g := &Guard{ctx: ctx, cfg: cfg, member: member, schedule: newSchedule(cfg.LogBytes), check: make(chan struct{}, 1)}
+	if cfg.WAL != nil {
+		cfg.WAL.OnAllocation(g.prepareSegment, g.rescueSegment)
+	}
+	return g
+}
+
+// Start starts the background goroutines. Raft must be running.
+func (g *Guard) Start() {
+	g.member.Spawn(g.takeSnapshots)
+	if g.cfg.Managed {
+		g.member.Spawn(g.keepBudget)
+	}
+}
+
+// Budget returns the latest budget, without waiting for the disk.
+func (g *Guard) Budget() Budget {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.budget
+}
+
+// RetainedBytes returns the size of what a snapshot would contain.
+func (g *Guard) RetainedBytes() uint64 {
+	s := g.cfg.Store.Stats()
+	return s.Bytes + s.ObsoleteBytes + s.AnswerBytes
+}
+
+// Wrote records the outcome of a snapshot of the given RetainedBytes.
+func (g *Guard) Wrote(state, written uint64, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case err == nil:
+		g.sample = sample{state: state, file: written}
+	case errors.Is(err, syscall.ENOSPC): // the data may have become less compressible
+		g.sample = sample{state: state, file: max(g.sample.estimate(state), written+CheckBytes), overflowed: true}
+	}
+}
+
+// usage returns the size of the log and the snapshots. The member cannot free other files, such as an audit log.
+func (g *Guard) usage() (log, snapshots uint64) {
+	return disk.Usage(filepath.Join(g.cfg.Dir, "raft")), disk.Usage(filepath.Join(g.cfg.Dir, "snapshots"))
+}
+
+// keepBudget measures every second and after every CheckBytes of log, until the member stops.
+func (g *Guard) keepBudget() {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	var m measurement
+	// Deleted files return their space gradually, so the best of the recent samples counts.
+	var available [3]uint64
+	for samples, walk := 0, true; ; {
+		m.free, m.size = g.cfg.Space()
+		if walk {
+			log, snapshots := g.usage()
+			available[samples%len(available)] = m.free + log + snapshots
+			m.available = slices.Max(available[:])
+			samples++
+		}
+		g.update(m)
+		select {
+		case <-tick.C:
+			walk = true
+		case <-g.check:
+			walk = false
+		case <-g.ctx.Done():
+			return
+		}
+	}
+}
+
+// update adds the member's state to a measurement of the disk, and acts on the resulting budget.
+func (g *Guard) update(m measurement) {
+	files := g.member.Snapshots()
+	m.state, m.latest, m.partial, m.freeing = g.RetainedBytes(), files.LatestBytes, files.PartialBytes, g.freeingSpace()
+	g.mu.Lock()
+	m.sample = g.sample
+	was, b := g.budget, plan(m, g.budget)
+	g.budget = b
+	g.mu.Unlock()
+
+	if b.Full && !was.Full {
+		g.cfg.Log.Error("the disk has no space for the next snapshot; free some, or this member will stop", "free_bytes", m.free)
+	}
+	if b.retry {
+		g.schedule.dueAfter(1)
+	}
+	if b.Low {
+		g.removeOptionalFiles()
+		if g.cfg.Store.UploadBytes() == 0 { // or the snapshot would contain the upload
+			g.schedule.dueAfter(slackBytes)
+		}
+	}
+}

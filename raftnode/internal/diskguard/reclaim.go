@@ -1,0 +1,108 @@
+package diskguard
+
+import (
+	"errors"
+	"fmt"
+	"syscall"
+	"time"
+
+	"trivet/internal/sizing"
+)
+
+// The periodic check (guard.go) can come too late, so the log and snapshots also reclaim space
+// right before they use it. In order of priority, space goes to:
+//
+//  1. The next log segment, without which the member stops.
+//  2. The snapshot being written, without which the log cannot be compacted.
+//  3. A superseded snapshot that is still being sent to a follower.
+//  4. The previous snapshot and spare log files.
+
+const reclaimPoll = 10 * time.Millisecond
+
+// ErrLogNeedsSpace ends a snapshot while Rescuing is true.
+var ErrLogNeedsSpace = fmt.Errorf("the log needs the space: %w", syscall.ENOSPC)
+
+// removeOptionalFiles starts to free the space of the files that the member can do without.
+func (g *Guard) removeOptionalFiles() {
+	var err error
+	if w := g.cfg.WAL; w != nil {
+		err = w.RemoveSpares()
+	}
+	if d := g.cfg.SnapshotDir; d != nil {
+		err = errors.Join(err, d.RemovePrevious())
+	}
+	if err != nil {
+		g.cfg.Log.Warn("cannot free disk space", "error", err)
+	}
+}
+
+// freeingSpace reports whether removed files are still returning their space.
+func (g *Guard) freeingSpace() bool {
+	w, d := g.cfg.WAL, g.cfg.SnapshotDir
+	return w != nil && w.Freeing() || d != nil && d.Freeing()
+}
+
+// reclaim removes optional files unless need bytes are free, and waits for their space. If
+// afterSnapshot is set, it also waits for a snapshot in progress, which frees either its predecessor or
+// its own space. It reports whether the bytes are free.
+func (g *Guard) reclaim(need func() uint64, afterSnapshot bool, patience time.Duration) bool {
+	enough := func() bool {
+		free, size := g.cfg.Space()
+		return size == 0 || free >= need()
+	}
+	for deadline := time.Now().Add(patience); !enough(); time.Sleep(reclaimPoll) {
+		writing := afterSnapshot && g.member.Snapshots().Writing
+		g.removeOptionalFiles()
+		if !writing && !g.freeingSpace() || time.Now().After(deadline) || g.ctx.Err() != nil {
+			return enough()
+		}
+	}
+	return true
+}
+
+// segmentPatience is how long a new segment, and so every write, waits for space that may never come.
+func (g *Guard) segmentPatience() time.Duration { return min(time.Second, g.cfg.Timeout/4) }
+
+// prepareSegment tries to fit a new log segment beside the rest of a snapshot in progress. If the
+// segment took that snapshot's space, no later one would fit either.
+func (g *Guard) prepareSegment() {
+	g.reclaim(func() uint64 {
+		if !g.member.Snapshots().Writing {
+			return sizing.SegmentBytes
+		}
+		return sizing.SegmentBytes + CheckBytes + minus(g.Budget().SnapshotBytes, g.member.Snapshots().PartialBytes)
+	}, true, g.segmentPatience())
+}
+
+// rescueSegment gives up everything else for a log segment that did not fit.
+func (g *Guard) rescueSegment() {
+	g.rescuing.Store(true)
+	defer g.rescuing.Store(false)
+	// One round is not enough: a snapshot that completes meanwhile supersedes another, and an evicted
+	// file keeps its space until a read in flight returns.
+	deadline := time.Now().Add(g.cfg.Timeout)
+	var retrying time.Time // since the first round, which may wait long for a snapshot
+	for round := range g.segmentPatience()/reclaimPoll + 1 {
+		g.removeOptionalFiles()
+		g.cfg.SnapshotDir.EvictReaders()
+		if g.reclaim(func() uint64 { return sizing.SegmentBytes + CheckBytes }, true, time.Until(deadline)) || g.ctx.Err() != nil {
+			return
+		}
+		if round == 0 {
+			retrying = time.Now()
+		} else if time.Since(retrying) > g.cfg.Timeout/4 {
+			return // slow rounds must not add up to the log's timeout
+		}
+		time.Sleep(reclaimPoll)
+	}
+}
+
+// PrepareSnapshot frees space for the next bytes of a snapshot, taken here or sent by the leader.
+func (g *Guard) PrepareSnapshot(bytes uint64) {
+	if d := g.cfg.SnapshotDir; d != nil && !g.reclaim(func() uint64 { return bytes }, false, g.cfg.Timeout) {
+		d.EvictReaders()
+	}
+}
+
+// Rescuing reports whether snapshots must fail, because the log needs their space.
+func (g *Guard) Rescuing() bool { return g.rescuing.Load() }

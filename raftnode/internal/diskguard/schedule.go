@@ -1,0 +1,226 @@
+package diskguard
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+// schedule decides when this member takes a snapshot: once it has applied a
+// given number of bytes since the last one. raft counts entries, of which one
+// may hold a command or a thousand. The bytes include the work of commands that
+// take longer than their size suggests (store.Store.Work).
+//
+// What a snapshot costs grows with the state, and not with what was written: one of
+// ten million keys takes ten seconds of a core. So a large one waits for as much log as
+// it has bytes itself (span), and under heavy writes for more (waitForLull). The price is
+// more log to apply at a start. Whoever has lowered the limit wants a short log, and gets neither.
+//
+// All members apply the same, and would take their snapshots at the same moment,
+// with nobody left to do the work. So each draws by chance how much less than
+// the number it waits for, up to a quarter.
+type schedule struct {
+	wake  chan struct{} // has room for one
+	limit int64
+
+	mu       sync.Mutex
+	patient  bool  // a large state may wait for more than the limit
+	size     int64 // of the newest snapshot
+	next     int64 // of span, for the next snapshot
+	bytes    int64 // applied since the last snapshot, also one that has failed
+	unsaved  int64 // applied before that, since the last one that has not failed
+	putOff   int64 // how many of bytes were applied between being due and the lull
+	stopping bool  // the snapshot that is taken is the member's last
+}
+
+func newSchedule(limit int64) *schedule {
+	s := &schedule{limit: limit, patient: limit >= DefaultLogBytes, wake: make(chan struct{}, 1)}
+	s.draw(0)
+	return s
+}
+
+// DefaultLogBytes is the default log between snapshots. With less, snapshots are never deferred.
+const DefaultLogBytes = 256 << 20
+
+// largeSnapshot is the size above which a snapshot puts off the next. Below it is as
+// the configuration says: that is two million keys or more, and soon written.
+const largeSnapshot = 256 << 20
+
+// span is how much is applied at most until the next snapshot is due.
+func (s *schedule) span() int64 {
+	if s.patient && s.size > largeSnapshot {
+		return max(s.limit, s.size)
+	}
+	return s.limit
+}
+
+// draw draws when the next snapshot is due, after one of size bytes.
+func (s *schedule) draw(size int64) {
+	s.size, s.putOff = size, 0
+	s.next = s.span() - rand.N(s.span()/4+1)
+}
+
+func (s *schedule) applied(bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.bytes += int64(bytes)
+	if s.bytes >= s.next {
+		select {
+		case s.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// dueAfter makes the next snapshot due now if at least bytes were applied since the last.
+func (s *schedule) dueAfter(bytes int64) {
+	s.mu.Lock()
+	if s.bytes >= bytes {
+		s.next = min(s.next, bytes)
+	}
+	s.mu.Unlock()
+	s.applied(0)
+}
+
+// restored is told when the state was replaced by a snapshot of size bytes.
+func (s *schedule) restored(size int64) {
+	s.mu.Lock()
+	s.bytes, s.unsaved = 0, 0
+	s.draw(size)
+	s.mu.Unlock()
+}
+
+// ended resets the count to what was applied since a snapshot began. The newest has size bytes now.
+func (s *schedule) ended(before, size int64, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before = min(before, s.bytes) // the state may have been replaced meanwhile
+	s.bytes -= before
+	if s.unsaved += before; err == nil {
+		s.unsaved = 0
+	}
+	s.draw(size)
+}
+
+// behind returns what was applied since the newest snapshot.
+func (s *schedule) behind() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unsaved + s.bytes
+}
+
+// late says, while a snapshot is taken, that there is no time to give way: the log has grown by the limit
+// beyond the span, not counting the wait for a lull that came. Or the member waits for it to stop.
+func (s *schedule) late() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
+}
+
+// outrun reports whether writes must be slowed for a late snapshot. A deferred snapshot is late from
+// its start, which is harmless while the log is small compared to the free disk space.
+func (s *schedule) outrun(free uint64) bool {
+	return s.late() && (!s.patient || uint64(s.behind()) > free/4)
+}
+
+// hasRoom says that so many free bytes are enough for the snapshot of a state, and to spare.
+func hasRoom(state, free uint64) bool { return free >= 2*state }
+
+// last says whether a member that stops is to take a snapshot first.
+func (s *schedule) last(stateBytes uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stopping = s.unsaved+s.bytes >= s.limit/StopShare && stateBytes <= maxStopBytes
+	return s.stopping
+}
+
+// due returns what was applied since the last snapshot, and whether that is
+// enough for another.
+func (s *schedule) due() (bytes int64, due bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.bytes, s.bytes >= s.next && !s.stopping
+}
+
+func (s *schedule) isDue() bool {
+	_, due := s.due()
+	return due
+}
+
+// A member that stops takes a snapshot if that is soon done and saves the next
+// start more: to apply a log takes three times as long as to read a snapshot of
+// what came of it, and whoever stops a member is mostly about to start it again.
+const (
+	// StopShare is how much of SnapshotBytes must have been applied since the last
+	// one: less is applied again in a moment.
+	StopShare = 16
+	// maxStopBytes is the largest state, by Stats.Bytes, that is written: a second
+	// or two. A larger one would not be written in the time that a stop has.
+	maxStopBytes = 512 << 20
+)
+
+// takeSnapshots runs until the member stops.
+func (g *Guard) takeSnapshots() {
+	for {
+		select {
+		case <-g.schedule.wake:
+		case <-g.ctx.Done():
+			return
+		}
+		woke := time.Now()
+		if g.schedule.isDue() && g.schedule.waitForLull(g.ctx.Done(), g.stateBytes, g.FreeBytes) {
+			g.cfg.Log.Info("not enough disk space to defer a snapshot; if heavy writes are slow, free twice the size of the state plus 10% of the disk",
+				"state_bytes", g.stateBytes(), "usable_bytes", g.FreeBytes())
+		}
+		before, due := g.schedule.due()
+		if !due || g.ctx.Err() != nil {
+			continue
+		}
+		if waited := time.Since(woke); waited > 2*lullWindow {
+			g.cfg.Log.Info("taking a snapshot that was deferred by heavy writes", "waited", waited.Round(time.Second), "log_bytes", g.schedule.behind(), "gives_way", !g.schedule.late())
+		}
+		err := g.member.TakeSnapshot()
+		g.schedule.ended(before, int64(g.member.Snapshots().LatestBytes), err)
+	}
+}
+func (g *Guard) stateBytes() uint64 { return g.cfg.Store.Stats().Bytes }
+
+// FreeBytes is the free space, except the disk's last tenth; 0 if that is not known.
+func (g *Guard) FreeBytes() uint64 {
+	if g.Budget().Low {
+		return 0
+	}
+	free, size := g.cfg.Space()
+	return free - min(free, size/10)
+}
+
+// Applied counts an entry's replay cost toward the next snapshot. Only the state machine may call it.
+func (g *Guard) Applied(cost uint64) {
+	staged := g.cfg.Store.UploadBytes()
+	// A file that is being restored counts when its upload ends. Until then, every snapshot would contain it.
+	g.schedule.applied(int(cost + g.staged - staged))
+	if staged < g.staged && g.stateBytes() >= slackBytes {
+		g.schedule.dueAfter(1) // the quota depends on how well a restored state compresses
+	}
+	g.staged = staged
+}
+
+// Restored records that the state was replaced by a snapshot. Only the state machine may call it.
+func (g *Guard) Restored(fileBytes int64) {
+	g.Wrote(g.RetainedBytes(), uint64(fileBytes), nil)
+	g.staged = g.cfg.Store.UploadBytes()
+	g.schedule.restored(int64(g.member.Snapshots().LatestBytes))
+}
+
+// Behind returns what was applied since the latest snapshot.
+func (g *Guard) Behind() int64 { return g.schedule.behind() }
+
+// SnapshotBeforeStop reports whether a stopping member should take a last snapshot. If so, no other becomes due.
+func (g *Guard) SnapshotBeforeStop() bool { return g.schedule.last(g.stateBytes()) }
+
+// Postpone makes no further snapshot due. It is for tests.
+func (g *Guard) Postpone() {
+	g.schedule.mu.Lock()
+	defer g.schedule.mu.Unlock()
+	g.schedule.limit, g.schedule.next = 1<<40, 1<<40
+}

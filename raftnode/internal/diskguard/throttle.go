@@ -1,0 +1,50 @@
+package diskguard
+
+import (
+	"time"
+
+	"trivet/store"
+)
+
+// throttledBytesPerSecond is the rate at which the log grows while the member is under pressure. Small
+// entries, such as lease renewals, wait for the large ones before them.
+const throttledBytesPerSecond = 4 << 20
+
+// Writing records the view of the snapshot being written; nil when it has ended.
+func (g *Guard) Writing(v *store.View) { g.view.Store(v) }
+
+// Snapshotting reports whether the member is writing a snapshot of its own.
+func (g *Guard) Snapshotting() bool { return g.view.Load() != nil }
+
+// Urgent reports whether the snapshot being written must not give way to requests.
+func (g *Guard) Urgent() bool { return g.schedule.late() || g.underPressure() }
+
+// underPressure reports whether writes are outrunning a snapshot. Until it completes, the log cannot be
+// compacted and overwritten values cannot be freed.
+func (g *Guard) underPressure() bool {
+	if !g.cfg.Managed {
+		return false
+	}
+	v, memory, b := g.view.Load(), g.cfg.MemoryBytes, g.Budget()
+	if v == nil {
+		return b.Low && g.schedule.isDue() // a busy member can append a segment before it starts
+	}
+	return memory > 0 && v.PinnedBytes() > memory/16 || g.schedule.outrun(b.FreeBytes) || b.Low
+}
+
+// Throttle must be called before entries are appended, on the leader and on followers.
+func (g *Guard) Throttle(bytes int) {
+	if g.appended.Add(uint64(bytes))%CheckBytes < uint64(bytes) {
+		select {
+		case g.check <- struct{}{}:
+		default:
+		}
+	}
+	const step = 10 * time.Millisecond
+	for left := time.Duration(bytes) * time.Second / throttledBytesPerSecond; left > 0 && g.underPressure() && g.ctx.Err() == nil; left -= step {
+		time.Sleep(min(left, step))
+	}
+}
+
+// AppendedBytes returns the total that was passed to Throttle.
+func (g *Guard) AppendedBytes() uint64 { return g.appended.Load() }

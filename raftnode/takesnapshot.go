@@ -1,0 +1,103 @@
+package raftnode
+
+import (
+	"context"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/store"
+)
+
+// takeSnapshot takes a snapshot that package diskguard has found due.
+func (n *Node) takeSnapshot() error {
+	n.reuseLogFiles()
+	start := time.Now()
+	err := n.snapshot()
+	switch {
+	case err == nil:
+		n.counters.snapshots.took(start)
+	case n.ctx.Err() == nil:
+		n.counters.snapshotFailures.Add(1)
+		n.log.Warn("cannot take a snapshot; will retry as the log grows", "error", err)
+	}
+	return err
+}
+
+// snapshot takes one now, and drops the log before it but for a quarter of
+// SnapshotBytes, so that a follower that was away shortly needs no snapshot.
+func (n *Node) snapshot() error {
+	trailing := n.logs.Trailing(n.cfg.SnapshotBytes / 4)
+	switch {
+	case !n.disk.Budget().Low:
+	case n.storage.wal != nil:
+		trailing = min(trailing, n.storage.wal.ActiveEntries())
+	default:
+		trailing = 0
+	}
+	trailing = max(1, trailing) // a backup compares the last entry with its archive
+	if err := n.reloadRaft(func(rc *raft.ReloadableConfig) { rc.TrailingLogs = trailing }); err != nil {
+		return err
+	}
+	defer n.logs.Retain(n.neededByFollowers)()
+	done := make(chan error, 1)
+	defer n.disk.Writing(nil)
+	f := n.raft.Snapshot()
+	go func() { done <- f.Error() }()
+	select {
+	case err := <-done:
+		return err
+	case <-n.raftStopped:
+		return errStopped // the future may hang
+	}
+}
+
+// neededByFollowers returns the oldest entry that a leader keeps for followers that are catching up; 0 for none. Without
+// it, each snapshot taken during a transfer would force another transfer. A link that carries the writes receives a
+// snapshot before as many bytes are written, so a follower that is much further behind would never catch up.
+func (n *Node) neededByFollowers() (oldest uint64) {
+	most := 2*(n.snaps.bytes.Load()+n.cfg.SnapshotBytes) + 1<<20
+	if _, size := n.cfg.space(); size > 0 {
+		most = min(most, int64(n.disk.FreeBytes()/4))
+	}
+	for _, index := range n.transport.Needed(n.leads()) {
+		if n.logs.BytesAfter(index) <= most && (oldest == 0 || index < oldest) {
+			oldest = index
+		}
+	}
+	return oldest
+}
+
+// snapshotLast takes a node's last snapshot, until the context ends. Nothing rests
+// on it: without it the next start applies more of the log.
+func (n *Node) snapshotLast(ctx context.Context) {
+	if !n.disk.SnapshotBeforeStop() {
+		return
+	}
+	taken := make(chan error, 1)
+	start := time.Now()
+	go func() { taken <- n.snapshot() }() // ends with raft, if not before
+	select {
+	case err := <-taken:
+		if err != nil {
+			n.log.Info("cannot take a snapshot before stopping", "error", err)
+			return
+		}
+		n.counters.snapshots.took(start)
+	case <-ctx.Done():
+		n.log.Info("abandoned the snapshot before stopping", "after", time.Since(start))
+	}
+}
+
+// reuseLogFiles has the log keep the files that the next snapshots free, once the level says that nobody can go back to the
+// first release anyway.
+func (n *Node) reuseLogFiles() {
+	if n.storage.reuseLogFiles == nil || n.store.Level() < store.LevelEtcd {
+		return
+	}
+	if err := n.storage.reuseLogFiles(); err != nil {
+		n.log.Warn("cannot enable reuse of log files; will retry at the next snapshot", "error", err)
+		return
+	}
+	n.storage.reuseLogFiles = nil
+}
