@@ -34,7 +34,8 @@ type viewOptions struct{ strict bool }
 // with newer documents.
 func DisallowUnknownFields() ViewOption { return func(o *viewOptions) { o.strict = true } }
 
-// JSON returns a typed view of a prefix that uses encoding/json.
+// JSON returns a typed view of a prefix that uses encoding/json. A marshaler with a pointer receiver
+// is used, unless it omits data that the view reads back without it.
 func JSON[T any](c *Client, prefix string, opts ...ViewOption) View[T] {
 	var o viewOptions
 	for _, opt := range opts {
@@ -133,8 +134,8 @@ func (v View[T]) Touch(ctx context.Context, key string, opts ...WriteOption) (Do
 //
 // Only what f changes is rewritten, so fields that T lacks and numbers that T would round are
 // preserved. The exception is an array element that f modifies while it also moves or removes
-// elements of that array. A field that the document lacks stays missing while it has its zero value;
-// to store that value, use [View.Patch].
+// elements of that array, or that gets another ID. A field that the document lacks stays missing
+// while it has its zero value; to store that value, use [View.Patch].
 func (v View[T]) Update(ctx context.Context, key string, f func(value *T, exists bool) error, opts ...WriteOption) (T, error) {
 	var value T
 	_, err := v.c.Update(ctx, func(tx *Tx) (err error) {
@@ -257,6 +258,9 @@ func (v View[T]) document(it Item) (Document[T], error) {
 
 func (v View[T]) encode(key string, value T) ([]byte, *Error) {
 	text, err := marshalDocument(&value)
+	if err == nil {
+		text, err = losslessEncoding(&value, text, func(plain []byte) []byte { return plain })
+	}
 	if err != nil {
 		return nil, v.fails("encode", v.prefix+key, err)
 	}

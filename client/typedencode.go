@@ -41,7 +41,7 @@ func lostType(v reflect.Value, depth int) reflect.Type {
 		return lostType(v.Elem(), depth-1)
 	case reflect.Struct:
 		for field, value := range v.Fields() {
-			if (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-" {
+			if isEncoded(field) {
 				if t := lostType(value, depth-1); t != nil {
 					return t
 				}

@@ -174,3 +174,58 @@ func TestGetManyMatchesTheModel(t *testing.T) {
 		}
 	})
 }
+
+// account hides a field from API responses.
+type account struct{ Name, Hash string }
+
+func (a *account) MarshalJSON() ([]byte, error) { return json.Marshal(struct{ Name string }{a.Name}) }
+
+// tagged adds a member, and loses nothing.
+type tagged struct{ Name string }
+
+func (v *tagged) MarshalJSON() ([]byte, error) {
+	return json.Marshal(struct{ Kind, Name string }{"tagged", v.Name})
+}
+
+// cached defines its stored form in both directions, without Cache.
+type cached struct{ Name, Cache string }
+
+func (v *cached) MarshalJSON() ([]byte, error)    { return json.Marshal(v.Name) }
+func (v *cached) UnmarshalJSON(text []byte) error { return json.Unmarshal(text, &v.Name) }
+
+func requireStoredAs[T any](t *testing.T, c *client.Client, value T, want string) {
+	t.Helper()
+	require.NoError(t, errorOfCall(client.JSON[T](c, "").Put(t.Context(), "d", value)))
+	require.Equal(t, want, string(mustGet(t, c, "d").Value))
+}
+
+func requireUpdatedTo[T any](t *testing.T, c *client.Client, stored string, edit func(*T), want string) {
+	t.Helper()
+	mustPut(t, c, "d", stored)
+	require.NoError(t, errorOfCall(client.JSON[T](c, "").Update(t.Context(), "d", func(v *T, _ bool) error { edit(v); return nil })))
+	require.Equal(t, want, string(mustGet(t, c, "d").Value))
+}
+
+func TestAPointerMarshalerHidesNothingFromAView(t *testing.T) {
+	type mixed struct {
+		A account
+		N big.Int
+	}
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		requireStoredAs(t, c, tagged{"ann"}, `{"Kind":"tagged","Name":"ann"}`)
+		requireStoredAs(t, c, cached{"ann", "x"}, `"ann"`)
+		requireStoredAs(t, c, account{"ann", "h"}, `{"Name":"ann","Hash":"h"}`)
+		requireStoredAs(t, c, struct{ A [1]account }{[1]account{{"ann", "h"}}}, `{"A":[{"Name":"ann","Hash":"h"}]}`)
+
+		const stored = `{"x":1,"Name":"ann","Hash":"h"}`
+		requireUpdatedTo(t, c, stored, func(a *account) { a.Name = "bob" }, `{"x":1,"Name":"bob","Hash":"h"}`)
+		requireUpdatedTo(t, c, stored, func(a *account) { a.Hash = "i" }, `{"x":1,"Name":"ann","Hash":"i"}`)
+		requireUpdatedTo(t, c, stored, func(a *account) { a.Hash = "" }, `{"x":1,"Name":"ann","Hash":""}`)
+
+		// Only the pointer encodes N, and only the value encodes Hash.
+		requireUpdatedTo(t, c, `{"A":{"Hash":"h"},"N":1}`, func(m *mixed) { m.N.SetInt64(2) }, `{"A":{"Hash":"h"},"N":2}`)
+		err := errorOfCall(client.JSON[mixed](c, "").Put(t.Context(), "d", mixed{account{"ann", "h"}, *big.NewInt(1)}))
+		require.ErrorIs(t, err, client.ErrDocument)
+		require.ErrorContains(t, err, "*client_test.account")
+	})
+}

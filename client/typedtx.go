@@ -49,12 +49,9 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 	if err := f(&doc.Value, exists); err != nil {
 		return none, err
 	}
-	text, e := t.v.encode(key, doc.Value)
-	if e != nil {
-		return none, e
-	}
-	if before != nil {
-		text = t.v.merge(doc.Item.Value, before, text)
+	text, err := encodeChange(doc.Item.Value, before, &doc.Value)
+	if err != nil {
+		return none, t.v.fails("encode", t.v.prefix+key, err)
 	}
 	op := OpPut(t.v.prefix+key, text)
 	if at, written := t.tx.written[op.key]; written {
@@ -68,16 +65,30 @@ func (t TxView[T]) Update(key string, f func(value *T, exists bool) error) (T, e
 	return doc.Value, nil
 }
 
-// merge applies the change from before to after to the stored document. It writes more if the result
-// would decode differently, as it can when a custom decoder requires a missing member or prefers a
-// preserved one.
-func (v View[T]) merge(stored, before, after []byte) []byte {
-	if bytes.Equal(stored, before) {
+// encodeChange returns the stored document with the changes that led to value. before is the earlier
+// value as marshalDocument encodes it. If it is nil, the document is replaced.
+func encodeChange[T any](stored, before []byte, value *T) ([]byte, error) {
+	after, err := marshalDocument(value)
+	if err != nil {
+		return nil, err
+	}
+	byPointer := func(v *T) ([]byte, error) { return json.Marshal(v) }
+	byValue := func(v *T) ([]byte, error) { return json.Marshal(*v) }
+	return losslessEncoding(value, mergeChange(stored, before, after, byPointer), func(plain []byte) []byte {
+		return mergeChange(stored, reencode(stored, byValue), plain, byValue)
+	})
+}
+
+// mergeChange applies the change from before to after, which are results of marshal, to the stored document.
+// It writes more if the result would decode differently, as it can when a custom decoder requires a missing
+// member or prefers a preserved one.
+func mergeChange[T any](stored, before, after []byte, marshal func(*T) ([]byte, error)) []byte {
+	if before == nil || bytes.Equal(stored, before) {
 		return after
 	}
-	want := v.reencode(after)
+	want := reencode(after, marshal)
 	for _, mode := range []jsonmerge.Mode{jsonmerge.Sparse, jsonmerge.Complete} {
-		if merged := mode.Merge(stored, before, after); bytes.Equal(v.reencode(merged), want) {
+		if merged := mode.Merge(stored, before, after); bytes.Equal(reencode(merged, marshal), want) {
 			return merged
 		}
 	}
@@ -85,11 +96,11 @@ func (v View[T]) merge(stored, before, after []byte) []byte {
 }
 
 // reencode returns a document as T represents it, or nil if T cannot.
-func (v View[T]) reencode(text []byte) []byte {
+func reencode[T any](text []byte, marshal func(*T) ([]byte, error)) []byte {
 	var value T
 	if json.Unmarshal(text, &value) != nil {
 		return nil
 	}
-	text, _ = json.Marshal(&value)
+	text, _ = marshal(&value)
 	return text
 }

@@ -131,8 +131,8 @@ func (m Mode) mergeObjects(stored, before, after []child) []byte {
 }
 
 // mergeArrays keeps the stored form of unchanged elements, wherever they have moved. A changed
-// element is merged with its predecessor only if no element has moved or been removed. Otherwise its
-// identity is unknown, and it could inherit the members of another.
+// element is merged with its predecessor only if no element seems to have moved or been removed.
+// Otherwise its identity is unknown, and it could inherit the members of another.
 func (m Mode) mergeArrays(stored, before, after []child) []byte {
 	if len(stored) != len(before) {
 		return join('[', ']', after)
@@ -159,8 +159,8 @@ func (m Mode) mergeArrays(stored, before, after []child) []byte {
 			merged[i], changed = c, append(changed, i)
 		}
 	}
-	for _, i := range changed {
-		if inPlace && i < len(before) {
+	if inPlace {
+		for _, i := range modifiedInPlace(before, after, changed) {
 			merged[i].value = m.Merge(stored[i].value, before[i].value, after[i].value)
 		}
 	}

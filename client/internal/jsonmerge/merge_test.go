@@ -2,8 +2,10 @@ package jsonmerge
 
 import (
 	"encoding/json"
+	"fmt"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -26,6 +28,45 @@ func TestMergeRewritesOnlyWhatChanged(t *testing.T) {
 		"fixed-size array":  {`[1,2,3]`, `[1,2]`, `[1,5]`, `[1,5]`},
 	} {
 		require.Equal(t, c.want, string(Sparse.Merge([]byte(c.stored), []byte(c.before), []byte(c.after))), name)
+	}
+}
+
+// Each element is a string of members that the type knows. A stored element also has its position in "x".
+func TestUnknownMembersStayWithTheirElement(t *testing.T) {
+	array := func(elements []string, unknown bool) []byte {
+		var list []child
+		for i, members := range elements {
+			if unknown {
+				members += fmt.Sprintf(`,"x":%d`, i+1)
+			}
+			list = append(list, child{value: []byte("{" + members + "}")})
+		}
+		return join('[', ']', list)
+	}
+	ranked := []string{`"rank":1,"city":"Oslo"`, `"rank":2,"city":"Rome"`}
+	for name, c := range map[string]struct {
+		before, after []string
+		want          []int
+	}{
+		"reversed and renumbered":  {ranked, []string{`"rank":1,"city":"Rome"`, `"rank":2,"city":"Oslo"`}, []int{0, 0}},
+		"prepended and renumbered": {ranked[:1], []string{`"rank":1,"city":"Bern"`, `"rank":2,"city":"Oslo"`}, []int{0, 0}},
+		"shifted and renumbered":   {ranked, []string{`"rank":1,"city":"Rome"`, `"rank":2,"city":"Bern"`}, []int{0, 0}},
+		"several positional members": {
+			[]string{`"id":1,"y":10,"top":true,"at":{"city":"Oslo","n":1}`, `"id":2,"y":20,"top":false,"at":{"city":"Rome","n":1}`},
+			[]string{`"id":1,"y":10,"top":true,"at":{"city":"Rome","n":2}`, `"id":2,"y":20,"top":false,"at":{"city":"Oslo","n":2}`}, []int{0, 0},
+		},
+		"replaced":           {[]string{`"id":"a","n":1`}, []string{`"id":"b","n":1`}, []int{0}},
+		"ranks exchanged":    {ranked, []string{`"rank":2,"city":"Oslo"`, `"rank":1,"city":"Rome"`}, []int{1, 2}},
+		"all incremented":    {[]string{`"id":1,"n":1`, `"id":2,"n":2`}, []string{`"id":1,"n":2`, `"id":2,"n":3`}, []int{1, 2}},
+		"statuses exchanged": {[]string{`"id":7,"s":"on"`, `"id":9,"s":"off"`}, []string{`"id":7,"s":"off"`, `"id":9,"s":"on"`}, []int{1, 2}},
+	} {
+		var merged []struct{ X int }
+		require.NoError(t, json.Unmarshal(Sparse.Merge(array(c.before, true), array(c.before, false), array(c.after, false)), &merged))
+		var got []int
+		for _, element := range merged {
+			got = append(got, element.X)
+		}
+		assert.Equal(t, c.want, got, name)
 	}
 }
 

@@ -1,0 +1,98 @@
+package client
+
+import (
+	"bytes"
+	"encoding"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"sync"
+)
+
+// encoding/json calls a marshaler with a pointer receiver only if it is given a pointer. Some types need
+// that, such as big.Int. Others use such a marshaler to hide fields from API responses, and must be stored
+// by value. What a view would read back tells them apart.
+
+// losslessEncoding returns byPointer, which represents value as marshalDocument does, unless that loses
+// something which the encoding by value keeps. It then returns the result of byValue for that encoding.
+func losslessEncoding[T any](value *T, byPointer []byte, byValue func(plain []byte) []byte) ([]byte, error) {
+	marshalers := pointerMarshalersOf(reflect.TypeFor[T]())
+	if !marshalers.present {
+		return byPointer, nil
+	}
+	plain, err := json.Marshal(*value)
+	if err != nil {
+		return byPointer, nil // there is no alternative
+	}
+	var fromPointer, fromValue T
+	readable := json.Unmarshal(byPointer, &fromPointer) == nil
+	if readable && encodeAlike(fromPointer, *value) {
+		return byPointer, nil
+	}
+	text := byValue(plain)
+	switch {
+	case !readable && bytes.Count(text, []byte("{}")) > bytes.Count(byPointer, []byte("{}")):
+		return byPointer, nil // a type with private fields that is only ever written
+	case json.Unmarshal(text, &fromValue) != nil, !encodeAlike(&fromValue, value):
+		if readable && marshalers.oneWay != nil {
+			return nil, fmt.Errorf("the marshaler of *%v omits data, but other fields need their pointer marshalers: make those fields pointers", marshalers.oneWay)
+		}
+		return byPointer, nil
+	case readable && encodeAlike(fromValue, fromPointer):
+		return byPointer, nil
+	}
+	return text, nil
+}
+
+// encodeAlike reports whether two values have equivalent encodings.
+func encodeAlike[T any](a, b T) bool {
+	x, errX := json.Marshal(a)
+	y, errY := json.Marshal(b)
+	if errX != nil || errY != nil {
+		return false
+	}
+	var p, q any // a struct in an interface is decoded as a map, which reorders its members
+	return bytes.Equal(x, y) || json.Unmarshal(x, &p) == nil && json.Unmarshal(y, &q) == nil && reflect.DeepEqual(p, q)
+}
+
+// pointerMarshalers describes the marshalers that encoding/json skips if it is given a type by value.
+type pointerMarshalers struct {
+	present bool
+	// oneWay is a type with such a marshaler and no unmarshaler, or nil.
+	oneWay reflect.Type
+}
+
+var pointerMarshalersByType sync.Map
+
+func pointerMarshalersOf(t reflect.Type) pointerMarshalers {
+	if known, ok := pointerMarshalersByType.Load(t); ok {
+		return known.(pointerMarshalers)
+	}
+	var m pointerMarshalers
+	m.add(t)
+	pointerMarshalersByType.Store(t, m)
+	return m
+}
+
+func (m *pointerMarshalers) add(t reflect.Type) {
+	switch pointer := reflect.PointerTo(t); {
+	case hasMarshaler(t):
+	case hasMarshaler(pointer):
+		m.present = true
+		if !pointer.Implements(reflect.TypeFor[json.Unmarshaler]()) && !pointer.Implements(reflect.TypeFor[encoding.TextUnmarshaler]()) {
+			m.oneWay = t
+		}
+	case t.Kind() == reflect.Array:
+		m.add(t.Elem())
+	case t.Kind() == reflect.Struct:
+		for field := range t.Fields() {
+			if isEncoded(field) {
+				m.add(field.Type)
+			}
+		}
+	}
+}
+
+func isEncoded(field reflect.StructField) bool {
+	return (field.IsExported() || field.Anonymous) && field.Tag.Get("json") != "-"
+}
