@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"strings"
 )
@@ -12,11 +14,21 @@ import (
 // messages are those of released members, for protobuf and for JSON.
 func lacksTimeTarget(err error) bool {
 	e, ok := err.(*Error)
-	if !ok || e.Outcome != NotApplied {
+	if !ok {
 		return false
 	}
 	return e.Code == "upgrading" || e.Code == "bad_request" &&
 		(strings.Contains(e.Detail, "an enum has a value that is not known") || strings.Contains(e.Detail, "mod_revision, lease or field"))
+}
+
+// mayResend reports whether a transaction that was refused with err can be sent in another form without being
+// applied twice. An earlier attempt, whose response was lost, may have reached a member that accepted it.
+func (t *Txn) mayResend(ctx context.Context, p *params, err error) bool {
+	if !errors.Is(err, ErrUnknown) || p.hasIdempotencyKey { // the cluster applies one request per key
+		return true
+	}
+	r, err := t.c.Resolve(ctx, err)
+	return err == nil && !r.Applied
 }
 
 func (t *Txn) comparesTimes() bool {

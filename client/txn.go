@@ -70,7 +70,7 @@ type TxnResult struct {
 func (t *Txn) Commit(ctx context.Context, opts ...TxnOption) (TxnResult, error) {
 	p := paramsOf(opts, TxnOption.toTxn)
 	result, err := t.commit(ctx, p)
-	if err != nil && lacksTimeTarget(err) && t.comparesTimes() {
+	if err != nil && lacksTimeTarget(err) && t.comparesTimes() && t.mayResend(ctx, p, err) {
 		return t.withTimesAsText().commit(ctx, p)
 	}
 	return result, err

@@ -3,7 +3,10 @@ package client_test
 import (
 	"crypto/rand"
 	"fmt"
+	"io"
+	"net/http"
 	"net/url"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -118,6 +121,32 @@ func TestTimeComparisonWorksAtLevel7(t *testing.T) {
 	}
 	_, err := c.Txn().If(client.FieldOf("d", "/at").IsNull()).Then(client.OpAdd("n", 1)).Commit(within(t))
 	require.ErrorContains(t, err, "upgrading")
+}
+
+// losingTransport loses the response to the next transaction once it is armed.
+type losingTransport struct{ armed atomic.Bool }
+
+func (l *losingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := http.DefaultTransport.RoundTrip(r)
+	if err == nil && (r.URL.Path == "/v1/batch" || r.URL.Path == "/v1/txn") && l.armed.Swap(false) {
+		_ = response.Body.Close()
+		return nil, io.ErrUnexpectedEOF
+	}
+	return response, err
+}
+
+func TestTimeComparisonAtLevel7SurvivesALostResponse(t *testing.T) {
+	t.Parallel()
+	transport := new(losingTransport)
+	c := open(t, client.Config{Endpoints: newHeldRealm(t, 1, 7).endpoints("http"), Transport: transport})
+	mustPut(t, c, "d", `{"at":"2000-01-01T00:00:00Z"}`)
+	for i, opts := range txnEncodings() {
+		transport.armed.Store(true)
+		res, err := c.Txn().If(client.FieldOf("d", "/at").Less(time.Now())).Then(client.OpAdd("n", 1)).Commit(within(t), opts...)
+		require.NoError(t, err)
+		require.False(t, transport.armed.Load())
+		require.EqualValues(t, i+1, res.Results[0].Add.Value)
+	}
 }
 
 func TestComputedDurationsAreRoundedUp(t *testing.T) {
