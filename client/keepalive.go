@@ -64,6 +64,9 @@ type keeper struct {
 	// While patient returns true, renewal continues past the local deadline, until the cluster refuses.
 	// It may be nil.
 	patient func() bool
+	// overdue is called whenever the local deadline is found to have passed while the keeper is patient.
+	// It must be set if patient is.
+	overdue func()
 
 	// life ends when the thing is no longer kept alive, with the reason as its cause.
 	life context.Context
@@ -176,7 +179,11 @@ func (k *keeper) expiry() time.Time {
 
 // err returns why life has ended, nil if it has not. It ends life if it is time to.
 func (k *keeper) err() error {
-	if k.life.Err() == nil && !time.Now().Before(k.expiry()) && !k.isPatient() {
+	switch {
+	case k.life.Err() != nil, time.Now().Before(k.expiry()):
+	case k.isPatient():
+		k.overdue()
+	default:
 		k.mu.Lock()
 		refused := k.refused
 		k.mu.Unlock()

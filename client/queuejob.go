@@ -34,6 +34,12 @@ type Job struct {
 	abandoned, ended, done atomic.Bool
 	// watched makes the job lost at its local deadline, since its worker may then drop it without ending it.
 	watched atomic.Bool
+	// held continues the extensions even if the job is abandoned or counts as lost, so that its group stays
+	// blocked. Work sets it while a handler runs.
+	held atomic.Bool
+	// over ends when ended is set.
+	over    context.Context
+	setOver context.CancelFunc
 
 	mu sync.Mutex
 	// unresolved is the error of a Done whose outcome is unknown.
@@ -52,17 +58,23 @@ func (r *receiver) newJob(p *trivetpb.Job, sent time.Time) (*Job, error) {
 	}
 	lease, timeout, credential := p.Lease, renewTimeout(r.visibility), c.credentials.keep()
 	j.keeper = &keeper{op: "keep alive " + shownLease(lease), lost: codeLeaseLost, ttl: r.visibility, renew: func(ctx context.Context) error {
-		if j.abandoned.Load() {
+		if j.abandoned.Load() && !j.held.Load() {
 			return errAbandoned
 		}
 		_, err := c.leaseKeepAlive(ctx, lease, timeout, credential)
 		return err
 	}}
-	j.keeper.patient = func() bool { return !j.watched.Load() && !j.abandoned.Load() }
+	lost, lose := context.WithCancel(context.Background())
+	j.keeper.patient = func() bool { return j.held.Load() || !j.watched.Load() && !j.abandoned.Load() }
+	j.keeper.overdue = func() {
+		if j.watched.Load() {
+			lose()
+		}
+	}
 	if err := j.keeper.start(c, context.Background(), sent); err != nil {
 		return nil, err
 	}
-	lost, lose := context.WithCancel(context.Background())
+	j.over, j.setOver = context.WithCancel(context.Background())
 	j.lost, j.unhook = lost, context.AfterFunc(j.keeper.life, lose)
 	return j, nil
 }
@@ -103,6 +115,9 @@ func (j *Job) Err() error {
 	}
 	j.watched.Store(true)
 	err := j.keeper.err()
+	if j.lost.Err() != nil && (err == nil || err == context.Canceled) { // it was held past its deadline
+		return j.lostError("job was not extended in time")
+	}
 	if !errors.Is(err, ErrLeaseLost) {
 		return err
 	}
@@ -207,6 +222,7 @@ func (j *Job) finish() {
 func (j *Job) end() {
 	j.unhook()
 	j.ended.Store(true)
+	j.setOver()
 	j.keeper.end(context.Canceled)
 }
 

@@ -78,8 +78,10 @@ func (e permanentError) Unwrap() error { return e.error }
 // The handler's context is canceled at the timeout, at the end of the [ShutdownGrace], or when the job
 // is lost. A job with a [Group], or of an [Ordered] worker, counts as lost as soon as another worker
 // could have it. A handler that does not return within three more seconds is left running, and no longer
-// counts toward the [Concurrency]. Its job is released, except that a timeout keeps a grouped or ordered
-// job in flight until the handler returns. Jobs that a shutdown or an outage interrupts keep their attempt.
+// counts toward the [Concurrency]. Its job is released, except that a grouped or ordered job stays in flight
+// until the handler returns or the shutdown ends. If such a job is deleted or expires, this worker still
+// waits for the handler before it starts the next of the group. Jobs that a shutdown or an outage
+// interrupts keep their attempt.
 //
 // Work returns nil after the shutdown. It returns an error if the client is closed, if the cluster
 // refuses its first receive, or if its token is denied for a minute.
@@ -132,7 +134,8 @@ type worker struct {
 	// committed. So its successor is claimed in the commit of its ack, but starts only afterwards.
 	claimed, running chan struct{}
 	// full is set while receiveAll waits for a slot.
-	full atomic.Bool
+	full   atomic.Bool
+	groups groupHolders
 	// At shutdown, handling bounds the handlers, and ending the acks and nacks.
 	handling, ending context.Context
 	jobs             sync.WaitGroup
@@ -235,8 +238,18 @@ func (w *worker) exclusive(job *Job) bool { return w.ordered || job.group != "" 
 
 // process runs a job and commits its outcome.
 func (w *worker) process(ctx context.Context, job *Job) {
-	w.running <- struct{}{}
 	freeClaimed, freeRunning := sync.OnceFunc(func() { <-w.claimed }), sync.OnceFunc(func() { <-w.running })
+	if w.exclusive(job) {
+		group := job.group
+		if w.ordered {
+			group = ""
+		}
+		defer w.groups.release(group, job)
+		stuck := time.AfterFunc(handlerExit, freeClaimed) // so that other groups proceed
+		w.groups.acquire(ctx, group, job)
+		stuck.Stop()
+	}
+	w.running <- struct{}{}
 	defer freeRunning()
 	defer job.end()
 	interrupted, err := w.attempt(ctx, job, func() { freeClaimed(); freeRunning() })
@@ -269,15 +282,17 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	}
 }
 
-// attempt calls the handler, unless Work's context is done. interrupted means that an error is not the
-// job's fault. It calls freeSlots before it waits for a handler that ignores its timeout.
+// attempt calls the handler, unless Work's context is done or the job is lost. interrupted means that an
+// error is not the job's fault. It calls freeSlots before it waits for a handler that ignores its context.
 func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (interrupted bool, err error) {
-	if err := errors.Join(working.Err(), job.keeper.err()); err != nil {
+	if err := errors.Join(working.Err(), job.keeper.err(), job.lost.Err()); err != nil {
 		return true, err
 	}
 	if w.maxAttempts > 0 && job.attempt > w.maxAttempts { // only without server-side queues
 		return false, errors.New("the job has used up its attempts")
 	}
+	job.held.Store(w.exclusive(job))
+	defer job.held.Store(false)
 	held, lose := context.WithCancelCause(w.handling)
 	defer lose(nil)
 	defer context.AfterFunc(job.lost, func() { lose(ErrJobLost) })()
@@ -305,12 +320,12 @@ func (w *worker) attempt(working context.Context, job *Job, freeSlots func()) (i
 		case err = <-result:
 		case <-time.After(handlerExit):
 			err = errors.New("the handler ignored its context")
-			if w.exclusive(job) && held.Err() == nil && !job.ended.Load() {
-				w.log.Warn("trivet: a handler ignores its timeout; later jobs wait for it", "queue", w.q.name, "job", job.id, "group", job.group)
+			if w.exclusive(job) && w.handling.Err() == nil && !job.ended.Load() {
+				w.log.Warn("trivet: a handler ignores its context; later jobs wait for it", "queue", w.q.name, "job", job.id, "group", job.group)
 				freeSlots()
 				select {
 				case err = <-result:
-				case <-held.Done():
+				case <-w.handling.Done():
 				}
 			}
 		}

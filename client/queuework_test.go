@@ -331,6 +331,63 @@ func TestAHandlerThatIgnoresItsTimeoutBlocksOnlyItsGroup(t *testing.T) {
 	})
 }
 
+// overlap records whether handlers ran at once.
+type overlap struct {
+	running atomic.Int32
+	seen    atomic.Bool
+}
+
+func (o *overlap) enter() (leave func()) {
+	if o.running.Add(1) > 1 {
+		o.seen.Store(true)
+	}
+	return func() { o.running.Add(-1) }
+}
+
+func TestAnOutageCancelsAHandlerButKeepsItsGroup(t *testing.T) {
+	alone(t, func(t *testing.T, cluster *trivettest.Cluster, c *client.Client) {
+		enqueue(t, c.Queue("q"), "slow", client.Group("g"))
+		enqueue(t, c.Queue("q"), "next", client.Group("g"))
+		var handlers overlap
+		runs := make(chan string, 9)
+		for range 2 {
+			defer startWork(t, open(t, cluster.Config()).Queue("q"), func(ctx context.Context, job *client.Job) error {
+				defer handlers.enter()()
+				if string(job.Value()) == "slow" {
+					time.Sleep(30 * time.Second)
+				}
+				runs <- fmt.Sprint(string(job.Value()), " ", context.Cause(ctx) == client.ErrJobLost, " ", errors.Is(job.Err(), client.ErrJobLost))
+				return nil
+			}, client.Visibility(3*time.Second))()
+		}
+		time.Sleep(time.Second)
+		cluster.Kill(0)
+		time.Sleep(8 * time.Second)
+		cluster.Restart(0)
+		require.Equal(t, []string{"slow true true", "next false false"}, []string{<-runs, <-runs})
+		require.False(t, handlers.seen.Load())
+	})
+}
+
+func TestTheSuccessorOfADeletedJobWaitsForItsHandler(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		q, finished := c.Queue("q"), make(chan string, 9)
+		slow := enqueue(t, q, "slow", client.Group("a"))
+		enqueue(t, q, "next", client.Group("a"))
+		defer startWork(t, q, func(_ context.Context, job *client.Job) error {
+			if job.ID() == slow {
+				time.Sleep(30 * time.Second)
+			}
+			finished <- string(job.Value())
+			return nil
+		}, client.Visibility(3*time.Second))()
+		time.Sleep(time.Second)
+		require.NoError(t, q.Delete(t.Context(), slow))
+		enqueue(t, q, "other", client.Group("b"))
+		require.Equal(t, []string{"other", "slow", "next"}, []string{<-finished, <-finished, <-finished})
+	})
+}
+
 // revocable responds like a cluster that no longer knows the token while revoked is set.
 type revocable struct {
 	http.RoundTripper
