@@ -6,21 +6,18 @@ import (
 	"time"
 )
 
-// ParseDeadline parses an RFC 3339 time, also as SQL databases and date(1) print it, and returns
-// DeadlineMS of it. The error completes a sentence about the value.
+// ParseDeadline parses a time with a zone as ParseTime does, and returns DeadlineMS of it. The error completes a
+// sentence about the value.
 func ParseDeadline(text string) (unixMS uint64, err error) {
-	text = strings.ToUpper(strings.TrimSpace(text))
-	if n := len(time.DateOnly); len(text) > n && text[n] == ' ' {
-		text = text[:n] + "T" + text[n+1:]
+	text = strings.TrimSpace(text)
+	t, _, err := ParseTime(text, TimeOptions{})
+	if i := strings.LastIndexByte(text, ' '); err != nil && i >= 0 { // an unescaped plus sign in a URL arrives as a space
+		t, _, err = ParseTime(text[:i]+"+"+text[i+1:], TimeOptions{})
 	}
-	// An unescaped plus sign in a URL arrives as a space.
-	text = strings.NewReplacer(" +", "+", " -", "-", " ", "+").Replace(text)
-	for _, zone := range [...]string{"Z07:00", "Z0700", "Z07"} {
-		if t, err := time.Parse("2006-01-02T15:04:05"+zone, text); err == nil {
-			return DeadlineMS(t)
-		}
+	if err != nil {
+		return 0, errors.New(`must be an RFC 3339 time with a zone, such as "2030-01-02T15:04:05Z"`)
 	}
-	return 0, errors.New(`must be an RFC 3339 time with a zone, such as "2030-01-02T15:04:05Z"`)
+	return DeadlineMS(t)
 }
 
 // DeadlineMS returns t in Unix milliseconds, rounded up so that nothing ends early. It rejects the zero

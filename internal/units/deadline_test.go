@@ -15,7 +15,12 @@ func TestDeadlinesAsPeopleWriteThem(t *testing.T) {
 		require.NoError(t, err, text)
 		require.Equal(t, "2030-01-02T15:04:05Z", FormatDeadline(ms), text)
 	}
-	for _, text := range []string{"", "1893596645", "2030-01-02", "2030-01-02T15:04:05", "0001-01-01T00:00:00Z", "1970-01-01T00:00:00Z"} {
+	for _, text := range []string{"2040-01-02T09:00+01:00", "2040-01-02T08:00Z", "2040-01-02T09:00 01:00", "2 Jan 2040 8:00 UTC"} {
+		ms, err := ParseDeadline(text)
+		require.NoError(t, err, text)
+		require.Equal(t, "2040-01-02T08:00:00Z", FormatDeadline(ms), text)
+	}
+	for _, text := range []string{"2030-01-02 15:04", "01/02/2030 15:04Z", "", "1893596645", "2030-01-02", "2030-01-02T15:04:05", "0001-01-01T00:00:00Z", "1970-01-01T00:00:00Z"} {
 		_, err := ParseDeadline(text)
 		require.Error(t, err, text)
 	}

@@ -1,2 +1,2 @@
-// Package units parses the durations and sizes accepted by the command line and the HTTP API.
+// Package units parses the times, durations and sizes accepted by the command line and the HTTP API.
 package units

@@ -3,9 +3,9 @@ package backupcmd
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -25,12 +25,14 @@ func NewExport() *cobra.Command {
 		Short: "Write the documents under a prefix as table rows, in JSON Lines or CSV",
 		Long: `Write the documents under a prefix to standard output, one row each, all at one
 revision. Numbers keep every digit. A row also has trivet_key, trivet_expires_at
-if the key expires, and trivet_value if its value is not a JSON object.
-trivet load --key '{trivet_key}' restores all three.
+if the key expires, trivet_ttl if touch can renew it, and trivet_value if its
+value is not a JSON object. trivet load --key '{trivet_key}' restores them.
+--columns can name nested fields, such as /address/city.
 
 The format csv is for spreadsheets: an apostrophe precedes text that would turn
-into a formula, number or date, and numbers of more than 15 digits. Use raw-csv
-for a database or a program.
+into a formula, number or date, and integers of more than 15 digits. The first
+name in the header then has one too, so that trivet load removes them. Use
+raw-csv for a database or a program.
 
 The output is complete only if the exit status is 0.`,
 		Example: `  trivet export users/ >users.jsonl
@@ -54,12 +56,14 @@ The output is complete only if the exit status is 0.`,
 		e := export{
 			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0]},
 			w:      rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
+			ttls:   ttlFinder{c: c},
 			log:    loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
 		}
 		if cli.TerminalOf(cmd.OutOrStdout()) != nil {
 			e.log.progress = cli.NewProgress(io.Discard, "")
 		}
 		defer e.log.progress.End()
+		defer e.ttls.close()
 		if err := e.findColumns(ctx, trimAll(*columns)); err != nil {
 			return cli.PartlyDone{Err: err, Done: "nothing was exported"}
 		}
@@ -72,13 +76,15 @@ type export struct {
 	source connect.Stream // each pass reads a copy
 	w      rowfile.Writer
 	log    loadLog
-	// needsExpiry reports whether the output includes expiry times.
-	needsExpiry bool
+	ttls   ttlFinder
 }
 
-// findColumns uses the selected columns. Without any, CSV takes an extra pass to find them.
+// errScanned ends a pass that has found what it was looking for.
+var errScanned = errors.New("scanned")
+
+// findColumns uses the selected columns. CSV takes an extra pass to find them if there are none, and to learn whether
+// the header must announce marked cells.
 func (e *export) findColumns(ctx context.Context, selected []string) error {
-	e.needsExpiry = !e.w.Selected || slices.Contains(selected, rowfile.ExpiresColumn)
 	scan := !e.w.Selected && e.w.Format != rowfile.JSONLines
 	if scan {
 		selected = []string{rowfile.KeyColumn}
@@ -88,17 +94,30 @@ func (e *export) findColumns(ctx context.Context, selected []string) error {
 			return err
 		}
 	}
-	if !scan {
+	if !scan && e.w.Format != rowfile.SpreadsheetCSV {
 		return nil
 	}
-	_, err := e.pass(ctx, "found the columns of", func(p kvfile.Pair) error {
-		for _, field := range rowfile.Fields(p) {
-			if err := e.w.Columns.Add(field.Name); err != nil {
+	hasTTL := false
+	_, err := e.pass(ctx, "scanned", func(p kvfile.Pair) error {
+		row := rowfile.Fields(p)
+		if e.w.MarkHeader = e.w.MarkHeader || e.w.NeedsMarks(row); e.w.MarkHeader && !scan {
+			return errScanned
+		}
+		for _, field := range row {
+			if !scan || field.Name == rowfile.TTLColumn {
+				hasTTL = scan
+			} else if err := e.w.Columns.Add(field.Name); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
+	switch {
+	case errors.Is(err, errScanned):
+		return nil
+	case err == nil && hasTTL:
+		return e.w.Columns.Add(rowfile.TTLColumn) // last, so that the other columns do not depend on it
+	}
 	return err
 }
 
@@ -119,23 +138,59 @@ func (e *export) run(ctx context.Context) error {
 	if e.w.Marked > 0 {
 		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", plural(e.w.Marked, "cell"))
 	}
+	if e.w.Marked > 0 && !e.w.MarkHeader {
+		e.log.printf("warning: those cells were written during the export, so load this file with --format spreadsheet")
+	}
+	if e.w.Inexact > 0 {
+		e.log.printf("a spreadsheet will round %s to 15 digits; use --format raw-csv to keep every digit", plural(e.w.Inexact, "fraction"))
+	}
+	if e.ttls.denied.Load() {
+		e.log.printf("warning: some keys have a fixed expiry time instead of a TTL, because the token may not read their lease")
+	}
 	e.log.printf("exported %s at revision %d", plural(int64(s.Done), "row"), s.Revision)
 	return nil
 }
 
+// pass calls visit for each key. Keys with leases are visited in batches, whose TTLs are read concurrently.
 func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (connect.Stream, error) {
 	s := e.source
+	var batch []kvfile.Pair
+	batchBytes, leased := 0, 0
+	flush := func() error {
+		if len(batch) > 0 && batch[0].Lease != 0 {
+			if err := e.ttls.fill(ctx, batch, leased > 4*lookupRows); err != nil {
+				return err
+			}
+		}
+		for _, p := range batch {
+			if err := visit(p); err != nil {
+				return err
+			}
+		}
+		batch, batchBytes = batch[:0], 0
+		return nil
+	}
+	needsExpiry := !e.w.Selected || e.w.Columns.Has(rowfile.ExpiresColumn) || e.w.Columns.Has(rowfile.TTLColumn)
 	err := s.Each(ctx, func(it connect.StreamedItem) error {
 		switch {
 		case it.Key == nil:
 			return fmt.Errorf("the key %.200q is not UTF-8: trivet list --json writes binary data", it.Key64)
 		case it.Value == nil:
 			return fmt.Errorf("the value of %.200q is not UTF-8: trivet list --json writes binary data", *it.Key)
-		case it.Lease != 0 && it.ExpiresAt.IsZero() && e.needsExpiry:
-			return fmt.Errorf("the expiry time of %.200q is unknown, because it changed during an interruption or the member is too old: --columns can leave it out", *it.Key)
 		}
 		e.log.progress.Show("%s %d of %d keys", verb, s.Done, s.Total)
-		return visit(kvfile.Pair{Key: []byte(*it.Key), Value: []byte(*it.Value), ExpiresAt: it.ExpiresAt})
+		p := kvfile.Pair{Key: []byte(*it.Key), Value: []byte(*it.Value), ExpiresAt: it.ExpiresAt}
+		if needsExpiry && it.Lease != 0 {
+			p.Lease, leased = it.Lease, leased+1
+		}
+		batch, batchBytes = append(batch, p), batchBytes+len(p.Value)
+		if batch[0].Lease == 0 || len(batch) == lookupRows || batchBytes >= lookupBytes {
+			return flush()
+		}
+		return nil
 	})
+	if err == nil {
+		err = flush()
+	}
 	return s, err
 }

@@ -14,6 +14,7 @@ import (
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/trivettest"
 )
 
@@ -45,8 +46,11 @@ func TestAnExportLoadsAgain(t *testing.T) {
 		_, file, _ = exportRows(t, endpoint, "u/", "--format", next)
 	}
 	_, file, stderr := exportRows(t, endpoint, "u/1", "--format", "csv", "--columns", "s,typo")
-	require.Equal(t, "\ufeff\"s\",\"typo\"\n\"'=1+1\",\n", file)
+	require.Equal(t, "\ufeff\"'s\",\"typo\"\n\"'=1+1\",\n", file)
 	require.Contains(t, stderr, `no document has the columns ["typo"]`)
+
+	_, file, _ = exportRows(t, endpoint, "u/1", "--format", "csv", "--columns", "j.a,/j/a,j/a")
+	require.Equal(t, "\ufeff\"j.a\",\"/j/a\",\"j/a\"\n\"[1.50]\",\"[1.50]\",\"[1.50]\"\n", file, "a file without marks has a plain header")
 
 	_, err := cluster.Client().Put(t.Context(), "ttl", nil, client.WithTTL(24*time.Hour))
 	require.NoError(t, err)
@@ -60,6 +64,49 @@ func TestAnExportLoadsAgain(t *testing.T) {
 	status, _, stderr := exportRows(t, endpoint, "u/")
 	require.Equal(t, cli.ExitUnserved, status)
 	require.Contains(t, stderr, `"u/7" is not UTF-8`)
+}
+
+func TestSessionsKeepTheirTTL(t *testing.T) {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	c, ctx := cluster.Client(), t.Context()
+	var rows strings.Builder
+	const sessions = 6 * lookupRows // the later ones come from the list of leases
+	for i := range sessions {
+		fmt.Fprintf(&rows, `{"id":"%04d","ttl":%d}`+"\n", i, 3600+i)
+	}
+	status, _, stderr := loadRows(t, cluster, rows.String(), "--key", "s/{id}", "--ttl-column", "ttl")
+	require.Zero(t, status, stderr)
+	for _, format := range []string{"jsonl", "csv"} {
+		status, file, stderr := exportRows(t, cluster.Endpoints()[0], "s/", "--format", format)
+		require.Zero(t, status, stderr)
+		_, err := c.DeleteRange(ctx, client.Prefix("s/"))
+		require.NoError(t, err)
+		_, stdout, stderr := loadRows(t, cluster, file, "--key", "{trivet_key}")
+		require.Equal(t, fmt.Sprintf("loaded %d keys\n", sessions), stdout, stderr)
+		for _, i := range []int{0, lookupRows, sessions - 1} {
+			touched, err := c.Touch(ctx, fmt.Sprintf("s/%04d", i))
+			require.NoError(t, err)
+			require.Equal(t, time.Duration(3600+i)*time.Second, touched.TTL)
+			require.NotContains(t, string(touched.Item.Value), "trivet")
+		}
+	}
+}
+
+// A stream that continues on another member has no expiry time for a lease that has ended meanwhile.
+func TestAnEndedLeaseDoesNotFailAnExport(t *testing.T) {
+	inMemoryLoad(t, func(t *testing.T, cluster *trivettest.Cluster, _ *fileLoad) {
+		c, ctx := cluster.Client(), t.Context()
+		_, err := c.Put(ctx, "rewritten", nil, client.WithTTL(time.Hour))
+		require.NoError(t, err)
+		_, err = c.Put(ctx, "permanent", nil)
+		require.NoError(t, err)
+		pairs := []kvfile.Pair{{Key: []byte("rewritten"), Lease: 77}, {Key: []byte("permanent"), Lease: 78}, {Key: []byte("deleted"), Lease: 79}}
+		require.NoError(t, (&ttlFinder{c: c}).fill(ctx, pairs, false))
+		require.Equal(t, time.Hour, pairs[0].TTL)
+		require.WithinDuration(t, time.Now().Add(time.Hour), pairs[0].ExpiresAt, time.Minute)
+		require.Zero(t, pairs[1].ExpiresAt)
+		require.WithinRange(t, pairs[2].ExpiresAt, time.Now().Add(-time.Minute), time.Now())
+	})
 }
 
 // interruptedResponse calls interrupt in the middle of its first write.

@@ -40,8 +40,11 @@ func NewLoad() *cobra.Command {
 overwritten unless --if-absent is set.
 
 With --key, each row of a table becomes a JSON document. The input is CSV with a
-header, JSON Lines or a JSON array. In the template, {id} stands for the column
-id, and {id:08} pads it with zeros. CSV columns are text unless --type is set.
+header, PostgreSQL's COPY text, JSON Lines or a JSON array. The dialect is
+detected and printed, and --format overrides it: tsv has no quotes, spreadsheet
+removes the apostrophes that mark text, and mongo converts mongoexport's types.
+In the template, {id} stands for the column id, {id:08} pads it with zeros, and
+{/address/city} is a nested field. CSV columns are text unless --type is set.
 The whole input is validated first. Invalid rows and duplicate keys are reported
 with their line, and nothing is loaded unless --skip-bad-rows is set. If the
 cluster rejects rows, the others are loaded and the exit status is 1.

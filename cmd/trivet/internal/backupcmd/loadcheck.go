@@ -54,7 +54,7 @@ func (l *fileLoad) checkAndRewind(ctx context.Context, file *os.File) (checkedFi
 		return checkedFile{}, err
 	}
 	checked, err := l.check(ctx, untilDone(ctx, file))
-	if err != nil {
+	if l.reportDialect(); err != nil {
 		return checked, err
 	}
 	l.checked, l.count = true, loadCounts{bad: l.count.bad} // the second pass counts the rest again
@@ -99,6 +99,12 @@ func (l *fileLoad) check(ctx context.Context, in io.Reader) (checked checkedFile
 		return checked, cli.Failf(cli.ExitUsage, "%s has %s: correct the file, or use --skip-bad-rows; nothing was loaded", l.log.name, plural(l.count.bad, "bad row"))
 	}
 	return checked, nil
+}
+
+func (l *fileLoad) reportDialect() {
+	if l.dialect != "" {
+		l.log.printf("%s: read as %s", l.log.name, l.dialect)
+	}
 }
 
 // checkSize checks the limits that no member's settings can raise.
@@ -183,6 +189,7 @@ func (l *fileLoad) checkLength(ctx context.Context, p kvfile.Pair) error {
 // dryRun validates the input and prints its first rows as they would be stored.
 func (l *fileLoad) dryRun(ctx context.Context, in io.Reader, out io.Writer) error {
 	checked, err := l.check(ctx, in)
+	defer l.reportDialect() // below the rows that it explains
 	if err != nil {
 		return err
 	}

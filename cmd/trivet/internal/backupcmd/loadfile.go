@@ -31,6 +31,9 @@ type fileLoad struct {
 	leased      bool
 	skipBadRows bool
 
+	// dialect describes the format of the rows, once it is known.
+	dialect string
+
 	log  loadLog
 	keys duplicates.Finder
 	// keysErr is the reason why duplicate detection was abandoned.
@@ -182,7 +185,9 @@ func (l *fileLoad) read(in io.Reader, warn kvfile.WarnFunc, visit func(int64, kv
 		return nil
 	}
 	if l.rows != nil {
-		return rowfile.Read(in, *l.rows, filter, warn)
+		o := *l.rows
+		o.Recognized = func(description string) { l.dialect = description }
+		return rowfile.Read(in, o, filter, warn)
 	}
 	return kvfile.Read(in, func(p kvfile.Pair) error { return filter(rowfile.Row{Pair: p}) }, warn)
 }

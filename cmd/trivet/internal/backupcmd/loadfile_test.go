@@ -120,6 +120,7 @@ func TestLoadRows(t *testing.T) {
 	const file = "id,age\n1,30\n2,old\n1,31\n3,\n"
 	const problems = `trivet: standard input: line 3: column "age": invalid value "old": expected a number, without a unit or currency
 trivet: standard input: line 4: duplicate key "u/1", first on line 2
+trivet: standard input: read as CSV, separated by commas, with the header in line 1
 `
 	flags := []string{"--key", "u/{id}", "--type", "age=integer", "--ttl", "1h"}
 
@@ -148,7 +149,7 @@ left out 2 that are invalid or duplicate
 	// The cluster rejects a value above its own limit.
 	status, stdout, stderr = loadRows(t, cluster, "id,a\n4,x\n5,"+strings.Repeat("x", store.DefaultMaxValueBytes)+"\n", "--key", "u/{id}", "--skip-bad-rows")
 	require.Equal(t, cli.ExitDone, status)
-	require.Regexp(t, `^trivet: standard input: line 3: put "u/5": too_large`, stderr)
+	require.Regexp(t, `(?m)^trivet: standard input: line 3: put "u/5": too_large`, stderr)
 	require.Equal(t, "loaded 1 keys\nleft out 1 that the cluster rejected\n", stdout)
 	requireKeys(3)
 

@@ -12,26 +12,32 @@ import (
 
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/rowfile"
+	"trivet/internal/units"
 )
 
 // rowFlags holds the flags that turn rows into documents.
 type rowFlags struct {
-	key, ttlColumn, expiryColumn string
-	types, omit, columns         []string
-	separator, null, encoding    string
-	timezone                     string
-	decimalMark, dateOrder       *cli.Choice
-	skipBadRows                  bool
+	key, ttlColumn, expiryColumn   string
+	types, omit, columns           []string
+	separator, null, encoding      string
+	timezone                       string
+	format, decimalMark, dateOrder *cli.Choice
+	skipBadRows                    bool
 }
 
 // keyOnlyFlags are the flags that require --key.
 var keyOnlyFlags = []string{
-	"type", "omit", "ttl-column", "expiry-column", "columns", "separator", "null", "encoding", "decimal-mark", "date-order", "timezone", "skip-bad-rows",
+	"format", "type", "omit", "ttl-column", "expiry-column", "columns", "separator", "null", "encoding", "decimal-mark", "date-order", "timezone", "skip-bad-rows",
+}
+
+var dialects = map[string]rowfile.Dialect{
+	"csv": rowfile.CSV, "raw-csv": rowfile.UnmarkedCSV, "spreadsheet": rowfile.MarkedCSV, "tsv": rowfile.TSV, "copy": rowfile.Copy, "mongo": rowfile.MongoDB,
 }
 
 func (f *rowFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.key, "key", "", "load each row as a JSON document, under a key built from this `template`")
+	f.format = cli.ChoiceFlag(cmd, "format", "dialect of the table", "auto", "csv", "raw-csv", "spreadsheet", "tsv", "copy", "mongo")
 	flags.StringSliceVar(&f.types, "type", nil, "column types as `COLUMN=TYPE`: text (the default), integer, decimal, boolean, time, date or json")
 	flags.StringSliceVar(&f.omit, "omit", nil, "`columns` to leave out of the documents")
 	flags.StringVar(&f.ttlColumn, "ttl-column", "", "`column` with each row's TTL, or the time from which to compute it")
@@ -58,9 +64,10 @@ func (f *rowFlags) options(cmd *cobra.Command) (*rowfile.Options, error) {
 	}
 	o := &rowfile.Options{
 		Omit: trimAll(f.omit), Columns: trimAll(f.columns), TTLColumn: strings.TrimSpace(f.ttlColumn), Null: f.null,
+		Dialect:      dialects[f.format.Value],
 		ExpiryColumn: strings.TrimSpace(f.expiryColumn),
 		DecimalMark:  map[string]byte{"point": '.', "comma": ','}[f.decimalMark.Value],
-		DateOrder:    map[string]rowfile.DateOrder{"dmy": rowfile.DayFirst, "mdy": rowfile.MonthFirst}[f.dateOrder.Value],
+		DateOrder:    map[string]units.DateOrder{"dmy": units.DayFirst, "mdy": units.MonthFirst}[f.dateOrder.Value],
 	}
 	var err error
 	if o.Key, err = rowfile.ParseTemplate(f.key); err != nil {

@@ -17,6 +17,7 @@ import (
 	"trivet/cmd/trivet/internal/backup"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/units"
 )
 
 // restoreFlags holds the flags of restore.
@@ -106,19 +107,10 @@ func (f *restoreFlags) moment(now time.Time) (m backup.Moment, err error) {
 
 // parseMoment parses a time, which is local unless it has a time zone.
 func parseMoment(text string) (time.Time, error) {
-	plain := strings.TrimSpace(text)
-	if n := len(time.DateOnly); len(plain) > n && plain[n] == ' ' {
-		plain = plain[:n] + "T" + plain[n+1:]
-	}
-	if t, err := time.ParseInLocation(time.DateOnly, plain, time.Local); err == nil {
+	if t, _, err := units.ParseTime(text, units.TimeOptions{Zone: time.Local}); err == nil {
 		return t, nil
-	}
-	for _, clock := range []string{"T15:04:05", "T15:04"} { // seconds may have a fraction
-		for _, zone := range []string{"", "Z07:00", "Z0700", " Z07:00", " Z0700"} {
-			if t, err := time.ParseInLocation(time.DateOnly+clock+zone, plain, time.Local); err == nil {
-				return t, nil
-			}
-		}
+	} else if !errors.Is(err, units.ErrNotATime) {
+		return time.Time{}, fmt.Errorf("%q: %w", text, err)
 	}
 	return time.Time{}, fmt.Errorf("%q is neither a revision nor a time such as 2026-12-24T15:04:05Z or %q", text, "2026-12-24 16:04")
 }

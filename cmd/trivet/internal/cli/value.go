@@ -27,7 +27,11 @@ func Value(cmd *cobra.Command, args []string) ([]byte, error) {
 	return value, nil
 }
 
-// Pointer returns the JSON Pointer of a field, whose leading slash may be omitted.
-func Pointer(field string) string {
-	return "/" + strings.TrimPrefix(strings.TrimSpace(field), "/")
+// DottedFieldAdvice explains a field such as profile.email, which is a JSON Pointer without its leading slash, and so
+// names one member. It returns "" for a field without dots, or with a leading slash.
+func DottedFieldAdvice(field string) string {
+	if field = strings.TrimSpace(field); strings.HasPrefix(field, "/") || !strings.Contains(field, ".") {
+		return ""
+	}
+	return fmt.Sprintf("%s names a member with a dot in its name: write /%s for a nested field, or /%[1]s to confirm", field, strings.ReplaceAll(field, ".", "/"))
 }

@@ -14,6 +14,7 @@ import (
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/jsonobj"
 )
 
 func newCreate() *cobra.Command {
@@ -54,6 +55,12 @@ example on duplicates in a unique index. trivet index report lists them all.`,
 		for _, text := range *fields {
 			field, err := parseField(text)
 			if err != nil {
+				return err
+			}
+			if at := strings.LastIndexByte(text, ':'); at >= 0 {
+				text = text[:at]
+			}
+			if err := checkDots(ctx, cmd.ErrOrStderr(), c, spec.Prefix, text); err != nil {
 				return err
 			}
 			spec.Fields = append(spec.Fields, field)
@@ -115,9 +122,9 @@ const textFold = "text-fold"
 func parseField(text string) (client.IndexField, error) {
 	at := strings.LastIndexByte(text, ':')
 	if at < 0 {
-		return client.IndexField{Field: cli.Pointer(text)}, nil
+		return client.IndexField{Field: jsonobj.Pointer(text)}, nil
 	}
-	f := client.IndexField{Field: cli.Pointer(text[:at]), Type: client.IndexType(strings.ToLower(strings.TrimSpace(text[at+1:])))}
+	f := client.IndexField{Field: jsonobj.Pointer(text[:at]), Type: client.IndexType(strings.ToLower(strings.TrimSpace(text[at+1:])))}
 	switch f.Type {
 	case textFold:
 		f.Type, f.FoldASCII = client.IndexText, true
@@ -132,7 +139,7 @@ func parseField(text string) (client.IndexField, error) {
 func setOptions(fields []client.IndexField, defaults, arrays []string) (err error) {
 	for _, text := range defaults {
 		name, value, ok := strings.Cut(text, "=")
-		i := slices.IndexFunc(fields, func(f client.IndexField) bool { return ok && f.Field == cli.Pointer(name) })
+		i := slices.IndexFunc(fields, func(f client.IndexField) bool { return ok && f.Field == jsonobj.Pointer(name) })
 		if i < 0 {
 			return cli.Failf(cli.ExitUsage, "--default: %q is not FIELD=VALUE for a field given with --field", text)
 		}
@@ -141,7 +148,7 @@ func setOptions(fields []client.IndexField, defaults, arrays []string) (err erro
 		}
 	}
 	for _, name := range arrays {
-		i := slices.IndexFunc(fields, func(f client.IndexField) bool { return f.Field == cli.Pointer(name) })
+		i := slices.IndexFunc(fields, func(f client.IndexField) bool { return f.Field == jsonobj.Pointer(name) })
 		if i < 0 {
 			return cli.Failf(cli.ExitUsage, "--each: %q is not a field given with --field", name)
 		}

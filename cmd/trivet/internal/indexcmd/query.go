@@ -6,12 +6,16 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/jsonobj"
+	"trivet/internal/jsondoc"
+	"trivet/internal/units"
 )
 
 func newQuery() *cobra.Command {
@@ -130,6 +134,14 @@ func valueOf(fields []client.IndexField, field int, text string) (any, error) {
 			return nil, cli.Failf(cli.ExitUsage, "field %s is a boolean, but %q is not true or false", f.Field, text)
 		}
 		return b, nil
+	case client.IndexTime:
+		// What a member reads is left alone, because the text of a default is part of the index's definition.
+		t, _, err := units.ParseTime(text, units.TimeOptions{DateZone: time.UTC})
+		if text = strings.TrimSpace(text); err == nil && text != t.Format(time.DateOnly) {
+			if _, accepted := jsondoc.AppendTime(nil, jsonobj.AppendString(nil, text)); !accepted {
+				return t.UTC().Format(time.RFC3339Nano), nil
+			}
+		}
 	}
 	return strings.TrimSpace(text), nil
 }

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"trivet/client"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/internal/textfile"
 )
 
@@ -57,6 +59,10 @@ a bound, condition or unique index rejects the change.`,
 			field, add, err := parseAdd(text)
 			if err != nil {
 				return err
+			}
+			name, _, _ := strings.Cut(text, "=")
+			if advice := cli.DottedFieldAdvice(name); advice != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: warning: --add:", advice)
 			}
 			fields, options = append(fields, field), append(options, add)
 		}
@@ -136,6 +142,6 @@ func parseAdd(text string) (field string, _ client.FieldOption, _ error) {
 			bounds = append(bounds, client.Max(n))
 		}
 	}
-	field = cli.Pointer(m[1])
+	field = jsonobj.Pointer(m[1])
 	return field, client.AddField(field, delta, bounds...), nil
 }

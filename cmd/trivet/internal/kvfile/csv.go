@@ -69,7 +69,7 @@ func (t *table) pairOf(record []string, line int) (none Pair, err error) {
 		t.width = len(record)
 	}
 	switch {
-	case first && len(record) > 2 && record[0] == exportKeyColumn && !allEmpty(record[2:]):
+	case first && len(record) > 2 && isExportKeyColumn(record[0]) && !allEmpty(record[2:]):
 		return none, fmt.Errorf("line %d has %d columns: %s", line, len(record), exportHint)
 	case len(record) < 2 || !allEmpty(record[2:]):
 		return none, fmt.Errorf("line %d has %d columns, expected a key and a value: quote fields that contain %q, or use --key to load rows as documents", line, len(record), t.comma)
@@ -112,7 +112,7 @@ var (
 // name or the next key is not a word. The row is still loaded, because it may be data.
 func (t *table) warnOfHeader(p Pair, first bool) {
 	switch {
-	case first && string(p.Key) == exportKeyColumn:
+	case first && isExportKeyColumn(string(p.Key)):
 		t.warn(p.Line, "this header is treated as a key: "+exportHint)
 		return
 	case first && words.Match(p.Key) && words.Match(p.Value):
@@ -181,3 +181,6 @@ func title(field string) string {
 }
 
 func padded(field string) bool { return strings.Trim(field, " \t") != field }
+
+// isExportKeyColumn allows for the apostrophe of an export for spreadsheets.
+func isExportKeyColumn(name string) bool { return strings.TrimPrefix(name, "'") == exportKeyColumn }

@@ -19,7 +19,7 @@ type Pair struct {
 	Lease uint64
 	// TTL is the key's time to live, or 0 if it has none.
 	TTL time.Duration
-	// ExpiresAt is a fixed expiry time, or zero. A pair does not have both.
+	// ExpiresAt is the expiry time, or zero. It is a fixed time unless TTL is set.
 	ExpiresAt time.Time
 	// Line is the 1-based line number.
 	Line int

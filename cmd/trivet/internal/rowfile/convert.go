@@ -12,6 +12,7 @@ import (
 
 	"trivet/cmd/trivet/internal/jsonobj"
 	"trivet/cmd/trivet/internal/kvfile"
+	"trivet/internal/units"
 )
 
 var null = []byte("null")
@@ -76,17 +77,10 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	if row.Key, err = c.key.expand(func(name string) (string, error) { return c.keyText(members, name) }); err != nil {
 		return Row{}, err
 	}
-	if value := lookupPath(members, c.ttlColumn); c.ttlColumn != "" && !isEmpty(value) {
-		if row.TTL, row.Expired, err = c.ttl(jsonobj.Unquote(value)); err != nil {
-			return Row{}, columnError(c.ttlColumn, value, err)
-		}
-	} else if value := lookupPath(members, c.expiryColumn); !isEmpty(value) {
-		if row.ExpiresAt, err = c.expiry(jsonobj.Unquote(value)); err != nil {
-			return Row{}, columnError(c.expiryColumn, value, err)
-		}
-		row.Expired = !row.ExpiresAt.IsZero() && time.Until(row.ExpiresAt) <= 0
+	if err := c.setExpiry(&row, members); err != nil {
+		return Row{}, err
 	}
-	if value := lookup(members, ValueColumn); value != nil && string(value) != "null" {
+	if value := jsonobj.Lookup(members, ValueColumn); value != nil && string(value) != "null" {
 		source = []byte(jsonobj.Unquote(value))
 	}
 	if source != nil {
@@ -107,14 +101,51 @@ func (c *converter) convert(members []jsonobj.Member, source []byte, line int) (
 	return row, jsonobj.CheckDocument(row.Value)
 }
 
+// setExpiry sets the TTL or the expiry time of a row. An exported row with a TTL has both: the time only decides
+// whether it has expired.
+func (c *converter) setExpiry(row *Row, members []jsonobj.Member) (err error) {
+	ttlColumn := c.ttlColumn
+	if isEmpty(scalar(members, ttlColumn)) {
+		if value := scalar(members, c.expiryColumn); !isEmpty(value) {
+			if row.ExpiresAt, err = c.expiry(jsonobj.Unquote(value)); err != nil {
+				return columnError(c.expiryColumn, value, err)
+			}
+			row.Expired = !row.ExpiresAt.IsZero() && time.Until(row.ExpiresAt) <= 0
+		}
+		if row.Expired || c.ExpiryColumn != "" {
+			return nil
+		}
+		ttlColumn = TTLColumn
+	}
+	if value := scalar(members, ttlColumn); !isEmpty(value) {
+		row.ExpiresAt = time.Time{}
+		if row.TTL, row.Expired, err = c.ttl(jsonobj.Unquote(value)); err != nil {
+			return columnError(ttlColumn, value, err)
+		}
+	}
+	return nil
+}
+
+// addPointers lets a JSON Pointer such as /age name a top-level field that is typed or omitted.
+func (c *converter) addPointers() {
+	for _, field := range c.named() {
+		field = c.spellInJSON(field)
+		name := jsonobj.TopLevel(field)
+		if t, typed := c.types[field]; typed {
+			c.types[name], c.numbers[name] = t, c.numbers[field]
+		}
+		c.omit[name] = c.omit[name] || c.omit[field]
+	}
+}
+
 func (c *converter) omits(name string) bool { return isReserved(name) || c.omit[name] }
 
 // has reports whether a row has a field that the options name. Only top-level fields can be typed or omitted.
 func (c *converter) has(members []jsonobj.Member, name string) bool {
 	if _, typed := c.types[name]; typed || c.omit[name] {
-		return lookup(members, name) != nil
+		return jsonobj.Lookup(members, name) != nil || jsonobj.Lookup(members, jsonobj.TopLevel(name)) != nil
 	}
-	return lookupPath(members, name) != nil
+	return jsonobj.Find(members, name) != nil
 }
 
 func columnError(name string, value []byte, err error) error {
@@ -125,23 +156,12 @@ func columnError(name string, value []byte, err error) error {
 	return fmt.Errorf("column %q: invalid value %.60q: %w", name, text, err)
 }
 
-// lookup returns the value of a member, or nil.
-func lookup(members []jsonobj.Member, name string) []byte {
-	if i := slices.IndexFunc(members, func(m jsonobj.Member) bool { return m.Name == name }); i >= 0 {
-		return members[i].Value
+// scalar returns the value of a field that is used in the key or for expiry, or nil.
+func scalar(members []jsonobj.Member, field string) []byte {
+	if field == "" {
+		return nil
 	}
-	return nil
-}
-
-// lookupPath is like lookup, but reads a name that no member has as a path, such as _id.$oid.
-func lookupPath(members []jsonobj.Member, path string) []byte {
-	value := lookup(members, path)
-	if name, rest, nested := strings.Cut(path, "."); value == nil && nested {
-		if object := lookup(members, name); object != nil && object[0] == '{' {
-			return lookupPath(jsonobj.Members(object), rest)
-		}
-	}
-	return value
+	return unwrap(jsonobj.Find(members, field))
 }
 
 func isEmpty(value []byte) bool {
@@ -154,14 +174,14 @@ var roundedID = regexp.MustCompile(`^[0-9]([.,][0-9]+)?E\+[0-9]+$`)
 var errRounded = errors.New("a spreadsheet may have rounded this number: format the column as text and export it again")
 
 func (c *converter) keyText(members []jsonobj.Member, name string) (string, error) {
-	value := lookupPath(members, name)
+	value := scalar(members, name)
 	switch {
 	case value == nil:
 		return "", fmt.Errorf("the key field %q is missing: the row has %s", name, listNames(namesOf(members)))
 	case isEmpty(value):
 		return "", fmt.Errorf("the key column %q is empty", name)
 	case value[0] == '{' || value[0] == '[':
-		return "", fmt.Errorf("the key field %q is an object or array: name a field inside an object, as in {%[1]s.id}", name)
+		return "", fmt.Errorf("the key field %q is an object or array: name a field inside an object, as in {%[1]s/id}", name)
 	}
 	text := jsonobj.Unquote(value)
 	switch _, typed := c.types[name]; {
@@ -180,7 +200,7 @@ func (c *converter) ttl(text string) (ttl time.Duration, expired bool, err error
 		return 0, false, nil
 	}
 	expiry, err := c.parseTime(text, Time)
-	if errors.Is(err, errNotATime) {
+	if errors.Is(err, units.ErrNotATime) {
 		if ttl, err = kvfile.ParseTTL(text); err != nil && unixTime.MatchString(text) {
 			err = fmt.Errorf("%w: use --expiry-column for a Unix time", err)
 		}
@@ -209,7 +229,7 @@ func (c *converter) expiry(text string) (time.Time, error) {
 		return time.UnixMilli(ms), err
 	}
 	t, err := c.parseTime(text, Time)
-	if errors.Is(err, errNotATime) {
+	if errors.Is(err, units.ErrNotATime) {
 		err = errors.New("expected a time such as 2026-01-02 15:04:05+00, or Unix seconds or milliseconds: use --ttl-column for a duration")
 	}
 	return t, err

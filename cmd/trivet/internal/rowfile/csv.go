@@ -17,25 +17,23 @@ import (
 type table struct {
 	layout
 	*converter
-	// marked reports whether the file is an export in the format SpreadsheetCSV.
-	marked bool
+	// guessed is set if the file has tabs and no dialect was given. Several dialects use tabs.
+	guessed bool
+	// firstNull has the text of the first null in each column.
+	firstNull map[string]string
 	// firstNamed is the index of the first column with a name.
 	firstNamed int
 	members    []jsonobj.Member // reused
 }
 
 func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(Row) error, warn kvfile.WarnFunc) error {
-	t, err := newTable(head, o, warn)
+	t, err := newTable(head, hasBOM, o, warn)
 	if err != nil {
 		return err
 	}
-	if t.marked = hasBOM && slices.Contains(t.names, KeyColumn); t.marked {
-		for i, name := range t.names {
-			t.names[i] = strings.TrimPrefix(name, textMark)
-		}
-	}
-	directive := separatorLine.Match(head)
-	r := recordReader{in: in, separator: t.separator}
+	o.recognize(t.describe())
+	directive := t.dialect == CSV && separatorLine.Match(head)
+	r := recordReader{in: in, dialect: t.dialect, separator: t.separator, null: o.Null, detected: t.guessed}
 	for {
 		r.trim = t.spaced && r.lines >= t.line
 		rec, err := r.next()
@@ -48,8 +46,11 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 		case rec.line <= t.line:
 			warn(rec.line, fmt.Sprintf("ignored %.60q above the header", rec.fields[0].text))
 		default:
+			if err := t.checkGuess(rec, r.lines); err != nil {
+				return fmt.Errorf("line %d: %w", rec.line, err)
+			}
 			row, err := t.row(rec)
-			row.Line, row.Err = rec.line, err
+			row.Line, row.Err = rec.line, spanning(err, rec.line, r.lines)
 			if err := visit(row); err != nil {
 				return err
 			}
@@ -57,8 +58,20 @@ func readCSV(in *bufio.Reader, head []byte, hasBOM bool, o *Options, visit func(
 	}
 }
 
-func newTable(head []byte, o *Options, warn kvfile.WarnFunc) (*table, error) {
-	l, err := findLayout(head, o)
+func chooseLayout(head []byte, hasBOM bool, o *Options) (layout, error) {
+	if o.Dialect == TSV || o.Dialect == Copy {
+		return findLayout(head, hasBOM, o.Dialect, o)
+	}
+	if o.Dialect == Detected && looksLikeCopy(head, o) {
+		if l, err := findLayout(head, hasBOM, Copy, o); err == nil && len(l.names) > 1 {
+			return l, nil
+		}
+	}
+	return findLayout(head, hasBOM, CSV, o)
+}
+
+func newTable(head []byte, hasBOM bool, o *Options, warn kvfile.WarnFunc) (*table, error) {
+	l, err := chooseLayout(head, hasBOM, o)
 	if err != nil {
 		return nil, err
 	}
@@ -78,8 +91,51 @@ func newTable(head []byte, o *Options, warn kvfile.WarnFunc) (*table, error) {
 		}
 	}
 	// Spreadsheets use another separator where the comma is the decimal mark, and a point may group digits.
-	c := newConverter(o, l.separator == ',', func(name string) string { return l.names[findColumn(l.names, name)] }, warn)
-	return &table{layout: l, converter: c, firstNamed: slices.IndexFunc(l.names, func(name string) bool { return name != "" })}, nil
+	c := newConverter(o, l.separator == ',' || l.dialect == Copy, func(name string) string { return l.names[findColumn(l.names, name)] }, warn)
+	return &table{
+		layout: l, converter: c, guessed: o.Dialect == Detected && l.separator == '\t', firstNull: map[string]string{},
+		firstNamed: slices.IndexFunc(l.names, func(name string) bool { return name != "" }),
+	}, nil
+}
+
+// checkGuess fails if a record shows that a file with tabs has another dialect, so that earlier rows may be misread
+// too. It warns where the dialects merely differ.
+func (t *table) checkGuess(rec record, lastLine int) error {
+	if !t.guessed {
+		return nil
+	}
+	quotedTabs, allQuoted := 0, t.quoted || rec.allQuoted()
+	for _, f := range rec.fields {
+		switch inner, enclosed := enclosedInQuotes(f.text); {
+		case f.null:
+		case t.dialect == Copy && enclosed && strings.Contains(inner, `""`) && !strings.Contains(strings.ReplaceAll(inner, `""`, ""), `"`):
+			return errors.New("a field is quoted as in CSV, but the file began like COPY text: use --format csv or --format copy")
+		case t.dialect == Copy && enclosed:
+			t.warn(rec.line, "kept the quotes around a value, as COPY does: use --format csv to remove them")
+		case t.dialect == Copy:
+		case !f.quoted && f.text == copyNull:
+			return errors.New(`\N means null in COPY text, which was not recognized: use --format copy, or --format csv --null '\N'`)
+		case f.quoted:
+			if quotedTabs += strings.Count(f.text, "\t"); !allQuoted && f.text != "" && !strings.ContainsAny(f.text, "\"\t\r\n,;") {
+				t.warn(rec.line, "removed the quotes around a value: use --format tsv or --format copy to keep them")
+			}
+		case strings.Contains(f.text, `\`):
+			if _, usual := unescape([]byte(f.text), '\t'); usual {
+				t.warn(rec.line, "kept a backslash as text: use --format copy if PostgreSQL's COPY wrote the file")
+			}
+		}
+	}
+	if quotedTabs > 0 && quotedTabs == (lastLine-rec.line)*(len(t.names)-1) && !allQuoted {
+		return fmt.Errorf("a quoted field ends in line %d, but each of these lines could be a row: use --format tsv if they are, or --format csv", lastLine)
+	}
+	return nil
+}
+
+func enclosedInQuotes(text string) (inner string, ok bool) {
+	if len(text) < 2 || text[0] != '"' || text[len(text)-1] != '"' {
+		return "", false
+	}
+	return text[1 : len(text)-1], true
 }
 
 var totalLabels = []string{"total", "totals", "subtotal", "grand total", "sum", "summe"}
@@ -119,10 +175,17 @@ func (t *table) row(rec record) (Row, error) {
 
 // value returns a field as a JSON string or null.
 func (t *table) value(name string, f field, line int) []byte {
-	if !f.quoted && (f.text == "" || f.text == t.Null) {
+	if f.null || !f.quoted && f.text == "" && t.dialect != Copy && (t.Null == "" || t.Dialect != UnmarkedCSV) {
+		if _, typed := t.types[name]; t.Null != "" && !typed && !t.omit[name] {
+			if first, seen := t.firstNull[name]; !seen {
+				t.firstNull[name] = f.text
+			} else if (first == "") != (f.text == "") {
+				t.warn(line, fmt.Sprintf("read both %s and empty fields in column %.60q as null: use --format raw-csv to keep empty strings", t.Null, name))
+			}
+		}
 		return null
 	}
-	if _, typed := t.types[name]; !typed && !f.quoted && !t.omit[name] {
+	if _, typed := t.types[name]; !typed && !f.quoted && !t.omit[name] && t.dialect != Copy {
 		switch {
 		case f.text == `\N` || f.text == "NULL":
 			t.warn(line, fmt.Sprintf("kept %s in column %.60q as text: use --null '%[1]s' if it means null", f.text, name))
@@ -130,8 +193,14 @@ func (t *table) value(name string, f field, line int) []byte {
 			t.warn(line, fmt.Sprintf("kept the spaces around a value in column %.60q", name))
 		}
 	}
-	if t.marked {
+	switch {
+	case t.omit[name]:
+	case t.marked && strings.Contains(f.text, "E+") && roundedID.MatchString(f.text):
+		t.warn(line, fmt.Sprintf("a spreadsheet may have rounded a number in column %.60q: format the column as a number, and save it again", name))
+	case t.marked:
 		f.text = strings.TrimPrefix(f.text, textMark)
+	case t.Dialect == Detected && t.dialect == CSV && looksMarked(f.text):
+		t.warn(line, fmt.Sprintf("kept a leading apostrophe in column %.60q: use --format spreadsheet if it marks text", name))
 	}
 	return jsonobj.AppendString(make([]byte, 0, len(f.text)+2), f.text)
 }

@@ -18,17 +18,21 @@ func FuzzRowsAreValidDocuments(f *testing.F) {
 	f.Add("Title\nid;n;at;doc;ttl\n1;1,5;2.1.2026;\"[1]\";5m\n")
 	f.Add(`[{"id":1,"n":"1 000","at":"2026-01-02T03:04:05Z","doc":{},"ttl":60}]`)
 	f.Add(`{"id":"a"}` + "\n" + `{"id":`)
+	f.Add("id\tn\tat\tdoc\tttl\n1\t\\N\t\\N\t\"a\\\\n\"\t\n\\.\n")
+	f.Add(`{"id":{"$oid":"5c"},"n":{"$numberInt":"1"},"at":{"$date":{"$numberLong":"-1"}},"doc":[{"a":{"$date":0}}, ` + "\n" + ` {}]}`)
 	o := Options{Key: mustTemplate("{id}"), Types: map[string]Type{"n": Decimal, "at": Time, "doc": JSON}, TTLColumn: "ttl"}
 	f.Fuzz(func(t *testing.T, file string) {
-		line := 1
-		_ = Read(strings.NewReader(file), o, func(r Row) error {
-			require.GreaterOrEqual(t, r.Line, line)
-			if line = r.Line; r.Err == nil {
-				require.NotEmpty(t, r.Key)
-				require.True(t, json.Valid(r.Value) && utf8.Valid(r.Value), "%q", r.Value)
-			}
-			return nil
-		}, func(int, string) {})
+		for _, o.Dialect = range []Dialect{Detected, Copy, MongoDB} {
+			line := 1
+			_ = Read(strings.NewReader(file), o, func(r Row) error {
+				require.GreaterOrEqual(t, r.Line, line)
+				if line = r.Line; r.Err == nil {
+					require.NotEmpty(t, r.Key)
+					require.True(t, json.Valid(r.Value) && utf8.Valid(r.Value), "%q", r.Value)
+				}
+				return nil
+			}, func(int, string) {})
+		}
 	})
 }
 

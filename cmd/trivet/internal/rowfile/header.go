@@ -3,12 +3,15 @@ package rowfile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"trivet/cmd/trivet/internal/jsonobj"
 )
 
 // maxTitleRows is the number of rows that may precede the header.
@@ -22,19 +25,25 @@ var laterJSON = regexp.MustCompile(`\n(\[\s*)?\{\s*"`)
 
 // layout describes the start of a CSV file.
 type layout struct {
+	// dialect is CSV, TSV or Copy.
+	dialect   Dialect
 	separator byte
 	names     []string
 	// line is the last line before the data, or 0 if there is none. The header starts at headerLine.
 	line, headerLine int
 	// spaced reports whether the header has a space after every separator, which is then not part of any field.
 	spaced bool
+	// marked reports whether cells have marks, as in SpreadsheetCSV. quoted reports whether the header has quotes.
+	marked, quoted bool
 }
 
 // findLayout finds the separator and the header in the start of a file. The header is the first row that has all columns
 // of the key. If several separators produce one, the earliest and then the widest is chosen.
-func findLayout(head []byte, o *Options) (layout, error) {
+func findLayout(head []byte, hasBOM bool, dialect Dialect, o *Options) (layout, error) {
 	separators, start := []byte(",;\t|"), 0
-	if m := separatorLine.FindSubmatch(head); m != nil {
+	if dialect != CSV {
+		separators = []byte{'\t'}
+	} else if m := separatorLine.FindSubmatch(head); m != nil {
 		separators, start = m[1][:1], 1
 	}
 	if o.Separator != 0 {
@@ -42,7 +51,7 @@ func findLayout(head []byte, o *Options) (layout, error) {
 	}
 	var best, widest layout
 	for _, separator := range separators {
-		found, seen := searchHeader(head, separator, start, o)
+		found, seen := searchHeader(head, hasBOM, layout{dialect: dialect, separator: separator, line: start}, o)
 		if found.names != nil && (best.names == nil || found.headerLine < best.headerLine ||
 			found.headerLine == best.headerLine && len(found.names) > len(best.names)) {
 			best = found
@@ -65,9 +74,11 @@ func findLayout(head []byte, o *Options) (layout, error) {
 		listNames(o.Key.columns()), max(1, widest.headerLine), listNames(widest.names))
 }
 
-// searchHeader looks for the header after line start, assuming one separator. It also returns the widest row, for error messages.
-func searchHeader(head []byte, separator byte, start int, o *Options) (found, widest layout) {
-	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), separator: separator}
+// searchHeader looks for the header with the dialect and separator of assumed, after its line. It also returns the widest
+// row, for error messages.
+func searchHeader(head []byte, hasBOM bool, assumed layout, o *Options) (found, widest layout) {
+	start := assumed.line
+	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), dialect: assumed.dialect, separator: assumed.separator}
 	for rows := 0; rows <= maxTitleRows; {
 		rec, err := r.next()
 		if err != nil {
@@ -77,7 +88,8 @@ func searchHeader(head []byte, separator byte, start int, o *Options) (found, wi
 			continue
 		}
 		rows++
-		l := layout{separator: separator, line: r.lines, headerLine: rec.line, spaced: len(rec.fields) > 1}
+		l := assumed
+		l.line, l.headerLine, l.spaced = r.lines, rec.line, len(rec.fields) > 1 && l.dialect == CSV
 		for i, f := range rec.fields {
 			name := strings.TrimSpace(f.text)
 			if i > 0 && (f.quoted || !strings.HasPrefix(f.text, " ")) {
@@ -85,7 +97,12 @@ func searchHeader(head []byte, separator byte, start int, o *Options) (found, wi
 			} else if i > 0 {
 				name = strings.Trim(name, `"`)
 			}
-			l.names = append(l.names, name)
+			l.names, l.quoted = append(l.names, name), l.quoted || f.quoted
+		}
+		if l.marked = o.Dialect == MarkedCSV || o.Dialect != UnmarkedCSV && hasMarkedHeader(l.names, hasBOM, o); l.marked {
+			for i, name := range l.names {
+				l.names[i] = strings.TrimPrefix(name, textMark)
+			}
 		}
 		if len(l.names) > len(widest.names) {
 			widest = l
@@ -95,7 +112,7 @@ func searchHeader(head []byte, separator byte, start int, o *Options) (found, wi
 				break
 			}
 			if !slices.EqualFunc(l.names, o.Columns, strings.EqualFold) {
-				l.line, l.headerLine, l.spaced = start, 0, false
+				l.line, l.headerLine, l.spaced, l.marked = start, 0, false, o.Dialect == MarkedCSV
 			}
 			l.names = o.Columns
 			return l, widest
@@ -107,10 +124,28 @@ func searchHeader(head []byte, separator byte, start int, o *Options) (found, wi
 	return layout{}, widest
 }
 
-// findColumn returns the index of a name, or -1. It ignores case unless there is an exact match.
+// describe names the format for the user.
+func (l layout) describe() string {
+	text := map[Dialect]string{CSV: "CSV", TSV: "unquoted text", Copy: "PostgreSQL COPY text"}[l.dialect] + ", separated by "
+	text += cmp.Or(map[byte]string{',': "commas", ';': "semicolons", '\t': "tabs"}[l.separator], fmt.Sprintf("%q", l.separator))
+	if l.headerLine == 0 {
+		text += ", without a header"
+	} else {
+		text += fmt.Sprintf(", with the header in line %d", l.headerLine)
+	}
+	if l.marked {
+		text += ", and with apostrophes that mark text"
+	}
+	return text
+}
+
+// findColumn returns the index of a name or JSON Pointer, or -1. It ignores case unless there is an exact match.
 func findColumn(names []string, name string) int {
 	if i := slices.Index(names, name); i >= 0 {
 		return i
 	}
-	return slices.IndexFunc(names, func(other string) bool { return strings.EqualFold(other, name) })
+	if i := slices.IndexFunc(names, func(other string) bool { return strings.EqualFold(other, name) }); i >= 0 {
+		return i
+	}
+	return slices.Index(names, jsonobj.TopLevel(name))
 }

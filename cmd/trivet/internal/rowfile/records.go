@@ -2,9 +2,11 @@ package rowfile
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -12,6 +14,8 @@ import (
 type field struct {
 	text   string
 	quoted bool
+	// null is set if the field is the unquoted text for null.
+	null bool
 }
 
 // record is a CSV record.
@@ -31,11 +35,21 @@ func (r record) blank() bool {
 	return r.err == nil
 }
 
-// recordReader parses CSV. It exists because encoding/csv does not tell "" from an empty field, which PostgreSQL uses
+// allQuoted reports whether every field that is not null has quotes.
+func (r record) allQuoted() bool {
+	return !slices.ContainsFunc(r.fields, func(f field) bool { return !f.quoted && !f.null })
+}
+
+// recordReader parses CSV, TSV and Copy. It exists because encoding/csv does not tell "" from an empty field, which PostgreSQL uses
 // for NULL. That package also rewrites line endings inside fields, and has no limit on the size of a record.
 type recordReader struct {
 	in        *bufio.Reader
+	dialect   Dialect
 	separator byte
+	// null is the text for null, or "".
+	null string
+	// detected makes the escapes that COPY never writes errors.
+	detected bool
 	// trim removes spaces around fields.
 	trim bool
 	// lines is the number of line endings read.
@@ -55,6 +69,9 @@ func (r *recordReader) next() (record, error) {
 	if _, err := r.in.Peek(1); err != nil {
 		return record{}, r.readError(err)
 	}
+	if r.dialect == Copy && r.atEndMarker() {
+		return record{}, r.readEnd()
+	}
 	rec := record{fields: r.fields[:0], line: r.lines + 1}
 	for budget := maxRowBytes; len(rec.fields) < maxFields; {
 		last, err := r.readField(&rec, &budget)
@@ -68,16 +85,16 @@ func (r *recordReader) next() (record, error) {
 
 // readField appends a field to rec, and reports whether the record has ended. A quote inside an unquoted field is literal.
 func (r *recordReader) readField(rec *record, budget *int) (last bool, err error) {
-	var quoted, open bool
+	var quoted, open, escaped bool
 	r.text = r.text[:0]
 	for {
 		c, err := r.in.ReadByte()
 		if *budget--; *budget < 0 {
-			return true, fmt.Errorf("line %d: the row exceeds %d MiB: check for a missing closing quote", rec.line, maxRowBytes>>20)
+			return true, fmt.Errorf("line %d: the row exceeds %d MiB: check for a missing closing quote%s", rec.line, maxRowBytes>>20, r.quoteAdvice())
 		}
 		switch {
 		case err == io.EOF && open:
-			return true, fmt.Errorf("line %d: a quoted field has no closing quote: check whether the file is truncated", rec.line)
+			return true, fmt.Errorf("line %d: a quoted field has no closing quote: check whether the file is truncated%s", rec.line, r.quoteAdvice())
 		case err != nil && err != io.EOF:
 			return true, r.readError(err)
 		case open && c == '"' && !r.skip('"'):
@@ -87,6 +104,10 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 				r.lines++
 			}
 			r.text = append(r.text, c)
+		case escaped && err == nil:
+			if escaped, r.text = false, append(r.text, c); c == '\n' {
+				r.lines++
+			}
 		case err == io.EOF, c == r.separator, c == '\n', c == '\r':
 			if c == '\r' {
 				r.skip('\n')
@@ -94,19 +115,61 @@ func (r *recordReader) readField(rec *record, budget *int) (last bool, err error
 			if last = c != r.separator; last {
 				r.lines++
 			}
-			f := field{string(r.text), quoted}
-			if r.trim && !quoted {
-				f.text = strings.TrimRight(f.text, " ")
-			}
-			rec.fields = append(rec.fields, f)
+			r.addField(rec, quoted)
 			return last, nil
 		case c == ' ' && (quoted || r.trim && len(r.text) == 0):
 		case quoted:
-			rec.err = errAfterQuote
-		case c == '"' && len(r.text) == 0:
+			if rec.err == nil {
+				rec.err = fmt.Errorf("%w%s", errAfterQuote, r.quoteAdvice())
+			}
+		case c == '"' && len(r.text) == 0 && r.dialect != TSV && r.dialect != Copy:
 			quoted, open = true, true
 		default:
-			r.text = append(r.text, c)
+			r.text, escaped = append(r.text, c), c == '\\' && r.dialect == Copy
+		}
+	}
+}
+
+// quoteAdvice continues an error about quotes in a file that may have none.
+func (r *recordReader) quoteAdvice() string {
+	if r.separator != '\t' {
+		return ""
+	}
+	return ", or use --format tsv or --format copy if quotes are ordinary characters"
+}
+
+// addField appends r.text to rec.
+func (r *recordReader) addField(rec *record, quoted bool) {
+	text := r.text
+	if r.trim && !quoted {
+		text = bytes.TrimRight(text, " ")
+	}
+	f := field{quoted: quoted, null: !quoted && r.null != "" && string(text) == r.null || r.dialect == Copy && string(text) == copyNull}
+	if r.dialect == Copy && !f.null {
+		var usual bool
+		if text, usual = unescape(text, r.separator); !usual && r.detected {
+			rec.err = errNotCopy
+		}
+	}
+	f.text = string(text)
+	rec.fields = append(rec.fields, f)
+}
+
+func (r *recordReader) atEndMarker() bool {
+	next, _ := r.in.Peek(3) // the next read returns the error again
+	return string(bytes.TrimRight(next, "\r\n")) == `\.`
+}
+
+// readEnd reads the end marker, and returns io.EOF if only white space follows.
+func (r *recordReader) readEnd() error {
+	_, _ = r.in.Discard(2)
+	for {
+		c, err := r.in.ReadByte()
+		if err != nil {
+			return r.readError(err)
+		}
+		if c > ' ' {
+			return fmt.Errorf(`line %d: text follows the end marker \.: load one table at a time`, r.lines+1)
 		}
 	}
 }

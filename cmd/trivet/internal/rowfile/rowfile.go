@@ -14,11 +14,35 @@ import (
 
 	"trivet/cmd/trivet/internal/kvfile"
 	"trivet/internal/textfile"
+	"trivet/internal/units"
+)
+
+// Dialect is a way to read a file. JSON is always detected, but only Copy and MongoDB affect it.
+type Dialect int
+
+const (
+	// Detected is CSV, or Copy if the file has tabs and \N.
+	Detected Dialect = iota
+	// CSV has quoted fields. Its cells are marked, as in SpreadsheetCSV, if its header says so.
+	CSV
+	// MarkedCSV and UnmarkedCSV are CSV whatever the header says. The latter follows PostgreSQL, for which an empty
+	// field is not null if Options.Null is set.
+	MarkedCSV
+	UnmarkedCSV
+	// TSV has neither quotes nor escapes.
+	TSV
+	// Copy is the text format of PostgreSQL's COPY.
+	Copy
+	// MongoDB is Extended JSON, whose typed values are converted to plain JSON.
+	MongoDB
 )
 
 // Options describes a file and the documents to build from it. Only Key is required.
 type Options struct {
-	Key Template
+	Key     Template
+	Dialect Dialect
+	// Recognized, if set, is called with a description of the file's format before the first row.
+	Recognized func(description string)
 	// Types has the types of some columns, by name.
 	Types map[string]Type
 	// Omit lists columns to leave out of the documents.
@@ -40,7 +64,7 @@ type Options struct {
 	// DecimalMark is '.' or ','. If it is 0, ambiguous numbers are errors.
 	DecimalMark byte
 	// DateOrder resolves dates such as 01/02/2026.
-	DateOrder DateOrder
+	DateOrder units.DateOrder
 	// Zone is the zone of times without an offset. If it is nil, such times are errors, and dates are in UTC.
 	Zone *time.Location
 }
@@ -100,9 +124,29 @@ func Read(r io.Reader, o Options, visit func(Row) error, warn kvfile.WarnFunc) e
 		warn(1, "the input is empty")
 		return nil
 	case jsonStart.Match(head) && o.Columns == nil && o.Separator == 0:
+		o.recognize(describeJSON(head, o.Dialect))
+		if o.Dialect == Copy {
+			in = bufio.NewReaderSize(&copiedJSON{records: recordReader{in: in, dialect: Copy, separator: '\t'}}, lookaheadBytes)
+		}
 		return readJSON(in, &o, visit, warn)
+	case o.Dialect == MongoDB:
+		return errors.New("--format mongo needs JSON, which mongoexport writes by default")
 	}
 	return readCSV(in, head, hasBOM, &o, visit, warn)
+}
+
+func (o *Options) recognize(description string) {
+	if o.Recognized != nil {
+		o.Recognized(description)
+	}
+}
+
+// spanning adds the last line to the error of a row, if it is not the first. It returns nil if err is nil.
+func spanning(err error, first, last int) error {
+	if err == nil || last <= first {
+		return err
+	}
+	return fmt.Errorf("%w (the row ends in line %d)", err, last)
 }
 
 // decode converts r to UTF-8. A byte order mark takes precedence over enc.

@@ -207,14 +207,16 @@ func TestEveryJSONLineIsReadAlike(t *testing.T) {
 }
 
 func TestSpreadsheetsKeepTextAsText(t *testing.T) {
-	w := Writer{Format: SpreadsheetCSV}
+	cell := func(value string) string {
+		return string(new(Writer).appendCell(nil, []byte(value), needsMark([]byte(value))))
+	}
 	for _, text := range []string{"=1+1", " =A1", "+49 30", "-x", "@a", "01067", "1e5", "1/2", "SEPT2", "3:00 PM", "2026-01-02", "$5", "True", "'a", "#N/A",
 		"１２", "٣", "−5", "2026-01-02T03:04:05Z"} {
-		require.Equal(t, `"'`+text+`"`, string(w.appendCell(nil, []byte(`"`+text+`"`))))
+		require.Equal(t, `"'`+text+`"`, cell(`"`+text+`"`))
 	}
-	require.Equal(t, `"'9007199254740993"`, string(w.appendCell(nil, []byte("9007199254740993"))))
-	for _, value := range []string{`"ann"`, `"May"`, `"a@b.c"`, `"12 High St"`, `"users/1"`, `""`, "-19.90", "true"} {
-		require.Equal(t, value, string(w.appendCell(nil, []byte(value))))
+	require.Equal(t, `"'9007199254740993"`, cell("9007199254740993"))
+	for _, value := range []string{`"ann"`, `"May"`, `"a@b.c"`, `"12 High St"`, `"users/1"`, `""`, "-19.90", "true", "59.96999999999999", "12.5000000000000000"} {
+		require.Equal(t, value, cell(value))
 	}
 }
 

@@ -51,6 +51,9 @@ var booleans = map[string]bool{
 
 // typed returns the value of m as JSON of type t. Blank text becomes null, except for Text.
 func (c *converter) typed(t Type, m jsonobj.Member) ([]byte, error) {
+	if t != JSON {
+		m.Value = unwrap(m.Value)
+	}
 	isString, text := m.Value[0] == '"', jsonobj.Unquote(m.Value)
 	switch {
 	case !isString && (text == "null" || t == JSON):

@@ -7,6 +7,8 @@ import (
 	_ "time/tzdata"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/units"
 )
 
 // requireResult treats a want that starts with "!" as part of an error message.
@@ -64,8 +66,8 @@ func TestTimes(t *testing.T) {
 			"01/02/2026": "!--date-order", "2026-01-02 03:04:05": "!--timezone", "2026-02-30": "!no such date", "2026-01-02 25:00Z": "!no such date",
 			"1/2/26": "!four-digit year", "46024": "!expected a time", "0044-03-15 BC": "!expected a time", "9999-12-31 23:00-02": "!no such date",
 		}},
-		{Options{DateOrder: MonthFirst}, map[string]string{"01/02/2026": "2026-01-02T00:00:00Z", "13/01/2026": "!no such date"}},
-		{Options{DateOrder: DayFirst, Zone: berlin}, map[string]string{
+		{Options{DateOrder: units.MonthFirst}, map[string]string{"01/02/2026": "2026-01-02T00:00:00Z", "13/01/2026": "!no such date"}},
+		{Options{DateOrder: units.DayFirst, Zone: berlin}, map[string]string{
 			"01/07/2026 1:00 pm": "2026-07-01T11:00:00Z", "2026-01-02": "2026-01-01T23:00:00Z", "2026-01-02 03:00Z": "2026-01-02T03:00:00Z",
 			"2026-03-29 02:30": "!no such date", "2026-10-25 02:30": "2026-10-25T00:30:00Z",
 		}},

@@ -3,7 +3,6 @@ package rowfile
 import (
 	"bufio"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -16,12 +15,14 @@ import (
 const (
 	KeyColumn     = "trivet_key"
 	ExpiresColumn = "trivet_expires_at"
+	// TTLColumn has the full TTL of a key that touch can renew.
+	TTLColumn = "trivet_ttl"
 	// ValueColumn has the text of a value that is not a JSON object.
 	ValueColumn = "trivet_value"
 )
 
 func isReserved(name string) bool {
-	return name == KeyColumn || name == ExpiresColumn || name == ValueColumn
+	return name == KeyColumn || name == ExpiresColumn || name == TTLColumn || name == ValueColumn
 }
 
 // Fields returns the row that represents a pair, whose key and value must be UTF-8.
@@ -32,6 +33,9 @@ func Fields(p kvfile.Pair) []jsonobj.Member {
 	row := append(make([]jsonobj.Member, 0, 16), text(KeyColumn, string(p.Key)))
 	if !p.ExpiresAt.IsZero() {
 		row = append(row, text(ExpiresColumn, p.ExpiresAt.UTC().Format(time.RFC3339Nano)))
+	}
+	if p.TTL > 0 {
+		row = append(row, text(TTLColumn, p.TTL.String()))
 	}
 	if document := jsonobj.Document(p.Value); document != nil && document[0] == '{' {
 		all := jsonobj.AppendMembers(row, document)
@@ -53,14 +57,8 @@ const (
 	SpreadsheetCSV
 )
 
-const (
-	byteOrderMark = "\ufeff"
-	textMark      = "'"
-	// spreadsheetDigits is the precision of a spreadsheet's numbers.
-	spreadsheetDigits = 15
-	// maxColumns is the width of a spreadsheet.
-	maxColumns = maxFields / 2
-)
+// maxColumns is the width of a spreadsheet.
+const maxColumns = maxFields / 2
 
 // Columns is an ordered set of names. The zero value is empty.
 type Columns struct {
@@ -70,7 +68,7 @@ type Columns struct {
 
 // Add appends a name unless it is present.
 func (c *Columns) Add(name string) error {
-	if _, ok := c.position[name]; ok {
+	if c.Has(name) {
 		return nil
 	}
 	if len(c.names) == maxColumns {
@@ -83,6 +81,12 @@ func (c *Columns) Add(name string) error {
 	return nil
 }
 
+// Has reports whether a name is present.
+func (c *Columns) Has(name string) bool {
+	_, ok := c.position[name]
+	return ok
+}
+
 // A Writer writes rows. The caller must call Begin first, and flush Out.
 type Writer struct {
 	Out    *bufio.Writer
@@ -91,8 +95,10 @@ type Writer struct {
 	Columns Columns
 	// Selected makes Write drop the fields that are not in Columns, instead of failing.
 	Selected bool
-	// Marked counts the cells that were marked as text.
-	Marked int64
+	// MarkHeader must be set if NeedsMarks is true for some row.
+	MarkHeader bool
+	// Marked counts the cells that were marked as text, and Inexact the numbers that a spreadsheet would round.
+	Marked, Inexact int64
 
 	cells []jsonobj.Member // by column
 	used  []bool
@@ -110,26 +116,54 @@ func (w *Writer) Begin() error {
 		return nil
 	case SpreadsheetCSV:
 		_, _ = w.Out.WriteString(byteOrderMark) // the next write returns the error again
+		w.MarkHeader = w.MarkHeader || slices.ContainsFunc(w.cells, w.marks)
 	}
-	return w.writeLine(w.cells)
+	err := w.writeLine(w.cells, w.MarkHeader)
+	w.Marked = 0
+	return err
+}
+
+// NeedsMarks reports whether Write would mark a cell of a result of Fields. It may be called before Begin.
+func (w *Writer) NeedsMarks(row []jsonobj.Member) bool {
+	if !w.Selected {
+		return slices.ContainsFunc(row, w.marks)
+	}
+	return slices.ContainsFunc(w.Columns.names, func(name string) bool {
+		value := jsonobj.Find(row, name)
+		return value != nil && w.marks(jsonobj.Member{Name: name, Value: value})
+	})
+}
+
+// marks reports whether a cell gets a mark. An empty value needs one, because an empty cell would mean a document.
+func (w *Writer) marks(m jsonobj.Member) bool {
+	return w.Format == SpreadsheetCSV && (needsMark(m.Value) || m.Name == ValueColumn && string(m.Value) == `""`)
 }
 
 // Write writes a result of Fields.
 func (w *Writer) Write(row []jsonobj.Member) error {
 	if len(w.cells) == 0 {
-		return w.writeLine(row)
+		return w.writeLine(row, false)
 	}
 	for i := range w.cells {
-		w.cells[i].Value = null
+		w.cells[i].Value = nil
 	}
 	for _, m := range row {
 		if i, ok := w.Columns.position[m.Name]; ok {
-			w.cells[i].Value, w.used[i] = m.Value, true
+			w.cells[i].Value = m.Value
 		} else if !w.Selected {
 			return fmt.Errorf("the field %.60q was added during the export: repeat it, or use --columns", m.Name)
 		}
 	}
-	return w.writeLine(w.cells)
+	for i := range w.cells {
+		cell := &w.cells[i]
+		if cell.Value == nil && w.Selected {
+			cell.Value = jsonobj.Find(row, cell.Name)
+		}
+		if w.used[i] = w.used[i] || cell.Value != nil; cell.Value == nil {
+			cell.Value = null
+		}
+	}
+	return w.writeLine(w.cells, false)
 }
 
 // Unused returns the columns that no row had.
@@ -137,7 +171,8 @@ func (w *Writer) Unused() []string {
 	return slices.DeleteFunc(slices.Clone(w.Columns.names), func(name string) bool { return w.used[w.Columns.position[name]] })
 }
 
-func (w *Writer) writeLine(row []jsonobj.Member) error {
+// writeLine writes a row, or the header. markFirst marks the first cell even if it needs no mark.
+func (w *Writer) writeLine(row []jsonobj.Member, markFirst bool) error {
 	b, end := w.line[:0], "\n"
 	if w.Format == JSONLines {
 		b, end = append(b, '{'), "}\n"
@@ -149,7 +184,7 @@ func (w *Writer) writeLine(row []jsonobj.Member) error {
 		if w.Format == JSONLines {
 			b = append(append(jsonobj.AppendString(b, m.Name), ':'), m.Value...)
 		} else {
-			b = w.appendCell(b, m.Value)
+			b = w.appendCell(b, m.Value, markFirst && i == 0 || w.marks(m))
 		}
 	}
 	w.line = append(b, end...)
@@ -157,31 +192,19 @@ func (w *Writer) writeLine(row []jsonobj.Member) error {
 	return err
 }
 
-func (w *Writer) appendCell(b, value []byte) []byte {
+func (w *Writer) appendCell(b, value []byte, mark bool) []byte {
 	text := jsonobj.Unquote(value)
 	switch first := value[0]; {
 	case first == 'n':
 		return b
-	case w.Format == SpreadsheetCSV && (first == '"' && reinterpreted.MatchString(text) || isLongNumber(value)):
+	case mark:
 		w.Marked++
 		text = textMark + text
 	case first != '"' && first != '{' && first != '[':
+		if w.Format == SpreadsheetCSV && isLongNumber(value) {
+			w.Inexact++
+		}
 		return append(b, value...)
 	}
 	return append(append(append(b, '"'), strings.ReplaceAll(text, `"`, `""`)...), '"')
-}
-
-// numeric matches any mix of digits, punctuation, exponents, AM, PM and English months.
-const numeric = `(?:[\p{Nd}\s\pZ\p{Sc}.,:/%()+−-]|e|[ap]m?|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6})*`
-
-// reinterpreted matches text that a spreadsheet may read as a formula, error, boolean, number or date even if it is
-// quoted, and text that already starts with textMark.
-var reinterpreted = regexp.MustCompile(`(?i)^(?:['\t\r\n]|[\s\pZ]*(?:[=+@#＝＋－＠-]|(?:true|false)\s*$)|` + numeric + `\p{Nd}(?:T\p{Nd})?` + numeric + `Z?$)`)
-
-// isLongNumber reports whether a JSON value is a number that a spreadsheet would round.
-func isLongNumber(value []byte) bool {
-	if len(value) <= spreadsheetDigits || value[0] != '-' && (value[0] < '0' || value[0] > '9') {
-		return false
-	}
-	return len(strings.TrimLeft(strings.Replace(string(value), ".", "", 1), "-0")) > spreadsheetDigits
 }

@@ -1,0 +1,44 @@
+package indexcmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/cmd/trivet/internal/jsonobj"
+	"trivet/internal/jsondoc"
+)
+
+// sampledDocuments is the number of documents that checkDots examines.
+const sampledDocuments = 100
+
+// checkDots examines a field such as profile.email, which names a single member but is usually meant as a path. It
+// fails if the documents have only the path, and warns unless they have the member.
+func checkDots(ctx context.Context, stderr io.Writer, c *client.Client, prefix, field string) error {
+	advice := cli.DottedFieldAdvice(field)
+	literal, valid := jsondoc.ParsePointer(jsonobj.Pointer(field))
+	if advice == "" || !valid {
+		return nil
+	}
+	nested := false
+	for item, err := range c.List(ctx, client.Prefix(prefix), client.Limit(sampledDocuments)) {
+		if err != nil { // the warning needs no permission to read
+			break
+		}
+		if document := jsonobj.Document(item.Value); document != nil && document[0] == '{' {
+			members := jsonobj.Members(document)
+			if jsonobj.Follow(members, literal) != nil {
+				return nil
+			}
+			nested = nested || jsonobj.Follow(members, strings.Split(strings.Join(literal, "."), ".")) != nil
+		}
+	}
+	if nested {
+		return cli.Failf(cli.ExitUsage, "--field: %s; the documents have only the nested field, so no index was created", advice)
+	}
+	fmt.Fprintln(stderr, "trivet: warning: --field:", advice)
+	return nil
+}

@@ -1,0 +1,135 @@
+package rowfile
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+)
+
+// The text format of PostgreSQL's COPY has no quotes. A backslash escapes line breaks, separators and itself,
+// \N is null, and a line with only \. ends the data.
+
+const copyNull = `\N`
+
+var errNotCopy = errors.New("a backslash does not fit the COPY format: use --format csv or --format tsv to keep backslashes")
+
+// controls maps the letter after a backslash to its character.
+var controls = map[byte]byte{'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t', 'v': '\v'}
+
+// unescape decodes a field. usual reports whether it has only the escapes that COPY TO writes.
+func unescape(raw []byte, separator byte) (text []byte, usual bool) {
+	if bytes.IndexByte(raw, '\\') < 0 {
+		return raw, true
+	}
+	text, usual = make([]byte, 0, len(raw)), true
+	for at := 0; at < len(raw); at++ {
+		c := raw[at]
+		if c == '\\' && at+1 == len(raw) {
+			return text, false
+		}
+		if c == '\\' {
+			at++
+			if c = raw[at]; controls[c] != 0 {
+				c = controls[c]
+			} else if c != '\\' && c != separator && c != '\n' && c != '\r' {
+				var more int
+				c, more = numericEscape(raw[at:])
+				at, usual = at+more, false
+			}
+		}
+		text = append(text, c)
+	}
+	return text, usual
+}
+
+// numericEscape decodes up to three octal digits, or x and up to two hexadecimal ones. Any other character stands
+// for itself. more is the number of bytes used after the first.
+func numericEscape(rest []byte) (c byte, more int) {
+	start, base := 0, 8
+	if rest[0] == 'x' {
+		start, base = 1, 16
+	}
+	for end := min(3, len(rest)); end > start; end-- {
+		if n, err := strconv.ParseUint(string(rest[start:end]), base, 16); err == nil {
+			return byte(n), end - 1
+		}
+	}
+	return rest[0], 0
+}
+
+// looksLikeCopy reports whether the start of a file has tabs and \N, and is not better explained as CSV.
+func looksLikeCopy(head []byte, o *Options) bool {
+	if o.Separator != 0 && o.Separator != '\t' || bytes.IndexByte(head, '\t') < 0 {
+		return false
+	}
+	if len(head) == lookaheadBytes {
+		head = head[:bytes.LastIndexByte(head, '\n')+1]
+	}
+	if o.Null != copyNull && (o.Null != "" || !bytes.Contains(head, []byte(copyNull))) {
+		return false
+	}
+	asCopy, asCSV := try(head, Copy), try(head, CSV)
+	return (asCopy.hasNull || o.Null == copyNull) && asCopy.faults <= asCSV.faults && (asCopy.faults < asCSV.faults || !asCSV.quotesMatter)
+}
+
+// trial describes a reading of tab-separated records.
+type trial struct {
+	// faults counts invalid records, and those whose width differs from the first.
+	faults  int
+	hasNull bool
+	// quotesMatter is set if a quote is doubled within quotes, or the values of the last record are all quoted.
+	quotesMatter bool
+}
+
+func try(head []byte, format Dialect) (t trial) {
+	r := recordReader{in: bufio.NewReader(bytes.NewReader(head)), dialect: format, separator: '\t', null: copyNull, detected: true}
+	for width, allQuoted := 0, false; ; {
+		rec, err := r.next()
+		if err != nil {
+			if t.quotesMatter = t.quotesMatter || allQuoted; err != io.EOF {
+				t.faults++
+			}
+			return t
+		}
+		if rec.blank() {
+			continue
+		}
+		if width == 0 {
+			width = len(rec.fields)
+		}
+		if rec.err != nil || len(rec.fields) != width {
+			t.faults++
+		}
+		allQuoted = rec.allQuoted()
+		for _, f := range rec.fields {
+			t.hasNull = t.hasNull || f.null
+			t.quotesMatter = t.quotesMatter || f.quoted && strings.Contains(f.text, `"`)
+		}
+	}
+}
+
+// copiedJSON reads a single column of JSON that COPY wrote, as one value per line.
+type copiedJSON struct {
+	records recordReader
+	rest    []byte
+}
+
+func (c *copiedJSON) Read(p []byte) (int, error) {
+	if len(c.rest) == 0 {
+		rec, err := c.records.next()
+		if err != nil {
+			return 0, err
+		}
+		if len(rec.fields) > 1 {
+			return 0, fmt.Errorf("expected one column of JSON, found %d: name them with --columns", len(rec.fields))
+		}
+		c.rest = append([]byte(strings.ReplaceAll(rec.fields[0].text, "\n", " ")), '\n')
+	}
+	n := copy(p, c.rest)
+	c.rest = c.rest[n:]
+	return n, nil
+}

@@ -1,0 +1,169 @@
+package rowfile
+
+import (
+	"bufio"
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"trivet/cmd/trivet/internal/kvfile"
+)
+
+// assertLines checks the start of each line that read returns.
+func assertLines(t *testing.T, file string, o Options, want ...string) {
+	t.Helper()
+	got := strings.Split(strings.TrimSuffix(read(file, o), "\n"), "\n")
+	assert.True(t, slices.EqualFunc(got, want, strings.HasPrefix), "%.200q:\n got %q\nwant %q", file, got, want)
+}
+
+func TestCopyText(t *testing.T) {
+	// As PostgreSQL 15 writes it, and as pg_dump ends it.
+	const file = "1\ta\\tb\\nc\\\\d\\r\\b\\f\\v\t\\N\n2\t\t1.500\n3\t\"Weird\" Al\t\\N\n4\t\\\\N\t\\N\n5\t\"open\t\\N\n6\tclose\"\t\\N\n\\.\n\n"
+	for _, o := range []Options{{}, {Null: `\N`}, {Dialect: Copy}} {
+		o.Columns, o.Types = []string{"id", "s", "n"}, map[string]Type{"n": Decimal}
+		assertLines(t, file, o, `1 u/1 {"id":"1","s":"a\u0009b\nc\\d\u000d\u0008\u000c\u000b","n":null}`, `2 u/2 {"id":"2","s":"","n":1.500}`,
+			`3 u/3 {"id":"3","s":"\"Weird\" Al"`, `4 u/4 {"id":"4","s":"\\N"`, `5 u/5 {"id":"5","s":"\"open"`, `6 u/6 {"id":"6","s":"close\""`)
+	}
+	assertLines(t, "id|s\r\n1|\\101\\x42\\xg\\|\\q\r\n", Options{Dialect: Copy, Separator: '|'}, `2 u/1 {"id":"1","s":"ABxg|q"}`)
+	assertLines(t, "id\n1\n\\.\n2\n", Options{Dialect: Copy}, `2 u/1`, `error: line 3: text follows the end marker`)
+
+	const copied = `{"id":1,"s":"a\\nb"}` + "\n" + `{"id":2,"k":[1, \n 2],"s":"\\"q\\""}` + "\n"
+	assertLines(t, copied, Options{Dialect: Copy}, `1 u/1 {"id":1,"s":"a\nb"}`, `2 u/2 {"id":2,"k":[1,2],"s":"\"q\""}`)
+	assertLines(t, copied, Options{}, `1 u/1`, `error: line 2: the JSON has the doubled backslashes of COPY`)
+}
+
+func TestFilesWithTabsAreNotMisreadSilently(t *testing.T) {
+	null := Options{Null: `\N`}
+	assertLines(t, "id\ts\n1\t\"a\"\"b\"\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"a\"b"}`, `3 u/2 {"id":"2","s":null}`)
+	assertLines(t, "id\ts\n1\t\"a\nb\"\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"a\nb"}`, `4 u/2`)
+	assertLines(t, "id\ts\n\"1\"\t\"a\"\n\"2\"\t\\N\n", null, `2 u/1 {"id":"1","s":"a"}`, `3 u/2`)
+	assertLines(t, "id\ts\n1\tC:\\dir\n2\t\\N\n", null, `2 u/1 {"id":"1","s":"C:\\dir"}`, `3 u/2 {"id":"2","s":null}`)
+	assertLines(t, "id\ts\n1\t\"40\"\n", null, `2 warning: kept the quotes`, `2 u/1 {"id":"1","s":"\"40\""}`)
+	assertLines(t, "id\ts\n1\tC:\\dir\n2\t\\N\n", Options{}, `2 u/1`, `error: line 3: \N means null`)
+	assertLines(t, "id\ts\n1\ta\\nb\n2\t\"40\"\n", Options{}, `2 warning: kept a backslash`, `2 u/1`, `3 warning: removed the quotes`, `3 u/2`)
+
+	assertLines(t, "id,s\n1,\\N\n2,\n", null, `2 u/1`, `3 warning: read both`, `3 u/2 {"id":"2","s":null}`)
+	assertLines(t, "id,s\n1,\\N\n2,\n", Options{Null: `\N`, Dialect: UnmarkedCSV}, `2 u/1 {"id":"1","s":null}`, `3 u/2 {"id":"2","s":""}`)
+
+	const quotes = "id\ts\n1\t\"a\n2\tb\"\n"
+	assertLines(t, quotes, Options{}, `error: line 2: a quoted field ends in line 3`)
+	assertLines(t, quotes, Options{Dialect: TSV}, `2 u/1 {"id":"1","s":"\"a"}`, `3 u/2 {"id":"2","s":"b\""}`)
+	assertLines(t, quotes, Options{Dialect: CSV}, `2 u/1 {"id":"1","s":"a\n2\u0009b"}`)
+
+	start := "id\ts\n1\t" + strings.Repeat("x", lookaheadBytes) + "\n"
+	assertLines(t, start+"2\t\\N\n", Options{}, `2 u/1`, `error: line 3: \N means null`)
+	assertLines(t, start+"2\t\"a\"\"b\"\n", null, `2 u/1`, `error: line 3: a field is quoted as in CSV`)
+	assertLines(t, start+"2\tC:\\dir\n", null, `2 u/1`, `3 bad: a backslash does not fit`)
+}
+
+// Rows have children as json_agg, a json column and jq write them. One row may lose a structural character or its end.
+func TestADamagedRowIsSkippedWhole(t *testing.T) {
+	forms := []string{
+		`{"id":%d,"kids":[{"id":0}]}`,
+		"{\"id\":%d,\"kids\":[{\"id\":0}, \n {\"id\":0}, \n {\"id\":0}],\"x\":{\"y\":1}}",
+		"{\n  \"id\": %d,\n  \"kids\": [\n    {\n      \"id\": 0\n    }\n  ]\n}",
+	}
+	r := rand.New(rand.NewPCG(1, 2))
+	for range 3000 {
+		var rows []string
+		for id := 1; id <= 5; id++ {
+			rows = append(rows, fmt.Sprintf(forms[r.IntN(len(forms))], id))
+		}
+		damaged := 1 + r.IntN(4)
+		at := 1 + r.IntN(len(rows[damaged])-1)
+		switch row := rows[damaged]; r.IntN(3) {
+		case 0:
+			rows[damaged] = row[:at]
+		case 1:
+			rows[damaged] = row[:at] + row[at+1:]
+		default:
+			rows[damaged] = row[:at] + string(`}]"[`[r.IntN(4)]) + row[at:]
+		}
+		file, loaded := strings.Join(rows, "\n")+"\n", map[string]bool{}
+		require.NoError(t, Read(strings.NewReader(file), Options{Key: mustTemplate("{id}")}, func(row Row) error {
+			if row.Err == nil {
+				loaded[string(row.Key)] = true
+				require.NotEqual(t, "0", string(row.Key), file)
+			}
+			return nil
+		}, func(int, string) {}), file)
+		for i, row := range rows {
+			id := fmt.Sprint(i + 1)
+			if i == damaged {
+				require.True(t, json.Valid([]byte(row)) || !loaded[id], file)
+			} else if i != damaged+1 { // which may be a valid continuation
+				require.True(t, loaded[id], file)
+			}
+		}
+	}
+	assertLines(t, "{\"id\":1}\n{\"id\":2,\"kids\":[\n{\"id\":0}\n]}\n", Options{}, `1 u/1`, `2 u/2 {"id":2,"kids":[{"id":0}]}`)
+	assertLines(t, "{\"id\":1,\"a\":\n{\"id\":2}\n{\"id\":3},\n{\"id\":4}{\"id\":5}", Options{}, `1 bad`, `2 u/2`, `3 u/3`, `4 u/4`, `4 u/5`)
+	require.Contains(t, read("{\"id\":1,\"a\":[x, \n {\"id\":0}]}\n", Options{}), "(the row ends in line 2)")
+}
+
+func TestMongoTypes(t *testing.T) {
+	const row = `{"_id":{"$oid":"5c"},"at":{"$date":{"$numberLong":"-86400000"}},"a":[{"n":{"$numberDecimal":"19.90"}},{"$numberDouble":"NaN"},{"$date":"1977-03-02T02:20:31.5Z"}]}`
+	for _, key := range []string{"{_id}", "{_id.$oid}", "{/_id/$oid}"} {
+		assertLines(t, row, Options{Key: mustTemplate(key), Dialect: MongoDB},
+			`1 5c {"_id":"5c","at":"1969-12-31T00:00:00Z","a":[{"n":19.90},{"$numberDouble":"NaN"},"1977-03-02T02:20:31.5Z"]}`)
+		assertLines(t, row, Options{Key: mustTemplate(key), Types: map[string]Type{"/at": Time}},
+			`1 warning: kept MongoDB's $date or $number in field "a"`, `1 5c {"_id":{"$oid":"5c"},"at":"1969-12-31T00:00:00Z","a":[{"n":{"$numberDecimal"`)
+	}
+	assertLines(t, `{"id":1,"end":{"$date":"2999-01-01T00:00:00Z"}}`, Options{ExpiryColumn: "end", Omit: []string{"end"}}, `1 u/1 expires 32472144000000`)
+}
+
+func TestAnExportSurvivesASpreadsheet(t *testing.T) {
+	const document = `{"id":"7","zip":"01067","s":"'a"}`
+	for _, columns := range [][]string{{KeyColumn, "id", "zip", "s"}, {"id", "zip", "s"}} {
+		var file strings.Builder
+		w, row := Writer{Out: bufio.NewWriter(&file), Format: SpreadsheetCSV, Selected: true}, Fields(kvfile.Pair{Key: []byte("u/7"), Value: []byte(document)})
+		for _, name := range columns {
+			require.NoError(t, w.Columns.Add(name))
+		}
+		w.MarkHeader = w.NeedsMarks(row)
+		require.NoError(t, w.Begin())
+		require.NoError(t, w.Write(row))
+		require.NoError(t, w.Out.Flush())
+
+		withoutBOM := strings.TrimPrefix(file.String(), byteOrderMark)
+		cells, err := csv.NewReader(strings.NewReader(withoutBOM)).ReadAll()
+		require.NoError(t, err)
+		for _, saved := range []string{file.String(), withoutBOM, strings.Join(cells[0], ";") + "\r\n" + strings.Join(cells[1], ";")} {
+			assertLines(t, saved, Options{}, "2 u/7 "+document)
+		}
+	}
+	// The fourth release marked no header.
+	const released = "\"trivet_key\",\"id\"\n\"u/7\",\"'7\"\n"
+	assertLines(t, byteOrderMark+released, Options{}, `2 u/7 {"id":"7"}`)
+	assertLines(t, released, Options{}, `2 warning: kept a leading apostrophe`, `2 u/'7`)
+	assertLines(t, released, Options{Dialect: MarkedCSV}, `2 u/7`)
+	assertLines(t, byteOrderMark+released, Options{Dialect: UnmarkedCSV}, `2 u/'7`)
+	assertLines(t, "'90s hit,id\n'Til,1\n", Options{}, `2 u/1 {"'90s hit":"'Til"`)
+}
+
+func TestAnExportedTTLRestartsUnlessItHasExpired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the clock starts on 1 January 2000
+		const file = "id,trivet_expires_at,trivet_ttl\n1,2000-01-01T00:01:00Z,30m0s\n2,1999-12-31T00:00:00Z,30m0s\n3,2000-01-01T00:01:00Z,\n"
+		assertLines(t, file, Options{}, "2 u/1 30m0s false", "3 u/2 0s true", "4 u/3 expires 946684860000")
+		assertLines(t, file, Options{ExpiryColumn: ExpiresColumn}, "2 u/1 expires 946684860000", "3 u/2 0s true", "4 u/3 expires")
+	})
+}
+
+func FuzzCopyTextKeepsValues(f *testing.F) {
+	f.Add("a\tb\\N\r\n\"")
+	escape := strings.NewReplacer(`\`, `\\`, "\t", `\t`, "\n", `\n`, "\r", `\r`)
+	f.Fuzz(func(t *testing.T, value string) {
+		r := recordReader{in: bufio.NewReader(strings.NewReader(escape.Replace(value) + "\t\\N\n")), dialect: Copy, separator: '\t', detected: true}
+		rec, err := r.next()
+		require.NoError(t, err)
+		require.Equal(t, record{line: 1, fields: []field{{text: value}, {text: copyNull, null: true}}}, rec)
+	})
+}

@@ -1,0 +1,72 @@
+package rowfile
+
+import (
+	"bytes"
+	"regexp"
+	"slices"
+	"strings"
+
+	"trivet/cmd/trivet/internal/jsonobj"
+)
+
+// A spreadsheet changes text that looks like a formula, number or date, even if it is quoted. The format
+// SpreadsheetCSV protects such a cell with an apostrophe. Saving the file drops its quotes and often its byte order
+// mark, so one name in the header gets an apostrophe too, which tells Read to remove them.
+
+const (
+	byteOrderMark = "\ufeff"
+	textMark      = "'"
+	// spreadsheetDigits is the precision of a spreadsheet's numbers.
+	spreadsheetDigits = 15
+)
+
+// numeric matches any mix of digits, punctuation, exponents, AM, PM and English months.
+const numeric = `(?:[\p{Nd}\s\pZ\p{Sc}.,:/%()+−-]|e|[ap]m?|(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]{0,6})*`
+
+// reinterpreted matches text that a spreadsheet may read as a formula, error, boolean, number or date, and text that
+// already starts with textMark.
+var reinterpreted = regexp.MustCompile(`(?i)^(?:['\t\r\n]|[\s\pZ]*(?:[=+@#＝＋－＠-]|(?:true|false)\s*$)|` + numeric + `\p{Nd}(?:T\p{Nd})?` + numeric + `Z?$)`)
+
+// needsMark reports whether a JSON value is text that a spreadsheet would change, or a number whose whole part it
+// would round. A long fraction stays a number, so that it can be summed.
+func needsMark(value []byte) bool {
+	if value[0] == '"' {
+		return reinterpreted.MatchString(jsonobj.Unquote(value))
+	}
+	whole := value
+	if end := bytes.IndexAny(value, ".eE"); end >= 0 {
+		whole = value[:end]
+	}
+	return isLongNumber(whole)
+}
+
+// isLongNumber reports whether a JSON value is a number that a spreadsheet would round.
+func isLongNumber(value []byte) bool {
+	if len(value) <= spreadsheetDigits || !isNumber(value) {
+		return false
+	}
+	digits, _, _ := strings.Cut(strings.ToLower(string(value)), "e")
+	if strings.Contains(digits, ".") {
+		digits = strings.TrimRight(digits, "0")
+	}
+	return len(strings.TrimLeft(strings.Replace(digits, ".", "", 1), "-0")) > spreadsheetDigits
+}
+
+// looksMarked reports whether the text of a cell could be a result of marking.
+func looksMarked(text string) bool {
+	rest, found := strings.CutPrefix(text, textMark)
+	return found && !strings.HasSuffix(rest, textMark) && reinterpreted.MatchString(rest)
+}
+
+// hasMarkedHeader reports whether a header says that cells are marked. Earlier releases said so only with a byte order
+// mark and KeyColumn.
+func hasMarkedHeader(names []string, hasBOM bool, o *Options) bool {
+	if slices.Contains(names, textMark+KeyColumn) || hasBOM && slices.Contains(names, KeyColumn) {
+		return true
+	}
+	// Names such as 'id' and '90s, and those that the options spell with an apostrophe, are ordinary ones.
+	first := names[0]
+	return (markedName.MatchString(first) || looksMarked(first)) && !slices.Contains(o.named(), first)
+}
+
+var markedName = regexp.MustCompile(`^'[^0-9'][^']*$`)
