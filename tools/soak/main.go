@@ -1,6 +1,7 @@
 // Command soak runs three secured members with 512 MiB of memory and a small disk each, under the
 // shop's workload and a continuous backup. In each round, writers try to exceed the memory and the
-// disk while members are killed. It fails if a member stops, an acknowledged write is lost, a
+// disk while members are killed. Then many clients send requests at the documented limits, beside
+// watchers and a held lock. It fails if a member stops, an acknowledged write or the lock is lost, a
 // member leaks resources, or the backup does not restore.
 //
 // It needs root, for cgroups and loop devices. `make soak` runs it in its own namespaces.
@@ -20,7 +21,9 @@ import (
 
 const (
 	roundEvery = 5 * time.Minute
-	// patience bounds every wait. The soak test checks no latencies.
+	// cyclesPerRound limits the calls of sendLarge.
+	cyclesPerRound = 3
+	// patience bounds every wait. Except for the lock's renewals, the soak test checks no latencies.
 	patience = 3 * time.Minute
 )
 
@@ -53,13 +56,18 @@ func run(binary string, duration time.Duration) (err error) {
 	}
 	var samples []usage
 	for round, end := 1, time.Now().Add(duration); ; round++ {
-		rest := time.After(min(roundEvery, time.Until(end)))
+		roundEnd := time.Now().Add(min(roundEvery, time.Until(end)))
 		err := s.during(ctx, func() error {
 			if err := c.exceedLimits(ctx, round); err != nil {
 				return err
 			}
+			for i := 0; i == 0 || i < cyclesPerRound && time.Now().Before(roundEnd); i++ {
+				if err := c.sendLarge(ctx, round+i); err != nil {
+					return err
+				}
+			}
 			select {
-			case <-rest:
+			case <-time.After(time.Until(roundEnd)):
 			case <-ctx.Done():
 			}
 			return ctx.Err()
