@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"trivet/internal/access"
+	"trivet/internal/cpushare"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -58,7 +59,9 @@ func (s *Server) readTxn(ctx context.Context, caller *access.Token, op *trivetpb
 		if err := reserveOrRetry(ctx, responseSize(v.ResultMemory(op))); err != nil {
 			return err
 		}
-		done := v.Do(op)
+		var cpu cpushare.Meter
+		done := v.DoInSteps(op, func() { cpu.Step(s.gate.CPU) })
+		cpu.Stop(s.gate.CPU)
 		if done.Problem != nil {
 			return errorOf(ctx, done.Problem)
 		}

@@ -381,7 +381,10 @@ func (b *batchRun) result(c *call, place int) *trivetpb.Result {
 	}
 	var r *trivetpb.Result
 	if b.view != nil {
-		r = b.view.Do(b.ops[place].Op)
+		if place%16 == 15 {
+			c.step()
+		}
+		r = b.view.DoInSteps(b.ops[place].Op, c.step)
 	} else {
 		r = b.nextGetResult()
 		if p := c.mayDo(b.ops[place].Op); p != nil { // after the read: see may

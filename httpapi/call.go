@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"trivet/internal/access"
+	"trivet/internal/cpushare"
 	"trivet/internal/fair"
 	"trivet/raftnode"
 	"trivet/trivetpb"
@@ -61,6 +62,8 @@ type call struct {
 	// deadline ends when the caller's ?timeout= is over; see begin.
 	deadline context.Context
 	cancel   context.CancelFunc
+	// cpu measures a large request from its first step or chunk on.
+	cpu cpushare.Meter
 	// conn is the connection of the request, nil if the request came from the same process.
 	conn *conn
 	// fields are the header fields of the answer, each name once. room and values are memory for
@@ -107,6 +110,9 @@ func (c *call) end() {
 	c.releaseBody()
 	c.releaseResults()
 }
+
+// step lets other requests go first during long work.
+func (c *call) step() { c.cpu.Step(c.srv.gate.CPU) }
 
 // releaseBody returns the body's share of Server.held.
 func (c *call) releaseBody() {

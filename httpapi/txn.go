@@ -292,6 +292,6 @@ func (c *call) readTxn(op *trivetpb.Op, freshness raftnode.ReadOptions) (*trivet
 	if p := c.reserveResults(v.ResultMemory(op)); p != nil {
 		return nil, p
 	}
-	result := v.Do(op)
+	result := v.DoInSteps(op, c.step)
 	return result, result.Problem
 }

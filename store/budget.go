@@ -32,7 +32,12 @@ type budget struct {
 	light, deferred bool
 	// metered is set from LevelMeter.
 	metered bool
+	// between is called by a read after each stepWork, of which it has done stepped. It may be nil.
+	between func()
+	stepped uint64
 }
+
+const stepWork = 1 << 13
 
 // newBudget returns the budget of a command. walked and work are those of the earlier commands of its
 // entry.
@@ -64,6 +69,10 @@ func (b *budget) walk(keys uint64) bool {
 	}
 	b.walked += keys
 	b.work += keys
+	if b.between != nil && b.work-b.stepped >= stepWork {
+		b.stepped = b.work
+		b.between()
+	}
 	b.deferred = b.light && b.work > lightWork
 	return !b.deferred && (b.most == 0 || b.walked <= b.most)
 }

@@ -56,11 +56,14 @@ func (r *reading) compareField(c *trivetpb.Compare) bool {
 	if v != nil {
 		r.budget.charge(documentWork(v.ValueLen(), 1, 1))
 	}
-	if v != nil && r.writer == nil {
+	if v == nil || !r.budget.walk(uint64(v.ValueLen())/parsedAsKey) {
+		return c.Relation == trivetpb.Compare_NOT_EQUAL
+	}
+	if r.writer == nil {
 		jsondoc.AwaitTurn(v.ValueLen())
 		defer jsondoc.EndTurn(v.ValueLen())
 	}
-	if v == nil || !r.budget.walk(uint64(v.ValueLen())/parsedAsKey) || !d.Parse(v.Bytes()) {
+	if !d.Parse(v.Bytes()) {
 		return c.Relation == trivetpb.Compare_NOT_EQUAL
 	}
 	field, _ := jsondoc.ParsePointer(c.Field)

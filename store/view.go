@@ -221,7 +221,11 @@ func (v *View) Count(r *trivetpb.KeyRange) uint64 {
 
 // Do executes a read-only operation (see ReadOnly). Any other or invalid operation yields a result
 // with a Problem. The operation is not retained, and the result's bytes must not be modified.
-func (v *View) Do(op *trivetpb.Op) *trivetpb.Result {
+func (v *View) Do(op *trivetpb.Op) *trivetpb.Result { return v.DoInSteps(op, nil) }
+
+// DoInSteps is Do for a server, which can let other requests go first. It calls between, unless that is nil,
+// after about every half millisecond of work.
+func (v *View) DoInSteps(op *trivetpb.Op, between func()) *trivetpb.Result {
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
 	result := &trivetpb.Result{Revision: v.revision}
@@ -231,6 +235,7 @@ func (v *View) Do(op *trivetpb.Op) *trivetpb.Result {
 	}
 	if problem == nil {
 		b := v.newBudget()
+		b.between = between
 		r := v.reading // a copy, because others may read at the same time
 		r.budget = &b
 		problem = r.op(result, op.Op)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"trivet/internal/cpushare"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -22,6 +23,9 @@ type Node interface {
 
 // Gate controls access to a member. It is safe for concurrent use.
 type Gate struct {
+	// CPU is shared by the API's large requests.
+	CPU *cpushare.Share
+
 	node         Node
 	requireToken bool
 	log          *slog.Logger
@@ -35,7 +39,7 @@ type Gate struct {
 // New returns the gate of a node. With requireToken, only callers with an API token pass.
 func New(node Node, requireToken bool, log *slog.Logger) *Gate {
 	return &Gate{
-		node: node, requireToken: requireToken, log: log,
+		node: node, requireToken: requireToken, log: log, CPU: cpushare.New(),
 		unknownTokens: rate.NewLimiter(UnknownTokensPerSecond, UnknownTokensAtOnce), expiryTurn: make(chan struct{}, 1),
 	}
 }

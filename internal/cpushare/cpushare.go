@@ -1,0 +1,73 @@
+// Package cpushare keeps large requests from taking all of a member's CPU.
+//
+// Go's scheduler gives every runnable goroutine the same time. Beside twenty that encode large responses,
+// the one that applies the log gets a twentieth of a CPU, and heartbeats and renewals wait for seconds. So a
+// large request pays for its CPU time in slices, by sleeping until the earlier slices of others would have
+// fit into the share. Nothing is held in between, so a request that blocks delays no other.
+package cpushare
+
+import (
+	"runtime"
+	"sync"
+	"time"
+)
+
+const (
+	// slice is the CPU time that is paid for at once. Requests that need less never wait.
+	slice = time.Millisecond
+	// longest limits what counts of one interval, which may include an unexpected wait.
+	longest = 50 * time.Millisecond
+)
+
+// cpus is read at the start, because the member lowers GOMAXPROCS while it is idle.
+var cpus = runtime.GOMAXPROCS(0)
+
+// Share is the CPU time of a member's large requests. It is safe for concurrent use.
+type Share struct {
+	cpus int
+	mu   sync.Mutex
+	// paidUntil is when the slices so far would have ended.
+	paidUntil time.Time
+}
+
+// New returns a Share of half the CPUs, and at least one.
+func New() *Share { return &Share{cpus: max(1, cpus/2)} }
+
+// pay returns how long a request must sleep that has just used so much time.
+func (s *Share) pay(now time.Time, used time.Duration) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if began := now.Add(-used); s.paidUntil.Before(began) {
+		s.paidUntil = began
+	}
+	s.paidUntil = s.paidUntil.Add(used / time.Duration(s.cpus))
+	return s.paidUntil.Sub(now)
+}
+
+// Meter measures the CPU time of one request. The zero value is stopped. It is not safe for concurrent use.
+type Meter struct {
+	since time.Time // zero while stopped
+	used  time.Duration
+}
+
+// Start starts measuring.
+func (m *Meter) Start() { m.since = time.Now() }
+
+// Stop ends measuring, before a wait or at the end of the work. It sleeps if the request owes time.
+func (m *Meter) Stop(s *Share) {
+	if m.since.IsZero() {
+		return
+	}
+	now := time.Now()
+	m.used, m.since = m.used+min(now.Sub(m.since), longest), time.Time{}
+	if m.used >= slice {
+		time.Sleep(s.pay(now, m.used))
+		m.used = 0
+	}
+}
+
+// Step is called regularly during long work. The first call starts the meter.
+func (m *Meter) Step(s *Share) {
+	m.Stop(s)
+	m.Start()
+}
