@@ -11,7 +11,8 @@ const (
 	maxBatchBytes    = 256 << 10
 )
 
-// MaxInFlight is the maximum number of unapplied entries, and of unanswered forwards. With two, the
+// MaxInFlight is the maximum number of unapplied entries, and of unanswered forwards, for small and
+// for large proposals each. With two, the
 // leader writes one entry while the followers write the previous one. More would make batches
 // smaller, and each batch costs a sync on every member and a request to every follower.
 //
@@ -32,6 +33,7 @@ type Batch struct {
 	segments []segment
 	count    int // commands
 	bytes    int
+	bulk     bool // it is from the bulkQueue
 	// Of an entry of ours:
 	seq    uint64 // names it in its logentry.Meta
 	term   uint64

@@ -28,8 +28,8 @@ type deferredQueue struct {
 	turns    uint64 // the last Proposal.turn
 }
 
-// hasNext reports whether any commands may be sent.
-func (q *Queue) hasNext() bool { return len(q.queue) > 0 || q.deferred.ready() }
+// hasSmall reports whether any commands outside the bulkQueue may be sent.
+func (q *Queue) hasSmall() bool { return len(q.queue) > 0 || q.deferred.ready() }
 
 func (d *deferredQueue) ready() bool { return len(d.queue) > 0 && d.inFlight == nil }
 

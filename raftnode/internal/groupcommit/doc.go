@@ -11,8 +11,8 @@
 //     is told what is known about the outcome.
 //
 // Start with proposal.go (the caller's side), queue.go (the dispatcher) and batch.go (batch size
-// and timing). leadercommands.go has the commands that the leader issues itself, deferred.go those
-// that are spread over entries, and failures.go classifies errors.
+// and timing). leadercommands.go has the commands that the leader issues itself, bulk.go the large
+// ones, deferred.go those that are spread over entries, and failures.go classifies errors.
 //
 // The tests here replace raft with a list. raftnode/exactlyonce_sim_test.go kills leaders at every
 // step.

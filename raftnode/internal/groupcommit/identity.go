@@ -157,7 +157,7 @@ func (q *Queue) opened(r *trivetpb.Result) {
 		// Once more, with the next dispatch.
 	default:
 		// The state has no room for another. Who waits is told so.
-		for _, s := range slices.Concat(q.queue, q.deferred.queue) {
+		for _, s := range slices.Concat(q.queue, q.bulk.queue, q.deferred.queue) {
 			for i := s.from; i < s.to; i++ {
 				if c := &s.p.commands[i]; c.Kind == own && c.session == nil && c.state == queued {
 					q.conclude(s.p, i, r)

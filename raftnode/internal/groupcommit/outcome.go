@@ -121,6 +121,7 @@ func (q *Queue) Skipped(index uint64) {
 func (q *Queue) remove(g *Batch) {
 	delete(q.entries, g.seq)
 	q.deferred.ended(g)
+	q.bulk.ended(g)
 	q.tellEmptied()
 	if g.tick != nil {
 		close(g.tick)
@@ -172,7 +173,7 @@ func (q *Queue) lose(g *Batch, detail string) {
 // queue, but for commands that nobody waits for any more.
 func (q *Queue) putBack(g *Batch) {
 	q.remove(g)
-	front := make([]segment, 0, len(g.segments)+len(q.queue))
+	var small, large []segment
 	for _, s := range g.segments {
 		for i := s.from; i < s.to; i++ {
 			c := &s.p.commands[i]
@@ -194,9 +195,13 @@ func (q *Queue) putBack(g *Batch) {
 				q.stats.Retried++
 			}
 		}
-		front = append(front, s)
+		if s.p.bulk {
+			large = append(large, s)
+		} else {
+			small = append(small, s)
+		}
 	}
-	q.queue = append(front, q.queue...)
+	q.queue, q.bulk.queue = slices.Insert(q.queue, 0, small...), slices.Insert(q.bulk.queue, 0, large...)
 	q.Kick()
 }
 
@@ -271,7 +276,7 @@ func (q *Queue) StepDown(leads uint64) {
 	if leads != 0 {
 		return
 	}
-	for _, s := range q.queue {
+	for _, s := range slices.Concat(q.queue, q.bulk.queue) {
 		if !s.p.hop {
 			continue
 		}
@@ -293,6 +298,7 @@ func (q *Queue) Forwarded(g *Batch, results []*trivetpb.Result, refused *trivetp
 		q.forwards--
 	}
 	q.deferred.ended(g)
+	q.bulk.ended(g)
 	back := &Batch{}
 	i := 0
 	for _, s := range g.segments {
@@ -358,14 +364,14 @@ func (q *Queue) Abandon(why *trivetpb.Problem) {
 	q.copying.Lock()
 	defer q.copying.Unlock()
 	q.closed, q.ended, q.lead = why, true, nil
-	for _, s := range slices.Concat(q.queue, q.deferred.queue) {
+	for _, s := range slices.Concat(q.queue, q.bulk.queue, q.deferred.queue) {
 		for c := s.from; c < s.to; c++ {
 			if s.p.commands[c].state == queued {
 				q.conclude(s.p, c, &trivetpb.Result{Problem: why})
 			}
 		}
 	}
-	q.queue, q.deferred = nil, deferredQueue{}
+	q.queue, q.bulk, q.deferred = nil, bulkQueue{}, deferredQueue{}
 	for _, g := range q.entries {
 		q.lose(g, "the member stopped while the write was in flight")
 	}

@@ -3,6 +3,7 @@ package groupcommit
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"trivet/trivetpb"
 )
@@ -12,6 +13,8 @@ type Proposal struct {
 	// hop marks commands that another member forwarded: they are never
 	// forwarded again but answered NO_LEADER, and their origin looks anew.
 	hop bool
+	// bulk marks a proposal that waits in the bulkQueue.
+	bulk bool
 	// name is the token name that the commands are charged to. It is empty for forwarded commands,
 	// which their origin has charged.
 	name string
@@ -72,9 +75,12 @@ func (q *Queue) submitAs(name string, commands []Command, hop bool) (*Proposal, 
 		open:     len(commands),
 	}
 	var size int64
+	bytes := 0
 	for i := range commands {
 		size += held(commands[i].Data)
+		bytes += len(commands[i].Data)
 	}
+	p.bulk = len(commands) >= bulkCommands || bytes >= bulkBytes
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
@@ -99,7 +105,8 @@ func (q *Queue) submitAs(name string, commands []Command, hop bool) (*Proposal, 
 	if hop {
 		q.stats.Received += uint64(len(commands))
 	}
-	q.queue = append(q.queue, segment{p, 0, len(commands)})
+	queue := q.queueOf(p)
+	*queue = append(*queue, segment{p, 0, len(commands)})
 	q.Kick()
 	return p, nil
 }
@@ -149,17 +156,11 @@ func (q *Queue) Wait(ctx context.Context, p *Proposal) []*trivetpb.Result {
 // sweep removes what callers have given up once that is most of the queue. Without a leader nothing else would.
 func (q *Queue) sweep() {
 	q.stale++
-	if q.stale < 64 || q.stale < len(q.queue)/2 {
+	if q.stale < 64 || q.stale < (len(q.queue)+len(q.bulk.queue))/2 {
 		return
 	}
-	kept := q.queue[:0]
-	for _, s := range q.queue {
-		if !s.p.gaveUp {
-			kept = append(kept, s)
-		}
-	}
-	clear(q.queue[len(kept):])
-	q.queue, q.stale = kept, 0
+	gaveUp := func(s segment) bool { return s.p.gaveUp }
+	q.queue, q.bulk.queue, q.stale = slices.DeleteFunc(q.queue, gaveUp), slices.DeleteFunc(q.bulk.queue, gaveUp), 0
 }
 
 // UnknownResult returns the result of a command whose outcome is unknown.

@@ -17,7 +17,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// All commands wait in one queue, whether they come from a local caller or from another member.
+// Commands wait together, whether they come from a local caller or from another member.
 // One goroutine, the dispatcher, turns the waiting commands into a batch. The next commands
 // accumulate while that batch is in flight, so batches grow with the load and a single command is
 // sent immediately.
@@ -70,6 +70,7 @@ type Queue struct {
 
 	mu       sync.Mutex
 	queue    []segment
+	bulk     bulkQueue
 	deferred deferredQueue
 	bytes    fair.Ledger // of queued and in-flight commands, by Proposal.name
 	// pending is how many commands that is.
@@ -234,20 +235,22 @@ func (q *Queue) dispatchAll() time.Duration {
 			// leader of before.
 			q.forwardTo(leader)
 		}
-		if !q.hasNext() {
+		if !q.hasSmall() && len(q.bulk.queue) == 0 {
 			q.mu.Unlock()
 			return 0
 		}
 		if lead := q.lead; lead != nil {
-			largest := 0
+			inFlight, largest := 0, 0
 			for _, g := range q.entries {
-				largest = max(largest, len(g.segments))
+				if !g.bulk {
+					inFlight, largest = inFlight+1, max(largest, len(g.segments))
+				}
 			}
-			if q.mustWait(len(q.entries), largest) || q.paused == lead.Term {
+			if q.paused == lead.Term {
 				q.mu.Unlock()
 				return 0
 			}
-			g, more := q.take(false)
+			g, more := q.next(q.mustWait(inFlight, largest), false)
 			if g == nil {
 				q.mu.Unlock()
 				if !more {
@@ -272,11 +275,7 @@ func (q *Queue) dispatchAll() time.Duration {
 			q.mu.Unlock()
 			return hold
 		}
-		if q.mustWait(q.forwards, q.sent) {
-			q.mu.Unlock()
-			return 0
-		}
-		g, more := q.take(true)
+		g, more := q.next(q.mustWait(q.forwards-len(q.bulk.inFlight), q.sent), true)
 		if g == nil {
 			q.mu.Unlock()
 			if !more {
@@ -284,8 +283,9 @@ func (q *Queue) dispatchAll() time.Duration {
 			}
 			continue
 		}
-		q.forwards++
-		q.sent = len(g.segments)
+		if q.forwards++; !g.bulk {
+			q.sent = len(g.segments)
+		}
 		g.epoch, g.Ctx = q.epoch, q.epochCtx
 		g.encode()
 		q.stats.Forwards++
@@ -303,6 +303,7 @@ func (q *Queue) forwardTo(leader string) {
 	}
 	q.epochCtx, q.endEpoch = context.WithCancel(q.ctx)
 	q.forwardee, q.forwards, q.holdUntil = leader, 0, time.Time{}
+	q.bulk.inFlight = nil
 	q.epoch++
 }
 
@@ -354,8 +355,11 @@ func (q *Queue) takeFrom(queue *[]segment, limit int, forward bool) (g *Batch, m
 	}
 	clear((*queue)[:emptied])
 	*queue = (*queue)[emptied:]
-	if len(q.queue) == 0 {
-		q.queue, q.stale = nil, 0
+	if len(*queue) == 0 {
+		*queue = nil
+	}
+	if len(q.queue)+len(q.bulk.queue) == 0 {
+		q.stale = 0
 	}
 	if g.count > 0 {
 		q.yield.Shared = len(g.segments)

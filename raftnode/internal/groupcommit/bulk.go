@@ -1,0 +1,58 @@
+package groupcommit
+
+import "slices"
+
+// A proposal that fills much of a batch by itself waits in a queue of its own, with its own limit on batches
+// in flight. A small write, such as the renewal of a lock, therefore follows only the large batches that are
+// already in flight, however many more are queued, and neither kind can starve the other.
+const (
+	bulkCommands = maxBatchCommands / 2
+	bulkBytes    = maxBatchBytes / 2
+	// maxBulkBytesInFlight is exceeded by at most one batch.
+	maxBulkBytesInFlight = 4 << 20
+)
+
+// bulkQueue holds large proposals. It is used under Queue.mu.
+type bulkQueue struct {
+	queue    []segment
+	inFlight []*Batch
+}
+
+func (b *bulkQueue) ready(maxInFlight int) bool {
+	bytes := 0
+	for _, g := range b.inFlight {
+		bytes += g.bytes
+	}
+	return len(b.queue) > 0 && len(b.inFlight) < maxInFlight && bytes < maxBulkBytesInFlight
+}
+
+// ended is called when a batch is no longer in flight.
+func (b *bulkQueue) ended(g *Batch) {
+	if i := slices.Index(b.inFlight, g); i >= 0 {
+		b.inFlight = slices.Delete(b.inFlight, i, i+1)
+	}
+}
+
+// queueOf returns where a proposal waits, unless it was deferred.
+func (q *Queue) queueOf(p *Proposal) *[]segment {
+	if p.bulk {
+		return &q.bulk.queue
+	}
+	return &q.queue
+}
+
+// next is takeFrom for any queue that may send a batch. smallWait says that small proposals may not.
+func (q *Queue) next(smallWait, forward bool) (g *Batch, more bool) {
+	if !smallWait && q.hasSmall() {
+		if g, more = q.take(forward); g != nil || more {
+			return g, more
+		}
+	}
+	if !q.bulk.ready(q.InFlight) {
+		return nil, false
+	}
+	if g, more = q.takeFrom(&q.bulk.queue, maxBatchCommands, forward); g != nil {
+		g.bulk, q.bulk.inFlight = true, append(q.bulk.inFlight, g)
+	}
+	return g, more
+}

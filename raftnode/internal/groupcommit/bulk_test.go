@@ -1,0 +1,58 @@
+package groupcommit
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+func TestSmallWritesDoNotWaitForQueuedLargeOnes(t *testing.T) {
+	for name, c := range map[string]struct{ commands, size, inFlight int }{
+		"many commands": {4 * maxBatchCommands, 10, MaxInFlight},
+		"large values":  {1, maxBatchBytes, MaxInFlight},
+		"huge commands": {1, maxBulkBytesInFlight, 1},
+	} {
+		for _, leads := range []bool{true, false} {
+			d := newFakeQueue()
+			d.Queue.InFlight, d.MaxBytes, d.leaderIs = MaxInFlight, 1<<30, "n2"
+			if leads {
+				d.lead(3)
+			}
+			submit := func(commands, size int) *Proposal {
+				p, problem := d.submit(commandsOf(commands, size), false)
+				require.Nil(t, problem)
+				d.dispatchAll()
+				return p
+			}
+			sent := func() int { return len(d.entries) + len(d.sent) }
+			complete := func(i int) {
+				if leads {
+					var e trivetpb.Entry
+					require.NoError(t, e.UnmarshalVT(d.entries[i].Data))
+					d.commit(t, i, uint64(10+i), len(e.Commands))
+				} else {
+					d.Forwarded(d.sent[i], okResults(d.sent[i].count), nil, nil)
+				}
+				d.dispatchAll()
+			}
+			var last *Proposal
+			for range 4 {
+				last = submit(c.commands, c.size)
+			}
+			require.Equal(t, c.inFlight, sent(), name)
+			small := submit(1, 10)
+			for i := range c.inFlight + 1 {
+				complete(i)
+			}
+			require.Zero(t, small.open, name)
+
+			for i := c.inFlight + 1; last.open > 0; i++ {
+				require.Less(t, i, 100, "%s: small writes starve the large ones", name)
+				submit(1, 10)
+				complete(i)
+			}
+		}
+	}
+}
