@@ -129,3 +129,9 @@ func endOf[T any](stream interface{ Recv() (T, error) }) (err error) {
 	}
 	return err
 }
+
+func (*fakeMember) Cluster(context.Context) (raftnode.ClusterStatus, error) {
+	return raftnode.ClusterStatus{Leader: "n1", Members: []raftnode.Member{{ID: "n1"}, {ID: "n2"}}}, nil
+}
+
+func (*fakeMember) Transfer(_ context.Context, to string) (string, error) { return to, nil }

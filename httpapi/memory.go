@@ -141,8 +141,12 @@ func (m *responseMemory) release(c *call) {
 }
 
 func (c *call) noResponseMemory() *trivetpb.Problem {
-	p := c.overloaded(refusedResponses, "the memory limit for unread responses has been reached")
-	if !c.safe() { // it has been executed, and 429 promises the opposite
+	return c.afterExecution(c.overloaded(refusedResponses, "the memory limit for unread responses has been reached"))
+}
+
+// afterExecution turns a 429, which promises that a write was not applied, into a timeout.
+func (c *call) afterExecution(p *trivetpb.Problem) *trivetpb.Problem {
+	if !c.safe() {
 		p.Code, p.Unknown = trivetpb.Code_TIMEOUT, true
 	}
 	return p

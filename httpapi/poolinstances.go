@@ -104,10 +104,17 @@ func (s *Server) getInstance(c *call) *trivetpb.Problem {
 	return c.answerInstance(http.StatusOK, pool, id, 0)
 }
 
+// ownershipBytes is the memory for a partition in the list of an instance, which may own all.
+const ownershipBytes = 128
+
 // answerInstance answers with the instance and its partitions. token is set if the instance has
 // just joined.
 func (c *call) answerInstance(status int, pool, id string, token uint64) *trivetpb.Problem {
 	data := c.srv.node.Store()
+	settings, _ := data.PoolSettings(pool)
+	if p := c.reserveResults(int64(settings.Partitions) * ownershipBytes); p != nil {
+		return c.afterExecution(p)
+	}
 	if token == 0 {
 		// The revision must be read before the instance, because an instance assumes that the
 		// answer has all changes up to it.
@@ -127,19 +134,19 @@ func (c *call) answerInstance(status int, pool, id string, token uint64) *trivet
 	case !ok:
 		return &trivetpb.Problem{Code: trivetpb.Code_POOL_NOT_FOUND, Detail: "pool " + strictjson.Shown(pool) + " has no instance " + strictjson.Shown(id)}
 	}
-	b := appendInstance([]byte{'{'}, &in)
+	doc := c.newDocument(jsonType)
+	doc.status = status
+	b := appendInstance(append(doc.buf.b, '{'), &in)
 	b = appendDuration(b, `,"ttl":`, in.TTLMS)
 	b = appendDuration(b, `,"handover":`, in.HandoverMS)
 	b = appendNumber(b, `,"partition_count":`, uint64(settings.Partitions))
-	b = append(b, `,"partitions":[`...)
-	for i := range owned {
-		if i > 0 {
-			b = append(b, ',')
-		}
+	doc.buf.b = append(b, `,"partitions":`...)
+	doc.appendArray(len(owned), func(b []byte, i int) []byte {
 		b = appendNumber(b, `{"partition":`, uint64(owned[i].Partition))
-		b = append(appendOwnership(append(b, ','), &owned[i]), '}')
-	}
-	c.answer(status, jsonType, append(b, ']', '}', '\n'))
+		return append(appendOwnership(append(b, ','), &owned[i]), '}')
+	})
+	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.end()
 	return nil
 }
 
