@@ -47,19 +47,10 @@ func (a *activity) count(c *call) {
 	if c.status >= 500 {
 		a.errors.Add(1)
 	}
-	if c.resource == nil {
+	if !c.short() {
 		return
 	}
 	times := &a.writes
-	switch c.resource.path {
-	case "/v1/kv/{key}", "/v1/kv":
-		if c.query.has("wait_revision") {
-			return
-		}
-	case "/v1/txn", "/v1/batch", "/v1/indexes/{index}/query", "/v1/queues/{queue}/jobs":
-	default:
-		return
-	}
 	if c.safe() || c.fresh { // the Go client reads through batches
 		times = &a.reads
 	}

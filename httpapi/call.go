@@ -103,6 +103,7 @@ func (c *call) end() {
 	trace := traceOf(c.r.Header)
 	c.srv.metrics.http.answered(c, trace)
 	c.srv.activity.count(c)
+	c.srv.overload.count(c)
 	c.report(trace)
 	if c.deadline != nil {
 		c.cancel()
@@ -129,6 +130,20 @@ func (c *call) releaseSlot() {
 		c.admitted.Release(c.name(), 1)
 		c.admitted = nil
 	}
+}
+
+// short reports whether the request reads or writes data, and waits for nothing but the cluster.
+func (c *call) short() bool {
+	if c.resource == nil {
+		return false
+	}
+	switch c.resource.path {
+	case "/v1/kv/{key}", "/v1/kv":
+		return !c.query.has("wait_revision")
+	case "/v1/txn", "/v1/batch", "/v1/indexes/{index}/query", "/v1/queues/{queue}/jobs":
+		return true
+	}
+	return false
 }
 
 // safe reports whether the method cannot change anything.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -45,7 +46,13 @@ func newListener(l net.Listener, s *Server) *listener {
 // run accepts connections until the listener is closed. It waits for a free slot before each one.
 func (l *listener) run() {
 	var queue backlog
+	var abandoned abandonments
+	sockets := socketsOf(l.Listener)
 	for {
+		if sockets != nil && abandoned.burst(time.Now(), l.srv.overload.abandoned.Load()) {
+			(&lobby{l: l, sockets: sockets, bySource: map[netip.Addr]int{}}).run()
+			abandoned = abandonments{time.Now(), l.srv.overload.abandoned.Load()}
+		}
 		select {
 		case l.srv.connSlots <- struct{}{}:
 		case <-l.closed:
@@ -62,23 +69,29 @@ func (l *listener) run() {
 			continue
 		}
 		if queue.abandoned(queuedState(nc)) {
+			l.srv.overload.abandoned.Add(1)
 			_ = nc.Close()
 			<-l.srv.connSlots
 			continue
 		}
-		surplus := l.srv.conns.Add(1) > int64(l.srv.cfg.MaxConns)
-		if surplus {
-			l.srv.connLimit.exceeded.Store(true)
-		}
-		c := &conn{Conn: nc, srv: l.srv, overLimit: surplus, accepted: time.Now()}
-		l.srv.addAnonymous(&c.share, nc, l.closed)
-		if l.srv.cfg.TLS != nil {
-			c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read makes the handshake
-		}
-		if _, ok := nc.(*net.TCPConn); ok {
-			l.srv.simple.start(newSimpleConn(l, c, c.Conn.(halfCloser)))
-			continue
-		}
+		l.serve(nc)
+	}
+}
+
+// serve starts to serve a connection that has a slot.
+func (l *listener) serve(nc net.Conn) {
+	surplus := l.srv.conns.Add(1) > int64(l.srv.cfg.MaxConns)
+	if surplus {
+		l.srv.connLimit.exceeded.Store(true)
+	}
+	c := &conn{Conn: nc, srv: l.srv, overLimit: surplus, accepted: time.Now()}
+	l.srv.addAnonymous(&c.share, nc, l.closed)
+	if l.srv.cfg.TLS != nil {
+		c.Conn = tlsconn.Server(nc, l.srv.cfg.TLS) // the first Read makes the handshake
+	}
+	if _, ok := nc.(*net.TCPConn); ok {
+		l.srv.simple.start(newSimpleConn(l, c, c.Conn.(halfCloser)))
+	} else {
 		l.pass(accepted{conn: c})
 	}
 }

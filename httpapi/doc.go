@@ -48,7 +48,7 @@
 //   - Watches: watch.go, watchstream.go, watchframe.go, watchprogress.go.
 //   - The node and the cluster: status.go, members.go, snapshot.go, restore.go, compact.go, openapi.go.
 //   - Encoding: strictjson/decode.go (strict decoding), jsonout.go, protoout.go and pieces.go.
-//   - Connections: conn.go and linger.go; framing.go (what net/http hides about a request);
+//   - Connections: conn.go and linger.go; overload.go and lobby.go (new connections in an overload); framing.go (what net/http hides about a request);
 //     simplehead.go, simpleconn.go and simpleanswer.go (requests without net/http); streamlimits.go
 //     (deadlines and unread bodies over HTTP/2).
 //   - Metrics: metrics.go, metricshttp.go, metricsnode.go, metricspools.go, metricsdata.go.

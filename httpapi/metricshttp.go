@@ -48,13 +48,14 @@ const (
 	refusedScrapes     refusal = "scrapes"
 	refusedTokens      refusal = "tokens" // always 0; the series was released
 	refusedResponses   refusal = "responses"
+	refusedCPU         refusal = "cpu"
 	refusedStreams     refusal = "streams"
 	refusedQueueWaits  refusal = "queue_waits"
 )
 
 var refusals = []refusal{
 	refusedRequests, refusedWatches, refusedConnections, refusedBodies, refusedResponses, refusedStreams, refusedQueueWaits,
-	refusedLockWaits, refusedSnapshots, refusedRestores, refusedLogs, refusedScrapes, refusedTokens,
+	refusedLockWaits, refusedSnapshots, refusedRestores, refusedLogs, refusedScrapes, refusedTokens, refusedCPU,
 }
 
 func newHTTPMetrics(s *Server) *httpMetrics {

@@ -78,6 +78,9 @@ type Server struct {
 	reportSlot chan struct{}
 	conns      atomic.Int64
 	connLimit  connLimit
+	overload   overload
+	// overloadWarning keeps the log lines of the lobby few.
+	overloadWarning rate.Sometimes
 	// local counts the requests in the same process.
 	local localCalls
 	// leaving is set by Leave, draining by Drain. Neither is ever reset.
@@ -111,11 +114,12 @@ func New(node Node, cfg Config) (*Server, error) {
 		reportSlot:  make(chan struct{}, 1),
 		connSlots:   make(chan struct{}, cfg.MaxConns+max(cfg.MaxConns/8, 1)),
 
-		refusedTLS: rate.Sometimes{Interval: 10 * time.Second},
-		gate:       gate.New(node, cfg.RequireToken, cfg.Logger),
-		audited:    gate.NewAudit(cfg.Audit, node.ID()),
-		progress:   newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
-		stopping:   make(chan struct{}),
+		overloadWarning: rate.Sometimes{Interval: time.Minute},
+		refusedTLS:      rate.Sometimes{Interval: 10 * time.Second},
+		gate:            gate.New(node, cfg.RequireToken, cfg.Logger),
+		audited:         gate.NewAudit(cfg.Audit, node.ID()),
+		progress:        newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
+		stopping:        make(chan struct{}),
 	}
 	s.impaired = func() bool { return false }
 	if n, ok := node.(impairedNode); ok {

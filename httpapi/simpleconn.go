@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -130,7 +131,11 @@ func (s *simpleConn) serve() {
 // await waits for the next request. It returns false if there will be none.
 func (s *simpleConn) await() bool {
 	s.in, s.at = s.in[:0], 0
-	if s.state.Load() != simpleNew {
+	first := s.state.Load() == simpleNew
+	if first && s.abandonedEarly() {
+		return false
+	}
+	if !first {
 		s.state.Store(simpleIdle)
 		// shutdown closes idle connections. One that becomes idle after that must close itself.
 		if s.srv.simple.closed.Load() {
@@ -139,12 +144,29 @@ func (s *simpleConn) await() bool {
 	}
 	n, err := s.nc.Read(s.in[:simpleBuffer])
 	if s.state.Swap(simpleBusy) == simpleClosed || err != nil {
+		if first && time.Since(s.accepted) >= staleAfter && !os.IsTimeout(err) {
+			s.srv.overload.abandoned.Add(1) // most likely during the handshake
+		}
 		s.refusePlain(err)
 		s.refuseCertificate(err)
 		return false
 	}
 	s.in = s.in[:n]
 	return true
+}
+
+// abandonedEarly reports whether the client of a TLS connection left while this goroutine waited for a CPU.
+// The handshake would notice only after its expensive half.
+func (s *simpleConn) abandonedEarly() bool {
+	secured, ok := s.nc.(*tlsconn.Conn)
+	if !ok || time.Since(s.accepted) < staleAfter {
+		return false
+	}
+	_, closed := queuedState(secured.Below())
+	if closed {
+		s.srv.overload.abandoned.Add(1)
+	}
+	return closed
 }
 
 // handOver moves the connection to net/http.

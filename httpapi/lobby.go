@@ -1,0 +1,223 @@
+package httpapi
+
+import (
+	"bytes"
+	"net"
+	"net/netip"
+	"runtime"
+	"slices"
+	"time"
+
+	"trivet/internal/tlsconn"
+)
+
+const (
+	// healthCheckProtocol marks a health check over TLS, whose request is not visible before the handshake.
+	// The client offers it by ALPN, beside the protocol that it speaks.
+	healthCheckProtocol = "trivet-health"
+	// lobbyPatience is how long a connection may wait in a full lobby before it is closed.
+	lobbyPatience = 2 * time.Second
+	// peekBytes has room for a ClientHello.
+	peekBytes = 2048
+)
+
+// sockets gives access to connections that are accepted, but unknown to Go's runtime, which would take
+// several more system calls for each.
+type sockets interface {
+	// accept returns false if no connection is queued.
+	accept() (fd int, from netip.Addr, ok bool)
+	// peek returns the first bytes without consuming them; none if they have not arrived.
+	peek(fd int, buf []byte) []byte
+	// closed reports for each connection whether its client has closed it.
+	closed(fds []int) []bool
+	// open converts fd to a connection, or closes it.
+	open(fd int) (net.Conn, error)
+	drop(fd int)
+}
+
+// lobby holds a listener's new connections during an overload (overload.go). Each has a connection slot.
+//
+// The newest are admitted first, because the oldest would time out before their response. Health checks,
+// watches and other requests that wait are admitted at once if they can be recognized.
+type lobby struct {
+	l       *listener
+	sockets sockets
+	waiting []arrival // oldest first
+	// bySource counts the waiting connections of each client address.
+	bySource map[netip.Addr]int
+	peeked   [peekBytes]byte
+}
+
+type arrival struct {
+	fd   int
+	from netip.Addr
+	at   time.Time
+	// known is set once the first bytes were examined.
+	known bool
+}
+
+// run serves the listener until the overload is over or the listener is closed.
+func (b *lobby) run() {
+	srv := b.l.srv
+	signs := &srv.overload
+	signs.lobbies.Add(1)
+	defer signs.lobbies.Add(-1)
+	var (
+		rate, credit     = unpaced, pace(0) // nobody enters before the CPU was measured
+		began, slept     = time.Now(), time.Duration(0)
+		before           = signs.outcomes()
+		abandoned, calm  = signs.abandoned.Load(), began.Add(overloadWindow)
+		loneSourceIsNext = true
+	)
+	for {
+		select {
+		case <-b.l.closed:
+			b.remove(func(int) bool { return true }, b.drop)
+			return
+		default:
+		}
+		b.fill(time.Now())
+		now := time.Now()
+		if took := now.Sub(began); took >= paceInterval {
+			after := signs.outcomes()
+			rate = rate.next(slept < took*3/4, after.since(before))
+			b.dropAbandoned()
+			if n := signs.abandoned.Load(); n != abandoned {
+				abandoned, calm = n, now.Add(overloadWindow)
+			} else if now.After(calm) {
+				b.remove(func(int) bool { return true }, b.admit)
+				return
+			}
+			credit = min(credit+rate, max(rate, 1))
+			began, slept, before, loneSourceIsNext = now, 0, after, true
+		}
+		b.remove(b.exempt(now), b.admit)
+		// An address with one connection is not the cause: it may be a probe, or an operator.
+		if loneSourceIsNext && b.admitNewest(1, func(a arrival) bool { return b.bySource[a.from] == 1 }) > 0 {
+			loneSourceIsNext = false
+		}
+		credit -= pace(b.admitNewest(int(credit), func(arrival) bool { return true }))
+		if rate < unpaced && len(b.waiting) > overloadAbandoned {
+			srv.overloadWarning.Do(func() {
+				srv.cfg.Logger.Warn("this member is short of CPU and clients are timing out; new connections wait until open ones are served promptly")
+			})
+		}
+		// Any time beyond slept is spent working or waiting for a CPU.
+		time.Sleep(lobbyTick)
+		runtime.Gosched() // a goroutine that a timer wakes goes ahead of the others
+		slept += lobbyTick
+	}
+}
+
+// fill accepts the queued connections. If the lobby is full, they stay in the kernel's queue.
+func (b *lobby) fill(now time.Time) {
+	srv := b.l.srv
+	most := max(srv.cfg.MaxConns/2, 1)
+	if len(b.waiting) >= most {
+		b.remove(func(i int) bool { return now.Sub(b.waiting[i].at) >= lobbyPatience }, b.drop)
+	}
+	for len(b.waiting) < most {
+		select {
+		case srv.connSlots <- struct{}{}:
+		default:
+			return
+		}
+		fd, from, ok := b.sockets.accept()
+		if !ok {
+			<-srv.connSlots
+			return
+		}
+		b.waiting = append(b.waiting, arrival{fd: fd, from: from, at: now})
+		b.bySource[from]++
+	}
+}
+
+// exempt returns a function that reports whether a connection need not wait.
+func (b *lobby) exempt(now time.Time) func(i int) bool {
+	return func(i int) bool {
+		a := &b.waiting[i]
+		if a.known {
+			return false
+		}
+		first := b.sockets.peek(a.fd, b.peeked[:])
+		a.known = len(first) > 0 || now.Sub(a.at) >= staleAfter
+		return len(first) > 0 && !beginsShortRequest(first)
+	}
+}
+
+// beginsShortRequest reports whether a connection's first bytes may be those of a request for which
+// call.short holds.
+func beginsShortRequest(first []byte) bool {
+	if tlsconn.Begins(first) {
+		return !bytes.Contains(first, []byte(healthCheckProtocol))
+	}
+	_, rest, _ := bytes.Cut(first, []byte(" "))
+	target, _, complete := bytes.Cut(rest, []byte(" "))
+	path, query, _ := bytes.Cut(target, []byte("?"))
+	has := func(prefix, suffix string) bool {
+		return bytes.HasPrefix(path, []byte(prefix)) && bytes.HasSuffix(path, []byte(suffix))
+	}
+	return !complete || has("/v1/kv", "") && !bytes.Contains(query, []byte("wait_revision=")) ||
+		has("/v1/txn", "") || has("/v1/batch", "") || has("/v1/indexes/", "/query") || has("/v1/queues/", "/jobs")
+}
+
+// dropAbandoned closes the connections whose clients have left, or have closed their sending half.
+func (b *lobby) dropAbandoned() {
+	fds := make([]int, len(b.waiting))
+	for i, a := range b.waiting {
+		fds[i] = a.fd
+	}
+	closed := b.sockets.closed(fds)
+	b.remove(func(i int) bool { return closed[i] }, func(a arrival) {
+		b.l.srv.overload.abandoned.Add(1)
+		b.drop(a)
+	})
+}
+
+// admitNewest admits up to n connections that are eligible, and returns their number.
+func (b *lobby) admitNewest(n int, eligible func(arrival) bool) (admitted int) {
+	for i := len(b.waiting) - 1; i >= 0 && admitted < n; i-- {
+		if a := b.waiting[i]; eligible(a) {
+			b.waiting = slices.Delete(b.waiting, i, i+1)
+			b.forget(a)
+			b.admit(a)
+			admitted++
+		}
+	}
+	return admitted
+}
+
+// remove passes the selected connections to then, and takes them out of the lobby.
+func (b *lobby) remove(selected func(i int) bool, then func(arrival)) {
+	kept := b.waiting[:0]
+	for i := range b.waiting {
+		if selected(i) {
+			b.forget(b.waiting[i])
+			then(b.waiting[i])
+		} else {
+			kept = append(kept, b.waiting[i])
+		}
+	}
+	b.waiting = kept
+}
+
+func (b *lobby) forget(a arrival) {
+	if b.bySource[a.from]--; b.bySource[a.from] == 0 {
+		delete(b.bySource, a.from)
+	}
+}
+
+func (b *lobby) admit(a arrival) {
+	nc, err := b.sockets.open(a.fd)
+	if err != nil { // out of file descriptors
+		<-b.l.srv.connSlots
+		return
+	}
+	b.l.serve(nc)
+}
+
+func (b *lobby) drop(a arrival) {
+	b.sockets.drop(a.fd)
+	<-b.l.srv.connSlots
+	b.l.srv.metrics.http.refused.WithLabelValues(string(refusedCPU)).Inc()
+}

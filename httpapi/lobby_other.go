@@ -1,0 +1,8 @@
+//go:build !linux
+
+package httpapi
+
+import "net"
+
+// socketsOf returns nil: only Linux has a lobby.
+func socketsOf(net.Listener) sockets { return nil }

@@ -1,0 +1,105 @@
+package httpapi
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// An HTTP/1.1 client that times out closes its connection, and opens another for its next request. Once a
+// member responds later than the clients' deadline, every request therefore costs a new connection and
+// a handshake, which leaves no CPU for responses. Rejecting the excess with 429 does not help enough: it
+// costs a third as much as serving it.
+//
+// So while clients give up and the member is short of CPU, new connections wait in a lobby (lobby.go),
+// where they cost three system calls. They are admitted as fast as the open ones still get prompt
+// responses, and those carry the member's peak load.
+
+const (
+	// Connections pass through the lobby from when overloadAbandoned have been abandoned within
+	// overloadWindow, until none has been for as long.
+	overloadAbandoned = 16
+	overloadWindow    = time.Second
+	// paceInterval is how often the pace is adjusted, and lobbyTick how often connections are accepted.
+	paceInterval = 100 * time.Millisecond
+	lobbyTick    = 20 * time.Millisecond
+	// leastPace keeps admitting two connections per second, however slow the responses are.
+	leastPace = 0.2
+)
+
+// overload collects the signs of overload. Only short requests count: neither health checks nor requests that wait.
+type overload struct {
+	// abandoned counts the requests and new connections whose client has left without a response.
+	abandoned atomic.Int64
+	// lobbies counts the listeners that use their lobby. The other counters only run meanwhile.
+	lobbies                atomic.Int32
+	finished, slow, wasted atomic.Int64
+}
+
+// count records a request that has ended.
+func (o *overload) count(c *call) {
+	slow := c.took >= staleAfter
+	if c.took < callerCheckDelay && o.lobbies.Load() == 0 || c.conn == nil || !c.short() {
+		return
+	}
+	wasted := !c.isHTTP2() && c.r.Context().Err() != nil
+	if wasted {
+		o.abandoned.Add(1)
+	}
+	if o.lobbies.Load() == 0 {
+		return
+	}
+	o.finished.Add(1)
+	if slow {
+		o.slow.Add(1)
+	}
+	if wasted {
+		o.wasted.Add(1)
+	}
+}
+
+// outcomes counts short requests. The client of a wasted one left before the response.
+type outcomes struct{ finished, slow, wasted int64 }
+
+func (o *overload) outcomes() outcomes {
+	return outcomes{o.finished.Load(), o.slow.Load(), o.wasted.Load()}
+}
+
+func (o outcomes) since(before outcomes) outcomes {
+	return outcomes{o.finished - before.finished, o.slow - before.slow, o.wasted - before.wasted}
+}
+
+// abandonments detects a burst of abandoned requests. It belongs to one listener.
+type abandonments struct {
+	since time.Time
+	count int64
+}
+
+// burst takes the present value of overload.abandoned.
+func (a *abandonments) burst(now time.Time, count int64) bool {
+	age, n := now.Sub(a.since), count-a.count
+	if age >= overloadWindow {
+		a.since, a.count = now, count
+	}
+	return n >= overloadAbandoned*int64(max(age/overloadWindow, 1))
+}
+
+// pace is the number of connections to admit per paceInterval.
+type pace float64
+
+// unpaced admits every connection.
+const unpaced pace = 1 << 20
+
+// next returns the pace after an interval. Slow responses lower it only if the CPU is their cause: during
+// an election or with a slow disk, connections cost nothing that is scarce.
+func (p pace) next(shortOfCPU bool, o outcomes) pace {
+	finished := pace(o.finished)
+	switch {
+	case !shortOfCPU:
+		return min(2*p+1, unpaced)
+	case 2*o.slow > o.finished || 10*o.wasted > o.finished:
+		return max(min(p, finished)/2, leastPace)
+	case p < max(2, finished/8):
+		return p + 0.5
+	}
+	return min(p, max(2, finished))
+}

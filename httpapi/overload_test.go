@@ -1,0 +1,144 @@
+package httpapi
+
+import (
+	"context"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestOnlyAShortageOfCPULowersThePace(t *testing.T) {
+	allSlow, prompt := outcomes{finished: 100, slow: 100, wasted: 100}, outcomes{finished: 100}
+	require.Equal(t, unpaced, unpaced.next(false, allSlow), "an election or a slow disk")
+	require.GreaterOrEqual(t, unpaced.next(true, prompt), pace(100), "a busy member that keeps up")
+	p := unpaced
+	for range 10 {
+		p = p.next(true, allSlow)
+	}
+	require.Equal(t, pace(leastPace), p)
+	require.Greater(t, p.next(true, prompt), p)
+	for range 20 {
+		p = p.next(false, outcomes{})
+	}
+	require.Equal(t, unpaced, p)
+}
+
+func TestOnlyAbandonedShortRequestsAreASignOfOverload(t *testing.T) {
+	s, err := New(newSoloNode(), Config{})
+	require.NoError(t, err)
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	for target, short := range map[string]bool{
+		"/v1/kv/k": true, "/v1/kv?prefix=a": true, "/v1/txn": true, "/v1/batch": true, "/v1/indexes/i/query": true, "/v1/queues/q/jobs": true,
+		"/readyz": false, "/metrics": false, "/v1/watch?key=k": false, "/v1/kv/k?wait_revision=2": false, "/v1/queues/q/receive": false, "/v1/locks/l": false,
+	} {
+		require.Equal(t, short, beginsShortRequest([]byte("GET "+target+" HTTP/1.1\r\n")), target)
+		for _, ctx := range []context.Context{t.Context(), gone} {
+			c := &call{srv: s, r: httptest.NewRequestWithContext(ctx, http.MethodGet, target, nil), conn: &conn{}, took: time.Minute}
+			c.resource, _ = s.find(c.r)
+			c.query, _ = parseQuery(c.r.URL.RawQuery, []string{"prefix", "key", "wait_revision"})
+			var o overload
+			o.count(c)
+			require.Equal(t, short && ctx == gone, o.abandoned.Load() == 1, target)
+		}
+	}
+}
+
+func TestAHealthCheckIsRecognizedBeforeItsHandshake(t *testing.T) {
+	for protocol, short := range map[string]bool{"h2": true, healthCheckProtocol: false} {
+		client, server := net.Pipe()
+		go tls.Client(client, &tls.Config{ServerName: "n1", NextProtos: []string{"http/1.1", protocol}}).Handshake()
+		hello := make([]byte, peekBytes)
+		n, err := server.Read(hello)
+		require.NoError(t, err)
+		require.Equal(t, short, beginsShortRequest(hello[:n]))
+		server.Close()
+	}
+}
+
+func TestOccasionalTimeoutsAreNoBurst(t *testing.T) {
+	now := time.Now()
+	a := abandonments{since: now}
+	for i := range int64(1000) {
+		require.False(t, a.burst(now.Add(time.Duration(i)*overloadWindow/10), i))
+	}
+	require.False(t, a.burst(now.Add(time.Hour), 2000))
+	require.True(t, a.burst(now.Add(time.Hour), 2000+overloadAbandoned))
+}
+
+// fakeSockets has the connections 1 to queued, all from one address. Those up to left are closed.
+type fakeSockets struct {
+	mu                     sync.Mutex
+	queued, accepted, left int
+	opened, dropped        []int
+	// stall is how long each call of accept takes, as if the process were throttled.
+	stall time.Duration
+	first map[int]string
+}
+
+func (s *fakeSockets) accept() (int, netip.Addr, bool) {
+	if s.accepted == s.queued {
+		time.Sleep(s.stall)
+		return 0, netip.Addr{}, false
+	}
+	s.accepted++
+	return s.accepted, netip.IPv6Loopback(), true
+}
+
+func (s *fakeSockets) peek(fd int, _ []byte) []byte {
+	if first, ok := s.first[fd]; ok {
+		return []byte(first)
+	}
+	return []byte("PUT /v1/kv/k HTTP/1.1\r\n")
+}
+
+func (s *fakeSockets) closed(fds []int) (closed []bool) {
+	for _, fd := range fds {
+		closed = append(closed, fd <= s.left)
+	}
+	return closed
+}
+
+func (s *fakeSockets) open(fd int) (net.Conn, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened = append(s.opened, fd)
+	return nil, net.ErrClosed
+}
+
+func (s *fakeSockets) drop(fd int) { s.dropped = append(s.dropped, fd) }
+
+func TestTheLobbyLimitsOnlyAStarvedMemberAndLetsGo(t *testing.T) {
+	for name, stall := range map[string]time.Duration{"healthy": 0, "starved": paceInterval} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, err := New(newSoloNode(), Config{})
+				require.NoError(t, err)
+				fake := &fakeSockets{queued: 100, left: 10, stall: stall, first: map[int]string{50: "GET /readyz HTTP/1.1\r\n"}}
+				var done sync.WaitGroup
+				done.Go((&lobby{l: newListener(nil, s), sockets: fake, bySource: map[netip.Addr]int{}}).run)
+				time.Sleep(3*paceInterval/2 + time.Millisecond)
+				fake.mu.Lock()
+				early := append([]int(nil), fake.opened...)
+				fake.mu.Unlock()
+				done.Wait()
+				if stall == 0 {
+					require.Len(t, early, 90)
+				} else {
+					require.Equal(t, []int{50, 100, 99}, early, "the health check, then the newest")
+				}
+				require.Len(t, fake.opened, 90)
+				require.Len(t, fake.dropped, 10)
+				require.Empty(t, s.connSlots)
+			})
+		})
+	}
+}
