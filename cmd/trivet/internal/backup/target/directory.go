@@ -45,7 +45,10 @@ func (d *directory) Create(ctx context.Context, name string, r io.ReaderAt, size
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s: %w", path, ErrExists)
 	}
-	return explain(err)
+	if err = explain(err); errors.Is(err, ErrFull) {
+		atomicfile.RemoveStaleTemps(d.root) // those that were too recent at the first write
+	}
+	return err
 }
 
 func (d *directory) Open(_ context.Context, name string) (io.ReadCloser, error) {
@@ -121,7 +124,7 @@ func explain(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return fmt.Errorf("%w: free some space, or lower --keep", err)
+		return full(err)
 	case errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("%w: mount it read-write or, under systemd, add it to the unit's ReadWritePaths", err)
 	case errors.Is(err, fs.ErrPermission):

@@ -4,5 +4,7 @@
 // interrupted upload leaves nothing that looks like a backup.
 //
 // target.go defines the interface, and directory.go and s3.go implement it. Both pass the same tests (target_test.go).
-// The S3 tests use a mock, and also a real server if TRIVET_TEST_VERSITYGW names its binary.
+// credentials.go finds the credentials of a bucket. It uses a role only if the environment names one, and never the
+// instance metadata service. The S3 tests use mocks on loopback, and also a real server if TRIVET_TEST_VERSITYGW
+// names its binary.
 package target

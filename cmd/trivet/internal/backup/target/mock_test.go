@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"encoding/pem"
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -24,11 +25,13 @@ import (
 
 func TestMain(m *testing.M) {
 	firstRetry, partBytes = time.Millisecond, 5<<20
+	isolateFromAWS()
 	os.Exit(m.Run())
 }
 
 // mock implements the part of S3 that this package uses, with fault injection.
 type mock struct {
+	url     string
 	mu      sync.Mutex
 	objects map[string][]byte // by bucket and name
 	uploads map[string]map[int][]byte
@@ -44,6 +47,7 @@ func newMock(t *testing.T) (*mock, Target) {
 	// Over TLS, bodies come as they are, and not in signed chunks.
 	srv := httptest.NewTLSServer(m)
 	t.Cleanup(srv.Close)
+	m.url = srv.URL
 	ca := filepath.Join(t.TempDir(), "ca.crt")
 	require.NoError(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: srv.Certificate().Raw}), 0o600))
 	t.Setenv("SSL_CERT_FILE", ca)
@@ -63,9 +67,12 @@ func refuse(w http.ResponseWriter, status int, code string) {
 func etag(b []byte) string { return fmt.Sprintf(`"%x"`, md5.Sum(b)) }
 
 func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if m.fault != nil && m.fault(w, r) {
-		return
+	if m.fault == nil || !m.fault(w, r) {
+		m.serve(w, r)
 	}
+}
+
+func (m *mock) serve(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return // the sender gave up
@@ -180,11 +187,12 @@ func hijack(w http.ResponseWriter) {
 func TestTransientFaults(t *testing.T) {
 	content := bytes.Repeat([]byte("0123456789"), 100_000)
 	for what, fault := range map[string]func(m *mock, w http.ResponseWriter, r *http.Request){
-		"500":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 500, "InternalError") },
-		"503":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 503, "SlowDown") },
-		"400":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "RequestTimeout") },
-		"409":              func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 409, "ConditionalRequestConflict") },
-		"a cut connection": func(_ *mock, w http.ResponseWriter, _ *http.Request) { hijack(w) },
+		"500":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 500, "InternalError") },
+		"503":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 503, "SlowDown") },
+		"400":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "RequestTimeout") },
+		"expired credentials": func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 400, "ExpiredToken") },
+		"409":                 func(_ *mock, w http.ResponseWriter, _ *http.Request) { refuse(w, 409, "ConditionalRequestConflict") },
+		"a cut connection":    func(_ *mock, w http.ResponseWriter, _ *http.Request) { hijack(w) },
 		"a cut in the middle": func(m *mock, w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodGet || r.URL.Query().Has("list-type") {
 				_, _ = io.CopyN(io.Discard, r.Body, 1000)
@@ -242,6 +250,7 @@ func TestPermanentFaults(t *testing.T) {
 		m.fault = func(w http.ResponseWriter, _ *http.Request) bool { refuse(w, want.status, code); return true }
 		err := create(to, "o", []byte("x"))
 		require.ErrorContains(t, err, want.says, code)
+		require.Equal(t, want.status == http.StatusInsufficientStorage, errors.Is(err, ErrFull), code)
 		require.ErrorContains(t, err, "s3://bucket/some/prefix/o", code)
 	}
 }

@@ -21,10 +21,10 @@ import (
 
 // bucket stores objects in an S3 bucket.
 //
-// Every write sends If-None-Match: *, so the service refuses to overwrite an object. Credentials come from the standard
-// AWS environment variables and files. The instance metadata service is never queried.
+// Every write sends If-None-Match: *, so the service refuses to overwrite an object.
 type bucket struct {
 	core         *minio.Core
+	credentials  *credentials.Credentials
 	name, prefix string // prefix is empty or ends with '/'
 	wait         time.Duration
 }
@@ -57,11 +57,10 @@ func newBucket(path string, o Options) (*bucket, error) {
 	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("the endpoint %q is not a URL such as https://s3.example.com", endpoint)
 	}
-	from := credentials.NewChainCredentials([]credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}})
-	if v, err := from.GetWithContext(nil); err != nil || v.AccessKeyID == "" {
-		return nil, errors.New("no S3 credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for a profile in ~/.aws/credentials")
-	} else if strings.ContainsAny(v.AccessKeyID+v.SecretAccessKey+v.SessionToken, "\r\n") {
-		return nil, errors.New("the S3 credentials contain a line break: save the file that sets them with Unix line endings")
+	region := cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1")
+	from, err := findCredentials(region)
+	if err != nil {
+		return nil, err
 	}
 	lookup := minio.BucketLookupAuto
 	if o.PathStyle {
@@ -71,12 +70,12 @@ func newBucket(path string, o Options) (*bucket, error) {
 		Creds: from, Secure: u.Scheme == "https", BucketLookup: lookup,
 		// The library would retry with the same reader, which the previous attempt may still be using.
 		MaxRetries: 1,
-		Region:     cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), "us-east-1"),
+		Region:     region,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("s3://%s: %w", path, err)
 	}
-	return &bucket{core: core, name: name, prefix: prefix, wait: cmp.Or(o.Wait, time.Minute)}, nil
+	return &bucket{core: core, credentials: from, name: name, prefix: prefix, wait: cmp.Or(o.Wait, time.Minute)}, nil
 }
 
 func (b *bucket) String() string { return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix, "/") }
@@ -179,6 +178,9 @@ func (b *bucket) try(ctx context.Context, send func(context.Context, *watchdog) 
 		attempt, w := b.watch(ctx)
 		err := w.cause(send(attempt, w))
 		w.stop()
+		if minio.ToErrorResponse(err).Code == "ExpiredToken" { // the local clock may be behind
+			b.credentials.Expire()
+		}
 		if err == nil || n == attempts || ctx.Err() != nil || !transient(err) {
 			return err
 		}
@@ -195,18 +197,21 @@ func transient(err error) bool {
 	response := minio.ToErrorResponse(err)
 	switch response.Code {
 	case "RequestTimeout", "IncompleteBody", "BadDigest", // status 400: the body stalled or was corrupted in transit
+		"ExpiredToken",                                   // status 400: the next attempt renews the credentials
 		"ConditionalRequestConflict", "OperationAborted": // status 409: a concurrent operation on the same key
 		return true
 	}
 	switch response.StatusCode {
 	case 0, http.StatusRequestTimeout, http.StatusTooManyRequests: // 0: no response
 		return true
+	case http.StatusOK: // a multipart completion reports its failure in the body, after the status
+		return response.Code != "PreconditionFailed"
 	}
 	return response.StatusCode >= 500 && response.StatusCode != http.StatusNotImplemented && response.StatusCode != http.StatusInsufficientStorage
 }
 
 func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	r := &bucketReader{b: b, ctx: ctx, name: name}
+	r := &bucketReader{b: b, ctx: ctx, name: name, size: -1}
 	// Connect now, so that Open reports a missing object.
 	return r, b.explain(name, b.try(ctx, func(context.Context, *watchdog) error { return r.open() }))
 }
@@ -279,14 +284,15 @@ func (b *bucket) explain(name string, err error) error {
 		return fmt.Errorf("%s: %w", where, ErrExists)
 	case response.Code == "NoSuchKey":
 		return fmt.Errorf("%s: %w", where, ErrMissing)
+	case response.StatusCode == http.StatusInsufficientStorage, strings.Contains(response.Code, "Quota"), strings.Contains(response.Code, "StorageFull"):
+		return fmt.Errorf("%s: %w", where, full(err))
+	case errors.Is(err, errRole):
 	case response.Code == "NoSuchBucket":
 		remedy = "the bucket does not exist: create it or choose another"
 	case response.StatusCode == http.StatusForbidden:
 		remedy = "access denied: the credentials need permission to get, put, list and delete objects in the bucket"
 	case response.Code == "AuthorizationHeaderMalformed", response.Code == "PermanentRedirect":
 		remedy = "the bucket is in another region: specify --s3-region"
-	case response.StatusCode == http.StatusInsufficientStorage, strings.Contains(response.Code, "Quota"), strings.Contains(response.Code, "StorageFull"):
-		remedy = "the storage is full: free some space, or lower --keep"
 	case response.StatusCode == http.StatusServiceUnavailable, response.Code == "SlowDown":
 		remedy = "the service is overloaded"
 	case response.StatusCode == http.StatusNotImplemented:
@@ -348,81 +354,4 @@ type watched struct {
 func (r *watched) Read(p []byte) (int, error) {
 	r.w.progress()
 	return r.ReadSeeker.Read(p)
-}
-
-// bucketReader reads an object, and resumes with a range request if the connection breaks.
-type bucketReader struct {
-	b    *bucket
-	ctx  context.Context
-	name string
-
-	body   io.ReadCloser // nil if there is no connection
-	w      *watchdog
-	etag   string
-	offset int64
-	size   int64
-	failed int // attempts since the last byte
-}
-
-func (r *bucketReader) open() error {
-	ctx, w := r.b.watch(r.ctx)
-	options := minio.GetObjectOptions{}
-	if r.etag != "" { // the remainder must come from the same object
-		err := errors.Join(options.SetMatchETag(r.etag), options.SetRange(r.offset, 0))
-		if err != nil {
-			w.stop()
-			return err
-		}
-	}
-	body, info, _, err := r.b.core.GetObject(ctx, r.b.name, r.b.prefix+r.name, options)
-	if err != nil {
-		err = w.cause(err)
-		w.stop()
-		return err
-	}
-	if r.etag == "" {
-		r.etag, r.size = info.ETag, info.Size
-	}
-	r.body, r.w = body, w
-	return nil
-}
-
-func (r *bucketReader) Read(p []byte) (int, error) {
-	for pause := firstRetry; r.offset < r.size; pause *= 2 {
-		err := error(nil)
-		if r.body == nil {
-			err = r.open()
-		}
-		for err == nil {
-			r.w.progress()
-			var n int
-			if n, err = r.body.Read(p); n > 0 {
-				r.offset, r.failed = r.offset+int64(n), 0
-				return n, nil
-			}
-		}
-		if r.body != nil {
-			err = r.w.cause(err)
-			r.Close()
-		}
-		if r.failed++; r.failed >= attempts || r.ctx.Err() != nil {
-			// Not wrapped: an unexpected EOF here is a network failure, not a truncated object.
-			return 0, fmt.Errorf("%s/%s: the download failed at byte %d of %d: %v", r.b, r.name, r.offset, r.size, err)
-		}
-		select {
-		case <-time.After(pause):
-		case <-r.ctx.Done():
-		}
-	}
-	return 0, io.EOF
-}
-
-func (r *bucketReader) Close() error {
-	if r.body == nil {
-		return nil
-	}
-	r.w.stop()
-	err := r.body.Close()
-	r.body = nil
-	return err
 }

@@ -39,7 +39,14 @@ var (
 	ErrExists = errors.New("object already exists")
 	// ErrMissing is returned when opening an object that does not exist.
 	ErrMissing = errors.New("no such object")
+	// ErrFull is returned when creating an object for which the target has no space or quota.
+	ErrFull = errors.New("the target is full")
 )
+
+// full returns ErrFull with its cause and remedy.
+func full(cause error) error {
+	return fmt.Errorf("%w (%w): free some space, or run trivet backup run with a lower --keep", ErrFull, cause)
+}
 
 // Options configure access to a bucket. Directories ignore them.
 type Options struct {
