@@ -41,14 +41,17 @@ type Config struct {
 // The goroutine that calls Run copies the log (logs.go). A second one, which Run joins, takes and verifies snapshots
 // (monitor.go).
 type Archiver struct {
-	cfg Config
+	cfg       Config
+	retention retention
 
 	mu     sync.Mutex
 	report Report
 }
 
 // New returns an Archiver.
-func New(cfg Config) *Archiver { return &Archiver{cfg: cfg} }
+func New(cfg Config) *Archiver {
+	return &Archiver{cfg: cfg, retention: retention{stalls: map[int64]stall{}}}
+}
 
 // Bounds of the exponential backoff between retries.
 const (
@@ -59,7 +62,8 @@ const (
 // Run archives until ctx is canceled, and then returns nil. When the cluster's history changes, it starts a new archive.
 //
 // It fails if the cluster rejects the caller or the target is not writable at startup, if it would continue an encrypted
-// backup unencrypted, or if the endpoints switch to an unrelated cluster. All other failures are logged and retried.
+// backup unencrypted, or if the endpoints switch to an unrelated cluster. All other failures, including a full target, are
+// logged and retried.
 func (a *Archiver) Run(ctx context.Context) error {
 	started := false
 	for backoff := minBackoff; ctx.Err() == nil; {
@@ -76,7 +80,7 @@ func (a *Archiver) Run(ctx context.Context) error {
 		case historyChanged(err):
 			a.cfg.Logger.Warn("the cluster no longer matches the archive; checking where to continue")
 			sleep(ctx, minBackoff-time.Since(began))
-		case errors.Is(err, errNoRecipient), !started && !retryable(err):
+		case errors.Is(err, errNoRecipient), !started && !retryable(err) && !errors.Is(err, target.ErrFull):
 			return explainSource(err)
 		default:
 			a.failed("cannot start the backup", err)
@@ -125,10 +129,11 @@ func (a *Archiver) attach(ctx context.Context) (*session, error) {
 	} else {
 		err = s.resume(ctx, end)
 	}
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = s.archive.checkWritable(ctx)
 	}
-	return s, s.archive.checkWritable(ctx)
+	s.makeRoom(ctx, err)
+	return s, err
 }
 
 // startAt starts an empty archive at the cluster's last entry.
@@ -245,13 +250,14 @@ func (a *Archiver) failed(what string, err error) {
 }
 
 // retry calls attempt at least once, and until it succeeds or ctx is canceled. It returns the last error.
-func (a *Archiver) retry(ctx context.Context, what string, attempt func() error) error {
+func (s *session) retry(ctx context.Context, what string, attempt func() error) error {
 	for backoff := minBackoff; ; backoff = min(2*backoff, maxBackoff) {
 		err := attempt()
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		a.failed(what, err)
+		s.failed(what, err)
+		s.makeRoom(ctx, err)
 		sleep(ctx, backoff)
 	}
 }

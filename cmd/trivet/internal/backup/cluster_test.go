@@ -193,6 +193,30 @@ type memory struct {
 	// readOnly rejects writes, and denied is a prefix that cannot be listed.
 	readOnly bool
 	denied   string
+	// capacity, if not nil, limits the size of all objects, each with a byte for its name.
+	capacity *int
+	opens    []string
+}
+
+// limit leaves the target with that many free bytes, which may be negative.
+func (m *memory) limit(free int) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.capacity = new(m.used() + free)
+}
+
+func (m *memory) used() (n int) {
+	for _, b := range m.objects {
+		n += 1 + len(b)
+	}
+	return n
+}
+
+// opened returns how often objects whose names have a part were read.
+func (m *memory) opened(part string) int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return strings.Count(strings.Join(m.opens, " "), part)
 }
 
 func newMemory() *memory { return &memory{objects: map[string][]byte{}} }
@@ -218,6 +242,9 @@ func (m *memory) Create(_ context.Context, name string, r io.ReaderAt, size int6
 	if _, there := m.objects[name]; there {
 		return target.ErrExists
 	}
+	if m.capacity != nil && m.used()+1+len(b) > *m.capacity {
+		return target.ErrFull
+	}
 	if m.garbles > 0 && strings.Contains(name, "/full/") {
 		m.garbles--
 		b[len(b)/2] ^= 1
@@ -229,6 +256,7 @@ func (m *memory) Create(_ context.Context, name string, r io.ReaderAt, size int6
 func (m *memory) Open(_ context.Context, name string) (io.ReadCloser, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.opens = append(m.opens, name)
 	b, there := m.objects[name]
 	if !there {
 		return nil, target.ErrMissing

@@ -27,7 +27,7 @@
 //	fulls.go     taking snapshots, and one-off backups
 //	monitor.go   scheduling snapshots and checking that the archive stays restorable
 //	verify.go    verification
-//	expire.go    retention
+//	expire.go    retention, also while the target is full
 //	report.go    Prometheus metrics
 //	keys.go      encryption with age
 //

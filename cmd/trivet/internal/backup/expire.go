@@ -1,10 +1,14 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
+
+	"trivet/cmd/trivet/internal/backup/target"
 )
 
 // minRetention is how old a verified snapshot must be before anything older is removed. It leaves time to notice that
@@ -21,41 +25,73 @@ type Expiry struct {
 	Corrupt []error
 }
 
-// expire applies the retention period to the current archive and the cluster's earlier ones.
-func (m *monitor) expire(ctx context.Context) error {
-	if m.cfg.Keep <= 0 {
-		return nil
+// retention is what expiry remembers. Its mutex is held throughout an expiry, which either goroutine may start.
+type retention struct {
+	sync.Mutex
+	// applied is the start of the retention period that was last applied.
+	applied time.Time
+	// stalls has the periods in which the target was full, by the time of the snapshot before each, in Unix milliseconds.
+	stalls map[int64]stall
+}
+
+// stall is a period that this process has measured on the monotonic clock.
+type stall struct{ first, last time.Time }
+
+// expire applies the retention period at startup and after a snapshot.
+func (s *session) expire(ctx context.Context) { s.tryExpiry(ctx, false) }
+
+// makeRoom applies the retention period if err says that the target is full. It removes nothing that expire would keep.
+func (s *session) makeRoom(ctx context.Context, err error) {
+	if errors.Is(err, target.ErrFull) {
+		s.tryExpiry(ctx, true)
 	}
-	all, err := m.generations(ctx, m.cluster)
+}
+
+func (s *session) tryExpiry(ctx context.Context, full bool) {
+	if s.cfg.Keep <= 0 {
+		return
+	}
+	s.retention.Lock()
+	defer s.retention.Unlock()
+	if err := s.applyRetention(ctx, full); err != nil && ctx.Err() == nil {
+		s.failed("cannot remove expired backups", err)
+	}
+}
+
+// applyRetention expires the current archive and the cluster's earlier ones.
+func (s *session) applyRetention(ctx context.Context, full bool) error {
+	all, err := s.generations(ctx, s.cluster)
 	if err != nil {
 		return err
 	}
-	oldest, err := m.retainFrom(ctx, all)
-	if err != nil || oldest.IsZero() {
+	oldest, err := s.retainFrom(ctx, all, full)
+	// Expiry rereads a snapshot, which is too expensive to repeat at every failed write.
+	if err != nil || oldest.IsZero() || full && oldest.Equal(s.retention.applied) {
 		return err
 	}
 	covered := false // by a later archive
 	for _, a := range slices.Backward(all) {
 		var e Expiry
 		switch {
-		case a.generation().number > m.archive.generation().number:
+		case a.generation().number > s.archive.generation().number:
 			continue
-		case covered && a.Name != m.archive.Name:
+		case covered && a.Name != s.archive.Name:
 			e.Removed, err = a.removeIfOlder(ctx, oldest)
 		default:
 			e, err = a.Expire(ctx, oldest)
 			covered = e.Base.Index != 0
 		}
 		for _, err := range e.Corrupt {
-			m.alarm("an old snapshot is corrupt; keeping the one before it", err)
+			s.alarm("an old snapshot is corrupt; keeping the one before it", err)
 		}
 		if e.Removed > 0 {
-			m.cfg.Logger.Info("removed old backups", "archive", a.Name, "objects", e.Removed)
+			s.cfg.Logger.Info("removed old backups", "archive", a.Name, "objects", e.Removed)
 		}
 		if err != nil {
 			return err
 		}
 	}
+	s.retention.applied = oldest
 	return nil
 }
 
@@ -67,8 +103,11 @@ const snapshotSlack = time.Hour
 // A clock that jumps ahead would expire everything, and the leader's is no safeguard, because it may be the same clock.
 // So the period must also be filled with snapshots. The latest implausibly long interval between two counts as
 // snapshotSlack. Earlier ones count as up to a day, so that a backup that is stopped every night still expires.
-func (m *monitor) retainFrom(ctx context.Context, all []*Archive) (time.Time, error) {
-	keep := max(m.cfg.Keep, minRetention)
+//
+// A full target takes no snapshots, and would therefore never expire any. So the time for which this process has seen it
+// full counts as well; full says that it is now.
+func (s *session) retainFrom(ctx context.Context, all []*Archive, full bool) (time.Time, error) {
+	keep, stalls := max(s.cfg.Keep, minRetention), s.retention.stalls
 	next, age, outage := time.Now(), time.Duration(0), snapshotSlack
 	for _, a := range slices.Backward(all) {
 		fulls, err := a.Fulls(ctx)
@@ -80,8 +119,14 @@ func (m *monitor) retainFrom(ctx context.Context, all []*Archive) (time.Time, er
 			if interval < 0 {
 				continue // a clock that jumps repeatedly must not count the same period twice
 			}
-			if interval > m.cfg.FullEvery+snapshotSlack {
-				interval, outage = min(interval, outage), 24*time.Hour
+			stalled := stalls[f.At.UnixMilli()]
+			if full { // f is the newest snapshot
+				now := time.Now()
+				stalled, full = stall{cmp.Or(stalled.first, now), now}, false
+				stalls[f.At.UnixMilli()] = stalled
+			}
+			if interval > s.cfg.FullEvery+snapshotSlack {
+				interval, outage = min(interval, outage+stalled.last.Sub(stalled.first)), 24*time.Hour
 			}
 			if next, age = f.At, age+interval; age >= keep {
 				return f.At, nil
@@ -119,7 +164,10 @@ func (a *Archive) Expire(ctx context.Context, oldest time.Time) (e Expiry, err e
 		e.Removed, err = a.removeBefore(ctx, c, f)
 		break
 	}
-	return e, errors.Join(err, v.Save(ctx))
+	if saveErr := v.Save(ctx); !errors.Is(saveErr, target.ErrFull) { // the next expiry finds the corruption again
+		err = errors.Join(err, saveErr)
+	}
+	return e, err
 }
 
 // removeIfOlder removes the whole archive unless it contains anything written after oldest.

@@ -37,6 +37,7 @@ func (m *monitor) run(ctx, active context.Context) error {
 		m.alarm("cannot read the existing archive; taking a new snapshot", err)
 		m.broken = true
 	}
+	m.expire(active)
 	for backoff := minBackoff; active.Err() == nil; {
 		what := "cannot list the archive"
 		due, err := m.audit(active)
@@ -54,6 +55,7 @@ func (m *monitor) run(ctx, active context.Context) error {
 			return err
 		default:
 			m.failed(what, err)
+			m.makeRoom(active, err)
 			sleep(active, backoff)
 			backoff = min(2*backoff, maxBackoff)
 		}
@@ -135,9 +137,9 @@ func (m *monitor) audit(ctx context.Context) (due time.Time, err error) {
 }
 
 // alarm logs and counts a loss of archived data. Operators alert on the prefix of the message.
-func (m *monitor) alarm(what string, err error) {
-	m.cfg.Logger.Error("THE BACKUP IS NOT GOOD: "+what, "error", err)
-	m.update(func(r *Report) { r.FailedChecks++ })
+func (a *Archiver) alarm(what string, err error) {
+	a.cfg.Logger.Error("THE BACKUP IS NOT GOOD: "+what, "error", err)
+	a.update(func(r *Report) { r.FailedChecks++ })
 }
 
 // snapshot takes, stores and verifies a snapshot, and then applies the retention period.
@@ -162,9 +164,7 @@ func (m *monitor) snapshot(ctx, active context.Context) error {
 	if err := m.findOlderLosses(ctx); err != nil && ctx.Err() == nil {
 		m.failed("cannot list the archive", err)
 	}
-	if err := m.expire(ctx); err != nil && ctx.Err() == nil {
-		m.failed("cannot remove expired backups", err)
-	}
+	m.expire(ctx)
 	return nil
 }
 

@@ -1,0 +1,95 @@
+package backup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+const day = 24 * time.Hour
+
+// work writes an entry every six hours.
+func (w *work) work(d time.Duration) {
+	for range d / (6 * time.Hour) {
+		w.write(1)
+		time.Sleep(6*time.Hour - time.Second)
+	}
+}
+
+// threeDays leaves an archiver running with the given retention, after 13 snapshots.
+func (w *work) threeDays(keep time.Duration) {
+	w.cfg.Keep, w.cfg.Every, w.cfg.FullEvery = keep, time.Minute, 6*time.Hour
+	w.start()
+	time.Sleep(10 * time.Minute)
+	w.work(3 * day)
+	require.Len(w.t, w.to.of("/full/"), 13)
+}
+
+func (w *work) requireCurrent() {
+	w.t.Helper()
+	w.write(1)
+	time.Sleep(5 * time.Minute)
+	w.requireLast()
+	require.WithinDuration(w.t, time.Now(), w.report().Verified, 7*time.Hour)
+	require.Zero(w.t, w.report().FailedChecks)
+}
+
+func TestAFullTargetRecovers(t *testing.T) {
+	scenario(t, "when restarted with a shorter retention", func(t *testing.T, w *work) {
+		w.threeDays(30 * day)
+		require.NoError(t, w.stop())
+		w.to.limit(0) // not even the write probe fits
+		w.cfg.Keep = day
+		w.start()
+		w.work(6 * time.Hour)
+		w.requireCurrent()
+	})
+	scenario(t, "when old backups expire, however long that takes", func(t *testing.T, w *work) {
+		w.threeDays(4 * day)
+		w.to.limit(0)
+		before := w.to.names()
+		w.work(day)
+		require.Equal(t, before, w.to.names(), "nothing is older than the retention period")
+		w.work(day)
+		require.WithinDuration(t, time.Now(), w.report().Verified, day)
+		require.Zero(t, w.report().FailedChecks)
+	})
+	scenario(t, "when space is freed after the start", func(t *testing.T, w *work) {
+		w.to.limit(0)
+		w.start()
+		time.Sleep(time.Hour)
+		require.Contains(t, w.log.String(), "the target is full")
+		w.to.limit(1 << 20)
+		w.requireCurrent()
+	})
+}
+
+func TestAShorterRetentionAppliesAtStartup(t *testing.T) {
+	scenario(t, "before the next snapshot", func(t *testing.T, w *work) {
+		w.threeDays(30 * day)
+		require.NoError(t, w.stop())
+		w.cfg.Keep = day
+		w.start()
+		time.Sleep(time.Minute)
+		require.Len(t, w.to.of("/full/"), 5)
+	})
+}
+
+// Removing backups frees nothing if another program takes the space, or the bucket keeps old versions.
+func TestAFullTargetKeepsItsLastRestorableBackup(t *testing.T) {
+	for name, corrupt := range map[string]int{"intact": 0, "the newest snapshots are corrupt": 2} {
+		scenario(t, name, func(t *testing.T, w *work) {
+			w.threeDays(4 * day)
+			want := w.requireLast().Revision
+			for _, name := range w.to.of("/full/")[13-corrupt:] {
+				w.corrupt(name)
+			}
+			w.to.limit(-1 << 40)
+			time.Sleep(5 * day)
+			require.Len(t, w.to.of("/full/"), 1+corrupt)
+			require.Equal(t, want, w.requireLast().Revision)
+			require.Less(t, w.to.opened("/full/"), 100, "snapshots are reread at every retry")
+		})
+	}
+}
