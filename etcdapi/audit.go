@@ -4,19 +4,28 @@ import (
 	"context"
 	"log/slog"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"trivet/internal/access"
+	"trivet/internal/gate"
 )
 
-// audit logs a call that requires admin permission, with its result.
-func (s *Server) audit(ctx context.Context, method string, caller *access.Token, err error) {
-	result := []slog.Attr{slog.String("status", status.Code(err).String())}
+// audit logs a call that requires admin permission, with its result and what it applied to.
+func (s *Server) audit(ctx context.Context, method string, caller *access.Token, err error, object ...slog.Attr) {
+	r := gate.Record{Remote: remote(ctx), Method: "gRPC", Path: method, Caller: caller, Object: object}
+	r.Result = []slog.Attr{slog.String("status", status.Code(err).String())}
 	if err != nil {
-		result = append(result, slog.String("detail", status.Convert(err).Message()))
+		r.Result = append(r.Result, slog.String("detail", status.Convert(err).Message()))
 	}
-	s.audited.Write(ctx, remote(ctx), "gRPC", method, caller, err != nil, result...)
+	switch status.Code(err) {
+	case codes.OK:
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // it may have been applied
+	default:
+		r.Effect = gate.Refused
+	}
+	s.audited.Write(ctx, r)
 }
 
 // remote returns the client's address.

@@ -2,6 +2,8 @@ package etcdapi
 
 import (
 	"context"
+	"log/slog"
+	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -67,7 +69,8 @@ func (s *Server) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.D
 // MoveLeader transfers leadership to another member. It must be sent to the leader.
 func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb.MoveLeaderResponse, err error) {
 	caller, err := s.caller(ctx)
-	defer func() { s.audit(ctx, pb.Maintenance_MoveLeader_FullMethodName, caller, err) }()
+	to := strconv.FormatUint(r.TargetID, 16) // as etcdctl prints it, until the member is found
+	defer func() { s.audit(ctx, pb.Maintenance_MoveLeader_FullMethodName, caller, err, slog.String("to", to)) }()
 	if err == nil {
 		// The empty read catches up with a revocation at another member.
 		err = s.read(ctx, caller, (*access.Token).ForAdmin, nil, false, func() error { return nil })
@@ -84,6 +87,7 @@ func (s *Server) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (_ *pb
 	}
 	for _, m := range cluster.Members {
 		if idOf(m.ID) == r.TargetID {
+			to = m.ID
 			if _, err := s.node.Transfer(ctx, m.ID); err != nil {
 				return nil, errorOf(ctx, s.gate.Problem(err, false))
 			}

@@ -63,6 +63,7 @@ type Config struct {
 	// MaxConns is the maximum number of connections; additional ones are closed immediately. The default is 16,384.
 	MaxConns int
 	// Audit, if not nil, logs each call that requires admin permission, in the same format as the HTTP API.
+	// Otherwise Logger does.
 	Audit *slog.Logger
 	// Logger receives warnings and errors. The default is slog.Default().
 	Logger *slog.Logger
@@ -195,7 +196,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		conns:     fair.NewBudget("etcd_connections", int64(cfg.MaxConns)),
 		metrics:   newMetrics(),
 		stopping:  make(chan struct{}),
-		audited:   gate.NewAudit(cfg.Audit, node.ID()),
+		audited:   gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
 	}
 	s.unboundCertificates.Interval = time.Minute
 	s.open, s.closeConns = context.WithCancel(context.Background())

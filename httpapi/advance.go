@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"log/slog"
 	"net/http"
 	"time"
 
@@ -27,6 +28,7 @@ func (s *Server) advance(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	c.describe(slog.Uint64("revision", result.Revision))
 	b := appendNumber(nil, `{"revision":`, result.Revision)
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
 	return nil

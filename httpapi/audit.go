@@ -1,38 +1,97 @@
 package httpapi
 
 import (
+	"context"
+	"fmt"
 	"log/slog"
 	"strings"
+	"time"
 
 	"trivet/internal/access"
+	"trivet/internal/gate"
 	"trivet/trivetpb"
 )
 
-// audit writes a line about a call that only an admin may make. p is the problem that it ended with.
-func (c *call) audit(p *trivetpb.Problem) {
-	var result []slog.Attr
+// isAudited reports whether the call is administrative.
+func (c *call) isAudited(m method) bool {
+	return m.needs == needsAdmin || m.needs == needsJoin || c.resource.auditWrites && !c.safe()
+}
+
+// recordKey is the context key of an administrative call's record. A field would make every call larger.
+type recordKey struct{}
+
+// beginAudit starts the record of an administrative call, which its handler completes with describe.
+func (c *call) beginAudit() {
+	c.r = c.r.WithContext(context.WithValue(c.r.Context(), recordKey{}, &gate.Record{}))
+}
+
+func (c *call) auditRecord() *gate.Record { return c.r.Context().Value(recordKey{}).(*gate.Record) }
+
+// describe adds to what an administrative call's record says about its object. Handlers call it before they propose,
+// so that it is also known for a request whose outcome is not.
+func (c *call) describe(attrs ...slog.Attr) {
+	r := c.auditRecord()
+	r.Object = append(r.Object, attrs...)
+}
+
+// describeChanged records whether an idempotent call has changed anything.
+func (c *call) describeChanged(changed bool) {
+	c.describe(slog.Bool("changed", changed))
+	if !changed {
+		c.auditRecord().Effect = gate.Unchanged
+	}
+}
+
+// endAudit writes the record. p is the problem that the call ended with.
+func (c *call) endAudit(p *trivetpb.Problem) {
+	r := c.auditRecord()
+	r.Remote, r.Method, r.Path, r.Caller = c.r.RemoteAddr, c.r.Method, c.r.URL.Path, c.caller
 	for _, f := range c.fields {
 		if f.name == "Location" {
-			result = append(result, slog.String("made", f.value))
+			r.Result = append(r.Result, slog.String("made", f.value))
 		}
 	}
 	if p != nil {
-		result = append(result, slog.Int("status", p.Cause().Info().Status), slog.String("problem", p.Cause().Info().Name), slog.String("detail", p.Detail))
+		r.Result = append(r.Result, slog.Int("status", p.Cause().Info().Status), slog.String("problem", p.Cause().Info().Name), slog.String("detail", p.Detail))
 	} else {
-		result = append(result, slog.Int("status", int(c.status)))
+		r.Result = append(r.Result, slog.Int("status", int(c.status)))
 	}
-	c.srv.audited.Write(c.r.Context(), c.r.RemoteAddr, c.r.Method, auditedPath(c.r.URL.Path), c.caller, p != nil, result...)
+	switch {
+	case c.safe() && p != nil:
+		r.Effect = gate.RefusedRead
+	case c.safe():
+		r.Effect = gate.Read
+	case p.GetUnknown(), p == nil && c.status == 0: // the latter after a panic
+		r.Result = append(r.Result, slog.String("outcome", "unknown"))
+	case p != nil:
+		r.Effect = gate.Refused
+	}
+	c.srv.audited.Write(c.r.Context(), *r)
 }
 
-// auditedPath returns a path as the audit log has it: not too long, and without the secret of a token that somebody
-// has put where its id belongs.
-func auditedPath(path string) string {
-	const most = 256
-	if at := strings.Index(path, access.SecretPrefix); at >= 0 {
-		path = path[:at] + access.SecretPrefix + "…"
+// describeToken records a token's name and permissions, but not its hash. ttlMS may be 0.
+func (c *call) describeToken(t *trivetpb.APIToken, ttlMS uint64) {
+	c.describe(slog.String("name", t.Name), slog.Any("permissions", access.Permissions(t)))
+	if t.Certificate != "" {
+		c.describe(slog.String("certificate", t.Certificate))
 	}
-	if len(path) > most {
-		path = path[:most] + "…"
+	if ttlMS != 0 {
+		c.describe(slog.String("ttl", (time.Duration(ttlMS) * time.Millisecond).String()))
 	}
-	return path
+}
+
+func (c *call) describeIndex(spec *trivetpb.IndexSpec) {
+	var fields []string
+	for _, f := range spec.Fields {
+		fields = append(fields, f.Field+":"+strings.ToLower(f.Type.String()))
+	}
+	c.describe(slog.String("prefix", string(spec.Prefix)), slog.Bool("unique", spec.Unique), slog.Any("fields", fields))
+}
+
+// describeRestore records which state is about to replace which.
+func (u *upload) describeRestore() {
+	file, now := u.info.Header, u.c.srv.node.Store().Stats()
+	u.c.describe(slog.String("cluster", file.Cluster), slog.Uint64("revision", file.Revision), slog.Uint64("keys", u.info.Keys),
+		slog.String("state_hash", fmt.Sprintf("%016x", file.StateHash)),
+		slog.Uint64("replaced_revision", now.Revision), slog.Uint64("replaced_keys", now.Keys))
 }

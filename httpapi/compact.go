@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"log/slog"
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
@@ -32,6 +33,7 @@ func (s *Server) compact(c *call) *trivetpb.Problem {
 	if _, p := c.readForm(smallDocumentBytes, compactForm(compact)); p != nil {
 		return p
 	}
+	c.describe(slog.Uint64("revision", compact.Revision))
 	if _, p := c.proposeOne(&trivetpb.Command{Command: &trivetpb.Command_Compact{Compact: compact}}); p != nil {
 		return p
 	}

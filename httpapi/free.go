@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"encoding/json"
+	"log/slog"
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
@@ -47,6 +48,7 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 	if name == "" {
 		return badRequest("field name must be a token name")
 	}
+	c.describe(slog.String("name", name), slog.Bool("with_leases", leases))
 	commands, more, p := c.nextReleases(name, leases)
 	if p != nil {
 		return p
@@ -71,6 +73,7 @@ func (s *Server) free(c *call) *trivetpb.Problem {
 			return &trivetpb.Problem{Code: code, Detail: r.Problem.GetDetail(), Unknown: true}
 		}
 	}
+	c.describe(slog.Int("sessions", done.Sessions), slog.Int("lock_waits", done.LockWaits), slog.Int("leases", done.Leases), slog.Uint64("deleted", done.Deleted))
 	body, _ := json.Marshal(done) // numbers always encode
 	c.answer(http.StatusOK, jsonType, append(body, '\n'))
 	return nil

@@ -51,6 +51,7 @@ func (s *Server) createIndex(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	c.describeIndex(spec)
 	created, p := c.proposeIndex(&trivetpb.Command{Command: &trivetpb.Command_IndexCreate{IndexCreate: spec}})
 	if p.GetCode() == trivetpb.Code_PERMISSION_DENIED {
 		return c.confirmIndex(spec, p)
@@ -89,6 +90,7 @@ func (c *call) confirmIndex(spec *trivetpb.IndexSpec, denied *trivetpb.Problem) 
 	if _, p := c.readableIndex(v); p != nil || !v.HasIndex(spec) {
 		return denied
 	}
+	c.describeChanged(false)
 	info, _ := v.Index(spec.Name)
 	c.answer(http.StatusOK, jsonType, append(appendIndex(nil, info), '\n'))
 	return nil
@@ -161,7 +163,11 @@ func (c *call) proposeIndex(command *trivetpb.Command) (bool, *trivetpb.Problem)
 		return false, p
 	}
 	result, p := c.proposeOne(command)
-	return result.GetIndex().GetChanged(), p
+	changed := result.GetIndex().GetChanged()
+	if p == nil {
+		c.describeChanged(changed)
+	}
+	return changed, p
 }
 
 // getIndex serves GET /v1/indexes/{index}.

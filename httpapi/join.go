@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/pem"
 	"errors"
+	"log/slog"
 	"net/http"
 
 	"trivet/httpapi/internal/strictjson"
@@ -91,6 +92,7 @@ func (s *Server) join(c *call) *trivetpb.Problem {
 	if _, p := c.readForm(joinBytes, joinForm(&r)); p != nil {
 		return p
 	}
+	c.describe(slog.String("id", r.ID), slog.String("role", roleName(r.Voter)))
 	if err := raftnode.CheckID(r.ID); err != nil {
 		return badRequest("%v", err)
 	}

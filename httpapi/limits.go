@@ -109,7 +109,7 @@ type Config struct {
 	// TokenCache, if set, authenticates requests for status and metrics until the member has caught up.
 	TokenCache TokenCache
 	// Audit, if set, receives a record of each administrative request, including rejected ones, with
-	// the caller, address, operation and status.
+	// the caller, address, operation, status and object. Otherwise Logger receives those of writes.
 	Audit *slog.Logger
 	// HeaderTimeout is the longest time for a request's headers to arrive. Default 10 s.
 	HeaderTimeout time.Duration

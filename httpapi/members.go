@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"log/slog"
 	"net/http"
 	"strconv"
 	"strings"
@@ -88,6 +89,7 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	c.describe(slog.String("id", v.ID), slog.String("peer", v.Peer), slog.String("role", roleName(!v.Replica)))
 	if node, ok := s.node.(memberChecker); ok && c.caller != nil && c.caller.Join {
 		if err := node.CheckNewMember(c.begin(), v.NewMember); err != nil {
 			return s.problemOf(err, false)
@@ -100,6 +102,7 @@ func (s *Server) addMember(c *call) *trivetpb.Problem {
 	if err != nil {
 		return s.problemOf(err, true)
 	}
+	c.describeChanged(change.Changed)
 	status := http.StatusOK
 	if change.Changed {
 		status = http.StatusCreated
@@ -170,6 +173,7 @@ func (c *call) changeMember(behind string, change func(context.Context, string) 
 	if err != nil {
 		return c.srv.problemOf(err, true)
 	}
+	c.describeChanged(done.Changed)
 	c.answerJSON(http.StatusOK, adminjson.MemberChanged{ID: id, Changed: done.Changed, Index: done.Index, UnknownMember: done.UnknownMember})
 	return nil
 }
@@ -180,10 +184,12 @@ func (s *Server) transfer(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	c.describe(slog.String("to", v.to))
 	leader, err := s.node.Transfer(c.begin(), v.to)
 	if err != nil {
 		return s.problemOf(err, true)
 	}
+	c.describe(slog.String("leader", leader))
 	c.answerJSON(http.StatusOK, adminjson.Transferred{Leader: leader})
 	return nil
 }
@@ -200,6 +206,7 @@ func (s *Server) finalize(c *call) *trivetpb.Problem {
 		}
 		level = s.node.Store().KnownLevel()
 	}
+	c.describe(slog.Uint64("level", level))
 	c.answer(http.StatusOK, jsonType, append(appendNumber(nil, `{"level":`, level), '}', '\n'))
 	return nil
 }

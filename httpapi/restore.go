@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"log/slog"
 	"mime"
 	"net/http"
 	"os"
@@ -99,6 +100,7 @@ func (s *Server) putSnapshot(c *call) *trivetpb.Problem {
 		return p
 	}
 	c.revision = result.Revision
+	c.describe(slog.Uint64("new_revision", result.Revision))
 	b := appendNumber(nil, `{"revision":`, result.Revision)
 	b = appendNumber(b, `,"keys":`, u.info.Keys)
 	b = appendNumber(b, `,"bytes":`, u.info.Bytes)
@@ -148,6 +150,7 @@ func (u *upload) restore() (*trivetpb.Result, *trivetpb.Problem) {
 		p = &trivetpb.Problem{Code: p.Code, Detail: p.Detail, Limit: p.Limit}
 		return nil, p
 	}
+	u.describeRestore()
 	return u.commit()
 }
 

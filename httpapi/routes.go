@@ -40,6 +40,8 @@ type resource struct {
 	// sized is set if reads get little from the store at a time, or reserve their results themselves.
 	// Otherwise they reserve a page of a list: see memory.go.
 	sized bool
+	// auditWrites is set if writes are administrative, although they need no admin token.
+	auditWrites bool
 }
 
 type method struct {
@@ -101,7 +103,7 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/indexes", methods: map[string]method{
 			http.MethodGet: {s.listIndexes, readParams, needsRule},
 		}},
-		{path: "/v1/indexes/{index}", sized: true, methods: map[string]method{
+		{path: "/v1/indexes/{index}", sized: true, auditWrites: true, methods: map[string]method{
 			http.MethodGet:    {s.getIndex, readParams, needsRule},
 			http.MethodPut:    {s.createIndex, nil, needsRule},
 			http.MethodDelete: {s.dropIndex, nil, needsRule},

@@ -117,7 +117,7 @@ func New(node Node, cfg Config) (*Server, error) {
 		overloadWarning: rate.Sometimes{Interval: time.Minute},
 		refusedTLS:      rate.Sometimes{Interval: 10 * time.Second},
 		gate:            gate.New(node, cfg.RequireToken, cfg.Logger),
-		audited:         gate.NewAudit(cfg.Audit, node.ID()),
+		audited:         gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
 		progress:        newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
 		stopping:        make(chan struct{}),
 	}
@@ -346,8 +346,9 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 	if err := s.crossOrigin.Check(c.r); err != nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_PERMISSION_DENIED, Detail: "writes from web pages of another origin are refused"}
 	}
-	if s.cfg.Audit != nil && (m.needs == needsAdmin || m.needs == needsJoin) {
-		defer func() { c.audit(p) }()
+	if c.isAudited(m) {
+		c.beginAudit()
+		defer func() { c.endAudit(p) }()
 	}
 	if p := c.authenticate(m.needs); p != nil {
 		return p

@@ -5,8 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"net/http"
-	"slices"
-	"strings"
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/access"
@@ -153,6 +151,7 @@ func (s *Server) createToken(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	c.describeToken(create.Token, create.TtlMs)
 	if create.Token.Admin && len(create.Token.Rules) > 0 {
 		return badRequest("rules cannot restrict an admin token: omit either admin or the rules")
 	}
@@ -254,6 +253,7 @@ func (s *Server) revokeToken(c *call) *trivetpb.Problem {
 	if p != nil {
 		return p
 	}
+	c.describeToken(token, 0)
 	b := appendText([]byte(`{"revoked":true,`), "id", access.FormatID(token.Id))
 	b = appendText(append(b, ','), "name", token.Name)
 	c.answer(http.StatusOK, jsonType, append(b, '}', '\n'))
@@ -272,12 +272,7 @@ func (s *Server) appendToken(b []byte, t *trivetpb.APIToken) []byte {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		name, prefix := strings.ToLower(rule.Kind.String()), rule.Prefix
-		if rule.Exact && rule.Kind == access.Pools {
-			name = "pool"
-		} else if rule.Exact {
-			prefix = append(slices.Clip(prefix), '/')
-		}
+		name, prefix := access.RuleField(rule)
 		b = strictjson.AppendBytes(append(b, '{'), name, prefix)
 		for word, right := range rights {
 			if right == rule.Right {

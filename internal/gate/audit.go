@@ -3,46 +3,119 @@ package gate
 import (
 	"context"
 	"log/slog"
+	"regexp"
 
 	"golang.org/x/time/rate"
 
 	"trivet/internal/access"
 )
 
-// Audit logs one API's admin requests. It is safe for concurrent use, and a nil Audit does nothing.
+// Audit records one API's administrative requests. It is safe for concurrent use.
 type Audit struct {
-	log       *slog.Logger
-	node      string
-	strangers *rate.Limiter
+	log *slog.Logger
+	// shared is set if log is the member's main log.
+	shared bool
+	// harmless limits the records of requests that changed nothing.
+	harmless *rate.Limiter
 }
 
-// These limit the rate of log lines about rejected unauthenticated requests.
+// These limit the rate of records about requests that changed nothing.
 const (
 	strangersPerSecond = 10
 	// StrangersAtOnce is the burst.
 	StrangersAtOnce = 100
 )
 
-// NewAudit returns the log of a node's API; nil if log is nil.
-func NewAudit(log *slog.Logger, node string) *Audit {
-	if log == nil {
-		return nil
+// NewAudit returns an Audit that writes to log. If that is nil, it writes to main, and omits reads.
+func NewAudit(log, main *slog.Logger, node string) *Audit {
+	a := &Audit{log: main, shared: log == nil, harmless: rate.NewLimiter(strangersPerSecond, StrangersAtOnce)}
+	if log != nil {
+		a.log = log.With("node", node)
 	}
-	return &Audit{log: log, node: node, strangers: rate.NewLimiter(strangersPerSecond, StrangersAtOnce)}
+	return a
 }
 
-// Write logs a request, which must not include secrets or bodies. caller is nil without a valid
-// token, and more describes the outcome.
-//
-// Lines about unauthenticated requests are rate-limited so that they cannot fill the disk.
-func (a *Audit) Write(ctx context.Context, remote, method, path string, caller *access.Token, refused bool, more ...slog.Attr) {
-	if a == nil || refused && caller == nil && !a.strangers.Allow() {
+// Effect is what an administrative request did.
+type Effect int
+
+const (
+	// Changed is the effect of a write that was applied, or may have been.
+	Changed Effect = iota
+	// Unchanged is that of a write that found nothing to do.
+	Unchanged
+	// Refused is that of a write that was certainly not applied.
+	Refused
+	// Read and RefusedRead are those of a request that cannot change anything.
+	Read
+	RefusedRead
+)
+
+// Record describes an administrative request.
+type Record struct {
+	Remote, Method, Path string
+	// Caller is nil without a valid token.
+	Caller *access.Token
+	Effect Effect
+	// Result has the status, and Object says what the request applied to. Text must be in values of type string or
+	// []string, from which Write removes tokens.
+	Result, Object []slog.Attr
+}
+
+// Write logs a record. Changes are always logged. So that they cannot fill the disk, refusals of unauthenticated
+// callers are rate-limited, as is everything in the main log that changed nothing.
+func (a *Audit) Write(ctx context.Context, r Record) {
+	limited := r.Caller == nil && (r.Effect == Refused || r.Effect == RefusedRead) || a.shared && r.Effect != Changed
+	if a.shared && (r.Effect == Read || r.Effect == RefusedRead) || limited && !a.harmless.Allow() {
 		return
 	}
-	attrs := append(make([]slog.Attr, 0, 6+len(more)),
-		slog.String("node", a.node), slog.String("remote", remote), slog.String("method", method), slog.String("path", path))
-	if caller != nil {
-		attrs = append(attrs, slog.String("token", access.FormatID(caller.Id)), slog.String("name", caller.Name))
+	attrs := []slog.Attr{slog.String("remote", r.Remote), slog.String("method", r.Method), slog.String("path", r.Path)}
+	if r.Caller != nil {
+		attrs = append(attrs, slog.String("token", access.FormatID(r.Caller.Id)), slog.String("name", r.Caller.Name))
 	}
-	a.log.LogAttrs(ctx, slog.LevelInfo, "admin", append(attrs, more...)...)
+	attrs = append(append(attrs, r.Result...), slog.GroupAttrs("object", r.Object...))
+	a.log.LogAttrs(ctx, slog.LevelInfo, "admin", redactAll(attrs)...)
+}
+
+// redactAll returns a copy of attrs with all text redacted. The log's handler escapes it.
+func redactAll(attrs []slog.Attr) []slog.Attr {
+	redacted := make([]slog.Attr, len(attrs))
+	for i, attr := range attrs {
+		switch v := attr.Value.Any().(type) {
+		case string:
+			attr.Value = slog.StringValue(redact(v))
+		case []slog.Attr:
+			attr.Value = slog.GroupValue(redactAll(v)...)
+		case []string:
+			list := make([]string, min(len(v), maxListed+1))
+			for i := range list {
+				list[i] = redact(v[i])
+			}
+			if len(v) > maxListed {
+				list[maxListed] = "…"
+			}
+			attr.Value = slog.AnyValue(list)
+		}
+		redacted[i] = attr
+	}
+	return redacted
+}
+
+const (
+	maxTextBytes = 256
+	// maxListed is enough for the rules of any valid token.
+	maxListed = 64
+)
+
+// pastedToken matches an API token or a join token, also a truncated one, but not a name such as "iptv1.eu".
+var pastedToken = regexp.MustCompile(`(tvj?1\.)([\w-]{16,}\.[\w.-]*|[\w-]{43,})`)
+
+// redact shortens text, and removes any token that was pasted in place of a name or an ID.
+func redact(text string) string {
+	const enough = 2 * maxTextBytes // bounds the work of matching
+	long := len(text) > enough
+	text = pastedToken.ReplaceAllString(text[:min(len(text), enough)], "$1…")
+	if long || len(text) > maxTextBytes {
+		text = text[:min(len(text), maxTextBytes)] + "…"
+	}
+	return text
 }

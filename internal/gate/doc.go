@@ -1,3 +1,3 @@
-// Package gate sits between both APIs and the member. It authenticates callers (callers.go), and
-// proposes only commands that every member supports (gate.go).
+// Package gate sits between both APIs and the member. It authenticates callers (callers.go),
+// proposes only commands that every member supports (gate.go), and records administrative requests (audit.go).
 package gate

@@ -1,0 +1,41 @@
+package etcdapi
+
+import (
+	"log/slog"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+)
+
+// Implementing another of etcd's administrative calls fails this test until the call leaves a record.
+func TestEveryAdministrativeCallIsRecorded(t *testing.T) {
+	t.Parallel()
+	log := &lines{}
+	s, ctx := serve(t, Config{Logger: slog.New(slog.NewTextHandler(log, nil))}), soon(t)
+	c := s.client(nil)
+	put, err := c.Put(ctx, "k", "v")
+	require.NoError(t, err)
+	_, err = c.Compact(ctx, put.Header.Revision)
+	require.NoError(t, err)
+	require.Contains(t, log.String(), "path=/etcdserverpb.KV/Compact status=OK object.revision=2")
+	_, err = c.MoveLeader(ctx, idOf("n1"))
+	require.NoError(t, err)
+	require.Contains(t, log.String(), "path=/etcdserverpb.Maintenance/MoveLeader status=OK object.to=n1")
+
+	changeNothing := []string{"MemberList", "Status", "Alarm", "Defragment", "Authenticate", "AuthStatus"}
+	for _, service := range []grpc.ServiceDesc{pb.Cluster_ServiceDesc, pb.Maintenance_ServiceDesc, pb.Auth_ServiceDesc} {
+		for _, m := range service.Methods {
+			path := "/" + service.ServiceName + "/" + m.MethodName
+			err := c.ActiveConnection().Invoke(ctx, path, &emptypb.Empty{}, &emptypb.Empty{})
+			if status.Code(err) != codes.Unimplemented && !slices.Contains(changeNothing, m.MethodName) {
+				require.Contains(t, log.String(), "path="+path+" ")
+			}
+		}
+	}
+}
