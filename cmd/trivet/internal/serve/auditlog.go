@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"sync"
 )
 
@@ -38,6 +39,18 @@ func openAuditLog(path string, reopen <-chan os.Signal, log *slog.Logger) (audit
 		}
 	}()
 	return slog.New(slog.NewJSONHandler(out, nil)), func() { close(stop) }, nil
+}
+
+// isInDirectory reports whether path names an entry of dir, which need not exist yet.
+func isInDirectory(path, dir string) bool {
+	resolve := func(path string) string {
+		path, _ = filepath.Abs(path) // without a working directory, opening it fails too
+		if resolved, err := filepath.EvalSymlinks(path); err == nil {
+			return resolved
+		}
+		return path
+	}
+	return resolve(filepath.Dir(path)) == resolve(dir)
 }
 
 // auditFile is a file that can be replaced between two writes.

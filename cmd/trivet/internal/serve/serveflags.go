@@ -140,7 +140,7 @@ and notifies systemd (Type=notify).`,
 	flags.StringVar(&f.tlsKey, "tls-key", "", "private key file for --tls-cert")
 	flags.StringVar(&f.clientCA, "client-ca", "", "CA file; clients must present a certificate signed by it, and a token unless the certificate is bound to one")
 	flags.StringVar(&f.joinTokenFile, "join-token-file", "", "file with a token from trivet token join, used to obtain certificates and join")
-	flags.StringVar(&f.auditLog, "audit-log", "", "file for a JSON log of administrative requests, reopened on SIGHUP; - for standard error")
+	flags.StringVar(&f.auditLog, "audit-log", "", "file for a JSON log of administrative requests, reopened on SIGHUP; - for standard error (default: changes go to the main log)")
 	flags.BoolVar(&f.insecure, "insecure", false, "allow non-loopback addresses without encryption or authentication")
 	flags.IntVar(&f.noRestartStatus, "no-restart-status", cli.ExitNo, "exit status if restarting cannot help: the member was removed, or the data directory belongs to another")
 	for _, name := range []string{"id", "data"} {

@@ -117,12 +117,13 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	audit, closeAudit, err := openAuditLog(f.auditLog, f.hangups, f.log.With("node", f.id))
-	if err != nil {
-		return err
+	// A path that cannot be opened should stop the member before it joins a cluster. But a file in a new data
+	// directory would make that look corrupt, so startAPIs opens those.
+	if !isInDirectory(f.auditLog, f.data) {
+		if err := f.openAudit(); err != nil {
+			return err
+		}
 	}
-	f.atExit(closeAudit)
-	f.security.audit = audit
 	f.cfg.PeerListener = peer
 	f.cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		return connect.Dialer.DialContext(ctx, "tcp", address)
@@ -132,6 +133,19 @@ func (f *process) openPorts(ctx context.Context) (err error) {
 		f.log.Warn("--insecure: anyone who reaches these addresses can read and write everything", "api", api.Addr().String(), "peer", peer.Addr().String())
 	}
 	return nil
+}
+
+// openAudit opens the audit log, unless it is open.
+func (f *process) openAudit() error {
+	if f.security.audit != nil {
+		return nil
+	}
+	audit, closeAudit, err := openAuditLog(f.auditLog, f.hangups, f.log.With("node", f.id))
+	if err == nil {
+		f.atExit(closeAudit)
+		f.security.audit = audit
+	}
+	return err
 }
 
 // openMember opens the data directory. It returns nil without an error if it is interrupted.
@@ -166,6 +180,9 @@ func (f *process) openMember(ctx context.Context) (*raftnode.Node, error) {
 
 // startAPIs starts the HTTP and etcd servers, which report their end to served.
 func (f *process) startAPIs(ctx context.Context, node *raftnode.Node, served chan error) (*httpapi.Server, error) {
+	if err := f.openAudit(); err != nil {
+		return nil, err
+	}
 	tokens := openTokenCache(node, f.data, f.security.first, f.log.With("node", f.id))
 	f.sizingFlags.warn(f.log)
 	conns := f.maxConns()
