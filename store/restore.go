@@ -29,6 +29,8 @@ type SnapshotInfo struct {
 	Leases, Answers uint64
 	// FileBytes is the size of the file.
 	FileBytes uint64
+	// APITokens are ordered by ID. Their times refer to Header.ClockMs.
+	APITokens []*trivetpb.APIToken
 
 	dates *snapshotDates // nil if there are none
 }
@@ -64,6 +66,11 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 	if err := in.readAll(func(*keyindex.Chain, *keyindex.Version) {}); err != nil {
 		return nil, in.explain(err)
 	}
+	var tokens []*trivetpb.APIToken
+	in.rest.apiTokens.m.Scan(func(_ uint64, t apiToken) bool {
+		tokens = append(tokens, t.APIToken)
+		return true
+	})
 	return &SnapshotInfo{
 		Header:    in.header,
 		Format:    in.format,
@@ -73,6 +80,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Leases:    uint64(in.rest.leases.len()),
 		Answers:   in.rest.answerCount,
 		FileBytes: in.file.bytes,
+		APITokens: tokens,
 		dates:     in.dates(),
 	}, nil
 }

@@ -43,8 +43,13 @@ The output is complete only if the exit status is 0.`,
 	format := cli.ChoiceFlag(cmd, "format", "output format", "jsonl", "csv", "raw-csv")
 	columns := cmd.Flags().StringSlice("columns", nil, "`names` of the columns to write, in order (default: all)")
 	cli.NotFromEnv(cmd, "columns")
+	revision := cmd.Flags().Uint64("revision", 0, "export the state as of this revision")
+	cli.NotFromEnv(cmd, "revision")
 	f := connect.AddConnectionFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("revision") && *revision == 0 {
+			return connect.ErrRevisionZero
+		}
 		c, ctx, end, err := f.Open(cmd, false)
 		if err != nil {
 			return err
@@ -54,7 +59,7 @@ The output is complete only if the exit status is 0.`,
 			return err
 		}
 		e := export{
-			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0]},
+			source: connect.Stream{Credentials: f.Credentials, Endpoints: f.Endpoints, Timeout: f.Timeout, Prefix: args[0], At: *revision},
 			w:      rowfile.Writer{Out: bufio.NewWriterSize(cmd.OutOrStdout(), 64<<10), Format: exportFormats[format.Value], Selected: len(*columns) > 0},
 			ttls:   ttlFinder{c: c},
 			log:    loadLog{out: cmd.ErrOrStderr(), progress: cli.NewProgress(cmd.ErrOrStderr(), "")},
@@ -77,6 +82,8 @@ type export struct {
 	w      rowfile.Writer
 	log    loadLog
 	ttls   ttlFinder
+	// undated counts the keys of an earlier revision whose expiry time is no longer known.
+	undated int64
 }
 
 // errScanned ends a pass that has found what it was looking for.
@@ -135,6 +142,9 @@ func (e *export) run(ctx context.Context) error {
 	if unused := e.w.Unused(); e.w.Selected && s.Total > 0 && len(unused) > 0 {
 		e.log.printf("warning: no document has the columns %q", unused)
 	}
+	if e.undated > 0 {
+		e.log.printf("warning: left out the expiry time of %s that expired or changed after that revision", plural(e.undated, "key"))
+	}
 	if e.w.Marked > 0 {
 		e.log.printf("marked %s as text with an apostrophe; use --format raw-csv for a database", plural(e.w.Marked, "cell"))
 	}
@@ -171,6 +181,7 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 		return nil
 	}
 	needsExpiry := !e.w.Selected || e.w.Columns.Has(rowfile.ExpiresColumn) || e.w.Columns.Has(rowfile.TTLColumn)
+	e.undated = 0
 	err := s.Each(ctx, func(it connect.StreamedItem) error {
 		switch {
 		case it.Key == nil:
@@ -180,7 +191,9 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 		}
 		e.log.progress.Show("%s %d of %d keys", verb, s.Done, s.Total)
 		p := kvfile.Pair{Key: []byte(*it.Key), Value: []byte(*it.Value), ExpiresAt: it.ExpiresAt}
-		if needsExpiry && it.Lease != 0 {
+		if needsExpiry && it.Lease != 0 && it.ExpiresAt.IsZero() && s.At != 0 {
+			e.undated++
+		} else if needsExpiry && it.Lease != 0 {
 			p.Lease, leased = it.Lease, leased+1
 		}
 		batch, batchBytes = append(batch, p), batchBytes+len(p.Value)

@@ -22,12 +22,12 @@ import (
 
 // restoreFlags holds the flags of restore.
 type restoreFlags struct {
-	*connect.Flags
+	replaceFlags
 	targetFlags
 	from, out, spool string
 	to, at           string
 	revision, index  uint64
-	yes, force       bool
+	force            bool
 }
 
 // NewRestore returns the restore command.
@@ -43,13 +43,18 @@ entire state, as trivet snapshot restore does.
 --to takes a revision or a time, which is local unless it has a time zone. The
 default is the latest state in the backup. If a gap makes the requested state
 unreachable, the command fails and shows how to restore the state before the
-gap. If a wrong clock makes the time ambiguous, it fails and lists the choices.`,
+gap. If a wrong clock makes the time ambiguous, it fails and lists the choices.
+
+After the loss of a secured cluster, --tokens lets services use their old API
+tokens. It takes them from the latest state in the backup, whatever --to says,
+so that those revoked in between stay revoked.`,
 		Example: `  trivet restore --from /mnt/backups --to 2026-12-24T15:04:05Z -o state.snapshot
   trivet restore --from s3://backups --to "2026-12-24 16:04" -o state.snapshot
-  trivet restore --from s3://backups/trivet --revision 48211`,
+  trivet restore --from s3://backups/trivet --revision 48211
+  trivet restore --from s3://backups/trivet --tokens`,
 		Args: cli.Takes(0, 0),
 	}
-	f.Flags = connect.AddClusterFlags(cmd)
+	f.replaceFlags.add(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&f.from, "from", "", "directory or bucket that contains the backup")
 	flags.StringVar(&f.to, "to", "", "time or revision to restore")
@@ -58,7 +63,6 @@ gap. If a wrong clock makes the time ambiguous, it fails and lists the choices.`
 	flags.Uint64Var(&f.index, "index", 0, "last log entry to include")
 	flags.StringVarP(&f.out, "output", "o", "", "write a snapshot file instead of changing the cluster; - for standard output")
 	flags.BoolVar(&f.force, "force", false, "overwrite the output file even if it is not a snapshot")
-	flags.BoolVar(&f.yes, "yes", false, "replace the cluster's state without confirmation")
 	for _, flag := range []string{"to", "at", "revision", "index"} {
 		cli.NotFromEnv(cmd, flag) // TRIVET_TO belongs to trivet backup run
 	}
@@ -119,6 +123,9 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 	if f.from == "" {
 		return cli.Failf(cli.ExitUsage, "--from is missing: specify the directory or bucket that contains the backup")
 	}
+	if f.tokens && f.out != "" {
+		return cli.Failf(cli.ExitUsage, "--tokens applies to a cluster, not to -o: pass it to trivet snapshot restore")
+	}
 	m, err := f.moment(time.Now())
 	if err != nil {
 		return cli.WithStatus(cli.ExitUsage, err)
@@ -166,12 +173,21 @@ func (f *restoreFlags) run(cmd *cobra.Command) error {
 		f.notice(cmd.ErrOrStderr(), m, r)
 		return nil
 	case "":
-		return f.intoCluster(cmd, write, func() error {
+		return f.intoCluster(cmd, write, func() (savedTokens, error) {
 			f.notice(cmd.ErrOrStderr(), m, r)
 			if f.yes && m != (backup.Moment{}) && !r.Reached { // with --yes, the notice would come too late
-				return errors.New("the backup does not reach that point, so nothing was restored: retry in a few seconds, specify an earlier point, or omit it for the latest state")
+				return savedTokens{}, errors.New("the backup does not reach that point, so nothing was restored: retry in a few seconds, specify an earlier point, or omit it for the latest state")
 			}
-			return nil
+			if !f.tokens || m == (backup.Moment{}) {
+				return savedTokens{at: r.At}, nil
+			}
+			p := cli.NewProgress(cmd.ErrOrStderr(), "")
+			defer p.End()
+			saved, err := latestTokens(ctx, series, func(entries uint64) { p.Show("applied %d log entries to find the latest tokens", entries) })
+			if err != nil {
+				return saved, fmt.Errorf("nothing was restored, because --tokens needs the latest state; to accept older tokens, restore with -o FILE and run trivet snapshot restore FILE --tokens: %w", err)
+			}
+			return saved, nil
 		})
 	}
 	info, err := saveTo(f.out, write)
@@ -213,8 +229,8 @@ func (f *restoreFlags) notice(w io.Writer, m backup.Moment, r backup.Restored) {
 	}
 }
 
-// intoCluster replaces the cluster's state with the restored one.
-func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) error, check func() error) error {
+// intoCluster replaces the cluster's state with the restored one. check runs once that is written.
+func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) error, check func() (savedTokens, error)) error {
 	if !f.yes && !cli.CanAsk(cmd) { // before minutes of work
 		return cli.Failf(cli.ExitUsage, "%s, or -o FILE for a file", unasked)
 	}
@@ -231,47 +247,14 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 	} else if err != nil {
 		return err
 	}
+	debug.FreeOSMemory() // check may rebuild another state
+	saved, err := check()
+	if err != nil {
+		return err
+	}
 	debug.FreeOSMemory() // a member on this machine is about to need as much as the rebuilt state took
-	if err := check(); err != nil {
-		return err
-	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
-	return replaceState(cmd, f.Flags, file, "the backup", f.yes)
-}
-
-// replaceState verifies a snapshot, asks for confirmation unless yes is set, and restores it into the cluster.
-func replaceState(cmd *cobra.Command, f *connect.Flags, file *os.File, name string, yes bool) error {
-	info, err := verifyGiven(file)
-	if err != nil {
-		return cli.Failf(cli.ExitUsage, "%s: %w", name, err)
-	}
-	if _, err := file.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	if keys, jobs := info.Overdue(uint64(time.Now().UnixMilli())); keys+jobs > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: overdue in this backup: %s, which will be deleted at once, and %s, which will be ready at once\n",
-			plural(int64(keys), "key"), plural(int64(jobs), "job"))
-	}
-	if !yes {
-		if err := confirm(cmd, name, info); err != nil {
-			return err
-		}
-	}
-	c, ctx, end, err := f.Open(cmd, true)
-	if err != nil {
-		return err
-	}
-	defer end()
-	p := cli.NewProgress(cmd.ErrOrStderr(), "sent")
-	r, err := c.SnapshotRestore(ctx, file, p.Update)
-	p.End()
-	if err != nil {
-		return cli.WithStatus(cli.ExitUnserved, err)
-	}
-	if r.Warning != "" {
-		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: warning: %s\n", r.Warning)
-	}
-	return cli.AfterWrite(printRestored(cmd.OutOrStdout(), f.JSON, r))
+	return f.replaceState(cmd, file, "the backup", saved)
 }

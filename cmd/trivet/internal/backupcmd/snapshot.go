@@ -115,35 +115,34 @@ func saveTo(path string, write func(io.Writer) error) (info *store.SnapshotInfo,
 }
 
 func newSnapshotRestore() *cobra.Command {
-	var yes bool
+	var f replaceFlags
 	cmd := &cobra.Command{
 		Use:   "restore FILE",
 		Short: "Replace the cluster's state with a snapshot",
 		Long: `Verify FILE, then atomically replace the cluster's entire state with it. Current
-data is lost, locks and sessions end, and watches must resynchronize. API tokens
-are kept.`,
+data is lost, locks and sessions end, and watches must resynchronize. The command
+first prints the cluster's ID, endpoints and number of keys, also with --yes.
+
+The cluster keeps its API tokens. After the loss of a secured cluster, --tokens
+adds those in FILE, and lists them: any that were revoked after FILE was saved
+become valid again.`,
 		Example: `  trivet snapshot restore backup.snapshot --yes`,
 		Args:    cli.TakesNames(1, 1),
 	}
-	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	f := connect.AddClusterFlags(cmd)
+	f.add(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
 		file, err := os.Open(args[0])
 		if err != nil {
 			return cli.WithStatus(cli.ExitUsage, err)
 		}
 		defer file.Close()
-		return replaceState(cmd, f, file, args[0], yes)
+		stat, err := file.Stat()
+		if err != nil {
+			return cli.WithStatus(cli.ExitUsage, err)
+		}
+		return f.replaceState(cmd, file, args[0], savedTokens{at: stat.ModTime()})
 	})
 	return cmd
-}
-
-// unasked is the error of a restore that was neither confirmed nor can be.
-const unasked = "restore replaces the cluster's entire state: pass --yes to confirm"
-
-// confirm asks whether to replace the state of the cluster. If nobody can answer, the response is no.
-func confirm(cmd *cobra.Command, path string, info *store.SnapshotInfo) error {
-	return cli.Ask(cmd, fmt.Sprintf("Replace the cluster's entire state with the %d keys in %s?", info.Keys, path), unasked, "not restored")
 }
 
 func printRestored(w io.Writer, asJSON bool, r client.RestoreResult) error {

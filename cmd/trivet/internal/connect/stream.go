@@ -30,6 +30,8 @@ type Stream struct {
 	// Timeout limits the time without progress, excluding the time that visit takes.
 	Timeout time.Duration
 	Prefix  string
+	// At is the revision to read; 0 for the current one.
+	At uint64
 
 	// Revision and Total are set before the first item. Done counts the visited items.
 	Revision, Total, Done uint64
@@ -74,6 +76,8 @@ func (s *Stream) read(ctx context.Context, c *RawClient, endpoint string, visit 
 	if s.Done > 0 {
 		q.Set("after", s.after)
 		q.Set("revision", strconv.FormatUint(s.Revision, 10))
+	} else if s.At != 0 {
+		q.Set("revision", strconv.FormatUint(s.At, 10))
 	}
 	resp, err := c.open(ctx, http.MethodGet, strings.TrimRight(endpoint, "/")+"/v1/kv?"+q.Encode(), nil)
 	if err != nil {

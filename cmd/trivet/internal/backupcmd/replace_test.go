@@ -1,0 +1,154 @@
+package backupcmd
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/require"
+
+	"trivet/client"
+	"trivet/trivettest"
+)
+
+// site is a cluster of one member, and the commands that are run against it.
+type site struct {
+	*client.Client
+	t        *testing.T
+	endpoint string
+}
+
+func newSite(t *testing.T) site {
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	return site{cluster.Client(), t, cluster.Endpoints()[0]}
+}
+
+func (s site) must(cmd *cobra.Command, args ...string) (stdout, stderr string) {
+	s.t.Helper()
+	var out strings.Builder
+	status, stderr := execute(s.t, cmd, strings.NewReader(""), &out, append(args, "--endpoints", s.endpoint)...)
+	require.Zero(s.t, status, stderr)
+	return out.String(), stderr
+}
+
+func (s site) save() string {
+	file := filepath.Join(s.t.TempDir(), "snapshot")
+	s.must(NewSnapshot(), "save", file)
+	return file
+}
+
+func (s site) restore(file string, flags ...string) (stderr string) {
+	s.t.Helper()
+	stdout, stderr := s.must(NewSnapshot(), append([]string{"restore", file, "--yes"}, flags...)...)
+	require.Regexp(s.t, `^restored \d+ keys and \d+ leases, at revision \d+\n$`, stdout)
+	return stderr
+}
+
+func (s site) create(t client.NewToken) client.Token {
+	_, created, err := s.TokenCreate(s.t.Context(), t)
+	require.NoError(s.t, err)
+	return created
+}
+
+// tokens returns the tokens by name, without their ages and with their lifetimes in hours.
+func (s site) tokens() map[string]client.Token {
+	list, err := s.Tokens(s.t.Context())
+	require.NoError(s.t, err)
+	byName := map[string]client.Token{}
+	for _, t := range list {
+		t.Age, t.Remaining = 0, t.Remaining.Round(time.Hour)
+		byName[t.Name] = t
+	}
+	return byName
+}
+
+func TestARestoreNamesTheClusterThatItReplaces(t *testing.T) {
+	s := newSite(t)
+	file := s.save()
+	for i := range 7 {
+		_, err := s.Put(t.Context(), fmt.Sprint(i), nil)
+		require.NoError(t, err)
+	}
+	cluster, err := s.Cluster(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, fmt.Sprintf("trivet: about to replace cluster %s at %s, which has 7 keys\n", cluster.ID, s.endpoint), s.restore(file))
+}
+
+func TestTokensComeBackOnlyOnRequest(t *testing.T) {
+	lost := newSite(t)
+	secret, _, err := lost.TokenCreate(t.Context(), client.NewToken{Name: "shop", Metrics: true, Rules: []client.TokenRule{
+		{Of: client.RuleOfKeys, Prefix: "", Right: client.RightRead},
+		{Of: client.RuleOfKeys, Prefix: "\xff<", Right: client.RightNone},
+		{Of: client.RuleOfLocks, Prefix: "\xfe", Right: client.RightWrite},
+		{Of: client.RuleOfPools, Prefix: "p/", Right: client.RightRead},
+		{Of: client.RuleOfOnePool, Prefix: "carts", Right: client.RightWrite},
+		{Of: client.RuleOfIndexes, Prefix: "shop-", Right: client.RightWrite},
+		{Of: client.RuleOfEnqueue, Prefix: "mail/", Right: client.RightWrite},
+	}})
+	require.NoError(t, err)
+	_, err = lost.TokenBind(t.Context(), "CN=web", client.NewToken{Name: "web", Admin: true})
+	require.NoError(t, err)
+	lost.create(client.NewToken{Name: "day", TTL: 24 * time.Hour})
+	lost.create(client.NewToken{Name: "hour", TTL: time.Hour})
+	lost.create(client.NewToken{Name: "join", Join: true, TTL: 24 * time.Hour})
+	file, want := lost.save(), lost.tokens()
+	require.NoError(t, os.Chtimes(file, time.Time{}, time.Now().Add(-2*time.Hour)))
+	day := want["day"]
+	day.Remaining = 22 * time.Hour
+	want["day"] = day
+	delete(want, "hour")
+	delete(want, "join")
+
+	s := newSite(t)
+	initial := s.create(client.NewToken{Name: "initial", Admin: true})
+	require.Contains(t, s.restore(file), "leaving out 3 API tokens")
+	require.Len(t, s.tokens(), 1)
+	want["initial"] = s.tokens()["initial"]
+	stderr := s.restore(file, "--tokens")
+	require.Equal(t, want, s.tokens())
+	for _, name := range []string{"shop", "web", "day"} {
+		require.Contains(t, stderr, fmt.Sprintf("\n  %s %q", want[name].ID, name))
+	}
+	require.Contains(t, stderr, "the admin token "+initial.ID+` "initial" is not in the backup`)
+	s.must(NewExport(), "shop/", "--token", secret)
+	require.NotContains(t, s.restore(file), "token")
+}
+
+func TestRevokedTokensStayRevoked(t *testing.T) {
+	lost, target := newSite(t), t.TempDir()
+	leaked := lost.create(client.NewToken{Name: "leaked"})
+	before, err := lost.Put(t.Context(), "k", nil)
+	require.NoError(t, err)
+	file := lost.save()
+	lost.must(NewBackup(), "--to", target)
+	_, err = lost.Delete(t.Context(), "k")
+	require.NoError(t, err)
+	require.NoError(t, lost.TokenRevoke(t.Context(), leaked.ID))
+	lost.create(client.NewToken{Name: "replacement"})
+	lost.must(NewBackup(), "--to", target)
+	want := lost.tokens()
+
+	require.Contains(t, lost.restore(file, "--tokens"), "leaving out 1 API token that this cluster has revoked")
+	require.Equal(t, want, lost.tokens())
+
+	s := newSite(t)
+	stdout, _ := s.must(NewRestore(), "--from", target, "--to", fmt.Sprint(before.Revision), "--yes", "--tokens")
+	require.Contains(t, stdout, "restored 1 keys")
+	require.Equal(t, want, s.tokens())
+}
+
+func TestOverdueKeysCanBeExportedAfterARestore(t *testing.T) {
+	s := newSite(t)
+	notice := regexp.MustCompile(`trivet export PREFIX --revision (\d+)\n`).FindStringSubmatch(s.restore(overdueSnapshot(t, 1).Name()))
+	require.NotNil(t, notice)
+	rows, _ := s.must(NewExport(), "a")
+	require.Empty(t, rows)
+	rows, stderr := s.must(NewExport(), "a", "--revision", notice[1])
+	require.Equal(t, `{"trivet_key":"a","trivet_value":""}`+"\n", rows)
+	require.Contains(t, stderr, "left out the expiry time of 1 key")
+}

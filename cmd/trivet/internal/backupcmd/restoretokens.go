@@ -1,0 +1,193 @@
+package backupcmd
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"trivet/client"
+	"trivet/cmd/trivet/internal/backup"
+	"trivet/cmd/trivet/internal/cli"
+	"trivet/internal/access"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// A restore leaves the cluster's API tokens as they are. --tokens then creates the backup's through the API, from their
+// hashes, so each has an audit record and the state machine needs no rule for it.
+
+// savedTokens are the API tokens of a backup.
+type savedTokens struct {
+	*store.SnapshotInfo
+	// at is the latest time at which the snapshot can have been taken.
+	at time.Time
+}
+
+// latestTokens returns the tokens of a backup's latest state. An earlier one would have those revoked since.
+func latestTokens(ctx context.Context, series backup.Series, progress func(entries uint64)) (savedTokens, error) {
+	archive, err := series.For(ctx, backup.Moment{})
+	if err != nil {
+		return savedTokens{}, err
+	}
+	in, out := io.Pipe()
+	type result struct {
+		backup.Restored
+		err error
+	}
+	restored := make(chan result)
+	go func() {
+		r, err := archive.Restore(ctx, backup.Moment{}, out, progress)
+		out.CloseWithError(err)
+		restored <- result{r, err}
+	}()
+	info, err := verifyGiven(in)
+	in.Close()
+	r := <-restored
+	return savedTokens{info, r.At}, cmp.Or(r.err, err)
+}
+
+// remaining returns how long a token with a TTL has left, counting the time since the backup.
+func (s *savedTokens) remaining(t *trivetpb.APIToken) time.Duration {
+	left := time.Duration(t.DeadlineMs-min(t.DeadlineMs, s.Header.ClockMs)) * time.Millisecond
+	return (left - max(time.Since(s.at), 0)).Truncate(time.Second)
+}
+
+func (s *savedTokens) expired(t *trivetpb.APIToken) bool {
+	return t.DeadlineMs != 0 && s.remaining(t) <= 0
+}
+
+// plan returns the tokens to add to a cluster, which are none unless wanted, and says what is added or left out.
+func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, cluster string, wanted bool) ([]*trivetpb.APIToken, error) {
+	if len(s.APITokens) == 0 {
+		if wanted {
+			fmt.Fprintln(w, "trivet: the backup has no API tokens")
+		}
+		return nil, nil
+	}
+	current, err := c.Tokens(ctx)
+	if err != nil && wanted {
+		return nil, err
+	} else if err != nil { // a restore without tokens does not depend on them
+		fmt.Fprintf(w, "trivet: leaving out the backup's %s\n", plural(int64(len(s.APITokens)), "API token"))
+		return nil, nil
+	}
+	unmatched := map[string]client.Token{}
+	for _, t := range current {
+		unmatched[t.ID] = t
+	}
+	missing := slices.DeleteFunc(slices.Clone(s.APITokens), func(t *trivetpb.APIToken) bool {
+		_, exists := unmatched[access.FormatID(t.Id)]
+		delete(unmatched, access.FormatID(t.Id))
+		return exists || t.Join || s.expired(t)
+	})
+	count := plural(int64(len(missing)), "API token")
+	// With a member of an earlier release, a new cluster can have the ID of the lost one.
+	own := s.Header.Cluster == cluster && s.Header.Revision <= c.Revision()
+	switch {
+	case len(missing) == 0:
+		if wanted {
+			fmt.Fprintln(w, "trivet: no API tokens to add: the cluster has all of the backup's that are still valid")
+		}
+	case own:
+		fmt.Fprintf(w, "trivet: leaving out %s that this cluster has revoked, or that expired, since the backup\n", count)
+		return nil, nil
+	case !wanted:
+		fmt.Fprintf(w, "trivet: leaving out %s that only the backup has; after the loss of a cluster, --tokens restores them\n", count)
+		return nil, nil
+	default:
+		fmt.Fprintf(w, "trivet: adding %s as of revision %d; revoke again any that you revoked after that:\n", count, s.Header.Revision)
+		for _, t := range missing {
+			fmt.Fprintf(w, "  %s\n", s.describe(t))
+		}
+	}
+	for _, t := range current {
+		// Bootstrapping with the old certificates adds the initial admin token again.
+		if _, extra := unmatched[t.ID]; extra && t.Admin && wanted && !own {
+			fmt.Fprintf(w, "trivet: the admin token %s %q is not in the backup; if you had revoked it, revoke it again\n", t.ID, t.Name)
+		}
+	}
+	return missing, nil
+}
+
+func (s *savedTokens) describe(t *trivetpb.APIToken) string {
+	parts := access.Permissions(t)
+	if t.Certificate != "" {
+		parts = append(parts, fmt.Sprintf("for the certificate %q", t.Certificate))
+	}
+	if t.DeadlineMs != 0 {
+		parts = append(parts, "expires in "+s.remaining(t).String())
+	}
+	return fmt.Sprintf("%s %q %s", access.FormatID(t.Id), t.Name, strings.Join(parts, ", "))
+}
+
+// add creates the tokens. One that the cluster refuses does not keep the others out.
+func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, tokens []*trivetpb.APIToken) error {
+	if len(tokens) == 0 {
+		return nil
+	}
+	p := cli.NewProgress(w, "")
+	added, failure := 0, error(nil)
+	for _, t := range tokens {
+		if s.expired(t) { // during the restore
+			continue
+		}
+		_, err := c.DoJSON(ctx, client.JSONRequest{Method: http.MethodPost, Path: "/v1/tokens", Body: s.document(t), Idempotent: true})
+		if err == nil {
+			added++
+			p.Show("added %d of %d API tokens", added, len(tokens))
+			continue
+		}
+		failure = fmt.Errorf("token %s: %w", access.FormatID(t.Id), cli.InnerError{Err: err})
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.Status != http.StatusBadRequest && e.Status != http.StatusPreconditionFailed {
+			break
+		}
+	}
+	p.End()
+	if failure != nil {
+		return cli.Failf(cli.ExitUnknown, "the state was restored, but only %d of %s: create the others anew, or repeat the restore (%w)",
+			added, plural(int64(len(tokens)), "API token"), failure)
+	}
+	fmt.Fprintf(w, "trivet: added %s\n", plural(int64(added), "API token"))
+	return nil
+}
+
+// document returns the body of POST /v1/tokens that recreates a token.
+func (s *savedTokens) document(t *trivetpb.APIToken) []byte {
+	doc := struct {
+		Name        string              `json:"name"`
+		Admin       bool                `json:"admin"`
+		Metrics     bool                `json:"metrics"`
+		Rules       []map[string]string `json:"rules,omitempty"`
+		TTL         string              `json:"ttl,omitempty"`
+		Hash        string              `json:"hash,omitempty"`
+		Certificate string              `json:"certificate,omitempty"`
+	}{Name: t.Name, Admin: t.Admin, Metrics: t.Metrics, Certificate: t.Certificate}
+	if t.Certificate == "" {
+		doc.Hash = hex.EncodeToString(t.Hash)
+	}
+	if t.DeadlineMs != 0 {
+		doc.TTL = max(s.remaining(t), time.Second).String()
+	}
+	for _, r := range t.Rules {
+		field, prefix := access.RuleField(r)
+		text := string(prefix)
+		if !utf8.Valid(prefix) {
+			field, text = field+"64", base64.StdEncoding.EncodeToString(prefix)
+		}
+		if !t.Admin { // earlier releases accepted rules for an admin, and ignored them
+			doc.Rules = append(doc.Rules, map[string]string{field: text, "right": strings.ToLower(r.Right.String())})
+		}
+	}
+	body, _ := json.Marshal(doc) // text always encodes
+	return body
+}
