@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -140,7 +141,8 @@ func TestOnlyHarmlessRecordsAreLimited(t *testing.T) {
 func TestARestoreWithAnUnknownOutcomeIsRecorded(t *testing.T) {
 	node := newUploads()
 	node.onCommit = func(int) *trivetpb.Problem { return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true} }
+	node.advance(t, time.Hour) // or the restore waits for a higher level
 	d := openDoor(t, node.soloNode, Config{})
-	d.do("PUT", "/v1/snapshot", string(backup(t))).requireProblem(t, trivetpb.Code_TIMEOUT)
+	d.do("PUT", "/v1/snapshot", d.do("GET", "/v1/snapshot", "").body).requireProblem(t, trivetpb.Code_TIMEOUT)
 	require.Regexp(t, `path=/v1/snapshot .* outcome=unknown .*object.keys=\d+`, d.log.String())
 }

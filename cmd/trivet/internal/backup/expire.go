@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -30,12 +31,21 @@ type retention struct {
 	sync.Mutex
 	// applied is the start of the retention period that was last applied.
 	applied time.Time
-	// stalls has the periods in which the target was full, by the time of the snapshot before each, in Unix milliseconds.
+	// stalls has how long the backup was waiting for the target after each snapshot, by its time in Unix milliseconds.
 	stalls map[int64]stall
 }
 
 // stall is a period that this process has measured on the monotonic clock.
 type stall struct{ first, last time.Time }
+
+// noteUpload records when the upload of a snapshot began. One that had to wait for space is already old when it is stored.
+func (s *session) noteUpload(f Full, began time.Time) {
+	if s.cfg.Keep > 0 {
+		s.retention.Lock()
+		defer s.retention.Unlock()
+		s.retention.stalls[f.At.UnixMilli()] = stall{began, time.Now()}
+	}
+}
 
 // expire applies the retention period at startup and after a snapshot.
 func (s *session) expire(ctx context.Context) { s.tryExpiry(ctx, false) }
@@ -92,6 +102,7 @@ func (s *session) applyRetention(ctx context.Context, full bool) error {
 		}
 	}
 	s.retention.applied = oldest
+	maps.DeleteFunc(s.retention.stalls, func(at int64, _ stall) bool { return at < oldest.UnixMilli() })
 	return nil
 }
 
@@ -125,8 +136,8 @@ func (s *session) retainFrom(ctx context.Context, all []*Archive, full bool) (ti
 				stalled, full = stall{cmp.Or(stalled.first, now), now}, false
 				stalls[f.At.UnixMilli()] = stalled
 			}
-			if interval > s.cfg.FullEvery+snapshotSlack {
-				interval, outage = min(interval, outage+stalled.last.Sub(stalled.first)), 24*time.Hour
+			if waited := stalled.last.Sub(stalled.first); interval > s.cfg.FullEvery+snapshotSlack+waited {
+				interval, outage = min(interval, outage+waited), 24*time.Hour
 			}
 			if next, age = f.At, age+interval; age >= keep {
 				return f.At, nil

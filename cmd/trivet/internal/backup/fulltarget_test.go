@@ -17,13 +17,13 @@ func (w *work) work(d time.Duration) {
 	}
 }
 
-// threeDays leaves an archiver running with the given retention, after 13 snapshots.
-func (w *work) threeDays(keep time.Duration) {
+// sevenSnapshots leaves an archiver running with the given retention, after 36 hours.
+func (w *work) sevenSnapshots(keep time.Duration) {
 	w.cfg.Keep, w.cfg.Every, w.cfg.FullEvery = keep, time.Minute, 6*time.Hour
 	w.start()
 	time.Sleep(10 * time.Minute)
-	w.work(3 * day)
-	require.Len(w.t, w.to.of("/full/"), 13)
+	w.work(36 * time.Hour)
+	require.Len(w.t, w.to.of("/full/"), 7)
 }
 
 func (w *work) requireCurrent() {
@@ -37,7 +37,7 @@ func (w *work) requireCurrent() {
 
 func TestAFullTargetRecovers(t *testing.T) {
 	scenario(t, "when restarted with a shorter retention", func(t *testing.T, w *work) {
-		w.threeDays(30 * day)
+		w.sevenSnapshots(30 * day)
 		require.NoError(t, w.stop())
 		w.to.limit(0) // not even the write probe fits
 		w.cfg.Keep = day
@@ -46,13 +46,14 @@ func TestAFullTargetRecovers(t *testing.T) {
 		w.requireCurrent()
 	})
 	scenario(t, "when old backups expire, however long that takes", func(t *testing.T, w *work) {
-		w.threeDays(4 * day)
-		w.to.limit(0)
-		before := w.to.names()
-		w.work(day)
-		require.Equal(t, before, w.to.names(), "nothing is older than the retention period")
-		w.work(day)
-		require.WithinDuration(t, time.Now(), w.report().Verified, day)
+		w.sevenSnapshots(2 * day)
+		full, before := time.Now(), w.to.of("/full/")
+		w.to.limit(10)
+		time.Sleep(17 * time.Hour)
+		require.Equal(t, before, w.to.of("/full/"), "the first snapshot covers the start of the retention period for another hour")
+		time.Sleep(8 * time.Hour)
+		require.Greater(t, w.report().Verified, full)
+		w.requireLast()
 		require.Zero(t, w.report().FailedChecks)
 	})
 	scenario(t, "when space is freed after the start", func(t *testing.T, w *work) {
@@ -67,7 +68,7 @@ func TestAFullTargetRecovers(t *testing.T) {
 
 func TestAShorterRetentionAppliesAtStartup(t *testing.T) {
 	scenario(t, "before the next snapshot", func(t *testing.T, w *work) {
-		w.threeDays(30 * day)
+		w.sevenSnapshots(30 * day)
 		require.NoError(t, w.stop())
 		w.cfg.Keep = day
 		w.start()
@@ -80,13 +81,13 @@ func TestAShorterRetentionAppliesAtStartup(t *testing.T) {
 func TestAFullTargetKeepsItsLastRestorableBackup(t *testing.T) {
 	for name, corrupt := range map[string]int{"intact": 0, "the newest snapshots are corrupt": 2} {
 		scenario(t, name, func(t *testing.T, w *work) {
-			w.threeDays(4 * day)
+			w.sevenSnapshots(2 * day)
 			want := w.requireLast().Revision
-			for _, name := range w.to.of("/full/")[13-corrupt:] {
+			for _, name := range w.to.of("/full/")[7-corrupt:] {
 				w.corrupt(name)
 			}
 			w.to.limit(-1 << 40)
-			time.Sleep(5 * day)
+			time.Sleep(55 * time.Hour)
 			require.Len(t, w.to.of("/full/"), 1+corrupt)
 			require.Equal(t, want, w.requireLast().Revision)
 			require.Less(t, w.to.opened("/full/"), 100, "snapshots are reread at every retry")

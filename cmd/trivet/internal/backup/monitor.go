@@ -149,12 +149,14 @@ func (m *monitor) snapshot(ctx, active context.Context) error {
 	if err != nil {
 		return err
 	}
+	began := time.Now()
 	// Only the upload is retried, to spare the cluster another download.
 	err = m.retry(active, "cannot write a snapshot", func() error { return m.archive.create(ctx, t.name(), t.file, t.Bytes) })
 	t.close()
 	if err != nil {
 		return err
 	}
+	m.noteUpload(t.Full, began)
 	m.cfg.Logger.Info("took a snapshot", "revision", t.Revision, "index", t.Index, "bytes", t.Bytes)
 	m.update(func(r *Report) { r.Full, r.FullBytes, r.Bytes = t.At, t.Bytes, r.Bytes+uint64(t.Bytes) })
 	if err := m.verify(ctx, active, t); err != nil {
