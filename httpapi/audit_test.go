@@ -50,7 +50,7 @@ func TestEveryAdministrativeWriteIsRecorded(t *testing.T) {
 		{"PUT /v1/indexes/{index}", "/v1/indexes/email", `{"prefix":"users/","unique":true,"fields":[{"field":"/email","type":"text"}]}`,
 			`"prefix":"users/","unique":true,"fields":\["/email:text"\],"changed":true`},
 		{"DELETE /v1/indexes/{index}", "/v1/indexes/email", "", `"changed":true`},
-		{"PUT /v1/quotas", "/v1/quotas?prefix=logs/", `{"limit_bytes":4096}`, `"prefix":"logs/","limit_bytes":4096`},
+		{"PUT /v1/quotas", "/v1/quotas?prefix=logs/", `{"limit_bytes":4096,"indexes":true}`, `"prefix":"logs/","limit_bytes":4096,"indexes":true`},
 		{"DELETE /v1/quotas", "/v1/quotas?prefix=logs/", "", `"prefix":"logs/","limit_bytes":0`},
 		{"POST /v1/free", "", `{"name":"reports","leases":true}`, `"name":"reports","with_leases":true,"sessions":0,"lock_waits":0,"leases":0,"deleted":0`},
 		{"POST /v1/compact", "", `{"revision":2}`, `"revision":2`},

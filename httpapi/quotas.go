@@ -44,6 +44,9 @@ func (s *Server) deleteQuota(c *call) *trivetpb.Problem {
 func (c *call) setQuota(set *trivetpb.QuotaSet) *trivetpb.Problem {
 	prefix, _ := c.query.get("prefix")
 	c.describe(slog.String("prefix", prefix), slog.Uint64("limit_bytes", set.LimitBytes))
+	if set.Indexes != nil {
+		c.describe(slog.Bool("indexes", *set.Indexes))
+	}
 	set.Prefix = []byte(prefix)
 	command := &trivetpb.Command{Command: &trivetpb.Command_QuotaSet{QuotaSet: set}}
 	if p := firstProblem(c.refuseGuards(), store.CheckCommand(command, c.srv.limits)); p != nil {
