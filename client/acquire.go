@@ -277,7 +277,7 @@ func (k *ask) run(ctx context.Context) (*Lock, error) {
 		// The ttl began when the lock's turn came. That may have been long ago, even before this
 		// request.
 		sent = time.Now()
-		if err := k.c.keepLock(ctx, k.name, k.held.Token, k.held.TTL); err != nil {
+		if err := k.c.keepLock(ctx, k.name, k.held.Token, renewTimeout(k.held.TTL)); err != nil {
 			k.c.giveBack(k.name, k.held.Token)
 			return nil, err
 		}

@@ -26,8 +26,8 @@ func (c *Client) KeepAlive(ctx context.Context, id uint64) (*KeptLease, error) {
 	}
 	k := &keeper{
 		op: "keep alive " + shownLease(id), lost: codeLeaseLost, ttl: lease.TTL,
-		renew: func(ctx context.Context) error {
-			_, err := c.leaseKeepAlive(ctx, id, renewTimeout(lease.TTL), credential)
+		renew: func(ctx context.Context, nodeTimeout time.Duration) error {
+			_, err := c.leaseKeepAlive(ctx, id, nodeTimeout, credential)
 			return err
 		},
 	}
@@ -59,8 +59,8 @@ type keeper struct {
 	// op is what is renewed, for errors; lost is the code of its loss.
 	op, lost string
 	ttl      time.Duration
-	// renew renews it once. It may take until its context ends.
-	renew func(context.Context) error
+	// renew renews it once. It may take until its context ends, and may be called concurrently.
+	renew func(ctx context.Context, nodeTimeout time.Duration) error
 	// While patient returns true, renewal continues past the local deadline, until the cluster refuses.
 	// It may be nil.
 	patient func() bool
@@ -146,7 +146,7 @@ func (k *keeper) renewOnce() {
 	}
 	ctx, cancel := context.WithDeadline(k.life, deadline)
 	defer cancel()
-	err := k.renew(ctx)
+	err := k.renewTwoWays(ctx)
 	switch {
 	case err == nil:
 		k.mu.Lock()
@@ -162,6 +162,26 @@ func (k *keeper) renewOnce() {
 	case errors.Is(err, ErrLeaseNotFound), errors.Is(err, ErrGuardFailed):
 		k.lose("it has expired or was revoked", err)
 	}
+}
+
+// renewTwoWays gives each node a short time, which finds a healthy one soon. If all are slow, every such
+// attempt would be canceled just before its response, so a second renewal that waits longer joins it.
+func (k *keeper) renewTwoWays(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	short, second := renewTimeout(k.ttl), make(chan error, 1)
+	timer := time.AfterFunc(short, func() {
+		err := k.renew(ctx, 3*short)
+		if second <- err; err == nil {
+			cancel()
+		}
+	})
+	err := k.renew(ctx, short)
+	cancel()
+	if !timer.Stop() && <-second == nil {
+		return nil
+	}
+	return err
 }
 
 // isPatient is false while the token is denied, because the cluster is then running, and so is the TTL.

@@ -137,3 +137,27 @@ func TestRenewals(t *testing.T) {
 		requireError(t, err, client.NotApplied, client.ErrClosed)
 	})
 }
+
+// Large writes can delay every member's response beyond the time that one is given for a renewal.
+func TestALeaseSurvivesSlowRenewalsOnAllMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var slow atomic.Bool
+		s := &script{answer: func(r *http.Request, _ int) (*http.Response, error) {
+			if slow.Load() {
+				select {
+				case <-time.After(2500 * time.Millisecond):
+				case <-r.Context().Done():
+					return nil, r.Context().Err()
+				}
+			}
+			return response(r, 200, "application/json", leaseBody), nil
+		}}
+		c := s.open(t, "n1", "n2", "n3")
+		kept, err := c.KeepAlive(t.Context(), 7)
+		require.NoError(t, err)
+		slow.Store(true)
+		time.Sleep(time.Minute)
+		require.NoError(t, kept.Err())
+		require.NoError(t, c.Close())
+	})
+}

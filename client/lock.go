@@ -104,11 +104,11 @@ func (c *Client) giveBack(name string, token uint64) {
 }
 
 // keepLock starts the lock's ttl again.
-func (c *Client) keepLock(ctx context.Context, name string, token uint64, ttl time.Duration) error {
+func (c *Client) keepLock(ctx context.Context, name string, token uint64, nodeTimeout time.Duration) error {
 	return c.do(ctx, &request{
 		op: "keep alive " + shownLock(name), method: http.MethodPut, path: lockPath(name),
 		contentType: jsonType, body: fmt.Appendf(nil, "{\"token\":%d}\n", token),
-		write: true, idempotent: true, nodeTimeout: renewTimeout(ttl),
+		write: true, idempotent: true, nodeTimeout: nodeTimeout,
 		decode: func(a *answer) error {
 			var doc holderJSON
 			if err := decodeJSON(a, &doc); err != nil {
@@ -128,7 +128,9 @@ func (c *Client) locked(values context.Context, name string, held LockHolder, se
 	l := &Lock{c: c, name: name, held: held}
 	l.k = &keeper{
 		op: "hold " + shownLock(name), lost: codeLockLost, ttl: held.TTL,
-		renew: func(ctx context.Context) error { return c.keepLock(ctx, name, held.Token, held.TTL) },
+		renew: func(ctx context.Context, nodeTimeout time.Duration) error {
+			return c.keepLock(ctx, name, held.Token, nodeTimeout)
+		},
 	}
 	if err := l.k.start(c, context.WithoutCancel(values), sent); err != nil {
 		return nil, err

@@ -56,8 +56,8 @@ func (r *receiver) newJob(p *trivetpb.Job, sent time.Time) (*Job, error) {
 	if j.value == nil {
 		j.value = []byte{}
 	}
-	lease, timeout, credential := p.Lease, renewTimeout(r.visibility), c.credentials.keep()
-	j.keeper = &keeper{op: "keep alive " + shownLease(lease), lost: codeLeaseLost, ttl: r.visibility, renew: func(ctx context.Context) error {
+	lease, credential := p.Lease, c.credentials.keep()
+	j.keeper = &keeper{op: "keep alive " + shownLease(lease), lost: codeLeaseLost, ttl: r.visibility, renew: func(ctx context.Context, timeout time.Duration) error {
 		if j.abandoned.Load() && !j.held.Load() {
 			return errAbandoned
 		}
