@@ -330,6 +330,9 @@ func (a *applier) poolCommand(c *trivetpb.Command, result *trivetpb.Result) *tri
 	if a.settings.Level < levelUndrain && needsUndrain(c) {
 		return unknownBefore(undrainFeature)
 	}
+	if a.settings.Level >= LevelMeter { // it cannot be undone, so its scans must not stop early
+		a.budget.light, a.budget.most = false, 0
+	}
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_PoolPut:
 		return a.poolPut(c.PoolPut, result)

@@ -68,3 +68,15 @@ func TestAHoldOutlivesItsInstance(t *testing.T) {
 	fine(t, s, 0, holdInstance("b", "i0"), deletePool("b", true))
 	require.Empty(t, contents(view(t, s, 0)))
 }
+
+func TestAPoolCommandIsCompleteAfterAnExpensiveOne(t *testing.T) {
+	s := storeAt(t, Level)
+	fillStore(t, s, EntryWork/keyWork, func(i int) *trivetpb.Op { return putOp(fmt.Sprint("old/", i), "") })
+	for _, c := range []*trivetpb.Command{putPool("b", 256), join("b", "one", "h:1"), join("b", "two", "h:2"), holdInstance("b", "two")} {
+		fineFast(t, s, c)
+	}
+	for _, r := range apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{opCommand(deleteRangeOp("old/", "old0")), deletePool("b", true)}}) {
+		require.Nil(t, r.Problem)
+	}
+	require.Empty(t, contents(view(t, s, 0)))
+}
