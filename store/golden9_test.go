@@ -13,12 +13,16 @@ import (
 func fullLevel9(t testing.TB) *Store {
 	s := storeAt(t, 9)
 	s.eagerWork = 0
+	waiting := createIndex(decimalIndex("waiting", false, "/n"))
 	for _, c := range []*trivetpb.Command{
 		seedMarker(0xfeed), createIndex(decimalIndex("tags", false, "/tags")), quotaWithIndexes("a/", 1<<20, true),
 		opCommand(putOp("a/1", `{"tags":[1,2]}`)), opCommand(putOp("a/2", `{"tags":[2]}`)), opCommand(deleteOp("a/1")),
-		createIndex(decimalIndex("waiting", false, "/n")),
+		waiting,
 		opCommand(enqueueOp("q", "job", 0)), opCommand(receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q")})),
 	} {
+		if c == waiting { // as on many keys, whose build starts after the stale documents are gone
+			s.state.indexes = append(s.state.indexes, newIndex(c.GetIndexCreate()))
+		}
 		fine(t, s, 1000, c)
 	}
 	return s

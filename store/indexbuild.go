@@ -28,21 +28,24 @@ func findIndex(indexes []*index, name string) (int, bool) {
 func (a *applier) createIndex(spec *trivetpb.IndexSpec, result *trivetpb.Result) *trivetpb.Problem {
 	i, exists := findIndex(a.indexes, spec.Name)
 	a.frozenIndexes = nil
-	x, changed := newIndex(proto.CloneOf(spec)), true
+	x, all, changed := newIndex(proto.CloneOf(spec)), slices.Clone(a.indexes), true
 	switch {
 	case !exists:
-		all := slices.Insert(slices.Clone(a.indexes), i, x)
+		all = slices.Insert(all, i, x)
 		if p := checkIndexCount(all); p != nil {
 			return p
 		}
-		a.indexes = all
 	case !a.indexes[i].equal(x.indexDefinition):
 		return problemf(trivetpb.Code_INDEX_CONFLICT, "index %q exists with another definition: create the new one under another name, and move the queries to it", spec.Name)
 	case a.indexes[i].state == trivetpb.SnapshotIndex_FAILED && a.settings.Level >= levelIndexOptions:
-		a.indexes[i] = x
+		all[i] = x
 	default:
 		changed = false
 	}
+	if changed && !a.sweepForSmallIndex(x.prefix) {
+		return trivetpb.NewDeferral()
+	}
+	a.indexes = all
 	if _, stale := firstStale(&a.stale.m, x.prefix); changed && !stale {
 		a.buildStep(x, afterKeys(buildStepKeys))
 	}

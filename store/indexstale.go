@@ -73,6 +73,22 @@ func (a *applier) unindexErased(work uint64) {
 	}
 }
 
+// unindexErasedUnder is unindexErased for the keys with a prefix, and reports whether there were any.
+func (a *applier) unindexErasedUnder(prefix string, work uint64) bool {
+	var others []*keyindex.Chain
+	a.erased = slices.DeleteFunc(a.erased, func(c *keyindex.Chain) bool {
+		other := !strings.HasPrefix(c.Key(), prefix)
+		if other {
+			others = append(others, c)
+		}
+		return other
+	})
+	found := len(a.erased) > 0
+	a.unindexErased(work)
+	a.erased = append(a.erased, others...)
+	return found
+}
+
 // leaveStale leaves the remaining entries of deleted keys to background work. It cannot be undone.
 func (a *applier) leaveStale() {
 	for _, c := range a.erased {
@@ -107,6 +123,23 @@ func (a *applier) removeStaleUnder(prefix string, until uint64) (none bool) {
 		a.removeStale(d)
 	}
 	return none
+}
+
+// sweepForSmallIndex removes stale documents that would keep a new index on few keys from being enforced at
+// once, and reports whether the creation can proceed. The removal is not undone when it is deferred.
+func (a *applier) sweepForSmallIndex(prefix string) bool {
+	if _, ok := firstStale(&a.stale.m, prefix); !ok {
+		return true
+	}
+	if r := a.reading(); r.count(PrefixRange(keyBytes(prefix))) > buildStepKeys {
+		return true
+	}
+	if !a.budget.light {
+		a.removeStaleUnder(prefix, a.budget.work+MaxBackgroundWork)
+		a.before, a.indexChanges, a.removedStale = a.totals, a.indexChanges[:0], a.removedStale[:0]
+	}
+	_, left := firstStale(&a.stale.m, prefix)
+	return !left
 }
 
 // sweepStale is the background step. It starts at any index, so that each gets its turn.

@@ -195,3 +195,50 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 	}
 	refused(t, storeAt(t, LevelMeter-1), 0, trivetpb.Code_BAD_REQUEST, quotaWithIndexes("d/", 1, true))
 }
+
+func TestAQuotaMakesNoLargeDeleteRemoveAllItsEntries(t *testing.T) {
+	const documents, tags = 2000, 64
+	s, _ := taggedStore(t, documents, tags)
+	file, keysAlone := snapshotOf(t, s), s.state.totals.bytes
+	for name, c := range map[string]struct {
+		quota *trivetpb.Command
+		put   *trivetpb.Op
+		code  trivetpb.Code
+	}{
+		"of another prefix":   {quotaWithIndexes("full/", 1, true), putOp("full/key", ""), trivetpb.Code_QUOTA_EXCEEDED},
+		"without entries":     {quotaCommand("d/", 1), putOp("d/large", documentOf(int(keysAlone)+10_000)), trivetpb.Code_QUOTA_EXCEEDED},
+		"that needs some few": {quotaWithIndexes("d/", 1, true), putOp("d/large", documentOf(int(keysAlone)+10_000)), trivetpb.Code_OK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.NoError(t, s.Restore(bytes.NewReader(file.Bytes())))
+			s.eagerWork = 0
+			fineFast(t, s, c.quota)
+			finishBackground(t, s)
+			require.Equal(t, c.code, do(t, s, txnOp(deleteRangeOp("d/0", "d/1"), c.put)).Problem.GetCode())
+			require.Less(t, s.Work(), uint64(2*EntryWork))
+			requireDerivedSound(t, s.state)
+		})
+	}
+}
+
+func TestASmallIndexIsEnforcedAtOnceAfterALargeDelete(t *testing.T) {
+	for kept, small := range map[int]bool{1: true, buildStepKeys + 1: false} {
+		s, _ := taggedStore(t, kept+2000, 10)
+		require.Nil(t, do(t, s, deleteRangeOp(documentKey(kept), "d0")).Problem)
+		create := func() *trivetpb.Problem {
+			return apply(t, s, &trivetpb.Entry{Commands: []*trivetpb.Command{createIndex(indexSpec("a", "d/", true, "/a"))}})[0].Problem
+		}
+		p := create()
+		for tries := 0; p.IsDeferral(); p, tries = create(), tries+1 {
+			require.True(t, small, "a large index does not wait")
+			require.Less(t, tries, 10, "each attempt makes progress")
+			require.Less(t, s.Work(), uint64(EntryWork))
+			s = restored(t, s)
+		}
+		require.Nil(t, p)
+		require.Equal(t, !small, s.Building())
+		if small {
+			require.Equal(t, trivetpb.Code_NOT_UNIQUE, do(t, s, putOp("d/twin", `{"a":"0"}`)).Problem.GetReason())
+		}
+	}
+}

@@ -184,20 +184,25 @@ func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
 	}
 }
 
-// overPrefixQuota is overQuota for the quotas of prefixes.
-func (a *applier) overPrefixQuota(op *trivetpb.Op) *trivetpb.Problem {
-	for _, q := range a.quotas {
-		if q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && a.grew(q) {
-			p := problemf(trivetpb.Code_QUOTA_EXCEEDED, "the prefix %q would hold %d bytes, and its quota is %d: delete keys or finish jobs there, or raise it with trivet quota set",
-				q.Prefix, q.UsedBytes, q.LimitBytes)
-			if p.Limit = q.LimitBytes; q.Indexes {
-				p.Detail += "; index entries count toward it"
-				return a.unlessStale(q.Prefix, p)
-			}
-			return p
+// exceededPrefixQuota returns the first quota beyond which the command increases the usage, or nil.
+func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
+	for i := range a.quotas {
+		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && a.grew(*q) {
+			return q
 		}
 	}
 	return nil
+}
+
+// overPrefixQuota returns the problem of a command that exceeds the quota.
+func (a *applier) overPrefixQuota(q *PrefixQuota) *trivetpb.Problem {
+	p := problemf(trivetpb.Code_QUOTA_EXCEEDED, "the prefix %q would hold %d bytes, and its quota is %d: delete keys or finish jobs there, or raise it with trivet quota set",
+		q.Prefix, q.UsedBytes, q.LimitBytes)
+	if p.Limit = q.LimitBytes; q.Indexes {
+		p.Detail += "; index entries count toward it"
+		return a.unlessStale(q.Prefix, p)
+	}
+	return p
 }
 
 // storesUnder reports whether op may store a client's data under prefix. Operations on existing jobs

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"cmp"
 	"slices"
 
 	"trivet/trivetpb"
@@ -62,14 +61,19 @@ func (st *state) retryAllowance(t totals) uint64 {
 // charged returns the bytes that count toward the quota.
 func (st *state) charged(t totals) uint64 { return st.usage(t) - st.retryAllowance(t) }
 
-// overQuotas checks the quotas of the prefixes and of the store.
+// overQuotas checks the quotas of the prefixes and of the store. A transaction may need the room of the
+// entries that it deletes. Only about as many as it needs are removed, so that takes time in proportion to
+// what it adds.
 func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
-	p := cmp.Or(a.overPrefixQuota(op), a.overQuota(op))
-	if p == nil || len(a.erased) == 0 {
-		return p
+	for work := uint64(defaultEagerWork); ; work *= 2 {
+		if q := a.exceededPrefixQuota(op); q != nil {
+			if !q.Indexes || !a.unindexErasedUnder(q.Prefix, work) {
+				return a.overPrefixQuota(q)
+			}
+		} else if p := a.overQuota(op); p == nil || !a.unindexErasedUnder("", work) {
+			return p
+		}
 	}
-	a.unindexErased(never) // a transaction may need the room of the entries that it deletes
-	return a.overQuotas(op)
 }
 
 // overQuota rejects a command that increases the usage beyond the quota. Deleting and shrinking are
