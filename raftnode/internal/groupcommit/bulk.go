@@ -10,6 +10,8 @@ const (
 	bulkBytes    = maxBatchBytes / 2
 	// maxBulkBytesInFlight is exceeded by at most one batch.
 	maxBulkBytesInFlight = 4 << 20
+	// maxPassing is half of store.MaxOpenSeqs, beyond which the state machine refuses a session's commands.
+	maxPassing = 1 << 15
 )
 
 // bulkQueue holds large proposals. It is used under Queue.mu.
@@ -39,6 +41,12 @@ func (q *Queue) queueOf(p *Proposal) *[]segment {
 		return &q.bulk.queue
 	}
 	return &q.queue
+}
+
+// passedTooMany reports whether small proposals must wait for an earlier forward. One that waits in the
+// leader's bulkQueue holds back the ack of this member's session.
+func (q *Queue) passedTooMany() bool {
+	return q.forwards > 0 && q.session != nil && q.session.last-q.session.acked >= maxPassing
 }
 
 // next is takeFrom for any queue that may send a batch. smallWait says that small proposals may not.

@@ -56,3 +56,36 @@ func TestSmallWritesDoNotWaitForQueuedLargeOnes(t *testing.T) {
 		}
 	}
 }
+
+// The state machine refuses a command whose seq is too far ahead of its session's ack.
+func TestSmallWritesStayWithinTheSessionOfAnUnansweredForward(t *testing.T) {
+	const maxOpenSeqs = 65_536 // store.MaxOpenSeqs
+	d := newFakeQueue()
+	d.Queue.InFlight, d.MaxBytes, d.leaderIs = MaxInFlight, 1<<30, "n2"
+	small, answered := commandsOf(bulkCommands-1, 10), 1
+	submit := func(commands [][]byte) *Proposal {
+		p, problem := d.submit(commands, false)
+		require.Nil(t, problem)
+		d.dispatchAll()
+		return p
+	}
+	answerSmall := func() {
+		for ; answered < len(d.sent); answered++ {
+			d.Forwarded(d.sent[answered], okResults(d.sent[answered].count), nil, nil)
+			d.dispatchAll()
+		}
+	}
+	submit(commandsOf(1, maxBatchBytes)) // it waits behind other large writes at the leader
+	var last *Proposal
+	for i := range maxOpenSeqs/len(small) + 2 {
+		last = submit(small)
+		require.LessOrEqual(t, d.session.last-d.session.acked, uint64(maxOpenSeqs))
+		if answerSmall(); i < 50 {
+			require.Zero(t, last.open, "small writes pass the large one")
+		}
+	}
+	d.Forwarded(d.sent[0], okResults(1), nil, nil)
+	d.dispatchAll()
+	answerSmall()
+	require.Zero(t, last.open)
+}

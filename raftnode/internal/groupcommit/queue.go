@@ -275,7 +275,7 @@ func (q *Queue) dispatchAll() time.Duration {
 			q.mu.Unlock()
 			return hold
 		}
-		g, more := q.next(q.mustWait(q.forwards-len(q.bulk.inFlight), q.sent), true)
+		g, more := q.next(q.mustWait(q.forwards-len(q.bulk.inFlight), q.sent) || q.passedTooMany(), true)
 		if g == nil {
 			q.mu.Unlock()
 			if !more {
