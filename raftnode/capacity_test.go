@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/raftnode/internal/capacity"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -54,5 +55,21 @@ func TestSimFullDisksRefuseValuesBeforeTheLog(t *testing.T) {
 
 		time.Sleep(3 * capacity.Interval) // virtual
 		require.Nil(s.t, simPut(n, "k", "w", time.Second), "a leader without Sizing lifts the limits of its predecessor")
+	})
+}
+
+func TestSimANewlyReadMemoryLimitWaitsForTheUpgrade(t *testing.T) {
+	runSim(t, 1, func(c *Config) {
+		c.HoldLevel, c.firstLevel = store.LevelCapacity, 0
+		c.Sizing = &Sizing{MemoryBytes: 256 << 20, UpgradeMemoryBytes: 1 << 30, Quota: QuotaAutomatic}
+	}, func(s *sim) {
+		n := s.leader()
+		quotaMiB := func() uint64 {
+			time.Sleep(5 * time.Second) // virtual
+			return n.store.Stats().Settings.Quota() >> 20
+		}
+		require.EqualValues(s.t, 224, quotaMiB())
+		require.NoError(s.t, n.FinalizeUpgrade(s.t.Context()))
+		require.EqualValues(s.t, 32, quotaMiB())
 	})
 }

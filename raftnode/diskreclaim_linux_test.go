@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"bytes"
 	"crypto/rand"
 	"fmt"
 	"os"
@@ -188,6 +189,7 @@ func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
 	require.NoError(t, os.WriteFile(longLog, nil, 0o600))
 	require.NoError(t, os.Truncate(longLog, 3*sizing.SegmentBytes))
 	d.disk.Postpone()
+	require.Eventually(t, func() bool { return d.disk.Budget().LogBytes > 48<<20 }, time.Minute, 10*time.Millisecond)
 	value := make([]byte, 1<<20)
 	for i := range 24 {
 		rand.Read(value)
@@ -195,8 +197,31 @@ func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
 	}
 	d.leave(20)
 	require.ErrorContains(t, d.snapshot(), "no space")
-	fullIs := func(want bool) func() bool { return func() bool { return d.disk.Budget().Full == want } }
+	fullIs := func(want bool) func() bool { return func() bool { return d.resources().DiskFull == want } }
 	require.Eventually(t, fullIs(true), time.Minute, 10*time.Millisecond, "the log cannot be compacted, so its space does not count")
 	d.leave(60)
 	require.Eventually(t, fullIs(false), time.Minute, 10*time.Millisecond)
+}
+
+func TestATransferThatCannotFitIsRefusedUnread(t *testing.T) {
+	d := onSmallDisk(t)
+	require.NoError(t, d.begin(20).Close())
+	require.NoError(t, d.begin(0).Close())
+	d.leave(20)
+	receive := func(mib int) (unread int, err error) {
+		data := bytes.NewReader(make([]byte, mib<<20))
+		release, err := d.snaps.receive(&raft.InstallSnapshotRequest{
+			SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: 100, LastLogTerm: 1, Size: data.Size(),
+			Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+		}, data)
+		if err == nil {
+			release()
+		}
+		return data.Len() >> 20, err
+	}
+	_, err := receive(30)
+	require.NoError(t, err, "the previous snapshot gives way")
+	unread, err := receive(50)
+	require.ErrorContains(t, err, "it needs 55 MiB of disk space")
+	require.Equal(t, 50, unread)
 }

@@ -1,8 +1,10 @@
 package raftnode
 
 import (
+	"cmp"
 	"runtime/metrics"
 
+	"trivet/raftnode/internal/diskguard"
 	"trivet/trivetpb"
 )
 
@@ -19,6 +21,9 @@ type Sizing struct {
 	// MaxMemoryBytes is the memory that the member cannot exceed, whereas MemoryBytes may be a soft
 	// limit; 0 if unknown. It limits restores.
 	MaxMemoryBytes uint64
+	// UpgradeMemoryBytes, if not 0, is reported instead of MemoryBytes below feature level 8. It should ignore the
+	// limits that releases of those levels did not read, so that an upgrade lowers no quota before it is final.
+	UpgradeMemoryBytes uint64
 }
 
 // QuotaMode selects how the quota is chosen.
@@ -62,10 +67,13 @@ func (n *Node) resources() *trivetpb.Resources {
 	}
 	memory := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(memory)
-	d := n.disk.Budget()
+	d, limit := n.disk.Budget(), n.memoryLimit()
+	if !n.dated.Load() { // below level 8, where the leader may follow the smallest voter
+		limit = cmp.Or(n.cfg.Sizing.UpgradeMemoryBytes, limit)
+	}
 	return &trivetpb.Resources{
-		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: n.memoryLimit(), MemoryMaxBytes: n.cfg.Sizing.MaxMemoryBytes,
-		DiskFreeBytes: d.FreeBytes, DiskSizeBytes: d.SizeBytes, DiskRoomBytes: d.RoomBytes, DiskFull: d.Full, DiskSpareBytes: d.RestoreBytes, DiskStalled: stalled,
+		MemoryBytes: memory[0].Value.Uint64() - memory[1].Value.Uint64(), MemoryLimitBytes: limit, MemoryMaxBytes: n.cfg.Sizing.MaxMemoryBytes,
+		DiskFreeBytes: d.FreeBytes, DiskSizeBytes: d.SizeBytes, DiskRoomBytes: d.RoomBytes, DiskFull: d.State == diskguard.Full, DiskSpareBytes: d.RestoreBytes, DiskStalled: stalled,
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"trivet/raftnode/internal/capacity"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -67,5 +68,26 @@ func TestSimAMemberThatCannotHoldTheDataIsNotPromoted(t *testing.T) {
 		require.ErrorContains(s.t, promote(), "member n2 remains a replica: its free disk space")
 		used[1].Store(0)
 		require.NoError(s.t, promote())
+	})
+}
+
+func TestSimARestartBesideAFullDiskKeepsTheHistory(t *testing.T) {
+	var used simDisks
+	runSim(t, 3, used.configure, func(s *sim) {
+		leader := s.node("n1")
+		s.makeLead(leader)
+		after := func(d time.Duration) store.Capacity {
+			time.Sleep(d) // virtual
+			return leader.store.Stats().Settings.Capacity
+		}
+		used[1].Store(1024 - 100)
+		before := after(10 * time.Second)
+		s.crash("n3")
+		during := after(10 * time.Second)
+		require.True(s.t, during.DiskFull, "the quorum needs the full member")
+		require.Equal(s.t, before.HistoryBytes, during.HistoryBytes)
+		require.EqualValues(s.t, 1<<20, after(capacity.RestartGrace).HistoryBytes, "deletes must free space if the voter stays away")
+		s.start("n3")
+		require.Equal(s.t, before, after(10*time.Second))
 	})
 }

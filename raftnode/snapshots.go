@@ -96,6 +96,9 @@ func (s *snapshotStore) openedAt(index uint64) *raft.SnapshotMeta {
 
 // receive is Transport.Receive. Calls do not overlap.
 func (s *snapshotStore) receive(req *raft.InstallSnapshotRequest, data io.Reader) (release func(), err error) {
+	if err := s.disk.PrepareTransfer(uint64(req.Size)); err != nil {
+		return nil, err
+	}
 	sink, err := s.Create(req.SnapshotVersion, req.LastLogIndex, req.LastLogTerm, raft.DecodeConfiguration(req.Configuration), req.ConfigurationIndex, nil)
 	if err != nil {
 		return nil, err

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"trivet/internal/sizing"
+	"trivet/raftnode/internal/diskguard"
 	"trivet/store"
 )
 
@@ -27,9 +29,10 @@ func (n *Node) takeSnapshot() error {
 // snapshot takes one now, and drops the log before it but for a quarter of
 // SnapshotBytes, so that a follower that was away shortly needs no snapshot.
 func (n *Node) snapshot() error {
-	trailing := n.logs.Trailing(n.cfg.SnapshotBytes / 4)
+	budget := n.disk.Budget()
+	trailing := n.logs.Trailing(int64(sizing.Least(uint64(n.cfg.SnapshotBytes), budget.LogBytes) / 4))
 	switch {
-	case !n.disk.Budget().Low:
+	case budget.State < diskguard.Low:
 	case n.storage.wal != nil:
 		trailing = min(trailing, n.storage.wal.ActiveEntries())
 	default:
@@ -57,8 +60,8 @@ func (n *Node) snapshot() error {
 // snapshot before as many bytes are written, so a follower that is much further behind would never catch up.
 func (n *Node) neededByFollowers() (oldest uint64) {
 	most := 2*(n.snaps.bytes.Load()+n.cfg.SnapshotBytes) + 1<<20
-	if _, size := n.cfg.space(); size > 0 {
-		most = min(most, int64(n.disk.FreeBytes()/4))
+	if b := n.disk.Budget(); b.SizeBytes > 0 {
+		most = min(most, int64(b.BacklogBytes))
 	}
 	for _, index := range n.transport.Needed(n.leads()) {
 		if n.logs.BytesAfter(index) <= most && (oldest == 0 || index < oldest) {

@@ -17,14 +17,16 @@ import (
 
 // Own returns the least of this process's RAM, cgroup limits and GOMEMLIMIT in bytes, or 0 if none
 // is known. The first call fixes the result.
-func Own() uint64 { return own() }
+func Own() uint64 { return sizing.Least(Max(), soft()) }
 
-var own = sync.OnceValue(func() uint64 {
-	limit := Max()
-	if soft := debug.SetMemoryLimit(-1); soft != math.MaxInt64 {
-		limit = sizing.Least(limit, uint64(soft))
+// OwnWithoutHigh is Own without the cgroup's memory.high.
+func OwnWithoutHigh() uint64 { return sizing.Least(of(os.DirFS("/"), "self", "memory.max"), soft()) }
+
+var soft = sync.OnceValue(func() uint64 {
+	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
+		return uint64(limit)
 	}
-	return limit
+	return 0
 })
 
 // Max is Own without GOMEMLIMIT, which a process can exceed.
@@ -35,6 +37,12 @@ var hard = sync.OnceValue(func() uint64 { return Of(os.DirFS("/"), "self") })
 // Of returns the least of the RAM and the cgroup limits of a Linux process, or 0 if none is known.
 // root contains proc and sys.
 func Of(root fs.FS, pid string) (limit uint64) {
+	// Above memory.high, which is systemd's MemoryHigh=, the kernel stalls a process instead of killing it.
+	return of(root, pid, "memory.max", "memory.high")
+}
+
+// of is Of with the given limits of cgroup v2.
+func of(root fs.FS, pid string, v2 ...string) (limit uint64) {
 	read := func(name ...string) string {
 		b, _ := fs.ReadFile(root, path.Join(name...)) // a missing file sets no limit
 		return string(b)
@@ -55,8 +63,7 @@ func Of(root fs.FS, pid string) (limit uint64) {
 		if len(fields) < 3 {
 			continue
 		}
-		// Above memory.high, which is systemd's MemoryHigh=, the kernel stalls a process instead of killing it.
-		mount, files := "sys/fs/cgroup", []string{"memory.max", "memory.high"}
+		mount, files := "sys/fs/cgroup", v2
 		switch {
 		case slices.Contains(strings.Split(fields[1], ","), "memory"):
 			mount, files = "sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}

@@ -10,4 +10,5 @@
 //  2. The quota follows the largest quorum, so a small minority cannot stop writes.
 //  3. Planning again with the same reports changes nothing, so a steady cluster writes no entries.
 //  4. A member drops out only while a quorum of ready voters does not share its shortage, and returns by itself.
+//  5. A restart does not shorten the history for a minority's disks.
 package capacity

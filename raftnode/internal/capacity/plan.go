@@ -48,6 +48,19 @@ func largest[T any](s []T, n int, size func(T) uint64) []T {
 // planCapacity returns the limits for a state on the largest quorum of the given voters. The others
 // drop out if the state outgrows them (shortage.go).
 func planCapacity(cfg Policy, now store.Stats, voters []voterResources) store.Capacity {
+	return planAssuming(cfg, now, voters, false)
+}
+
+// planDuringRestart is planCapacity while a silent voter is expected back. Writes must fit the voters that respond,
+// but the history does not shrink for a minority's disks, because it could not be brought back.
+func planDuringRestart(cfg Policy, now store.Stats, voters []voterResources) store.Capacity {
+	c := planCapacity(cfg, now, voters)
+	kept := sizing.Least(now.Settings.Capacity.HistoryBytes, planAssuming(cfg, now, voters, true).HistoryBytes)
+	c.HistoryBytes = max(c.HistoryBytes, kept)
+	return c
+}
+
+func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHaveRoom bool) store.Capacity {
 	was := now.Settings.Capacity
 	c := store.Capacity{Automatic: cfg.Automatic || cfg.Inherit && was.Automatic}
 	quorum := len(voters)/2 + 1
@@ -57,6 +70,9 @@ func planCapacity(cfg Policy, now store.Stats, voters []voterResources) store.Ca
 	for _, v := range voters {
 		if v.Resources == nil { // a restart must not change the limits
 			machines = append(machines, machine{was.MemoryBytes, was.DiskBytes})
+			if silentHaveRoom {
+				usable = append(usable, v)
+			}
 			continue
 		}
 		machines = append(machines, machineOf(v.Resources))
@@ -69,8 +85,8 @@ func planCapacity(cfg Policy, now store.Stats, voters []voterResources) store.Ca
 	}
 	var room uint64
 	var tightest string
-	for _, v := range largest(usable, quorum, func(v voterResources) uint64 { return cmp.Or(v.DiskRoomBytes, math.MaxUint64) }) {
-		room, tightest = v.DiskRoomBytes, v.id
+	for _, v := range largest(usable, quorum, func(v voterResources) uint64 { return cmp.Or(v.GetDiskRoomBytes(), math.MaxUint64) }) {
+		room, tightest = v.GetDiskRoomBytes(), v.id
 	}
 	c.DiskBytes = steady(was.DiskBytes, c.DiskBytes) // on ZFS, the size varies with other datasets
 	c.DiskFull = full && len(usable) < quorum

@@ -73,3 +73,24 @@ func TestFullDisksKeepAShortHistoryOfOverwrites(t *testing.T) {
 	c := planCapacity(Policy{}, store.Stats{HistoryBytes: 20 << 20, ObsoleteBytes: 20 << 20}, voters)
 	require.EqualValues(t, minLimitBytes, c.HistoryBytes, "watches cannot resume without a history")
 }
+
+func TestARestartShortensTheHistoryOnlyForAQuorumsDisks(t *testing.T) {
+	const was = 100 << 20
+	type report = trivetpb.Resources
+	large, crowded, full := &report{DiskRoomBytes: 1 << 38}, &report{DiskRoomBytes: 50 << 20}, &report{DiskRoomBytes: 1, DiskFull: true}
+	for name, c := range map[string]struct {
+		first, second *report
+		history       uint64
+	}{
+		"one is full":      {large, full, was},
+		"one is crowded":   {large, crowded, was},
+		"both are full":    {full, full, minLimitBytes},
+		"both are crowded": {crowded, crowded, 10 << 20},
+	} {
+		now := store.Stats{Settings: store.Settings{Capacity: store.Capacity{HistoryBytes: was}}}
+		voters := []voterResources{{"n1", c.first, true}, {"n2", c.second, true}, {id: "n3"}}
+		want := planCapacity(Policy{}, now, voters)
+		want.HistoryBytes = c.history
+		require.Equal(t, want, planDuringRestart(Policy{}, now, voters), name)
+	}
+}

@@ -1,6 +1,7 @@
 package capacity
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -61,6 +62,9 @@ type Planner struct {
 	cfg      Config
 	member   Member
 	shortage atomic.Pointer[string] // see DroppedOut
+
+	mu          sync.Mutex
+	silentSince map[string]time.Time // by voter, while this member leads
 }
 
 // New returns a Planner that works until ctx is done.
@@ -107,6 +111,7 @@ func (p *Planner) keepCapacity() {
 		}
 		lead := p.member.Leading()
 		if lead == nil || p.cfg.Store.Level() < store.LevelCapacity {
+			p.restarting(nil) // forgets them
 			continue
 		}
 		if c := p.Measure(); c != p.cfg.Store.Stats().Settings.Capacity {
@@ -124,7 +129,29 @@ func (p *Planner) Measure() store.Capacity {
 	if p.cfg.Policy == nil {
 		return store.Capacity{}
 	}
-	return planCapacity(*p.cfg.Policy, p.cfg.Store.Stats(), p.askVoters(p.ctx))
+	voters, plan := p.askVoters(p.ctx), planCapacity
+	if p.restarting(voters) {
+		plan = planDuringRestart
+	}
+	return plan(*p.cfg.Policy, p.cfg.Store.Stats(), voters)
+}
+
+// RestartGrace is how long a silent voter is expected back. After that, the history shrinks to fit the others.
+const RestartGrace = time.Minute
+
+// restarting records which voters are silent, and reports whether one has been for less than RestartGrace.
+func (p *Planner) restarting(voters []voterResources) (found bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	silent := map[string]time.Time{}
+	for _, v := range voters {
+		if v.Resources == nil {
+			silent[v.id] = cmp.Or(p.silentSince[v.id], time.Now())
+			found = found || time.Since(silent[v.id]) < RestartGrace
+		}
+	}
+	p.silentSince = silent
+	return found
 }
 
 // DroppedOut returns why this member cannot hold the data; "" if it has not dropped out.

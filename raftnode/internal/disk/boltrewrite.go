@@ -2,10 +2,10 @@ package disk
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"os"
-	"syscall"
+
+	"trivet/internal/fsspace"
 )
 
 // rewriteBolt writes a bolt file once more, the same bytes, before it is opened. After a sync
@@ -45,7 +45,7 @@ func settlePages(f pagedFile, pageBytes, used int64) error {
 				return err
 			}
 			_, werr := f.WriteAt(b[:n], at)
-			if errors.Is(werr, syscall.ENOSPC) {
+			if fsspace.Exhausted(werr) {
 				werr = writePages(f, b[:n], at, int(pageBytes))
 			}
 			if werr != nil {

@@ -35,6 +35,22 @@ func OpenToRemove(path string) (*os.File, error) {
 	return f, nil
 }
 
+// RemoveNow removes a file, and frees its space even if it is still open. A file with another link keeps its contents.
+func RemoveNow(path string) error {
+	f, err := OpenToRemove(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := os.Remove(path); err != nil {
+		return err
+	}
+	if info, err := f.Stat(); err != nil || !removed(info) {
+		return err
+	}
+	return f.Truncate(0)
+}
+
 // Shrinker gradually frees the space of unlinked files. It is safe for concurrent use.
 type Shrinker struct {
 	mu      sync.Mutex // orders Shrink and Close

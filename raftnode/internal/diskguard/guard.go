@@ -2,15 +2,14 @@ package diskguard
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
+	"trivet/internal/fsspace"
 	"trivet/raftnode/internal/disk"
 	"trivet/raftnode/internal/snapshotdir"
 	"trivet/raftnode/internal/wal"
@@ -63,7 +62,8 @@ type Guard struct {
 	check    chan struct{} // requests a measurement; capacity 1
 	appended atomic.Uint64
 	view     atomic.Pointer[store.View] // of the snapshot being written
-	rescuing atomic.Bool                // the log needs the space of snapshots
+	quota    atomic.Pointer[userQuota]
+	rescuing atomic.Bool // the log needs the space of snapshots
 
 	mu     sync.Mutex
 	budget Budget
@@ -87,8 +87,12 @@ func (g *Guard) Start() {
 	}
 }
 
-// Budget returns the latest budget, without waiting for the disk.
+// Budget returns the latest budget. With Config.Managed, it does not wait for the disk.
 func (g *Guard) Budget() Budget {
+	if !g.cfg.Managed {
+		free, size := g.space()
+		return plan(measurement{free: free, size: size, unmanaged: true}, Budget{})
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.budget
@@ -102,12 +106,13 @@ func (g *Guard) RetainedBytes() uint64 {
 
 // Wrote records the outcome of a snapshot of the given RetainedBytes.
 func (g *Guard) Wrote(state, written uint64, err error) {
+	g.noteQuota(err, written)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	switch {
 	case err == nil:
 		g.sample = sample{state: state, file: written}
-	case errors.Is(err, syscall.ENOSPC): // the data may have become less compressible
+	case fsspace.Exhausted(err): // the data may have become less compressible
 		g.sample = sample{state: state, file: max(g.sample.estimate(state), written+CheckBytes), overflowed: true}
 	}
 }
@@ -125,11 +130,14 @@ func (g *Guard) keepBudget() {
 	// Deleted files return their space gradually, so the best of the recent samples counts.
 	var available [3]uint64
 	for samples, walk := 0, true; ; {
-		m.free, m.size = g.cfg.Space()
+		m.free, m.size = g.space()
 		if walk {
 			log, snapshots := g.usage()
 			available[samples%len(available)] = m.free + log + snapshots
-			m.available = slices.Max(available[:])
+			m.available, m.log = slices.Max(available[:]), log
+			if w := g.cfg.WAL; w != nil {
+				m.log = minus(log, w.SpareBytes())
+			}
 			samples++
 		}
 		g.update(m)
@@ -154,16 +162,16 @@ func (g *Guard) update(m measurement) {
 	g.budget = b
 	g.mu.Unlock()
 
-	if b.Full && !was.Full {
+	if b.State == Full && was.State != Full {
 		g.cfg.Log.Error("the disk has no space for the next snapshot; free some, or this member will stop", "free_bytes", m.free)
 	}
 	if b.retry {
 		g.schedule.dueAfter(1)
 	}
-	if b.Low {
+	if b.State >= Low {
 		g.removeOptionalFiles()
-		if g.cfg.Store.UploadBytes() == 0 { // or the snapshot would contain the upload
-			g.schedule.dueAfter(slackBytes)
-		}
+	}
+	if g.cfg.Store.UploadBytes() == 0 { // or the snapshot would contain the upload
+		g.schedule.setBound(b.LogBytes)
 	}
 }

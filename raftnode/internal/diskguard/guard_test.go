@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,7 +44,7 @@ func TestDeletingKeysFreesAFullDisk(t *testing.T) {
 	g.Applied(50) // the entry that deleted all keys
 
 	g.update(measurement{free: 36 * MiB, size: 1 << 30, available: 200 * MiB})
-	require.True(t, g.Budget().Full)
+	require.Equal(t, Full, g.Budget().State)
 	require.True(t, g.schedule.isDue(), "only a new snapshot frees the space of the old one")
 }
 
@@ -95,7 +96,7 @@ func TestAFailedSnapshotIsRetriedOnceDeletesMayHaveMadeItFit(t *testing.T) {
 	const state, free = 8 * MiB, 2 * MiB
 	retriesAfterFailingAt := func(failed uint64) bool {
 		b := plan(measurement{free: free, size: 1 << 30, available: free + sizing.LogReserve, state: state, sample: sample{failed, free + CheckBytes, true}}, Budget{})
-		require.True(t, b.Full)
+		require.Equal(t, Full, b.State)
 		return b.retry
 	}
 	require.True(t, retriesAfterFailingAt(state+6*MiB), "the deleted values may have been the incompressible ones")
@@ -107,7 +108,7 @@ func TestADiskThatStaysWithoutFreeSpaceIsFull(t *testing.T) {
 	g, _ := newGuard(t, DefaultLogBytes)
 	fullWith := func(free uint64) bool {
 		g.update(measurement{free: free, size: 1 << 30, available: free + 3*sizing.SegmentBytes})
-		return g.Budget().Full
+		return g.Budget().State == Full
 	}
 	require.False(t, fullWith(0), "it may yet free some of its files")
 	require.True(t, fullWith(0))
@@ -125,7 +126,7 @@ func TestAFutileRescueEndsBeforeTheDiskTimeout(t *testing.T) {
 			return sizing.SegmentBytes, 1 << 30
 		}
 		began := time.Now()
-		g.rescueSegment()
+		g.rescueSegment(syscall.ENOSPC)
 		require.Less(t, time.Since(began), g.cfg.Timeout/2, "the log must get its second attempt")
 	})
 }
@@ -149,6 +150,7 @@ func TestASnapshotWaitsForALull(t *testing.T) {
 					require.NoError(t, err)
 				}
 				g.Start()
+				synctest.Wait() // for the first budget
 				for range writes {
 					g.Applied(4 * MiB)
 					time.Sleep(time.Second) // virtual
@@ -160,4 +162,33 @@ func TestASnapshotWaitsForALull(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestTheLogFollowsTheAvailableSpace(t *testing.T) {
+	g, _ := newGuard(t, DefaultLogBytes)
+	g.Applied(40 * MiB)
+	g.update(measurement{free: 4 << 30, size: 5 << 30, available: 4 << 30})
+	require.False(t, g.schedule.isDue())
+	g.update(measurement{free: 236 * MiB, size: 5 << 30, available: 300 * MiB})
+	require.Equal(t, Ample, g.Budget().State)
+	require.True(t, g.schedule.isDue(), "other files have taken most of a large disk")
+	g.update(measurement{free: 4 << 30, size: 5 << 30, available: 4 << 30})
+	require.False(t, g.schedule.isDue(), "they are gone")
+}
+
+func TestAnExceededUserQuotaIsAFullDiskForAWhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, m := newGuard(t, DefaultLogBytes)
+		g.cfg.Space = func() (free, size uint64) { return 1 << 39, 1 << 40 }
+		g.Start()
+		synctest.Wait()
+		g.Wrote(0, 10*MiB, &os.PathError{Op: "write", Err: syscall.EDQUOT})
+		g.Applied(50)
+		time.Sleep(5 * time.Second) // virtual
+		require.Equal(t, Full, g.Budget().State)
+		require.Zero(t, m.taken.Load())
+		time.Sleep(userQuotaLifetime) // virtual
+		require.Equal(t, Ample, g.Budget().State)
+		require.EqualValues(t, 1, m.taken.Load(), "only another attempt shows whether the quota was raised")
+	})
 }

@@ -11,10 +11,11 @@ const (
 )
 
 // waitForLull defers a due snapshot until a lull, because a member with many small keys would
-// otherwise spend much of its time on snapshots under full load. It returns early if the log
+// otherwise spend much of its time on snapshots under full load (BenchmarkSnapshotCost).
+// It returns early if the log
 // reaches the size of the state, disk space runs low, or done is closed, and reports whether disk
-// space was the reason. state returns the store's Stats.Bytes and free the usable disk space.
-func (s *schedule) waitForLull(done <-chan struct{}, state, free func() uint64) (lowOnSpace bool) {
+// space was the reason. state returns the store's Stats.Bytes and backlog the budget's BacklogBytes.
+func (s *schedule) waitForLull(done <-chan struct{}, state, backlog func() uint64) (lowOnSpace bool) {
 	before, _ := s.due()
 	initial := state() // new keys grow the state faster than the log, which would never catch up
 	// Count iterations instead of reading the clock, so that a paused process sees no lull.
@@ -23,7 +24,7 @@ func (s *schedule) waitForLull(done <-chan struct{}, state, free func() uint64) 
 		if !s.mayWait(size) {
 			return false
 		}
-		if !hasRoom(size, free()) {
+		if uint64(s.behind()) >= backlog() {
 			return true
 		}
 		select {
@@ -42,7 +43,7 @@ func (s *schedule) waitForLull(done <-chan struct{}, state, free func() uint64) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.putOff = max(0, s.bytes-s.next)
+	s.putOff = max(0, s.bytes-s.threshold())
 	return false
 }
 
@@ -51,6 +52,5 @@ func (s *schedule) waitForLull(done <-chan struct{}, state, free func() uint64) 
 func (s *schedule) mayWait(state uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	limit := float64(state) * float64(s.next) / float64(s.span())
-	return s.patient && float64(s.unsaved+s.bytes) < limit
+	return s.patient && s.unsaved+s.bytes < s.staggered(int64(state))
 }

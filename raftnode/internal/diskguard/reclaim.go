@@ -47,7 +47,7 @@ func (g *Guard) freeingSpace() bool {
 // its own space. It reports whether the bytes are free.
 func (g *Guard) reclaim(need func() uint64, afterSnapshot bool, patience time.Duration) bool {
 	enough := func() bool {
-		free, size := g.cfg.Space()
+		free, size := g.space()
 		return size == 0 || free >= need()
 	}
 	for deadline := time.Now().Add(patience); !enough(); time.Sleep(reclaimPoll) {
@@ -75,7 +75,8 @@ func (g *Guard) prepareSegment() {
 }
 
 // rescueSegment gives up everything else for a log segment that did not fit.
-func (g *Guard) rescueSegment() {
+func (g *Guard) rescueSegment(cause error) {
+	g.noteQuota(cause, 0)
 	g.rescuing.Store(true)
 	defer g.rescuing.Store(false)
 	// One round is not enough: a snapshot that completes meanwhile supersedes another, and an evicted
@@ -102,6 +103,17 @@ func (g *Guard) PrepareSnapshot(bytes uint64) {
 	if d := g.cfg.SnapshotDir; d != nil && !g.reclaim(func() uint64 { return bytes }, false, g.cfg.Timeout) {
 		d.EvictReaders()
 	}
+}
+
+// PrepareTransfer frees space for the leader's snapshot, or refuses it. An attempt that cannot succeed would only fill the disk.
+func (g *Guard) PrepareTransfer(bytes uint64) error {
+	need := func() uint64 { return bytes + CheckBytes }
+	if g.PrepareSnapshot(need()); g.reclaim(need, true, g.cfg.Timeout) {
+		return nil
+	}
+	g.schedule.dueAfter(slackBytes) // a snapshot of its own may free enough of the log
+	free, _ := g.space()
+	return fmt.Errorf("it needs %d MiB of disk space, and %d MiB are free: %w", need()>>20+1, free>>20, syscall.ENOSPC)
 }
 
 // Rescuing reports whether snapshots must fail, because the log needs their space.

@@ -6,25 +6,22 @@ import (
 	"time"
 )
 
-// schedule decides when this member takes a snapshot: once it has applied a
-// given number of bytes since the last one. raft counts entries, of which one
-// may hold a command or a thousand. The bytes include the work of commands that
-// take longer than their size suggests (store.Store.Work).
+// schedule decides when a snapshot is due, by the bytes applied since the last one. They include the work of
+// commands that take longer than their size suggests (store.Store.Work).
 //
-// What a snapshot costs grows with the state, and not with what was written: one of
-// ten million keys takes ten seconds of a core. So a large one waits for as much log as
-// it has bytes itself (span), and under heavy writes for more (waitForLull). The price is
-// more log to apply at a start. Whoever has lowered the limit wants a short log, and gets neither.
+// A snapshot's cost grows with the state, not with the writes. So a large one waits for as much log as its own size
+// (span), and under heavy writes for more (lull.go). The price is a longer replay at a start, so a lowered limit
+// disables both. The disk's budget bounds all of this.
 //
-// All members apply the same, and would take their snapshots at the same moment,
-// with nobody left to do the work. So each draws by chance how much less than
-// the number it waits for, up to a quarter.
+// Members apply the same entries, and would all take their snapshots at once. So each lowers its threshold by up to a
+// quarter at random.
 type schedule struct {
 	wake  chan struct{} // has room for one
 	limit int64
 
 	mu       sync.Mutex
 	patient  bool  // a large state may wait for more than the limit
+	bound    int64 // Budget.LogBytes; 0 for none
 	size     int64 // of the newest snapshot
 	next     int64 // of span, for the next snapshot
 	bytes    int64 // applied since the last snapshot, also one that has failed
@@ -60,11 +57,30 @@ func (s *schedule) draw(size int64) {
 	s.next = s.span() - rand.N(s.span()/4+1)
 }
 
+// staggered lowers a number of bytes by this member's random share.
+func (s *schedule) staggered(bytes int64) int64 {
+	return int64(float64(bytes) * float64(s.next) / float64(s.span()))
+}
+
+func (s *schedule) threshold() int64 {
+	if s.bound == 0 {
+		return s.next
+	}
+	return min(s.next, max(1, s.staggered(s.bound)))
+}
+
+func (s *schedule) setBound(bytes uint64) {
+	s.mu.Lock()
+	s.bound = int64(bytes)
+	s.mu.Unlock()
+	s.applied(0)
+}
+
 func (s *schedule) applied(bytes int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bytes += int64(bytes)
-	if s.bytes >= s.next {
+	if s.bytes >= s.threshold() {
 		select {
 		case s.wake <- struct{}{}:
 		default:
@@ -117,15 +133,6 @@ func (s *schedule) late() bool {
 	return s.stopping || s.bytes-s.putOff >= s.span()+s.limit
 }
 
-// outrun reports whether writes must be slowed for a late snapshot. A deferred snapshot is late from
-// its start, which is harmless while the log is small compared to the free disk space.
-func (s *schedule) outrun(free uint64) bool {
-	return s.late() && (!s.patient || uint64(s.behind()) > free/4)
-}
-
-// hasRoom says that so many free bytes are enough for the snapshot of a state, and to spare.
-func hasRoom(state, free uint64) bool { return free >= 2*state }
-
 // last says whether a member that stops is to take a snapshot first.
 func (s *schedule) last(stateBytes uint64) bool {
 	s.mu.Lock()
@@ -139,7 +146,7 @@ func (s *schedule) last(stateBytes uint64) bool {
 func (s *schedule) due() (bytes int64, due bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.bytes, s.bytes >= s.next && !s.stopping
+	return s.bytes, s.bytes >= s.threshold() && !s.stopping
 }
 
 func (s *schedule) isDue() bool {
@@ -161,6 +168,7 @@ const (
 
 // takeSnapshots runs until the member stops.
 func (g *Guard) takeSnapshots() {
+	backlog := func() uint64 { return g.Budget().BacklogBytes }
 	for {
 		select {
 		case <-g.schedule.wake:
@@ -168,9 +176,9 @@ func (g *Guard) takeSnapshots() {
 			return
 		}
 		woke := time.Now()
-		if g.schedule.isDue() && g.schedule.waitForLull(g.ctx.Done(), g.stateBytes, g.FreeBytes) {
-			g.cfg.Log.Info("not enough disk space to defer a snapshot; if heavy writes are slow, free twice the size of the state plus 10% of the disk",
-				"state_bytes", g.stateBytes(), "usable_bytes", g.FreeBytes())
+		if g.schedule.isDue() && g.schedule.waitForLull(g.ctx.Done(), g.stateBytes, backlog) {
+			g.cfg.Log.Info("not enough disk space to defer a snapshot; if heavy writes are slow, free five times the size of the state",
+				"state_bytes", g.stateBytes(), "free_bytes", g.Budget().FreeBytes)
 		}
 		before, due := g.schedule.due()
 		if !due || g.ctx.Err() != nil {
@@ -184,15 +192,6 @@ func (g *Guard) takeSnapshots() {
 	}
 }
 func (g *Guard) stateBytes() uint64 { return g.cfg.Store.Stats().Bytes }
-
-// FreeBytes is the free space, except the disk's last tenth; 0 if that is not known.
-func (g *Guard) FreeBytes() uint64 {
-	if g.Budget().Low {
-		return 0
-	}
-	free, size := g.cfg.Space()
-	return free - min(free, size/10)
-}
 
 // Applied counts an entry's replay cost toward the next snapshot. Only the state machine may call it.
 func (g *Guard) Applied(cost uint64) {

@@ -81,7 +81,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 			rate: func(at time.Duration) int { return max(heavyBytesPerSecond/16, int(at/(10*time.Second))%2*heavy) }},
 		{name: "a stall of a second is no lull", limit: limit, state: state, free: 10 * state, least: full, most: 2*full + lullWindow, late: true,
 			rate: func(at time.Duration) int { return int(at/time.Second) % 2 * heavy }},
-		{name: "until the disk is short of room", limit: limit, state: state, free: 2*state + 10*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + time.Second, shortOfRoom: true},
+		{name: "until the disk is short of room", limit: limit, state: state, free: 4*limit + 50*heavy, rate: always(heavy), least: 10 * time.Second, most: 10*time.Second + time.Second, shortOfRoom: true},
 		{name: "until the member stops", limit: limit, state: state, free: 10 * state, rate: always(heavy), stops: time.Second, least: time.Second, most: time.Second},
 		{name: "the room is not known", limit: limit, state: state, rate: always(heavy), shortOfRoom: true},
 		{name: "a small state", limit: limit, state: limit, free: 10 * state, rate: always(heavy)},
@@ -115,7 +115,7 @@ func TestHeavyWritesPutOffALargeSnapshot(t *testing.T) {
 						return uint64(c.state + 2*(s.behind()-c.limit))
 					}
 					return uint64(c.state)
-				}, func() uint64 { return uint64(max(0, c.free-(s.behind()-c.limit))) })
+				}, func() uint64 { return uint64(max(0, c.free-(s.behind()-c.limit))) / 4 })
 				require.GreaterOrEqual(t, time.Since(began), c.least)
 				require.LessOrEqual(t, time.Since(began), c.most)
 				require.Equal(t, c.shortOfRoom, shortOfRoom)

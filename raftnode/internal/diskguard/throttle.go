@@ -27,9 +27,11 @@ func (g *Guard) underPressure() bool {
 	}
 	v, memory, b := g.view.Load(), g.cfg.MemoryBytes, g.Budget()
 	if v == nil {
-		return b.Low && g.schedule.isDue() // a busy member can append a segment before it starts
+		return b.State >= Low && g.schedule.isDue() // a busy member can append a segment before it starts
 	}
-	return memory > 0 && v.PinnedBytes() > memory/16 || g.schedule.outrun(b.FreeBytes) || b.Low
+	// A deferred snapshot is late from its start, which is harmless within the backlog.
+	outrun := g.schedule.late() && (!g.schedule.patient || uint64(g.Behind()) > b.BacklogBytes)
+	return b.State >= Low || outrun || memory > 0 && v.PinnedBytes() > memory/16
 }
 
 // Throttle must be called before entries are appended, on the leader and on followers.

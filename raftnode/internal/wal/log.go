@@ -3,6 +3,7 @@ package wal
 import (
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -159,6 +160,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		return err
 	}
 	l.trimSealed()
+	l.reserveTail()
 	return nil
 }
 
@@ -217,6 +219,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	removed := &disk.Shrinker{}
 	filer := filer{walsegment.NewFiler(dir, files), r, dir, files, marks, begun, encoder, removed, spares}
 	segments := &segmentList{}
+	allocator.release = func() bool { return filer.releaseUnlisted(segments.now()) }
 	w, err := wal.Open(dir, wal.WithLogger(log), wal.WithSegmentSize(segmentBytes),
 		wal.WithSegmentFiler(filer), wal.WithMetaStore(metaStore{meta, filer, segments}))
 	if err != nil {
@@ -225,6 +228,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	}
 	l = &Log{WAL: w, logger: log, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, allocator: allocator, encoder: encoder, begun: begun}
 	l.trimSealed()
+	l.reserveTail()
 	return l, nil
 }
 
@@ -250,6 +254,8 @@ func (f filer) Delete(baseIndex, id uint64) error {
 	file, openErr := disk.OpenToRemove(filepath.Join(f.dir, name))
 	err := f.SegmentFiler.Delete(baseIndex, id)
 	switch {
+	case os.IsNotExist(openErr) && os.IsNotExist(err): // by releaseUnlisted
+		return nil
 	case openErr != nil:
 	case err != nil:
 		file.Close()

@@ -1,54 +1,116 @@
 package wal
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"syscall"
 
+	walsegment "github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"trivet/internal/fsspace"
+	"trivet/raftnode/internal/disk"
 )
 
-// allocator creates the files of segments, and lets the log's owner free space for them.
+// allocator creates the files of segments, and frees space for them.
 type allocator struct {
 	types.VFS
-	prepare, rescue func()
+	// release frees the space of deleted segments, and reports whether there were any.
+	release func() bool
+	prepare func()
+	rescue  func(cause error)
 }
 
 // OnAllocation makes the log call prepare before it allocates a segment. If the disk is full, it calls
 // rescue and tries once more. Writes wait for both, so they must not use the log's entries.
 // OnAllocation must be called before the first write.
-func (l *Log) OnAllocation(prepare, rescue func()) {
+func (l *Log) OnAllocation(prepare func(), rescue func(cause error)) {
 	l.allocator.prepare, l.allocator.rescue = prepare, rescue
 }
 
 func (a *allocator) Create(dir, name string, size uint64) (types.WritableFile, error) {
-	if a.prepare == nil {
-		return a.create(dir, name, size)
+	if a.prepare != nil {
+		a.prepare()
 	}
-	a.prepare()
+	path := filepath.Join(dir, name)
 	f, err := a.create(dir, name, size)
-	if !errors.Is(err, syscall.ENOSPC) {
-		return f, err
+	// After a failure, the file holds no entries, but may hold all remaining space.
+	discard := func() bool {
+		err := os.Remove(path)
+		return err == nil || os.IsNotExist(err)
 	}
-	// The file, if there is one, holds no entries, but may hold all remaining space.
-	if removeErr := os.Remove(filepath.Join(dir, name)); removeErr != nil && !os.IsNotExist(removeErr) {
-		return nil, err
+	if fsspace.Exhausted(err) && a.release() && discard() {
+		f, err = a.create(dir, name, size)
 	}
-	a.rescue()
-	return a.create(dir, name, size)
+	if fsspace.Exhausted(err) && a.rescue != nil && discard() {
+		a.rescue(err)
+		f, err = a.create(dir, name, size)
+	}
+	if fsspace.Exhausted(err) {
+		_ = os.Truncate(path, 0) // it stays, so that the log opens without space for a whole segment (reserveTail)
+	}
+	return f, err
 }
 
 func (a *allocator) create(dir, name string, size uint64) (types.WritableFile, error) {
 	f, err := a.VFS.Create(dir, name, size)
 	if file, ok := f.(segmentFile); ok && err == nil {
 		// After other errors the file is usable, as on a file system that cannot preallocate.
-		if err := reserve(file, int64(size)); errors.Is(err, syscall.ENOSPC) {
+		if err := reserve(file, int64(size)); fsspace.Exhausted(err) {
 			f.Close()
 			return nil, err
 		}
 	}
 	return f, err
+}
+
+// releaseUnlisted frees the space of the segments that wal-meta.db no longer lists, and reports whether there were any.
+//
+// To delete a whole log, raft-wal commits the new list, creates a segment, and only then deletes the old ones. Nothing
+// reads them meanwhile (Log.closing), and a start would delete them too. A segment is only created if no spare file is left.
+func (f filer) releaseUnlisted(listed []types.SegmentInfo) (released bool) {
+	files, _ := f.List() // without a list, nothing is released
+	for _, s := range listed {
+		delete(files, s.ID)
+	}
+	for id, base := range files {
+		if disk.RemoveNow(filepath.Join(f.dir, walsegment.FileName(types.SegmentInfo{BaseIndex: base, ID: id}))) == nil {
+			released = true
+		}
+	}
+	return released
+}
+
+// reserveTail allocates the active segment if that failed or was interrupted, so that the member cannot run out of
+// space in the middle of it. If the segment still does not fit, the log grows as far as it can, because the next
+// compaction may free enough. The caller must exclude DeleteRange.
+func (l *Log) reserveTail() {
+	segments := l.segments.now()
+	if l.Lost() != nil || len(segments) == 0 {
+		return
+	}
+	tail := segments[len(segments)-1]
+	// A failed attempt would take all remaining space.
+	if space, err := fsspace.Of(l.dir); err != nil || space.FreeBytes < uint64(tail.SizeLimit)+reserveMargin {
+		return
+	}
+	f, err := os.OpenFile(filepath.Join(l.dir, walsegment.FileName(tail)), os.O_RDWR, 0)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	if err := reserve(f, int64(tail.SizeLimit)); fsspace.Exhausted(err) {
+		l.logger.Warn("cannot reserve the space of the active log segment", "file", f.Name(), "error", err)
+	}
+}
+
+// reserveMargin is left for wal-meta.db and the stable store.
+const reserveMargin = 1 << 20
+
+// SpareBytes returns the nominal size of the spare files.
+func (l *Log) SpareBytes() uint64 {
+	l.spares.mu.Lock()
+	defer l.spares.mu.Unlock()
+	return uint64(len(l.spares.names)) * uint64(l.spares.segmentBytes)
 }
 
 // Freeing reports whether removed segments are still returning their space.

@@ -1,11 +1,17 @@
 package wal
 
 import (
+	"errors"
+	"fmt"
+	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 	"github.com/hashicorp/raft-wal/fs"
+	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
 )
@@ -36,4 +42,62 @@ func TestAnInterruptedAllocationStillReservesTheSegment(t *testing.T) {
 		t.Skip("the file system does not preallocate")
 	}
 	require.True(t, reserves(&allocator{VFS: interruptedFiles{fs.New()}}))
+}
+
+// limitedFiles fails like raft-wal's files if the segments' total size would exceed a limit.
+type limitedFiles struct {
+	types.VFS
+	limit uint64
+	errno syscall.Errno
+}
+
+func (v limitedFiles) Create(dir, name string, size uint64) (types.WritableFile, error) {
+	paths, _ := filepath.Glob(filepath.Join(dir, "*.wal"))
+	if uint64(len(paths)+1)*size <= v.limit {
+		return v.VFS.Create(dir, name, size)
+	}
+	return nil, errors.Join(v.errno, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+}
+
+func openLimited(t *testing.T, dir string, segments uint64, errno syscall.Errno) *Log {
+	files := limitedFiles{fs.New(), segments * smallSegment, errno}
+	l, err := openOver(dir, hclog.NewNullLogger(), &metadb.BoltMetaDB{}, segmentFiles{VFS: files, syncData: fdatasync}, smallSegment, &begunSegment{})
+	require.NoError(t, err)
+	return l
+}
+
+func TestDeletingTheWholeLogNeedsNoFreeSpace(t *testing.T) {
+	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT} {
+		dir := t.TempDir()
+		l := openLimited(t, dir, 1, errno)
+		require.NoError(t, l.StoreLog(walEntry(1)))
+		link := filepath.Join(t.TempDir(), "copy")
+		require.NoError(t, os.Link(tailSegmentIn(t, dir), link))
+
+		require.NoError(t, l.DeleteRange(1, 1))
+		require.NoError(t, l.StoreLog(walEntry(50)), "the empty segment is replaced too")
+		require.NoError(t, l.Close())
+		info, err := os.Stat(link)
+		require.NoError(t, err)
+		require.EqualValues(t, smallSegment, info.Size(), "a hard link keeps its contents")
+
+		l = openLimited(t, dir, 1, errno)
+		var e raft.Log
+		require.NoError(t, l.GetLog(50, &e))
+		require.NoError(t, l.Close())
+	}
+}
+
+func TestASegmentWhoseAllocationFailedIsReservedLater(t *testing.T) {
+	dir := t.TempDir()
+	l := openLimited(t, dir, 1, syscall.ENOSPC)
+	last, err := fillSegment(t, l, 1)
+	require.ErrorIs(t, err, syscall.ENOSPC)
+	require.NoError(t, l.Close())
+
+	require.NoError(t, openSmallWAL(t, dir, &metadb.BoltMetaDB{}).Close())
+	var s syscall.Stat_t
+	require.NoError(t, syscall.Stat(filepath.Join(dir, fmt.Sprintf("%020d-%016x.wal", last+1, 1)), &s))
+	require.GreaterOrEqual(t, s.Blocks*512, int64(smallSegment))
+	requireGoesOn(t, dir, last)
 }
