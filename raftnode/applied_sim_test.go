@@ -185,7 +185,7 @@ func TestSimAnotherHistory(t *testing.T) {
 					_, err = other.deliver(follower)
 				}
 				require.Error(s.t, err)
-				require.ErrorContains(s.t, follower.failure(), "the cluster has lost acknowledged writes")
+				require.ErrorContains(s.t, follower.Err(), "the cluster has lost acknowledged writes")
 			})
 		})
 	}
@@ -207,7 +207,7 @@ func TestSimSnapshotEndsAtADamagedEntry(t *testing.T) {
 		_, err := late.deliver(follower)
 		require.Error(s.t, err)
 		time.Sleep(time.Second) // virtual
-		require.ErrorContains(s.t, follower.failure(), "log entry")
+		require.ErrorContains(s.t, follower.Err(), "log entry")
 		require.False(s.t, follower.WritesSnapshot())
 	})
 }
@@ -244,11 +244,11 @@ func TestSimSnapshotThatCannotBeOpened(t *testing.T) {
 		follower := s.start(id)
 		time.Sleep(time.Second) // virtual
 		require.Error(s.t, leader.snaps.lastError(), "the scenario")
-		require.NoError(s.t, leader.failure())
+		require.NoError(s.t, leader.Err())
 
 		at.Store(id)
 		time.Sleep(15 * time.Second) // virtual: raft pauses between its attempts
-		require.ErrorContains(s.t, follower.failure(), "too many open files")
+		require.ErrorContains(s.t, follower.Err(), "too many open files")
 		at.Store("")
 		s.crash(id)
 		s.start(id)

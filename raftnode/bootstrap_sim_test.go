@@ -61,7 +61,7 @@ func TestSimWipedMajorityDoesNotBeginAnew(t *testing.T) {
 			require.ErrorIs(t, s.awaitFailure(s.node(id)), errRefusedFolder)
 			s.crash(id)
 		}
-		require.Nil(t, s.node("n1").failure())
+		require.Nil(t, s.node("n1").Err())
 	})
 }
 

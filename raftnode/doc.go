@@ -48,7 +48,7 @@
 //
 // # Where to read
 //
-// Lifecycle: node.go, open.go, config.go, storage.go and datadir.go.
+// Lifecycle: node.go, lifecycle.go, open.go, config.go, storage.go and datadir.go.
 //
 // Writes: Node.Propose queues a command. On the leader a batch becomes a log entry, which is
 // written while it is replicated (raftstore/writebehind.go). A follower sends the batch to the

@@ -131,6 +131,6 @@ func TestSimReadLogOfAStoppedMember(t *testing.T) {
 		n.logs.Forget()
 		_, err := n.ReadLog(2, func(LogEntry) bool { return true })
 		require.ErrorIs(s.t, err, errStopped)
-		require.NoError(s.t, n.failure(), "its log is not damaged")
+		require.NoError(s.t, n.Err(), "its log is not damaged")
 	})
 }

@@ -317,9 +317,7 @@ func (n *Node) servePromote(ctx context.Context, from string, r *trivetpb.Promot
 // another voter is available, and makes Ready fail. Reads and writes are still served. It returns
 // nil once this member is not the leader. Resign cannot be undone, and Close calls it.
 func (n *Node) Resign(ctx context.Context) error {
-	n.failMu.Lock()
-	n.resigned = true
-	n.failMu.Unlock()
+	n.end.resigned.Store(true)
 	if len(n.otherVoters()) == 0 {
 		return nil // there is nobody to take over
 	}
@@ -327,11 +325,7 @@ func (n *Node) Resign(ctx context.Context) error {
 }
 
 // leaving reports whether the node stands for no election that it can help.
-func (n *Node) leaving() bool {
-	n.failMu.Lock()
-	defer n.failMu.Unlock()
-	return n.resigned || n.stopping
-}
+func (n *Node) leaving() bool { return n.end.resigned.Load() || n.end.stopping.Load() }
 
 // handOver gives leadership to whoever can have it, and returns once this node
 // does not lead any more.

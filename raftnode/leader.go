@@ -119,10 +119,7 @@ func (n *Node) leaderID() string {
 
 // changed wakes whoever waits for another leader.
 func (n *Node) changed() {
-	n.signalMu.Lock()
-	close(n.signal)
-	n.signal = make(chan struct{})
-	n.signalMu.Unlock()
+	n.leaderChange.notify()
 	n.proposer.Kick()
 }
 
@@ -141,11 +138,7 @@ func (n *Node) awaitChange(ctx context.Context, signal <-chan struct{}) {
 }
 
 // changes returns a channel that is closed at the next change.
-func (n *Node) changes() <-chan struct{} {
-	n.signalMu.Lock()
-	defer n.signalMu.Unlock()
-	return n.signal
-}
+func (n *Node) changes() <-chan struct{} { return n.leaderChange.next() }
 
 // observe is raft's observer hook: called in raft's goroutines, under none of
 // its locks but that of the list of observers.

@@ -191,7 +191,7 @@ func (s *sim) awaitRole(id, role string) {
 		ok := true
 		for _, n := range s.up() {
 			conf, _, _ := n.confs.Now()
-			if n.failure() == nil && roleIn(conf, id) != role {
+			if n.Err() == nil && roleIn(conf, id) != role {
 				ok = false
 			}
 		}
@@ -202,7 +202,7 @@ func (s *sim) awaitRole(id, role string) {
 	}
 	for _, n := range s.up() {
 		conf, index, _ := n.confs.Now()
-		s.t.Log(n.ID(), index, conf, n.failure())
+		s.t.Log(n.ID(), index, conf, n.Err())
 	}
 	s.t.Fatalf("%s is no %s in 50 seconds", id, role)
 }

@@ -168,7 +168,7 @@ func (n *Node) changeMembers(ctx context.Context, req *trivetpb.MembershipReques
 	maybe := false // an attempt may have got through
 	for {
 		if err := n.stopped(); err != nil {
-			if req.Change == trivetpb.MembershipRequest_REMOVE && req.Id == n.cfg.ID && errors.Is(n.failure(), ErrRemoved) {
+			if req.Change == trivetpb.MembershipRequest_REMOVE && req.Id == n.cfg.ID && errors.Is(n.Err(), ErrRemoved) {
 				return MemberChange{Changed: true}, nil // the answer was cut off with it
 			}
 			return MemberChange{}, withOutcome(err.(*trivetpb.Problem), maybe)

@@ -82,23 +82,11 @@ type Node struct {
 
 	reloadMu sync.Mutex // for reloadRaft
 
-	signalMu sync.Mutex
-	signal   chan struct{} // closed at the next change of leader
-
 	clockWake chan struct{} // has room for one: look at the next deadline again
 
-	// spawn's goroutines; the mutex orders Add before Wait.
-	spawnMu  sync.Mutex
-	spawning bool
-	wg       sync.WaitGroup
-
-	failMu   sync.Mutex
-	failErr  error         // why the node took itself out of service
-	failed   chan struct{} // closed with failErr
-	resigned bool          // Resign was called
-	stopping bool          // Close was called
-	closed   chan struct{} // closed when Close has done its work
-	closeErr error
+	leaderChange broadcast
+	tasks        tasks
+	end          ending
 }
 
 // errStopped is the end of what was waiting when the node stopped.
@@ -117,17 +105,8 @@ func (n *Node) peerAddress(id string) (string, error) {
 	return "", fmt.Errorf("%q is not a member of the cluster", id)
 }
 
-// spawn runs f in a goroutine that Close waits for; false, and f is not run,
-// if the node has stopped.
-func (n *Node) spawn(f func()) bool {
-	n.spawnMu.Lock()
-	defer n.spawnMu.Unlock()
-	if !n.spawning {
-		return false
-	}
-	n.wg.Go(f)
-	return true
-}
+// spawn runs f in a goroutine that Close waits for. It returns false, without running f, if the member has stopped.
+func (n *Node) spawn(f func()) bool { return n.tasks.spawn(f) }
 
 // Propose replicates commands and returns their results in the same order. The commands are applied
 // independently, in any order, and at most once: those without a session or idempotency key use the
@@ -162,19 +141,18 @@ func (n *Node) PeerAddr() string { return n.port.Ln.Addr().String() }
 // Failed returns a channel that is closed when the member takes itself out of service; Err returns
 // the reason. Stale reads still work unless the state has diverged. The caller must still call
 // Close.
-func (n *Node) Failed() <-chan struct{} { return n.failed }
+func (n *Node) Failed() <-chan struct{} { return n.end.failed }
 
 // Done returns a channel that is closed when the member has failed or is closed. Its Store no
 // longer changes after that.
 func (n *Node) Done() <-chan struct{} { return n.ctx.Done() }
 
 // Err returns the reason why the member took itself out of service, or nil.
-func (n *Node) Err() error { return n.failure() }
-
-func (n *Node) failure() error {
-	n.failMu.Lock()
-	defer n.failMu.Unlock()
-	return n.failErr
+func (n *Node) Err() error {
+	if err := n.end.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // running says whether raft's goroutines are at work: before, an error can be
@@ -184,7 +162,7 @@ func (n *Node) running() bool { return n.raftRuns.Load() }
 // stopped says why the node takes nothing any more, nil if it does. It
 // returns an error that is nil, not a nil *Problem.
 func (n *Node) stopped() error {
-	if err := n.failure(); err != nil {
+	if err := n.Err(); err != nil {
 		return &trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()}
 	}
 	if n.ctx.Err() != nil {
@@ -197,13 +175,7 @@ func (n *Node) stopped() error {
 // nobody from here on, so that others take over at once, whatever raft's main
 // goroutine hangs in. It returns without waiting for anything.
 func (n *Node) fail(err error) {
-	n.failMu.Lock()
-	first := n.failErr == nil
-	if first {
-		n.failErr = err
-	}
-	n.failMu.Unlock()
-	if !first {
+	if !n.end.failure.CompareAndSwap(nil, &err) {
 		return
 	}
 	n.log.Error("the member is taking itself out of service", "error", err)
@@ -215,7 +187,7 @@ func (n *Node) fail(err error) {
 			n.proposer.Abandon(&trivetpb.Problem{Code: trivetpb.Code_DRAINING, Detail: "the member has failed: " + err.Error()})
 		}
 		n.cancel() // whoever waits for anything
-		close(n.failed)
+		close(n.end.failed)
 	}()
 }
 
@@ -227,17 +199,13 @@ func (n *Node) fail(err error) {
 // the shutdown was graceful, and ErrNoSuccessor only if nothing else failed. Later calls wait for
 // the first and return its result.
 func (n *Node) Close(ctx context.Context) error {
-	n.failMu.Lock()
-	again := n.stopping
-	n.stopping = true
-	n.failMu.Unlock()
-	if again {
-		<-n.closed
-		return n.closeErr
+	if n.end.stopping.Swap(true) {
+		<-n.end.closed
+		return n.end.closeErr
 	}
-	defer close(n.closed)
+	defer close(n.end.closed)
 
-	err := n.failure()
+	err := n.Err()
 	if err == nil {
 		// First leadership, while all is still taken: what waits goes to the next
 		// leader, and so does what comes.
@@ -249,8 +217,8 @@ func (n *Node) Close(ctx context.Context) error {
 			err = graver(err, n.handOver(ctx))
 		}
 	}
-	n.closeErr = err
-	if n.failure() == nil {
+	n.end.closeErr = err
+	if n.Err() == nil {
 		n.snapshotLast(ctx)
 	}
 
@@ -265,10 +233,7 @@ func (n *Node) Close(ctx context.Context) error {
 		close(n.raftStopped)
 		n.transport.Close()
 		n.port.Close()
-		n.spawnMu.Lock()
-		n.spawning = false
-		n.spawnMu.Unlock()
-		n.wg.Wait()
+		n.tasks.join()
 		n.logs.Close(errStopped) // for callers of ReadLog
 		n.storage.close()
 		close(stopped)
@@ -278,9 +243,9 @@ func (n *Node) Close(ctx context.Context) error {
 	select {
 	case <-stopped:
 	case <-hung.C:
-		n.closeErr = graver(n.closeErr, errors.New("raftnode: the member did not stop; its disk appears to be unresponsive"))
+		n.end.closeErr = graver(n.end.closeErr, errors.New("raftnode: the member did not stop; its disk appears to be unresponsive"))
 	}
-	return n.closeErr
+	return n.end.closeErr
 }
 
 // graver returns the errors of two steps of a stop as one. ErrNoSuccessor is in it only if there is no other.

@@ -213,7 +213,7 @@ func (q *quiet) read(n *Node) {
 // audit checks that no member has stopped, and that all return the same log, as far as they have it.
 func (q *quiet) audit() {
 	for _, n := range q.up() {
-		require.NoError(q.t, n.failure(), "member %s", n.ID())
+		require.NoError(q.t, n.Err(), "member %s", n.ID())
 		for index := n.store.Index(); index > 0; index-- {
 			_, err := n.ReadLog(index, func(e LogEntry) bool {
 				got := loggedEntry{e.At.UnixNano(), e.Command, crc32.ChecksumIEEE(e.Data)}

@@ -33,7 +33,7 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	add := func(cause, detail string) {
 		reasons, public = append(reasons, cause+detail), append(public, cause)
 	}
-	if err := n.failure(); err != nil {
+	if err := n.Err(); err != nil {
 		add("the member has failed", ": "+err.Error())
 	}
 	if n.leaving() {

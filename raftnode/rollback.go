@@ -201,7 +201,7 @@ func (n *Node) keepProgress() {
 		case <-n.ctx.Done():
 			stopped = true
 		}
-		if n.failure() != nil {
+		if n.Err() != nil {
 			return
 		}
 		r := n.progressRecord()

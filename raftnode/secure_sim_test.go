@@ -168,7 +168,7 @@ func (s *sim) awaitKeys() {
 		conf, _, _ := s.leader().confs.Now()
 		for _, n := range s.up() {
 			server, there := raftconf.ServerOf(conf, n.ID())
-			missing = missing || there && n.cfg.PeerTLS != nil && n.failure() == nil && n.store.Level() >= raftconf.LevelKeys && raftconf.PinOf(server) != n.cfg.PeerTLS.key()
+			missing = missing || there && n.cfg.PeerTLS != nil && n.Err() == nil && n.store.Level() >= raftconf.LevelKeys && raftconf.PinOf(server) != n.cfg.PeerTLS.key()
 		}
 		if !missing {
 			return

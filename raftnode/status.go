@@ -47,7 +47,7 @@ func (n *Node) Status() Status {
 		Uptime:       time.Since(n.started),
 		Twins:        n.describeTwins(),
 	}
-	if err := n.failure(); err != nil {
+	if err := n.Err(); err != nil {
 		st.Failed = err.Error()
 	}
 	if max(n.store.Level(), n.automaticLevel()) < n.store.KnownLevel() {
@@ -177,7 +177,7 @@ func (n *Node) serveMember(req *trivetpb.MemberRequest) *trivetpb.MemberReply {
 		Progress:       n.progress(),
 		Resources:      n.resources(),
 	}
-	if err := n.failure(); err != nil {
+	if err := n.Err(); err != nil {
 		r.Failed = err.Error()
 	}
 	if source := n.activity.Load(); source != nil && req.GetActivity() {

@@ -1,0 +1,63 @@
+package raftnode
+
+import (
+	"sync"
+	"sync/atomic"
+)
+
+// ending records how a member's life ends.
+type ending struct {
+	failure            atomic.Pointer[error] // why it took itself out of service; set once
+	failed             chan struct{}         // closed once the failure has taken effect
+	resigned, stopping atomic.Bool           // Resign or Close was called
+	closed             chan struct{}         // closed when Close is done
+	closeErr           error                 // owned by the first Close until then
+}
+
+// tasks is a set of goroutines that takes no more once it is joined. It is safe for concurrent use.
+type tasks struct {
+	mu     sync.Mutex // orders Go before Wait
+	joined bool
+	wg     sync.WaitGroup
+}
+
+func (t *tasks) spawn(f func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.joined {
+		t.wg.Go(f)
+	}
+	return !t.joined
+}
+
+func (t *tasks) join() {
+	t.mu.Lock()
+	t.joined = true
+	t.mu.Unlock()
+	t.wg.Wait()
+}
+
+// broadcast wakes any number of waiters. It is safe for concurrent use.
+type broadcast struct {
+	mu sync.Mutex
+	ch chan struct{} // nil while nobody waits
+}
+
+// next returns a channel that the next notify closes.
+func (b *broadcast) next() <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ch == nil {
+		b.ch = make(chan struct{})
+	}
+	return b.ch
+}
+
+func (b *broadcast) notify() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.ch != nil {
+		close(b.ch)
+		b.ch = nil
+	}
+}
