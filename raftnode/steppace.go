@@ -16,7 +16,8 @@ const (
 	stepQuiet = 250 * time.Millisecond
 	// latencyPerWork is twice the time of a unit of work.
 	latencyPerWork = 100 * time.Nanosecond
-	minStepWork    = 1 << 14
+	// minStepWork expires about 200 keys.
+	minStepWork = 3 << 13
 
 	// Below store.LevelMeter, only index builds are paced, by keys and with pauses.
 	latencyPerKey = 30 * time.Microsecond
@@ -28,19 +29,22 @@ const (
 type stepPace struct {
 	index     uint64 // of the last step, unless other entries came first
 	latency   time.Duration
+	ended     time.Time // the last step
 	busyUntil time.Time
 }
 
 // tick proposes a step of background work, and waits until it is applied or given up. It returns false
 // if the member no longer leads that term.
 func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
-	if n.store.Index() > pace.index {
+	// The entry that caused the work does not compete with it, so the first step only finds out.
+	first := time.Since(pace.ended) > stepQuiet
+	if n.store.Index() > pace.index && !first {
 		pace.busyUntil = time.Now().Add(stepQuiet)
 	}
 	expire := &trivetpb.Expire{}
 	command := &trivetpb.Command{Command: &trivetpb.Command_Expire{Expire: expire}}
 	switch level := n.store.Level(); {
-	case !time.Now().Before(pace.busyUntil):
+	case !first && !time.Now().Before(pace.busyUntil):
 	case level >= store.LevelMeter:
 		expire.Work = uint32(min(max(pace.latency/latencyPerWork, minStepWork), store.MaxBackgroundWork))
 	case n.store.Building():
@@ -55,5 +59,6 @@ func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
 	proposed := n.awaitProposed(n.proposer.ProposeExpire(lead, encoded))
 	// One slow commit must not cause a large step.
 	pace.index, pace.latency = before+1, min(time.Since(start), pace.latency+pace.latency/8+time.Millisecond/2)
+	pace.ended = time.Now()
 	return proposed
 }

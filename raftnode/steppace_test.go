@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,7 +19,7 @@ func TestSimIndexBuildYieldsOnlyToOtherWrites(t *testing.T) {
 		for from := 0; from < keys; from += 1000 {
 			commands := make([]*trivetpb.Command, 1000)
 			for i := range commands {
-				commands[i] = put(fmt.Sprint("d/", from+i), `{"a":""}`)
+				commands[i] = put(fmt.Sprint("d/", from+i), `{"a":""}`+strings.Repeat(" ", 330))
 			}
 			_, err := n.Propose(n.ctx, commands)
 			require.NoError(t, err)
