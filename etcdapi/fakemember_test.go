@@ -24,6 +24,7 @@ type fakeMember struct {
 	data *store.Store
 	// Writes wait for commits to be set. While cutOff is set, there is no leader and only stale reads succeed.
 	commits, cutOff atomic.Bool
+	panics          atomic.Bool // in Cluster
 	applying        sync.Mutex
 	// failNext is the result of the next write, if set.
 	failNext atomic.Pointer[trivetpb.Problem]
@@ -130,7 +131,10 @@ func endOf[T any](stream interface{ Recv() (T, error) }) (err error) {
 	return err
 }
 
-func (*fakeMember) Cluster(context.Context) (raftnode.ClusterStatus, error) {
+func (m *fakeMember) Cluster(context.Context) (raftnode.ClusterStatus, error) {
+	if m.panics.Load() {
+		panic("a bug")
+	}
 	return raftnode.ClusterStatus{Leader: "n1", Members: []raftnode.Member{{ID: "n1"}, {ID: "n2"}}}, nil
 }
 

@@ -237,6 +237,7 @@ func TestShutdownWaitsForCallsInFlight(t *testing.T) {
 
 func TestPanicFailsOnlyItsCall(t *testing.T) {
 	withVirtualServer(t, bothTransports, func(t *testing.T, v *virtualServer) {
+		v.member.panics.Store(true)
 		_, err := pb.NewClusterClient(v.conn).MemberList(v.ctx, &pb.MemberListRequest{})
 		require.Equal(t, codes.Internal, status.Code(err))
 	})

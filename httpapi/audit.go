@@ -83,7 +83,11 @@ func (c *call) describeToken(t *trivetpb.APIToken, ttlMS uint64) {
 func (c *call) describeIndex(spec *trivetpb.IndexSpec) {
 	var fields []string
 	for _, f := range spec.Fields {
-		fields = append(fields, f.Field+":"+strings.ToLower(f.Type.String()))
+		text := f.Field + ":" + strings.ToLower(f.Type.String())
+		if f.Each {
+			text += ":each"
+		}
+		fields = append(fields, text)
 	}
 	c.describe(slog.String("prefix", string(spec.Prefix)), slog.Bool("unique", spec.Unique), slog.Any("fields", fields))
 }

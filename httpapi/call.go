@@ -62,8 +62,8 @@ type call struct {
 	// deadline ends when the caller's ?timeout= is over; see begin.
 	deadline context.Context
 	cancel   context.CancelFunc
-	// cpu measures a large request from its first step or chunk on.
-	cpu cpushare.Meter
+	// cpu measures a large request from its first step or chunk on. It is nil before.
+	cpu *cpushare.Meter
 	// conn is the connection of the request, nil if the request came from the same process.
 	conn *conn
 	// fields are the header fields of the answer, each name once. room and values are memory for
@@ -113,7 +113,24 @@ func (c *call) end() {
 }
 
 // step lets other requests go first during long work.
-func (c *call) step() { c.cpu.Step(c.srv.gate.CPU) }
+func (c *call) step() {
+	c.stopMeter()
+	c.startMeter()
+}
+
+func (c *call) startMeter() {
+	if c.cpu == nil {
+		c.cpu = new(cpushare.Meter)
+	}
+	c.cpu.Start()
+}
+
+// stopMeter must precede every wait of a large request. It may sleep.
+func (c *call) stopMeter() {
+	if c.cpu != nil {
+		c.cpu.Stop(c.srv.gate.CPU)
+	}
+}
 
 // releaseBody returns the body's share of Server.held.
 func (c *call) releaseBody() {

@@ -37,7 +37,7 @@ func (c *call) awaitMemory(budget *fair.Budget, bytes int64) bool {
 	if budget.Take(c.name(), bytes) {
 		return true
 	}
-	c.cpu.Stop(c.srv.gate.CPU)
+	c.stopMeter()
 	if !c.started {
 		return budget.Wait(c.begin(), c.name(), bytes)
 	}

@@ -203,8 +203,8 @@ func (d *document) flush() {
 		d.err, d.buf.b = p, nil
 		return
 	}
-	d.c.cpu.Stop(d.c.srv.gate.CPU)
-	defer d.c.cpu.Start()
+	d.c.stopMeter()
+	defer d.c.startMeter()
 	if !d.c.started {
 		d.c.header()
 		d.c.set("Content-Type", d.mediaType)

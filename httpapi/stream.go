@@ -59,7 +59,9 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 		}
 		doc.flush()
 		if flusher != nil && doc.err == nil {
+			c.stopMeter()
 			flusher.Flush()
+			c.startMeter()
 		}
 		if p := c.streamEnds(end); p != nil {
 			doc.buf.b = appendErrorLine(doc.buf.b, p)

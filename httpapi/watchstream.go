@@ -164,7 +164,7 @@ func (ws *watchStream) writeItems(items *store.View, keys *trivetpb.KeyRange) *t
 			return p
 		}
 		ws.begin()
-		ws.c.cpu.Start()
+		ws.c.startMeter()
 	}
 	endFrame()
 	return nil
@@ -351,7 +351,7 @@ func (ws *watchStream) spill(b []byte) []byte {
 		return b
 	}
 	ws.write(b)
-	ws.c.cpu.Start()
+	ws.c.startMeter()
 	ws.split = true
 	return b[:0]
 }
@@ -385,7 +385,7 @@ func (ws *watchStream) checkRights() {
 
 // write writes b to the connection, within WriteTimeout.
 func (ws *watchStream) write(b []byte) {
-	ws.c.cpu.Stop(ws.c.srv.gate.CPU)
+	ws.c.stopMeter()
 	if ws.checkRights(); ws.err != nil || len(b) == 0 {
 		return
 	}

@@ -296,7 +296,7 @@ func (a *applier) violatesIndex() *trivetpb.Problem {
 var indexFailures = map[trivetpb.Code]string{
 	trivetpb.Code_NOT_UNIQUE:     "another document has the same values",
 	trivetpb.Code_NOT_INDEXABLE:  "the value is not valid JSON, or an indexed field has the wrong type or is too large",
-	trivetpb.Code_QUOTA_EXCEEDED: "the index does not fit in the quota of the store, or that of a prefix",
+	trivetpb.Code_QUOTA_EXCEEDED: "the index does not fit in the quota",
 }
 
 // freezeIndexes makes the copies that the next Views share.

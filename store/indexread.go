@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"strings"
 
 	"trivet/trivetpb"
 )
@@ -59,6 +60,7 @@ func (v *View) indexInfo(x *index) IndexInfo {
 	info.Bytes = x.charge(v.stats.Settings.Level)
 	info.Total = v.Count(PrefixRange(x.spec.Prefix))
 	info.Scanned = info.Total
+	info.Documents, info.Skipped = min(info.Documents, info.Total), min(info.Skipped, info.Total) // both include stale ones
 	if x.state != trivetpb.SnapshotIndex_READY {
 		info.Scanned = v.Count(&trivetpb.KeyRange{Start: x.spec.Prefix, End: []byte(x.cursor + "\x00")})
 	}
@@ -73,7 +75,13 @@ func (v *View) failureText(x *index) string {
 	if v.stats.Settings.Level < levelIndexOptions {
 		retry = "drop the index and create it again"
 	}
-	return fmt.Sprintf("the build failed at key %q: %s; correct that, then %s", x.cursor, indexFailures[x.failure], retry)
+	why := indexFailures[x.failure]
+	for _, q := range v.rest.quotas {
+		if x.failure == trivetpb.Code_QUOTA_EXCEEDED && q.Indexes && strings.HasPrefix(x.cursor, q.Prefix) {
+			why += fmt.Sprintf(" (the prefix %q holds %d of %d bytes without it)", q.Prefix, q.UsedBytes, q.LimitBytes)
+		}
+	}
+	return fmt.Sprintf("the build failed at key %q: %s; correct that, then %s", x.cursor, why, retry)
 }
 
 // currentIndex returns an index whose entries match the View's keys.

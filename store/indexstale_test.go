@@ -182,7 +182,7 @@ func TestAPrefixQuotaCanCountIndexEntries(t *testing.T) {
 
 	fineFast(t, s, createIndex(indexSpec("more", "d/", false, "/a")))
 	info, _ := view(t, s, 0).Index("more")
-	require.Contains(t, info.Error, "quota")
+	require.Contains(t, info.Error, `quota (the prefix "d/" holds`)
 	require.Equal(t, quota(s).LimitBytes, quota(s).UsedBytes)
 
 	backup := storeAt(t, Level)

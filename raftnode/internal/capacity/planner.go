@@ -179,7 +179,7 @@ func (p *Planner) watchShortage() {
 		switch {
 		case was == "" && why != "":
 			margin = 0
-			p.cfg.Log.Warn("this member cannot hold the data and is not ready; give it more memory or disk space, or delete keys", "why", why)
+			p.cfg.Log.Warn("this member cannot hold the data and is not ready; free some of its disk, give it more memory or disk space, or delete keys", "why", why)
 		case was != "" && why == "":
 			margin = dropOutMargin
 			p.cfg.Log.Info("this member serves again: it can hold the data, or the quorum needs it")

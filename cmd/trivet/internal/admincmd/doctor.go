@@ -172,7 +172,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 			} else if strings.Contains(reasons, "the member is behind") {
 				remedy = "unless it is catching up, check the bandwidth and MTU of its link, then its disk and CPU; it returns by itself"
 			} else if strings.Contains(reasons, "cannot hold the data") {
-				remedy = "give it more memory or disk space, or delete keys"
+				remedy = "free some of its disk, give it more memory or disk space, or delete keys"
 			}
 			add("readiness of "+n.name(), reasons, true, remedy)
 		}
