@@ -193,6 +193,8 @@ type memory struct {
 	// readOnly rejects writes, and denied is a prefix that cannot be listed.
 	readOnly bool
 	denied   string
+	// locked rejects removals.
+	locked bool
 	// capacity, if not nil, limits the size of all objects, each with a byte for its name.
 	capacity *int
 	opens    []string
@@ -295,6 +297,9 @@ func (m *memory) Dirs(context.Context) ([]string, error) {
 func (m *memory) Remove(_ context.Context, name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.locked {
+		return fs.ErrPermission
+	}
 	delete(m.objects, name)
 	return m.err
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"trivet/cmd/trivet/internal/backup/target"
@@ -33,7 +34,13 @@ type retention struct {
 	applied time.Time
 	// stalls has how long the backup was waiting for the target after each snapshot, by its time in Unix milliseconds.
 	stalls map[int64]stall
+	// After an expiry has failed at failedAt, a full target causes no other for pause.
+	failedAt time.Time
+	pause    time.Duration
 }
+
+// maxExpiryPause bounds the exponential backoff of expiries that fail, as in a bucket that denies removals.
+const maxExpiryPause = time.Hour
 
 // stall is a period that this process has measured on the monotonic clock.
 type stall struct{ first, last time.Time }
@@ -50,9 +57,10 @@ func (s *session) noteUpload(f Full, began time.Time) {
 // expire applies the retention period at startup and after a snapshot.
 func (s *session) expire(ctx context.Context) { s.tryExpiry(ctx, false) }
 
-// makeRoom applies the retention period if err says that the target is full. It removes nothing that expire would keep.
+// makeRoom applies the retention period if err says that the target is full, or the spool directory, which may be on the
+// same disk. It removes nothing that expire would keep.
 func (s *session) makeRoom(ctx context.Context, err error) {
-	if errors.Is(err, target.ErrFull) {
+	if errors.Is(err, target.ErrFull) || errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		s.tryExpiry(ctx, true)
 	}
 }
@@ -76,7 +84,8 @@ func (s *session) applyRetention(ctx context.Context, full bool) error {
 	}
 	oldest, err := s.retainFrom(ctx, all, full)
 	// Expiry rereads a snapshot, which is too expensive to repeat at every failed write.
-	if err != nil || oldest.IsZero() || full && oldest.Equal(s.retention.applied) {
+	r := &s.retention
+	if err != nil || oldest.IsZero() || full && (oldest.Equal(r.applied) || time.Since(r.failedAt) < r.pause) {
 		return err
 	}
 	covered := false // by a later archive
@@ -98,11 +107,12 @@ func (s *session) applyRetention(ctx context.Context, full bool) error {
 			s.cfg.Logger.Info("removed old backups", "archive", a.Name, "objects", e.Removed)
 		}
 		if err != nil {
+			r.failedAt, r.pause = time.Now(), min(max(2*r.pause, maxBackoff), maxExpiryPause)
 			return err
 		}
 	}
-	s.retention.applied = oldest
-	maps.DeleteFunc(s.retention.stalls, func(at int64, _ stall) bool { return at < oldest.UnixMilli() })
+	r.applied, r.pause = oldest, 0
+	maps.DeleteFunc(r.stalls, func(at int64, _ stall) bool { return at < oldest.UnixMilli() })
 	return nil
 }
 

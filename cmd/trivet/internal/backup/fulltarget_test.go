@@ -1,6 +1,8 @@
 package backup
 
 import (
+	"io/fs"
+	"syscall"
 	"testing"
 	"time"
 
@@ -55,6 +57,41 @@ func TestAFullTargetRecovers(t *testing.T) {
 		require.Greater(t, w.report().Verified, full)
 		w.requireLast()
 		require.Zero(t, w.report().FailedChecks)
+	})
+	scenario(t, "when it shares its disk with the spool directory", func(t *testing.T, w *work) {
+		w.sevenSnapshots(2 * day)
+		failSnapshots := func(err error) {
+			w.c.mu.Lock()
+			defer w.c.mu.Unlock()
+			w.c.snapshotErr = err
+		}
+		failSnapshots(&fs.PathError{Op: "write", Path: "spool", Err: syscall.ENOSPC}) // the log still fits
+		w.work(day)
+		require.Len(t, w.to.of("/full/"), 5)
+		w.work(day + 6*time.Hour)
+		require.Len(t, w.to.of("/full/"), 1)
+		failSnapshots(nil)
+		w.requireLast()
+		w.requireCurrent()
+	})
+	scenario(t, "when removals are permitted again", func(t *testing.T, w *work) {
+		w.sevenSnapshots(30 * day)
+		require.NoError(t, w.stop())
+		lock := func(locked bool) {
+			w.to.mu.Lock()
+			defer w.to.mu.Unlock()
+			w.to.locked = locked
+		}
+		lock(true)
+		w.to.limit(0)
+		w.cfg.Keep = day
+		before := w.to.opened("/full/")
+		w.start()
+		time.Sleep(2 * time.Hour)
+		require.Less(t, w.to.opened("/full/")-before, 20, "a snapshot is reread at every retry")
+		lock(false)
+		time.Sleep(maxExpiryPause + maxBackoff)
+		w.requireCurrent()
 	})
 	scenario(t, "when space is freed after the start", func(t *testing.T, w *work) {
 		w.to.limit(0)
