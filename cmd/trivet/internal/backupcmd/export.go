@@ -55,7 +55,12 @@ The output is complete only if the exit status is 0.`,
 			return err
 		}
 		defer end()
-		if _, err := c.Count(ctx, client.Prefix(args[0])); err != nil { // the client explains connection errors best
+		var at []client.CountOption
+		if *revision != 0 {
+			at = append(at, client.AtRevision(*revision))
+		}
+		// The client explains connection errors and missing revisions best.
+		if _, err := c.Count(ctx, client.Prefix(args[0]), at...); err != nil {
 			return err
 		}
 		e := export{

@@ -152,3 +152,32 @@ func TestOverdueKeysCanBeExportedAfterARestore(t *testing.T) {
 	require.Equal(t, `{"trivet_key":"a","trivet_value":""}`+"\n", rows)
 	require.Contains(t, stderr, "left out the expiry time of 1 key")
 }
+
+func TestExportOfAnEarlierRevision(t *testing.T) {
+	s, ctx := newSite(t), t.Context()
+	var revision uint64
+	for _, key := range []string{"a", "b", "c"} {
+		put, err := s.Put(ctx, key, []byte(`{"old":"=1"}`), client.WithTTL(time.Hour))
+		require.NoError(t, err)
+		revision = put.Revision
+	}
+	_, err := s.Delete(ctx, "b")
+	require.NoError(t, err)
+	last, err := s.Put(ctx, "d", []byte(`{"new":2}`))
+	require.NoError(t, err)
+	at := fmt.Sprint(revision)
+	rows, stderr := s.must(NewExport(), "", "--revision", at, "--format", "csv")
+	require.NotContains(t, rows, "new")
+	require.Regexp(t, `\n"a",".+","'=1","1h0m0s"\s+"b",,"'=1",\s+"c",".+","'=1","1h0m0s"\s+$`, rows)
+	require.Contains(t, stderr, "left out the expiry time of 1 key ")
+	require.Contains(t, stderr, "exported 3 rows at revision "+at)
+
+	require.NoError(t, s.Compact(ctx, last.Revision))
+	for _, at := range []string{at, "1000"} {
+		var out strings.Builder
+		status, stderr := execute(t, NewExport(), nil, &out, "", "--revision", at, "--format", "raw-csv", "--columns", "old", "--timeout", "1s", "--endpoints", s.endpoint)
+		require.NotZero(t, status)
+		require.NotContains(t, stderr, "export again", "that cannot help")
+		require.Empty(t, out.String())
+	}
+}
