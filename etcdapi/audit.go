@@ -21,7 +21,10 @@ func (s *Server) audit(ctx context.Context, method string, caller *access.Token,
 	}
 	switch status.Code(err) {
 	case codes.OK:
-	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // it may have been applied
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // it may have been applied, if it was permitted
+		if caller == nil && s.cfg.RequireToken || caller != nil && !caller.Admin {
+			r.Effect = gate.Refused
+		}
 	default:
 		r.Effect = gate.Refused
 	}

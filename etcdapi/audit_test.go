@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,6 +12,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	"trivet/internal/gate"
 )
 
 // Implementing another of etcd's administrative calls fails this test until the call leaves a record.
@@ -37,5 +40,19 @@ func TestEveryAdministrativeCallIsRecorded(t *testing.T) {
 				require.Contains(t, log.String(), "path="+path+" ")
 			}
 		}
+	}
+}
+
+// A call with an unknown token times out if the member cannot catch up with the cluster, or if its deadline is short.
+func TestOnlyAnAdminsTimeoutCountsAsAChange(t *testing.T) {
+	t.Parallel()
+	const calls = 10 * gate.StrangersAtOnce
+	for _, requireToken := range []bool{true, false} {
+		log := &lines{}
+		s := &Server{cfg: Config{RequireToken: requireToken}, audited: gate.NewAudit(nil, slog.New(slog.NewTextHandler(log, nil)), "n1")}
+		for range calls {
+			s.audit(t.Context(), pb.KV_Compact_FullMethodName, nil, status.Error(codes.DeadlineExceeded, "timeout"))
+		}
+		require.Equal(t, requireToken, strings.Count(log.String(), "\n") < calls, "records are limited")
 	}
 }
