@@ -73,25 +73,30 @@ func (a *Audit) Write(ctx context.Context, r Record) {
 		attrs = append(attrs, slog.String("token", access.FormatID(r.Caller.Id)), slog.String("name", r.Caller.Name))
 	}
 	attrs = append(append(attrs, r.Result...), slog.GroupAttrs("object", r.Object...))
-	a.log.LogAttrs(ctx, slog.LevelInfo, "admin", redactAll(attrs)...)
+	listed := maxListed
+	if r.Effect != Changed {
+		listed = maxListedUnchanged
+	}
+	a.log.LogAttrs(ctx, slog.LevelInfo, "admin", redactAll(attrs, listed)...)
 }
 
-// redactAll returns a copy of attrs with all text redacted. The log's handler escapes it.
-func redactAll(attrs []slog.Attr) []slog.Attr {
+// redactAll returns a copy of attrs with all text redacted, and lists cut after listed elements. The log's handler
+// escapes the text.
+func redactAll(attrs []slog.Attr, listed int) []slog.Attr {
 	redacted := make([]slog.Attr, len(attrs))
 	for i, attr := range attrs {
 		switch v := attr.Value.Any().(type) {
 		case string:
 			attr.Value = slog.StringValue(redact(v))
 		case []slog.Attr:
-			attr.Value = slog.GroupValue(redactAll(v)...)
+			attr.Value = slog.GroupValue(redactAll(v, listed)...)
 		case []string:
-			list := make([]string, min(len(v), maxListed+1))
+			list := make([]string, min(len(v), listed+1))
 			for i := range list {
 				list[i] = redact(v[i])
 			}
-			if len(v) > maxListed {
-				list[maxListed] = "…"
+			if len(v) > listed {
+				list[listed] = "…"
 			}
 			attr.Value = slog.AnyValue(list)
 		}
@@ -102,8 +107,10 @@ func redactAll(attrs []slog.Attr) []slog.Attr {
 
 const (
 	maxTextBytes = 256
-	// maxListed is enough for the rules of any valid token.
-	maxListed = 64
+	// maxListed is enough for the permissions of any valid token: 64 rules, admin, metrics and join.
+	maxListed = 64 + 3
+	// maxListedUnchanged keeps the records short that a caller without any permission can cause.
+	maxListedUnchanged = 2
 )
 
 // pastedToken matches an API token or a join token, also a truncated one, but not a name such as "iptv1.eu".
