@@ -278,8 +278,8 @@ func (m *limitsMember) generators() (all []generator) {
 	}
 	fixed("PUT /v1/pools/{pool}", "/v1/pools/last", `{"partitions":4096}`)
 	plain("GET /v1/pools")
-	fixed("GET /v1/pools/{pool}/instances/{id}", instance)
-	fixed("PUT /v1/pools/{pool}/instances/{id}", instance, `{"address":"10.0.0.1:80","replace":true}`)
+	fixed("GET /v1/pools/{pool}/instances/{id}", instance).garbage = 512 << 10 // the partitions, to count them
+	fixed("PUT /v1/pools/{pool}/instances/{id}", instance, `{"address":"10.0.0.1:80","replace":true}`).garbage = 512 << 10
 	joinAll := sync.OnceFunc(func() {
 		m.commit(9_997, func(i int) *trivetpb.Command {
 			join := &trivetpb.PoolJoin{Pool: []byte("p"), Id: fmt.Append(nil, "i", i), Address: fmt.Append(nil, "10.0.0.2:", i+1), Weight: 1}
@@ -345,7 +345,7 @@ func (m *limitsMember) generators() (all []generator) {
 	// The member and the cluster.
 	plain("GET /v1/status", "GET /v1/activity", "GET /livez", "GET /readyz", "GET /v1/openapi.json", "GET /", "GET /ui", "GET /v1/ca", "GET /v1/cluster", "POST /v1/cluster/finalize")
 	after(func() { m.do("GET", "/ui/") }, "GET /ui/{file}", "/ui/") // the first request prepares the files
-	fixed("GET /metrics", "/metrics").garbage = 32 << 20 // for each of maxScrapes
+	fixed("GET /metrics", "/metrics").garbage = 32 << 20            // for each of maxScrapes
 	fixed("POST /v1/join", "/v1/join", joinDocument(m.t, "n4"))
 	fixed("POST /v1/cluster/members", "/v1/cluster/members", `{"id":"`+longName[:64]+`","peer":"10.0.0.4:7171"}`)
 	fixed("POST /v1/cluster/members/{id}/promote", "/v1/cluster/members/n2/promote")

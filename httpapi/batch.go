@@ -114,7 +114,10 @@ func (b *batchRun) reserveReads(c *call, partBytes int) {
 			}
 		}
 	}
-	if p := c.reserveResults(c.resultBytes + most); p != nil {
+	if len(large) == 0 {
+		return
+	}
+	if p := c.reserveResults(b.writeBytes + most); p != nil {
 		for _, place := range large {
 			b.results[place] = &trivetpb.Result{Problem: p}
 		}
@@ -141,6 +144,8 @@ type batchRun struct {
 	// and a view makes the next writes copy what they change.
 	view  *store.View
 	store *store.Store
+	// writeBytes is the memory for the results of the writes, which are all in memory together.
+	writeBytes int64
 	// readBytes is the size of the results of the reads so far.
 	readBytes int
 	// gets is for the reads if there is no view.
@@ -161,7 +166,6 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 	b.ops = req.Ops
 	b.results = slices.Grow(b.results, len(b.ops))[:len(b.ops)]
 	var print []byte
-	var resultBytes int64 // of the writes, which are all in memory together
 	if c.id.key != "" {
 		print = batchFingerprint(req.Ops)
 	}
@@ -183,11 +187,11 @@ func newBatchRun(c *call, req *trivetpb.BatchRequest) (*batchRun, *trivetpb.Prob
 			continue
 		}
 		if memory := c.srv.node.Store().ResultMemory(op.Op); memory > 0 {
-			if resultBytes > 0 && resultBytes+memory > max(c.srv.maxResultBytes(), answerBytes) {
+			if b.writeBytes > 0 && b.writeBytes+memory > max(c.srv.maxResultBytes(), answerBytes) {
 				b.results[i] = &trivetpb.Result{Problem: c.overloaded(refusedResponses, "the writes of the batch return too many items together: retry this one")}
 				continue
 			}
-			resultBytes += memory
+			b.writeBytes += memory
 		}
 		store.LimitPatches(op.Op, c.srv.limits)
 		guards, p := mergeGuards(c.guards, op.Guards)
@@ -286,7 +290,26 @@ func inParallel(f func()) (wait func()) {
 	}
 }
 
+// reserveWrites reserves the results of the writes together with the largest read, so that the batch need
+// not wait again while it has them in memory.
+func (b *batchRun) reserveWrites(c *call) *trivetpb.Problem {
+	if b.writeBytes <= freeResponseBytes {
+		return nil
+	}
+	var most int64
+	for _, place := range b.reads {
+		most = max(most, c.srv.node.Store().ResultMemory(b.ops[place].Op))
+	}
+	return c.reserveResults(b.writeBytes + most)
+}
+
 func (b *batchRun) propose(c *call) {
+	if p := b.reserveWrites(c); p != nil {
+		for _, place := range b.writes {
+			b.results[place] = &trivetpb.Result{Problem: p}
+		}
+		return
+	}
 	done := 0
 	if c.id.key != "" {
 		// The first write goes ahead alone. If the key belongs to another request, this write is

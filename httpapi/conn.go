@@ -29,6 +29,8 @@ import (
 type listener struct {
 	net.Listener
 	srv       *Server
+	sockets   sockets // nil if there is no lobby
+	cpu       cpuProbe
 	accepted  chan accepted
 	closed    chan struct{}
 	closeOnce sync.Once
@@ -40,17 +42,16 @@ type accepted struct {
 }
 
 func newListener(l net.Listener, s *Server) *listener {
-	return &listener{Listener: l, srv: s, accepted: make(chan accepted), closed: make(chan struct{})}
+	return &listener{Listener: l, srv: s, sockets: socketsOf(l), accepted: make(chan accepted), closed: make(chan struct{})}
 }
 
 // run accepts connections until the listener is closed. It waits for a free slot before each one.
 func (l *listener) run() {
 	var queue backlog
 	var abandoned abandonments
-	sockets := socketsOf(l.Listener)
 	for {
-		if sockets != nil && abandoned.burst(time.Now(), l.srv.overload.abandoned.Load()) {
-			(&lobby{l: l, sockets: sockets, bySource: map[netip.Addr]int{}}).run()
+		if l.sockets != nil && abandoned.burst(time.Now(), l.srv.overload.abandoned.Load()) && l.cpu.short(time.Now()) {
+			(&lobby{l: l, sockets: l.sockets, bySource: map[netip.Addr]int{}}).run()
 			abandoned = abandonments{time.Now(), l.srv.overload.abandoned.Load()}
 		}
 		select {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"net"
 	"net/netip"
-	"runtime"
 	"slices"
 	"time"
 
@@ -63,11 +62,12 @@ func (b *lobby) run() {
 	signs.lobbies.Add(1)
 	defer signs.lobbies.Add(-1)
 	var (
-		rate, credit     = unpaced, pace(0) // nobody enters before the CPU was measured
-		began, slept     = time.Now(), time.Duration(0)
-		before           = signs.outcomes()
-		abandoned, calm  = signs.abandoned.Load(), began.Add(overloadWindow)
-		loneSourceIsNext = true
+		rate, credit      = unpaced, pace(0) // nobody enters before the CPU was measured
+		began, slept      = time.Now(), time.Duration(0)
+		before            = signs.outcomes()
+		abandoned, review = signs.abandoned.Load(), began.Add(overloadWindow)
+		wasShort          = false // since abandoned was read
+		loneSourceIsNext  = true
 	)
 	for {
 		select {
@@ -79,14 +79,16 @@ func (b *lobby) run() {
 		b.fill(time.Now())
 		now := time.Now()
 		if took := now.Sub(began); took >= paceInterval {
-			after := signs.outcomes()
-			rate = rate.next(slept < took*3/4, after.since(before))
-			b.dropAbandoned()
-			if n := signs.abandoned.Load(); n != abandoned {
-				abandoned, calm = n, now.Add(overloadWindow)
-			} else if now.After(calm) {
-				b.remove(func(int) bool { return true }, b.admit)
-				return
+			after, short := signs.outcomes(), shortOfCPU(slept, took)
+			rate, wasShort = rate.next(short, after.since(before)), wasShort || short
+			b.dropAbandoned(now)
+			if now.After(review) {
+				n := signs.abandoned.Load()
+				if !wasShort || n-abandoned < overloadAbandoned {
+					b.remove(func(int) bool { return true }, b.admit)
+					return
+				}
+				abandoned, review, wasShort = n, now.Add(overloadWindow), false
 			}
 			credit = min(credit+rate, max(rate, 1))
 			began, slept, before, loneSourceIsNext = now, 0, after, true
@@ -102,9 +104,7 @@ func (b *lobby) run() {
 				srv.cfg.Logger.Warn("this member is short of CPU and clients are timing out; new connections wait until open ones are served promptly")
 			})
 		}
-		// Any time beyond slept is spent working or waiting for a CPU.
-		time.Sleep(lobbyTick)
-		runtime.Gosched() // a goroutine that a timer wakes goes ahead of the others
+		tick()
 		slept += lobbyTick
 	}
 }
@@ -161,14 +161,15 @@ func beginsShortRequest(first []byte) bool {
 		has("/v1/txn", "") || has("/v1/batch", "") || has("/v1/indexes/", "/query") || has("/v1/queues/", "/jobs")
 }
 
-// dropAbandoned closes the connections whose clients have left, or have closed their sending half.
-func (b *lobby) dropAbandoned() {
+// dropAbandoned closes the connections whose clients have left. A client that has closed only its
+// sending half looks the same, so it has staleAfter to be admitted.
+func (b *lobby) dropAbandoned(now time.Time) {
 	fds := make([]int, len(b.waiting))
 	for i, a := range b.waiting {
 		fds[i] = a.fd
 	}
 	closed := b.sockets.closed(fds)
-	b.remove(func(i int) bool { return closed[i] }, func(a arrival) {
+	b.remove(func(i int) bool { return closed[i] && now.Sub(b.waiting[i].at) >= staleAfter }, func(a arrival) {
 		b.l.srv.overload.abandoned.Add(1)
 		b.drop(a)
 	})

@@ -6,6 +6,7 @@ import (
 
 	"trivet/httpapi/internal/strictjson"
 	"trivet/internal/fair"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -55,14 +56,19 @@ func (c *call) reserveResults(bytes int64) *trivetpb.Problem {
 	if bytes <= freeResponseBytes {
 		return nil
 	}
-	missing := min(bytes, c.srv.maxResultBytes()) - c.resultBytes
-	if missing <= 0 {
+	bytes = min(bytes, c.srv.maxResultBytes())
+	if bytes <= c.resultBytes {
 		return nil
 	}
-	if !c.awaitMemory(c.srv.results, missing) {
+	if c.srv.results.Take(c.name(), bytes-c.resultBytes) {
+		c.resultBytes = bytes
+		return nil
+	}
+	c.releaseResults() // requests that wait while they hold some could deadlock
+	if !c.awaitMemory(c.srv.results, bytes) {
 		return c.overloaded(refusedResponses, "timed out waiting for memory for the result: retry, or read fewer items at once")
 	}
-	c.resultBytes += missing
+	c.resultBytes = bytes
 	return nil
 }
 
@@ -75,7 +81,41 @@ func (c *call) reserveList() *trivetpb.Problem {
 	if limit, given, p := c.query.uint("limit", 1, maxLimit); given && p == nil {
 		entries = limit
 	}
-	return c.reserveResults(int64(entries) * listEntryBytes)
+	return c.reserveResults(int64(min(entries, c.listLength())) * listEntryBytes)
+}
+
+// listLength returns how many entries the list has now, or maxLimit if that is unknown. A short list must
+// not wait behind large results.
+func (c *call) listLength() uint64 {
+	data := c.srv.node.Store()
+	switch c.resource.path {
+	case "/v1/leases/{id}":
+		id, _ := c.pathLease()
+		lease, _ := data.Lease(id)
+		return lease.Keys
+	case "/v1/pools/{pool}":
+		if c.query.has("instance", "address") {
+			return 2
+		}
+		pool, _ := data.Pool(c.pathPart(0))
+		return uint64(pool.Instances + pool.Owned)
+	case "/v1/pools/{pool}/targets":
+		pool, _ := data.Pool(c.pathPart(0))
+		return uint64(pool.Instances)
+	case "/v1/leases":
+		return data.Stats().Leases
+	case "/v1/locks":
+		return data.Stats().Locks
+	case "/v1/sessions":
+		return data.Stats().Sessions
+	case "/v1/pools":
+		return data.Stats().Pools
+	case "/v1/indexes":
+		return store.MaxIndexes
+	case "/v1/quotas":
+		return store.MaxPrefixQuotas
+	}
+	return maxLimit
 }
 
 func (c *call) releaseResults() {

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -9,10 +10,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"trivet/httpapi/internal/strictjson"
@@ -105,4 +108,58 @@ func TestAnOversizedChunkedBodyIsTooLargeOnASmallMember(t *testing.T) {
 		s.ServeHTTP(w, httptest.NewRequest("POST", "/v1/txn", io.MultiReader(strings.NewReader("{}"+strings.Repeat(" ", size-2)))))
 		require.Equal(t, want, w.Code, w.Body.String())
 	}
+}
+
+func TestSmallListsAndRenewalsNeedNoMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(newSoloNode().withPools(t), Config{})
+		require.NoError(t, err)
+		do := func(method string, parts ...string) {
+			w := httptest.NewRecorder()
+			s.ServeHTTP(w, limitsRequest(method, parts...))
+			assert.Less(t, w.Code, 300, "%s %s: %s", method, parts[0], w.Body)
+		}
+		do("POST", "/v1/leases", `{"ttl":"1m"}`)
+		leases, _ := s.node.Store().Leases(0, 1)
+		do("PUT", "/v1/pools/p", `{"partitions":4096,"settle":"1m"}`)
+		do("PUT", "/v1/pools/p/instances/first", `{"address":"10.0.0.1:80"}`)
+		do("PUT", "/v1/pools/small", `{"partitions":16}`)
+		require.True(t, s.results.Take("", s.results.Limit())) // as slow readers would
+		do("PUT", "/v1/pools/p/instances/second", `{"address":"10.0.0.2:80"}`)
+		for _, path := range []string{
+			fmt.Sprint("leases/", leases[0].ID), "leases", "locks", "sessions", "pools", "pools/small", "pools/small/targets",
+			"pools/p/targets", "pools/p/instances/second", "indexes", "quotas",
+		} {
+			do("GET", "/v1/"+path)
+		}
+	})
+}
+
+func TestBatchesThatWriteAndReadDoNotDeadlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := newSoloNode()
+		for i := range 1000 {
+			node.put(t, fmt.Sprint("k", i), "v")
+		}
+		node.onPropose = func(_ context.Context, commands []*trivetpb.Command) ([]*trivetpb.Result, error) {
+			time.Sleep(time.Millisecond)
+			return node.apply(commands, nil)
+		}
+		s, err := New(node, Config{MaxResponseBytes: 1 << 20})
+		require.NoError(t, err)
+		const read = `{"op":"range","prefix":"k"}`
+		const batch = `{"ops":[{"op":"txn","then":[{"op":"put","key":"a","value":"v"},` + read + `]},` + read + `]}`
+		began := time.Now()
+		var all sync.WaitGroup
+		for range 5 {
+			all.Go(func() {
+				w := httptest.NewRecorder()
+				s.ServeHTTP(w, limitsRequest("POST", "/v1/batch", batch))
+				assert.Equal(t, 2, strings.Count(w.Body.String(), `"k999"`))
+			})
+		}
+		all.Wait()
+		require.Less(t, time.Since(began), defaultTimeout)
+		require.Zero(t, s.results.Used())
+	})
 }

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"runtime"
 	"sync/atomic"
 	"time"
 )
@@ -15,8 +16,8 @@ import (
 // responses, and those carry the member's peak load.
 
 const (
-	// Connections pass through the lobby from when overloadAbandoned have been abandoned within
-	// overloadWindow, until none has been for as long.
+	// Connections pass through the lobby while overloadAbandoned are abandoned per overloadWindow, and the
+	// CPU is short.
 	overloadAbandoned = 16
 	overloadWindow    = time.Second
 	// paceInterval is how often the pace is adjusted, and lobbyTick how often connections are accepted.
@@ -83,6 +84,39 @@ func (a *abandonments) burst(now time.Time, count int64) bool {
 	return n >= overloadAbandoned*int64(max(age/overloadWindow, 1))
 }
 
+// tick sleeps for lobbyTick. Any time beyond that is spent waiting for a CPU.
+func tick() {
+	time.Sleep(lobbyTick)
+	runtime.Gosched() // a goroutine that a timer wakes goes ahead of the others
+}
+
+// shortOfCPU compares the time that ticks should take with the time that they took.
+func shortOfCPU(slept, took time.Duration) bool { return slept < took*3/4 }
+
+// cpuProbe measures the CPU in the background, so that no connection waits for the result. It belongs to
+// one listener.
+type cpuProbe struct {
+	began time.Time
+	took  atomic.Int64 // zero until the measurement has ended
+}
+
+// short reports whether a recent measurement found the CPU short. It starts the next one.
+func (p *cpuProbe) short(now time.Time) bool {
+	age, took := now.Sub(p.began), time.Duration(p.took.Load())
+	if took == 0 && !p.began.IsZero() {
+		return shortOfCPU(paceInterval, age)
+	}
+	p.began = now
+	p.took.Store(0)
+	go func() {
+		for range paceInterval / lobbyTick {
+			tick()
+		}
+		p.took.Store(int64(time.Since(now)))
+	}()
+	return shortOfCPU(paceInterval, took) && age-took < overloadWindow
+}
+
 // pace is the number of connections to admit per paceInterval.
 type pace float64
 
@@ -91,13 +125,15 @@ const unpaced pace = 1 << 20
 
 // next returns the pace after an interval. Slow responses lower it only if the CPU is their cause: during
 // an election or with a slow disk, connections cost nothing that is scarce.
-func (p pace) next(shortOfCPU bool, o outcomes) pace {
+func (p pace) next(short bool, o outcomes) pace {
 	finished := pace(o.finished)
 	switch {
-	case !shortOfCPU:
+	case !short:
 		return min(2*p+1, unpaced)
 	case 2*o.slow > o.finished || 10*o.wasted > o.finished:
 		return max(min(p, finished)/2, leastPace)
+	case p/2 <= finished && finished <= 2*p: // one request per connection: only new ones carry the load
+		return min(1.25*p+0.5, unpaced)
 	case p < max(2, finished/8):
 		return p + 0.5
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/test/bufconn"
 )
 
 func TestOnlyAShortageOfCPULowersThePace(t *testing.T) {
@@ -131,14 +132,78 @@ func TestTheLobbyLimitsOnlyAStarvedMemberAndLetsGo(t *testing.T) {
 				fake.mu.Unlock()
 				done.Wait()
 				if stall == 0 {
-					require.Len(t, early, 90)
+					require.Len(t, early, 100, "a client may close its sending half after the request")
 				} else {
 					require.Equal(t, []int{50, 100, 99}, early, "the health check, then the newest")
+					require.Len(t, fake.dropped, 10)
 				}
-				require.Len(t, fake.opened, 90)
-				require.Len(t, fake.dropped, 10)
+				require.Len(t, fake.opened, 100-len(fake.dropped))
 				require.Empty(t, s.connSlots)
 			})
 		})
 	}
+}
+
+func TestThePaceRecoversWithOneRequestPerConnection(t *testing.T) {
+	p := pace(leastPace)
+	for range 30 { // on a busy machine, with prompt responses
+		p = p.next(true, outcomes{finished: int64(p)})
+	}
+	require.Greater(t, p, pace(100))
+}
+
+func TestTheLobbyLetsGoWhileAClientKeepsCanceling(t *testing.T) {
+	for name, c := range map[string]struct {
+		stall     time.Duration
+		perSecond int64
+	}{"healthy": {0, 1000}, "busy": {paceInterval, 2}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s, err := New(newSoloNode(), Config{})
+				require.NoError(t, err)
+				var done sync.WaitGroup
+				defer done.Wait()
+				done.Go((&lobby{l: newListener(nil, s), sockets: &fakeSockets{stall: c.stall}}).run)
+				for range 3 * c.perSecond {
+					s.overload.abandoned.Add(1)
+					time.Sleep(time.Second / time.Duration(c.perSecond))
+				}
+				require.Zero(t, s.overload.lobbies.Load())
+			})
+		})
+	}
+}
+
+func TestCanceledRequestsDelayNoConnectionOfAHealthyMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(newSoloNode(), Config{})
+		require.NoError(t, err)
+		port := bufconn.Listen(1024)
+		l := newListener(port, s)
+		l.sockets = &fakeSockets{}
+		go l.run()
+		defer time.Sleep(time.Second) // for the goroutines to end
+		defer l.Close()
+		for range 100 {
+			s.overload.abandoned.Add(overloadAbandoned)
+			_, err := port.Dial()
+			require.NoError(t, err)
+			nc, err := l.Accept()
+			require.NoError(t, err)
+			require.NoError(t, nc.Close())
+			time.Sleep(paceInterval / 3)
+			require.Zero(t, s.overload.lobbies.Load())
+		}
+	})
+}
+
+func TestOnlyARecentMeasurementShowsAShortageOfCPU(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		defer time.Sleep(time.Second) // for the next measurement
+		for age, short := range map[time.Duration]bool{3 * paceInterval: true, time.Minute: false} {
+			p := cpuProbe{began: time.Now().Add(-age)}
+			p.took.Store(int64(2 * paceInterval))
+			require.Equal(t, short, p.short(time.Now()))
+		}
+	})
 }

@@ -111,9 +111,12 @@ const ownershipBytes = 128
 // just joined.
 func (c *call) answerInstance(status int, pool, id string, token uint64) *trivetpb.Problem {
 	data := c.srv.node.Store()
-	settings, _ := data.PoolSettings(pool)
-	if p := c.reserveResults(int64(settings.Partitions) * ownershipBytes); p != nil {
-		return c.afterExecution(p)
+	// Most instances own a small part of the pool, and their renewals must not wait for memory.
+	if settings, _ := data.PoolSettings(pool); settings.Partitions*ownershipBytes > freeResponseBytes {
+		in, _, _ := data.PoolInstance(pool, id)
+		if p := c.reserveResults(int64(in.Partitions) * ownershipBytes); p != nil {
+			return c.afterExecution(p)
+		}
 	}
 	if token == 0 {
 		// The revision must be read before the instance, because an instance assumes that the
