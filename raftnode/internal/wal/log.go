@@ -160,7 +160,7 @@ func (l *Log) DeleteRange(from, to uint64) error {
 		return err
 	}
 	l.trimSealed()
-	l.reserveTail()
+	l.reserveTail(reserve)
 	return nil
 }
 
@@ -228,7 +228,7 @@ func openOver(dir string, log hclog.Logger, meta types.MetaStore, files types.VF
 	}
 	l = &Log{WAL: w, logger: log, rotation: r, dir: dir, files: files, segments: segments, removed: removed, spares: spares, allocator: allocator, encoder: encoder, begun: begun}
 	l.trimSealed()
-	l.reserveTail()
+	l.reserveTail(reserve)
 	return l, nil
 }
 

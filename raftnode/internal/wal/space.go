@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 
@@ -83,13 +84,13 @@ func (f filer) releaseUnlisted(listed []types.SegmentInfo) (released bool) {
 // reserveTail allocates the active segment if that failed or was interrupted, so that the member cannot run out of
 // space in the middle of it. If the segment still does not fit, the log grows as far as it can, because the next
 // compaction may free enough. The caller must exclude DeleteRange.
-func (l *Log) reserveTail() {
+func (l *Log) reserveTail(reserve func(segmentFile, int64) error) {
 	segments := l.segments.now()
 	if l.Lost() != nil || len(segments) == 0 {
 		return
 	}
 	tail := segments[len(segments)-1]
-	// A failed attempt would take all remaining space.
+	// A failed attempt would keep all remaining space.
 	if space, err := fsspace.Of(l.dir); err != nil || space.FreeBytes < uint64(tail.SizeLimit)+reserveMargin {
 		return
 	}
@@ -98,9 +99,30 @@ func (l *Log) reserveTail() {
 		return
 	}
 	defer f.Close()
-	if err := reserve(f, int64(tail.SizeLimit)); fsspace.Exhausted(err) {
+	size := int64(tail.SizeLimit)
+	if reserved(f, size) {
+		return
+	}
+	if err = l.probeSpace(reserve, size+reserveMargin); err == nil {
+		err = reserve(f, size)
+	}
+	if fsspace.Exhausted(err) {
 		l.logger.Warn("cannot reserve the space of the active log segment", "file", f.Name(), "error", err)
 	}
+}
+
+// probeSpace allocates and frees a temporary file, because statfs does not show a user's quota. The active segment
+// could not return a partial allocation, since it may be written meanwhile.
+func (l *Log) probeSpace(reserve func(segmentFile, int64) error, size int64) error {
+	f, err := os.Create(filepath.Join(l.dir, "probe.tmp"))
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := os.Remove(f.Name()); err != nil {
+		return err
+	}
+	return errors.Join(reserve(f, size), f.Truncate(0))
 }
 
 // reserveMargin is left for wal-meta.db and the stable store.

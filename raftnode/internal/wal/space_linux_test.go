@@ -14,6 +14,8 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
 	"github.com/stretchr/testify/require"
+
+	"trivet/raftnode/internal/disk"
 )
 
 // interruptedFiles creates files as raft-wal does if a signal interrupts fallocate.
@@ -100,4 +102,23 @@ func TestASegmentWhoseAllocationFailedIsReservedLater(t *testing.T) {
 	require.NoError(t, syscall.Stat(filepath.Join(dir, fmt.Sprintf("%020d-%016x.wal", last+1, 1)), &s))
 	require.GreaterOrEqual(t, s.Blocks*512, int64(smallSegment))
 	requireGoesOn(t, dir, last)
+}
+
+// statfs does not show a user's quota, and a failed fallocate keeps what it has allocated.
+func TestASegmentThatExceedsTheUserQuotaLeavesTheRestOfIt(t *testing.T) {
+	dir := t.TempDir()
+	l := openLimited(t, dir, 1, syscall.EDQUOT)
+	defer l.Close()
+	last, err := fillSegment(t, l, 1)
+	require.ErrorIs(t, err, syscall.EDQUOT)
+	before := disk.Usage(dir)
+
+	l.reserveTail(func(f segmentFile, size int64) error {
+		return errors.Join(syscall.EDQUOT, reserve(f, size/2))
+	})
+	require.Equal(t, before, disk.Usage(dir), "the snapshot that would compact the log needs that space")
+
+	l.reserveTail(reserve)
+	require.Equal(t, before+smallSegment, disk.Usage(dir), "the quota was raised")
+	require.FileExists(t, filepath.Join(dir, fmt.Sprintf("%020d-%016x.wal", last+1, 1)))
 }

@@ -4,3 +4,5 @@ package wal
 
 // reserve leaves preallocation to raft-wal.
 func reserve(segmentFile, int64) error { return nil }
+
+func reserved(segmentFile, int64) bool { return true }
