@@ -192,3 +192,13 @@ func TestAnExceededUserQuotaIsAFullDiskForAWhile(t *testing.T) {
 		require.EqualValues(t, 1, m.taken.Load(), "only another attempt shows whether the quota was raised")
 	})
 }
+
+func TestOnlyASnapshotThatCannotFitIsRefused(t *testing.T) {
+	for _, size := range []uint64{100 * MiB, 1 << 40} {
+		g, _ := newGuard(t, DefaultLogBytes)
+		g.cfg.Space = func() (uint64, uint64) { return 3 * MiB, size }
+		require.NoError(t, g.PrepareTransfer(1000))
+		require.NoError(t, g.PrepareTransfer(2*MiB))
+		require.ErrorIs(t, g.PrepareTransfer(3*MiB), syscall.ENOSPC)
+	}
+}

@@ -105,14 +105,20 @@ func (g *Guard) PrepareSnapshot(bytes uint64) {
 	}
 }
 
+// snapshotOverheadBytes is for a snapshot's directory, its meta.json and partly used blocks.
+const snapshotOverheadBytes = 256 << 10
+
 // PrepareTransfer frees space for the leader's snapshot, or refuses it. An attempt that cannot succeed would only fill the disk.
 func (g *Guard) PrepareTransfer(bytes uint64) error {
 	need := func() uint64 { return bytes + CheckBytes }
 	if g.PrepareSnapshot(need()); g.reclaim(need, true, g.cfg.Timeout) {
 		return nil
 	}
-	g.schedule.dueAfter(slackBytes) // a snapshot of its own may free enough of the log
 	free, _ := g.space()
+	if free >= bytes+snapshotOverheadBytes { // without the margin, which a member that is behind may never get
+		return nil
+	}
+	g.schedule.dueAfter(slackBytes) // a snapshot of its own may free enough of the log
 	return fmt.Errorf("it needs %d MiB of disk space, and %d MiB are free: %w", need()>>20+1, free>>20, syscall.ENOSPC)
 }
 
