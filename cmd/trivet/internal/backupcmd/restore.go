@@ -9,7 +9,6 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +16,7 @@ import (
 	"trivet/cmd/trivet/internal/backup"
 	"trivet/cmd/trivet/internal/cli"
 	"trivet/cmd/trivet/internal/connect"
+	"trivet/internal/fsspace"
 	"trivet/internal/units"
 )
 
@@ -242,7 +242,7 @@ func (f *restoreFlags) intoCluster(cmd *cobra.Command, write func(io.Writer) err
 		defer os.Remove(file.Name())
 	}
 	defer file.Close()
-	if err := write(file); errors.Is(err, syscall.ENOSPC) {
+	if err := write(file); fsspace.Exhausted(err) {
 		return fmt.Errorf("%w: nothing was restored; choose a larger directory with --spool", err)
 	} else if err != nil {
 		return err
