@@ -29,10 +29,18 @@ type SnapshotInfo struct {
 	Leases, Answers uint64
 	// FileBytes is the size of the file.
 	FileBytes uint64
-	// APITokens are ordered by ID. Their times refer to Header.ClockMs.
-	APITokens []*trivetpb.APIToken
 
-	dates *snapshotDates // nil if there are none
+	// These are nil if there are none. Pointers keep the type comparable.
+	dates  *snapshotDates
+	tokens *[]*trivetpb.APIToken
+}
+
+// APITokens returns the snapshot's tokens, ordered by ID. Their times refer to Header.ClockMs.
+func (info *SnapshotInfo) APITokens() []*trivetpb.APIToken {
+	if info.tokens == nil {
+		return nil
+	}
+	return slices.Clone(*info.tokens)
 }
 
 // ReadSnapshotHeader reads only the header, from the beginning of r. It does not check anything
@@ -66,11 +74,13 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 	if err := in.readAll(func(*keyindex.Chain, *keyindex.Version) {}); err != nil {
 		return nil, in.explain(err)
 	}
-	var tokens []*trivetpb.APIToken
-	in.rest.apiTokens.m.Scan(func(_ uint64, t apiToken) bool {
-		tokens = append(tokens, t.APIToken)
-		return true
-	})
+	var tokens *[]*trivetpb.APIToken
+	for _, t := range in.rest.apiTokens.m.Values() {
+		if tokens == nil {
+			tokens = new([]*trivetpb.APIToken)
+		}
+		*tokens = append(*tokens, t.APIToken)
+	}
 	return &SnapshotInfo{
 		Header:    in.header,
 		Format:    in.format,
@@ -80,7 +90,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Leases:    uint64(in.rest.leases.len()),
 		Answers:   in.rest.answerCount,
 		FileBytes: in.file.bytes,
-		APITokens: tokens,
+		tokens:    tokens,
 		dates:     in.dates(),
 	}, nil
 }

@@ -68,7 +68,7 @@ func (s *savedTokens) expired(t *trivetpb.APIToken) bool {
 
 // plan returns the tokens to add to a cluster, which are none unless wanted, and says what is added or left out.
 func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, cluster string, wanted bool) ([]*trivetpb.APIToken, error) {
-	if len(s.APITokens) == 0 {
+	if len(s.APITokens()) == 0 {
 		if wanted {
 			fmt.Fprintln(w, "trivet: the backup has no API tokens")
 		}
@@ -78,14 +78,14 @@ func (s *savedTokens) plan(ctx context.Context, w io.Writer, c *client.Client, c
 	if err != nil && wanted {
 		return nil, err
 	} else if err != nil { // a restore without tokens does not depend on them
-		fmt.Fprintf(w, "trivet: leaving out the backup's %s\n", plural(int64(len(s.APITokens)), "API token"))
+		fmt.Fprintf(w, "trivet: leaving out the backup's %s\n", plural(int64(len(s.APITokens())), "API token"))
 		return nil, nil
 	}
 	unmatched := map[string]client.Token{}
 	for _, t := range current {
 		unmatched[t.ID] = t
 	}
-	missing := slices.DeleteFunc(slices.Clone(s.APITokens), func(t *trivetpb.APIToken) bool {
+	missing := slices.DeleteFunc(s.APITokens(), func(t *trivetpb.APIToken) bool {
 		_, exists := unmatched[access.FormatID(t.Id)]
 		delete(unmatched, access.FormatID(t.Id))
 		return exists || t.Join || s.expired(t)
