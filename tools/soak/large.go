@@ -21,7 +21,9 @@ const (
 	largeKeys = 100_000 // the most that one request deletes
 	// Each member gets a third of the clients and watchers.
 	largeClients, watchers = 90, 90
-	lockTTL                = 10 * time.Second
+	// A renewal follows the entry before it in the log. Where three members saturate two CPUs and one disk,
+	// an entry of 16 MiB can take eight seconds.
+	lockTTL = 30 * time.Second
 )
 
 // largeRequest is a request at a documented limit.
