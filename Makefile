@@ -100,7 +100,7 @@ operator: ## run random operator actions and faults under a live client, then re
 soak: DURATION = 1h
 soak: trivet ## run small secured members against their memory and disk limits, with kills and backups; needs root (DURATION=1h)
 	$(GO) build -o $(BIN)/soak ./tools/soak
-	unshare --net --mount sh -c 'ip link set lo up && exec env -i PATH="$$PATH" $(BIN)/soak -trivet $(BIN)/trivet -duration $(DURATION)'
+	unshare --net --mount sh -c 'ip link set lo up && exec env -i PATH="$$PATH" $(BIN)/soak -trivet $(BIN)/trivet -duration $(DURATION) $(ARGS)'
 
 .PHONY: compat
 compat: ## check compatibility with the released version: names, flags, variables, routes, metrics, data directories, backups, upgrades under load

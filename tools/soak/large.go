@@ -21,9 +21,6 @@ const (
 	largeKeys = 100_000 // the most that one request deletes
 	// Each member gets a third of the clients and watchers.
 	largeClients, watchers = 90, 90
-	// A renewal follows the entry before it in the log. Where three members saturate two CPUs and one disk,
-	// an entry of 16 MiB can take eight seconds.
-	lockTTL = 30 * time.Second
 )
 
 // largeRequest is a request at a documented limit.
@@ -72,8 +69,8 @@ func largeRequests() []largeRequest {
 }
 
 // sendLarge sends requests at the documented limits from many clients, and then removes their data at
-// once, beside watchers and a held lock. Cycles differ in how they remove it.
-func (c *cluster) sendLarge(ctx context.Context, cycle int) error {
+// once, beside watchers and a held lock. Rounds differ in how they remove it.
+func (c *cluster) sendLarge(ctx context.Context, round int, lockTTL time.Duration) error {
 	lock, err := c.client.Lock(ctx, "soak", client.WithTTL(lockTTL))
 	if err != nil {
 		return err
@@ -94,17 +91,17 @@ func (c *cluster) sendLarge(ctx context.Context, cycle int) error {
 		return err
 	}
 	remove := largeRequest{http.MethodDelete, "/v1/kv?prefix=large/d/", nil}
-	if cycle%2 == 1 {
+	if round%2 == 1 {
 		remove.path = fmt.Sprint("/v1/leases/", lease.ID)
 	}
-	if err := c.whileWatched(ctx, func() error { return c.send(ctx, cycle%3, remove) }); err != nil {
+	if err := c.whileWatched(ctx, func() error { return c.send(ctx, round%3, remove) }); err != nil {
 		return err
 	}
 	deleted, err := c.client.DeleteRange(ctx, client.Prefix("large/"))
 	if err != nil {
 		return err
 	}
-	if _, err := c.client.LeaseRevoke(ctx, lease.ID); err != nil && cycle%2 == 0 {
+	if _, err := c.client.LeaseRevoke(ctx, lease.ID); err != nil && round%2 == 0 {
 		return err
 	}
 	if err := errors.Join(lock.Err(), lock.Unlock(ctx), compact(ctx, c.client, deleted.Revision)); err != nil {

@@ -21,8 +21,6 @@ import (
 
 const (
 	roundEvery = 5 * time.Minute
-	// cyclesPerRound limits the calls of sendLarge.
-	cyclesPerRound = 3
 	// patience bounds every wait. Except for the lock's renewals, the soak test checks no latencies.
 	patience = 3 * time.Minute
 )
@@ -30,14 +28,17 @@ const (
 func main() {
 	binary := flag.String("trivet", "bin/trivet", "the binary to test")
 	duration := flag.Duration("duration", time.Hour, "minimum duration; a round starts every five minutes")
+	// A renewal follows the entry before it in the log. Where three members saturate two CPUs and one disk, an
+	// entry of 16 MiB can take eight seconds.
+	lockTTL := flag.Duration("lock-ttl", 30*time.Second, "the TTL of the lock that must survive large requests")
 	flag.Parse()
 	log.SetFlags(log.Ltime)
-	if err := run(*binary, *duration); err != nil {
+	if err := run(*binary, *duration, *lockTTL); err != nil {
 		log.Fatal("FAILED: ", err)
 	}
 }
 
-func run(binary string, duration time.Duration) (err error) {
+func run(binary string, duration, lockTTL time.Duration) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	ctx, fail := context.WithCancelCause(ctx)
@@ -56,18 +57,16 @@ func run(binary string, duration time.Duration) (err error) {
 	}
 	var samples []usage
 	for round, end := 1, time.Now().Add(duration); ; round++ {
-		roundEnd := time.Now().Add(min(roundEvery, time.Until(end)))
+		rest := time.After(min(roundEvery, time.Until(end)))
 		err := s.during(ctx, func() error {
 			if err := c.exceedLimits(ctx, round); err != nil {
 				return err
 			}
-			for i := 0; i == 0 || i < cyclesPerRound && time.Now().Before(roundEnd); i++ {
-				if err := c.sendLarge(ctx, round+i); err != nil {
-					return err
-				}
+			if err := c.sendLarge(ctx, round, lockTTL); err != nil {
+				return err
 			}
 			select {
-			case <-time.After(time.Until(roundEnd)):
+			case <-rest:
 			case <-ctx.Done():
 			}
 			return ctx.Err()
