@@ -164,9 +164,11 @@ type search struct {
 	mu      sync.Mutex
 	secured map[string]bool // members that start with a certificate even without plan.tls
 	rates   map[string]int  // of the limited links, by member
-	leaving string          // the member that is being removed
-	victims map[string]harm // by member
-	repairs []func()        // undo the fault
+	// ledAtStrike is the leader when the operation began.
+	ledAtStrike string
+	leaving     string          // the member that is being removed
+	victims     map[string]harm // by member
+	repairs     []func()        // undo the fault
 }
 
 func runSearch(t *testing.T, p plan) {

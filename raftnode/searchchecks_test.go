@@ -34,8 +34,12 @@ func (r *search) recoveryLimit() time.Duration {
 		handshakes = uint64(r.voters+r.replicas) * handshakeBytes
 	}
 	var transfer time.Duration
-	for _, rate := range r.rates {
+	for id, rate := range r.rates {
 		if rate > r.loadRate() {
+			// A leader whose link still carries the load keeps leading, and its followers share that link.
+			if followers := r.voters + r.replicas - 1; id == r.ledAtStrike && rate >= followers*r.loadRate() {
+				rate /= followers
+			}
 			for _, n := range r.up() {
 				transfer = max(transfer, time.Duration(n.store.Stats().Bytes+uint64(r.snapshotBytes)+handshakes)*time.Second/time.Duration(rate))
 			}

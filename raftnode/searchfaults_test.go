@@ -76,6 +76,7 @@ func (r *search) strike() {
 	op, ok := <-r.begun
 	require.True(r.t, ok, "the operation did not begin")
 	leader := r.leader().ID()
+	r.ledAtStrike = leader
 	time.Sleep(time.Duration(r.rnd.Intn(int(op.takes)))) // virtual
 	close(r.struck)
 	victims := []string{oneOf(r.rnd, leader, leader, op.subject, oneOf(r.rnd, r.in()...))}
