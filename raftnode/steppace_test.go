@@ -24,6 +24,9 @@ func TestSimIndexBuildYieldsOnlyToOtherWrites(t *testing.T) {
 			_, err := n.Propose(n.ctx, commands)
 			require.NoError(t, err)
 		}
+		s.net.Mu.Lock()
+		s.net.Latency = func() time.Duration { return time.Millisecond } // so that a paced build outlasts stepQuiet
+		s.net.Mu.Unlock()
 		// steps counts the entries of a build that competes with up to so many writes.
 		steps := func(writes int) int {
 			spec := &trivetpb.IndexSpec{Name: fmt.Sprint(writes), Prefix: []byte("d/"), Fields: []*trivetpb.IndexField{{Field: "/a"}}}
