@@ -355,10 +355,10 @@ func TestThePackageIsPure(t *testing.T) {
 		source, err := os.ReadFile(name)
 		require.NoError(t, err)
 		switch name {
-		case "queuewait.go": // is not replicated
+		case "queuewait.go", "watchhub.go", "watchlarge.go": // are not replicated
 			continue
 		case "index.go", "indexsnapshot.go": // may look up in a map
-			require.NotRegexp(t, `range (x\.cached|indexFailures)`, string(source))
+			require.NotRegexp(t, `range (x\.cached|indexFailures|x\.quotaBytes|load\.\w+Bytes)`, string(source))
 			continue
 		}
 		require.NotContains(t, string(source), "map[", "%s: the order of a Go map must not reach the state; use a slice or a tree", name)
