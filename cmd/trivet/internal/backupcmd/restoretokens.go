@@ -154,7 +154,7 @@ func (s *savedTokens) add(ctx context.Context, w io.Writer, c *client.Client, to
 	}
 	p.End()
 	if failure != nil {
-		return cli.Failf(cli.ExitUnknown, "the state was restored, but only %d of %s: create the others anew, or repeat the restore (%w)",
+		return cli.Failf(cli.ExitUnknown, "the state was restored, but only %d of %s: create the others again, or repeat the restore (%w)",
 			added, plural(int64(len(tokens)), "API token"), failure)
 	}
 	fmt.Fprintf(w, "trivet: added %s\n", plural(int64(added), "API token"))
