@@ -63,6 +63,7 @@ func (n *Node) judgeHealth() {
 			CPUs:          usage.lap(),
 			CPULimit:      cpuLimit,
 			Applied:       n.store.Index(),
+			Stored:        n.raft.LastIndex(),
 			AppendedBytes: n.disk.AppendedBytes(),
 			PendingBytes:  uint64(writes.PendingBytes),
 		})

@@ -73,8 +73,8 @@ type State struct {
 	CPUs float64
 	// CPULimit is how many CPUs the process may use; 0 if unknown.
 	CPULimit float64
-	// Applied is the index of the last applied entry.
-	Applied uint64
+	// Applied is the index of the last applied entry, and Stored that of the last one in the log.
+	Applied, Stored uint64
 	// AppendedBytes counts all that was written to the log. PendingBytes is the size of the writes that wait for a result.
 	AppendedBytes, PendingBytes uint64
 }

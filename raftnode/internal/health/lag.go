@@ -11,6 +11,8 @@ const (
 	behindTicks, caughtUpTicks = 4, 2
 	// minLagHoldTicks is how long a member that fell behind while it served must keep up. It doubles at each relapse.
 	minLagHoldTicks = 16
+	// lostTicks is how long a member's log may lack an entry that the leader has applied.
+	lostTicks = 32
 	// maxAwaited bounds the memory of a member that applies nothing.
 	maxAwaited = 1024
 )
@@ -18,15 +20,19 @@ const (
 // lag tracks how long entries that a quorum of other voters has applied take to be applied here. It uses their
 // reports, because the leader's commit index arrives behind the very entries that are late.
 type lag struct {
-	awaited []awaited // oldest first
+	// applied trails the quorum. stored is this member's log, and quorum what the quorum has applied; both trail the leader.
+	applied, stored, quorum trail
 	// recent need not be long in consecutive ticks: a member on a slow link advances by large batches or snapshots.
-	recent          series
-	hold, heldUntil int
+	recent, recentQuorum series
+	hold, heldUntil      int
 	// catchingUp is true if the member is behind because of a start, a snapshot or a partition, which is no fault.
 	catchingUp bool
 }
 
-// awaited is an index that the quorum was first known to have applied at a tick.
+// trail holds the indexes that one position in the log has yet to reach, oldest first.
+type trail []awaited
+
+// awaited is an index that another position was first known to have reached at a tick.
 type awaited struct {
 	index   uint64
 	tick    int
@@ -49,33 +55,58 @@ func (j *Judge) quorumApplied() uint64 {
 	return indexes[len(indexes)-j.quorum]
 }
 
-// measureLag returns the age in ticks of the oldest entry that the member lacks.
-func (j *Judge) measureLag(s State) int {
-	l := &j.lag
-	l.awaited = slices.DeleteFunc(l.awaited, func(a awaited) bool { return a.index <= s.Applied })
-	switch index, last := j.quorumApplied(), len(l.awaited)-1; {
-	case index <= s.Applied, last >= 0 && index <= l.awaited[last].index:
-	case len(l.awaited) == maxAwaited:
-		l.awaited[last].index = index
+// age returns for how many ticks a position has lacked the oldest index that it awaits.
+func (t *trail) age(position uint64, next awaited) int {
+	*t = slices.DeleteFunc(*t, func(a awaited) bool { return a.index <= position })
+	switch last := len(*t) - 1; {
+	case next.index <= position, last >= 0 && next.index <= (*t)[last].index:
+	case len(*t) == maxAwaited:
+		(*t)[last].index = next.index
 	default:
-		l.awaited = append(l.awaited, awaited{index, j.now, s.Ready})
+		*t = append(*t, next)
 	}
-	if len(l.awaited) == 0 {
+	if len(*t) == 0 {
 		return 0
 	}
-	return j.now - l.awaited[0].tick
+	return next.tick - (*t)[0].tick
+}
+
+// measureLag returns the age in ticks of the oldest entry that the member has not applied, and of the oldest that its log lacks.
+func (j *Judge) measureLag(s State) (applied, stored int) {
+	l, quorum, leader := &j.lag, j.quorumApplied(), awaited{tick: j.now, serving: s.Ready}
+	if link := j.links[s.Leader]; link != nil {
+		leader.index = link.report.AppliedIndex
+	}
+	if quorum == 0 {
+		l.quorum = nil
+	} else {
+		l.recentQuorum.observe(time.Duration(l.quorum.age(quorum, leader)) * j.tick)
+	}
+	l.recentQuorum.tick()
+	return l.applied.age(s.Applied, awaited{quorum, j.now, s.Ready}), l.stored.age(max(s.Stored, s.Applied), leader)
 }
 
 // judgeLag updates Behind.
 func (j *Judge) judgeLag(s State) {
-	l, ticks, held := &j.lag, j.measureLag(s), j.Behind()
+	l, held := &j.lag, j.Behind()
+	ticks, missing := j.measureLag(s)
 	found := &Verdict{Cause: Lag, Delay: time.Duration(ticks) * j.tick}
 	l.recent.observe(found.Delay)
 	l.recent.tick()
-	// Waits for a CPU are judged as such, because they may be overload.
-	late := min(found.Delay, l.recent.occasional()) >= max(behindTicks*j.tick, ratio*j.occasional[CPU])
+	// Waits for a CPU are judged as such, because they may be overload. If the quorum trails the leader too, all
+	// followers advance by large batches, and which of them is last is chance.
+	late := min(found.Delay, l.recent.occasional()) >= max(behindTicks*j.tick, ratio*j.occasional[CPU], ratio*l.recentQuorum.latest())
+	needed := len(j.healthyPeers(max(found.Delay, behindTicks*j.tick), "")) < j.quorum
 	switch {
-	case len(j.healthyPeers(max(found.Delay, behindTicks*j.tick), "")) < j.quorum:
+	case needed && missing >= lostTicks && j.links[s.Leader] != nil:
+		// The commit proves that there is a quorum without this member, even if it is among voters that the member has
+		// not learned of. That quorum has every such entry, so this cannot apply to it.
+		if held == nil {
+			l.catchingUp = !l.stored[0].serving
+		}
+		j.behind.Store(&Verdict{Cause: Lag, Delay: time.Duration(missing) * j.tick})
+		return
+	case needed:
 		if held != nil && !l.catchingUp {
 			l.hold /= 2 // the next verdict is no relapse
 		}
@@ -88,7 +119,7 @@ func (j *Judge) judgeLag(s State) {
 		if j.now > l.heldUntil+maxHoldTicks {
 			l.hold = 0
 		}
-		if l.catchingUp = !l.awaited[0].serving; !l.catchingUp {
+		if l.catchingUp = !l.applied[0].serving; !l.catchingUp {
 			l.hold = min(max(2*l.hold, minLagHoldTicks), maxHoldTicks)
 		}
 	case ticks <= caughtUpTicks:

@@ -72,10 +72,48 @@ func (s *subject) keepUp()       { s.peersAdvance(); s.state.Applied = s.peers[0
 
 func TestOnePeerCannotPutAMemberBehind(t *testing.T) {
 	s := newSubject()
+	s.state.Leader = "1"
 	s.run(100, func() { s.peers[0].AppliedIndex += 1000 })
 	require.Nil(t, s.Behind())
 	s.run(10, s.peersAdvance)
 	require.NotNil(t, s.Behind())
+}
+
+func TestLagIsNoFaultWhileTheQuorumTrailsTheLeaderToo(t *testing.T) {
+	for batchTicks := uint64(behindTicks); batchTicks < 4*behindTicks; batchTicks++ {
+		s := newSubject()
+		s.state.Leader = "0"
+		leader := &s.peers[0].AppliedIndex
+		// Each follower learns of a commit with its next batch. The other one is luckier.
+		*leader = 2 * batchTicks
+		s.run(200, func() {
+			switch *leader++; *leader % batchTicks {
+			case 0:
+				s.peers[1].AppliedIndex = *leader
+			case batchTicks - 1:
+				s.state.Applied, s.state.Stored = *leader-batchTicks, *leader
+			}
+			require.Nil(t, s.Behind(), batchTicks)
+		})
+		s.run(4*int(batchTicks), s.peersAdvance)
+		s.run(2*windowTicks, func() { *leader++; s.peers[1].AppliedIndex = *leader })
+		require.NotNil(t, s.Behind(), "the quorum keeps up again")
+	}
+}
+
+// It has missed the removal of a fourth voter.
+func TestMemberWithAnOutdatedConfigurationIsBehindOnceOthersCommitWithoutIt(t *testing.T) {
+	s := newSubject()
+	s.state.Voters, s.state.Leader = 4, "0"
+	s.run(100, func() { s.peersAdvance(); s.state.Stored++ })
+	require.Nil(t, s.Behind(), "the quorum may include it")
+	s.run(lostTicks, s.peersAdvance)
+	require.Nil(t, s.Behind())
+	s.run(1, s.peersAdvance)
+	require.Equal(t, "lag", s.Fault().CauseName())
+	require.False(t, s.StandsAside("0"))
+	s.run(1, s.keepUp)
+	require.Nil(t, s.Behind())
 }
 
 func TestRelapsesLengthenTheTimeThatAMemberMustKeepUp(t *testing.T) {
@@ -107,7 +145,7 @@ func TestCatchingUpIsNoFaultAndEndsAtOnce(t *testing.T) {
 	s.run(10, s.peersAdvance)
 	require.NotNil(t, s.Behind())
 	require.Nil(t, s.Fault())
-	require.Len(t, s.lag.awaited, maxAwaited)
+	require.Len(t, s.lag.applied, maxAwaited)
 	s.run(1, s.keepUp)
 	require.Nil(t, s.Behind())
 }
