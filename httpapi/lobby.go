@@ -210,7 +210,7 @@ func (b *lobby) forget(a arrival) {
 
 func (b *lobby) admit(a arrival) {
 	nc, err := b.sockets.open(a.fd)
-	if err != nil { // out of file descriptors
+	if err != nil { // reset by the client, or out of file descriptors
 		<-b.l.srv.connSlots
 		return
 	}

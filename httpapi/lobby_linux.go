@@ -61,7 +61,12 @@ func (linuxSockets) closed(fds []int) []bool {
 func (linuxSockets) open(fd int) (net.Conn, error) {
 	f := os.NewFile(uintptr(fd), "connection")
 	defer f.Close()
-	return net.FileConn(f)
+	nc, err := net.FileConn(f)
+	if err == nil && nc.RemoteAddr() == nil { // unlike Accept, it asks the kernel, which forgets the address at a reset
+		nc.Close()
+		return nil, syscall.ECONNRESET
+	}
+	return nc, err
 }
 
 func (linuxSockets) drop(fd int) { _ = syscall.Close(fd) }
