@@ -47,3 +47,15 @@ func availabilityCommand(verdict *check.Verdict) *cobra.Command {
 	f.Uint64Var(&config.Seed, "seed", 1, "determines the requests and the follower")
 	return cmd
 }
+
+func floodCommand(verdict *check.Verdict) *cobra.Command {
+	return &cobra.Command{
+		Use:    availability.FloodCommand + " URL",
+		Hidden: true,
+		Args:   cobra.ExactArgs(1),
+		Run: func(cmd *cobra.Command, args []string) {
+			availability.Flood(cmd.Context(), args[0])
+			*verdict = check.Valid
+		},
+	}
+}

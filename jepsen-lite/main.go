@@ -83,7 +83,7 @@ so little happened that the run shows nothing), 3 it could not be run.`,
 	f.DurationVar(&o.timeout, "timeout", 2*time.Second, "request timeout")
 	f.DurationVar(&o.checkTime, "check-time", time.Minute, "how long a checker may take for a round")
 	f.IntVar(&o.basePort, "base-port", 0, "first of a block of ports on loopback (default: a free one)")
-	cmd.AddCommand(availabilityCommand(&verdict))
+	cmd.AddCommand(availabilityCommand(&verdict), floodCommand(&verdict))
 	cmd.SetArgs(args)
 	cmd.SetOut(stdout)
 	cmd.SetErr(stderr)

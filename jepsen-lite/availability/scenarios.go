@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"os"
+	"os/exec"
 	"sync"
 	"time"
 
@@ -140,16 +142,32 @@ func limitCPU(percent int) fault {
 	}
 }
 
-// overload caps a member's CPU, so that the generator can outrun it, and floods it over plain HTTP for
-// five seconds. The cap stays afterwards.
+// overload caps a member's CPU, so that the generator can outrun it, and floods it. The cap stays afterwards.
+// The flood comes from the member's own host: passing through this process, it would stall the packets between the members.
 func overload(ctx context.Context, t *trial, id string) error {
 	if err := limitCPU(30)(ctx, t, id); err != nil {
 		return err
 	}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	flood := exec.CommandContext(ctx, self, FloodCommand, t.urls[id])
+	if err := t.cluster.LaunchBeside(id, flood); err != nil {
+		return err
+	}
+	return flood.Wait()
+}
+
+// FloodCommand is the argument, before a URL, with which this program must call Flood.
+const FloodCommand = "flood"
+
+// Flood overloads a member over plain HTTP for five seconds.
+func Flood(ctx context.Context, url string) {
 	const callers = 1000
 	transport := &http.Transport{MaxIdleConnsPerHost: callers}
 	defer transport.CloseIdleConnections()
-	member := service.HTTP{Transport: transport, URL: t.urls[id]}
+	member := service.HTTP{Transport: transport, URL: url}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var flood sync.WaitGroup
@@ -163,7 +181,6 @@ func overload(ctx context.Context, t *trial, id string) error {
 		})
 	}
 	flood.Wait()
-	return nil
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

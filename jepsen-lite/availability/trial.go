@@ -6,6 +6,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -122,10 +125,29 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 		}
 		o.cells = append(o.cells, c)
 	}
+	if err := t.crashes(); err != nil {
+		return o, err
+	}
 	term, err := t.termAtHealthyMember(ctx)
 	o.elections = term - before.Term
 	return o, err
 }
+
+// crashes returns an error if a member has panicked. The others may hide that from the clients.
+func (t *trial) crashes() error {
+	for _, path := range t.cluster.Logs() {
+		log, err := os.ReadFile(path)
+		if err != nil {
+			return err
+		}
+		if line := crash.Find(log); line != nil {
+			return fmt.Errorf("%s: %s", filepath.Base(path), line)
+		}
+	}
+	return nil
+}
+
+var crash = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
 
 // start starts the cluster and stores its data.
 func (t *trial) start(ctx context.Context) (err error) {

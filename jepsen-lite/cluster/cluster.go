@@ -168,6 +168,9 @@ func (c *Cluster) placeInNamespaces() (err error) {
 // PID returns the process ID of a running member.
 func (c *Cluster) PID(id string) (int, error) { return c.members[id].pid() }
 
+// LaunchBeside starts a command in a member's network namespace.
+func (c *Cluster) LaunchBeside(id string, cmd *exec.Cmd) error { return c.members[id].launch(cmd) }
+
 // ShrinkDisk leaves a member this much free space, as if another program had used the rest. It needs
 // Root without Volumes.
 func (c *Cluster) ShrinkDisk(id string, freeBytes int64) { c.root.disks[id].Leave(freeBytes) }
