@@ -32,6 +32,7 @@ type heartbeat struct {
 func (t *Transport) heartbeat(id raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	h := t.sendHeartbeat(id, req)
 	for {
+		t.lease.ran(id)
 		select {
 		case <-h.done:
 			*resp = h.resp

@@ -22,7 +22,7 @@ import (
 //   - Servers are addressed by ID, and the peer port resolves the address when it dials. raft also uses the ID as the
 //     address in messages and votes, so a member can restart at another address.
 //   - Heartbeats bypass raft's main goroutine only when that is safe (raftstore/stable.go).
-//   - An overload extends the leader's lease (heartbeat.go).
+//   - An overload extends the leader's lease (heartbeat.go, lease.go).
 //   - A message cannot commit entries beyond its last one (boundCommit).
 //   - A message that directly follows the latest snapshot is checked against it (matchSnapshot).
 //   - Entries and snapshots that this member already has are acknowledged and skipped (applied.go).
@@ -69,6 +69,7 @@ type Transport struct {
 
 	appends   *appendStreams
 	beats     heartbeats
+	lease     leaseGuard
 	followers followers
 	abdicated atomic.Uint64             // a term; see Abdicate
 	reception atomic.Pointer[reception] // the latest
@@ -261,14 +262,18 @@ func (t *Transport) Inject(command any, reply chan raft.RPCResponse) bool {
 // AppendEntries retries while this member leads the term and the target remains a member. Otherwise
 // raft would back off for up to ten seconds, even after the follower has recovered. Heartbeats use
 // another goroutine with its own limit.
-func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+func (t *Transport) AppendEntries(id raft.ServerID, _ raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (err error) {
+	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
+	if heartbeat {
+		defer func() { t.lease.ended(id, err) }()
+	}
 	if err := t.awaitBegin(); err != nil {
 		return err
 	}
 	if req.Term != 0 && req.Term == t.abdicated.Load() {
 		return errAbdicated
 	}
-	if req.PrevLogEntry == 0 && len(req.Entries) == 0 { // a heartbeat
+	if heartbeat {
 		if err := t.unreachable(id, req.Term); err != nil {
 			return err
 		}
