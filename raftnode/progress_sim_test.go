@@ -3,6 +3,8 @@ package raftnode
 import (
 	"context"
 	"fmt"
+	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -78,10 +80,25 @@ func TestSimMemberThatKeepsMovingIsNotLockedOut(t *testing.T) {
 	runSim(t, 3, nil, func(s *sim) {
 		s.converge()
 		id := s.followers()[0].ID()
+		port := s.leader().port
+		incoming := func() (conns []net.Conn) {
+			port.Mu.Lock()
+			defer port.Mu.Unlock()
+			for c, with := range port.Conns {
+				if with.ID == id && with.Incoming {
+					conns = append(conns, c)
+				}
+			}
+			return conns
+		}
 		for range 12 {
+			old := incoming()
+			require.NotEmpty(s.t, old)
 			s.moveHost(id)
 			require.Nil(s.t, simPut(s.node(id), "k", "v", 5*time.Second))
 			time.Sleep(2 * time.Second) // virtual: for spare streams
+			require.False(s.t, slices.ContainsFunc(incoming(), func(c net.Conn) bool { return slices.Contains(old, c) }),
+				"a connection from the lost host is still open")
 		}
 	})
 }
