@@ -78,7 +78,7 @@ var (
 	ErrNoTTL = errors.New("trivet: the key has no TTL")
 	// ErrNotUnique means that another document has the same values in the unique index Error.Index.
 	ErrNotUnique = errors.New("trivet: unique index violated")
-	// ErrNotIndexable means that the unique index Error.Index rejects a document that is invalid or
+	// ErrNotIndexable means that the unique or strict index Error.Index rejects a document that is invalid or
 	// has a field of the wrong type or size.
 	ErrNotIndexable = errors.New("trivet: the document cannot be indexed")
 	// ErrIndexNotFound means that the index does not exist.

@@ -22,6 +22,9 @@ type IndexSpec struct {
 	Unique bool
 	// Fields holds one to four fields, in sort order.
 	Fields []IndexField
+	// Strict makes a write fail with [ErrNotIndexable] if the index would skip the document, so that no
+	// query could find it. Missing and null fields remain allowed. Unique implies it. It needs feature level 9.
+	Strict bool
 }
 
 // IndexField is one field of an index.
@@ -33,7 +36,8 @@ type IndexField struct {
 	// FoldASCII makes a text field ignore the case of A to Z.
 	FoldASCII bool
 	// Default, unless nil, is indexed for a missing or null field, also for uniqueness. It is a value as
-	// in a [Query], and is returned as a string, json.Number or bool. Documents are not changed.
+	// in a [Query], and is returned as a string, json.Number or bool. Documents are not changed. If it is
+	// not Go's zero value, use a pointer field in a [View]'s type, or Update cannot store the zero value.
 	Default any
 	// Each makes an entry for every distinct element of an array of up to 64 values. One field of an
 	// index can have it, and queries must fix that field with Equal.
@@ -101,7 +105,7 @@ func (c *Client) DeclareIndex(ctx context.Context, name string, spec IndexSpec) 
 	if e != nil {
 		return e
 	}
-	doc := indexSpecJSON{Unique: spec.Unique, Fields: []indexFieldJSON{}}
+	doc := indexSpecJSON{Unique: spec.Unique, Strict: spec.Strict, Fields: []indexFieldJSON{}}
 	doc.Prefix, doc.Prefix64 = bytesJSON(spec.Prefix)
 	for _, f := range spec.Fields {
 		if e := checkField(r.op, f.Field); e != nil {
@@ -235,6 +239,7 @@ type indexSpecJSON struct {
 	Prefix   *string          `json:"prefix,omitempty"`
 	Prefix64 []byte           `json:"prefix64,omitempty"`
 	Unique   bool             `json:"unique"`
+	Strict   bool             `json:"strict,omitempty"` // members that do not know it reject it
 	Fields   []indexFieldJSON `json:"fields"`
 }
 
@@ -269,6 +274,7 @@ func decodeIndex(a *answer, info *IndexInfo) error {
 func (j *indexJSON) info() IndexInfo {
 	info := IndexInfo{Name: j.Name, State: j.State, Failure: j.Error, Entries: j.Entries, Skipped: j.Skipped, Bytes: j.Bytes}
 	info.Prefix, info.Unique, info.Scanned, info.Total = string(j.Prefix64), j.Unique, j.Scanned, j.Total
+	info.Strict = j.Strict
 	info.Documents = cmp.Or(j.Documents, j.Entries) // older members have one entry per document
 	if j.Prefix != nil {
 		info.Prefix = *j.Prefix

@@ -57,6 +57,22 @@ func TestAUniqueIndexIsCreatedEnforcedAndDropped(t *testing.T) {
 	})
 }
 
+func TestAStrictIndexAndATextPrefix(t *testing.T) {
+	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
+		ctx, spec := t.Context(), client.IndexSpec{Prefix: "u/", Strict: true, Fields: []client.IndexField{{Field: "/name", Type: client.IndexText}}}
+		info, err := c.CreateIndex(ctx, "name", spec)
+		require.NoError(t, err)
+		require.Equal(t, spec, info.IndexSpec)
+		mustPut(t, c, "u/1", `{"name":"Åsa"}`)
+		mustPut(t, c, "u/2", `{"name":"Ann"}`)
+		_, err = c.Put(ctx, "u/1", []byte(`{"name":7}`))
+		require.Equal(t, "name", requireError(t, err, client.NotApplied, client.ErrNotIndexable).Index)
+		require.Equal(t, []string{"u/1"}, listedKeys(t, c.Query(ctx, "name", client.Query{Prefix: "Å"})))
+		_, err = c.QueryPage(ctx, "name", client.Query{Prefix: "Å"[:1]})
+		requireError(t, err, client.NotApplied, client.ErrBadRequest)
+	})
+}
+
 func TestAQuerySpansPages(t *testing.T) {
 	alone(t, func(t *testing.T, _ *trivettest.Cluster, c *client.Client) {
 		ctx, keys := t.Context(), fillDocuments(t, c, 1100)
@@ -68,6 +84,8 @@ func TestAQuerySpansPages(t *testing.T) {
 		require.Empty(t, listedKeys(t, c.Query(ctx, "n", client.Query{In: client.AnyOf[int](nil)})))
 		require.Equal(t, keys[:1], listedKeys(t, c.Query(ctx, "n", client.Query{Start: 0, End: 0.5})))
 		require.Equal(t, []string{keys[8], keys[7]}, listedKeys(t, c.Query(ctx, "n", client.Query{End: 9, Reverse: true, Limit: 2})))
+		require.Equal(t, keys[1:3], listedKeys(t, c.Query(ctx, "n", client.Query{StartAfter: 0, EndAt: new(2)})))
+		require.Equal(t, keys[:1], listedKeys(t, c.Query(ctx, "n", client.Query{Start: (*time.Time)(nil), End: 1, EndAt: (*int)(nil)})))
 
 		docs, q := client.JSON[struct{ N int }](c, "d/"), client.Query{Start: 1097, Limit: 2, Count: true}
 		page, err := docs.QueryPage(ctx, "n", q)

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"net/http"
 	"strings"
+	"unicode/utf8"
 
 	"trivet/trivetpb"
 )
@@ -22,8 +23,8 @@ type Query struct {
 	// In lists up to 1,000 accepted values of the next field, which then does not affect the order.
 	// Nil is no restriction, and an empty slice matches nothing: see [AnyOf].
 	In []any
-	// Start (inclusive) and End (exclusive) bound the next field. Nil is no bound. For a time, a date
-	// such as "2030-01-31" means midnight in UTC.
+	// Start (inclusive) and End (exclusive) bound the next field. Nil is no bound, nor is a nil pointer.
+	// For a time, a date such as "2030-01-31" means midnight in UTC.
 	Start, End any
 	// Reverse returns the results in descending order.
 	Reverse bool
@@ -34,10 +35,14 @@ type Query struct {
 	// expires.
 	After string
 	// Offset skips results, in logarithmic time. With In, it takes linear time and is limited to 10,000.
-	// It cannot be combined with After.
+	// It cannot be combined with After. A page ends at 4 MiB, so it can have fewer results than Limit.
 	Offset int
 	// Count requests Page.Count, which takes logarithmic time.
 	Count bool
+	// StartAfter (exclusive) can replace Start, and EndAt (inclusive) can replace End.
+	StartAfter, EndAt any
+	// Prefix, unless empty, is the beginning of the bounded field, which must be a text.
+	Prefix string
 }
 
 // AnyOf converts values for Query.In. The result is never nil, so an empty list matches nothing.
@@ -73,19 +78,7 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "Limit and Offset must not be negative")
 	}
 	var err error
-	r.body, err = json.Marshal(struct {
-		Equal   []any  `json:"equal,omitempty"`
-		Start   any    `json:"start,omitempty"`
-		End     any    `json:"end,omitempty"`
-		Reverse bool   `json:"reverse,omitempty"`
-		Limit   int    `json:"limit,omitempty"`
-		After   string `json:"after,omitempty"`
-		// Members that do not know these fields reject them.
-		In     []any `json:"in,omitzero"`
-		Offset int   `json:"offset,omitempty"`
-		Count  bool  `json:"count,omitempty"`
-	}{q.Equal, q.Start, q.End, q.Reverse, min(q.Limit, pageItems), q.After, q.In, q.Offset, q.Count})
-	if err != nil {
+	if r.body, err = q.encode(); err != nil {
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the query: %v", err)
 	}
 	r.path, r.contentType, r.reusesBody = r.path+"/query", jsonType, true
@@ -101,6 +94,37 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 		return Page[Item]{}, notFoundAs(codeIndexNotFound, err)
 	}
 	return page, nil
+}
+
+// encode omits what is not set, because members reject the fields that they do not know.
+func (q Query) encode() ([]byte, error) {
+	if !utf8.ValidString(q.Prefix) {
+		return nil, errors.New("the prefix is not valid UTF-8")
+	}
+	var bounds [4]json.RawMessage
+	for i, bound := range [...]any{q.Start, q.End, q.StartAfter, q.EndAt} {
+		text, err := json.Marshal(bound)
+		if err != nil {
+			return nil, err
+		}
+		if string(text) != "null" {
+			bounds[i] = text
+		}
+	}
+	return json.Marshal(struct {
+		Equal      []any           `json:"equal,omitempty"`
+		Start      json.RawMessage `json:"start,omitempty"`
+		End        json.RawMessage `json:"end,omitempty"`
+		StartAfter json.RawMessage `json:"start_after,omitempty"`
+		EndAt      json.RawMessage `json:"end_at,omitempty"`
+		Prefix     string          `json:"prefix,omitempty"`
+		Reverse    bool            `json:"reverse,omitempty"`
+		Limit      int             `json:"limit,omitempty"`
+		After      string          `json:"after,omitempty"`
+		In         []any           `json:"in,omitzero"`
+		Offset     int             `json:"offset,omitempty"`
+		Count      bool            `json:"count,omitempty"`
+	}{q.Equal, bounds[0], bounds[1], bounds[2], bounds[3], q.Prefix, q.Reverse, min(q.Limit, pageItems), q.After, q.In, q.Offset, q.Count})
 }
 
 func queryPageOf(a *answer) (Page[Item], error) {

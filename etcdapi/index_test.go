@@ -10,7 +10,7 @@ import (
 	"trivet/trivetpb"
 )
 
-func TestAUniqueIndexConstrainsEtcdClients(t *testing.T) {
+func TestIndexesConstrainEtcdClients(t *testing.T) {
 	t.Parallel()
 	s, ctx := serve(t, Config{}), soon(t)
 	c := s.client(nil)
@@ -24,4 +24,11 @@ func TestAUniqueIndexConstrainsEtcdClients(t *testing.T) {
 		_, err = c.Put(ctx, "users/2", value)
 		require.Equal(t, codes.FailedPrecondition, status.Code(err), "%v", err)
 	}
+
+	spec = &trivetpb.IndexSpec{Name: "name", Prefix: []byte("teams/"), Strict: true, Fields: []*trivetpb.IndexField{{Field: "/name"}}}
+	_, p = s.api.gate.Propose(ctx, []*trivetpb.Command{{Command: &trivetpb.Command_IndexCreate{IndexCreate: spec}}})
+	require.Nil(t, p)
+	_, err = c.Put(ctx, "teams/1", `{"name":1}`)
+	require.Equal(t, codes.FailedPrecondition, status.Code(err), "%v", err)
+	require.ErrorContains(t, err, `strict index "name"`)
 }

@@ -90,6 +90,9 @@ func (c *call) describeIndex(spec *trivetpb.IndexSpec) {
 		fields = append(fields, text)
 	}
 	c.describe(slog.String("prefix", string(spec.Prefix)), slog.Bool("unique", spec.Unique), slog.Any("fields", fields))
+	if spec.Strict {
+		c.describe(slog.Bool("strict", true))
+	}
 }
 
 // describeRestore records which state is about to replace which.

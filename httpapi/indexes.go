@@ -20,10 +20,11 @@ const (
 	specPrefix = iota
 	specPrefix64
 	specUnique
+	specStrict
 	specColumns
 )
 
-var specFields = []string{specPrefix: "prefix", specPrefix64: "prefix64", specUnique: "unique", specColumns: "fields"}
+var specFields = []string{specPrefix: "prefix", specPrefix64: "prefix64", specUnique: "unique", specStrict: "strict", specColumns: "fields"}
 
 // The indexes in columnFields, which describes one indexed field.
 const (
@@ -106,6 +107,8 @@ func (c *call) readIndexSpec() (*trivetpb.IndexSpec, *trivetpb.Problem) {
 			spec.Prefix, err = d.bytes(fieldPrefix64)
 		case specUnique:
 			spec.Unique, err = d.Bool()
+		case specStrict:
+			spec.Strict, err = d.Bool()
 		case specColumns:
 			err = d.Array(func() *strictjson.Error {
 				column := &trivetpb.IndexField{}
@@ -242,6 +245,9 @@ func appendIndex(b []byte, info store.IndexInfo) []byte {
 	b = appendText(append(b, '{'), "name", info.Spec.Name)
 	b = strictjson.AppendBytes(append(b, ','), "prefix", info.Spec.Prefix)
 	b = strconv.AppendBool(append(b, `,"unique":`...), info.Spec.Unique)
+	if info.Spec.Strict {
+		b = append(b, `,"strict":true`...)
+	}
 	b = append(b, `,"fields":[`...)
 	for i, column := range info.Spec.Fields {
 		if i > 0 {

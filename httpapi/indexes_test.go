@@ -92,6 +92,22 @@ func TestUniqueViolations(t *testing.T) {
 	require.Equal(t, trivetpb.Code_NOT_UNIQUE, p.GetReason())
 }
 
+func TestAStrictIndexRejectsWhatItWouldSkip(t *testing.T) {
+	d, strict := newDataServer(t, Config{}), strings.Replace(priceIndex, `false`, `false,"strict":true`, 1)
+	d.node.put(t, "items/1", `{"kind":"book","price":"free"}`)
+	d.expect("PUT /v1/indexes/price", strict, 202, `"strict":true…"state":"failed"…items/1`)
+	d.expect("PUT /v1/kv/items/1", `{"kind":"book","price":1}`, 200, "")
+	d.expect("PUT /v1/indexes/price", strict, 202, `"state":"ready"`)
+	d.expect("PUT /v1/kv/items/1", `{"kind":"book","price":"free"}`, 409, `"code":"not_indexable"…"index":"price"`)
+	d.expect("PUT /v1/indexes/price", priceIndex, 409, "index_conflict")
+
+	d.node.put(t, "items/2", `{"kind":"book","price":1}`, "items/3", `{"kind":"books","price":2}`, "items/4", `{"kind":"box","price":3}`, "items/5", `{}`)
+	for bounds, count := range map[string]int{`"prefix":"book"`: 3, `"start_after":"book"`: 2, `"end_at":"book"`: 2, `"prefix":"book","start_after":"book"`: 1} {
+		d.expect("POST /v1/indexes/price/query", `{"count":true,`+bounds+`}`, 200, fmt.Sprintf(`"count":%d}`, count))
+	}
+	d.expect("POST /v1/indexes/price/query", `{"prefix":1}`, 400, "must be a string")
+}
+
 func TestIndexRequiresReadOnItsWholePrefix(t *testing.T) {
 	d := newDataServer(t, Config{})
 	d.expect("PUT /v1/indexes/price", priceIndex, 202, "")

@@ -26,11 +26,14 @@ const (
 	queryIn
 	queryOffset
 	queryCount
+	queryStartAfter
+	queryEndAt
+	queryPrefix
 )
 
 var indexQueryFields = []string{
 	queryEqual: "equal", queryStart: "start", queryEnd: "end", queryReverse: "reverse", queryLimit: "limit", queryAfter: "after",
-	queryIn: "in", queryOffset: "offset", queryCount: "count",
+	queryIn: "in", queryOffset: "offset", queryCount: "count", queryStartAfter: "start_after", queryEndAt: "end_at", queryPrefix: "prefix",
 }
 
 // queryIndex serves POST /v1/indexes/{index}/query. Like a read-only transaction, it ignores the
@@ -101,6 +104,12 @@ func (c *call) readIndexQuery() (q indexQuery, p *trivetpb.Problem) {
 			q.Start, err = d.document()
 		case queryEnd:
 			q.End, err = d.document()
+		case queryStartAfter:
+			q.StartAfter, err = d.document()
+		case queryEndAt:
+			q.EndAt, err = d.document()
+		case queryPrefix:
+			q.Prefix, err = d.document()
 		case queryReverse:
 			q.Reverse, err = d.Bool()
 		case queryLimit:

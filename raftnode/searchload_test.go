@@ -121,7 +121,7 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	key, name, id := fmt.Appendf(nil, "doc/%d", g.rnd.Intn(8)), []byte("name"), fmt.Appendf(nil, "i%d", g.rnd.Intn(3))
-	docs, document := &trivetpb.KeyRange{Start: []byte("doc/"), End: []byte("doc0")}, fmt.Appendf(nil, `{"n":%d}`, g.rnd.Intn(8))
+	docs, document := &trivetpb.KeyRange{Start: []byte("doc/"), End: []byte("doc0")}, fmt.Appendf(nil, `{"n":%v}`, []any{0, 1, 2, 3, 4, 5, 6, "true"}[g.rnd.Intn(8)])
 	ttl, hash := uint64(1000+g.rnd.Intn(8000)), sha256.Sum256([]byte(g.rnd.noise(8)))
 	lease, lock, session, member, token := max(g.lease, 1), max(g.lock, 1), max(g.session, 1), max(g.member, 1), max(g.token, 1)
 	put := wrapIn(new(trivetpb.Op), &trivetpb.PutOp{Key: key, Value: document})
@@ -149,6 +149,7 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 	for _, op := range ops {
 		commands = append(commands, wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), op)))
 	}
+	indexKind := g.rnd.Intn(4)
 	for _, m := range []proto.Message{
 		&trivetpb.LeaseGrant{TtlMs: ttl},
 		&trivetpb.LeaseKeepAlive{Lease: lease},
@@ -171,7 +172,7 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		&trivetpb.TokenUse{Id: token, By: hash[:]},
 		&trivetpb.Compact{Revision: uint64(1 + g.rnd.Intn(1000))},
 		&trivetpb.Advance{AtLeast: uint64(1 + g.rnd.Intn(1000))},
-		&trivetpb.IndexSpec{Name: "docs", Prefix: docs.Start, Unique: g.rnd.Intn(2) == 0, Fields: []*trivetpb.IndexField{{Field: "/n", Type: trivetpb.IndexField_DECIMAL}}},
+		&trivetpb.IndexSpec{Name: "docs", Prefix: docs.Start, Unique: indexKind%2 == 0, Strict: indexKind == 3, Fields: []*trivetpb.IndexField{{Field: "/n", Type: trivetpb.IndexField_DECIMAL}}},
 		&trivetpb.IndexDrop{Name: "docs"},
 		&trivetpb.QuotaSet{Prefix: docs.Start, LimitBytes: uint64(g.rnd.Intn(3) << 10)},
 		&trivetpb.RestoreAbort{Upload: 1},

@@ -14,6 +14,9 @@ import (
 // failed index and the charge for packed entries.
 const levelIndexOptions = 8
 
+// levelStrict adds indexes that reject the documents that they would skip, without being unique.
+const levelStrict = 9
+
 // Limits of indexes. Apply enforces them, so they must never change.
 const (
 	MaxIndexes        = 64
@@ -263,10 +266,10 @@ func (x *index) holders(values string) (holders [2]*keyindex.Chain, n int) {
 // violation returns the reason why the index rejects a document that it already holds, or OK.
 func (x *index) violation(held indexed) trivetpb.Code {
 	switch {
+	case held.values == unindexable && (x.spec.Unique || x.spec.Strict):
+		return trivetpb.Code_NOT_INDEXABLE
 	case !x.spec.Unique:
 		return trivetpb.Code_OK
-	case held.values == unindexable:
-		return trivetpb.Code_NOT_INDEXABLE
 	}
 	for values := range x.entriesIn(held.values) {
 		if _, n := x.holders(values); n > 1 {
@@ -276,16 +279,19 @@ func (x *index) violation(held indexed) trivetpb.Code {
 	return trivetpb.Code_OK
 }
 
-// violatesIndex checks the unique indexes at the end of a command, so that a transaction can swap two
-// values. The problem does not name the other key, which the caller may not be allowed to read.
+// violatesIndex checks the unique and strict indexes at the end of a command, so that a transaction can swap
+// two values. The problem does not name the other key, which the caller may not be allowed to read.
 func (a *applier) violatesIndex() *trivetpb.Problem {
 	for _, change := range a.indexChanges {
 		if reason := change.index.violation(change.new); reason != trivetpb.Code_OK {
-			name, why := change.index.spec.Name, indexFailures[reason]
+			kind, name, why := "strict", change.index.spec.Name, indexFailures[reason]
+			if change.index.spec.Unique {
+				kind = "unique"
+			}
 			if reason == trivetpb.Code_NOT_INDEXABLE {
 				why = change.index.whyOmitted(change.chain.Newest().Bytes())
 			}
-			p := problemf(trivetpb.Code_BAD_REQUEST, "unique index %q rejects key %q: %s", name, change.chain.Key(), why)
+			p := problemf(trivetpb.Code_BAD_REQUEST, "%s index %q rejects key %q: %s", kind, name, change.chain.Key(), why)
 			p.Reason, p.Index, p.Key = reason, name, []byte(change.chain.Key())
 			return p
 		}

@@ -74,6 +74,12 @@ func checkRandomQuery(t *testing.T, r *rand.Rand, v *View, spec *trivetpb.IndexS
 	}
 	if start, end := r.IntN(3), 1+r.IntN(4); len(fields) > 0 && r.IntN(2) == 0 {
 		q.Start, q.End = fmt.Append(nil, start), fmt.Append(nil, end)
+		if r.IntN(2) == 0 {
+			q.Start, q.StartAfter = nil, fmt.Append(nil, start-1)
+		}
+		if r.IntN(2) == 0 {
+			q.End, q.EndAt = nil, fmt.Append(nil, end-1)
+		}
 		keep(fields[0], func(n int) bool { return start <= n && n < end })
 	}
 	for _, f := range slices.Backward(fields) {
@@ -145,6 +151,169 @@ func TestIndexQueriesMatchTheModel(t *testing.T) {
 	}
 }
 
+// The alphabet has the bytes that the encoding of a text escapes or ends with, and the highest character.
+func TestTextBoundsMatchTheModel(t *testing.T) {
+	r, s := rand.New(rand.NewPCG(7, 8)), storeAt(t, Level)
+	word := func() (w string) {
+		for range r.IntN(4) {
+			w += oneOf(r, "\x00", "\x01", "a", "A", "ÿ", "\U0010ffff")
+		}
+		return oneOf(r, w, w, w, w, strings.Repeat("a", MaxIndexedBytes-30)+w)
+	}
+	quoted := func(w string) []byte { text, _ := json.Marshal(w); return text }
+	model := map[string][]string{}
+	for i := range 200 {
+		key, a, b := fmt.Sprint("a/", i), word(), oneOf(r, "", "\x00", "\U0010ffff")
+		do(t, s, putOp(key, fmt.Sprintf(`{"a":%s,"b":%s}`, quoted(a), quoted(b))))
+		model[key] = []string{a, b}
+	}
+	found := 0
+	for name, fold := range map[string]func(string) string{"plain": strings.Clone, "folded": strings.ToLower} {
+		spec := indexSpec(name, "a/", false, "/a", "/b")
+		spec.Fields[0].FoldAscii = name == "folded"
+		fine(t, s, 0, createIndex(spec))
+		all := slices.SortedFunc(maps.Keys(model), func(a, b string) int {
+			return slices.Compare([]string{fold(model[a][0]), model[a][1], a}, []string{fold(model[b][0]), model[b][1], b})
+		})
+		v, r := view(t, s, 0), rand.New(rand.NewPCG(9, 10))
+		for range 300 {
+			q, want := IndexQuery{Limit: 1 + r.IntN(50), Reverse: r.IntN(2) == 0}, slices.Clone(all)
+			restrict := func(bound *[]byte, holds func(value, bound string) bool) {
+				w := []rune(model[oneOf(r, all...)][0])
+				text := string(w[:max(0, len(w)-r.IntN(3))]) + oneOf(r, "", "", "", "\x00", strings.Repeat("a", 2*MaxIndexedBytes))
+				*bound = quoted(text)
+				want = slices.DeleteFunc(want, func(key string) bool { return !holds(fold(model[key][0]), fold(text)) })
+			}
+			switch r.IntN(4) {
+			case 0:
+				restrict(&q.Start, func(value, bound string) bool { return value >= bound })
+			case 1:
+				restrict(&q.StartAfter, func(value, bound string) bool { return value > bound })
+			}
+			switch r.IntN(4) {
+			case 0:
+				restrict(&q.End, func(value, bound string) bool { return value < bound })
+			case 1:
+				restrict(&q.EndAt, func(value, bound string) bool { return value <= bound })
+			}
+			if r.IntN(2) == 0 {
+				restrict(&q.Prefix, strings.HasPrefix)
+			}
+			if q.Reverse {
+				slices.Reverse(want)
+			}
+			require.Equal(t, fmt.Sprint(want), fmt.Sprint(queryKeys(t, v, name, q)), "%s: %.20q", name, [][]byte{q.Start, q.StartAfter, q.End, q.EndAt, q.Prefix})
+			found += min(len(want), 1)
+		}
+	}
+	require.Greater(t, found, 300)
+}
+
+func strictIndex(name string, fields ...string) *trivetpb.IndexSpec {
+	spec := decimalIndex(name, false, fields...)
+	spec.Strict = true
+	return spec
+}
+
+func withStrictIndex(t *testing.T) *Store {
+	s := storeAt(t, levelStrict)
+	fine(t, s, 0, createIndex(strictIndex("tags", "/tags")), opCommand(putOp("a/1", `{"tags":[1]}`)))
+	return s
+}
+
+func TestAStrictIndexIsPartOfLevel9(t *testing.T) {
+	s, create, bad := withStrictIndex(t), createIndex(strictIndex("tags", "/tags")), trivetpb.Code_BAD_REQUEST
+	level, _ := LevelOf(create)
+	require.EqualValues(t, levelStrict, level)
+	require.Contains(t, refused(t, storeAt(t, levelStrict-1), 0, bad, create).Detail, "strict indexes")
+
+	lax := createIndex(decimalIndex("tags", false, "/tags"))
+	refused(t, s, 0, trivetpb.Code_INDEX_CONFLICT, lax)
+	require.NotEqual(t, newIndex(lax.GetIndexCreate()).hash(), newIndex(create.GetIndexCreate()).hash())
+	unique := decimalIndex("unique", true, "/author")
+	fine(t, s, 0, createIndex(unique))
+	unique.Strict = true
+	require.False(t, fine(t, s, 0, createIndex(unique)).GetIndex().Changed)
+
+	other := storeAt(t, levelStrict)
+	fine(t, other, 0, uploadAll(1, snapshotOf(t, s).Bytes(), 1<<20)...)
+	for _, s := range []*Store{s, restored(t, s), other} {
+		p := refused(t, s, 0, bad, opCommand(putOp("a/1", tagsUpTo(MaxIndexedElements+1))))
+		require.Equal(t, trivetpb.Code_NOT_INDEXABLE, p.Reason)
+		require.Contains(t, p.Detail, `strict index "tags" rejects key "a/1": field "/tags" must be an array of at most 64`)
+	}
+}
+
+// The first step of a build ends among the fillers, so it covers the keys up to a/4.
+func TestAStrictIndexMatchesTheModel(t *testing.T) {
+	const absent, building, ready, failed = -1, trivetpb.SnapshotIndex_BUILDING, trivetpb.SnapshotIndex_READY, trivetpb.SnapshotIndex_FAILED
+	r, s := rand.New(rand.NewPCG(11, 12)), storeAt(t, Level)
+	for i := range buildStepKeys + 1 {
+		do(t, s, putOp(fmt.Sprintf("a/4-%04d", i), "{}"))
+	}
+	good := []string{`{"tags":[1]}`, `{"tags":[1,2]}`, `{"tags":[]}`, `{"tags":null}`, `{}`, tagsUpTo(MaxIndexedElements)}
+	bad := []string{`{"tags":[null]}`, `{"tags":1}`, `{"pad":"\ud83d"}`, ``, tagsUpTo(MaxIndexedElements + 1)}
+	state, model, seen := trivetpb.SnapshotIndex_State(absent), map[string]string{}, map[string]bool{}
+	violates := func(key, value string) bool {
+		return slices.Contains(bad, value) && (state == ready || state == building && key <= "a/4")
+	}
+	build := func(to trivetpb.SnapshotIndex_State) {
+		state = to
+		for key, value := range model {
+			if violates(key, value) {
+				state = failed
+			}
+		}
+		seen[fmt.Sprint(to, " ends ", state)] = true
+	}
+	for step := range 600 {
+		switch n := r.IntN(40); {
+		case n < 3:
+			fine(t, s, 0, createIndex(strictIndex("x", "/tags")))
+			if state == absent || state == failed {
+				build(building)
+			}
+		case n < 6:
+			for s.Building() {
+				fine(t, s, 0, expire())
+			}
+			if state == building {
+				build(ready)
+			}
+		case n < 7:
+			fine(t, s, 0, dropIndex("x"))
+			state = absent
+		case n < 8:
+			s = restored(t, s)
+		default:
+			written, rejected := map[string]string{}, false
+			var ops []*trivetpb.Op
+			for _, i := range r.Perm(6)[:1+r.IntN(2)] {
+				key, value := fmt.Sprint("a/", i+2), oneOf(r, oneOf(r, good, good, good, good, bad)...)
+				ops, written[key], rejected = append(ops, putOp(key, value)), value, rejected || violates(key, value)
+			}
+			if rejected {
+				require.Equal(t, trivetpb.Code_NOT_INDEXABLE, refused(t, s, 0, trivetpb.Code_BAD_REQUEST, opCommand(txnOp(ops...))).Reason)
+				seen[fmt.Sprint(state, " rejects")] = true
+			} else {
+				fine(t, s, 0, opCommand(txnOp(ops...)))
+				maps.Copy(model, written)
+			}
+		}
+		v := view(t, s, 0)
+		if info, exists := v.Index("x"); exists || state != absent {
+			require.Equal(t, state, info.State, "step %d", step)
+			require.Zero(t, info.Skipped)
+		}
+		if state == ready {
+			want := slices.DeleteFunc(slices.Sorted(maps.Keys(model)), func(key string) bool { return !strings.ContainsAny(model[key], "1") })
+			require.Equal(t, fmt.Sprint(want), fmt.Sprint(queryKeys(t, v, "x", IndexQuery{Equal: [][]byte{[]byte("1")}})), "step %d", step)
+		}
+	}
+	requireDerivedSound(t, s.state)
+	require.Len(t, seen, 6, "each step of a build succeeds and fails, and both states reject a write")
+}
+
 func tagsUpTo(n int) string {
 	text, _ := json.Marshal(rand.Perm(n))
 	return `{"tags":` + string(text) + `}`
@@ -184,6 +353,8 @@ func TestIndexOptionsHaveLimits(t *testing.T) {
 	for why, q := range map[string]IndexQuery{
 		"each element": {In: one}, "restricts 3": {Equal: one, In: one, End: one[0]}, "cannot be combined": {Equal: one, Offset: 1, After: one[0]},
 		"maximum is 1000": {Equal: one, In: slices.Repeat(one, MaxInValues+1)}, "is 10000": {Equal: one, In: one, Offset: MaxInOffset + 1},
+		`with "start_after"`: {Equal: one, Start: one[0], StartAfter: one[0]}, `with "end_at"`: {Equal: one, End: one[0], EndAt: one[0]},
+		`"/rank", which is not a text`: {Equal: one, Prefix: []byte(`"1"`)}, "restricts 4": {Equal: slices.Repeat(one, 3), Prefix: []byte(`""`)},
 		"must be a number": {Equal: one, In: [][]byte{[]byte("null")}},
 	} {
 		_, p := view(t, s, 0).Query("x", q)

@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"runtime"
 	"slices"
+	"strings"
 
+	"trivet/internal/jsondoc"
 	"trivet/store/internal/indextree"
 	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
@@ -27,7 +29,11 @@ type IndexQuery struct {
 	// Start (inclusive) and End (exclusive) bound the next field; nil for no bound. For a time, a date
 	// alone means midnight in UTC.
 	Start, End []byte
-	Reverse    bool
+	// StartAfter (exclusive) can replace Start, and EndAt (inclusive) can replace End.
+	StartAfter, EndAt []byte
+	// Prefix, unless nil, is a string with which the bounded field must start. That must be a text.
+	Prefix  []byte
+	Reverse bool
 	// Limit is the maximum number of items; 0 means DefaultRangeItems.
 	Limit int
 	// Offset is the number of results to skip. It cannot be combined with After.
@@ -133,11 +139,18 @@ func (v *View) match(name string, q IndexQuery) (x *index, m matches, p *trivetp
 
 func (x *index) checkQuery(q IndexQuery) *trivetpb.Problem {
 	const bad = trivetpb.Code_BAD_REQUEST
-	switch used := len(q.Equal) + int(bit(q.In != nil)+bit(q.Start != nil || q.End != nil)); {
+	bounded := q.Start != nil || q.StartAfter != nil || q.End != nil || q.EndAt != nil || q.Prefix != nil
+	switch used := len(q.Equal) + int(bit(q.In != nil)+bit(bounded)); {
 	case q.Limit < 0 || q.Limit > MaxRangeItems:
 		return problemf(bad, "the limit is %d; the maximum is %d", q.Limit, MaxRangeItems)
 	case used > len(x.fields):
 		return problemf(bad, "the query restricts %d fields, but index %q has %d", used, x.spec.Name, len(x.fields))
+	case q.Start != nil && q.StartAfter != nil:
+		return problemf(bad, `"start" cannot be combined with "start_after"`)
+	case q.End != nil && q.EndAt != nil:
+		return problemf(bad, `"end" cannot be combined with "end_at"`)
+	case q.Prefix != nil && x.spec.Fields[used-1].Type != trivetpb.IndexField_TEXT:
+		return problemf(bad, `"prefix" applies to field %q, which is not a text`, x.spec.Fields[used-1].Field)
 	case len(q.Equal) <= x.each:
 		return problemf(bad, `index %q has an entry for each element of %q, so "equal" must give one value for that field`, x.spec.Name, x.spec.Fields[x.each].Field)
 	case q.Offset > 0 && len(q.After) > 0:
@@ -204,7 +217,18 @@ func (x *index) bounds(q IndexQuery) (prefixes []string, start, end string, p *t
 		}
 		return encode(next, text)
 	}
-	start, end = bound(q.Start, ""), bound(q.End, "\xff") // no value's encoding starts with 0xff
+	const beyond = "\xff" // no value's encoding starts with it, and no character's
+	start, end = bound(q.Start, ""), bound(q.End, beyond)
+	if q.StartAfter != nil {
+		start = bound(q.StartAfter, "") + beyond
+	}
+	if q.EndAt != nil {
+		end = bound(q.EndAt, "") + beyond
+	}
+	if q.Prefix != nil {
+		begun := strings.TrimSuffix(encode(next, q.Prefix), jsondoc.TextEnd)
+		start, end = max(start, begun), min(end, begun+beyond)
+	}
 	return prefixes, start, end, p
 }
 

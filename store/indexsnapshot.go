@@ -38,7 +38,8 @@ func (in *restReader) addIndex(m *trivetpb.SnapshotIndex) string {
 	waiting := len(m.GetCursor()) == 0 && m.GetState() == trivetpb.SnapshotIndex_BUILDING && st.settings.Level >= LevelMeter
 	switch {
 	case m == nil || validate.AnyUnknown(m.ProtoReflect()) || validate.KnownIndexSpec(m.Spec) != nil || st.settings.Level < LevelData,
-		st.settings.Level < levelIndexOptions && slices.ContainsFunc(m.Spec.GetFields(), hasOptions):
+		st.settings.Level < levelIndexOptions && slices.ContainsFunc(m.Spec.GetFields(), hasOptions),
+		st.settings.Level < levelStrict && m.Spec.GetStrict():
 		return "an index has an unknown field"
 	case checkIndexSpec(m.Spec) != nil:
 		return "an index has an invalid definition"

@@ -28,6 +28,9 @@ type indexDefinition struct {
 func newDefinition(spec *trivetpb.IndexSpec) *indexDefinition {
 	def := &indexDefinition{spec: spec, prefix: string(spec.Prefix), each: slices.IndexFunc(spec.Fields, (*trivetpb.IndexField).GetEach)}
 	def.digest = mix(hashIndex, textHash(spec.Name), textHash(def.prefix), bit(spec.Unique))
+	if spec.Strict {
+		def.digest = mix(hashIndex, def.digest, 1)
+	}
 	for _, f := range spec.Fields {
 		field, _ := jsondoc.ParsePointer(f.Field)
 		fallback, _ := encodeValue(f, keyBytes(f.Default))
@@ -42,12 +45,14 @@ func newDefinition(spec *trivetpb.IndexSpec) *indexDefinition {
 
 func hasOptions(f *trivetpb.IndexField) bool { return f.GetDefault() != "" || f.GetEach() }
 
-// equal compares defaults by value, because clients spell the same number or time differently.
+// equal compares defaults by value, because clients spell the same number or time differently. A unique
+// index is strict whether or not it says so.
 func (def *indexDefinition) equal(other *indexDefinition) bool {
 	a, b := proto.CloneOf(def.spec), proto.CloneOf(other.spec)
 	for _, f := range slices.Concat(a.Fields, b.Fields) {
 		f.Default = ""
 	}
+	a.Strict, b.Strict = a.Strict || a.Unique, b.Strict || b.Unique
 	return proto.Equal(a, b) && slices.Equal(def.defaults, other.defaults)
 }
 

@@ -53,7 +53,7 @@ import (
 //	9  a TTL always ends with its last key, and restores accept leftovers (leftovers.go); a command
 //	   without a token sees the idempotency keys of all token names (identityscope.go); all work is
 //	   charged (work.go) and background work takes turns (background.go); large deletes leave stale index
-//	   entries (indexstale.go); prefix quotas can count index entries; follower entries end with their token
+//	   entries (indexstale.go); strict indexes; prefix quotas can count index entries; follower entries end with their token
 
 // Level is the highest feature level that this version supports.
 const Level = 9
@@ -176,6 +176,9 @@ func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 func meteredIn(c *trivetpb.Command) string {
 	if set := c.GetQuotaSet(); set != nil && set.Indexes != nil {
 		return "prefix quotas that count index entries"
+	}
+	if c.GetIndexCreate().GetStrict() {
+		return "strict indexes"
 	}
 	if c.GetExpire().GetWork() != 0 {
 		return "limits on background work"

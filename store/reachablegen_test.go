@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"trivet/internal/access"
 	"trivet/trivetpb"
 )
@@ -223,7 +225,9 @@ func (g *explorer) adminCommand() *trivetpb.Command {
 		return oneOf(g.Rand, quotaCommand(prefix, limit), quotaWithIndexes(prefix, limit, !g.oneIn(4)))
 	case 2:
 		spec := oneOf(g.Rand, indexSpec("x", oneOf(g.Rand, "queues/", "pools/", "a/"), g.oneIn(3), oneOf(g.Rand, "/n", "/owner")), decimalIndex("y", false, "/tags"))
-		return oneOf(g.Rand, createIndex(spec), createIndex(spec), dropIndex(spec.Name))
+		strict := proto.CloneOf(spec)
+		strict.Strict = true
+		return oneOf(g.Rand, createIndex(spec), createIndex(spec), createIndex(strict), dropIndex(spec.Name))
 	case 3:
 		return oneOf(g.Rand, createAdmin(1), createJoin(4, g.ttl()), useToken(tokenID(4), "n4"), revokeToken(tokenID(1+g.IntN(3))))
 	case 4:

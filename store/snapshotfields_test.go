@@ -132,7 +132,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 	// another kind of the same record.
 	seen := map[protoreflect.FullName]bool{}
 	for _, s := range []*Store{fullStore(t), leveled(t), fullCapacity(t), fullPools(t), fullTokens(t), fullData(t), fullShares(t), withDatedJob(t), recoveredStore(t),
-		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), fullLevel8(t), fullLevel9(t)} {
+		compactedAtDelete(t, Level, 1), compactedAtDelete(t, Level, 17), withBinding(t), withIndexOptions(t), withStrictIndex(t), fullLevel8(t), fullLevel9(t)} {
 		for _, r := range decodeRecords(t, rawRecords(t, view(t, s, 0))) {
 			noteFields(r.ProtoReflect(), seen)
 		}

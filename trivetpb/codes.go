@@ -59,7 +59,7 @@ var codes = map[Code]CodeInfo{
 	Code_INDEX_CONFLICT:         {"index_conflict", http.StatusConflict, "The index conflicts with existing indexes", false},
 	Code_INDEX_NOT_READY:        {"index_not_ready", http.StatusConflict, "The index is not ready", false},
 	Code_NOT_UNIQUE:             {"not_unique", http.StatusConflict, "Another document has the same indexed values", false},
-	Code_NOT_INDEXABLE:          {"not_indexable", http.StatusConflict, "A unique index cannot index the document", false},
+	Code_NOT_INDEXABLE:          {"not_indexable", http.StatusConflict, "A unique or strict index cannot index the document", false},
 	Code_INTERNAL:               {"internal", http.StatusInternalServerError, "Internal server error", false},
 }
 

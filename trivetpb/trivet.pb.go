@@ -85,8 +85,8 @@ const (
 	Code_INDEX_CONFLICT Code = 40
 	// INDEX_NOT_READY means that a queried index is being built or has failed.
 	Code_INDEX_NOT_READY Code = 41
-	// NOT_UNIQUE and NOT_INDEXABLE mean that a unique index rejects a document. They occur as
-	// Problem.reason.
+	// NOT_UNIQUE and NOT_INDEXABLE mean that a unique or strict index rejects a document. They
+	// occur as Problem.reason.
 	Code_NOT_UNIQUE    Code = 42
 	Code_NOT_INDEXABLE Code = 43
 )
@@ -6537,11 +6537,13 @@ func (x *Advance) GetAtLeast() uint64 {
 
 // IndexSpec defines an index on the JSON documents under a prefix. From level 7.
 type IndexSpec struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	Unique        bool                   `protobuf:"varint,3,opt,name=unique,proto3" json:"unique,omitempty"`
-	Fields        []*IndexField          `protobuf:"bytes,4,rep,name=fields,proto3" json:"fields,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Unique bool                   `protobuf:"varint,3,opt,name=unique,proto3" json:"unique,omitempty"`
+	Fields []*IndexField          `protobuf:"bytes,4,rep,name=fields,proto3" json:"fields,omitempty"`
+	// strict rejects a document that the index would skip, which unique implies. From level 9.
+	Strict        bool `protobuf:"varint,5,opt,name=strict,proto3" json:"strict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6602,6 +6604,13 @@ func (x *IndexSpec) GetFields() []*IndexField {
 		return x.Fields
 	}
 	return nil
+}
+
+func (x *IndexSpec) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
 }
 
 type IndexField struct {
@@ -12383,12 +12392,13 @@ const file_trivet_proto_rawDesc = "" +
 	"\aCompact\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"$\n" +
 	"\aAdvance\x12\x19\n" +
-	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"~\n" +
+	"\bat_least\x18\x01 \x01(\x04R\aatLeast\"\x96\x01\n" +
 	"\tIndexSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x16\n" +
 	"\x06unique\x18\x03 \x01(\bR\x06unique\x12-\n" +
-	"\x06fields\x18\x04 \x03(\v2\x15.trivet.v1.IndexFieldR\x06fields\"\xd5\x01\n" +
+	"\x06fields\x18\x04 \x03(\v2\x15.trivet.v1.IndexFieldR\x06fields\x12\x16\n" +
+	"\x06strict\x18\x05 \x01(\bR\x06strict\"\xd5\x01\n" +
 	"\n" +
 	"IndexField\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12.\n" +

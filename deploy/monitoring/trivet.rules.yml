@@ -95,6 +95,11 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "Index {{ $labels.index }} failed to build. It serves no queries and enforces no uniqueness."}
+      - alert: TrivetIndexSkipsDocuments
+        expr: max by (job, index) (trivet_index_skipped_documents) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "Index {{ $labels.index }} skips {{ $value }} documents. Its queries do not find them."}
       - alert: TrivetOpenFiles
         expr: process_open_fds{job="trivet"} / process_max_fds{job="trivet"} > 0.8
         for: 5m

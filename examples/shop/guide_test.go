@@ -60,7 +60,7 @@ func TestGuide(t *testing.T) {
 
 	_, err = orders.Put(ctx, "2", Order{"ann", "paid", time.Now().Add(time.Second)})
 	require.NoError(t, err)
-	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
+	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Strict: true, Fields: []client.IndexField{
 		{Field: "/customer", Type: client.IndexText},
 		{Field: "/status", Type: client.IndexText},
 		{Field: "/created", Type: client.IndexTime},

@@ -15,6 +15,9 @@ const (
 	MaxExponent = 308
 )
 
+// TextEnd terminates the encoding of a text. The bytes before it begin the encoding of every text with that prefix.
+const TextEnd = "\x00\x01"
+
 // AppendText encodes a string, in the order of its bytes. With fold, A to Z equal a to z.
 func AppendText(out, value []byte, fold bool) ([]byte, bool) {
 	if value[0] != '"' {
@@ -30,7 +33,7 @@ func AppendText(out, value []byte, fold bool) ([]byte, bool) {
 			out = append(out, c)
 		}
 	}
-	return append(out, 0, 1), true
+	return append(out, TextEnd...), true
 }
 
 // AppendBoolean encodes false before true.

@@ -88,7 +88,23 @@ func randomQuery(r *rand.Rand, columns []column) (q client.Query, where, order s
 		where += " AND " + columns[0].is(operator, value)
 		return value
 	}
-	q.Start, q.End = bound(">="), bound("<")
+	if r.IntN(2) == 0 {
+		q.Start = bound(">=")
+	} else {
+		q.StartAfter = bound(">")
+	}
+	if r.IntN(2) == 0 {
+		q.End = bound("<")
+	} else {
+		q.EndAt = bound("<=")
+	}
+	if len(columns) > 0 && columns[0].Type == "" && r.IntN(2) == 0 {
+		text := []rune(columns[0].random(r).(string))
+		q.Prefix = string(text[:r.IntN(len(text)+1)])
+		if q.Prefix != "" {
+			where += " AND " + columns[0].is("^@", q.Prefix)
+		}
+	}
 	direction := " ASC"
 	if q.Reverse {
 		direction = " DESC"
@@ -127,7 +143,7 @@ func TestRandomQueriesAgreeWithPostgreSQL(t *testing.T) {
 	require.NoError(t, err)
 	defer c.Close()
 
-	const rounds, queries = 10, 20
+	const rounds, queries = 10, 30
 	nonempty := 0
 	for range rounds {
 		var ops []client.Op
@@ -144,7 +160,7 @@ func TestRandomQueriesAgreeWithPostgreSQL(t *testing.T) {
 		_, err := c.Txn().Then(ops...).Commit(ctx)
 		require.NoError(t, err)
 		for i, columns := range indexes {
-			name, spec := fmt.Sprint(i), client.IndexSpec{Prefix: "d/"}
+			name, spec := fmt.Sprint(i), client.IndexSpec{Prefix: "d/", Strict: i%2 == 0}
 			for _, c := range columns {
 				spec.Fields = append(spec.Fields, c.IndexField)
 			}

@@ -71,8 +71,12 @@ func newList() *cobra.Command {
 		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, "NAME\tPREFIX\tFIELDS\tUNIQUE\tSTATE\tENTRIES\tSKIPPED\tSIZE\tDOCUMENTS")
 		for _, i := range indexes {
+			fields := fieldsText(i.Fields)
+			if i.Strict {
+				fields += " (strict)"
+			}
 			fmt.Fprintf(table, "%s\t%s\t%s\t%t\t%s\t%d\t%d\t%v\t%s\n",
-				connect.Printable(i.Name), connect.Printable(i.Prefix), fieldsText(i.Fields), i.Unique, i.State, i.Entries, i.Skipped, units.Size(i.Bytes), coverage(i))
+				connect.Printable(i.Name), connect.Printable(i.Prefix), fields, i.Unique, i.State, i.Entries, i.Skipped, units.Size(i.Bytes), coverage(i))
 		}
 		return table.Flush()
 	})
@@ -99,6 +103,9 @@ The exit status is 1 if the index does not exist.`,
 		}
 		table := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		fmt.Fprintf(table, "prefix:\t%s\nfields:\t%s\nunique:\t%t\nstate:\t%s\n", connect.Printable(i.Prefix), fieldsText(i.Fields), i.Unique, i.State)
+		if i.Strict {
+			fmt.Fprintln(table, "strict:\ttrue")
+		}
 		if i.State == client.IndexBuilding {
 			fmt.Fprintf(table, "scanned:\t%d of %d keys\n", i.Scanned, i.Total)
 		}
@@ -190,6 +197,7 @@ func printJSON(out io.Writer, i client.IndexInfo) error {
 		Prefix    *string           `json:"prefix,omitempty"`
 		Prefix64  []byte            `json:"prefix64,omitempty"`
 		Unique    bool              `json:"unique"`
+		Strict    bool              `json:"strict,omitempty"`
 		Fields    []fieldJSON       `json:"fields"`
 		State     client.IndexState `json:"state"`
 		Error     string            `json:"error,omitempty"`
@@ -199,5 +207,5 @@ func printJSON(out io.Writer, i client.IndexInfo) error {
 		Entries   uint64            `json:"entries"`
 		Skipped   uint64            `json:"skipped"`
 		Bytes     uint64            `json:"bytes"`
-	}{i.Name, prefix, prefix64, i.Unique, fields, i.State, i.Failure, i.Scanned, i.Total, i.Documents, i.Entries, i.Skipped, i.Bytes})
+	}{i.Name, prefix, prefix64, i.Unique, i.Strict, fields, i.State, i.Failure, i.Scanned, i.Total, i.Documents, i.Entries, i.Skipped, i.Bytes})
 }

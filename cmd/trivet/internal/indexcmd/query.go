@@ -25,14 +25,15 @@ func newQuery() *cobra.Command {
 		Short: "List documents by their indexed fields",
 		Long: `List the documents whose leading indexed fields equal the VALUEs, in index order.
 --in accepts several values for the next field, which then does not affect the
-order. --start and --end bound the field after those; a date alone means
-midnight in UTC. The output is that of trivet list.
+order. --start or --start-after, --end or --end-at, and --prefix bound the field
+after those; a date alone means midnight in UTC. The output is that of trivet list.
 
 If --limit cuts the results short, the --after token for the next page is
 printed to standard error. It never expires.
 
 The exit status is 1 if the index does not exist or is not ready.`,
 		Example: `  trivet index query email ann@example.com
+  trivet index query email --prefix ann
   trivet index query price books --start 9.99 --end 20 --limit 50
   trivet index query price --in books --in games --count`,
 		Args: cli.Takes(1, 5),
@@ -40,13 +41,25 @@ The exit status is 1 if the index does not exist or is not ready.`,
 	in := cmd.Flags().StringArray("in", nil, "accepted value of the next field (repeat for up to 1000)")
 	cmd.Flags().IntVar(&q.Offset, "offset", 0, "number of documents to skip")
 	cmd.Flags().BoolVar(&q.Count, "count", false, "print only the number of all matches")
-	start := cmd.Flags().String("start", "", "lowest value of the next field, inclusive")
-	end := cmd.Flags().String("end", "", "highest value of the next field, exclusive")
+	bounds := []struct {
+		flag, usage string
+		value       *any
+	}{
+		{"start", "lowest value of the next field, inclusive", &q.Start},
+		{"start-after", "lowest value of the next field, exclusive", &q.StartAfter},
+		{"end", "highest value of the next field, exclusive", &q.End},
+		{"end-at", "highest value of the next field, inclusive", &q.EndAt},
+	}
+	for _, b := range bounds {
+		cmd.Flags().String(b.flag, "", b.usage)
+		cli.NotFromEnv(cmd, b.flag)
+	}
+	cmd.Flags().StringVar(&q.Prefix, "prefix", "", "beginning of the next field, which must be a text")
 	cmd.Flags().BoolVar(&q.Reverse, "reverse", false, "list in descending order")
 	cmd.Flags().IntVar(&q.Limit, "limit", 0, "maximum number of documents (default: all)")
 	cmd.Flags().StringVar(&q.After, "after", "", "continue with the token of an earlier page")
 	keysOnly := cmd.Flags().Bool("keys-only", false, "omit values")
-	for _, name := range []string{"start", "end", "after", "in", "offset", "count"} {
+	for _, name := range []string{"prefix", "after", "in", "offset", "count"} {
 		cli.NotFromEnv(cmd, name)
 	}
 	read := connect.AddReadFlags(cmd)
@@ -77,14 +90,12 @@ The exit status is 1 if the index does not exist or is not ready.`,
 			q.In = append(q.In, value)
 		}
 		bounded := len(q.Equal) + min(len(q.In), 1)
-		if cmd.Flags().Changed("start") {
-			q.Start, err = valueOf(index.Fields, bounded, *start)
-		}
-		if cmd.Flags().Changed("end") && err == nil {
-			q.End, err = valueOf(index.Fields, bounded, *end)
-		}
-		if err != nil {
-			return err
+		for _, b := range bounds {
+			if f := cmd.Flags().Lookup(b.flag); f.Changed {
+				if *b.value, err = valueOf(index.Fields, bounded, f.Value.String()); err != nil {
+					return err
+				}
+			}
 		}
 		if q.Count {
 			q.Limit = 1

@@ -32,7 +32,7 @@ members and the key's TTL are preserved. If JSON is "-", or is omitted without
 Pointer. Append ,min=N or ,max=N to bound the sum as in trivet add.
 
 The exit status is 1 if the key does not exist or is not a JSON document, or if
-a bound, condition or unique index rejects the change.`,
+a bound, condition or index rejects the change.`,
 		Example: `  trivet patch users/1 '{"name":"Ann","phone":null}'
   trivet patch items/7 --add /stock=-3,min=0 --add /sold=3`,
 		Args: cli.Takes(1, 2),

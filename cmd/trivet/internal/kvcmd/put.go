@@ -32,7 +32,7 @@ A TTL pauses during an outage; --expires-at names a time that holds regardless.
 --lease deletes it when the lease expires (see trivet lease). --keep-lease
 preserves the TTL or lease of an existing key, which a put otherwise removes.
 
-The exit status is 1 if a condition fails, a unique index rejects the value, or
+The exit status is 1 if a condition fails, an index rejects the value, or
 the lease does not exist; 3 if the write was not applied for another reason; and
 4 if its outcome is unknown.`,
 		Example: `  trivet put greeting hello
