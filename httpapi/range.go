@@ -23,7 +23,7 @@ type rangeQuery struct {
 	limit               int
 	reverse             bool
 	keysOnly, countOnly bool
-	// expiry adds expires_at to the items of a stream.
+	// expiry adds expires_at and ttl to the items of a stream.
 	expiry bool
 	// revision is 0 for the current one.
 	revision uint64

@@ -46,7 +46,7 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 				return false
 			}
 			if rq.expiry && it.Lease != 0 {
-				doc.buf.b = insertExpiry(doc.buf.b, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())))
+				doc.buf.b = insertExpiry(doc.buf.b, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())), v.RenewableTTLMS(it.Lease))
 			}
 		} else {
 			doc.buf.b = append(doc.buf.b, '{')
@@ -71,12 +71,13 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 	})
 }
 
-// insertExpiry adds expires_at to the object at the end of b, unless the time is 0.
-func insertExpiry(b []byte, unixMS uint64) []byte {
+// insertExpiry adds expires_at and ttl to the object at the end of b, unless the time is 0.
+func insertExpiry(b []byte, unixMS, ttlMS uint64) []byte {
 	if unixMS == 0 {
 		return b
 	}
-	return append(appendText(append(b[:len(b)-1], ','), "expires_at", units.FormatDeadline(unixMS)), '}')
+	b = appendText(append(b[:len(b)-1], ','), "expires_at", units.FormatDeadline(unixMS))
+	return append(appendDuration(b, `,"ttl":`, ttlMS), '}')
 }
 
 func appendErrorLine(b []byte, p *trivetpb.Problem) []byte {

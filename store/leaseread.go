@@ -59,6 +59,16 @@ func (v *View) ExpiresAtMS(lease, openedMS uint64) uint64 {
 	return openedMS + max(l.deadlineMS, v.stats.ClockMS) - v.stats.ClockMS
 }
 
+// RenewableTTLMS returns the TTL of a lease that only keys depend on. It returns 0 if the lease has ended,
+// ends at a fixed time, or belongs to a lock or a pool.
+func (v *View) RenewableTTLMS(lease uint64) uint64 {
+	l, _ := v.rest.leases.Get(lease)
+	if l.dated || l.holds() {
+		return 0
+	}
+	return l.ttlMS
+}
+
 func (st *state) remaining(deadlineMS uint64) uint64 {
 	return max(deadlineMS, st.clockMS) - st.clockMS
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -166,7 +167,7 @@ func (e *export) run(ctx context.Context) error {
 	return nil
 }
 
-// pass calls visit for each key. Keys with leases are visited in batches, whose TTLs are read concurrently.
+// pass calls visit for each key. Keys whose TTL the stream lacks are visited in batches, for which it is read concurrently.
 func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) error) (connect.Stream, error) {
 	s := e.source
 	var batch []kvfile.Pair
@@ -196,9 +197,16 @@ func (e *export) pass(ctx context.Context, verb string, visit func(kvfile.Pair) 
 		}
 		e.log.progress.Show("%s %d of %d keys", verb, s.Done, s.Total)
 		p := kvfile.Pair{Key: []byte(*it.Key), Value: []byte(*it.Value), ExpiresAt: it.ExpiresAt}
-		if needsExpiry && it.Lease != 0 && it.ExpiresAt.IsZero() && s.At != 0 {
+		switch {
+		case !needsExpiry || it.Lease == 0:
+		case it.TTL != "":
+			var err error
+			if p.TTL, err = time.ParseDuration(it.TTL); err != nil {
+				return fmt.Errorf("the TTL of %.200q: %w", *it.Key, err)
+			}
+		case it.ExpiresAt.IsZero() && s.At != 0:
 			e.undated++
-		} else if needsExpiry && it.Lease != 0 {
+		default:
 			p.Lease, leased = it.Lease, leased+1
 		}
 		batch, batchBytes = append(batch, p), batchBytes+len(p.Value)

@@ -1,11 +1,13 @@
 package backupcmd
 
 import (
+	"bytes"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -66,19 +68,40 @@ func TestAnExportLoadsAgain(t *testing.T) {
 	require.Contains(t, stderr, `"u/7" is not UTF-8`)
 }
 
+// withoutTTLs makes a stream look like that of an earlier release. A member writes whole lines.
+type withoutTTLs struct{ http.ResponseWriter }
+
+func (w withoutTTLs) Write(p []byte) (int, error) {
+	return w.ResponseWriter.Write(bytes.ReplaceAll(p, []byte(`Z","ttl":`), []byte(`Z","xxx":`)))
+}
+
 func TestSessionsKeepTheirTTL(t *testing.T) {
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
 	c, ctx := cluster.Client(), t.Context()
 	var rows strings.Builder
-	const sessions = 6 * lookupRows // the later ones come from the list of leases
+	const sessions = 6 * lookupRows // from an older member, the later ones come from the list of leases
 	for i := range sessions {
 		fmt.Fprintf(&rows, `{"id":"%04d","ttl":%d}`+"\n", i, 3600+i)
 	}
 	status, _, stderr := loadRows(t, cluster, rows.String(), "--key", "s/{id}", "--ttl-column", "ttl")
 	require.Zero(t, status, stderr)
-	for _, format := range []string{"jsonl", "csv"} {
-		status, file, stderr := exportRows(t, cluster.Endpoints()[0], "s/", "--format", format)
+	for _, run := range []struct {
+		format string
+		older  bool
+	}{{"jsonl", false}, {"csv", false}, {"csv", true}} {
+		var lookups atomic.Int64
+		member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasPrefix(r.URL.Path, "/v1/leases") {
+				lookups.Add(1)
+			} else if run.older && r.URL.Query().Has("expiry") {
+				w = withoutTTLs{w}
+			}
+			cluster.Handler(0).ServeHTTP(w, r)
+		}))
+		status, file, stderr := exportRows(t, member.URL, "s/", "--format", run.format)
+		member.Close()
 		require.Zero(t, status, stderr)
+		require.Equal(t, run.older, lookups.Load() > 0)
 		_, err := c.DeleteRange(ctx, client.Prefix("s/"))
 		require.NoError(t, err)
 		_, stdout, stderr := loadRows(t, cluster, file, "--key", "{trivet_key}")

@@ -26,7 +26,8 @@ const (
 	listStep = 20_000
 )
 
-// ttlFinder adds TTLs to exported pairs. A stream says when a lease ends, but not whether it can be renewed.
+// ttlFinder adds TTLs to exported pairs. The stream lacks them if the member is of an earlier release, or if a lease
+// has ended since the export's revision.
 type ttlFinder struct {
 	c *client.Client
 	// listed has the cluster's leases in ID order, once there have been too many to read one by one.

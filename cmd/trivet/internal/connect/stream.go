@@ -19,6 +19,9 @@ type StreamedItem struct {
 	ItemJSON
 	// ExpiresAt is zero if the key has no lease, or the member does not know when that ends.
 	ExpiresAt time.Time `json:"expires_at"`
+	// TTL is a duration, which is zero if the key cannot be renewed. It is empty if ExpiresAt is zero, and from
+	// members of earlier releases.
+	TTL string `json:"ttl"`
 }
 
 // A Stream reads a prefix at one revision. Unlike the pages of client.List, a streamed response

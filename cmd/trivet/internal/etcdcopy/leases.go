@@ -1,6 +1,7 @@
 package etcdcopy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -116,14 +117,25 @@ func (c *Copier) grant(ctx context.Context, id clientv3.LeaseID, ttlSeconds int6
 // checkExisting accepts a lease of the destination if an earlier copy could have granted it. Otherwise it belongs
 // to another client, and the copied keys would expire with it.
 func (c *Copier) checkExisting(ctx context.Context, id clientv3.LeaseID, ttlSeconds int64) error {
-	existing, err := readLease(ctx, c.To, id)
+	existing, err := readLease(ctx, c.To, id, clientv3.WithAttachedKeys())
 	switch {
 	case err != nil:
 		return err
 	case existing.TTL < 0:
 		return errors.New("a lease with this ID has just expired in the destination: run the command again with --merge")
+	case existing.GrantedTTL > ttlSeconds && len(existing.Keys) == 1:
+		source, err := readLease(ctx, c.From, id, clientv3.WithAttachedKeys())
+		if err != nil || countsDown(source) && slices.EqualFunc(source.Keys, existing.Keys, bytes.Equal) {
+			return err
+		}
 	}
 	return checkTTL(existing.GrantedTTL, ttlSeconds)
+}
+
+// countsDown reports whether a lease may be that of a key with a fixed expiry time. etcd's API has no such leases, so
+// Trivet reports the remaining time, but at least a second, as the granted TTL.
+func countsDown(lease *clientv3.LeaseTimeToLiveResponse) bool {
+	return lease.GrantedTTL == max(lease.TTL, 1)
 }
 
 func checkTTL(destination, source int64) error {
@@ -179,11 +191,11 @@ func (c *Copier) copyKeyless(ctx context.Context, id clientv3.LeaseID) (tooLong 
 
 // renewOrRevoke never grants a lost lease again: its owner would renew it and assume that its keys still exist.
 func (c *Copier) renewOrRevoke(ctx context.Context, id clientv3.LeaseID) error {
-	expired, ttl, err := c.expired(ctx, id)
+	source, err := readLease(ctx, c.From, id)
 	if err != nil {
 		return err
 	}
-	if expired {
+	if source.TTL < 0 {
 		_, _ = c.To.Revoke(ctx, id) // if this fails, the lease expires
 		return nil
 	}
@@ -192,11 +204,38 @@ func (c *Copier) renewOrRevoke(ctx context.Context, id clientv3.LeaseID) error {
 		return fmt.Errorf("lease %x has expired in the destination, which deleted its keys", id)
 	}
 	if err == nil {
-		err = checkTTL(renewed.TTL, ttl)
+		err = checkTTL(renewed.TTL, source.GrantedTTL)
+		if err != nil && renewed.TTL > source.GrantedTTL && countsDown(source) {
+			err = c.shorten(ctx, id, source.GrantedTTL)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("renewing lease %x: %w", id, err)
 	}
+	return nil
+}
+
+// shorten moves the keys of a lease that counts down to a new one with the remaining time, so that they do not outlive
+// their expiry time by as long as the copy took. The TTL of a lease cannot change, and nobody renews this one.
+func (c *Copier) shorten(ctx context.Context, id clientv3.LeaseID, ttlSeconds int64) error {
+	old, err := readLease(ctx, c.To, id, clientv3.WithAttachedKeys())
+	if err != nil {
+		return err
+	}
+	rest, err := retry(ctx, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) { return c.To.Grant(ctx, ttlSeconds) })
+	if err != nil {
+		return err
+	}
+	for _, key := range old.Keys {
+		attached := clientv3.Compare(clientv3.LeaseValue(string(key)), "=", id)
+		move := clientv3.OpPut(string(key), "", clientv3.WithIgnoreValue(), clientv3.WithLease(rest.ID))
+		if _, err := retry(ctx, func(ctx context.Context) (*clientv3.TxnResponse, error) {
+			return c.To.Txn(ctx).If(attached).Then(move).Commit()
+		}); err != nil {
+			return err
+		}
+	}
+	_, _ = c.To.Revoke(ctx, id) // if this fails, the lease expires
 	return nil
 }
 

@@ -133,6 +133,30 @@ func TestHandOverVerifiesTTLs(t *testing.T) {
 	require.ErrorContains(t, err, "a TTL of 600 s instead of 900 s")
 }
 
+// The source reports what Trivet does for a key with expires_at, after a copy that took 500 seconds.
+func TestAKeyWithAnExpiryTimeKeepsIt(t *testing.T) {
+	for _, interrupted := range []bool{false, true} {
+		c := newCopier(t)
+		id := grant(t, c.From, "reset")
+		must(c.From.Put(t.Context(), "reset", "ann", clientv3.WithLease(id)))
+		copyAll(t, c)
+		created := must(c.To.Get(t.Context(), "reset")).Kvs[0].CreateRevision
+		c.From.Lease = told{c.From.Lease, func(r *clientv3.LeaseTimeToLiveResponse) { r.TTL, r.GrantedTTL = 100, 100 }}
+		if interrupted {
+			c.Close()
+			c = &Copier{From: c.From, To: c.To}
+			defer c.Close()
+			copyAll(t, c)
+		}
+		handOver(t, c)
+		kv := must(c.To.Get(t.Context(), "reset")).Kvs[0]
+		require.Equal(t, "ann", string(kv.Value))
+		require.True(t, interrupted || kv.CreateRevision == created)
+		require.EqualValues(t, 100, must(c.To.TimeToLive(t.Context(), clientv3.LeaseID(kv.Lease))).GrantedTTL)
+		require.Len(t, must(c.To.Leases(t.Context())).Leases, 1)
+	}
+}
+
 // Keys must not be attached to another client's lease with the same ID. The lease of an earlier copy is reused.
 func TestALeaseWhoseIDIsTaken(t *testing.T) {
 	from, to := cluster(t), cluster(t)
