@@ -188,7 +188,8 @@ func (q *Queue) putBack(g *Batch) {
 				q.conclude(s.p, i, UnknownResult("the leader was lost while the write was in flight"))
 			case q.ended:
 				q.conclude(s.p, i, &trivetpb.Result{Problem: q.closed})
-			case s.p.hop && q.lead == nil:
+			case s.p.hop && q.lead == nil,
+				s.p.then != nil: // in the queue, the opening of a session could end up behind the commands that wait for it
 				q.conclude(s.p, i, notLeading)
 			default:
 				c.state = queued
