@@ -151,10 +151,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		return true
 	})
 	in.rest.keyed.m.Scan(func(_ string, k *keyed) bool {
-		again := *k
-		again.deadlineMS = after(clockMS, IdempotencyMS)
-		again.bytes = keyedBytes(k.key, st.countOf(k.result)) // the file may be from a lower level
-		st.addKeyed(&again)
+		st.addKeyed(st.renewedKeyed(k, after(clockMS, IdempotencyMS))) // the file may be from another level
 		return true
 	})
 	return st, nil

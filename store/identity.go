@@ -12,31 +12,10 @@ const (
 	// replicated clock.
 	IdempotencyMS = 10 * 60 * 1000
 	// MaxKeyedBytes limits the idempotency keys and their answers together; from levelShares on the
-	// limit is MaxKeyedBytes2, which is enough for 1,700 small writes a second.
+	// limit is MaxKeyedBytes2.
 	MaxKeyedBytes  = 256 << 20
 	MaxKeyedBytes2 = 512 << 20
 )
-
-// keyedOverheadBytes is about what an idempotency key takes in memory beside its answer. It is part
-// of the state machine and must never change.
-const keyedOverheadBytes = 256
-
-// keyed is the remembered answer to an idempotency key. It is never changed.
-type keyed struct {
-	key         string
-	fingerprint [FingerprintBytes]byte
-	deadlineMS  uint64
-	bytes       uint64
-	result      *trivetpb.Result
-	// owner is the name of the API token that the key came with; empty if there was none.
-	owner string
-	// token is that token's ID; 0 below levelFair.
-	token uint64
-}
-
-func (k *keyed) hash() uint64 {
-	return mix(hashKeyed, textHash(k.key), textHash(string(k.fingerprint[:])), k.deadlineMS, k.bytes) + ownerHash(textHash(k.key)+k.token, k.owner)
-}
 
 // recall finds out whether a command was applied before under the same identity, and returns its
 // first answer if so. It refuses a command if nobody can tell any more. In both cases the command
@@ -103,10 +82,10 @@ func (a *applier) recallKeyed(c *trivetpb.Command) (first *trivetpb.Result, prob
 	switch {
 	case k == nil:
 		return nil, nil
-	case !sameRequest(k), a.caller != nil && !a.caller.Owns(k.owner):
+	case !sameRequest(k), a.caller != nil && !a.caller.Owns(k.owner()):
 		return nil, problemf(trivetpb.Code_IDEMPOTENCY_KEY_REUSED, "the idempotency key was already used for a different request")
 	}
-	return k.result, nil
+	return k.result(), nil
 }
 
 // replay copies the first answer.
@@ -126,7 +105,7 @@ const largestPlainAnswer = answerOverheadBytes + 8<<10
 func (a *applier) roomForPlain(c *trivetpb.Command) *trivetpb.Problem {
 	switch {
 	case len(c.IdempotencyKey) > 0:
-		return a.roomForKeyed(c, largestPlainAnswer)
+		return a.roomForKeyed(keyedBytes(keyString(c.IdempotencyKey), largestPlainAnswer))
 	case c.Session != 0:
 		return a.roomForAnswer(a.session, largestPlainAnswer)
 	}
@@ -148,8 +127,8 @@ func (a *applier) roomForAnswer(s *session, bytes uint64) *trivetpb.Problem {
 	return nil
 }
 
-func (a *applier) roomForKeyed(c *trivetpb.Command, bytes uint64) *trivetpb.Problem {
-	if !a.fits(sharedKeyedBytes, a.keyOwner(), keyedBytes(keyString(c.IdempotencyKey), bytes)) {
+func (a *applier) roomForKeyed(bytes uint64) *trivetpb.Problem {
+	if !a.fits(sharedKeyedBytes, a.keyOwner(), bytes) {
 		return a.blame(sharedKeyedBytes, a.keyOwner(), problemf(trivetpb.Code_OVERLOADED,
 			"recent idempotency keys use %d of %d bytes: retry later", a.shares[sharedKeyedBytes].Total(), a.limit(sharedKeyedBytes)))
 	}
@@ -165,11 +144,6 @@ func (a *applier) keyOwner() string {
 	return a.account
 }
 
-// keyedBytes returns the size of an idempotency key with an answer of this size.
-func keyedBytes(key string, bytes uint64) uint64 {
-	return uint64(len(key)) + keyedOverheadBytes + bytes
-}
-
 // remember keeps the result for repeats of the command. If there is no room, it keeps nothing and
 // returns the problem. It also keeps a result that is a problem, unless the same command may succeed later:
 // when there is room again, or with another token.
@@ -183,26 +157,11 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 			return nil
 		}
 	}
+	if len(c.IdempotencyKey) > 0 {
+		return a.rememberKeyed(c, result)
+	}
 	text := a.textOf(result)
 	bytes := a.countOfText(result, text)
-	if len(c.IdempotencyKey) > 0 {
-		if p := a.roomForKeyed(c, bytes); p != nil {
-			return p
-		}
-		k := &keyed{
-			key:        keyString(c.IdempotencyKey),
-			deadlineMS: after(a.clockMS, IdempotencyMS),
-			bytes:      keyedBytes(keyString(c.IdempotencyKey), bytes),
-			result:     keepAnswer(result),
-			owner:      a.keyOwner(),
-		}
-		if a.settings.Level >= levelFair {
-			k.token = c.Token
-		}
-		copy(k.fingerprint[:], c.Fingerprint)
-		a.addKeyed(k)
-		return nil
-	}
 	s, closed := a.openSession(c.Session)
 	if closed != nil {
 		return nil // the command itself has closed it
@@ -217,27 +176,20 @@ func (a *applier) remember(c *trivetpb.Command, result *trivetpb.Result) *trivet
 	return nil
 }
 
-func (st *state) addKeyed(k *keyed) {
-	if old := st.keyedOf(k.key, k.owner); old != nil {
-		st.forgetKeyed(old) // the same command has restored a state that has this key
+func (a *applier) rememberKeyed(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Problem {
+	k := a.newKeyed(keyString(c.IdempotencyKey), a.keyOwner(), after(a.clockMS, IdempotencyMS), result, a.settings.Level >= levelCompactKeyed)
+	if p := a.roomForKeyed(k.bytes); p != nil {
+		return p
 	}
-	byDeadline, byKey := k.order()
-	st.keys.Set(byKey, k)
-	st.keyed.set(byDeadline, k)
-	st.answerCount++
-	st.answerBytes += k.bytes
-	st.shares[sharedKeyedBytes].Add(k.owner, int64(k.bytes))
-	st.totals.rest += k.hash()
-}
-
-func (st *state) forgetKeyed(k *keyed) {
-	byDeadline, byKey := k.order()
-	st.keys.Delete(byKey)
-	st.keyed.remove(byDeadline)
-	st.answerCount--
-	st.answerBytes -= k.bytes
-	st.shares[sharedKeyedBytes].Add(k.owner, -int64(k.bytes))
-	st.totals.rest -= k.hash()
+	if k.large != nil {
+		k.large = keepAnswer(result)
+	}
+	if a.settings.Level >= levelFair {
+		k.token = c.Token
+	}
+	copy(k.fingerprint[:], c.Fingerprint)
+	a.addKeyed(k)
+	return nil
 }
 
 // checkIdentity refuses an invalid identity.

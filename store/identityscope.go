@@ -7,16 +7,11 @@ import (
 
 // scopedKey returns the index key of an owner's idempotency key. Index keys sort by idempotency key
 // and then by owner, so the order of snapshots and of expiry is the same at every level.
-func scopedKey(key, owner string) string { return escapeNUL(key) + "\x00\x00" + owner }
+func scopedKey(key, owner string) string { return escapeNUL(key) + scopeSeparator + owner }
+
+const scopeSeparator = "\x00\x00"
 
 func escapeNUL(key string) string { return strings.ReplaceAll(key, "\x00", "\x00\x01") }
-
-// order returns k's key in state.keyed, and its key in state.keys, which shares that memory.
-func (k *keyed) order() (byDeadline, byKey string) {
-	scoped := scopedKey(k.key, k.owner)
-	byDeadline = keyedOrder(k.deadlineMS, scoped)
-	return byDeadline, byDeadline[len(byDeadline)-len(scoped):]
-}
 
 // keyedOf returns the entry for the key in the owner's scope, or nil. Below levelFair, all owners
 // share one scope.
@@ -31,10 +26,11 @@ func (st *state) keyedOf(key, owner string) *keyed {
 // anyKeyed returns the first matching entry for the key, whoever owns it, or nil.
 func (st *state) anyKeyed(key string, matches func(*keyed) bool) (found *keyed) {
 	st.keys.Ascend(scopedKey(key, ""), func(_ string, k *keyed) bool {
-		if k.key == key && matches(k) {
+		same := k.key() == key
+		if same && matches(k) {
 			found = k
 		}
-		return k.key == key && found == nil
+		return same && found == nil
 	})
 	return found
 }

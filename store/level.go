@@ -53,7 +53,8 @@ import (
 //	9  a TTL always ends with its last key, and restores accept leftovers (leftovers.go); a command
 //	   without a token sees the idempotency keys of all token names (identityscope.go); all work is
 //	   charged (work.go) and background work takes turns (background.go); large deletes leave stale index
-//	   entries (indexstale.go); strict indexes; prefix quotas can count index entries; follower entries end with their token
+//	   entries (indexstale.go); strict indexes; prefix quotas can count index entries; follower entries end with their token;
+//	   idempotency keys with small results are charged less (keyed.go)
 
 // Level is the highest feature level that this version supports.
 const Level = 9

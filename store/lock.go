@@ -97,14 +97,14 @@ func (a *applier) continueWait(c *trivetpb.LockAcquire, name string, l lock, res
 		return false
 	}
 	earlier := a.callersKeyed(keyString(c.Continues), func(k *keyed) bool {
-		token := k.result.GetLock().GetHolder().GetToken()
+		token := k.result().GetLock().GetHolder().GetToken()
 		w, _ := a.waiters.get(token)
 		return token == l.token || w.lock == name
 	})
 	if earlier == nil {
 		return false
 	}
-	token := earlier.result.GetLock().GetHolder().GetToken()
+	token := earlier.result().GetLock().GetHolder().GetToken()
 	if token != 0 && l.token == token {
 		a.answerHolder(result, l)
 		return true

@@ -25,7 +25,7 @@ func withAnswer(t *testing.T, level uint64, answer *trivetpb.Result) []byte {
 	s := New()
 	apply(t, s, levelEntry(level))
 	at(t, s, 1, opCommand(putOp("k", "v")))
-	s.state.addKeyed(&keyed{key: "once", deadlineMS: 1 + IdempotencyMS, result: answer, bytes: keyedBytes("once", s.state.countOf(answer))})
+	s.state.addKeyed(s.state.newKeyed("once", "", 1+IdempotencyMS, answer, false))
 	return snapshotOf(t, s).Bytes()
 }
 

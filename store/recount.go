@@ -18,14 +18,14 @@ func (st *state) recount() {
 	}
 	var keys []*keyed
 	st.keyed.m.Scan(func(_ string, k *keyed) bool {
-		if k.result.Problem != nil {
+		if k.result().Problem != nil {
 			keys = append(keys, k)
 		}
 		return true
 	})
 	for _, k := range keys {
 		again := *k // a copy, because Views may have it
-		again.bytes = keyedBytes(k.key, st.countOf(k.result))
+		again.bytes = keyedBytes(k.key(), st.countOf(k.result()))
 		st.forgetKeyed(k)
 		st.addKeyed(&again)
 	}

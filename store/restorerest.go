@@ -307,7 +307,7 @@ func (in *restReader) addAnswer(m *trivetpb.SnapshotAnswer) string {
 		return "an answer is of another session"
 	case m.Seq <= in.lastSeq || m.Seq-in.session.ack > MaxOpenSeqs:
 		return "an answer's seq"
-	case len(m.IdempotencyKey)+len(m.Fingerprint)+len(m.Owner) > 0 || m.DeadlineMs|m.Token != 0:
+	case len(m.IdempotencyKey)+len(m.Fingerprint)+len(m.Owner) > 0 || m.DeadlineMs|m.Token != 0 || m.Compact:
 		return "an answer has two identities"
 	}
 	in.lastSeq = m.Seq
@@ -329,7 +329,6 @@ func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 	key := keyString(m.IdempotencyKey)
 	order := keyedOrder(m.DeadlineMs, scopedKey(key, m.Owner))
 	taken := in.rest.keyedOf(key, m.Owner) != nil
-	bytes := keyedBytes(key, in.rest.countOf(m.Result))
 	switch {
 	case len(key) == 0 || len(key) > MaxIdempotencyKeyBytes || len(m.Fingerprint) != FingerprintBytes || m.Seq != 0:
 		return "an answer's idempotency key or fingerprint"
@@ -339,13 +338,18 @@ func (in *restReader) addKeyed(m *trivetpb.SnapshotAnswer) string {
 		return "an idempotency key's deadline"
 	case order <= in.lastKeyed || taken:
 		return "an idempotency key is not after the one before"
-	case in.rest.exceeds(sharedKeyedBytes, bytes):
+	}
+	k := in.rest.newKeyed(key, m.Owner, m.DeadlineMs, m.Result, m.Compact && in.rest.settings.Level >= levelCompactKeyed)
+	switch {
+	case k.compact != m.Compact:
+		return "an idempotency key cannot be compact"
+	case in.rest.exceeds(sharedKeyedBytes, k.bytes):
 		return "the idempotency keys are too large"
 	}
 	in.lastKeyed = order
-	k := &keyed{key: key, deadlineMS: m.DeadlineMs, bytes: bytes, result: m.Result, owner: m.Owner, token: m.Token}
+	k.token = m.Token
 	if in.keep == keepLeases {
-		k.result = nothing
+		k.record, k.large = order, nothing
 	}
 	copy(k.fingerprint[:], m.Fingerprint)
 	in.rest.addKeyed(k)

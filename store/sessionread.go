@@ -16,7 +16,7 @@ func (s *Store) HasIdempotencyKey(prefix string) bool {
 	defer s.mu.RUnlock()
 	found := false
 	s.state.keys.Ascend(escapeNUL(prefix), func(_ string, k *keyed) bool {
-		found = strings.HasPrefix(k.key, prefix)
+		found = strings.HasPrefix(k.key(), prefix)
 		return false
 	})
 	return found

@@ -114,7 +114,9 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"generation": "of Views, no state", "used": "counts the answers", "next": "nil in a session",
 		}},
 		{reflect.TypeFor[answer](), "result at size", map[string]string{"bytes": "a function of the result"}},
-		{reflect.TypeFor[keyed](), "key fingerprint deadlineMS result owner token", map[string]string{"bytes": "a function of key and result"}},
+		{reflect.TypeFor[keyed](), "record fingerprint large token compact", map[string]string{
+			"bytes": "a function of the others", "ownerAt": "a position in record", "resultAt": "a position in record",
+		}},
 		{reflect.TypeFor[upload](), "id deadlineMS chunks", map[string]string{"size": "a sum over chunks", "sum": "a sum over chunks"}},
 		{reflect.TypeFor[chunk](), "offset data", nil},
 		{reflect.TypeFor[apiToken](), "Token", map[string]string{"due": "the deadline and the id"}},

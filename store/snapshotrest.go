@@ -30,7 +30,8 @@ func (v *View) writeRest(out *recordWriter) {
 	})
 	v.rest.keyed.Scan(func(_ string, k *keyed) bool {
 		writeAnswer(out, &trivetpb.SnapshotAnswer{
-			IdempotencyKey: keyBytes(k.key), Fingerprint: k.fingerprint[:], DeadlineMs: k.deadlineMS, Result: k.result, Owner: k.owner, Token: k.token,
+			IdempotencyKey: keyBytes(k.key()), Fingerprint: k.fingerprint[:], DeadlineMs: k.deadlineMS(), Result: k.result(), Owner: k.owner(), Token: k.token,
+			Compact: k.compact,
 		})
 		return out.err == nil
 	})

@@ -141,10 +141,10 @@ func requireRestSound(t require.TestingT, st *state) {
 	})
 	require.Equal(t, st.nodeSessions, nodes)
 	st.keyed.m.Scan(func(order string, k *keyed) bool {
-		require.Equal(t, keyedOrder(k.deadlineMS, scopedKey(k.key, k.owner)), order)
-		same := st.keyedOf(k.key, k.owner)
+		require.Equal(t, keyedOrder(k.deadlineMS(), scopedKey(k.key(), k.owner())), order)
+		same := st.keyedOf(k.key(), k.owner())
 		require.Same(t, k, same)
-		require.Equal(t, keyedBytes(k.key, st.countOf(k.result)), k.bytes)
+		require.Equal(t, st.newKeyed(k.key(), k.owner(), k.deadlineMS(), k.result(), k.compact).bytes, k.bytes)
 		count, bytes, ofKeys, rest = count+1, bytes+k.bytes, ofKeys+k.bytes, rest+k.hash()
 		return true
 	})

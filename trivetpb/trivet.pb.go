@@ -2441,8 +2441,11 @@ type Problem struct {
 	Value int64 `protobuf:"zigzag64,11,opt,name=value,proto3" json:"value,omitempty"`
 	// operation is the part of a transaction that failed, such as "then[1]" or "else[0].then[2]", and
 	// key is its key, if it has one. From level 8.
-	Operation     string `protobuf:"bytes,14,opt,name=operation,proto3" json:"operation,omitempty"`
-	Key           []byte `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
+	Operation string `protobuf:"bytes,14,opt,name=operation,proto3" json:"operation,omitempty"`
+	Key       []byte `protobuf:"bytes,15,opt,name=key,proto3" json:"key,omitempty"`
+	// remaining_ms is the time until the counter expires, for OUT_OF_BOUNDS, or 0 if it never does. The
+	// member that responds sets it; it is not part of the replicated state.
+	RemainingMs   uint64 `protobuf:"varint,16,opt,name=remaining_ms,json=remainingMs,proto3" json:"remaining_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2566,6 +2569,13 @@ func (x *Problem) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *Problem) GetRemainingMs() uint64 {
+	if x != nil {
+		return x.RemainingMs
+	}
+	return 0
 }
 
 // LockHolder describes a lock's holder or waiter.
@@ -8622,7 +8632,9 @@ type SnapshotAnswer struct {
 	// none.
 	Owner string `protobuf:"bytes,7,opt,name=owner,proto3" json:"owner,omitempty"`
 	// token is the ID of that API token. From level 7.
-	Token         uint64 `protobuf:"varint,8,opt,name=token,proto3" json:"token,omitempty"`
+	Token uint64 `protobuf:"varint,8,opt,name=token,proto3" json:"token,omitempty"`
+	// compact is set if the idempotency key is charged for its encoded result. From level 9.
+	Compact       bool `protobuf:"varint,9,opt,name=compact,proto3" json:"compact,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8711,6 +8723,13 @@ func (x *SnapshotAnswer) GetToken() uint64 {
 		return x.Token
 	}
 	return 0
+}
+
+func (x *SnapshotAnswer) GetCompact() bool {
+	if x != nil {
+		return x.Compact
+	}
+	return false
 }
 
 // SnapshotUpload is a part of a snapshot file that is being restored.
@@ -12075,7 +12094,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\aGREATER\x10\x04\x12\x14\n" +
 	"\x10GREATER_OR_EQUAL\x10\x05\x12\v\n" +
 	"\aIS_NULL\x10\x06\x12\x0f\n" +
-	"\vIS_NOT_NULL\x10\a\"\x94\x03\n" +
+	"\vIS_NOT_NULL\x10\a\"\xb7\x03\n" +
 	"\aProblem\x12#\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x0f.trivet.v1.CodeR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x18\n" +
@@ -12090,7 +12109,8 @@ const file_trivet_proto_rawDesc = "" +
 	" \x01(\tR\x05index\x12\x14\n" +
 	"\x05value\x18\v \x01(\x12R\x05value\x12\x1c\n" +
 	"\toperation\x18\x0e \x01(\tR\toperation\x12\x10\n" +
-	"\x03key\x18\x0f \x01(\fR\x03key\"e\n" +
+	"\x03key\x18\x0f \x01(\fR\x03key\x12!\n" +
+	"\fremaining_ms\x18\x10 \x01(\x04R\vremainingMs\"e\n" +
 	"\n" +
 	"LockHolder\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x14\n" +
@@ -12579,7 +12599,7 @@ const file_trivet_proto_rawDesc = "" +
 	"deadlineMs\x12\x10\n" +
 	"\x03ack\x18\x04 \x01(\x04R\x03ack\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\bR\x04node\x12\x14\n" +
-	"\x05owner\x18\x06 \x01(\tR\x05owner\"\xff\x01\n" +
+	"\x05owner\x18\x06 \x01(\tR\x05owner\"\x99\x02\n" +
 	"\x0eSnapshotAnswer\x12\x18\n" +
 	"\asession\x18\x01 \x01(\x04R\asession\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12'\n" +
@@ -12589,7 +12609,8 @@ const file_trivet_proto_rawDesc = "" +
 	"deadlineMs\x12)\n" +
 	"\x06result\x18\x06 \x01(\v2\x11.trivet.v1.ResultR\x06result\x12\x14\n" +
 	"\x05owner\x18\a \x01(\tR\x05owner\x12\x14\n" +
-	"\x05token\x18\b \x01(\x04R\x05token\"u\n" +
+	"\x05token\x18\b \x01(\x04R\x05token\x12\x18\n" +
+	"\acompact\x18\t \x01(\bR\acompact\"u\n" +
 	"\x0eSnapshotUpload\x12\x16\n" +
 	"\x06upload\x18\x01 \x01(\x04R\x06upload\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +

@@ -1,0 +1,138 @@
+package store
+
+import (
+	"encoding/binary"
+	"slices"
+	"strings"
+
+	"trivet/trivetpb"
+)
+
+// levelCompactKeyed is the first level at which an idempotency key with a small result is charged
+// for its encoding. Keys from before keep their charge until they expire: recounting a million of
+// them in the entry that raises the level would stall every member.
+const levelCompactKeyed = 9
+
+// The memory of an idempotency key beside its content. These are part of the state machine and must
+// never change. TestChargeOfIdempotencyKeysCoversTheHeap measures the second.
+const (
+	keyedOverheadBytes   = 256
+	compactOverheadBytes = 192
+)
+
+// keyed is the remembered result of an idempotency key. It is never changed. It has exactly 64
+// bytes, a size class.
+type keyed struct {
+	// record is the entry's key in state.keyed, followed by the encoded result if that is small:
+	//
+	//	deadline (8) | escaped key | 0 0 | owner | result
+	//
+	// The owner is the name of the API token that the key came with; empty if there was none.
+	record      string
+	fingerprint [FingerprintBytes]byte
+	// large is the result if it is not in record.
+	large *trivetpb.Result
+	// token is the ID of the owner's token; 0 below levelFair.
+	token uint64
+	// bytes is the charge against the limit. compact is set if it follows levelCompactKeyed.
+	bytes             uint64
+	ownerAt, resultAt uint16
+	compact           bool
+}
+
+const deadlineBytes = 8
+
+// newKeyed returns an entry without a fingerprint and a token. It keeps no reference to the
+// arguments, except to a result that is not encodable. compact selects the charge, where both exist.
+func (st *state) newKeyed(key, owner string, deadlineMS uint64, r *trivetpb.Result, compact bool) *keyed {
+	k := &keyed{bytes: keyedBytes(key, st.countOf(r))}
+	size := r.SizeVT()
+	if size > longestText || nestsTxns(r) {
+		k.large, size = r, 0
+	}
+	key = escapeNUL(key)
+	b := make([]byte, 0, deadlineBytes+len(key)+len(scopeSeparator)+len(owner)+size)
+	b = append(append(binary.BigEndian.AppendUint64(b, deadlineMS), key...), scopeSeparator...)
+	k.ownerAt, k.resultAt = uint16(len(b)), uint16(len(b)+len(owner))
+	b = append(b, owner...)[:cap(b)]
+	if k.large == nil {
+		_, _ = r.MarshalToSizedBufferVT(b[k.resultAt:]) // cannot fail with a buffer of this size
+	}
+	k.record = keyString(b)
+	// The text of a problem depends on the version, so its size must not count. The eighth is what
+	// the allocator may round up.
+	if k.compact = compact && k.large == nil && r.Problem == nil; k.compact {
+		k.bytes = min(k.bytes, uint64(compactOverheadBytes+len(b)+len(b)/8))
+	}
+	return k
+}
+
+// nestsTxns reports whether a result may be too deep to decode, as one from an old backup can be.
+func nestsTxns(r *trivetpb.Result) bool {
+	return slices.ContainsFunc(r.GetTxn().GetResults(), func(r *trivetpb.Result) bool { return r.GetTxn() != nil })
+}
+
+// keyedBytes returns the charge of an idempotency key that is not compact, with a result of this size.
+func keyedBytes(key string, bytes uint64) uint64 {
+	return uint64(len(key)) + keyedOverheadBytes + bytes
+}
+
+// renewedKeyed returns a copy of k with another deadline, charged by the state's level.
+func (st *state) renewedKeyed(k *keyed, deadlineMS uint64) *keyed {
+	again := st.newKeyed(k.key(), k.owner(), deadlineMS, k.result(), st.settings.Level >= levelCompactKeyed)
+	again.fingerprint, again.token = k.fingerprint, k.token
+	return again
+}
+
+func (k *keyed) deadlineMS() uint64 { return binary.BigEndian.Uint64(keyBytes(k.record)) }
+
+func (k *keyed) key() string {
+	return strings.ReplaceAll(k.record[deadlineBytes:int(k.ownerAt)-len(scopeSeparator)], "\x00\x01", "\x00")
+}
+
+func (k *keyed) owner() string { return k.record[k.ownerAt:k.resultAt] }
+
+// order returns k's keys in state.keyed and state.keys.
+func (k *keyed) order() (byDeadline, byKey string) {
+	return k.record[:k.resultAt], k.record[deadlineBytes:k.resultAt]
+}
+
+// result returns the result, which must not be modified.
+func (k *keyed) result() *trivetpb.Result {
+	if k.large != nil {
+		return k.large
+	}
+	r := &trivetpb.Result{}
+	if err := r.UnmarshalVT(keyBytes(k.record[k.resultAt:])); err != nil {
+		panic(err) // cannot happen: newKeyed has encoded it
+	}
+	return r
+}
+
+func (k *keyed) hash() uint64 {
+	key := textHash(k.key())
+	return mix(hashKeyed, key, textHash(string(k.fingerprint[:])), k.deadlineMS(), k.bytes) + ownerHash(key+k.token, k.owner())
+}
+
+func (st *state) addKeyed(k *keyed) {
+	if old := st.keyedOf(k.key(), k.owner()); old != nil {
+		st.forgetKeyed(old) // the same command has restored a state that has this key
+	}
+	byDeadline, byKey := k.order()
+	st.keys.Set(byKey, k)
+	st.keyed.set(byDeadline, k)
+	st.answerCount++
+	st.answerBytes += k.bytes
+	st.shares[sharedKeyedBytes].Add(k.owner(), int64(k.bytes))
+	st.totals.rest += k.hash()
+}
+
+func (st *state) forgetKeyed(k *keyed) {
+	byDeadline, byKey := k.order()
+	st.keys.Delete(byKey)
+	st.keyed.remove(byDeadline)
+	st.answerCount--
+	st.answerBytes -= k.bytes
+	st.shares[sharedKeyedBytes].Add(k.owner(), -int64(k.bytes))
+	st.totals.rest -= k.hash()
+}
