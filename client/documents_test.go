@@ -27,8 +27,10 @@ func TestIncrementKeepsItsBoundsAndFirstTTL(t *testing.T) {
 		}
 		_, err := c.Increment(ctx, "n", 1, client.Max(2))
 		require.EqualValues(t, 2, requireError(t, err, client.NotApplied, client.ErrOutOfBounds).Value)
+		require.InDelta(t, 1, requireError(t, err, client.NotApplied, client.ErrOutOfBounds).Remaining.Seconds(), 0.5)
 		_, err = c.Increment(ctx, "n", -3, client.Min(0), client.WithIdempotencyKey("a"))
 		require.EqualValues(t, 2, requireError(t, err, client.NotApplied, client.ErrOutOfBounds).Value)
+		require.InDelta(t, 1, requireError(t, err, client.NotApplied, client.ErrOutOfBounds).Remaining.Seconds(), 0.5)
 		for range 2 {
 			n, err := c.Increment(ctx, "n", -2, client.Min(0), client.WithIdempotencyKey("b"))
 			require.NoError(t, err)

@@ -258,6 +258,8 @@ type Error struct {
 	// Value is set for ErrOutOfBounds, and Index for ErrNotUnique and ErrNotIndexable.
 	Value int64
 	Index string
+	// Remaining is set for ErrOutOfBounds if the counter expires: the time until it does.
+	Remaining time.Duration
 	// Operation is the part of a transaction that failed, such as "then[1]" or, in a nested one,
 	// "else[0].then[2]". Key is its full key, if it has one. Both may be empty below feature level 8.
 	Operation, Key string

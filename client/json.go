@@ -72,6 +72,7 @@ type problemJSON struct {
 	Revision        uint64 `json:"revision"`
 	Limit           uint64 `json:"limit"`
 	Value           int64  `json:"value"`
+	RemainingMS     int64  `json:"remaining_ms"`
 	Index           string `json:"index"`
 	Operation       string `json:"operation"`
 	Key             string `json:"key"`
@@ -92,6 +93,7 @@ func (r *request) problem(n *node, a *answer) *Error {
 	e.Code, e.Detail, e.Retryable = p.Code, p.Detail, p.Retryable
 	e.ModRevision, e.CompactRevision, e.Revision, e.Limit = p.ModRevision, p.CompactRevision, p.Revision, p.Limit
 	e.Value, e.Index, e.Operation, e.Key = p.Value, p.Index, p.Operation, p.Key+string(p.Key64)
+	e.Remaining = time.Duration(p.RemainingMS) * time.Millisecond
 	if p.Holder != nil {
 		holder := p.Holder.holder()
 		e.Holder = &holder

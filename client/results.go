@@ -340,6 +340,7 @@ func (r *request) errorOfProblem(p *trivetpb.Problem, node string) *Error {
 	}
 	e.ModRevision, e.CompactRevision, e.Revision, e.Limit = p.ModRevision, p.CompactRevision, p.Revision, p.Limit
 	e.Value, e.Index, e.Operation, e.Key = p.Value, p.Index, p.Operation, string(p.Key)
+	e.Remaining = time.Duration(p.RemainingMs) * time.Millisecond
 	if h := p.Holder; h != nil {
 		e.Holder = &LockHolder{Token: h.Token, Lease: h.Lease, Owner: h.Owner, TTL: time.Duration(h.TtlMs) * time.Millisecond}
 	}

@@ -113,10 +113,11 @@ func (c *call) readBodyTo(room func(bytes int) []byte, limit int, what string) (
 	} else {
 		body, p = c.readChunked(limit, what)
 	}
-	if p == nil {
-		c.setReadDeadline(time.Time{})
+	if p != nil {
+		return nil, p
 	}
-	return body, p
+	c.setReadDeadline(time.Time{})
+	return body, c.rejectLate()
 }
 
 // reserveBytes reserves n bytes of the memory that all request bodies share.

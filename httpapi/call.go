@@ -100,6 +100,7 @@ func (c *call) untilIsolated(ctx context.Context) (context.Context, context.Canc
 // end releases what the request held, and counts the request in the metrics.
 func (c *call) end() {
 	c.took = time.Since(c.start)
+	c.endTurn()
 	trace := traceOf(c.r.Header)
 	c.srv.metrics.http.answered(c, trace)
 	c.srv.activity.count(c)

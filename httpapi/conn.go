@@ -136,6 +136,9 @@ type conn struct {
 	net.Conn
 	srv      *Server
 	accepted time.Time
+	// unread is the earliest time, relative to accepted, since which a request can have waited unread;
+	// 0 if it is unknown. It spares a busy connection the system call of rejectLate.
+	unread atomic.Int64
 	// overLimit is set if the connection was accepted beyond Config.MaxConns.
 	overLimit bool
 	share     connShare

@@ -50,7 +50,7 @@ func TestIndexLifecycle(t *testing.T) {
 	require.Len(t, binary.Items, 2)
 	require.Equal(t, `{"kind":"book","price":11}`, string(binary.Items[1].Value))
 
-	for _, body := range []string{`{"equal":[1]}`, `{"equal":["a",1,2]}`, `{"after":"!"}`, `{"after":"AAAA"}`, `{"limit":10001}`, `{"offset":-1}`, `{"in":null}`} {
+	for _, body := range []string{`{"equal":[1]}`, `{"equal":["a",1,2]}`, `{"after":"!"}`, `{"after":"AAAA"}`, `{"limit":10001}`, `{"offset":-1}`, `{"in":"a"}`} {
 		d.expect("POST /v1/indexes/price/query", body, 400, "")
 	}
 	d.expect("DELETE /v1/indexes/price", "", 200, `{"deleted":true}`)

@@ -32,8 +32,12 @@ func appendItem(b []byte, it store.Item, form valueForm) []byte {
 
 // appendItem waits for the item's memory, and appends it.
 func (d *document) appendItem(it store.Item, form valueForm) {
-	if roomFor(d, it.Key, it.Value, form) {
-		d.buf.b = appendItem(d.buf.b, it, form)
+	if !roomFor(d, it.Key, it.Value, form) {
+		return
+	}
+	at := len(d.buf.b)
+	if d.buf.b = appendItem(d.buf.b, it, form); d.mediaType == ndjsonType {
+		d.buf.b = strictjson.EscapeLineBreaks(d.buf.b, at)
 	}
 }
 
@@ -167,6 +171,7 @@ func (d *document) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 	case *trivetpb.Result_Receive:
 		d.appendJobs(r.Receive.Jobs)
 	}
+	d.buf.b = appendRemaining(d.buf.b, d.c.srv.resultRemainingMS(op, res))
 }
 
 // appendPatch appends the result of a patch. Large sums are repeated as text, as in appendCounter.

@@ -85,6 +85,11 @@ func (s *Server) getKey(c *call) *trivetpb.Problem {
 	c.set("Etag", tag)
 	c.set("Vary", "Accept")
 	c.cacheable = true
+	if revision == 0 { // not in the body, which must not change under its tag
+		if ms := s.leaseRemainingMS(it.Lease); ms != 0 {
+			c.setNumber("Trivet-Remaining", ms)
+		}
+	}
 	if ifNoneMatch.given && ifNoneMatch.matchesTag(tag) {
 		c.header()
 		c.writeHead(http.StatusNotModified)
@@ -188,6 +193,7 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 		return p
 	}
 	put.Value = body.bytes
+	expires := mayExpire(put)
 	result, p := c.proposeOne(&m.command)
 	// Neither the node nor its answer points into the command now (Node.Propose).
 	m.release()
@@ -199,6 +205,9 @@ func (s *Server) putKey(c *call) *trivetpb.Problem {
 	doc.status = resultStatus(result, nil)
 	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, result.Revision), ',')
 	doc.appendPut(result.GetPut())
+	if expires {
+		doc.buf.b = appendRemaining(doc.buf.b, s.keyRemainingMS([]byte(key)))
+	}
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil

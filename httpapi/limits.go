@@ -123,8 +123,8 @@ type Config struct {
 	// store in memory. It also applies to the initial items of a watch, but not to the watch
 	// itself. Default 10 minutes.
 	StreamTimeout time.Duration
-	// ProgressInterval is the time between two progress frames of a watch. Default 9 s, because the
-	// API promises one every 10 s and a frame needs time to arrive.
+	// ProgressInterval is the time between two progress frames of a watch. Default 3 s, and 9 s in
+	// protobuf, because the API promises one every 10 s and a frame needs time to arrive.
 	ProgressInterval time.Duration
 	// DisableFastPath makes net/http parse and serve every request. By default, common HTTP/1.1
 	// requests for keys bypass net/http, which saves CPU time. The responses are the same.

@@ -229,5 +229,9 @@ func roomFor[K ~string | ~[]byte](d *document, key K, value []byte, form valueFo
 	if most := strictjson.MaxExpansion*size + itemFramingBytes; size <= spillBytes && d.memory.spare(d.c, len(d.buf.b)+most) {
 		return d.err == nil
 	}
-	return d.room(strictjson.EncodedLen(strictjson.TextOf(key)) + strictjson.EncodedLen(strictjson.TextOf(value)) + itemFramingBytes)
+	size = strictjson.EncodedLen(strictjson.TextOf(key)) + strictjson.EncodedLen(strictjson.TextOf(value))
+	if d.mediaType == ndjsonType {
+		size += strictjson.LineBreakGrowth([]byte(key)) + strictjson.LineBreakGrowth(value)
+	}
+	return d.room(size + itemFramingBytes)
 }

@@ -16,6 +16,7 @@ type httpMetrics struct {
 	seconds  *prometheus.HistogramVec // by route, method
 	in, out  *prometheus.CounterVec   // by route
 	refused  *prometheus.CounterVec   // by reason
+	late     prometheus.Counter
 	frames   prometheus.Counter
 	writes   prometheus.Counter
 	all      []prometheus.Collector
@@ -84,6 +85,10 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 			Name: "trivet_http_refused_total",
 			Help: "Requests rejected as overloaded, by exhausted resource.",
 		}, []string{"reason"}),
+		late: prometheus.NewCounter(prometheus.CounterOpts{
+			Name: "trivet_http_late_requests_total",
+			Help: "Requests rejected because they waited unread for longer than their timeout.",
+		}),
 		frames: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "trivet_watch_frames_total",
 			Help: "Change frames sent to watches, one per revision and watch.",
@@ -95,7 +100,7 @@ func newHTTPMetrics(s *Server) *httpMetrics {
 		routes: map[*resource]*routeMetrics{},
 	}
 	m.all = []prometheus.Collector{
-		m.requests, m.seconds, m.in, m.out, m.refused, m.frames, m.writes,
+		m.requests, m.seconds, m.in, m.out, m.refused, m.late, m.frames, m.writes,
 		gauge("trivet_http_requests_in_flight", "Requests in flight, excluding watches, lock waits and queue waits.", s.underWay.Used),
 		gauge("trivet_http_watches", "Open HTTP watches.", s.watching.Used),
 		gauge("trivet_http_lock_waits", "Requests waiting for a lock or for a drain to finish.", s.lockWaits.Used),

@@ -435,6 +435,7 @@ type problemJSON struct {
 	Limit                              *uint64 `json:"limit"`
 	Holder                             *holderJSON
 	Value                              *int64
+	RemainingMS                        uint64 `json:"remaining_ms"`
 	Index, Operation, Key, Key64       string
 }
 

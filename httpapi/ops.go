@@ -266,6 +266,9 @@ func buildOp(v *opValues, seen strictjson.FieldSet, inTxn bool) (op *trivetpb.Op
 	if inTxn {
 		form &^= batchOnly
 	}
+	if isNull(v.json) && (!form.Has(fieldJSON) || len(v.increments) > 0) {
+		v.json, seen = nil, seen&^strictjson.Fields(fieldJSON)
+	}
 	if stray := seen &^ form; stray != 0 {
 		return nil, "field " + stray.First(opFields) + " cannot be used with op " + v.op
 	}
@@ -309,9 +312,9 @@ func (v *opValues) value(seen strictjson.FieldSet) ([]byte, string) {
 	switch {
 	case wrong != "":
 		return nil, wrong
-	case value != nil && v.json != nil:
+	case value != nil && v.json != nil && !isNull(v.json):
 		return nil, "fields value, value64 and json are mutually exclusive"
-	case v.json != nil:
+	case value == nil && v.json != nil:
 		return v.json, ""
 	case value == nil:
 		return nil, "field value is missing"

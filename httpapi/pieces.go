@@ -12,7 +12,8 @@ import (
 )
 
 // A watch sends a frame of any size from a small buffer. These encoders produce the same bytes as those
-// of jsonout.go and protoout.go, and let a spiller send the buffer between the pieces of a value.
+// of jsonout.go and protoout.go, except that they escape Unicode line breaks, and let a spiller send the
+// buffer between the pieces of a value.
 
 // spiller may send what was encoded so far. It returns the buffer to continue with.
 type spiller interface{ spill(b []byte) []byte }
@@ -33,6 +34,22 @@ func appendPieces(b, data []byte, out spiller, encode func(b, piece []byte) []by
 	return encode(b, data)
 }
 
+// appendTextPieces is appendPieces for valid UTF-8. It cuts between characters, so that it can escape line breaks.
+func appendTextPieces(b, text []byte, out spiller, encode func(b, piece []byte) []byte) []byte {
+	for len(text) > valuePieceBytes {
+		n := valuePieceBytes
+		for !utf8.RuneStart(text[n]) {
+			n--
+		}
+		b, text = out.spill(strictjson.EscapeLineBreaks(encode(b, text[:n]), len(b))), text[n:]
+	}
+	return strictjson.EscapeLineBreaks(encode(b, text), len(b))
+}
+
+func streamKey(b []byte, key string) []byte {
+	return strictjson.EscapeLineBreaks(strictjson.AppendBytes(b, "key", key), len(b))
+}
+
 func appendRaw(b, piece []byte) []byte { return append(b, piece...) }
 
 func appendEscaped(b, piece []byte) []byte {
@@ -41,12 +58,12 @@ func appendEscaped(b, piece []byte) []byte {
 
 // streamItemFields is appendItemFields in pieces.
 func streamItemFields(b []byte, it *store.Item, form valueForm, out spiller) []byte {
-	b = append(strictjson.AppendBytes(b, "key", it.Key), ',')
+	b = append(streamKey(b, it.Key), ',')
 	switch {
 	case form.embeds(it.Value):
-		b = appendPieces(append(b, `"json":`...), it.Value, out, appendOnOneLine)
+		b = appendTextPieces(append(b, `"json":`...), it.Value, out, appendOnOneLine)
 	case utf8.Valid(it.Value):
-		b = append(appendPieces(append(b, `"value":"`...), it.Value, out, appendEscaped), '"')
+		b = append(appendTextPieces(append(b, `"value":"`...), it.Value, out, appendEscaped), '"')
 	default:
 		b = append(appendPieces(append(b, `"value64":"`...), it.Value, out, base64.StdEncoding.AppendEncode), '"')
 	}

@@ -84,7 +84,7 @@ func appendProblemAs(b []byte, p *trivetpb.Problem, status int) []byte {
 	case trivetpb.Code_TOO_LARGE, trivetpb.Code_HEADERS_TOO_LARGE:
 		b = appendNumber(b, `,"limit":`, p.Limit)
 	case trivetpb.Code_OUT_OF_BOUNDS:
-		b = appendCounter(append(b, ','), p.Value)
+		b = appendRemaining(appendCounter(append(b, ','), p.Value), p.RemainingMs)
 	case trivetpb.Code_NOT_UNIQUE, trivetpb.Code_NOT_INDEXABLE:
 		b = appendText(append(b, ','), "index", p.Index)
 	case trivetpb.Code_LOCKED:

@@ -20,7 +20,9 @@ func (c *call) propose(commands []*trivetpb.Command) ([]*trivetpb.Result, *trive
 		return nil, p
 	}
 	gate.Sign(c.caller, commands)
-	return c.srv.gate.Propose(c.begin(), commands)
+	results, p := c.srv.gate.Propose(c.begin(), commands)
+	c.srv.noteRemaining(commands, results)
+	return results, p
 }
 
 // nodeStopped returns a problem if the node no longer takes part in its cluster, else nil.

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,9 +69,9 @@ type Server struct {
 	activity   activity
 	recording  sync.Once
 	audited    *gate.Audit
-	// progress writes the progress frames of the watches.
-	progress *progress
-	metrics  *metrics
+	// progress writes the progress frames of text watches, and protoProgress those of the others.
+	progress, protoProgress *progress
+	metrics                 *metrics
 	// connSlots has one slot for each open connection, including those that are only told that
 	// there are too many. conns is their number.
 	connSlots chan struct{}
@@ -96,6 +97,7 @@ type Server struct {
 
 // New returns the server of a node. It only fails if cfg is invalid.
 func New(node Node, cfg Config) (*Server, error) {
+	textInterval := cmp.Or(cfg.ProgressInterval, textProgressInterval)
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
@@ -118,9 +120,11 @@ func New(node Node, cfg Config) (*Server, error) {
 		refusedTLS:      rate.Sometimes{Interval: 10 * time.Second},
 		gate:            gate.New(node, cfg.RequireToken, cfg.Logger),
 		audited:         gate.NewAudit(cfg.Audit, cfg.Logger, node.ID()),
-		progress:        newProgress(cfg.ProgressInterval, func() bool { return node.Status().Leader != "" }),
 		stopping:        make(chan struct{}),
 	}
+	hasLeader := func() bool { return node.Status().Leader != "" }
+	s.progress, s.protoProgress = newProgress(textInterval, hasLeader), newProgress(cfg.ProgressInterval, hasLeader)
+	s.progress.catchesUp = true
 	s.impaired = func() bool { return false }
 	if n, ok := node.(impairedNode); ok {
 		s.impaired = n.Impaired
@@ -364,6 +368,9 @@ func (s *Server) handle(c *call) (p *trivetpb.Problem) {
 		defer c.releaseSlot()
 	}
 	if !c.safe() {
+		if p := c.rejectLate(); p != nil {
+			return p
+		}
 		if p := c.checkBody(); p != nil {
 			return p
 		}

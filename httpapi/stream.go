@@ -49,9 +49,8 @@ func (c *call) streamRange(v *store.View, rq *rangeQuery) {
 				doc.buf.b = insertExpiry(doc.buf.b, v.ExpiresAtMS(it.Lease, uint64(opened.UnixMilli())), v.RenewableTTLMS(it.Lease))
 			}
 		} else {
-			doc.buf.b = append(doc.buf.b, '{')
-			doc.buf.b = strictjson.AppendBytes(doc.buf.b, "prefix", prefix)
-			doc.buf.b = append(doc.buf.b, '}')
+			line := append(strictjson.AppendBytes(append(doc.buf.b, '{'), "prefix", prefix), '}')
+			doc.buf.b = strictjson.EscapeLineBreaks(line, len(doc.buf.b))
 		}
 		doc.buf.b = append(doc.buf.b, '\n')
 		if !doc.full() {

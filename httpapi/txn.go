@@ -122,6 +122,7 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 	}
 	at := d.Pos
 	cmp, hexadecimal := &trivetpb.Compare{}, false
+	var document []byte
 	seen, err := d.Object(cmpFields, func(place int) (err *strictjson.Error) {
 		switch place {
 		case cmpKey:
@@ -148,7 +149,7 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 		case cmpValue64:
 			cmp.Value, err = d.bytes(fieldValue64)
 		case cmpJSON:
-			cmp.Value, err = d.document()
+			document, err = d.document()
 		case cmpField:
 			cmp.Field, err = d.Text()
 		}
@@ -156,6 +157,11 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	if isNull(document) && !needsDocument(cmp, seen) {
+		seen &^= strictjson.Fields(cmpJSON)
+	} else if document != nil {
+		cmp.Value = document
 	}
 	text := compareFault(cmp, seen)
 	if text == "" && hexadecimal && cmp.Target != trivetpb.Compare_LEASE {
@@ -167,6 +173,17 @@ func (d *decoder) decodeCompare() (*trivetpb.Compare, *strictjson.Error) {
 		return nil, &strictjson.Error{Pos: d.Pos, Text: text}
 	}
 	return cmp, nil
+}
+
+// needsDocument reports whether the field json is the only possible operand of a comparison.
+func needsDocument(cmp *trivetpb.Compare, seen strictjson.FieldSet) bool {
+	switch cmp.Target {
+	case trivetpb.Compare_VALUE:
+		return seen&strictjson.Fields(cmpValue, cmpValue64) == 0
+	case trivetpb.Compare_FIELD, trivetpb.Compare_TIME:
+		return cmp.Relation != trivetpb.Compare_IS_NULL && cmp.Relation != trivetpb.Compare_IS_NOT_NULL
+	}
+	return false
 }
 
 // named decodes a string that must be one of the names.

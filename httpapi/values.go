@@ -71,6 +71,10 @@ func appendOnOneLine(b, value []byte) []byte {
 	return b
 }
 
+// isNull reports whether the field json is null. That is the document null if the operation needs a
+// document and has no other. Otherwise the field is absent, like any other that is null.
+func isNull(document []byte) bool { return string(document) == "null" }
+
 // document decodes a valid JSON document of any type. The result is its exact text, and aliases the
 // request.
 func (d *decoder) document() ([]byte, *strictjson.Error) {

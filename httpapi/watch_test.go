@@ -83,7 +83,7 @@ func (w *watchReader) line() (string, error) {
 func (w *watchReader) next() (f watchFrame) {
 	w.t.Helper()
 	data, err := w.line()
-	if w.resp.Header.Get("Content-Type") == eventStream {
+	if strings.HasPrefix(w.resp.Header.Get("Content-Type"), eventStream) {
 		for ; err == nil && data != ""; data, err = w.line() {
 			name, value, found := strings.Cut(data, ": ")
 			require.True(w.t, found, "%q", data)
@@ -104,7 +104,7 @@ func (w *watchReader) next() (f watchFrame) {
 	}
 	require.NoError(w.t, err)
 	require.NoError(w.t, json.Unmarshal([]byte(f.line), &f), "%q", f.line)
-	if w.resp.Header.Get("Content-Type") == eventStream {
+	if strings.HasPrefix(w.resp.Header.Get("Content-Type"), eventStream) {
 		require.Equal(w.t, f.Type, f.event)
 		want := strconv.FormatUint(f.Revision, 10)
 		if f.Type == "items" || f.Type == "error" {
@@ -297,7 +297,7 @@ func TestWatchAsServerSentEvents(t *testing.T) {
 	d := openDoor(t, node, Config{})
 	sse := "Accept: text/event-stream"
 	w := d.watch("initial=true", sse)
-	require.Equal(t, eventStream, w.resp.Header.Get("Content-Type"))
+	require.Equal(t, "text/event-stream; charset=utf-8", w.resp.Header.Get("Content-Type"))
 	require.Equal(t, "items", w.next().Type)
 	require.Equal(t, "2", w.next().id)
 	node.put(t, "a", "two\nlines\r\nid: 7\n\n", "b", "\n")

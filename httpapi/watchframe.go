@@ -3,7 +3,6 @@ package httpapi
 import (
 	"bytes"
 
-	"trivet/httpapi/internal/strictjson"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -49,7 +48,7 @@ func (f watchForm) values() valueForm {
 func (f watchForm) mediaType() string {
 	switch {
 	case f&formSSE != 0:
-		return eventStream
+		return eventStream + "; charset=utf-8" // some clients assume Latin-1 for text
 	case f&formProto != 0:
 		return protobuf
 	}
@@ -198,8 +197,7 @@ func (f watchForm) appendChange(b []byte, frame *store.Frame, out spiller) []byt
 func appendEvent(b []byte, e *store.Event, prev bool, form valueForm, out spiller) []byte {
 	it := e.Item()
 	if e.Deleted() {
-		b = append(b, `{"type":"delete",`...)
-		b = strictjson.AppendBytes(b, "key", it.Key)
+		b = streamKey(append(b, `{"type":"delete",`...), it.Key)
 		b = appendNumber(b, `,"mod_revision":`, it.ModRevision)
 		if e.Expired() {
 			b = append(b, `,"reason":"expired"`...)

@@ -27,7 +27,7 @@ import (
 // A member that knows no leader may be cut off from a cluster that continues without it. Its
 // watches would get no events, and could not tell that from a quiet cluster. So once the member has
 // known no leader for leaderlessFor, it tells all watches at once, and again in each progress
-// frame. Watches in JSON get no progress frames during that time.
+// frame. Text watches get no progress frames during that time, and end if it lasts (watchStream.run).
 type progress struct {
 	slots []progressSlot
 	// tick is the time between two slots.
@@ -36,6 +36,8 @@ type progress struct {
 	// for leaderlessFor.
 	hasLeader  func() bool
 	leaderless atomic.Bool
+	// catchesUp makes all watches due when there is a leader again, because they have missed frames.
+	catchesUp bool
 
 	mu      sync.Mutex // guards the fields below and the slots
 	watches int
@@ -44,6 +46,11 @@ type progress struct {
 }
 
 type progressSlot []*watchStream
+
+// textProgressInterval is the default for text watches, whose clients and proxies notice a hung member only by
+// its silence. With the defaultTimeout for which a watch outlasts an election, it sets the timeout in
+// deploy/haproxy/trivet.cfg.
+const textProgressInterval = 3 * time.Second
 
 // progressTick is the approximate length of a slot. With ten thousand watches, that is a few dozen
 // frames at a time, so that they do not delay other work.
@@ -114,12 +121,11 @@ func (p *progress) run(stop, done chan struct{}) {
 		case <-stop:
 			return
 		case <-look.C:
-			switch {
-			case p.hasLeader():
+			if p.hasLeader() {
 				ledAt = time.Now()
-				p.leaderless.Store(false)
-			case !p.leaderless.Load() && time.Since(ledAt) >= leaderlessFor:
-				p.leaderless.Store(true)
+			}
+			leaderless := time.Since(ledAt) >= leaderlessFor
+			if p.leaderless.Swap(leaderless) != leaderless && (leaderless || p.catchesUp) {
 				for i := range p.slots {
 					due = p.take(i, due, &out)
 				}
@@ -157,7 +163,7 @@ func (ws *watchStream) progressDue(out *directWriter) {
 		ws.due = true
 		return
 	}
-	leaderless := ws.c.srv.progress.leaderless.Load()
+	leaderless := ws.progress.leaderless.Load()
 	if leaderless && ws.form&formProto == 0 {
 		return // this form has no frame for it
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"trivet/internal/gate"
 	"trivet/raftnode"
 	"trivet/store"
 	"trivet/trivetpb"
@@ -26,6 +27,10 @@ type watchStream struct {
 	w    *store.Watcher
 	form watchForm
 	buf  *buffer // nil if nothing is collected
+	// progress sends its progress frames. ctx ends when the caller disconnects or, for a text watch,
+	// when the member is isolated.
+	progress *progress
+	ctx      context.Context
 	// memory is the spare memory of buf. split is set while a frame has been written in part.
 	memory responseMemory
 	split  bool
@@ -69,6 +74,10 @@ func newWatchStream(c *call, w *store.Watcher, keys *trivetpb.KeyRange, form wat
 		c:    c, w: w, form: form, wakeup: make(chan struct{}, 1), conn: c.ownConn(), syncAt: w.Opened(),
 		bytesOut: c.srv.metrics.http.routes[c.resource].out,
 	}
+	ws.progress, ws.ctx = c.srv.progress, c.r.Context()
+	if form&formProto != 0 {
+		ws.progress = c.srv.protoProgress
+	}
 	ws.flusher, _ = c.w.(interface{ FlushError() error })
 	if ws.conn != nil {
 		ws.direct = ws.conn.direct()
@@ -111,11 +120,19 @@ const confirmAgain = 100 * time.Millisecond
 
 // run writes frames until the watch ends. The last frame gives the reason, unless the caller has
 // disconnected.
+//
+// A text watch ends if the member is isolated, because clients such as EventSource reconnect only
+// then. In protobuf, progress frames report that, and the client decides.
 func (ws *watchStream) run(items *store.View, keys *trivetpb.KeyRange) {
 	defer ws.memory.release(ws.c) // in case of a panic
+	if ws.form&formProto == 0 {
+		var stop context.CancelFunc
+		ws.ctx, stop = ws.c.srv.gate.UntilIsolated(ws.ctx, defaultTimeout)
+		defer stop()
+	}
 	p := ws.writeItems(items, keys)
 	if p == nil && ws.err == nil {
-		leave := ws.c.srv.progress.join(ws)
+		leave := ws.progress.join(ws)
 		p = ws.writeChanges()
 		leave()
 	}
@@ -179,7 +196,7 @@ func (ws *watchStream) writeChanges() *trivetpb.Problem {
 		}
 		if ws.takeDue() {
 			ws.begin()
-			ws.buf.b = ws.form.appendProgress(ws.buf.b, ws.w.Through(), ws.c.srv.progress.leaderless.Load())
+			ws.buf.b = ws.form.appendProgress(ws.buf.b, ws.w.Through(), ws.progress.leaderless.Load())
 		}
 		if ws.send(); ws.err != nil || ws.ends() {
 			return nil
@@ -227,7 +244,10 @@ func (ws *watchStream) wait(drained bool) (ended bool, p *trivetpb.Problem) {
 			// Otherwise the watch would stay open at the last revision, and the caller would think
 			// that nothing changes.
 			return true, ws.c.srv.nodeStopped()
-		case <-ws.c.r.Context().Done():
+		case <-ws.ctx.Done():
+			if gate.Isolated(ws.ctx) {
+				return true, gate.ErrIsolated
+			}
 			return true, nil
 		case ws.syncAt = <-ws.confirmed:
 			ws.confirmed = nil

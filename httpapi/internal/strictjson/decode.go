@@ -13,7 +13,7 @@ import (
 )
 
 // Decoder reads one JSON document of a known shape. Unlike encoding/json, it rejects unknown and
-// duplicate fields, null, non-integer numbers, invalid UTF-8, unpaired surrogates and trailing
+// duplicate fields, non-integer numbers, invalid UTF-8, unpaired surrogates and trailing
 // data. Nothing is skipped, so the shape bounds the nesting depth.
 //
 // Decoded strings are copies, and the input may be reused.
@@ -128,9 +128,9 @@ func (s FieldSet) First(form []string) string {
 }
 
 // Object reads an object with the fields listed in form, calls read with the index of each, and
-// returns the set that was present.
+// returns the set that was present. A field that is null is absent, except for DocumentField.
 func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, *Error) {
-	var seen FieldSet
+	var seen, named FieldSet
 	if err := d.expect('{', "an object"); err != nil {
 		return seen, err
 	}
@@ -150,16 +150,19 @@ func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, 
 			return seen, d.Fail("unknown field %s", Shown(string(raw)))
 		}
 		name := form[place]
-		if seen.Has(place) {
+		if named.Has(place) {
 			d.Pos = at
 			return seen, d.Fail("field %s is given more than once", name)
 		}
-		seen |= 1 << place
+		named |= 1 << place
 		if err := d.expect(':', "a colon"); err != nil {
 			return seen, err.in(name)
 		}
-		if err := read(place); err != nil {
-			return seen, err.in(name)
+		if name == DocumentField || !d.null() {
+			seen |= 1 << place
+			if err := read(place); err != nil {
+				return seen, err.in(name)
+			}
 		}
 		switch d.SkipSpace() {
 		case ',':
@@ -171,6 +174,18 @@ func (d *Decoder) Object(form []string, read func(place int) *Error) (FieldSet, 
 			return seen, d.unexpected("a comma or the end of the object")
 		}
 	}
+}
+
+// DocumentField is the name of the fields that hold any JSON document, of which null is one.
+const DocumentField = "json"
+
+// null reads null, if that comes next.
+func (d *Decoder) null() bool {
+	if d.SkipSpace() != 'n' || !bytes.HasPrefix(d.Data[d.Pos:], []byte("null")) {
+		return false
+	}
+	d.Pos += len("null")
+	return true
 }
 
 func indexOf(form []string, name []byte) int {

@@ -1,0 +1,99 @@
+package httpapi
+
+import (
+	"encoding/json"
+	"io"
+	"net/url"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"trivet/trivetpb"
+)
+
+func TestTextWatchesLeaveAnIsolatedMember(t *testing.T) {
+	config, err := os.ReadFile("../deploy/haproxy/trivet.cfg")
+	require.NoError(t, err)
+	proxyTimeout, err := time.ParseDuration(string(regexp.MustCompile(`set-timeout server (\S+)`).FindSubmatch(config)[1]))
+	require.NoError(t, err)
+	for _, accept := range []string{ndjsonType, eventStream} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newSharedDoor(t, Config{})
+			d.client.Timeout = 0
+			w := d.watch("key=k", d.shop, "Accept: "+accept)
+			w.next()
+			// Each outage begins just before progress is due, and is almost long enough to end the watch.
+			for range 3 {
+				require.Equal(t, "progress", w.next().Type)
+				heard := time.Now()
+				time.Sleep(textProgressInterval - leaderlessFor - 2*leaderEvery)
+				d.node.leaderless.Store(true)
+				time.Sleep(defaultTimeout - 300*time.Millisecond)
+				d.node.leaderless.Store(false)
+				led := time.Now()
+				require.Equal(t, "progress", w.next().Type)
+				require.LessOrEqual(t, time.Since(led), leaderEvery, "the missed progress is sent at once")
+				require.Less(t, time.Since(heard), proxyTimeout)
+			}
+			time.Sleep(time.Second)
+			d.node.leaderless.Store(true)
+			isolated := time.Now()
+			f := w.nextChange()
+			require.Equal(t, "error", f.Type)
+			require.Equal(t, "no_leader", f.Problem.Code)
+			require.InDelta(t, defaultTimeout.Seconds(), time.Since(isolated).Seconds(), 0.5)
+			_, err := w.line()
+			require.ErrorIs(t, err, io.EOF)
+		})
+	}
+}
+
+// The Go client, which in the first release also accepts NDJSON, keeps its watches through an outage.
+func TestProtobufWatchOutlastsIsolation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSharedDoor(t, Config{})
+		d.client.Timeout = 0
+		w := d.watch("key=k", d.shop, "Accept: "+protobuf+", "+ndjsonType+";q=0.9")
+		d.node.leaderless.Store(true)
+		for start := time.Now(); time.Since(start) < 6*defaultTimeout; {
+			require.NotEqual(t, trivetpb.WatchFrame_ERROR, protoFrame(t, w.in).Type)
+		}
+	})
+}
+
+func TestLineReadersCannotSplitAStream(t *testing.T) {
+	const breaks = "\u0085\u2028\u2029"
+	d := openDoor(t, newSoloNode().withPools(t), Config{})
+	key := "k" + breaks + "/" + breaks
+	for pad := range len(breaks) { // each byte of each character meets the end of a piece
+		text := strings.Repeat("x", pad) + strings.Repeat(breaks, valuePieceBytes/4)
+		d.node.put(t, key, `"`+text+`"`)
+	}
+	d.do("DELETE", "/v1/kv/"+url.PathEscape(key), "")
+	d.node.put(t, key, `"`+breaks+`"`)
+	for _, values := range []string{"text", "json"} {
+		for _, c := range []struct{ target, accept string }{
+			{"/v1/watch?follow=false&oldest=true&prev=true", ndjsonType},
+			{"/v1/watch?follow=false&oldest=true&prev=true", eventStream},
+			{"/v1/watch?follow=false&initial=true", ndjsonType},
+			{"/v1/kv?prefix=k", ndjsonType},
+			{"/v1/kv?delimiter=/", ndjsonType},
+		} {
+			body := d.do("GET", c.target+"&values="+values, "", "Accept: "+c.accept).body
+			require.False(t, strings.ContainsAny(body, breaks), c.target)
+			require.Contains(t, body, `"k\u0085\u2028\u2029/`)
+			for line := range strings.Lines(body) {
+				if data, ok := strings.CutPrefix(line, "data: "); ok || c.accept == ndjsonType {
+					require.True(t, json.Valid([]byte(data)), c.target)
+				}
+			}
+		}
+	}
+	first := d.watch("oldest=true").nextChange()
+	require.Equal(t, `"`+strings.Repeat(breaks, valuePieceBytes/4)+`"`, first.Events[0].Value)
+}
