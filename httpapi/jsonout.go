@@ -123,7 +123,7 @@ func (d *document) appendResult(op *trivetpb.Op, res *trivetpb.Result, inTxn boo
 	case hasFields(res):
 		d.buf.b = append(b, ',')
 		d.appendResultFields(op, res)
-		b = d.buf.b
+		b = appendRemaining(d.buf.b, d.c.srv.resultRemainingMS(op, res))
 	}
 	d.buf.b = append(b, '}')
 }
@@ -171,7 +171,6 @@ func (d *document) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 	case *trivetpb.Result_Receive:
 		d.appendJobs(r.Receive.Jobs)
 	}
-	d.buf.b = appendRemaining(d.buf.b, d.c.srv.resultRemainingMS(op, res))
 }
 
 // appendPatch appends the result of a patch. Large sums are repeated as text, as in appendCounter.

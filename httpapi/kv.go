@@ -343,6 +343,7 @@ func (c *call) writeOp(op *trivetpb.Op) *trivetpb.Problem {
 		doc.buf.b = append(doc.buf.b, ',')
 	}
 	doc.buf.b = appendNumber(doc.buf.b, `"revision":`, result.Revision)
+	doc.buf.b = appendRemaining(doc.buf.b, c.srv.resultRemainingMS(op, result))
 	doc.buf.b = append(doc.buf.b, '}', '\n')
 	doc.end()
 	return nil

@@ -3,7 +3,6 @@ package httpapi
 import (
 	"encoding/json"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -62,10 +61,11 @@ func TestResponsesSayHowLongAKeyHasLeft(t *testing.T) {
 	require.Equal(t, "50000", header("n", "If-None-Match: "+current.Get("Etag")))
 	require.Empty(t, header("n?revision="+current.Get("Trivet-Revision")))
 	require.Empty(t, header("forever"))
-	d.do("PUT", "/v1/kv/dated?expires_at="+time.Now().Add(48*time.Hour).UTC().Format(time.RFC3339), "")
-	ms, err := strconv.Atoi(header("dated"))
-	require.NoError(t, err)
-	require.InDelta(t, (48 * time.Hour).Milliseconds(), ms, float64(time.Hour.Milliseconds()))
+	var dated struct {
+		MS float64 `json:"remaining_ms"`
+	}
+	d.do("PUT", "/v1/kv/dated?expires_at="+time.Now().Add(48*time.Hour).UTC().Format(time.RFC3339), "").loosely(t, &dated)
+	require.InDelta(t, 48, dated.MS/3.6e6, 1)
 
 	d.do("POST", "/v1/kv/n?add=1&max=1", "", once)
 	d.node.advance(t, 10*time.Second)

@@ -120,9 +120,11 @@ func TestProgressWithoutALeader(t *testing.T) {
 
 // Such a frame is one of progress, with the problem that the member has. As JSON there is none:
 // a reader takes progress for a sign of life.
-func TestProgressNamesTheProblem(t *testing.T) {
+func TestProgressNamesTheProblem(t *testing.T) { synctest.Test(t, progressNamesTheProblem) }
+
+func progressNamesTheProblem(t *testing.T) {
 	node := newSoloNode()
-	d := openDoor(t, node, Config{ProgressInterval: 5 * time.Millisecond})
+	d := openVirtualDoor(t, node, Config{ProgressInterval: 5 * time.Millisecond})
 	node.put(t, "k", "v")
 	node.leaderless.Store(true)
 	lines, frames := d.watch("key=k"), d.watch("key=k", "Accept: application/x-protobuf")
@@ -136,6 +138,7 @@ func TestProgressNamesTheProblem(t *testing.T) {
 			break
 		}
 	}
+	synctest.Wait()
 	// All that there is from now on until a leader is known.
 	node.put(t, "other", "")
 	for range 100 {
