@@ -161,6 +161,10 @@ ui-check: trivet ## test the web UI in Chromium
 openapi-check: trivet ## generate Go and TypeScript clients from openapi.json and test them against a member
 	tools/scripts/openapi-check
 
+.PHONY: sdk-check
+sdk-check: trivet ## lint, test and package the TypeScript and Python clients (ARGS="lint tests packages scenarios")
+	GO=$(GO) tools/scripts/sdk-check $(ARGS)
+
 .PHONY: ui-figures
 ui-figures: trivet ## benchmark the web UI: a million keys, scrolling, and the load on the member
 	cd tools/uitest && TRIVET_FIGURES=1 $(GO) test -count=1 -v -run TestFigures .

@@ -40,7 +40,7 @@ type Config struct {
 	Links bool
 	// Clocks says that the binary is of BuildWithWallClocks.
 	Clocks bool
-	// TLS secures a cluster with Root. The certificates are in Dir/certs, and also cover 127.0.0.1.
+	// TLS secures the cluster. The certificates are in Dir/certs, and also cover 127.0.0.1. It excludes Links.
 	TLS bool
 	// EtcdPort, if set, is where members with Root serve the etcd API.
 	EtcdPort string
@@ -77,6 +77,9 @@ func Open(ctx context.Context, cfg Config) (_ *Cluster, err error) {
 		err = c.placeInNamespaces()
 	} else {
 		err = c.placeOnLoopback()
+	}
+	if err == nil && cfg.TLS {
+		err = c.secure()
 	}
 	if err != nil {
 		return nil, err
@@ -131,22 +134,36 @@ func (c *Cluster) placeOnLoopback() (err error) {
 	return err
 }
 
+// secure creates the certificates, and passes them to the members.
+func (c *Cluster) secure() error {
+	certs := filepath.Join(c.cfg.Dir, "certs")
+	certInit := []string{"cert", "init", "--dir", certs}
+	for _, id := range c.ids {
+		p := c.members[id]
+		p.args = append(p.args, "--certs", filepath.Join(certs, id))
+		hosts := p.api
+		if c.cfg.Root {
+			hosts = fmt.Sprint(c.root.addr[id], ",127.0.0.1")
+		}
+		certInit = append(certInit, id+"="+hosts)
+	}
+	if out, err := exec.Command(c.cfg.Binary, certInit...).CombinedOutput(); err != nil {
+		return fmt.Errorf("creating certificates: %w: %s", err, out)
+	}
+	return nil
+}
+
 // placeInNamespaces gives each member a network and a disk of its own. Every
 // second one keeps its log in bolt.
 func (c *Cluster) placeInNamespaces() (err error) {
 	if c.root, err = openRoot(c.ids, c.cfg.Dir, c.cfg.Volumes); err != nil {
 		return err
 	}
-	certs := filepath.Join(c.cfg.Dir, "certs")
-	certInit := []string{"cert", "init", "--dir", certs}
 	for i, id := range c.ids {
 		at := func(port int) string { return fmt.Sprintf("%v:%d", c.root.addr[id], port) }
 		p := c.member(id, at(rootAPIPort), at(rootPeerPort), at(rootPeerPort))
 		p.launch = c.root.space[id].launch
-		if c.cfg.TLS {
-			p.args = append(p.args, "--certs", filepath.Join(certs, id))
-			certInit = append(certInit, fmt.Sprintf("%s=%v,127.0.0.1", id, c.root.addr[id]))
-		} else {
+		if !c.cfg.TLS {
 			p.args = append(p.args, "--insecure") // nobody else is in this network
 		}
 		if c.cfg.EtcdPort != "" {
@@ -156,11 +173,6 @@ func (c *Cluster) placeInNamespaces() (err error) {
 			p.args = append(p.args, "--log-store", "boltdb")
 		}
 		c.members[id] = p
-	}
-	if c.cfg.TLS {
-		if out, err := exec.Command(c.cfg.Binary, certInit...).CombinedOutput(); err != nil {
-			return fmt.Errorf("creating certificates: %w: %s", err, out)
-		}
 	}
 	return nil
 }

@@ -1,0 +1,90 @@
+"""Runs the commands of jepsen-lite/sdk, which describes them, with this client."""
+
+import json
+import math
+import os
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+from trivet import Client, Snapshot
+
+client = Client(timeout=60)
+state = {"mirror": {}, "changes": [], "snapshots": 0, "runs": {}, "failures": []}
+holdings = {}
+finished, mutex = threading.Event(), threading.Lock()
+
+
+def background(function):
+    def run():
+        try:
+            function()
+        except Exception as error:
+            state["failures"].append(repr(error))
+
+    threading.Thread(target=run, daemon=True).start()
+
+
+def follow(prefix):
+    for update in client.watch(prefix=prefix):
+        with mutex:
+            if isinstance(update, Snapshot):
+                state["mirror"], state["snapshots"], items = {}, state["snapshots"] + 1, update.items
+            else:
+                state["changes"].append(update.revision)
+                items = update.events
+            state["mirror"].update({item.key: getattr(item, "mod_revision", 0) for item in items})
+
+
+def handle(name, job):
+    with mutex:
+        state["runs"][job.id] = state["runs"].get(job.id, 0) + 1
+    if job.value == "hold":
+        holdings["job"] = job
+        while not finished.wait(0.1):
+            if job.canceled.is_set():
+                raise RuntimeError("canceled")
+    job.done([{"op": "add", "key": f"{name}/{job.value}", "delta": 1}])
+
+
+def execute(op, key=None, value=None, timeout_ms=None, ttl_ms=None):
+    timeout = timeout_ms and timeout_ms / 1000
+    match op:
+        case "get":
+            if not client.get(key, timeout=timeout):
+                raise KeyError(key)
+        case "put":
+            client.put(key, value, timeout=timeout)
+        case "add":
+            client.add(key, timeout=timeout)
+        case "enqueue":
+            client.enqueue(key, "jobs")
+        case "lock":
+            client.lock(key, wait=math.inf, ttl=60).release()
+        case "hold":
+            background(lambda: follow(f"{key}/"))
+            holdings["lock"] = client.lock(key, ttl=ttl_ms / 1000)
+            client.enqueue(key, "hold", group="held")
+            background(lambda: client.work(key, lambda job: handle(key, job), concurrency=4, visibility=ttl_ms / 1000))
+        case "finish":
+            finished.set()
+            client.put(f"{key}/guarded", 1, guard=holdings["lock"])
+        case "state":
+            job, lost = holdings.get("job"), holdings["lock"].lost.is_set()
+            return {**state, "lock_lost": lost, "job_started": bool(job), "job_canceled": bool(job and job.canceled.is_set())}
+
+
+def respond(command):
+    response = {"id": command.pop("id")}
+    try:
+        response["state"] = execute(**command)
+    except Exception as error:
+        response["error"] = {"code": getattr(error, "code", None), "outcome": getattr(error, "outcome", None), "message": str(error)}
+    with mutex:
+        print(json.dumps(response), flush=True)
+
+
+threads = ThreadPoolExecutor(128)
+for line in sys.stdin:
+    threads.submit(respond, json.loads(line))
+os._exit(0)

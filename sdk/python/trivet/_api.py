@@ -1,0 +1,136 @@
+import contextlib
+import math
+import os
+import threading
+import weakref
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from time import monotonic
+
+import httpx
+
+from ._config import Config
+from ._errors import TrivetError
+from ._member import Call
+from ._transport import TICK, Transport
+from ._values import BINARY, duration, encode, escape
+
+SESSION_TTL = 120.0
+Parameters = Mapping[str, str | int | bool | None]
+NO_BODY = object()
+
+
+def target(path: str, query: Parameters | None) -> str:
+    texts = {name: str(value).lower() if isinstance(value, bool) else str(value) for name, value in (query or {}).items() if value is not None}
+    return path + ("&" if "?" in path else "?") + "&".join(f"{name}={escape(text)}" for name, text in texts.items()) if texts else path
+
+
+@dataclass
+class _Session:
+    id: int
+    token: str
+    used: float = field(default_factory=monotonic)
+    seq: int = 0
+    pending: dict[int, None] = field(default_factory=dict)  # oldest first
+
+
+class Api:
+    """Encodes requests, and numbers each write in a session, so that the cluster applies it once however often it is sent."""
+
+    def __init__(self, config: Config) -> None:
+        self.config = config
+        self.reset()
+        _instances.add(self)
+
+    def reset(self) -> None:
+        """Forgets all that a forked process must not share with its parent: connections, sequence numbers and locks."""
+        self.transport = Transport(self.config)
+        self._session: _Session | None = None
+        self._numbering, self._opening = threading.Lock(), threading.Lock()
+
+    def send(
+        self,
+        method: str,
+        path: str,
+        query: Parameters | None = None,
+        body: object = NO_BODY,
+        *,
+        headers: Mapping[str, str] | None = None,
+        timeout: float | None = None,
+        wait: float = 0,
+        repeatable: bool = False,
+        optional: bool = False,
+        stop: threading.Event | None = None,
+        unused: Callable[[httpx.Response], object] | None = None,
+    ) -> httpx.Response:
+        write = not repeatable and method not in ("GET", "HEAD")
+        call = Call(method, target(path, query), wait=wait, write=write, optional=optional, stop=stop, unused=unused)
+        if body is not NO_BODY:
+            call.body = bytes(body) if isinstance(body, BINARY) else encode(body)
+            call.headers["content-type"] = "application/octet-stream" if isinstance(body, BINARY) else "application/json"
+        call.headers.update({name.lower(): value for name, value in (headers or {}).items()})
+        deadline = monotonic() + (self.config.timeout if timeout is None else timeout)
+        if write and "idempotency-key" not in call.headers:
+            return self._write(call, deadline)
+        return self.transport.send(call, deadline)[0]
+
+    def _write(self, call: Call, deadline: float) -> httpx.Response:
+        session, sent = self._open(deadline, call.stop), monotonic()
+        with self._numbering:
+            seq = session.seq = session.seq + 1
+            session.pending[seq] = None
+            call.headers["trivet-session"] = f"{session.id};seq={seq};ack={next(iter(session.pending)) - 1}"
+        try:
+            response, _ = self.transport.send(call, deadline)
+            session.used = max(session.used, sent)
+            return response
+        except TrivetError as error:
+            if error.code == "session_expired":
+                session.used = -math.inf
+            raise
+        finally:
+            with self._numbering:
+                del session.pending[seq]
+
+    def _usable(self) -> _Session | None:
+        """Returns the session if it is far from its expiry, and belongs to the current token."""
+        session = self._session
+        return session if session and session.token == self.config.token() and monotonic() - session.used < SESSION_TTL / 2 else None
+
+    def _open(self, deadline: float, stop: threading.Event | None) -> _Session:
+        """Returns a usable session. One caller opens it, and the others wait."""
+        while not (session := self._usable()):
+            if self._opening.acquire(timeout=TICK):
+                try:
+                    if not (session := self._usable()):
+                        token, body, left = self.config.token(), {"ttl": duration(SESSION_TTL)}, deadline - monotonic()
+                        opened = self.send("POST", "/v1/sessions", None, body, repeatable=True, timeout=left, stop=stop)
+                        session = self._session = _Session(opened.json()["session"], token)
+                    return session
+                finally:
+                    self._opening.release()
+            if stop and stop.is_set():
+                raise TrivetError({"code": "aborted", "detail": "the call was stopped"})
+            if monotonic() >= deadline:
+                raise TrivetError({"code": "unavailable", "detail": "no member opened a session in time"})
+        return session
+
+    def close(self) -> None:
+        _instances.discard(self)
+        session, self._session = self._session, None
+        if session:
+            with contextlib.suppress(TrivetError):  # then it expires
+                self.send("DELETE", f"/v1/sessions/{session.id}", repeatable=True, timeout=0.5)
+        self.transport.close()
+
+
+_instances: weakref.WeakSet[Api] = weakref.WeakSet()
+
+
+def _after_fork() -> None:
+    for api in list(_instances):
+        api.reset()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

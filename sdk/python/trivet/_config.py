@@ -1,0 +1,90 @@
+import contextlib
+import os
+import re
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+from time import monotonic
+
+import httpx
+
+FilePath = str | os.PathLike[str]
+DEFAULT_ENDPOINTS = "http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073"
+RELOAD_EVERY = 3.0
+
+
+def _env(name: str) -> str | None:
+    return os.environ.get(f"TRIVET_{name}") or None
+
+
+def _read_text(path: FilePath) -> str:
+    data = Path(path).read_bytes()
+    return data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace").strip()
+
+
+def _check_token(text: str, source: object) -> str:
+    if not re.fullmatch("[!-~]+", text):
+        raise ValueError(f"{source} must hold one token, without spaces")
+    return text
+
+
+class Config:
+    """The client's arguments, completed from the environment."""
+
+    def __init__(
+        self,
+        endpoints: str | Sequence[str] | None,
+        certs: FilePath | None,
+        ca: FilePath | None,
+        token: str | None,
+        token_file: FilePath | None,
+        client_cert: FilePath | None,
+        client_key: FilePath | None,
+        timeout: float,
+    ) -> None:
+        certs = certs or _env("CERTS")
+
+        def in_certs(name: str) -> Path | None:
+            return Path(certs, name) if certs and Path(certs, name).exists() else None
+
+        ca = ca or _env("CA") or (Path(certs, "ca.crt") if certs else None)
+        bundle = re.findall("(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", _read_text(ca)) if ca else []
+        if ca and not bundle:
+            raise ValueError(f"{ca} has no PEM certificate")
+        self.secured = bool(ca)
+        self.tls = ssl.create_default_context(cadata="\n".join(bundle) or None)
+        if client_cert := client_cert or _env("CLIENT_CERT"):
+            self.tls.load_cert_chain(client_cert, client_key or _env("CLIENT_KEY"))
+
+        if token is None and token_file is None:
+            token = _env("TOKEN")
+            token_file = _env("TOKEN_FILE") or (None if token else in_certs("token"))
+        self._token = _check_token(token.strip(), "the token setting") if token and not token_file else ""
+        if token_file:
+            self._token = _check_token(_read_text(token_file), token_file)
+        self._file = Path(token_file).absolute() if token_file and Path(token_file).is_file() else None  # a pipe can be read only once
+        self._loaded = monotonic()
+
+        if endpoints is None:
+            listed = in_certs("endpoints")
+            endpoints = _env("ENDPOINTS") or (re.sub("#.*", "", _read_text(listed)) if listed else DEFAULT_ENDPOINTS)
+        names = re.findall(r"[^\s,]+", endpoints if isinstance(endpoints, str) else ",".join(endpoints))
+        self.endpoints = [(name if "://" in name else f"{'https' if ca else 'http'}://{name}").rstrip("/") for name in names]
+        if not self.endpoints:
+            raise ValueError("there are no endpoints")
+        for name in self.endpoints:
+            with contextlib.suppress(httpx.InvalidURL):
+                if (url := httpx.URL(name)).scheme in ("http", "https") and url.host:
+                    continue
+            raise ValueError(f"the endpoint {name} is not an HTTP or HTTPS URL")
+        if not timeout > 0:
+            raise ValueError("the timeout must be positive")
+        self.timeout = timeout
+
+    def token(self, reload: bool = False) -> str:
+        """Returns the token, or "" if there is none."""
+        if self._file and (reload or monotonic() - self._loaded > RELOAD_EVERY):
+            self._loaded = monotonic()
+            with contextlib.suppress(OSError, ValueError):  # the file may be in the middle of its replacement
+                self._token = _check_token(_read_text(self._file), self._file)
+        return self._token

@@ -1,0 +1,34 @@
+import logging
+from typing import Any, Literal
+
+Problem = dict[str, Any]
+log = logging.getLogger("trivet")
+
+
+class TrivetError(Exception):
+    """A refusal by the cluster, or a failure to reach it.
+
+    `code` is the API's, or `unavailable`, `aborted` or `closed`. An `outcome` of `unknown` means that the write may have been
+    applied, or may still be. `problem` has all fields of the API's error, such as `value` or `holder`.
+    """
+
+    def __init__(self, problem: Problem) -> None:
+        super().__init__(problem)
+        self.problem = problem
+        self.code: str = problem["code"]
+        self.outcome: Literal["not_applied", "unknown"] = problem.get("outcome", "not_applied")
+
+    def __str__(self) -> str:
+        return describe(self.problem) + (" (the write may have been applied)" if self.outcome == "unknown" else "")
+
+
+class PermanentError(Exception):
+    """Raised by a job's handler, it makes the job a dead letter without further attempts."""
+
+
+def describe(problem: Problem) -> str:
+    return f"{problem['code']}: {problem.get('detail') or problem.get('title')}"
+
+
+def has_code(error: BaseException, *codes: str) -> bool:
+    return isinstance(error, TrivetError) and error.code in codes

@@ -1,0 +1,121 @@
+"""Results, and the encoding of keys, values and durations."""
+
+import json
+import math
+from base64 import b64decode
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Literal
+from urllib.parse import quote
+
+BINARY = (bytes, bytearray, memoryview)
+
+
+@dataclass(frozen=True)
+class Item:
+    key: str
+    """Bytes that are not UTF-8 appear as in file names, with `surrogateescape`."""
+    value: Any
+    """The parsed document, or bytes if the value is not JSON."""
+    version: int
+    create_revision: int
+    mod_revision: int
+    remaining: float | None = None
+    """The time until the key expires. Only `get` and `touch` set it."""
+
+
+@dataclass(frozen=True)
+class Written:
+    revision: int
+    version: int
+
+
+@dataclass(frozen=True)
+class Counter:
+    value: int
+    revision: int
+    remaining: float | None
+
+
+@dataclass(frozen=True)
+class TxnResult:
+    succeeded: bool
+    revision: int
+    results: list[dict[str, Any]]
+    """The API's JSON for each operation of the branch that ran."""
+
+
+@dataclass(frozen=True)
+class Page:
+    items: list[Item]
+    revision: int
+    next: str | None
+    count: int | None
+
+
+@dataclass(frozen=True)
+class Deleted:
+    key: str
+    reason: Literal["delete", "expired"]
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """All watched items. It replaces whatever the watch delivered before."""
+
+    revision: int
+    items: list[Item]
+
+
+@dataclass(frozen=True)
+class Change:
+    """The writes of one revision."""
+
+    revision: int
+    events: list[Item | Deleted]
+
+
+def key_of(raw: dict[str, Any]) -> str:
+    return b64decode(raw["key64"]).decode(errors="surrogateescape") if "key64" in raw else str(raw["key"])
+
+
+def value_of(raw: dict[str, Any]) -> Any:
+    if "json" in raw:
+        return raw["json"]
+    return b64decode(raw["value64"]) if "value64" in raw else raw.get("value", "").encode()
+
+
+def item_of(raw: dict[str, Any], remaining_ms: int | str | None = None) -> Item:
+    return Item(key_of(raw), value_of(raw), raw["version"], raw["create_revision"], raw["mod_revision"], seconds(remaining_ms))
+
+
+def seconds(ms: int | str | None) -> float | None:
+    return None if ms is None else int(ms) / 1000
+
+
+def duration(seconds: float | None) -> str | None:
+    return None if seconds is None else f"{math.ceil(seconds * 1000)}ms"
+
+
+def timestamp(value: object) -> str:
+    if not isinstance(value, datetime):
+        raise TypeError(f"a value of type {type(value).__name__} has no JSON form")
+    if value.utcoffset() is None:
+        raise ValueError("a datetime needs a time zone")
+    return value.isoformat()
+
+
+def encode(document: object) -> bytes:
+    return json.dumps(document, ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=timestamp).encode()
+
+
+def escape(text: str) -> str:
+    """Escapes a path segment or a parameter, so that neither httpx nor a proxy resolves its dots."""
+    if not isinstance(text, str):
+        raise TypeError(f"a key or name must be a str, not {type(text).__name__}")
+    return text.replace(".", "%2E") if text in (".", "..") else quote(text, safe="", errors="surrogateescape")
+
+
+def present(**fields: object) -> dict[str, object]:
+    """Leaves out unset fields, which older members refuse."""
+    return {name: value for name, value in fields.items() if value is not None}

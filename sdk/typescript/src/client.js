@@ -1,0 +1,261 @@
+/** @import * as t from './types.js' */
+import { Api } from './api.js';
+import { Config } from './config.js';
+import { duration, itemOf, parse, segment } from './encoding.js';
+import { hasCode, TrivetError } from './errors.js';
+import { lock } from './lock.js';
+import { pause } from './time.js';
+import { watch } from './watch.js';
+import { Worker } from './worker.js';
+
+const pageSize = 1000;
+const values = 'json';
+const timeLeft = (/** @type {unknown} */ ms) => (ms === undefined ? {} : { remaining: Number(ms) });
+const keyPath = (/** @type {string} */ key) => `/v1/kv/${segment(key)}`;
+
+/** @type {(error: unknown) => undefined} */
+const orMissing = (error) => { if (!hasCode(error, 'key_not_found')) throw error; };
+
+/** Keeps the options that all calls share. @type {(options: t.ConditionOptions) => t.RequestOptions} */
+function common({ timeout, signal, guard, ifRevision }) {
+  if (ifRevision === undefined) return { timeout, signal, guard };
+  return { timeout, signal, guard, headers: ifRevision === 0 ? { 'if-none-match': '*' } : { 'if-match': `"${ifRevision}"` } };
+}
+
+/** A client of a Trivet cluster. A process needs only one. Reads are linearizable, and each write is applied at most once. */
+export class Trivet {
+  #api;
+
+  /** @param {t.Options} [options] */
+  constructor(options = {}) {
+    this.#api = new Api(new Config(options));
+  }
+
+  /**
+   * Returns a key's item, or undefined if there is none.
+   * @template [T=unknown]
+   * @param {string} key
+   * @param {t.CallOptions} [options]
+   * @returns {Promise<t.Item<T> | undefined>}
+   */
+  async get(key, options = {}) {
+    const found = await this.#api.send('GET', keyPath(key), { ...common(options), query: { values } }).catch(orMissing);
+    return found && { ...itemOf(parse(found.body.toString())), ...timeLeft(found.response?.headers['trivet-remaining']) };
+  }
+
+  /**
+   * Returns a key's exact bytes, even if they are JSON.
+   * @param {string} key
+   * @param {t.CallOptions} [options]
+   * @returns {Promise<Uint8Array | undefined>}
+   */
+  async getBytes(key, options = {}) {
+    return (await this.#api.send('GET', keyPath(key), { ...common(options), query: { raw: true } }).catch(orMissing))?.body;
+  }
+
+  /**
+   * Stores a Uint8Array as it is, and anything else as JSON.
+   * @param {string} key
+   * @param {unknown} value
+   * @param {t.PutOptions} [options]
+   * @returns {Promise<t.Written>}
+   */
+  async put(key, value, options = {}) {
+    if (value === undefined) throw new TypeError('the value is undefined');
+    const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined };
+    return this.#api.json('PUT', keyPath(key), { ...common(options), query, body: value });
+  }
+
+  /**
+   * Applies a JSON merge patch: it sets the given fields, and removes those that are null.
+   * @param {string} key
+   * @param {object} patch
+   * @param {t.ConditionOptions} [options]
+   * @returns {Promise<t.Written>}
+   */
+  async patch(key, patch, options = {}) {
+    const shared = common(options);
+    return this.#api.json('PATCH', keyPath(key), { ...shared, headers: { ...shared.headers, 'content-type': 'application/merge-patch+json' }, body: patch });
+  }
+
+  /**
+   * Deletes a key, and reports whether it existed.
+   * @param {string} key
+   * @param {t.ConditionOptions} [options]
+   */
+  async delete(key, options = {}) {
+    /** @type {{deleted: number}} */
+    const { deleted } = await this.#api.json('DELETE', keyPath(key), common(options));
+    return deleted > 0;
+  }
+
+  /**
+   * Adds to a counter, or fails with `out_of_bounds`. The TTL applies if this creates the key.
+   * @param {string} key
+   * @param {t.Integer} [delta]
+   * @param {t.AddOptions} [options]
+   * @returns {Promise<t.Counter>}
+   */
+  async add(key, delta = 1, options = {}) {
+    /** @type {{value: t.Integer, revision: number, remaining_ms?: number}} */
+    const sum = await this.#api.json('POST', keyPath(key), { ...common(options), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
+    return { value: sum.value, revision: sum.revision, ...timeLeft(sum.remaining_ms) };
+  }
+
+  /**
+   * Restarts or replaces a key's TTL, and returns its item, or undefined if there is none.
+   * @template [T=unknown]
+   * @param {string} key
+   * @param {t.WriteOptions & {ttl?: number}} [options]
+   * @returns {Promise<t.Item<T> | undefined>}
+   */
+  async touch(key, options = {}) {
+    /** @type {{item: t.RawItem, remaining_ms?: number} | undefined} */
+    const touched = await this.#api.json('POST', keyPath(key), { ...common(options), query: { touch: true, ttl: duration(options.ttl), values } }).catch(orMissing);
+    return touched && { ...itemOf(touched.item), ...timeLeft(touched.remaining_ms) };
+  }
+
+  /**
+   * Applies one branch of a transaction atomically.
+   * @param {t.Txn} txn
+   * @param {t.WriteOptions} [options]
+   * @returns {Promise<t.TxnResult>}
+   */
+  async txn(txn, options = {}) {
+    return this.#api.json('POST', '/v1/txn', { ...common(options), query: { values }, body: txn });
+  }
+
+  /**
+   * Iterates over the keys with a prefix, in byte order. Each page reads the current state.
+   * @template [T=unknown]
+   * @param {string} prefix
+   * @param {t.ListOptions} [options]
+   * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
+   */
+  async *list(prefix, options = {}) {
+    for (let { limit = Infinity, after } = options, after64; limit > 0;) {
+      /** @type {t.RequestOptions['query']} */
+      const query = { prefix, after, after64, values, reverse: options.reverse || undefined, limit: Math.min(limit, pageSize) };
+      /** @type {{items: t.RawItem[], next?: string}} */
+      const { items, next } = await this.#api.json('GET', '/v1/kv', { ...common(options), query });
+      for (const raw of items) yield itemOf(raw);
+      if (!next) return;
+      [limit, after, after64] = [limit - items.length, items.at(-1)?.key, items.at(-1)?.key64];
+    }
+  }
+
+  /**
+   * Creates an index unless it exists, and waits until it is ready.
+   * @param {string} name
+   * @param {t.IndexSpec} spec
+   * @param {t.CallOptions} [options]
+   */
+  async createIndex(name, spec, options = {}) {
+    const path = `/v1/indexes/${segment(name)}`;
+    /** @type {{state: string, error?: string}} */
+    let index = await this.#api.json('PUT', path, { ...common(options), body: { ...spec, strict: spec.strict || undefined } });
+    while (index.state === 'building') {
+      await pause(200);
+      index = await this.#api.json('GET', path, common(options));
+    }
+    if (index.state !== 'ready') throw new TrivetError({ code: 'index_not_ready', detail: `the index ${name} has failed: ${index.error}` });
+  }
+
+  /**
+   * Returns one page of an index's matches.
+   * @template [T=unknown]
+   * @param {string} index
+   * @param {t.PageQuery} [query]
+   * @returns {Promise<t.Page<T>>}
+   */
+  async queryPage(index, { timeout, signal, startAfter, endAt, ...rest } = {}) {
+    const body = { ...rest, start_after: startAfter, end_at: endAt };
+    /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
+    const page = await this.#api.json('POST', `/v1/indexes/${segment(index)}/query`, { timeout, signal, query: { values }, body, repeatable: true });
+    return { ...page, items: page.items.map((raw) => itemOf(raw)) };
+  }
+
+  /**
+   * Iterates over an index's matches. Each page reads the current state.
+   * @template [T=unknown]
+   * @param {string} index
+   * @param {t.Query} [query]
+   * @returns {AsyncGenerator<t.Item<T>, void, undefined>}
+   */
+  async *query(index, query = {}) {
+    for (let { limit = Infinity, after } = query; limit > 0;) {
+      /** @type {t.Page<T>} */
+      const { items, next } = await this.queryPage(index, { ...query, after, limit: Math.min(limit, pageSize) });
+      yield* items;
+      if (!next) return;
+      [limit, after] = [limit - items.length, next];
+    }
+  }
+
+  /**
+   * Yields a snapshot, and then every change once and in order, through any outage. If changes are no longer
+   * retained, it yields a new snapshot or, with `after`, fails with `compacted`.
+   * @template [T=unknown]
+   * @param {t.WatchOptions} options
+   * @returns {AsyncGenerator<t.Update<T>, void, undefined>}
+   */
+  watch(options) {
+    return watch(this.#api, options);
+  }
+
+  /**
+   * Acquires a lock and renews it until it is released, or fails with `locked`.
+   * @param {string} name
+   * @param {t.LockOptions} [options]
+   * @returns {Promise<t.Lock>}
+   */
+  lock(name, options = {}) {
+    return lock(this.#api, name, options);
+  }
+
+  /**
+   * Adds a job to a queue. Its value is stored as by `put`.
+   * @param {string} queue
+   * @param {unknown} value
+   * @param {t.EnqueueOptions} [options]
+   * @returns {Promise<t.Enqueued>}
+   */
+  async enqueue(queue, value, options = {}) {
+    if (value === undefined) throw new TypeError('the value is undefined');
+    const payload = value instanceof Uint8Array ? { value64: Buffer.from(value).toString('base64') } : { json: value };
+    const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group, unique: options.unique };
+    return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...common(options), body });
+  }
+
+  /**
+   * Calls the handler for each job until the signal is aborted. A job is acknowledged if the handler returns, and retried
+   * if it throws. It rejects if the client is closed, if its first receive is refused, or if its token is denied for a minute.
+   * @template [T=unknown]
+   * @param {string} queue
+   * @param {(job: t.Job<T>) => unknown} handler
+   * @param {t.WorkOptions} [options]
+   * @returns {Promise<void>}
+   */
+  async work(queue, handler, options = {}) {
+    return new Worker(this.#api, queue, handler, options).run();
+  }
+
+  /**
+   * Calls any route, with failover and an identity. It returns parsed JSON, or the bytes of any other response.
+   * @template [T=unknown]
+   * @param {string} method
+   * @param {string} path such as `/v1/leases`, already escaped
+   * @param {t.RequestOptions} [options]
+   * @returns {Promise<T>}
+   */
+  async request(method, path, options = {}) {
+    if (!path.startsWith('/')) throw new TypeError('the path must start with a slash, as in /v1/status');
+    const { response, body } = await this.#api.send(method.toUpperCase(), path, options);
+    return body.length > 0 && response?.headers['content-type']?.startsWith('application/json') ? parse(body.toString()) : /** @type {T} */ (body);
+  }
+
+  /** Ends the session and all calls, watches and renewals. Stop workers and release locks first. */
+  close() {
+    return this.#api.close();
+  }
+}

@@ -1,0 +1,71 @@
+/** @import { Options } from './types.js' */
+import { existsSync, readFileSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { createSecureContext } from 'node:tls';
+import { now } from './time.js';
+
+const defaultEndpoints = 'http://127.0.0.1:7071,http://127.0.0.1:7072,http://127.0.0.1:7073';
+const reloadEvery = 3000;
+
+/** Reads UTF-8, or UTF-16 with a byte order mark. @param {string} path */
+function readText(path) {
+  const bytes = readFileSync(path);
+  if (bytes[0] === 0xfe && bytes[1] === 0xff) bytes.swap16();
+  return bytes.toString(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf16le' : 'utf8').trim();
+}
+
+/** @type {(text: string, source: string) => string} */
+function checkToken(text, source) {
+  if (!/^[!-~]+$/.test(text)) throw new TypeError(`${source} must hold one token, without spaces`);
+  return text;
+}
+
+/** The options, completed from the environment. */
+export class Config {
+  #token = '';
+  #file = '';
+  #loaded = now();
+
+  /** @param {Options} options */
+  constructor(options) {
+    const env = (/** @type {string} */ name) => process.env[`TRIVET_${name}`] || undefined;
+    const certs = options.certs ?? env('CERTS');
+    const inCerts = (/** @type {string} */ name) => (certs && existsSync(join(certs, name)) ? join(certs, name) : undefined);
+    const ca = options.ca ?? env('CA') ?? (certs && join(certs, 'ca.crt'));
+    const cert = options.clientCert ?? env('CLIENT_CERT'), key = options.clientKey ?? env('CLIENT_KEY');
+    const bundle = ca && readText(ca);
+    if (ca && !bundle?.includes('-----BEGIN CERTIFICATE-----')) throw new TypeError(`${ca} has no PEM certificate`);
+    this.secured = Boolean(ca);
+    this.tls = ca || cert ? createSecureContext({ ca: bundle, cert: cert && readText(cert), key: key && readText(key) }) : undefined;
+
+    const file = options.tokenFile ?? (options.token === undefined ? env('TOKEN_FILE') ?? (env('TOKEN') ? undefined : inCerts('token')) : undefined);
+    const token = (options.token ?? env('TOKEN'))?.trim();
+    if (file) this.#token = checkToken(readText(file), file);
+    else if (token) this.#token = checkToken(token, 'the token setting');
+    if (file && statSync(file).isFile()) this.#file = file; // a pipe can be read only once
+
+    const listed = inCerts('endpoints');
+    const endpoints = options.endpoints ?? env('ENDPOINTS') ?? (listed ? readText(listed).replace(/#.*/g, '') : defaultEndpoints);
+    this.endpoints = String(endpoints).split(/[\s,]+/).filter(Boolean).map((text) => {
+      const url = text.includes('://') ? text : `${ca ? 'https' : 'http'}://${text}`;
+      if (!/^https?:/i.test(url) || !URL.canParse(url)) throw new TypeError(`the endpoint ${text} is not an HTTP or HTTPS URL`);
+      return new URL(url);
+    });
+    if (this.endpoints.length === 0) throw new TypeError('there are no endpoints');
+    this.timeout = options.timeout ?? 10_000;
+    if (!(this.timeout > 0)) throw new RangeError('the timeout must be positive');
+  }
+
+  /** Returns the token, or '' if there is none. */
+  token(reload = false) {
+    if (this.#file && (reload || now() - this.#loaded > reloadEvery)) {
+      this.#loaded = now();
+      try {
+        this.#token = checkToken(readText(this.#file), this.#file);
+      } catch {
+        // The file may be in the middle of its replacement.
+      }
+    }
+    return this.#token;
+  }
+}

@@ -1,0 +1,41 @@
+/** @import { ApiOptions } from './api.js' */
+import { hasCode } from './errors.js';
+import { now, pause } from './time.js';
+
+/**
+ * @typedef {object} Holding A lock or a job.
+ * @property {number} ttl
+ * @property {number} since When the request that acquired it was sent. It cannot expire earlier than a TTL after that.
+ * @property {(options: ApiOptions) => Promise<unknown>} renew
+ * @property {AbortSignal} stop
+ * @property {(cause: unknown) => void} lost Called if the cluster says so.
+ * @property {(cause: unknown) => void} overdue Called while it may have expired, from a tenth of the TTL before that.
+ */
+
+/**
+ * Starts to renew a holding three times per TTL. One that may have been granted long ago is renewed first.
+ * @param {Holding} holding
+ */
+export async function keepAlive({ ttl, since, renew, stop, lost, overdue }) {
+  const once = async (/** @type {number} */ timeout) => {
+    const sent = now();
+    await renew({ repeatable: true, urgent: true, signal: stop, timeout });
+    since = sent;
+  };
+  if (now() - since > ttl / 3) await once(ttl * 0.9);
+  void (async () => {
+    let failure;
+    while (await pause(since + ttl / 3 - now(), stop)) {
+      const left = since + ttl * 0.9 - now();
+      if (left <= 0) overdue(failure);
+      try {
+        await once(left > 0 ? left : ttl / 2);
+      } catch (error) {
+        if (stop.aborted) return;
+        if (hasCode(error, 'guard_failed', 'job_lost', 'closed')) return lost(error);
+        failure = error;
+        if (!hasCode(error, 'unavailable')) await pause(Math.min(ttl / 20, 500), stop);
+      }
+    }
+  })();
+}

@@ -1,0 +1,181 @@
+// The package's types. Durations are in milliseconds, except in the API's own JSON, where they are strings such as "30s".
+export * from './index.js';
+
+/** An integer is a bigint if a number would round it. */
+export type Integer = number | bigint;
+
+/** Settings that are left out come from the environment variables of the CLI. */
+export interface Options {
+  /** Member URLs, in order of preference. */
+  endpoints?: string | string[];
+  /** A directory with `ca.crt`, `token` and `endpoints`. */
+  certs?: string;
+  /** The path of the CA bundle. */
+  ca?: string;
+  token?: string;
+  /** The path of a token, which is reloaded when it changes. */
+  tokenFile?: string;
+  /** The paths of a client certificate and its key. */
+  clientCert?: string;
+  clientKey?: string;
+  /** The time limit of a call, including retries. The default is 10,000. */
+  timeout?: number;
+}
+
+export interface CallOptions { timeout?: number; signal?: AbortSignal }
+export interface WriteOptions extends CallOptions {
+  /** Applies the write only while this lock is held. */
+  guard?: Pick<Lock, 'name' | 'token'>;
+}
+export interface ConditionOptions extends WriteOptions {
+  /** Applies the write only if the key has this `modRevision`. For a put, 0 means that it must not exist. */
+  ifRevision?: number;
+}
+export interface PutOptions extends ConditionOptions { ttl?: number; expiresAt?: Date; keepTtl?: boolean }
+export interface AddOptions extends WriteOptions { min?: Integer; max?: Integer; ttl?: number }
+export interface ListOptions extends CallOptions { after?: string; reverse?: boolean; limit?: number }
+export interface EnqueueOptions extends WriteOptions { delay?: number; runAt?: Date; group?: string; unique?: string }
+export interface RequestOptions extends WriteOptions {
+  query?: Record<string, string | Integer | boolean | undefined>;
+  headers?: Record<string, string>;
+  /** A JSON document, or a Uint8Array that is sent as it is. */
+  body?: unknown;
+  /** How long the request asks the member to wait. It is added to the timeout. */
+  wait?: number;
+  /** Sends the request without an identity, because repeating it is harmless. The default for GET and HEAD. */
+  repeatable?: boolean;
+}
+
+export interface Item<T = unknown> {
+  key: string;
+  /** Set if the key is not UTF-8, in which case `key` is approximate. */
+  key64?: string;
+  /** The parsed document, or a Uint8Array if the value is not JSON. */
+  value: T;
+  version: number;
+  createRevision: number;
+  modRevision: number;
+  /** The time until the key expires. Only `get` and `touch` set it. */
+  remaining?: number;
+}
+export interface Written { revision: number; version: number }
+export interface Counter { value: Integer; revision: number; remaining?: number }
+export interface Enqueued { id: string; revision: number; merged?: boolean }
+
+export type Scalar = string | Integer | boolean | Date;
+export interface IndexSpec {
+  prefix: string;
+  unique?: boolean;
+  strict?: boolean;
+  fields: { field: string; type: 'text' | 'decimal' | 'boolean' | 'time'; fold?: 'ascii'; default?: Scalar; each?: boolean }[];
+}
+export interface Query extends CallOptions {
+  equal?: Scalar[];
+  in?: Scalar[];
+  start?: Scalar;
+  startAfter?: Scalar;
+  end?: Scalar;
+  endAt?: Scalar;
+  prefix?: string;
+  reverse?: boolean;
+  limit?: number;
+  /** The `next` of the previous page. */
+  after?: string;
+}
+export interface PageQuery extends Query { offset?: number; count?: boolean }
+export interface Page<T = unknown> { items: Item<T>[]; revision: number; next?: string; count?: number }
+
+// Transactions and problems are the API's JSON.
+export interface Payload { json?: unknown; value?: string; value64?: string }
+export interface RawItem extends Payload {
+  key?: string; key64?: string; version: number; create_revision: number; mod_revision: number;
+}
+type Key = { key: string } | { key64: string };
+type Range = { prefix: string } | { start: string; end?: string };
+export type Compare = (Key | { prefix: string }) & Payload & {
+  target: 'value' | 'version' | 'create_revision' | 'mod_revision' | 'lease' | 'field' | 'time';
+  op: '==' | '!=' | '<' | '<=' | '>' | '>=' | 'is_null' | 'is_not_null';
+  number?: number;
+  field?: string;
+};
+export type Op =
+  | ({ op: 'get' } & Key)
+  | ({ op: 'put'; ttl?: string; expires_at?: Date | string; lease?: number; keep_lease?: boolean; prev?: boolean } & Key & Payload)
+  | ({ op: 'delete'; prev?: boolean } & (Key | Range))
+  | ({ op: 'add'; delta: Integer; min?: Integer; max?: Integer; ttl?: string } & Key)
+  | ({ op: 'touch'; ttl?: string } & Key)
+  | ({ op: 'patch'; json?: object; add?: { field: string; delta: Integer; min?: Integer; max?: Integer }[] } & Key)
+  | ({ op: 'enqueue'; queue: string; delay?: string; run_at?: Date | string; group?: string; unique?: string } & Payload)
+  | { op: 'ack' | 'extend'; queue: string; id: string; receipt: string }
+  | { op: 'nack'; queue: string; id: string; receipt: string; delay?: string; error?: string; dead?: boolean; refund?: boolean }
+  | { op: 'retry' | 'delete_job'; queue: string; id: string }
+  | ({ op: 'range'; limit?: number; all?: boolean; keys_only?: boolean; count_only?: boolean; sort?: string; order?: 'asc' | 'desc'; revision?: number } & Range)
+  | ({ op: 'txn' } & Txn);
+export interface Txn { if?: Compare[]; then?: Op[]; else?: Op[] }
+export interface OpResult extends Partial<Omit<RawItem, 'value'>> {
+  status: number; remaining_ms?: number; value?: string | Integer; created?: boolean; deleted?: number; sums?: Integer[]; id?: string; merged?: boolean;
+  item?: RawItem; items?: RawItem[]; prev?: RawItem | RawItem[]; count?: number; more?: boolean; succeeded?: boolean; results?: OpResult[];
+}
+export interface TxnResult { succeeded: boolean; revision: number; results: OpResult[] }
+export interface Problem {
+  code: string; status?: number; title?: string; detail?: string; outcome?: 'not_applied' | 'unknown'; retryable?: boolean;
+  [field: string]: unknown;
+}
+
+export type WatchOptions = ({ prefix: string; key?: never } | { key: string; prefix?: never }) & {
+  /** Starts with the changes after this revision, instead of a snapshot. */
+  after?: number;
+  /** Ends the iteration. */
+  signal?: AbortSignal;
+  /** Called while no member can be reached. The default prints the error. */
+  onError?: (error: unknown) => void;
+};
+export type WatchEvent<T = unknown> = ({ type: 'put' } & Item<T>) | { type: 'delete'; key: string; key64?: string; reason: 'delete' | 'expired' };
+export type Update<T = unknown> =
+  | { type: 'snapshot'; revision: number; items: Item<T>[] }
+  | { type: 'change'; revision: number; events: WatchEvent<T>[] };
+
+export interface LockOptions extends CallOptions {
+  /** The default is 10,000. */
+  ttl?: number;
+  /** How long to wait for the lock, which may be Infinity. The default is 0. */
+  wait?: number;
+  owner?: string;
+}
+export interface Lock {
+  readonly name: string;
+  /** The fencing token, which is greater than that of every earlier holder. */
+  readonly token: number;
+  /** Aborted when the lock is released, or may be lost. */
+  readonly signal: AbortSignal;
+  /** Never rejects: a lock that cannot be released expires. */
+  release(): Promise<void>;
+}
+
+export interface Job<T = unknown> {
+  readonly id: string;
+  readonly value: T;
+  /** Counts from 1. */
+  readonly attempt: number;
+  readonly group?: string;
+  /** Aborted at the job's timeout, at the end of the shutdown's grace period, or when the job is lost. */
+  readonly signal: AbortSignal;
+  /** Acknowledges the job and applies the operations in one transaction, at most once per job. It outlasts outages. */
+  done(ops?: Op[]): Promise<TxnResult>;
+}
+export interface WorkOptions {
+  /** Starts the shutdown. */
+  signal?: AbortSignal;
+  concurrency?: number;
+  /** 0 is unlimited. */
+  maxAttempts?: number;
+  visibility?: number;
+  jobTimeout?: number;
+  grace?: number;
+  backoff?: number;
+  maxBackoff?: number;
+  /** Runs the queue's jobs one at a time and in order, across all workers. */
+  ordered?: boolean;
+  /** Receives failures of jobs and of the cluster. The default prints them. */
+  onError?: (error: unknown, job?: Job) => void;
+}

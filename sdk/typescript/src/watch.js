@@ -1,0 +1,76 @@
+/** @import { Api } from './api.js' */
+/** @import { Attempt } from './member.js' */
+/** @import { Item, Problem, RawItem, Update, WatchOptions } from './types.js' */
+/** @typedef {RawItem & {type: 'put' | 'delete', reason: 'delete' | 'expired'}} RawEvent */
+/** @typedef {{type: string, revision: number, items: RawItem[], events: RawEvent[], problem: Problem}} Frame */
+import { itemOf, keyOf, parse } from './encoding.js';
+import { hasCode, TrivetError } from './errors.js';
+import { silence } from './member.js';
+import { now, pause } from './time.js';
+import { tick } from './transport.js';
+
+/**
+ * @template T
+ * @param {Api} api
+ * @param {WatchOptions} options
+ * @returns {AsyncGenerator<Update<T>, void, undefined>}
+ */
+export async function* watch(api, { key, prefix, after, signal, onError = (error) => console.error(`trivet: watch ${key ?? prefix}: ${error}`) }) {
+  if ((key === undefined) === (prefix === undefined)) throw new TypeError('a watch needs either a key or a prefix');
+  let position = after;
+  do {
+    /** @type {Item<T>[]} */
+    const items = [];
+    const query = { key, prefix, values: 'json', ...(position === undefined ? { initial: true } : { from_revision: position + 1 }) };
+    try {
+      const attempt = await api.send('GET', '/v1/watch', { query, signal, stream: true, unused: ({ response }) => response?.destroy() });
+      for await (const line of lines(api, attempt, signal)) {
+        const frame = /** @type {Frame} */ (parse(line)), { type, revision } = frame;
+        if (signal?.aborted) return;
+        if (type === 'error') {
+          // The next request shows whether any other error lasts.
+          if (frame.problem.code === 'compacted') throw new TrivetError(frame.problem);
+          break;
+        }
+        if (type === 'items') for (const raw of frame.items) items.push(itemOf(raw));
+        if (type === 'synced' && position === undefined) yield { type: 'snapshot', revision, items };
+        if (type === 'change') {
+          yield { type, revision, events: frame.events.map((raw) => (raw.type === 'put' ? { type: 'put', ...itemOf(raw) } : { type: 'delete', ...keyOf(raw), reason: raw.reason })) };
+        }
+        if (type === 'synced' || type === 'change' || (type === 'progress' && position !== undefined)) position = Math.max(position ?? 0, revision);
+      }
+    } catch (error) {
+      if (after === undefined && hasCode(error, 'compacted', 'future_revision')) position = undefined;
+      else if (hasCode(error, 'unavailable')) onError(error);
+      else if (!hasCode(error, 'aborted', 'closed')) throw error;
+    }
+  } while (!api.transport.closed && await pause(tick * (0.5 + Math.random()), signal));
+}
+
+/**
+ * Yields the complete lines of a response until it breaks, falls silent, or its member should be left.
+ * @param {Api} api
+ * @param {Attempt} attempt
+ * @param {AbortSignal} [signal]
+ */
+async function* lines({ transport }, { response, member }, signal) {
+  if (!response) return;
+  let rest = '', heard = now(), over = false; // heard is Infinity while the consumer is busy
+  void (async () => {
+    while (!over && !signal?.aborted && now() - heard < silence && !transport.shouldLeave(member) && !transport.closed) await pause(tick);
+    response.destroy();
+  })();
+  try {
+    for await (const text of response.setEncoding('utf8')) {
+      const parts = /** @type {string} */ (text).split('\n');
+      parts[0] = rest + parts[0];
+      [rest, heard] = [parts.pop() ?? '', Infinity];
+      yield* parts.filter(Boolean);
+      heard = now();
+    }
+  } catch {
+    // The watch resumes.
+  } finally {
+    over = true;
+  }
+}

@@ -1,0 +1,241 @@
+/** @import { Api } from './api.js' */
+/** @import { Job, Op, Payload, TxnResult, WorkOptions } from './types.js' */
+/** @typedef {Payload & {id: string, receipt: string, attempt: number, group?: string, suspect?: boolean}} Delivery */
+import { setMaxListeners } from 'node:events';
+import { duration, parse, segment, valueOf } from './encoding.js';
+import { describe, hasCode, PermanentError } from './errors.js';
+import { keepAlive } from './renewal.js';
+import { Bell, now, pause } from './time.js';
+
+/** How long a canceled handler has to return, and its outcome then has to commit at shutdown. */
+const exitTime = 3000;
+/** How long a worker waits for its token to be replaced. */
+const deniedFor = 60_000;
+
+/** @type {(signal: AbortSignal) => Promise<unknown>} */
+const aborted = (signal) => new Promise((resolve) => (signal.aborted ? resolve(true) : signal.addEventListener('abort', resolve, { once: true })));
+
+/**
+ * One call of `work`.
+ * @template T
+ */
+export class Worker {
+  /** The stages of a shutdown: no more receives, no more handlers, no more acknowledgments. */
+  #receiving = new AbortController();
+  #handling = new AbortController();
+  #ending = new AbortController();
+  /** The jobs that count toward the concurrency. @type {Set<Delivery>} */
+  #slots = new Set();
+  /** @type {Set<Promise<void>>} */
+  #running = new Set();
+  /** The end of each group's latest job. @type {Map<string, Promise<void>>} */
+  #groups = new Map();
+  /** The job that may crash the process, and when it started. @type {{delivery: Delivery, since: number} | undefined} */
+  #suspect;
+  #bell = new Bell();
+
+  /**
+   * @param {Api} api
+   * @param {string} queue
+   * @param {(job: Job<T>) => unknown} handler
+   * @param {WorkOptions} options
+   */
+  constructor(api, queue, handler, {
+    signal, concurrency = 1, maxAttempts = 25, visibility = 30_000, jobTimeout = 1_800_000, grace = 20_000, backoff = 1000, maxBackoff = 3_600_000, ordered = false,
+    onError = (error, job) => console.error(`trivet: queue ${queue}${job ? `, job ${job.id}, attempt ${job.attempt}` : ''}: ${describe(error)}`),
+  }) {
+    if (typeof handler !== 'function') throw new TypeError('the handler must be a function');
+    if (!(Number.isInteger(concurrency) && concurrency >= 1 && concurrency <= 10_000)) throw new RangeError('the concurrency must be between 1 and 10,000');
+    if (!(visibility >= 1000 && jobTimeout > 0 && grace >= 0 && backoff >= 0 && maxBackoff >= backoff)) {
+      throw new RangeError('the visibility must be at least 1000 ms, jobTimeout positive, grace not negative, and backoff between 0 and maxBackoff');
+    }
+    this.api = api;
+    this.queue = queue;
+    this.handler = handler;
+    this.path = `/v1/queues/${segment(queue)}`;
+    this.options = { signal, concurrency: ordered ? 1 : concurrency, maxAttempts, visibility, jobTimeout, grace, backoff, maxBackoff, ordered, onError };
+    setMaxListeners(0, this.#handling.signal);
+  }
+
+  async run() {
+    const { signal, grace } = this.options, stop = () => this.#receiving.abort();
+    if (signal?.aborted) return;
+    signal?.addEventListener('abort', stop);
+    void aborted(this.#receiving.signal).then(async () => {
+      await pause(grace, this.#ending.signal);
+      this.#handling.abort(new Error('the worker is shutting down'));
+      await pause(2 * exitTime, this.#ending.signal);
+      this.#ending.abort();
+    });
+    try {
+      await this.#receiveAll();
+    } finally {
+      stop();
+      signal?.removeEventListener('abort', stop);
+      await Promise.all(this.#running);
+      this.#ending.abort();
+    }
+  }
+
+  async #receiveAll() {
+    const { concurrency, visibility, onError } = this.options, stop = this.#receiving.signal;
+    let accepted = false, deniedSince = Infinity, cannotSkip;
+    while (!stop.aborted) {
+      // One suspect runs at a time. If the cluster cannot leave the others out, nothing is received for a while.
+      const suspect = this.#suspect, skip = suspect !== undefined && suspect !== cannotSkip;
+      if (this.#slots.size >= concurrency || (suspect && !skip && now() - suspect.since < visibility)) {
+        await this.#bell.wait(100);
+        continue;
+      }
+      try {
+        const since = now();
+        for (const delivery of await this.#receive(skip)) this.#start(delivery, since);
+        [accepted, deniedSince] = [true, Infinity];
+      } catch (error) {
+        if (stop.aborted) return;
+        if (skip && hasCode(error, 'upgrading', 'bad_request')) {
+          cannotSkip = suspect;
+          continue;
+        }
+        const denied = hasCode(error, 'unauthenticated', 'permission_denied');
+        deniedSince = denied ? Math.min(deniedSince, now()) : Infinity;
+        if (hasCode(error, 'closed') || (!accepted && (denied || hasCode(error, 'bad_request', 'bad_key'))) || now() - deniedSince > deniedFor) throw error;
+        onError(error);
+        await pause(500, stop);
+      }
+    }
+  }
+
+  /** A shutdown lets a receive run to its end, because jobs may be on their way. @param {boolean} skip */
+  async #receive(skip) {
+    const { concurrency, visibility, maxAttempts, ordered } = this.options, wait = skip ? 200 : 1000;
+    const jobsOf = (/** @type {Buffer} */ body) => /** @type {{jobs: Delivery[]}} */ (parse(body.toString())).jobs;
+    const { body } = await this.api.send('POST', `${this.path}/receive`, {
+      query: { values: 'json' }, wait, timeout: 5000, repeatable: true, optional: skip,
+      body: {
+        limit: Math.min(concurrency - this.#slots.size, 100), wait: duration(wait), visibility: duration(visibility),
+        max_attempts: maxAttempts || undefined, ordered: ordered || undefined, skip_suspects: skip || undefined,
+      },
+      // A receive has no identity, so a rival attempt takes other jobs.
+      unused: (attempt) => { for (const delivery of jobsOf(attempt.body)) void this.#release(delivery, { refund: true }).catch(() => {}); },
+    });
+    return jobsOf(body);
+  }
+
+  /** @type {(delivery: Delivery, how: object) => Promise<unknown>} */
+  #release({ id, receipt }, how) {
+    const signal = this.#ending.signal.aborted ? undefined : this.#ending.signal;
+    return this.api.send('POST', `${this.path}/jobs/${segment(id)}/nack`, { body: { receipt, ...how }, signal, timeout: signal ? Infinity : exitTime });
+  }
+
+  /** @type {(delivery: Delivery, since: number) => void} */
+  #start(delivery, since) {
+    const group = this.options.ordered ? '' : delivery.group;
+    this.#slots.add(delivery);
+    if (delivery.suspect) this.#suspect = { delivery, since: now() };
+    const end = this.#process(delivery, since, group === undefined ? undefined : this.#groups.get(group)).finally(() => {
+      this.#running.delete(end);
+      if (group !== undefined && this.#groups.get(group) === end) this.#groups.delete(group);
+      if (this.#suspect?.delivery === delivery) this.#suspect = undefined;
+      this.#freeSlot(delivery);
+    });
+    this.#running.add(end);
+    if (group !== undefined) this.#groups.set(group, end);
+  }
+
+  /** @param {Delivery} delivery */
+  #freeSlot(delivery) {
+    this.#slots.delete(delivery);
+    this.#bell.ring();
+  }
+
+  /**
+   * Runs a job and commits its outcome.
+   * @param {Delivery} delivery
+   * @param {number} since
+   * @param {Promise<void>} [predecessor] the group's previous job, whose handler may still run although the job is gone
+   */
+  async #process(delivery, since, predecessor) {
+    const { id, receipt, attempt, group } = delivery, { visibility, ordered, onError } = this.options;
+    const exclusive = ordered || group !== undefined, cancel = new AbortController(), finished = new AbortController();
+    let ended = false, acknowledging = false, interrupted = false;
+    const interrupt = (/** @type {unknown} */ reason) => {
+      if (acknowledging || cancel.signal.aborted) return;
+      interrupted = true;
+      cancel.abort(reason);
+    };
+    /** @type {Promise<TxnResult> | undefined} */
+    let pending;
+    const commit = async (/** @type {Op[]} */ ops) => {
+      acknowledging = true;
+      try {
+        /** @type {TxnResult} */
+        const result = await this.api.json('POST', '/v1/txn', {
+          query: { values: 'json' }, body: { then: [...ops, { op: 'ack', queue: this.queue, id, receipt }] }, timeout: Infinity, signal: this.#ending.signal,
+        });
+        ended = true;
+        return { ...result, results: result.results.slice(0, -1) };
+      } finally {
+        [acknowledging, pending] = [ended, undefined];
+      }
+    };
+    /** @type {Job<T>} */
+    const job = { id, attempt, group, value: valueOf(delivery), signal: cancel.signal, done: (ops = []) => pending = commit(ops) };
+    const shutdown = () => { interrupted ||= !cancel.signal.aborted; cancel.abort(this.#handling.signal.reason); };
+    this.#handling.signal.addEventListener('abort', shutdown);
+    let started = false;
+    try {
+      await keepAlive({
+        ttl: visibility, since, stop: finished.signal, lost: interrupt,
+        overdue: (cause) => exclusive && interrupt(new Error('another worker may have the job', { cause })),
+        renew: (options) => this.api.send('POST', `${this.path}/jobs/${segment(id)}/extend`, { ...options, body: { receipt } }),
+      });
+      if (predecessor && await Promise.race([predecessor, pause(exitTime, finished.signal)])) {
+        this.#freeSlot(delivery); // so that other groups proceed
+        await predecessor;
+        this.#slots.add(delivery);
+      }
+      this.#receiving.signal.throwIfAborted();
+      cancel.signal.throwIfAborted();
+      started = true;
+      await this.#handle(job, delivery, exclusive, cancel);
+      await pending; // a plain acknowledgment must not overtake operations that the handler did not await
+      if (!ended) await commit([]);
+    } catch (error) {
+      const refund = !started || interrupted || hasCode(error, 'job_lost');
+      if (started) onError(error, job);
+      // Releasing a job that was deleted frees its group.
+      if (!ended) await this.#release(delivery, refund ? { refund } : this.#failure(attempt, error)).catch((cause) => hasCode(cause, 'job_lost') || onError(cause, job));
+    } finally {
+      finished.abort();
+      this.#handling.signal.removeEventListener('abort', shutdown);
+    }
+  }
+
+  /** Calls the handler, and gives up on one that ignores its signal. @type {(job: Job<T>, delivery: Delivery, exclusive: boolean, cancel: AbortController) => Promise<void>} */
+  async #handle(job, delivery, exclusive, cancel) {
+    const { jobTimeout } = this.options, returned = new AbortController();
+    void pause(jobTimeout, returned.signal).then((passed) => passed && cancel.abort(new Error(`timed out after ${jobTimeout} ms`)));
+    const ignored = aborted(cancel.signal).then(async () => {
+      if (await pause(exitTime, returned.signal) && exclusive) {
+        this.#freeSlot(delivery); // its group waits, but no other
+        while (!this.#handling.signal.aborted && await pause(100, returned.signal));
+      }
+      throw cancel.signal.reason;
+    });
+    try {
+      await Promise.race([ignored, (async () => this.handler(job))()]);
+    } catch (error) {
+      throw cancel.signal.aborted && !(error instanceof PermanentError) ? cancel.signal.reason : error;
+    } finally {
+      returned.abort();
+    }
+  }
+
+  /** @type {(attempt: number, cause: unknown) => object} */
+  #failure(attempt, cause) {
+    const { maxAttempts, backoff, maxBackoff } = this.options, error = Buffer.from(describe(cause).slice(0, 1024)).toString(); // without half a surrogate pair
+    if (cause instanceof PermanentError || (maxAttempts > 0 && attempt >= maxAttempts)) return { error, dead: true };
+    return { error, delay: duration(Math.min(backoff * 2 ** Math.min(attempt - 1, 64), maxBackoff) * (1 + Math.random() / 4) || undefined) };
+  }
+}

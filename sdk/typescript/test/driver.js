@@ -1,0 +1,58 @@
+// Runs the commands of jepsen-lite/sdk, which describes them, with this client.
+import { once } from 'node:events';
+import { createInterface } from 'node:readline';
+import { Trivet } from '../src/index.js';
+
+const trivet = new Trivet({ timeout: 60_000 });
+const state = { mirror: {}, changes: [], snapshots: 0, runs: {}, failures: [] };
+const finish = new AbortController();
+let lock, held;
+
+async function follow(prefix) {
+  for await (const update of trivet.watch({ prefix })) {
+    if (update.type === 'snapshot') [state.mirror, state.snapshots] = [{}, state.snapshots + 1];
+    else state.changes.push(update.revision);
+    for (const item of update.items ?? update.events) state.mirror[item.key] = item.modRevision;
+  }
+}
+
+async function handle(name, job) {
+  state.runs[job.id] = (state.runs[job.id] ?? 0) + 1;
+  if (job.value === 'hold') {
+    held = job;
+    await Promise.race([once(finish.signal, 'abort'), once(job.signal, 'abort')]);
+    job.signal.throwIfAborted();
+  }
+  await job.done([{ op: 'add', key: `${name}/${job.value}`, delta: 1 }]);
+}
+
+const commands = {
+  async get({ key, timeout_ms: timeout }) { if (!await trivet.get(key, { timeout })) throw new Error(`${key} is missing`); },
+  put: ({ key, value, timeout_ms: timeout }) => trivet.put(key, value, { timeout }),
+  add: ({ key, timeout_ms: timeout }) => trivet.add(key, 1, { timeout }),
+  enqueue: ({ key }) => trivet.enqueue(key, 'jobs'),
+  async lock({ key }) { await (await trivet.lock(key, { wait: Infinity, ttl: 60_000 })).release(); },
+  async hold({ key, ttl_ms: ttl }) {
+    const record = (error) => state.failures.push(String(error));
+    follow(`${key}/`).catch(record);
+    lock = await trivet.lock(key, { ttl });
+    await trivet.enqueue(key, 'hold', { group: 'held' });
+    trivet.work(key, (job) => handle(key, job), { concurrency: 4, visibility: ttl }).catch(record);
+  },
+  async finish({ key }) {
+    finish.abort();
+    await trivet.put(`${key}/guarded`, 1, { guard: lock });
+  },
+  state: () => ({ ...state, lock_lost: lock?.signal.aborted, job_started: Boolean(held), job_canceled: held?.signal.aborted }),
+};
+
+createInterface(process.stdin).on('close', () => process.exit()).on('line', async (line) => {
+  const command = JSON.parse(line), response = { id: command.id };
+  try {
+    const result = await commands[command.op](command);
+    if (command.op === 'state') response.state = result;
+  } catch (error) {
+    response.error = { code: error.code, outcome: error.outcome, message: String(error) };
+  }
+  console.log(JSON.stringify(response));
+});

@@ -1,0 +1,16 @@
+// Compiled against the installed package, to check its declarations.
+import { Trivet, TrivetError, type Item } from 'trivet-client';
+
+export async function usage(trivet: Trivet): Promise<number> {
+  const item: Item<{ stock: number }> | undefined = await trivet.get<{ stock: number }>('item');
+  // @ts-expect-error The item may be missing.
+  let total: number = item.value.stock;
+  // @ts-expect-error An add needs a delta.
+  await trivet.txn({ then: [{ op: 'add', key: 'n' }] });
+  for await (const update of trivet.watch<number>({ prefix: 'n/' })) {
+    if (update.type === 'change') for (const event of update.events) total += event.type === 'put' ? event.value : 0;
+  }
+  await trivet.work<{ n: number }>('q', (job) => job.done([{ op: 'add', key: 'n', delta: job.value.n }]));
+  await trivet.put('a', 1, { guard: await trivet.lock('a') }).catch((error) => error instanceof TrivetError && error.outcome === 'unknown');
+  return total;
+}
