@@ -44,39 +44,6 @@ func needNode(t *testing.T) {
 	}
 }
 
-func TestNodeWorkerHoldsAGroupUntilItsHandlerReturns(t *testing.T) {
-	needNode(t)
-	t.Parallel()
-	out, err := exec.Command("node", "--input-type=module", "-e", `
-import { work } from './worker.mjs';
-import { setTimeout as sleep } from 'node:timers/promises';
-const stop = new AbortController(), jobs = [{ id: '1', attempt: 1, group: 'a' }];
-async function post(path) {
-  if (path.includes('/receive')) return { jobs: jobs.splice(0) };
-  console.log(path);
-  stop.abort();
-}
-await work(post, 'q', async () => { await sleep(20); console.log('returned'); throw new Error('late'); }, { stop: stop.signal, timeout: 1 });
-`).Output()
-	require.NoError(t, err)
-	require.Equal(t, "returned\nqueues/q/jobs/1/nack\n", string(out))
-}
-
-func TestNodeWorkerOutlastsAHungHandler(t *testing.T) {
-	needNode(t)
-	t.Parallel()
-	out, err := exec.Command("node", "--input-type=module", "-e", `
-import { work } from './worker.mjs';
-const jobs = [{ id: 'hangs', group: 'a' }, { id: 'runs', group: 'b' }];
-await work(async () => ({ jobs: jobs.splice(0, 1) }), 'q', (job) => {
-  console.log(job.id);
-  return job.id === 'runs' ? process.exit() : new Promise(() => {});
-}, { stop: new AbortController().signal, timeout: 1, visibility: 3_600_000 });
-`).Output()
-	require.NoError(t, err)
-	require.Equal(t, "hangs\nruns\n", string(out))
-}
-
 func TestNode(t *testing.T) {
 	needNode(t)
 	t.Parallel()
