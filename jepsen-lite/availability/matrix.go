@@ -42,7 +42,7 @@ func Run(ctx context.Context, config Config, out io.Writer) (available bool, err
 	for _, p := range paths {
 		fmt.Fprintf(out, " %s |", p.name)
 	}
-	fmt.Fprintf(out, " Elections | Until then, HAProxy |\n| --- |%s\n", strings.Repeat(" ---: |", len(paths)+2))
+	fmt.Fprintf(out, " Elections | Until then, HAProxy | Watch delay, HAProxy |\n| --- |%s\n", strings.Repeat(" ---: |", len(paths)+3))
 	var findings []string
 	for _, s := range chosen {
 		t := &trial{Config: config, scenario: s, dir: filepath.Join(config.Dir, strings.ReplaceAll(s.name, ":", "-"))}
@@ -71,7 +71,7 @@ func (o outcome) row() (row string) {
 		}
 	}
 	const haproxy = 2
-	return row + fmt.Sprintf(" %d | %v |", o.elections, o.cells[haproxy].onset)
+	return row + fmt.Sprintf(" %d | %v | %v |", o.elections, o.cells[haproxy].onset, o.watch)
 }
 
 func (o outcome) findings(s scenario) (findings []string) {
@@ -82,6 +82,9 @@ func (o outcome) findings(s scenario) (findings []string) {
 		if c.lost != nil {
 			findings = append(findings, fmt.Sprintf("%s, %s: %v", s.name, paths[i].name, c.lost))
 		}
+	}
+	if o.watch.missed > 0 {
+		findings = append(findings, fmt.Sprintf("%s: HTTP watches through HAProxy missed %d changes", s.name, o.watch.missed))
 	}
 	if s.calm && o.elections > 0 {
 		findings = append(findings, s.name+": there was an election although no member was at fault")

@@ -47,6 +47,7 @@ type trial struct {
 // outcome is what a trial measured.
 type outcome struct {
 	cells     []cell // by path
+	watch     watchOutcome
 	elections uint64
 }
 
@@ -93,6 +94,10 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 		}
 		loads.Go(func() { histories[i] = service.Load(loading, store, requestsPerSecond, t.Seed<<8+uint64(i)) })
 	}
+	watches, err := t.watchOverHTTP(ctx)
+	if err != nil {
+		return o, err
+	}
 	if err := sleep(ctx, warmUp); err != nil {
 		return o, err
 	}
@@ -128,6 +133,7 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 	if err := t.crashes(); err != nil {
 		return o, err
 	}
+	o.watch = watches.finish(ctx)
 	term, err := t.termAtHealthyMember(ctx)
 	o.elections = term - before.Term
 	return o, err
