@@ -129,11 +129,9 @@ func Every(ctx context.Context, c *client.Client, queue string, period time.Dura
 	}
 }
 
-// EnqueueUnique enqueues a job unless one with that name is pending.
-func EnqueueUnique(ctx context.Context, c *client.Client, q *client.Queue, name string) (bool, error) {
-	res, err := c.Txn().If(client.Absent("pending/"+name)).
-		Then(client.OpPut("pending/"+name, nil, client.WithTTL(24*time.Hour)), q.OpEnqueue([]byte(name))).Commit(ctx)
-	return res.Succeeded, err
+// Reindex requests a run that starts after the call, and that does not overlap another one for the user.
+func Reindex(ctx context.Context, q *client.Queue, user string) (id string, err error) {
+	return q.Enqueue(ctx, []byte(user), client.Unique(user), client.Group(user))
 }
 
 // Jobs that are done by one worker each, and by another if that one dies.

@@ -105,6 +105,7 @@ type opJSON struct {
 	Delay     string          `json:"delay,omitempty"`
 	RunAt     string          `json:"run_at,omitempty"`
 	Group     string          `json:"group,omitempty"`
+	Unique    string          `json:"unique,omitempty"`
 	ID        string          `json:"id,omitempty"`
 	Receipt   string          `json:"receipt,omitempty"`
 }
@@ -125,7 +126,7 @@ func (op *Op) json() opJSON {
 		m := op.message.GetEnqueue()
 		j.Queue, j.Queue64 = bytesJSON(m.Queue)
 		j.Value, j.Value64 = bytesJSON(m.Value)
-		j.Delay, j.RunAt, j.Group = durationText(m.DelayMs), units.FormatDeadline(m.RunAtMs), string(m.Group)
+		j.Delay, j.RunAt, j.Group, j.Unique = durationText(m.DelayMs), units.FormatDeadline(m.RunAtMs), string(m.Group), string(m.Unique)
 	case opJob: // only Job.OpDone can be in a transaction
 		m := op.message.GetJob()
 		j.Queue, j.Queue64 = bytesJSON(m.Queue)
@@ -291,11 +292,14 @@ func (op *Op) result(data json.RawMessage, revision uint64) (res OpResult, err e
 		}
 		res.Patch = &PatchResult{Revision: revision, Version: j.Version, Sums: j.Sums}
 	case opEnqueue:
-		var j struct{ ID string }
+		var j struct {
+			ID     string
+			Merged bool
+		}
 		if err = json.Unmarshal(data, &j); err == nil && j.ID == "" {
 			err = missing("id")
 		}
-		res.Enqueue = &EnqueueResult{ID: j.ID}
+		res.Enqueue = &EnqueueResult{ID: j.ID, Merged: j.Merged}
 	}
 	return res, err
 }

@@ -360,6 +360,7 @@ type params struct {
 	delay      time.Duration
 	runAt      time.Time
 	group      string
+	unique     string
 
 	hasLease, hasTTL bool
 	keepLease        bool

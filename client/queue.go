@@ -22,6 +22,8 @@ import (
 //	queues/NAME/dead/ID      replaces jobs/ID after the last attempt
 //	queues/NAME/group/ID     the job's group; a blocked job has only this key and its payload
 //	queues/NAME/error/ID     why the last attempt failed
+//	queues/NAME/unique/ID    the job's unique key
+//	queues/NAME/settings/…   whether the queue is paused, and its retention
 const queuesPrefix = "queues/"
 
 // maxQueueName leaves room for the rest of the keys.
@@ -68,10 +70,11 @@ func (q *Queue) op(kind opKind, message *trivetpb.Op) Op {
 }
 
 type (
-	// EnqueueOption is an option for Enqueue: Delay, RunAt, Group, WithGuard, WithOwnership or
+	// EnqueueOption is an option for Enqueue: Delay, RunAt, Group, Unique, WithGuard, WithOwnership or
 	// WithIdempotencyKey.
 	EnqueueOption interface{ toEnqueue(*params) }
-	// DelayOption decides when a job becomes ready: Delay, RunAt or Group. Enqueue and OpEnqueue accept it.
+	// DelayOption decides whether and when a job runs: Delay, RunAt, Group or Unique. Enqueue and OpEnqueue
+	// accept it.
 	DelayOption struct{ set func(*params) }
 )
 
@@ -93,6 +96,12 @@ func RunAt(t time.Time) DelayOption { return DelayOption{func(p *params) { p.run
 // text of up to 256 bytes; "" is no group. Groups require feature level 8.
 func Group(name string) DelayOption { return DelayOption{func(p *params) { p.group = name }} }
 
+// Unique merges the request with a job of the same key that has not started: nothing is enqueued, and the ID is
+// that of the existing job, which keeps its payload, group and schedule. So a job always starts after the
+// request, even if one is running. To keep the two from overlapping, also use the key as the [Group]. The key is
+// UTF-8 text of up to 256 bytes; "" is none. It requires feature level 9.
+func Unique(key string) DelayOption { return DelayOption{func(p *params) { p.unique = key }} }
+
 func delayMS(d time.Duration) uint64 {
 	if d <= 0 {
 		return 0
@@ -102,8 +111,10 @@ func delayMS(d time.Duration) uint64 {
 
 // EnqueueResult is the result of OpEnqueue.
 type EnqueueResult struct {
-	// ID identifies the new job.
+	// ID identifies the job.
 	ID string
+	// Merged is set if the job already existed; see [Unique].
+	Merged bool
 }
 
 // Enqueue appends a job and returns its ID. Jobs are delivered in commit order. The size limit is
@@ -122,9 +133,9 @@ func (q *Queue) OpEnqueue(job []byte, opts ...DelayOption) Op {
 }
 
 func (q *Queue) enqueueOp(job []byte, p *params) Op {
-	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group)}
-	if !utf8.ValidString(p.group) { // JSON would change it
-		return Op{invalid: refusal("enqueue to "+shown(q.name), trivetpb.Code_BAD_REQUEST, "a group must be UTF-8 text")}
+	m := &trivetpb.EnqueueOp{Queue: []byte(q.name), Value: job, DelayMs: delayMS(p.delay), Group: []byte(p.group), Unique: []byte(p.unique)}
+	if !utf8.ValidString(p.group) || !utf8.ValidString(p.unique) { // JSON would change it
+		return Op{invalid: refusal("enqueue to "+shown(q.name), trivetpb.Code_BAD_REQUEST, "a group or unique key must be UTF-8 text")}
 	}
 	if p.runAt.After(time.UnixMilli(0)) {
 		m.RunAtMs = uint64(p.runAt.Add(time.Millisecond - 1).UnixMilli())

@@ -23,13 +23,9 @@ func (q *Queue) Stats(ctx context.Context, opts ...Freshness) (QueueStats, error
 	return info.QueueStats, err
 }
 
-// Info is like Stats, but also reports blocked jobs and the age of the backlog.
+// Info is like Stats, but also reports blocked jobs, the age of the backlog and the settings.
 func (q *Queue) Info(ctx context.Context, opts ...Freshness) (QueueInfo, error) {
-	p := freshnessParams(opts)
 	r := &request{op: "status of queue " + shown(q.name), method: http.MethodGet, path: q.path()}
-	if e := firstOf(q.check(r.op), p.addFreshness(r.op, q.c.Revision(), &r.query)); e != nil {
-		return QueueInfo{}, e
-	}
 	var info QueueInfo
 	r.decode = func(a *answer) error {
 		var doc queueJSON
@@ -42,7 +38,7 @@ func (q *Queue) Info(ctx context.Context, opts ...Freshness) (QueueInfo, error) 
 		info = doc.info(q.name, doc.Revision)
 		return nil
 	}
-	err := q.c.do(ctx, r)
+	err := q.read(ctx, r, opts)
 	return info, err
 }
 
@@ -55,10 +51,16 @@ type QueueInfo struct {
 	// OldestReady is how long the oldest ready job has waited, in whole seconds. It is 0 below feature
 	// level 8.
 	OldestReady time.Duration
+	// OldestBlocked is the same for blocked jobs, from level 9, and OldestBlockedGroup names that job's group.
+	OldestBlocked      time.Duration
+	OldestBlockedGroup string
+	Paused             bool
+	// DeadRetention is 0 unless it was set with [Queue.SetDeadRetention].
+	DeadRetention time.Duration
 }
 
-// Queues returns an iterator over the queues that have jobs and that the caller may read, by name.
-// Pages may come from different revisions. An error ends the iteration, as with [Client.List].
+// Queues returns an iterator over the queues that have jobs or settings and that the caller may read, by
+// name. Pages may come from different revisions. An error ends the iteration, as with [Client.List].
 func (c *Client) Queues(ctx context.Context, opts ...Freshness) iter.Seq2[QueueInfo, error] {
 	return func(yield func(QueueInfo, error) bool) {
 		for cursor, more := "", true; more; more = cursor != "" {
@@ -112,11 +114,46 @@ type queueJSON struct {
 	Revision, Ready, Delayed, Dead uint64
 	InFlight                       uint64 `json:"in_flight"`
 	Blocked                        uint64
-	OldestReadySeconds             int64 `json:"oldest_ready_seconds"`
+	OldestReadySeconds             int64  `json:"oldest_ready_seconds"`
+	OldestBlockedSeconds           int64  `json:"oldest_blocked_seconds"`
+	OldestBlockedGroup             string `json:"oldest_blocked_group"`
+	Paused                         bool
+	DeadRetention                  durationJSON `json:"dead_retention"`
 }
 
 func (j *queueJSON) info(name string, revision uint64) QueueInfo {
-	return QueueInfo{name, QueueStats{revision, j.Ready, j.InFlight, j.Delayed, j.Dead}, j.Blocked, time.Duration(j.OldestReadySeconds) * time.Second}
+	return QueueInfo{
+		Name: name, QueueStats: QueueStats{revision, j.Ready, j.InFlight, j.Delayed, j.Dead}, Blocked: j.Blocked,
+		OldestReady: time.Duration(j.OldestReadySeconds) * time.Second, OldestBlocked: time.Duration(j.OldestBlockedSeconds) * time.Second,
+		OldestBlockedGroup: j.OldestBlockedGroup, Paused: j.Paused, DeadRetention: time.Duration(j.DeadRetention),
+	}
+}
+
+// Pause stops the delivery of jobs to all workers until [Queue.Resume]. Running jobs finish, and new ones can
+// be enqueued. It requires feature level 9.
+func (q *Queue) Pause(ctx context.Context) error {
+	return q.set(ctx, "pause", &trivetpb.JobOp{Action: trivetpb.JobOp_PAUSE})
+}
+
+// Resume undoes [Queue.Pause]. It has no effect on a queue that is not paused.
+func (q *Queue) Resume(ctx context.Context) error {
+	return q.set(ctx, "resume", &trivetpb.JobOp{Action: trivetpb.JobOp_RESUME})
+}
+
+// SetDeadRetention makes the cluster delete each dead letter d after it died. A change restarts the time of
+// existing ones. d is rounded like a [Delay], and 0 keeps dead letters, which is the default. It requires
+// feature level 9.
+func (q *Queue) SetDeadRetention(ctx context.Context, d time.Duration) error {
+	if d < 0 {
+		return refusal("set the retention of queue "+shown(q.name), trivetpb.Code_BAD_REQUEST, "the retention must not be negative")
+	}
+	return q.set(ctx, "set the retention of", &trivetpb.JobOp{Action: trivetpb.JobOp_RETAIN, RetentionMs: delayMS(d)})
+}
+
+func (q *Queue) set(ctx context.Context, verb string, m *trivetpb.JobOp) error {
+	m.Queue = []byte(q.name)
+	_, err := q.c.write(ctx, jobCall, verb+" queue "+shown(q.name), q.op(opJob, &trivetpb.Op{Op: &trivetpb.Op_Job{Job: m}}), &noParams)
+	return err
 }
 
 // Len returns the number of jobs that are ready or in flight, and how many of them are in flight. It
@@ -176,7 +213,8 @@ func (q *Queue) Retry(ctx context.Context, id string, opts ...WriteOption) error
 	return q.change(ctx, trivetpb.JobOp_RETRY, id, "", 0, opts)
 }
 
-// Delete deletes a job in any state. It returns [ErrJobNotFound] if the job does not exist.
+// Delete deletes a job in any state. It returns [ErrJobNotFound] if the job does not exist. From feature
+// level 9, a running job keeps its [Group] blocked until its worker releases it or times out.
 func (q *Queue) Delete(ctx context.Context, id string, opts ...WriteOption) error {
 	return q.change(ctx, trivetpb.JobOp_DELETE, id, "", 0, opts)
 }

@@ -91,6 +91,10 @@ func (j *Job) Attempt() int { return j.attempt }
 // Group returns the job's [Group], or "".
 func (j *Job) Group() string { return j.group }
 
+// Suspect reports whether the job may crash its process: its previous attempt timed out, and this is at least
+// its third, or its last. A worker should run one suspect at a time, as [Queue.Work] does; see [SkipSuspects].
+func (j *Job) Suspect() bool { return j.suspect }
+
 // Receipt identifies this delivery. With it, another process can call [Queue.Ack], [Queue.Nack] or
 // [Queue.Extend].
 func (j *Job) Receipt() string { return j.receipt }

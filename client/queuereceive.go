@@ -34,8 +34,8 @@ const (
 	pollConnShare = 4
 )
 
-// ReceiveOption is an option for Receive, ReceiveBatch and Work: Visibility, MaxAttempts, Ordered or
-// MaxWait, which Work ignores.
+// ReceiveOption is an option for Receive, ReceiveBatch and Work: Visibility, MaxAttempts, Ordered, or
+// MaxWait and SkipSuspects, which Work ignores.
 type ReceiveOption struct{ set func(*receiver) }
 
 // Visibility sets how long a job stays in flight after its worker was last heard from. It is limited
@@ -51,6 +51,10 @@ func MaxAttempts(n int) ReceiveOption { return ReceiveOption{func(r *receiver) {
 // Ordered receives nothing while any job of the queue is in flight or delayed. If all workers use
 // it, jobs are processed in commit order, even across crashes and retries.
 func Ordered() ReceiveOption { return ReceiveOption{func(r *receiver) { r.ordered = true }} }
+
+// SkipSuspects leaves the jobs in the queue for which [Job.Suspect] would be true. It has no effect with
+// Ordered, and requires feature level 9.
+func SkipSuspects() ReceiveOption { return ReceiveOption{func(r *receiver) { r.skipSuspects = true }} }
 
 // MaxWait makes a receive return [ErrNotFound] if no job becomes ready within d, which may be 0.
 func MaxWait(d time.Duration) ReceiveOption { return ReceiveOption{func(r *receiver) { r.wait = d }} }
@@ -131,11 +135,11 @@ func (qs *queues) of(name string) *queueState {
 
 // receiver is one call of Receive or Take.
 type receiver struct {
-	q                  *Queue
-	op                 string
-	limit, maxAttempts int
-	visibility, wait   time.Duration
-	ordered            bool
+	q                     *Queue
+	op                    string
+	limit, maxAttempts    int
+	visibility, wait      time.Duration
+	ordered, skipSuspects bool
 	// fallback permits claims without server-side queues, and fellBack reports that the last claim
 	// was one.
 	fallback, fellBack bool
@@ -288,7 +292,7 @@ func (r *receiver) claimOnce(ctx context.Context) ([]*Job, error) {
 	}
 	op := q.op(opReceive, &trivetpb.Op{Op: &trivetpb.Op_Receive{Receive: &trivetpb.ReceiveOp{
 		Queue: []byte(q.name), Limit: uint32(r.limit), VisibilityMs: uint64(r.visibility.Milliseconds()),
-		MaxAttempts: uint32(r.maxAttempts), Ordered: r.ordered,
+		MaxAttempts: uint32(r.maxAttempts), Ordered: r.ordered, SkipSuspects: r.skipSuspects,
 	}}})
 	for {
 		sent := time.Now()
@@ -352,15 +356,16 @@ func (r *receiver) poll(ctx context.Context, wait time.Duration) ([]*Job, error)
 	// A repeated poll can only cost a job one attempt, which is better than failing the worker.
 	req := &request{
 		op: r.op, method: http.MethodPost, path: r.q.path() + "/receive", contentType: jsonType, write: true, idempotent: true,
-		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkEvery: maxCheckPause,
+		noTimeout: true, longPoll: true, nodeTimeout: wait + pollGrace, checkEvery: maxCheckPause, noUpgradeWait: r.skipSuspects,
 	}
 	body := struct {
-		Limit       int    `json:"limit"`
-		Visibility  string `json:"visibility"`
-		Wait        string `json:"wait,omitempty"`
-		MaxAttempts int    `json:"max_attempts,omitempty"`
-		Ordered     bool   `json:"ordered,omitempty"`
-	}{Limit: r.limit, Visibility: r.visibility.String(), MaxAttempts: r.maxAttempts, Ordered: r.ordered}
+		Limit        int    `json:"limit"`
+		Visibility   string `json:"visibility"`
+		Wait         string `json:"wait,omitempty"`
+		MaxAttempts  int    `json:"max_attempts,omitempty"`
+		Ordered      bool   `json:"ordered,omitempty"`
+		SkipSuspects bool   `json:"skip_suspects,omitempty"`
+	}{Limit: r.limit, Visibility: r.visibility.String(), MaxAttempts: r.maxAttempts, Ordered: r.ordered, SkipSuspects: r.skipSuspects}
 	until := time.Now().Add(wait)
 	req.attemptFunc = func(ctx context.Context, n *node, timeout time.Duration) *Error {
 		// A retry waits only for the remaining time.

@@ -19,6 +19,8 @@ const (
 	// workPoll is the wait of a worker's polls. They run to their end at shutdown, because canceling one
 	// could lose a job that is on its way.
 	workPoll = 2 * time.Second
+	// suspectPoll replaces workPoll while a suspect runs, since the next suspect waits for the poll to end.
+	suspectPoll = 200 * time.Millisecond
 	// workStall is how long a receive may take before the worker warns.
 	workStall = workPoll + pollGrace
 	// handlerExit is how long a canceled handler has to return, and jobEnd how long its job's outcome then
@@ -83,6 +85,9 @@ func (e permanentError) Unwrap() error { return e.error }
 // waits for the handler before it starts the next of the group. Jobs that a shutdown or an outage
 // interrupts keep their attempt.
 //
+// Work runs one [Job.Suspect] at a time, and keeps its other slots busy. Below feature level 9, it instead
+// receives nothing until the suspect has finished or the visibility timeout has passed.
+//
 // Work returns nil after the shutdown. It returns an error if the client is closed, if the cluster
 // refuses its first receive, or if its token is denied for a minute.
 func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) error, opts ...WorkOption) error {
@@ -99,6 +104,7 @@ func (q *Queue) Work(ctx context.Context, handle func(context.Context, *Job) err
 	if e := w.check(); e != nil {
 		return e
 	}
+	w.skipSuspects = false
 	if w.fallback = !w.ordered; w.ordered {
 		w.concurrency = 1
 	}
@@ -136,6 +142,8 @@ type worker struct {
 	// full is set while receiveAll waits for a slot.
 	full   atomic.Bool
 	groups groupHolders
+	// suspect is closed when the running suspect has finished; nil if there is none. receiveAll owns it.
+	suspect chan struct{}
 	// At shutdown, handling bounds the handlers, and ending the acks and nacks.
 	handling, ending context.Context
 	jobs             sync.WaitGroup
@@ -168,9 +176,13 @@ func (w *worker) receiveAll(ctx context.Context) error {
 		stalled := time.AfterFunc(workStall, func() {
 			w.log.Warn("trivet: the cluster is not responding; waiting for it", "queue", w.q.name)
 		})
-		if idle {
+		besideSuspect := w.runsSuspect()
+		switch {
+		case besideSuspect:
+			jobs, err = w.receiveOthers(receiving)
+		case idle:
 			jobs, err = w.await(receiving, time.Now().Add(workPoll))
-		} else {
+		default:
 			jobs, err = w.claimOnce(receiving)
 		}
 		if warned := !stalled.Stop() || failures > 0; warned && err == nil && ctx.Err() == nil {
@@ -185,6 +197,8 @@ func (w *worker) receiveAll(ctx context.Context) error {
 		switch {
 		case err == nil, ctx.Err() != nil:
 			failures = 0
+		case besideSuspect && unsupported(err):
+			w.awaitSuspect(ctx)
 		case errors.Is(err, ErrClosed), !accepted && (errors.Is(err, ErrDenied) || errors.Is(err, ErrBadRequest)),
 			!deniedSince.IsZero() && time.Since(deniedSince) >= deniedFor:
 			return err
@@ -213,8 +227,7 @@ func (w *worker) awaitSlots(ctx context.Context) bool {
 	return ctx.Err() == nil
 }
 
-// start runs a job in the background. If the job may crash the process, start waits for it, up to the
-// visibility timeout, so that two such jobs do not use up each other's attempts.
+// start runs a job in the background.
 func (w *worker) start(ctx context.Context, job *Job) {
 	w.claimed <- struct{}{}
 	job.retrying = w.ending
@@ -225,12 +238,37 @@ func (w *worker) start(ctx context.Context, job *Job) {
 		w.process(ctx, job)
 	})
 	if job.suspect {
-		select {
-		case <-finished:
-		case <-ctx.Done():
-		case <-time.After(w.visibility):
-		}
+		w.suspect = finished
 	}
+}
+
+// runsSuspect reports whether a job is running that may crash the process. No second one may start, or they
+// would use up each other's attempts.
+func (w *worker) runsSuspect() bool {
+	select {
+	case <-w.suspect:
+		w.suspect = nil
+	default:
+	}
+	return w.suspect != nil
+}
+
+// receiveOthers receives jobs that are not suspects. It polls, because an older member would reject a whole
+// batch for the field that it does not know.
+func (w *worker) receiveOthers(ctx context.Context) ([]*Job, error) {
+	others := w.receiver
+	others.skipSuspects = true
+	return others.poll(ctx, suspectPoll)
+}
+
+// awaitSuspect is for a cluster that cannot skip suspects. Its limit keeps a long job from stalling the worker.
+func (w *worker) awaitSuspect(ctx context.Context) {
+	select {
+	case <-w.suspect:
+	case <-ctx.Done():
+	case <-time.After(w.visibility):
+	}
+	w.suspect = nil
 }
 
 // exclusive reports whether other jobs must not start before the job's handler has returned.
@@ -273,7 +311,9 @@ func (w *worker) process(ctx context.Context, job *Job) {
 	}
 	freeClaimed()
 	if err == nil {
-		err = job.Done(w.ending)
+		if err = job.Done(w.ending); errors.Is(err, ErrJobLost) && job.group != "" {
+			_ = job.nack(w.ending, Nack{Refund: true}) // a deleted job holds its group until then
+		}
 	} else {
 		err = job.ReleaseWith(w.ending, n)
 	}

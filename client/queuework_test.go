@@ -295,15 +295,20 @@ func TestPeriodicAndUniqueJobsAreEnqueuedOnce(t *testing.T) {
 		var instances sync.WaitGroup
 		for range 3 {
 			instances.Go(func() { Every(ctx, c, "ticks", 2*time.Second) })
-			instances.Go(func() { _, _ = EnqueueUnique(ctx, c, q, "report") })
+			instances.Go(func() { _, _ = Reindex(ctx, q, "ann") })
 		}
 		instances.Wait()
 		requireStats(t, c.Queue("ticks"), client.QueueStats{Ready: 3})
 		requireStats(t, q, client.QueueStats{Ready: 1})
-		require.NoError(t, receive(t, q).Done(t.Context(), client.OpDelete("pending/report")))
-		added, err := EnqueueUnique(t.Context(), c, q, "report")
+		running := receive(t, q)
+		id, err := Reindex(t.Context(), q, "ann")
 		require.NoError(t, err)
-		require.True(t, added)
+		require.NotEqual(t, running.ID(), id, "a job that has started may miss the change")
+		for _, opts := range [][]client.TxnOption{nil, {client.WithIdempotencyKey("k")}} {
+			res, err := c.Txn().Then(q.OpEnqueue(nil, client.Unique("ann"))).Commit(t.Context(), opts...)
+			require.NoError(t, err)
+			require.Equal(t, &client.EnqueueResult{ID: id, Merged: true}, res.Results[0].Enqueue)
+		}
 	})
 }
 

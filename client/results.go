@@ -291,7 +291,7 @@ func txnResultAt(p *trivetpb.TxnResult, revision uint64, t *Txn) TxnResult {
 			out.Patch = patchResultOf(r, revision)
 		case *trivetpb.Result_Job:
 			if len(o.Job.Id) > 0 {
-				out.Enqueue = &EnqueueResult{ID: string(o.Job.Id)}
+				out.Enqueue = &EnqueueResult{ID: string(o.Job.Id), Merged: o.Job.Merged}
 			}
 		}
 		txn.Results[i] = out
@@ -319,7 +319,7 @@ func resolutionOf(kind callKind, res *trivetpb.Result) *Resolution {
 	case patchCall:
 		r.Patch = patchResultOf(res, res.Revision)
 	case enqueueCall:
-		r.Enqueue = &EnqueueResult{ID: string(res.GetJob().GetId())}
+		r.Enqueue = &EnqueueResult{ID: string(res.GetJob().GetId()), Merged: res.GetJob().GetMerged()}
 	case receiveCall:
 		r.received = res.GetReceive()
 	case otherCall:

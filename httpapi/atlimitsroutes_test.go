@@ -251,6 +251,12 @@ func (m *limitsMember) generators() (all []generator) {
 	}
 	add("POST /v1/queues/{queue}/jobs/{id}/retry", func() []string { return []string{dead() + "/retry"} })
 	add("DELETE /v1/queues/{queue}/jobs/{id}", func() []string { return []string{dead()} })
+	add("GET /v1/queues/{queue}/jobs/{id}", func() []string { return []string{dead()} })
+	enqueue(manyEntries, func(int) string { return "long" }, "v")
+	fixed("GET /v1/queues/{queue}/jobs", "/v1/queues/long/jobs?state=ready&"+page)
+	fixed("POST /v1/queues/{queue}/pause", "/v1/queues/"+longName+"/pause")
+	fixed("POST /v1/queues/{queue}/resume", "/v1/queues/"+longName+"/resume")
+	fixed("PUT /v1/queues/{queue}/retention", "/v1/queues/"+longName+"/retention", `{"dead":"3650d"}`)
 
 	// Indexes.
 	const fields = `"fields":[{"field":"/a","type":"decimal"},{"field":"/b","type":"decimal"},{"field":"/c","type":"decimal"},{"field":"/d","type":"decimal"}]`

@@ -134,7 +134,7 @@ func resultStatus(res *trivetpb.Result, problem *trivetpb.Problem) int {
 	switch {
 	case problem != nil:
 		return problem.Cause().Info().Status
-	case res.GetPut().GetCreated(), len(res.GetJob().GetId()) > 0:
+	case res.GetPut().GetCreated(), len(res.GetJob().GetId()) > 0 && !res.GetJob().Merged:
 		return 201
 	}
 	return 200
@@ -168,6 +168,9 @@ func (d *document) appendResultFields(op *trivetpb.Op, res *trivetpb.Result) {
 		d.buf.b = appendPatch(d.buf.b, r.Patch)
 	case *trivetpb.Result_Job:
 		d.buf.b = strictjson.AppendBytes(d.buf.b, "id", r.Job.Id)
+		if r.Job.Merged {
+			d.buf.b = append(d.buf.b, `,"merged":true`...)
+		}
 	case *trivetpb.Result_Receive:
 		d.appendJobs(r.Receive.Jobs)
 	}

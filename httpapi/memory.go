@@ -102,6 +102,11 @@ func (c *call) listLength() uint64 {
 	case "/v1/pools/{pool}/targets":
 		pool, _ := data.Pool(c.pathPart(0))
 		return uint64(pool.Instances)
+	case "/v1/queues/{queue}/jobs":
+		q, _ := data.Queue(c.pathVariable("{queue}"))
+		return q.Ready + q.InFlight + q.Delayed + q.Blocked + q.Dead
+	case "/v1/queues/{queue}/jobs/{id}":
+		return 1
 	case "/v1/leases":
 		return data.Stats().Leases
 	case "/v1/locks":

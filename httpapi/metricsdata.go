@@ -30,8 +30,12 @@ func queuesNow(data *store.Store) (queues []store.QueueInfo) {
 		others.Delayed += q.Delayed
 		others.Dead += q.Dead
 		others.Blocked += q.Blocked
-		if oldestReadySeconds(q) > oldestReadySeconds(others) {
+		others.Paused = others.Paused || q.Paused
+		if secondsSince(q.ReadySinceMS) > secondsSince(others.ReadySinceMS) {
 			others.ReadySinceMS = q.ReadySinceMS
+		}
+		if secondsSince(q.BlockedSinceMS) > secondsSince(others.BlockedSinceMS) {
+			others.BlockedSinceMS = q.BlockedSinceMS
 		}
 	}
 	if others.Name != "" {
@@ -65,7 +69,23 @@ func dataRows(row func(kind prometheus.ValueType, name, help string, collect fun
 	row(prometheus.GaugeValue, "trivet_queue_oldest_ready_seconds", "How long the queue's oldest ready job has waited for a worker; 0 if none is ready.",
 		func(f *nodeFigures, emit func(float64, ...string)) {
 			for _, q := range f.queues {
-				emit(float64(oldestReadySeconds(q)), q.Name)
+				emit(float64(secondsSince(q.ReadySinceMS)), q.Name)
+			}
+		}, "queue")
+	row(prometheus.GaugeValue, "trivet_queue_oldest_blocked_seconds", "How long the queue's oldest blocked job has waited for its group; 0 if none is blocked.",
+		func(f *nodeFigures, emit func(float64, ...string)) {
+			for _, q := range f.queues {
+				emit(float64(secondsSince(q.BlockedSinceMS)), q.Name)
+			}
+		}, "queue")
+	row(prometheus.GaugeValue, "trivet_queue_paused", "1 if the queue is paused, otherwise 0.",
+		func(f *nodeFigures, emit func(float64, ...string)) {
+			for _, q := range f.queues {
+				paused := 0.0
+				if q.Paused {
+					paused = 1
+				}
+				emit(paused, q.Name)
 			}
 		}, "queue")
 	states := []trivetpb.SnapshotIndex_State{trivetpb.SnapshotIndex_BUILDING, trivetpb.SnapshotIndex_READY, trivetpb.SnapshotIndex_FAILED}

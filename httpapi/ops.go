@@ -59,6 +59,7 @@ const (
 	fieldError
 	fieldDead
 	fieldRefund
+	fieldUnique
 )
 
 var opFields = []string{
@@ -74,7 +75,7 @@ var opFields = []string{
 	fieldMinCreateRevision: "min_create_revision", fieldMaxCreateRevision: "max_create_revision",
 	fieldJSON: "json", fieldKeepLease: "keep_lease", fieldMin: "min", fieldMax: "max", fieldAdd: "add",
 	fieldQueue: "queue", fieldID: "id", fieldReceipt: "receipt", fieldDelay: "delay",
-	fieldRunAt: "run_at", fieldGroup: "group", fieldError: "error", fieldDead: "dead", fieldRefund: "refund",
+	fieldRunAt: "run_at", fieldGroup: "group", fieldError: "error", fieldDead: "dead", fieldRefund: "refund", fieldUnique: "unique",
 }
 
 var (
@@ -100,7 +101,7 @@ var opForms = map[string]strictjson.FieldSet{
 	"touch":  strictjson.Fields(fieldOp, fieldTTL) | keyFields | ofWrites,
 	"patch":  strictjson.Fields(fieldOp, fieldJSON, fieldAdd, fieldIfMatch) | keyFields | ofWrites,
 
-	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay, fieldRunAt, fieldGroup) | valueFields | ofWrites,
+	"enqueue":    strictjson.Fields(fieldOp, fieldQueue, fieldDelay, fieldRunAt, fieldGroup, fieldUnique) | valueFields | ofWrites,
 	"ack":        jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
 	"nack":       jobFields | strictjson.Fields(fieldReceipt, fieldDelay, fieldError, fieldDead, fieldRefund) | ofWrites,
 	"extend":     jobFields | strictjson.Fields(fieldReceipt) | ofWrites,
@@ -120,7 +121,7 @@ type opValues struct {
 	min, max                     *int64
 	increments                   []*trivetpb.Increment
 	queue, id, receipt           []byte
-	group, failure               []byte
+	group, unique, failure       []byte
 	delayMS, runAtMS             uint64
 	dead, refund                 bool
 	// ranged and txn are pointers, so that other operations do not allocate room for them.
@@ -210,6 +211,8 @@ func (d *decoder) decodeOpField(place int, v *opValues) (err *strictjson.Error) 
 		v.runAtMS, err = d.deadline()
 	case fieldGroup:
 		v.group, err = d.Raw()
+	case fieldUnique:
+		v.unique, err = d.Raw()
 	case fieldError:
 		v.failure, err = d.Raw()
 	case fieldDead:

@@ -26,7 +26,7 @@ func (v *opValues) buildQueueOp(seen strictjson.FieldSet) (*trivetpb.Op, string)
 		return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: job}}, ""
 	}
 	value, wrong := v.value(seen)
-	enqueue := &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS, RunAtMs: v.runAtMS, Group: v.group}
+	enqueue := &trivetpb.EnqueueOp{Queue: v.queue, Value: value, DelayMs: v.delayMS, RunAtMs: v.runAtMS, Group: v.group, Unique: v.unique}
 	return &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: enqueue}}, wrong
 }
 
@@ -51,5 +51,25 @@ func queueWrite(kind string) handler {
 			return badRequest("%s", wrong)
 		}
 		return c.checkAndWriteOp(op)
+	}
+}
+
+// queueSetting returns the handler that pauses or resumes a queue, or sets its retention.
+func queueSetting(action trivetpb.JobOp_Action) handler {
+	return func(c *call) *trivetpb.Problem {
+		op := &trivetpb.JobOp{Action: action, Queue: []byte(c.pathVariable("{queue}"))}
+		f := form{fields: []string{"dead"}, needed: strictjson.Fields(0), read: func(d *decoder, _ int) (err *strictjson.Error) {
+			if op.RetentionMs, err = d.duration(0, maxTTL); op.RetentionMs != 0 {
+				op.RetentionMs = max(op.RetentionMs, store.MinTTLMS)
+			}
+			return err
+		}}
+		if action != trivetpb.JobOp_RETAIN {
+			f = f.only(0, 0)
+		}
+		if _, p := c.readForm(smallDocumentBytes, f); p != nil {
+			return p
+		}
+		return c.checkAndWriteOp(&trivetpb.Op{Op: &trivetpb.Op_Job{Job: op}})
 	}
 }

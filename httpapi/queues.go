@@ -14,14 +14,8 @@ import (
 
 // getQueue serves GET /v1/queues/{queue}. An unused queue is empty, not missing.
 func (s *Server) getQueue(c *call) *trivetpb.Problem {
-	name := c.pathVariable("{queue}")
-	if p := store.CheckQueueName([]byte(name)); p != nil {
-		return p
-	}
-	if p := c.mayReadQueue(name); p != nil {
-		return p
-	}
-	if p := c.awaitQueues(); p != nil {
+	name, p := c.awaitQueue()
+	if p != nil {
 		return p
 	}
 	var info store.QueueInfo
@@ -34,7 +28,7 @@ func (s *Server) getQueue(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// listQueues serves GET /v1/queues: one page of the queues that have jobs and that the caller may read,
+// listQueues serves GET /v1/queues: one page of the queues that have jobs or settings and that the caller may read,
 // by name. The cursor names only such queues, so it reveals no others.
 func (s *Server) listQueues(c *call) *trivetpb.Problem {
 	limit, p := c.listLimit()
@@ -106,6 +100,18 @@ func (c *call) awaitQueues() *trivetpb.Problem {
 	return c.awaitFreshness()
 }
 
+// awaitQueue is awaitQueues for a read of the queue that the path names.
+func (c *call) awaitQueue() (name string, _ *trivetpb.Problem) {
+	name = c.pathVariable("{queue}")
+	if p := store.CheckQueueName([]byte(name)); p != nil {
+		return "", p
+	}
+	if p := c.mayReadQueue(name); p != nil {
+		return "", p
+	}
+	return name, c.awaitQueues()
+}
+
 func (c *call) mayReadQueue(name string) *trivetpb.Problem {
 	return c.may(func(t *access.Token) *trivetpb.Problem { return t.Queue([]byte(name), access.Read) })
 }
@@ -118,16 +124,25 @@ func appendQueueCounts(b []byte, info store.QueueInfo) []byte {
 	if info.Blocked > 0 {
 		b = appendNumber(b, `,"blocked":`, info.Blocked)
 	}
-	if age := oldestReadySeconds(info); age > 0 {
+	if age := secondsSince(info.ReadySinceMS); age > 0 {
 		b = appendNumber(b, `,"oldest_ready_seconds":`, age)
+	}
+	if age := secondsSince(info.BlockedSinceMS); age > 0 {
+		b = appendLabel(appendNumber(b, `,"oldest_blocked_seconds":`, age), "oldest_blocked_group", []byte(info.BlockedGroup))
+	}
+	if info.Paused {
+		b = append(b, `,"paused":true`...)
+	}
+	if info.RetentionMS > 0 {
+		b = appendDuration(b, `,"dead_retention":`, info.RetentionMS)
 	}
 	return b
 }
 
-// oldestReadySeconds uses this member's clock, because an idle cluster replicates no time.
-func oldestReadySeconds(info store.QueueInfo) uint64 {
-	if info.ReadySinceMS == 0 {
+// secondsSince returns 0 for an unknown time. It uses this member's clock, because an idle cluster replicates no time.
+func secondsSince(unixMS uint64) uint64 {
+	if unixMS == 0 {
 		return 0
 	}
-	return uint64(max(time.Now().UnixMilli()-int64(info.ReadySinceMS), 0) / 1000)
+	return uint64(max(time.Now().UnixMilli()-int64(unixMS), 0) / 1000)
 }

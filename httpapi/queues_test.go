@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"testing"
@@ -59,6 +60,52 @@ func TestJobLifecycle(t *testing.T) {
 	}
 }
 
+func TestJobsAreListedMergedPausedAndRetained(t *testing.T) {
+	d := newDataServer(t, Config{})
+	const unique = `{"json":{"n":1},"group":"ann","unique":"u"}`
+	var first struct{ ID string }
+	d.expect("POST /v1/queues/q/jobs", unique, 201, "").loosely(t, &first)
+	d.expect("POST /v1/queues/q/jobs", unique, 200, `{"id":"`+first.ID+`","merged":true,"revision":`)
+	d.expect("POST /v1/txn", `{"then":[{"op":"enqueue","queue":"q","value":"","unique":"u"}]}`, 200, `{"status":200,"id":"`+first.ID+`","merged":true}`)
+	d.expect("POST /v1/queues/q/pause", "", 200, `{"revision":`)
+	d.expect("PUT /v1/queues/q/retention", `{"dead":"1d"}`, 200, `{"revision":`)
+	d.expect("GET /v1/queues/q", "", 200, `"paused":true,"dead_retention":"24h0m0s"}`)
+	d.expect("GET /metrics", "", 200, `trivet_queue_paused{queue="q"} 1`)
+	d.expect("POST /v1/queues/q/receive", `{"skip_suspects":true}`, 200, `"jobs":[]`)
+	d.expect("POST /v1/queues/q/resume", "", 200, "")
+
+	_, job, receipt := d.receiveOne(first.ID)
+	d.expect("GET "+job+"?values=json", "", 200, `"state":"in_flight","json":{"n":1},"attempts":1,"group":"ann","unique":"u","remaining":"`)
+	d.expect("POST /v1/queues/q/jobs", unique, 201, "")
+	d.expect("POST /v1/queues/q/jobs", `{"value":"third","group":"ann"}`, 201, "")
+	d.expect("POST /v1/queues/q/jobs", `{"value":"later","run_at":"2999-01-01T00:00:00Z"}`, 201, "")
+	d.expect("GET /v1/queues/q/jobs?state=delayed", "", 200, `"value":"later","attempts":0,"run_at":"2999-01-01T00:00:00Z"}]}`)
+	var page struct{ Next string }
+	d.expect("GET /v1/queues/q/jobs?state=blocked&limit=1", "", 200, `"unique":"u"}],"next":`).loosely(t, &page)
+	d.expect("GET /v1/queues/q/jobs?state=blocked&limit=1&cursor="+page.Next, "", 200, `"value":"third","attempts":0,"group":"ann"}]}`)
+	d.expect("POST "+job+"/nack", "{"+receipt+`,"dead":true,"error":"boom"}`, 200, "")
+	d.expect("GET /v1/queues/q/jobs?state=dead", "", 200, `"error":"boom","remaining":"`)
+	d.node.advance(t, 25*time.Hour)
+	d.expect("GET "+job, "", 404, "not_found")
+	d.expect("PUT /v1/queues/q/retention", `{"dead":"0s"}`, 200, "")
+	require.NotContains(t, d.expect("GET /v1/queues/q", "", 200, "").body, "retention")
+}
+
+func TestLargePayloadsEndAPageOfJobs(t *testing.T) {
+	d := newDataServer(t, Config{})
+	for range 5 {
+		d.node.apply1(t, &trivetpb.Op{Op: &trivetpb.Op_Enqueue{Enqueue: &trivetpb.EnqueueOp{Queue: []byte("q"), Value: bytes.Repeat([]byte("v"), jobPageBytes/4)}}})
+	}
+	var page struct {
+		Jobs []struct{}
+		Next string
+	}
+	d.expect("GET /v1/queues/q/jobs?state=ready", "", 200, "").loosely(t, &page)
+	require.Len(t, page.Jobs, 4)
+	d.expect("GET /v1/queues/q/jobs?state=ready&cursor="+page.Next, "", 200, "").loosely(t, &page)
+	require.Len(t, page.Jobs, 1)
+}
+
 func TestInvalidQueueRequests(t *testing.T) {
 	d := newDataServer(t, Config{MaxValueBytes: 4})
 	d.expect("POST /v1/queues/a%2Fb/jobs", `{"json":1}`, 400, "slash")
@@ -66,6 +113,10 @@ func TestInvalidQueueRequests(t *testing.T) {
 	d.expect("POST /v1/queues/q/jobs", `{}`, 400, "value is missing")
 	d.expect("POST /v1/queues/q/jobs", `{"json":12345}`, 413, `"limit":4`)
 	d.expect("POST /v1/queues/q/jobs", `{"json":1,"queue":"other"}`, 400, "no such field")
+	d.expect("GET /v1/queues/q/jobs", "", 400, "state must be")
+	d.expect("PUT /v1/queues/q/retention", "", 400, "dead")
+	d.expect("PUT /v1/queues/q/retention", `{"dead":"-1h"}`, 400, "dead")
+	d.expect("POST /v1/queues/q/pause", `{"dead":"1h"}`, 400, "no such field")
 	d.expect("POST /v1/queues/q/jobs/i/ack", "", 400, "receipt is missing")
 	d.expect("POST /v1/queues/q/receive", `{"limit":101}`, 400, "to 100")
 	d.expect("POST /v1/queues/q/receive", `{"wait":"61s"}`, 400, "to 1m")

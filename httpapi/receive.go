@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	"bytes"
 	"context"
 	"math"
 	"slices"
@@ -22,10 +21,12 @@ const (
 	receiveWait
 	receiveMaxAttempts
 	receiveOrdered
+	receiveSkipSuspects
 )
 
 var receiveFields = []string{
 	receiveLimit: "limit", receiveVisibility: "visibility", receiveWait: "wait", receiveMaxAttempts: "max_attempts", receiveOrdered: "ordered",
+	receiveSkipSuspects: "skip_suspects",
 }
 
 // receive serves POST /v1/queues/{queue}/receive. The request's timeout is in addition to its wait.
@@ -108,6 +109,8 @@ func (c *call) readReceive() (op *trivetpb.ReceiveOp, wait time.Duration, p *tri
 			maxAttempts, err = d.Uint(math.MaxUint32)
 		case receiveOrdered:
 			op.Ordered, err = d.Bool()
+		case receiveSkipSuspects:
+			op.SkipSuspects, err = d.Bool()
 		}
 		return err
 	}})
@@ -126,9 +129,7 @@ func (d *document) appendJobs(jobs []*trivetpb.Job) {
 		b := strictjson.AppendBytes(append(d.buf.b, '{'), "id", job.Id)
 		b = appendValue(append(b, ','), job.Value, d.c.valueForm)
 		b = appendNumber(b, `,"attempt":`, job.Attempt)
-		if len(job.Group) > 0 {
-			b = strictjson.AppendBytes(append(b, ','), "group", bytes.ToValidUTF8(job.Group, nil))
-		}
+		b = appendLabel(b, "group", job.Group)
 		if job.Suspect {
 			b = append(b, `,"suspect":true`...)
 		}

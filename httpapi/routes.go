@@ -82,10 +82,21 @@ func (s *Server) resources() []*resource {
 		{path: "/v1/queues/{queue}/receive", lasting: true, methods: map[string]method{
 			http.MethodPost: {s.receive, []string{"values"}, needsRule},
 		}},
+		{path: "/v1/queues/{queue}/pause", methods: map[string]method{
+			http.MethodPost: {queueSetting(trivetpb.JobOp_PAUSE), nil, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/resume", methods: map[string]method{
+			http.MethodPost: {queueSetting(trivetpb.JobOp_RESUME), nil, needsRule},
+		}},
+		{path: "/v1/queues/{queue}/retention", methods: map[string]method{
+			http.MethodPut: {queueSetting(trivetpb.JobOp_RETAIN), nil, needsRule},
+		}},
 		{path: "/v1/queues/{queue}/jobs", methods: map[string]method{
+			http.MethodGet:  {s.listJobs, with(readParams, "state", "limit", "cursor", "values"), needsRule},
 			http.MethodPost: {queueWrite("enqueue"), nil, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/jobs/{id}", methods: map[string]method{
+			http.MethodGet:    {s.getJob, with(readParams, "values"), needsRule},
 			http.MethodDelete: {queueWrite("delete_job"), nil, needsRule},
 		}},
 		{path: "/v1/queues/{queue}/jobs/{id}/ack", methods: map[string]method{

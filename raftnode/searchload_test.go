@@ -135,8 +135,10 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		&trivetpb.AddOp{Key: name, Delta: 1},
 		&trivetpb.TouchOp{Key: key, TtlMs: ttl},
 		&trivetpb.PatchOp{Key: key, Merge: document},
-		&trivetpb.EnqueueOp{Queue: name, Value: document, DelayMs: oneOf(g.rnd, 0, ttl), Group: oneOf(g.rnd, nil, id)},
-		&trivetpb.ReceiveOp{Queue: name, Limit: 1, VisibilityMs: ttl, MaxAttempts: 2},
+		&trivetpb.EnqueueOp{Queue: name, Value: document, DelayMs: oneOf(g.rnd, 0, ttl), Group: oneOf(g.rnd, nil, id), Unique: oneOf(g.rnd, nil, id)},
+		&trivetpb.ReceiveOp{Queue: name, Limit: 1, VisibilityMs: ttl, MaxAttempts: 2, SkipSuspects: oneOf(g.rnd, false, true)},
+		&trivetpb.JobOp{Action: oneOf(g.rnd, trivetpb.JobOp_PAUSE, trivetpb.JobOp_RESUME, trivetpb.JobOp_RESUME), Queue: name},
+		&trivetpb.JobOp{Action: trivetpb.JobOp_RETAIN, Queue: name, RetentionMs: oneOf(g.rnd, 0, ttl)},
 		&trivetpb.TxnOp{
 			If:   []*trivetpb.Compare{{Key: key, Target: trivetpb.Compare_VERSION}},
 			Then: []*trivetpb.Op{put},
@@ -144,7 +146,8 @@ func (g *commandSource) all() (commands []*trivetpb.Command) {
 		},
 	}
 	if g.job != nil {
-		ops = append(ops, &trivetpb.JobOp{Action: oneOf(g.rnd, trivetpb.JobOp_ACK, trivetpb.JobOp_NACK), Queue: name, Id: g.job.Id, Receipt: g.job.Receipt})
+		ops = append(ops, &trivetpb.JobOp{Action: oneOf(g.rnd, trivetpb.JobOp_ACK, trivetpb.JobOp_NACK), Queue: name, Id: g.job.Id, Receipt: g.job.Receipt},
+			&trivetpb.JobOp{Action: trivetpb.JobOp_DELETE, Queue: name, Id: g.job.Id})
 	}
 	for _, op := range ops {
 		commands = append(commands, wrapIn(new(trivetpb.Command), wrapIn(new(trivetpb.Op), op)))

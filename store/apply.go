@@ -208,6 +208,11 @@ func (a *applier) try(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Pr
 				return unknownBefore(what)
 			}
 		}
+		if a.settings.Level < LevelQueueControl {
+			if what := queueControlIn(op.Op); what != "" {
+				return unknownBefore(what)
+			}
+		}
 		if p := check(op.Op, boundsAt(a.settings.Level), 0); p != nil {
 			return p
 		}

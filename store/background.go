@@ -3,7 +3,8 @@ package store
 import "cmp"
 
 // Background work is what no request waits for: ending what is due, building indexes, counting a prefix
-// for its quota, and removing stale index entries. The leader proposes an Expire command while there is any.
+// for its quota, removing stale index entries, and applying a queue's retention. The leader proposes an
+// Expire command while there is any.
 //
 // Each command divides its work equally among the sources that have some, and each source completes at
 // least one item. So no backlog delays another, and an Expire does no harm if a leader proposes it twice.
@@ -40,6 +41,9 @@ func (a *applier) steps() (steps []step) {
 	if a.stale.len() > 0 {
 		steps = append(steps, a.sweepStale)
 	}
+	if a.retaining.Len() > 0 {
+		steps = append(steps, a.retainUntil)
+	}
 	for i := range a.quotas {
 		if q := &a.quotas[i]; q.Counting() {
 			steps = append(steps, func(until uint64) { a.countUntil(q, until) })
@@ -55,7 +59,7 @@ func (a *applier) steps() (steps []step) {
 
 // hasSteps reports whether there is background work that needs no deadline.
 func (st *state) hasSteps() bool {
-	return st.stale.len() > 0 || st.building() != nil || st.quotas.counting() != nil
+	return st.stale.len() > 0 || st.retaining.Len() > 0 || st.building() != nil || st.quotas.counting() != nil
 }
 
 func (a *applier) classesDue() (n int) {

@@ -83,6 +83,7 @@ func requireDerivedSound(t require.TestingT, st *state) {
 	require.Equal(t, []uint64{again.totals.indexBytes, uint64(again.totals.ttls)}, []uint64{st.totals.indexBytes, uint64(st.totals.ttls)})
 	again.loadQueues()
 	require.Equal(t, again.queues.Len(), st.queues.Len())
+	require.Equal(t, fmt.Sprint(again.retaining.Keys()), fmt.Sprint(st.retaining.Keys()))
 	again.queues.Scan(func(name string, want *queue) bool {
 		q, _ := st.queues.Get(name)
 		require.Equal(t, want.keys, q.keys)

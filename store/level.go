@@ -54,7 +54,9 @@ import (
 //	   without a token sees the idempotency keys of all token names (identityscope.go); all work is
 //	   charged (work.go) and background work takes turns (background.go); large deletes leave stale index
 //	   entries (indexstale.go); strict indexes; prefix quotas can count index entries; follower entries end with their token;
-//	   idempotency keys with small results are charged less (keyed.go)
+//	   idempotency keys with small results are charged less (keyed.go);
+//	   unique jobs, pauses and retention (queuesettings.go); only suspects are delivered alone; scheduled jobs
+//	   join the end of their group; a job without a state is deleted (queuesettle.go)
 
 // Level is the highest feature level that this version supports.
 const Level = 9
@@ -121,6 +123,9 @@ func (s *Store) KnownLevel() uint64 { return s.level }
 func LevelOf(c *trivetpb.Command) (level uint64, what string) {
 	if what := meteredIn(c); what != "" {
 		return LevelMeter, what
+	}
+	if what := queueControlIn(c.GetOp()); what != "" {
+		return LevelQueueControl, what
 	}
 	if c.GetTokenCreate().GetReplace() {
 		return LevelRebind, rebindFeature

@@ -48,5 +48,8 @@ func (a *applier) raiseLevel(level uint64) {
 	if before < levelLeftovers && a.settings.Level >= levelLeftovers {
 		a.dropEmptyTTLs()
 	}
+	if before < LevelQueueControl && a.settings.Level >= LevelQueueControl {
+		a.upgradeQueues()
+	}
 	a.chargeIndexes()
 }

@@ -187,7 +187,7 @@ func (a *applier) countEntries(q *PrefixQuota, c *keyindex.Chain) {
 // exceededPrefixQuota returns the first quota beyond which the command increases the usage, or nil.
 func (a *applier) exceededPrefixQuota(op *trivetpb.Op) *PrefixQuota {
 	for i := range a.quotas {
-		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && a.grew(*q) {
+		if q := &a.quotas[i]; q.UsedBytes > q.LimitBytes && storesUnder(op, q.Prefix) && !a.relievesQueue(op) && a.grew(*q) {
 			return q
 		}
 	}
@@ -217,13 +217,21 @@ func storesUnder(op *trivetpb.Op, prefix string) bool {
 	case *trivetpb.Op_Patch:
 		key = op.Patch.Key
 	case *trivetpb.Op_Enqueue:
-		queue := queuePrefix + string(op.Enqueue.Queue) + "/"
-		return strings.HasPrefix(queue, prefix) || strings.HasPrefix(prefix, queue)
+		return overlapsQueue(op.Enqueue.Queue, prefix)
+	case *trivetpb.Op_Job:
+		if changesSetting(op.Job) {
+			return overlapsQueue(op.Job.Queue, prefix)
+		}
 	case *trivetpb.Op_Txn:
 		stores := func(op *trivetpb.Op) bool { return storesUnder(op, prefix) }
 		return slices.ContainsFunc(op.Txn.Then, stores) || slices.ContainsFunc(op.Txn.Else, stores)
 	}
 	return strings.HasPrefix(keyString(key), prefix)
+}
+
+func overlapsQueue(name []byte, prefix string) bool {
+	queue := queuePrefix + string(name) + "/"
+	return strings.HasPrefix(queue, prefix) || strings.HasPrefix(prefix, queue)
 }
 
 // grew reports whether the current command has added bytes under the quota's prefix.

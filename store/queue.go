@@ -17,9 +17,11 @@ import (
 //	queues/NAME/dead/ID     replaces jobs/ID after the last attempt
 //	queues/NAME/group/ID    the name of the job's group, from LevelGroups
 //	queues/NAME/error/ID    why the last attempt failed, from LevelGroups
+//	queues/NAME/unique/ID   the job's unique key, from LevelQueueControl
+//	queues/NAME/settings/…  see queuesettings.go
 //
 // This file derives the ready jobs and the statistics from those keys, whoever writes them. Nothing
-// derived is in snapshots or the state hash, or depends on the level.
+// derived is in snapshots or the state hash.
 
 const queuePrefix = "queues/"
 
@@ -41,10 +43,13 @@ const (
 	partDead
 	partGroup
 	partError
+	partUnique
+	// partSettings belongs to no job. The name of a setting takes the place of the ID.
+	partSettings
 	jobParts
 )
 
-var partNames = [jobParts]string{"data", "jobs", "taken", "tries", "delayed", "dead", "group", "error"}
+var partNames = [jobParts]string{"data", "jobs", "taken", "tries", "delayed", "dead", "group", "error", "unique", "settings"}
 
 // job names a job.
 type job struct{ queue, id string }
@@ -74,12 +79,39 @@ type queue struct {
 	// ready holds the jobs that have data/ and jobs/ keys, but no taken/ key.
 	ready  readyJobs
 	groups jobGroups
+	// unstarted has the unique keys of the jobs that a request can merge with.
+	unstarted labeledJobs[string]
+	// dead has the retention that each dead letter names, from LevelQueueControl.
+	dead        labeledJobs[uint64]
+	retentionMS uint64
+	paused      bool
 	// keys counts the live keys of each part.
 	keys [jobParts]int
 }
 
-// busy reports whether an ordered receive has to wait.
-func (q *queue) busy() bool { return q.keys[partTaken]+q.keys[partDelayed] > 0 }
+// available returns how many jobs a receive could choose from.
+func (q *queue) available(op *trivetpb.ReceiveOp) int {
+	if q.paused || op.Ordered && q.keys[partTaken]+q.keys[partDelayed] > 0 {
+		return 0
+	}
+	return q.ready.lenFor(op)
+}
+
+// partsOfAJob returns the first part that is not a job's key at the state's level.
+func (st *state) partsOfAJob() jobPart {
+	switch {
+	case st.settings.Level < LevelGroups:
+		return partGroup
+	case st.settings.Level < LevelQueueControl:
+		return partUnique
+	}
+	return partSettings
+}
+
+// tracks reports whether keys of the part belong to a queue at the state's level.
+func (st *state) tracks(part jobPart) bool {
+	return part < partUnique || st.settings.Level >= LevelQueueControl
+}
 
 // jobChain returns the chain of a job's key, or nil.
 func (st *state) jobChain(j job, part jobPart) *keyindex.Chain {
@@ -88,6 +120,17 @@ func (st *state) jobChain(j job, part jobPart) *keyindex.Chain {
 }
 
 func (st *state) hasPart(j job, part jobPart) bool { return st.jobChain(j, part).Newest().Live() }
+
+func (st *state) partValue(j job, part jobPart) []byte {
+	return valueIn(st.jobChain(j, part).Newest())
+}
+
+func valueIn(v *keyindex.Version) []byte {
+	if v.Live() {
+		return v.Bytes()
+	}
+	return nil
+}
 
 // trackJobKey updates a queue after a job's key was created (+1), overwritten (0) or deleted (-1). It
 // returns the group that the job was in before. j must be cut from a chain's key, because it is retained.
@@ -100,29 +143,66 @@ func (st *state) trackJobKey(j job, part jobPart, change int) (was groupMember) 
 	}
 	if q.keys[part] += change; q.keys == [jobParts]int{} {
 		st.queues.Delete(j.queue)
+		st.retaining.Delete(j.queue)
 		return was
 	}
+	if (part == partDead || part == partSettings) && st.settings.Level >= LevelQueueControl {
+		if st.trackRetention(q, j, part); part == partSettings {
+			return was
+		}
+	}
 	has := func(part jobPart) bool { return q.keys[part] > 0 && st.hasPart(j, part) }
-	if part <= partTries {
+	if part <= partTries || part == partError {
 		q.ready.remove(j.id)
 		if v := st.jobChain(j, partJob).Newest(); v.Live() && !has(partTaken) && has(partData) {
-			q.ready.add(j.id, v.Mod, q.keys[partTries] > 0 && st.deliveries(j) > 0)
+			st.trackReady(q, j, v.Mod)
 		}
 	}
-	was = q.groups.remove(j.id)
-	if has(partGroup) && has(partData) {
+	if q.keys[partUnique] > 0 || part == partUnique {
+		q.unstarted.remove(j.id)
+		key := nameIn(st.jobChain(j, partUnique).Newest())
+		if len(key) > 0 && has(partData) && !has(partTaken) && !has(partDead) && st.deliveries(j) == 0 && (has(partJob) || has(partDelayed) || len(st.groupOf(j)) > 0) {
+			q.unstarted.add(string(key), j.id)
+		}
+	}
+	if q.keys[partGroup] == 0 && part != partGroup {
+		return was
+	}
+	var now groupMember
+	v := st.jobChain(j, partGroup).Newest()
+	if group := nameIn(v); len(group) > 0 && (has(partData) || st.holdsAfterDeletion(j)) {
 		holds := has(partJob) || has(partTaken) || has(partDelayed) && has(partTries)
-		if group := st.groupOf(j); len(group) > 0 && (holds || !has(partDelayed) && !has(partDead)) {
-			q.groups.add(groupMember{string(group), j.id, !holds})
+		if holds || !has(partDelayed) && !has(partDead) {
+			now = groupMember{group: keyString(group), id: j.id, blocked: !holds}
+			if !holds && st.settings.Level >= LevelQueueControl {
+				now.turn = v.Mod
+			}
 		}
 	}
-	return was
+	return q.groups.replace(j.id, now)
+}
+
+func (st *state) trackReady(q *queue, j job, revision uint64) {
+	var tries uint64
+	if q.keys[partTries] > 0 {
+		tries = st.deliveries(j)
+	}
+	switch {
+	case tries == 0:
+		q.ready.addFresh(j.id, revision)
+	case !st.timedOut(j):
+		q.ready.addRetry(j.id, revision, retryFailed)
+	case tries == 1:
+		q.ready.addRetry(j.id, revision, retryFirstTimedOut)
+	default:
+		q.ready.addRetry(j.id, revision, retrySuspect)
+	}
 }
 
 // jobKeyChanged is trackJobKey during a command, for any key.
 func (a *applier) jobKeyChanged(c *keyindex.Chain, change int) {
 	j, part, ok := parseJobKey(c.Key())
-	if !ok {
+	if !ok || !a.tracks(part) {
 		return
 	}
 	was := a.trackJobKey(j, part, change)
@@ -135,18 +215,36 @@ func (a *applier) jobKeyChanged(c *keyindex.Chain, change int) {
 	if was.holds() {
 		a.unsettled.groups = append(a.unsettled.groups, groupName{j.queue, was.group})
 	}
-	if change < 0 && (part == partData || part == partTaken || part == partDelayed || part == partDead) {
+	lost := change < 0 && (part == partData || part == partTaken || part == partDelayed || part == partDead)
+	if a.settings.Level >= LevelQueueControl {
+		lost = lost || change < 0 && part == partJob || was.blocked && part == partGroup
+	}
+	if lost {
 		a.unsettled.deletions = append(a.unsettled.deletions, jobDeletion{j, part, a.expiring})
 	}
 }
 
-// loadQueues derives the queues of a state that was read from a snapshot.
-func (st *state) loadQueues() {
+// scanJobKeys visits the live keys of all queues.
+func (st *state) scanJobKeys(visit func(job, jobPart)) {
 	st.tree.Ascend(queuePrefix, func(c *keyindex.Chain) bool {
-		if j, part, ok := parseJobKey(c.Key()); ok && c.Newest().Live() {
-			st.trackJobKey(j, part, +1)
+		if j, part, ok := parseJobKey(c.Key()); ok && st.tracks(part) && c.Newest().Live() {
+			visit(j, part)
 		}
 		return strings.HasPrefix(c.Key(), queuePrefix)
+	})
+}
+
+// loadQueues derives the queues of a state that was read from a snapshot.
+func (st *state) loadQueues() {
+	st.scanJobKeys(func(j job, part jobPart) { st.trackJobKey(j, part, +1) })
+}
+
+// upgradeQueues derives what LevelQueueControl adds, once the state has reached it.
+func (st *state) upgradeQueues() {
+	st.scanJobKeys(func(j job, part jobPart) {
+		if part >= partUnique || part == partGroup || part == partDead {
+			st.trackJobKey(j, part, int(bit(part >= partUnique)))
+		}
 	})
 }
 
@@ -167,15 +265,25 @@ type QueueInfo struct {
 	// ReadySinceMS is the Unix time at which the oldest ready job became ready, or 0 if there is none
 	// or it is unknown.
 	ReadySinceMS uint64
+	// BlockedSinceMS is the same for the job that has been blocked for longest, and BlockedGroup is its group.
+	BlockedSinceMS uint64
+	BlockedGroup   string
+	Paused         bool
+	// RetentionMS is how long dead letters are kept; 0 for no limit.
+	RetentionMS uint64
 }
 
 func (st *state) queueInfo(name string, q *queue) QueueInfo {
 	info := QueueInfo{
 		Name: name, Ready: uint64(q.ready.len()), InFlight: uint64(q.keys[partTaken]), Delayed: uint64(q.keys[partDelayed]),
-		Dead: uint64(q.keys[partDead]), Blocked: uint64(q.groups.blocked),
+		Dead: uint64(q.keys[partDead]), Blocked: uint64(q.groups.blocked.len()), Paused: q.paused, RetentionMS: q.retentionMS,
 	}
-	if oldest, ok := q.ready.oldest(); ok {
-		info.ReadySinceMS = st.readyTimes.at(oldest.revision)
+	if oldest, ok := q.ready.byRevision.min(); ok {
+		info.ReadySinceMS = st.readyTimes.at(oldest.rank)
+	}
+	if oldest, ok := q.groups.blocked.min(); ok && oldest.rank != 0 {
+		member, _ := q.groups.byID.Get(oldest.id)
+		info.BlockedSinceMS, info.BlockedGroup = st.readyTimes.at(oldest.rank), member.group
 	}
 	return info
 }

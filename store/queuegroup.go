@@ -1,8 +1,12 @@
 package store
 
 import (
+	"cmp"
+	"strings"
+
 	"github.com/tidwall/btree"
 
+	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
 
@@ -13,20 +17,24 @@ import (
 // LevelGroups is the first level with job groups, fair retries and the outcomes of a nack.
 const LevelGroups = 8
 
-// MaxGroupBytes is the longest name of a group.
+// MaxGroupBytes is the longest name of a group, and the longest unique key.
 const MaxGroupBytes = 256
 
 // jobGroups holds the members of a queue's groups. The zero value is empty.
 type jobGroups struct {
 	byID btree.Map[string, groupMember]
-	// lines is sorted by group, with the holder first and then by ID.
-	lines   *btree.BTreeG[groupMember]
-	blocked int
+	// lines is sorted by group, with the holder first and then by turn and ID.
+	lines *btree.BTreeG[groupMember]
+	// blocked is sorted by turn.
+	blocked jobsByRevision
 }
 
 type groupMember struct {
 	group, id string
 	blocked   bool
+	// turn is the revision of a blocked job's group/ID, from LevelQueueControl. That key is written again
+	// when a scheduled job is due.
+	turn uint64
 }
 
 func (m groupMember) holds() bool { return m.group != "" && !m.blocked }
@@ -37,32 +45,48 @@ func (m groupMember) less(n groupMember) bool {
 		return m.group < n.group
 	case m.blocked != n.blocked:
 		return n.blocked
+	case m.turn != n.turn:
+		return m.turn < n.turn
 	}
 	return m.id < n.id
 }
 
-func (g *jobGroups) add(m groupMember) {
+// replace makes now the job's membership, and returns the previous one. The zero value stands for none. It
+// copies the name of the group.
+func (g *jobGroups) replace(id string, now groupMember) (was groupMember) {
+	was, ok := g.byID.Get(id)
+	if was == now {
+		return was
+	}
+	if ok {
+		g.lines.Delete(was)
+	}
+	if was.blocked {
+		g.blocked.remove(was.turn, id)
+	}
+	switch now.group {
+	case "":
+		g.byID.Delete(id)
+		return was
+	case was.group:
+		now.group = was.group
+	default:
+		now.group = strings.Clone(now.group)
+	}
 	if g.lines == nil {
 		g.lines = btree.NewBTreeGOptions(groupMember.less, btree.Options{NoLocks: true})
 	}
-	g.byID.Set(m.id, m)
-	g.lines.Set(m)
-	g.blocked += int(bit(m.blocked))
-}
-
-// remove returns the zero value if the job is no member.
-func (g *jobGroups) remove(id string) groupMember {
-	m, ok := g.byID.Delete(id)
-	if ok {
-		g.lines.Delete(m)
-		g.blocked -= int(bit(m.blocked))
+	g.byID.Set(id, now)
+	g.lines.Set(now)
+	if now.blocked {
+		g.blocked.add(now.turn, id)
 	}
-	return m
+	return was
 }
 
 // successor returns the ID of a group's first blocked job, or "" if there is none or the group is held.
 func (g *jobGroups) successor(group string) (id string) {
-	if g.blocked > 0 {
+	if g.blocked.len() > 0 {
 		g.lines.Ascend(groupMember{group: group}, func(m groupMember) bool {
 			if m.group == group && m.blocked {
 				id = m.id
@@ -74,8 +98,11 @@ func (g *jobGroups) successor(group string) (id string) {
 }
 
 // groupOf returns the name of a job's group, which is empty if it has none.
-func (st *state) groupOf(j job) []byte {
-	if v := st.jobChain(j, partGroup).Newest(); v.Live() && v.ValueLen() <= MaxGroupBytes {
+func (st *state) groupOf(j job) []byte { return nameIn(st.jobChain(j, partGroup).Newest()) }
+
+// nameIn returns the value of group/ID or unique/ID, which is empty if it is too long.
+func nameIn(v *keyindex.Version) []byte {
+	if v.Live() && v.ValueLen() <= MaxGroupBytes {
 		return v.Bytes()
 	}
 	return nil
@@ -97,6 +124,38 @@ func (a *applier) makeReady(j job) *trivetpb.Problem {
 		return nil
 	}
 	return a.setPart(j, partJob, nil, 0)
+}
+
+// takeTurn puts a scheduled job that has become due behind the present members of its group.
+func (a *applier) takeTurn(j job) {
+	if v := a.jobChain(j, partGroup).Newest(); v.Live() && a.settings.Level >= LevelQueueControl {
+		_ = a.setPart(j, partGroup, v.Bytes(), v.Lease()) // if the command has written the key, that has the same effect
+	}
+}
+
+// deletedReceipt precedes the receipt of a grouped job that was deleted in flight. Such a job has only
+// taken/ID and group/ID, and holds its group until its worker, which may still run it, responds or times out.
+const deletedReceipt = "deleted:"
+
+func (st *state) holdsAfterDeletion(j job) bool {
+	return st.settings.Level >= LevelQueueControl && strings.HasPrefix(keyString(st.partValue(j, partTaken)), deletedReceipt)
+}
+
+// holdGroup reports whether a job without a payload still holds its group. It replaces the receipt and its
+// lease, so that the worker learns that the job is lost.
+func (a *applier) holdGroup(j job) bool {
+	taken := a.jobChain(j, partTaken).Newest()
+	switch {
+	case !taken.Live() || len(a.groupOf(j)) == 0:
+		return false
+	case a.holdsAfterDeletion(j):
+		return true
+	case taken.Mod > a.revision:
+		return false
+	}
+	l, _ := a.leases.get(taken.Lease())
+	hold := a.grantOwn(lease{ttlMS: cmp.Or(l.ttlMS, DefaultVisibilityMS), urgent: true})
+	return a.setPart(j, partTaken, append([]byte(deletedReceipt), taken.Bytes()...), hold) == nil
 }
 
 // groupsIn returns what in the operation needs LevelGroups; "" if nothing does.

@@ -104,11 +104,15 @@ func TestReadyTimesStaySmallAndPrecise(t *testing.T) {
 
 // BenchmarkGroups enqueues, receives and acknowledges a job behind a backlog.
 func BenchmarkGroups(b *testing.B) {
-	for _, c := range []struct{ jobs, groups int }{{100, 100}, {100_000, 100_000}, {100_000, 1}} {
+	for _, c := range []struct{ jobs, groups int }{{100, 0}, {100, 100}, {100_000, 100_000}, {100_000, 1}} {
 		b.Run(fmt.Sprintf("%d jobs in %d groups", c.jobs, c.groups), func(b *testing.B) {
-			s := storeAt(b, LevelGroups)
+			s := storeAt(b, Level)
 			for i := range c.jobs {
-				apply(b, s, entryOf(0, groupOp(fmt.Sprint(i%c.groups), "", 0)))
+				group := ""
+				if c.groups > 0 {
+					group = fmt.Sprint(i % c.groups)
+				}
+				apply(b, s, entryOf(0, groupOp(group, "", 0)))
 			}
 			for b.Loop() {
 				j := apply(b, s, entryOf(0, receiveOp(&trivetpb.ReceiveOp{Queue: []byte("q")})))[0].GetReceive().Jobs[0]

@@ -12,7 +12,7 @@ import (
 	"trivet/trivetpb"
 )
 
-// queueModel extends dataModel's queue to LevelGroups. It scans a list of jobs in commit order.
+// queueModel extends dataModel's queue to LevelGroups and LevelQueueControl. It scans a list of jobs in commit order.
 type queueModel struct {
 	*rand.Rand
 	t     *testing.T
@@ -21,25 +21,37 @@ type queueModel struct {
 	jobs  []*groupedJob
 	// turns numbers the moments at which jobs become ready.
 	turns int
+	// control is set from LevelQueueControl.
+	control, paused bool
+	retentionMS     uint64
 }
 
 type groupedJob struct {
-	// state is scheduled, blocked, ready, taken, backoff, dead or gone.
-	id, group, state, receipt, err string
-	tries, deadline                uint64
-	turn                           int
+	// state is scheduled, blocked, ready, taken, backoff, dead, deleted (but holding its group) or gone.
+	id, group, unique, state, receipt, err string
+	tries, deadline                        uint64
+	// joined is the turn at which the job joined its group.
+	turn, joined int
 	// last is set during a last attempt that other jobs wait for.
 	last bool
 }
 
+func (r *rankedJobs[R]) items() []rankedJob[R] {
+	if r.len() == 0 {
+		return nil
+	}
+	return r.tree.Items()
+}
+
 func (q *queue) dump() (all []string) {
-	if q.ready.len() > 0 {
-		all = append(all, fmt.Sprint(q.ready.fresh.KeyValues()), fmt.Sprint(q.ready.retried.KeyValues()), fmt.Sprint(q.ready.byRevision.Items(), q.ready.retriesByRevision.Items()))
+	all = append(all, fmt.Sprint(q.ready.fresh.KeyValues()), fmt.Sprint(q.ready.retried.KeyValues()), fmt.Sprint(q.ready.byRevision.items()))
+	for class := range retryClasses {
+		all = append(all, fmt.Sprint(q.ready.retries[class].items()))
 	}
 	if q.groups.byID.Len() > 0 {
 		all = append(all, fmt.Sprint(q.groups.byID.Values(), q.groups.lines.Items()))
 	}
-	return append(all, fmt.Sprint(q.groups.blocked))
+	return append(all, fmt.Sprint(q.groups.blocked.items(), q.unstarted.sorted.items(), q.dead.sorted.items(), q.paused, q.retentionMS))
 }
 
 func groupOp(group, value string, delayMS uint64) *trivetpb.Op {
@@ -55,8 +67,12 @@ func (m *queueModel) in(states ...string) []*groupedJob {
 }
 
 func (m *queueModel) unblock() {
-	for _, j := range m.in("blocked") {
-		if j.group == "" || !slices.ContainsFunc(m.in("ready", "taken", "backoff"), func(k *groupedJob) bool { return k.group == j.group }) {
+	blocked := m.in("blocked")
+	if m.control {
+		slices.SortStableFunc(blocked, func(j, k *groupedJob) int { return j.joined - k.joined })
+	}
+	for _, j := range blocked {
+		if j.group == "" || !slices.ContainsFunc(m.in("ready", "taken", "backoff", "deleted"), func(k *groupedJob) bool { return k.group == j.group }) {
 			j.state, j.turn = "ready", m.turns
 		}
 	}
@@ -68,6 +84,21 @@ func (m *queueModel) release(j *groupedJob) {
 	}
 }
 
+func (m *queueModel) bury(j *groupedJob) {
+	if j.state, j.deadline = "dead", never; m.retentionMS != 0 {
+		j.deadline = m.clock + m.retentionMS
+	}
+}
+
+// remove follows the deletion of a job by someone other than its worker.
+func (m *queueModel) remove(j *groupedJob) {
+	if j.state == "taken" && j.group != "" && m.control {
+		j.state, j.err, j.deadline = "deleted", "", m.clock+1000
+	} else {
+		j.state = "gone"
+	}
+}
+
 // commit runs ops twice: first in a transaction that fails at its end.
 func (m *queueModel) commit(ops ...*trivetpb.Op) []*trivetpb.Result {
 	refused(m.t, m.s, 0, trivetpb.Code_KEY_NOT_FOUND, opCommand(txnOp(append(ops, touchOp("missing"))...)))
@@ -76,19 +107,41 @@ func (m *queueModel) commit(ops ...*trivetpb.Op) []*trivetpb.Result {
 }
 
 func (m *queueModel) enqueue(with ...*trivetpb.Op) {
-	j, delay := &groupedJob{group: oneOf(m.Rand, "", "a", "a", "b"), state: "blocked"}, oneOf[uint64](m.Rand, 0, 0, 0, 1000)
+	j, delay := &groupedJob{group: oneOf(m.Rand, "", "a", "a", "b"), state: "blocked", joined: m.turns}, oneOf[uint64](m.Rand, 0, 0, 0, 1000)
 	if delay > 0 {
 		j.state, j.deadline = "scheduled", m.clock+delay
 	}
-	j.id = string(m.commit(append([]*trivetpb.Op{groupOp(j.group, "", delay)}, with...)...)[0].GetJob().Id)
+	op := groupOp(j.group, "", delay)
+	if m.control {
+		j.unique = oneOf(m.Rand, "", "", "x", "y")
+		op.GetEnqueue().Unique = []byte(j.unique)
+	}
+	got := m.commit(append([]*trivetpb.Op{op}, with...)...)[0].GetJob()
+	j.id = string(got.Id)
+	for _, k := range m.in("scheduled", "blocked", "ready", "backoff") {
+		if j.unique != "" && k.unique == j.unique && k.tries == 0 {
+			require.Equal(m.t, []any{true, k.id}, []any{got.Merged, j.id})
+			return
+		}
+	}
+	require.False(m.t, got.Merged)
 	m.jobs = append(m.jobs, j)
 }
 
 func (m *queueModel) receive() {
 	op := &trivetpb.ReceiveOp{Queue: []byte("q"), Limit: 1 + m.Uint32N(3), VisibilityMs: 1000, MaxAttempts: oneOf[uint32](m.Rand, 2, 4, 4), Ordered: m.IntN(5) == 0}
+	op.SkipSuspects = m.control && m.IntN(3) == 0
+	suspect := func(j *groupedJob) bool {
+		return j.err == timedOut && (j.tries >= 2 || j.tries+1 == uint64(op.MaxAttempts))
+	}
+	wanted := func() []*groupedJob {
+		return slices.DeleteFunc(m.in("ready"), func(j *groupedJob) bool { return op.SkipSuspects && !op.Ordered && suspect(j) })
+	}
+	stop := m.paused || op.Ordered && len(m.in("taken", "scheduled", "backoff", "deleted")) > 0
+	require.Equal(m.t, !stop && len(wanted()) > 0, m.s.CanReceive(op))
 	got, n := fine(m.t, m.s, m.clock, opCommand(receiveOp(op))).GetReceive().Jobs, 0
-	for stop := op.Ordered && len(m.in("taken", "scheduled", "backoff")) > 0; !stop && n < int(op.Limit) && len(m.in("ready")) > 0; {
-		ready := m.in("ready")
+	for received := m.clock; !stop && n < int(op.Limit) && len(wanted()) > 0; {
+		ready := wanted()
 		j, fresh := ready[0], slices.IndexFunc(ready, func(j *groupedJob) bool { return j.tries == 0 })
 		for i, k := range ready {
 			if !op.Ordered && (k.tries > 0 || i == fresh) && k.turn < j.turn {
@@ -96,12 +149,14 @@ func (m *queueModel) receive() {
 			}
 		}
 		if j.tries >= uint64(op.MaxAttempts) {
-			j.state = "dead"
+			if m.bury(j); j.deadline != never {
+				j.deadline = received + m.retentionMS
+			}
 			m.unblock()
 			continue
 		}
 		last := j.tries+1 == uint64(op.MaxAttempts)
-		if stop = j.tries >= 2 || last; stop && n > 0 {
+		if stop = suspect(j) || !m.control && (j.tries >= 2 || last); stop && n > 0 {
 			break
 		}
 		j.tries, j.last = j.tries+1, last && (op.Ordered || j.group != "")
@@ -128,7 +183,7 @@ func (m *queueModel) nack(j *groupedJob) {
 	}
 	switch j.err = text; {
 	case n.Dead, j.last && n.DelayMs > 0:
-		j.state = "dead"
+		m.bury(j)
 	case n.DelayMs > 0:
 		j.state, j.deadline = "backoff", m.clock+n.DelayMs
 	default:
@@ -138,7 +193,7 @@ func (m *queueModel) nack(j *groupedJob) {
 
 func (m *queueModel) expire() {
 	fine(m.t, m.s, m.clock, expire())
-	timed := m.in("taken", "scheduled", "backoff")
+	timed := m.in("taken", "scheduled", "backoff", "dead", "deleted")
 	slices.SortFunc(timed, func(j, k *groupedJob) int { return cmp.Compare(j.deadline, k.deadline) })
 	for _, j := range timed {
 		switch m.turns++; {
@@ -148,8 +203,13 @@ func (m *queueModel) expire() {
 			m.release(j)
 		case j.state == "backoff":
 			j.state, j.turn = "ready", m.turns
+		case j.state == "scheduled":
+			if j.state = "blocked"; m.control {
+				j.joined = m.turns
+			}
+			m.unblock()
 		default:
-			j.state = "blocked"
+			j.state = "gone"
 			m.unblock()
 		}
 	}
@@ -158,6 +218,13 @@ func (m *queueModel) expire() {
 // change acts on one job, with operations or, like a released worker, by key.
 func (m *queueModel) change(j *groupedJob) {
 	switch n := m.IntN(8); {
+	case j.state == "deleted":
+		refused(m.t, m.s, 0, trivetpb.Code_JOB_LOST, opCommand(jobOp(oneOf(m.Rand, trivetpb.JobOp_ACK, trivetpb.JobOp_EXTEND), "q", j.id, j.receipt)))
+		refused(m.t, m.s, 0, trivetpb.Code_NOT_FOUND, opCommand(jobOp(trivetpb.JobOp_DELETE, "q", j.id, "")))
+		m.commit(jobOp(trivetpb.JobOp_NACK, "q", j.id, j.receipt))
+		j.state = "gone"
+	case m.control && m.IntN(6) == 0:
+		m.edit(j)
 	case j.state == "taken" && n < 4:
 		m.nack(j)
 	case j.state == "taken" && n == 4:
@@ -182,14 +249,91 @@ func (m *queueModel) change(j *groupedJob) {
 		j.deadline = m.clock + 1000
 	default:
 		m.commit(jobOp(trivetpb.JobOp_RETRY, "q", j.id, ""))
+		if j.state == "scheduled" && m.control {
+			j.joined = m.turns
+		}
 		j.state, j.turn, j.tries, j.err = map[bool]string{true: "ready", false: "blocked"}[j.state == "backoff"], m.turns, 0, ""
+	}
+}
+
+// edit deletes a job, or one of its keys as an operator might.
+func (m *queueModel) edit(j *groupedJob) {
+	switch n := m.IntN(3); {
+	case n == 0:
+		m.commit(deleteOp(j.key("data")))
+	case n == 1, j.state == "taken":
+		m.commit(jobOp(trivetpb.JobOp_DELETE, "q", j.id, ""))
+	case j.state == "blocked":
+		if j.group, j.joined = oneOf(m.Rand, "", "a", "b"), m.turns; j.group == "" {
+			m.commit(deleteOp(j.key("group")))
+		} else {
+			m.commit(putOp(j.key("group"), j.group))
+		}
+		return
+	default:
+		m.commit(deleteOp(j.key(map[string]string{"ready": "jobs", "scheduled": "delayed", "backoff": "delayed", "dead": "dead"}[j.state])))
+	}
+	m.remove(j)
+}
+
+func settingOp(action trivetpb.JobOp_Action, retentionMS uint64) *trivetpb.Op {
+	return &trivetpb.Op{Op: &trivetpb.Op_Job{Job: &trivetpb.JobOp{Action: action, Queue: []byte("q"), RetentionMs: retentionMS}}}
+}
+
+func (m *queueModel) configure() {
+	if m.IntN(2) == 0 {
+		m.paused = m.IntN(4) == 0
+		m.commit(settingOp(map[bool]trivetpb.JobOp_Action{true: trivetpb.JobOp_PAUSE, false: trivetpb.JobOp_RESUME}[m.paused], 0))
+		return
+	}
+	m.expire()
+	m.unblock()
+	before := m.retentionMS
+	m.retentionMS = oneOf[uint64](m.Rand, 0, 2000, 5000)
+	m.commit(settingOp(trivetpb.JobOp_RETAIN, m.retentionMS))
+	for m.s.state.hasSteps() {
+		fine(m.t, m.s, m.clock, expire())
+	}
+	for _, j := range m.in("dead") {
+		if m.retentionMS != before {
+			m.bury(j)
+		}
+	}
+}
+
+// requireReadable checks what Job and JobIDs report.
+func (m *queueModel) requireReadable() {
+	for state, in := range map[JobState][]string{
+		JobReady: {"ready"}, JobInFlight: {"taken", "deleted"}, JobDelayed: {"scheduled", "backoff"}, JobBlocked: {"blocked"}, JobDead: {"dead"},
+	} {
+		after := ""
+		for _, j := range m.in(in...) {
+			ids, err := m.s.JobIDs("q", state, after, 1)
+			require.NoError(m.t, err)
+			require.Equal(m.t, []string{j.id}, ids)
+			after = j.id
+			got, _, ok := m.s.Job("q", j.id)
+			if require.Equal(m.t, j.state != "deleted", ok); ok {
+				require.Equal(m.t, []any{state, j.group, j.unique, j.err, j.tries}, []any{got.State, string(got.Group), string(got.Unique), string(got.Error), got.Attempts})
+			}
+		}
+		ids, _ := m.s.JobIDs("q", state, after, 1)
+		require.Empty(m.t, ids)
 	}
 }
 
 func (m *queueModel) requireEqual() {
 	count := func(states ...string) uint64 { return uint64(len(m.in(states...))) }
 	info, _ := m.s.Queue("q")
-	require.Equal(m.t, QueueInfo{"q", count("ready"), count("taken"), count("scheduled", "backoff"), count("dead"), count("blocked"), 0}, info)
+	want := QueueInfo{
+		Name: "q", Ready: count("ready"), InFlight: count("taken", "deleted"), Delayed: count("scheduled", "backoff"), Dead: count("dead"), Blocked: count("blocked"),
+		Paused: m.paused, RetentionMS: m.retentionMS,
+	}
+	if m.control && want.Blocked > 0 {
+		want.BlockedGroup = slices.MinFunc(m.in("blocked"), func(j, k *groupedJob) int { return j.joined - k.joined }).group
+	}
+	require.Equal(m.t, want, info)
+	m.requireReadable()
 	st := m.s.state
 	for _, j := range m.jobs {
 		stored, err := job{"q", j.id}, ""
@@ -207,10 +351,15 @@ func (m *queueModel) requireEqual() {
 }
 
 func TestGroupsAndAttemptsMatchTheModel(t *testing.T) {
-	for seed := range uint64(2) {
+	for seed := range uint64(4) {
 		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, LevelGroups)}
 		setQuota(t, m.s, 0) // for its short history
-		for range 1000 {
+		for step := range 1000 {
+			// The first two seeds stay at LevelGroups.
+			if seed >= 2 && step == 100 {
+				apply(t, m.s, levelEntry(LevelQueueControl))
+				m.control = true
+			}
 			m.clock += 1 + m.Uint64N(200)
 			m.turns++
 			switch n := m.IntN(100); {
@@ -225,11 +374,16 @@ func TestGroupsAndAttemptsMatchTheModel(t *testing.T) {
 			case n == 51:
 				m.expire()
 				fine(t, m.s, m.clock, uploadAll(1, snapshotOf(t, m.s).Bytes(), 1<<20)...)
+			case n < 56 && m.control:
+				m.configure()
 			default:
 				m.change(oneOf(m.Rand, append(m.in("taken"), m.jobs...)...))
 			}
 			m.unblock()
-			m.requireEqual()
+			if m.requireEqual(); seed == 3 {
+				m.s = restored(t, m.s)
+				m.requireEqual()
+			}
 			m.jobs = slices.DeleteFunc(m.jobs, func(j *groupedJob) bool { return j.state == "gone" })
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"trivet/store/internal/keyindex"
 	"trivet/trivetpb"
 )
 
@@ -39,6 +40,14 @@ const (
 // enqueue adds a job. Its ID is the commit revision and a sequence number, so IDs are in commit order.
 func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *trivetpb.Problem {
 	j := job{queue: keyString(op.Queue)}
+	if len(op.Unique) > 0 {
+		if q, ok := a.queues.Get(j.queue); ok {
+			if j.id = q.unstarted.with(keyString(op.Unique)); j.id != "" {
+				result.Result = &trivetpb.Result_Job{Job: &trivetpb.JobResult{Id: []byte(j.id), Merged: true}}
+				return nil
+			}
+		}
+	}
 	for j.id == "" || a.inUse(j) {
 		if !a.budget.walk(1) {
 			return a.budget.walkedTooFar()
@@ -55,6 +64,11 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 			return p
 		}
 	}
+	if len(op.Unique) > 0 {
+		if p := a.setPart(j, partUnique, owned(op.Unique), 0); p != nil {
+			return p
+		}
+	}
 	switch {
 	case op.DelayMs != 0:
 		return a.setPart(j, partDelayed, nil, a.grantTTL(op.DelayMs, true))
@@ -66,8 +80,8 @@ func (a *applier) enqueue(op *trivetpb.EnqueueOp, result *trivetpb.Result) *triv
 
 // inUse reports whether any key of the job exists.
 func (a *applier) inUse(j job) bool {
-	for part := range jobParts {
-		if (part < partGroup || a.settings.Level >= LevelGroups) && a.hasPart(j, part) {
+	for part := range a.partsOfAJob() {
+		if a.hasPart(j, part) {
 			return true
 		}
 	}
@@ -80,17 +94,17 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 	result.Result = &trivetpb.Result_Receive{Receive: received}
 	j := job{queue: keyString(op.Queue)}
 	q, ok := a.queues.Get(j.queue)
-	if !ok || op.Ordered && q.busy() {
+	if !ok || q.available(op) == 0 {
 		return nil
 	}
 	size, fair := 0, a.settings.Level >= LevelGroups
 	for len(received.Jobs) < int(max(op.Limit, 1)) && received.Dead < MaxDeadPerReceive {
-		if j.id = q.ready.next(fair && !op.Ordered); j.id == "" {
+		if j.id = q.ready.next(fair && !op.Ordered, skippedBy(op)); j.id == "" {
 			break
 		}
 		tries := a.deliveries(j)
 		if op.MaxAttempts != 0 && tries >= uint64(op.MaxAttempts) {
-			if p := cmp.Or(a.deleteParts(j, partJob), a.setPart(j, partDead, nil, 0)); p != nil {
+			if p := cmp.Or(a.deleteParts(j, partJob), a.markDead(j)); p != nil {
 				return p
 			}
 			received.Dead++
@@ -105,6 +119,8 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 		payload := a.jobChain(j, partData).Newest().Bytes()
 		last := fair && tries+1 == uint64(op.MaxAttempts)
 		alone := fair && tries > 1 || last && tries > 0 // so that a poison job does not take its batch with it
+		suspect := alone && a.timedOut(j)
+		alone = suspect || alone && a.settings.Level < LevelQueueControl
 		if size += len(payload); (alone || size > MaxReceiveBytes) && len(received.Jobs) > 0 {
 			break
 		}
@@ -116,14 +132,12 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 		if p := cmp.Or(a.setPart(j, partTaken, receipt, lease), a.setPart(j, partTries, strconv.AppendUint(nil, tries+1, 10), 0)); p != nil {
 			return p
 		}
-		delivery := &trivetpb.Job{Id: []byte(j.id), Value: payload, Attempt: tries + 1, Receipt: receipt, Lease: lease}
+		delivery := &trivetpb.Job{Id: []byte(j.id), Value: payload, Attempt: tries + 1, Receipt: receipt, Lease: lease, Suspect: suspect}
 		received.Jobs = append(received.Jobs, delivery)
 		if fair && q.keys[partGroup] > 0 {
 			delivery.Group = a.groupOf(j)
 		}
 		if alone {
-			v := a.jobChain(j, partError).Newest()
-			delivery.Suspect = v.Live() && string(v.Bytes()) == timedOut
 			break
 		}
 	}
@@ -132,8 +146,10 @@ func (a *applier) receive(op *trivetpb.ReceiveOp, result *trivetpb.Result) *triv
 
 // deliveries returns how often a job was received. A count that was overwritten with something else
 // starts again.
-func (st *state) deliveries(j job) uint64 {
-	if v := st.jobChain(j, partTries).Newest(); v.Live() {
+func (st *state) deliveries(j job) uint64 { return countIn(st.jobChain(j, partTries).Newest()) }
+
+func countIn(v *keyindex.Version) uint64 {
+	if v.Live() {
 		if n, ok := parseNumber(v.Bytes()); ok && n > 0 && n < math.MaxInt64 {
 			return uint64(n)
 		}
@@ -141,12 +157,21 @@ func (st *state) deliveries(j job) uint64 {
 	return 0
 }
 
+// timedOut reports whether the worker of a job's last failed attempt did not respond.
+func (st *state) timedOut(j job) bool { return string(st.partValue(j, partError)) == timedOut }
+
 // changeJob executes a JobOp.
 func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivetpb.Problem {
 	result.Result = &trivetpb.Result_Job{Job: &trivetpb.JobResult{}}
+	if changesSetting(op) {
+		return a.changeSetting(op)
+	}
 	j := job{keyString(op.Queue), keyString(op.Id)}
 	taken := a.jobChain(j, partTaken).Newest()
 	if needsReceipt(op) && (!taken.Live() || string(taken.Bytes()) != string(op.Receipt)) {
+		if op.Action == trivetpb.JobOp_NACK && a.holdsAfterDeletion(j) && string(taken.Bytes()) == deletedReceipt+string(op.Receipt) {
+			return a.deleteParts(j, partTaken)
+		}
 		return problemf(trivetpb.Code_JOB_LOST, "the receipt is not current: the job was acknowledged, released or deleted, or its visibility timeout expired")
 	}
 	switch op.Action {
@@ -159,9 +184,26 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 		return nil
 	case trivetpb.JobOp_RETRY:
 		return a.retry(j)
+	case trivetpb.JobOp_DELETE:
+		if !a.inUse(j) || a.holdsAfterDeletion(j) && !a.hasPart(j, partData) {
+			return problemf(trivetpb.Code_NOT_FOUND, "the queue has no job with this ID")
+		}
+		if a.settings.Level >= LevelQueueControl && a.holdGroup(j) {
+			return a.deleteParts(j, partData, partJob, partTries, partDelayed, partDead)
+		}
 	}
-	if !a.inUse(j) {
-		return problemf(trivetpb.Code_NOT_FOUND, "the queue has no job with this ID")
+	return a.deleteJob(j)
+}
+
+// deleteJob deletes all keys of a job. Below LevelQueueControl, it leaves some to settleJobs.
+func (a *applier) deleteJob(j job) *trivetpb.Problem {
+	defer a.forgetDeletions(len(a.unsettled.deletions))
+	if q, ok := a.queues.Get(j.queue); ok && a.settings.Level >= LevelQueueControl {
+		for part := partGroup; part < partSettings; part++ {
+			if q.keys[part] > 0 {
+				_ = a.deleteParts(j, part) // as in settleJobs
+			}
+		}
 	}
 	return a.deleteParts(j, partData, partJob, partTaken, partTries, partDelayed, partDead)
 }
@@ -182,7 +224,7 @@ func (a *applier) nack(j job, op *trivetpb.JobOp) *trivetpb.Problem {
 	case p != nil:
 		return p
 	case op.Dead, spent && op.DelayMs != 0:
-		return cmp.Or(a.deleteParts(j, partJob), a.setPart(j, partDead, nil, 0))
+		return cmp.Or(a.deleteParts(j, partJob), a.markDead(j))
 	case op.DelayMs != 0:
 		return cmp.Or(a.deleteParts(j, partJob), a.setPart(j, partDelayed, nil, a.grantTTL(op.DelayMs, true)))
 	}
@@ -218,6 +260,10 @@ func (a *applier) retry(j job) *trivetpb.Problem {
 	if !a.hasPart(j, partData) || a.hasPart(j, partJob) || member.blocked {
 		return problemf(trivetpb.Code_NOT_FOUND, "the queue has no dead or delayed job with this ID")
 	}
+	defer a.forgetDeletions(len(a.unsettled.deletions))
+	if !member.holds() && a.hasPart(j, partDelayed) {
+		a.takeTurn(j)
+	}
 	return cmp.Or(a.deleteParts(j, partTaken, partTries, partDelayed, partDead), a.recordError(j, nil), a.resume(j, member.holds()))
 }
 
@@ -240,8 +286,12 @@ func needsReceipt(op *trivetpb.JobOp) bool {
 // endDelay makes the job ready whose delayed/ key was just deleted with its lease.
 func (a *applier) endDelay(key string) {
 	if j, part, ok := parseJobKey(key); ok && part == partDelayed && a.hasPart(j, partData) && !a.hasPart(j, partJob) {
+		held := a.hasPart(j, partTries)
+		if !held {
+			a.takeTurn(j)
+		}
 		// This fails only if a client attached jobs/ID to the same lease, and so asked for its deletion.
-		_ = a.resume(j, a.hasPart(j, partTries))
+		_ = a.resume(j, held)
 	}
 }
 
@@ -275,6 +325,9 @@ func checkEnqueue(op *trivetpb.EnqueueOp, l bounds) *trivetpb.Problem {
 	if len(op.Group) > MaxGroupBytes || !utf8.Valid(op.Group) {
 		return problemf(trivetpb.Code_BAD_REQUEST, "a group must be UTF-8 text of at most %d bytes", MaxGroupBytes)
 	}
+	if len(op.Unique) > MaxGroupBytes || !utf8.Valid(op.Unique) {
+		return problemf(trivetpb.Code_BAD_REQUEST, "a unique key must be UTF-8 text of at most %d bytes", MaxGroupBytes)
+	}
 	return cmp.Or(CheckQueueName(op.Queue), checkPeriod("delay", op.DelayMs))
 }
 
@@ -290,6 +343,10 @@ func checkReceive(op *trivetpb.ReceiveOp, txns int) *trivetpb.Problem {
 
 func checkJob(op *trivetpb.JobOp) *trivetpb.Problem {
 	switch {
+	case op.RetentionMs != 0 && op.Action != trivetpb.JobOp_RETAIN:
+		return problemf(trivetpb.Code_BAD_REQUEST, "only the action RETAIN takes a retention")
+	case changesSetting(op):
+		return checkSetting(op)
 	case len(op.Id) == 0 || len(op.Id) > MaxJobIDBytes:
 		return problemf(trivetpb.Code_BAD_REQUEST, "a job ID must have 1 to %d bytes", MaxJobIDBytes)
 	case needsReceipt(op) != (len(op.Receipt) > 0):

@@ -1,67 +1,89 @@
 package store
 
-import "github.com/tidwall/btree"
+import (
+	"github.com/tidwall/btree"
+
+	"trivet/trivetpb"
+)
 
 // readyJobs orders the ready jobs of a queue. The zero value is empty.
 type readyJobs struct {
-	// fresh and retried map IDs to the revision of jobs/ID, for jobs without and with counted attempts.
-	fresh, retried btree.Map[string, uint64]
-	// byRevision has all jobs, and retriesByRevision those of retried.
-	byRevision, retriesByRevision *btree.BTreeG[readyJob]
+	// fresh maps the IDs of jobs without counted attempts to the revision of jobs/ID. retried has the others.
+	fresh   btree.Map[string, uint64]
+	retried btree.Map[string, readyRetry]
+	// byRevision has all jobs, and retries those of retried.
+	byRevision jobsByRevision
+	retries    [retryClasses]jobsByRevision
 }
 
-type readyJob struct {
+type readyRetry struct {
 	revision uint64
-	id       string
+	class    retryClass
 }
 
-func (j readyJob) less(k readyJob) bool {
-	return j.revision < k.revision || j.revision == k.revision && j.id < k.id
+// retryClass says how a job's last attempt ended. A later class is more likely to crash a worker.
+type retryClass uint8
+
+const (
+	retryFailed retryClass = iota
+	// retryFirstTimedOut is a suspect only if its second attempt is the last.
+	retryFirstTimedOut
+	retrySuspect
+	retryClasses
+)
+
+// skippedBy returns the first class that a receive ignores.
+func skippedBy(op *trivetpb.ReceiveOp) retryClass {
+	switch {
+	case !op.SkipSuspects || op.Ordered:
+		return retryClasses
+	case op.MaxAttempts == 2:
+		return retryFirstTimedOut
+	}
+	return retrySuspect
 }
 
 func (r *readyJobs) len() int { return r.fresh.Len() + r.retried.Len() }
 
-func (r *readyJobs) add(id string, revision uint64, retried bool) {
-	if r.byRevision == nil {
-		r.byRevision = btree.NewBTreeGOptions(readyJob.less, btree.Options{NoLocks: true})
-		r.retriesByRevision = btree.NewBTreeGOptions(readyJob.less, btree.Options{NoLocks: true})
+// lenFor returns the number of jobs that a receive considers.
+func (r *readyJobs) lenFor(op *trivetpb.ReceiveOp) int {
+	n := r.fresh.Len()
+	for class := range skippedBy(op) {
+		n += r.retries[class].len()
 	}
-	r.byRevision.Set(readyJob{revision, id})
-	if retried {
-		r.retried.Set(id, revision)
-		r.retriesByRevision.Set(readyJob{revision, id})
-	} else {
-		r.fresh.Set(id, revision)
-	}
+	return n
+}
+
+func (r *readyJobs) addFresh(id string, revision uint64) {
+	r.byRevision.add(revision, id)
+	r.fresh.Set(id, revision)
+}
+
+func (r *readyJobs) addRetry(id string, revision uint64, class retryClass) {
+	r.byRevision.add(revision, id)
+	r.retries[class].add(revision, id)
+	r.retried.Set(id, readyRetry{revision, class})
 }
 
 func (r *readyJobs) remove(id string) {
-	revision, ok := r.fresh.Delete(id)
-	if !ok {
-		if revision, ok = r.retried.Delete(id); ok {
-			r.retriesByRevision.Delete(readyJob{revision, id})
-		}
+	if revision, ok := r.fresh.Delete(id); ok {
+		r.byRevision.remove(revision, id)
+	} else if retry, ok := r.retried.Delete(id); ok {
+		r.byRevision.remove(retry.revision, id)
+		r.retries[retry.class].remove(retry.revision, id)
 	}
-	if ok {
-		r.byRevision.Delete(readyJob{revision, id})
-	}
-}
-
-// oldest returns the job that has been ready for longest.
-func (r *readyJobs) oldest() (readyJob, bool) {
-	if r.byRevision == nil {
-		return readyJob{}, false
-	}
-	return r.byRevision.Min()
 }
 
 // next returns the ID of the job to deliver, or "" if none is ready. That is the lowest ID, except that
-// if fair is set, the oldest retry and the next first delivery go in the order in which they became ready.
-func (r *readyJobs) next(fair bool) string {
+// if fair is set, the oldest retry and the next first delivery go in the order in which they became ready,
+// and retries from the class skipped on are ignored.
+func (r *readyJobs) next(fair bool, skipped retryClass) string {
 	id, revision, _ := r.fresh.Min()
 	if fair && r.retried.Len() > 0 {
-		if retry, _ := r.retriesByRevision.Min(); id == "" || retry.less(readyJob{revision, id}) {
-			return retry.id
+		for class := range skipped {
+			if retry, ok := r.retries[class].min(); ok && (id == "" || retry.less(rankedJob[uint64]{revision, id})) {
+				id, revision = retry.id, retry.rank
+			}
 		}
 	} else if retry, _, ok := r.retried.Min(); ok && (id == "" || retry < id) {
 		return retry

@@ -9,6 +9,7 @@ type unsettledJobs struct {
 	groups []groupName
 }
 
+// jobDeletion also stands for a change of a blocked job's group/ID.
 type jobDeletion struct {
 	job
 	part    jobPart
@@ -27,6 +28,8 @@ func (a *applier) settleJobs() {
 	}
 	for _, d := range a.unsettled.deletions {
 		switch {
+		case a.settings.Level >= LevelQueueControl:
+			a.settleDeletion(d)
 		case d.part == partData:
 			_ = a.deleteParts(d.job, partGroup)
 			_ = a.deleteParts(d.job, partError)
@@ -41,6 +44,47 @@ func (a *applier) settleJobs() {
 		a.advanceGroup(g)
 	}
 	a.unsettled.reset()
+}
+
+// settleDeletion leaves no job without a state, and no keys of a job without a payload.
+func (a *applier) settleDeletion(d jobDeletion) {
+	switch {
+	case !a.hasPart(d.job, partData):
+		if d.part == partData || d.part == partTaken {
+			a.discard(d.job)
+		}
+	case a.hasState(d.job):
+		if d.part == partTaken {
+			a.attemptEnded(d.job, d.expired)
+		}
+	case d.part == partGroup, d.part != partJob && a.tookTurn(d.job):
+		_ = a.makeReady(d.job)
+	case a.deleteParts(d.job, partData) == nil:
+		a.discard(d.job)
+	}
+}
+
+// tookTurn reports whether the current revision has written a job's group/ID.
+func (a *applier) tookTurn(j job) bool {
+	v := a.jobChain(j, partGroup).Newest()
+	return v.Live() && v.Mod > a.revision
+}
+
+// discard deletes the remaining keys of a job that has no payload.
+func (a *applier) discard(j job) {
+	holds := a.holdGroup(j)
+	for part := partJob; part < partSettings; part++ {
+		if !holds || part != partTaken && part != partGroup {
+			_ = a.deleteParts(j, part)
+		}
+	}
+}
+
+// forgetDeletions lets an operation that leaves its job in order drop the deletions after the first n.
+func (a *applier) forgetDeletions(n int) {
+	if a.settings.Level >= LevelQueueControl {
+		a.unsettled.deletions = a.unsettled.deletions[:n]
+	}
 }
 
 // attemptEnded follows an attempt that did not finish its job. The first retry keeps its place, so that

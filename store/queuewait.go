@@ -41,26 +41,38 @@ type waitLine struct {
 }
 
 type jobWaiter struct {
-	ordered bool
-	woken   chan struct{}
+	op    *trivetpb.ReceiveOp
+	woken chan struct{}
 }
 
-// JobWaiters returns the number of callers blocked in AwaitJob, without locking.
+// JobWaiters returns the number of callers blocked in AwaitReceive, without locking.
 func (s *Store) JobWaiters() int { return int(s.jobWaiters.waiting.Load()) }
 
-// HasJob reports whether a receive would find a job in the current state.
+// HasJob is CanReceive for a receive that does not skip suspects.
 func (s *Store) HasJob(queue string, ordered bool) bool {
-	info, _ := s.Queue(queue)
-	return info.Ready > 0 && (!ordered || info.InFlight+info.Delayed == 0)
+	return s.CanReceive(&trivetpb.ReceiveOp{Queue: []byte(queue), Ordered: ordered})
 }
 
-// AwaitJob blocks until it is the caller's turn to receive a ready job. The caller must then propose a
+// AwaitJob is AwaitReceive for a receive that does not skip suspects.
+func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (release func(revision uint64), _ error) {
+	return s.AwaitReceive(ctx, &trivetpb.ReceiveOp{Queue: []byte(queue), Ordered: ordered})
+}
+
+// CanReceive reports whether a receive would find a job in the current state.
+func (s *Store) CanReceive(op *trivetpb.ReceiveOp) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	q, ok := s.state.queues.Get(keyString(op.Queue))
+	return ok && q.available(op) > 0
+}
+
+// AwaitReceive blocks until it is the caller's turn to receive a ready job. The caller must then propose a
 // receive, and call release once with the result's revision, or 0 if there is none. Another member
 // may take the job first.
 //
 // The error is the context's, or an OVERLOADED *trivetpb.Problem beyond MaxQueueWaiters.
-func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (release func(revision uint64), _ error) {
-	w, me := s.jobWaiters, &jobWaiter{ordered, make(chan struct{})}
+func (s *Store) AwaitReceive(ctx context.Context, op *trivetpb.ReceiveOp) (release func(revision uint64), _ error) {
+	w, me, queue := s.jobWaiters, &jobWaiter{op, make(chan struct{})}, string(op.Queue)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	line := w.lines[queue]
@@ -128,14 +140,17 @@ func (s *Store) dispatch(queue string) {
 	if line == nil {
 		return
 	}
-	info, revision := s.Queue(queue)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	q, ok := s.state.queues.Get(queue)
+	revision := s.state.revision
 	line.claims -= len(line.until)
 	line.until = slices.DeleteFunc(line.until, func(until uint64) bool { return until <= revision })
 	line.claims += len(line.until)
-	for next := line.waiters.Front(); next != nil && uint64(line.claims) < info.Ready; {
+	for next := line.waiters.Front(); next != nil && ok && !q.paused && line.claims < q.ready.len(); {
 		place, waiter := next, next.Value.(*jobWaiter)
 		next = next.Next()
-		if !waiter.ordered || line.claims == 0 && info.InFlight+info.Delayed == 0 {
+		if line.claims < q.available(waiter.op) && (!waiter.op.Ordered || line.claims == 0) {
 			line.waiters.Remove(place)
 			w.waiting.Add(-1)
 			line.claims++

@@ -80,7 +80,7 @@ func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 // therefore always possible, and a transaction is judged as a whole.
 func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
 	quota, now := a.settings.Quota(), a.totals
-	if quota == 0 || a.usage(now) <= quota || drainsQueue(op) {
+	if quota == 0 || a.usage(now) <= quota || drainsQueue(op) || a.relievesQueue(op) {
 		return nil
 	}
 	now.ttls -= a.endingOrphans()

@@ -97,6 +97,7 @@ func (g *explorer) put() *trivetpb.Op {
 
 func (g *explorer) enqueue() *trivetpb.Op {
 	op := groupOp(oneOf(g.Rand, "", "", "ann"), "job", 0)
+	op.GetEnqueue().Unique = oneOf(g.Rand, nil, nil, []byte("u"))
 	switch g.IntN(5) {
 	case 0:
 		op.GetEnqueue().DelayMs = g.ttl()
@@ -108,6 +109,9 @@ func (g *explorer) enqueue() *trivetpb.Op {
 
 func (g *explorer) changeJob() *trivetpb.Op {
 	j := g.job()
+	if g.oneIn(6) {
+		return oneOf(g.Rand, settingOp(trivetpb.JobOp_PAUSE, 0), settingOp(trivetpb.JobOp_RESUME, 0), settingOp(trivetpb.JobOp_RETAIN, 0), settingOp(trivetpb.JobOp_RETAIN, g.ttl()))
+	}
 	op := jobOp(oneOf(g.Rand, trivetpb.JobOp_NACK, trivetpb.JobOp_Action(g.IntN(5))), j.queue, j.id, "")
 	change := op.GetJob()
 	if taken, _, _ := g.s.Get(j.appendKey(nil, partTaken)); needsReceipt(change) {
@@ -161,7 +165,7 @@ func (g *explorer) op(depth int) *trivetpb.Op {
 		return g.changeJob()
 	case n < 17 && depth == 0:
 		return receiveOp(&trivetpb.ReceiveOp{
-			Queue: []byte(g.job().queue), Limit: 1 + g.Uint32N(3), VisibilityMs: g.ttl(), MaxAttempts: g.Uint32N(4), Ordered: g.oneIn(5),
+			Queue: []byte(g.job().queue), Limit: 1 + g.Uint32N(3), VisibilityMs: g.ttl(), MaxAttempts: g.Uint32N(4), Ordered: g.oneIn(5), SkipSuspects: g.oneIn(5),
 		})
 	case depth > 1:
 		return &trivetpb.Op{Op: &trivetpb.Op_Range{Range: &trivetpb.RangeOp{Range: g.keyRange(), Descending: g.oneIn(2)}}}

@@ -47,6 +47,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 			"frozenTombstones": "a copy of tombstones",
 			"frozenIndexes":    "a copy of indexes",
 			"queues":           "the keys under queues/",
+			"retaining":        "as queues",
 			"document":         "scratch space",
 			"oldDocument":      "scratch space",
 			"jobKey":           "scratch space",

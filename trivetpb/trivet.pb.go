@@ -283,6 +283,11 @@ const (
 	JobOp_RETRY JobOp_Action = 3
 	// DELETE deletes a job in any state.
 	JobOp_DELETE JobOp_Action = 4
+	// The following actions name no job, and need level 9. A paused queue delivers nothing.
+	JobOp_PAUSE  JobOp_Action = 5
+	JobOp_RESUME JobOp_Action = 6
+	// RETAIN deletes dead letters after retention_ms; 0 keeps them.
+	JobOp_RETAIN JobOp_Action = 7
 )
 
 // Enum value maps for JobOp_Action.
@@ -293,6 +298,9 @@ var (
 		2: "EXTEND",
 		3: "RETRY",
 		4: "DELETE",
+		5: "PAUSE",
+		6: "RESUME",
+		7: "RETAIN",
 	}
 	JobOp_Action_value = map[string]int32{
 		"ACK":    0,
@@ -300,6 +308,9 @@ var (
 		"EXTEND": 2,
 		"RETRY":  3,
 		"DELETE": 4,
+		"PAUSE":  5,
+		"RESUME": 6,
+		"RETAIN": 7,
 	}
 )
 
@@ -1937,6 +1948,8 @@ type EnqueueOp struct {
 	DelayMs uint64 `protobuf:"varint,3,opt,name=delay_ms,json=delayMs,proto3" json:"delay_ms,omitempty"`
 	// Jobs with the same group run one at a time, in order. From level 8.
 	Group []byte `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
+	// unique merges the request with a job that has the same one and has not started. From level 9.
+	Unique []byte `protobuf:"bytes,5,opt,name=unique,proto3" json:"unique,omitempty"`
 	// run_at_ms delays the job until a Unix time, instead of delay_ms (level 8).
 	RunAtMs       uint64 `protobuf:"varint,15,opt,name=run_at_ms,json=runAtMs,proto3" json:"run_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2001,6 +2014,13 @@ func (x *EnqueueOp) GetGroup() []byte {
 	return nil
 }
 
+func (x *EnqueueOp) GetUnique() []byte {
+	if x != nil {
+		return x.Unique
+	}
+	return nil
+}
+
 func (x *EnqueueOp) GetRunAtMs() uint64 {
 	if x != nil {
 		return x.RunAtMs
@@ -2008,7 +2028,7 @@ func (x *EnqueueOp) GetRunAtMs() uint64 {
 	return 0
 }
 
-// JobOp changes one job of a queue.
+// JobOp changes one job of a queue, or one of its settings.
 type JobOp struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Action JobOp_Action           `protobuf:"varint,1,opt,name=action,proto3,enum=trivet.v1.JobOp_Action" json:"action,omitempty"`
@@ -2022,6 +2042,7 @@ type JobOp struct {
 	Error         []byte `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	Dead          bool   `protobuf:"varint,7,opt,name=dead,proto3" json:"dead,omitempty"`
 	Refund        bool   `protobuf:"varint,8,opt,name=refund,proto3" json:"refund,omitempty"`
+	RetentionMs   uint64 `protobuf:"varint,9,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2112,6 +2133,13 @@ func (x *JobOp) GetRefund() bool {
 	return false
 }
 
+func (x *JobOp) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
+}
+
 // ReceiveOp takes the next ready jobs. It does not wait, and can be neither part of a
 // transaction nor have an idempotency key.
 type ReceiveOp struct {
@@ -2124,7 +2152,9 @@ type ReceiveOp struct {
 	// max_attempts marks jobs dead that were already delivered this often; 0 means unlimited.
 	MaxAttempts uint32 `protobuf:"varint,4,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
 	// ordered takes nothing while any job of the queue is in flight or delayed.
-	Ordered       bool `protobuf:"varint,5,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	Ordered bool `protobuf:"varint,5,opt,name=ordered,proto3" json:"ordered,omitempty"`
+	// skip_suspects ignores the jobs that would be suspects, unless ordered is set. From level 9.
+	SkipSuspects  bool `protobuf:"varint,6,opt,name=skip_suspects,json=skipSuspects,proto3" json:"skip_suspects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2190,6 +2220,13 @@ func (x *ReceiveOp) GetMaxAttempts() uint32 {
 func (x *ReceiveOp) GetOrdered() bool {
 	if x != nil {
 		return x.Ordered
+	}
+	return false
+}
+
+func (x *ReceiveOp) GetSkipSuspects() bool {
+	if x != nil {
+		return x.SkipSuspects
 	}
 	return false
 }
@@ -3355,7 +3392,9 @@ func (x *PatchResult) GetSums() []int64 {
 type JobResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// id is the new job's ID, for an EnqueueOp. It is empty for a JobOp.
-	Id            []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// merged is set if id is an existing job with the same unique key, and nothing was written.
+	Merged        bool `protobuf:"varint,2,opt,name=merged,proto3" json:"merged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3395,6 +3434,13 @@ func (x *JobResult) GetId() []byte {
 		return x.Id
 	}
 	return nil
+}
+
+func (x *JobResult) GetMerged() bool {
+	if x != nil {
+		return x.Merged
+	}
+	return false
 }
 
 type ReceiveResult struct {
@@ -12024,13 +12070,14 @@ const file_trivet_proto_rawDesc = "" +
 	"\x03min\x18\x03 \x01(\x12H\x00R\x03min\x88\x01\x01\x12\x15\n" +
 	"\x03max\x18\x04 \x01(\x12H\x01R\x03max\x88\x01\x01B\x06\n" +
 	"\x04_minB\x06\n" +
-	"\x04_max\"\x84\x01\n" +
+	"\x04_max\"\x9c\x01\n" +
 	"\tEnqueueOp\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x19\n" +
 	"\bdelay_ms\x18\x03 \x01(\x04R\adelayMs\x12\x14\n" +
-	"\x05group\x18\x04 \x01(\fR\x05group\x12\x1a\n" +
-	"\trun_at_ms\x18\x0f \x01(\x04R\arunAtMs\"\x95\x02\n" +
+	"\x05group\x18\x04 \x01(\fR\x05group\x12\x16\n" +
+	"\x06unique\x18\x05 \x01(\fR\x06unique\x12\x1a\n" +
+	"\trun_at_ms\x18\x0f \x01(\x04R\arunAtMs\"\xdb\x02\n" +
 	"\x05JobOp\x12/\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x17.trivet.v1.JobOp.ActionR\x06action\x12\x14\n" +
 	"\x05queue\x18\x02 \x01(\fR\x05queue\x12\x0e\n" +
@@ -12039,7 +12086,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\bdelay_ms\x18\x05 \x01(\x04R\adelayMs\x12\x14\n" +
 	"\x05error\x18\x06 \x01(\fR\x05error\x12\x12\n" +
 	"\x04dead\x18\a \x01(\bR\x04dead\x12\x16\n" +
-	"\x06refund\x18\b \x01(\bR\x06refund\">\n" +
+	"\x06refund\x18\b \x01(\bR\x06refund\x12!\n" +
+	"\fretention_ms\x18\t \x01(\x04R\vretentionMs\"a\n" +
 	"\x06Action\x12\a\n" +
 	"\x03ACK\x10\x00\x12\b\n" +
 	"\x04NACK\x10\x01\x12\n" +
@@ -12047,13 +12095,19 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06EXTEND\x10\x02\x12\t\n" +
 	"\x05RETRY\x10\x03\x12\n" +
 	"\n" +
-	"\x06DELETE\x10\x04\"\x99\x01\n" +
+	"\x06DELETE\x10\x04\x12\t\n" +
+	"\x05PAUSE\x10\x05\x12\n" +
+	"\n" +
+	"\x06RESUME\x10\x06\x12\n" +
+	"\n" +
+	"\x06RETAIN\x10\a\"\xbe\x01\n" +
 	"\tReceiveOp\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\fR\x05queue\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x12#\n" +
 	"\rvisibility_ms\x18\x03 \x01(\x04R\fvisibilityMs\x12!\n" +
 	"\fmax_attempts\x18\x04 \x01(\rR\vmaxAttempts\x12\x18\n" +
-	"\aordered\x18\x05 \x01(\bR\aordered\"q\n" +
+	"\aordered\x18\x05 \x01(\bR\aordered\x12#\n" +
+	"\rskip_suspects\x18\x06 \x01(\bR\fskipSuspects\"q\n" +
 	"\x05TxnOp\x12\"\n" +
 	"\x02if\x18\x01 \x03(\v2\x12.trivet.v1.CompareR\x02if\x12!\n" +
 	"\x04then\x18\x02 \x03(\v2\r.trivet.v1.OpR\x04then\x12!\n" +
@@ -12159,9 +12213,10 @@ const file_trivet_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x02 \x01(\x04R\x05ttlMs\";\n" +
 	"\vPatchResult\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04sums\x18\x02 \x03(\x12R\x04sums\"\x1b\n" +
+	"\x04sums\x18\x02 \x03(\x12R\x04sums\"3\n" +
 	"\tJobResult\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\fR\x02id\"G\n" +
+	"\x02id\x18\x01 \x01(\fR\x02id\x12\x16\n" +
+	"\x06merged\x18\x02 \x01(\bR\x06merged\"G\n" +
 	"\rReceiveResult\x12\"\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x0e.trivet.v1.JobR\x04jobs\x12\x12\n" +
 	"\x04dead\x18\x02 \x01(\rR\x04dead\"\xa5\x01\n" +

@@ -81,10 +81,10 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The data exceeds 80 % of what the memory and disk of {{ $labels.instance }} can hold."}
       - alert: TrivetQueueBacklog
-        expr: min by (job, queue) (trivet_queue_oldest_ready_seconds) > 600
+        expr: min by (job, queue) (trivet_queue_oldest_blocked_seconds > trivet_queue_oldest_ready_seconds or trivet_queue_oldest_ready_seconds) > 600
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A job of queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }} for a worker."}
+        annotations: {summary: "A job of queue {{ $labels.queue }} has waited {{ $value | humanizeDuration }} for a worker or for its group."}
       - alert: TrivetDeadLetters
         expr: max by (job, queue) (trivet_queue_jobs{state="dead"}) > 0
         for: 5m

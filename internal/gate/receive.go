@@ -22,11 +22,12 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 	if p := g.May(caller, may); p != nil {
 		return nil, p
 	}
-	if p := g.AwaitLevel(ctx, store.LevelData, "queues"); p != nil {
+	level, feature := store.LevelOf(&trivetpb.Command{Command: &trivetpb.Command_Op{Op: op}})
+	if p := g.AwaitLevel(ctx, level, feature); p != nil {
 		return nil, p
 	}
-	data, queue := g.node.Store(), string(receive.Queue)
-	if !data.HasJob(queue, receive.Ordered) { // this member may not have applied an acknowledged job yet
+	data := g.node.Store()
+	if !data.CanReceive(receive) { // this member may not have applied an acknowledged job yet
 		if _, err := g.node.AwaitRead(ctx, raftnode.ReadOptions{}); err != nil {
 			return nil, g.Problem(err, false)
 		}
@@ -37,12 +38,12 @@ func (g *Gate) Receive(ctx, waiting context.Context, caller *access.Token, recei
 		if waits {
 			var err error
 			var refused *trivetpb.Problem
-			if release, err = data.AwaitJob(waiting, queue, receive.Ordered); errors.As(err, &refused) {
+			if release, err = data.AwaitReceive(waiting, receive); errors.As(err, &refused) {
 				return nil, refused
 			} else if err != nil {
 				break
 			}
-		} else if !data.HasJob(queue, receive.Ordered) {
+		} else if !data.CanReceive(receive) {
 			break
 		}
 		if ctx.Err() != nil { // the worker has left, so the job goes to the next one

@@ -211,7 +211,7 @@ func knownOpIn(op *trivetpb.Op, txns int) error {
 	case *trivetpb.Op_Enqueue:
 		return knownPlain(op.Enqueue)
 	case *trivetpb.Op_Job:
-		if action := op.Job.GetAction(); action < 0 || action > trivetpb.JobOp_DELETE {
+		if action := op.Job.GetAction(); action < 0 || action > trivetpb.JobOp_RETAIN {
 			return errSetting
 		}
 		return knownPlain(op.Job)

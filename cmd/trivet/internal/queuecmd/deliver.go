@@ -26,6 +26,8 @@ func newEnqueue() *cobra.Command {
 	delay := cmd.Flags().Duration("delay", 0, "make the job ready after this time")
 	runAt := cmd.Flags().String("run-at", "", "make the job ready at this RFC 3339 `time`, regardless of outages")
 	group := cmd.Flags().String("group", "", "run the job after the earlier jobs of this group")
+	unique := cmd.Flags().String("unique", "", "if a job with this `key` has not started, print its ID instead")
+	cli.NotFromEnv(cmd, "unique")
 	cmd.MarkFlagsMutuallyExclusive("delay", "run-at")
 	f := connect.AddClusterFlags(cmd)
 	cmd.RunE = cli.Action(cli.ExitUnserved, func(cmd *cobra.Command, args []string) error {
@@ -46,7 +48,7 @@ func newEnqueue() *cobra.Command {
 			return err
 		}
 		defer end()
-		id, err := c.Queue(args[0]).Enqueue(ctx, value, when, client.Group(*group), connect.WithNewIdentity())
+		id, err := c.Queue(args[0]).Enqueue(ctx, value, when, client.Group(*group), client.Unique(*unique), connect.WithNewIdentity())
 		if err != nil {
 			return err
 		}
@@ -76,10 +78,14 @@ The exit status is 1 if no job is ready in time.`,
 	wait := cmd.Flags().Duration("wait", 0, "wait this long for a job")
 	maxAttempts := cmd.Flags().Int("max-attempts", 0, "mark jobs dead after this many deliveries (default: unlimited)")
 	ordered := cmd.Flags().Bool("ordered", false, "take nothing while any job is in flight or delayed")
+	skipSuspects := cmd.Flags().Bool("skip-suspects", false, "leave jobs that may have crashed their workers")
 	return action(cmd, func(ctx context.Context, q *client.Queue, _ []string, asJSON bool) error {
 		options := []client.ReceiveOption{client.Visibility(*visibility), client.MaxWait(*wait), client.MaxAttempts(*maxAttempts)}
 		if *ordered {
 			options = append(options, client.Ordered())
+		}
+		if *skipSuspects {
+			options = append(options, client.SkipSuspects())
 		}
 		jobs, err := q.ReceiveBatch(ctx, *limit, options...)
 		if err != nil {
@@ -88,7 +94,7 @@ The exit status is 1 if no job is ready in time.`,
 		out := bufio.NewWriter(cmd.OutOrStdout()) // Flush reports any error
 		for _, job := range jobs {
 			if asJSON {
-				j := jobJSON{ID: job.ID(), Attempt: job.Attempt(), Receipt: job.Receipt(), Group: job.Group()}
+				j := jobJSON{ID: job.ID(), Attempt: job.Attempt(), Receipt: job.Receipt(), Group: job.Group(), Suspect: job.Suspect()}
 				j.Value, j.Value64 = connect.TextOrBytes(job.Value())
 				_ = connect.NewJSON(out).Encode(j)
 			} else {

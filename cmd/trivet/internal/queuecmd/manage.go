@@ -15,17 +15,24 @@ import (
 )
 
 type statsJSON struct {
-	Revision           uint64 `json:"revision"`
-	Ready              uint64 `json:"ready"`
-	InFlight           uint64 `json:"in_flight"`
-	Delayed            uint64 `json:"delayed"`
-	Dead               uint64 `json:"dead"`
-	Blocked            uint64 `json:"blocked,omitempty"`
-	OldestReadySeconds int64  `json:"oldest_ready_seconds,omitempty"`
+	Revision             uint64 `json:"revision"`
+	Ready                uint64 `json:"ready"`
+	InFlight             uint64 `json:"in_flight"`
+	Delayed              uint64 `json:"delayed"`
+	Dead                 uint64 `json:"dead"`
+	Blocked              uint64 `json:"blocked,omitempty"`
+	OldestReadySeconds   int64  `json:"oldest_ready_seconds,omitempty"`
+	OldestBlockedSeconds int64  `json:"oldest_blocked_seconds,omitempty"`
+	OldestBlockedGroup   string `json:"oldest_blocked_group,omitempty"`
+	Paused               bool   `json:"paused,omitempty"`
+	DeadRetention        string `json:"dead_retention,omitempty"`
 }
 
 func statsOf(q client.QueueInfo) statsJSON {
-	return statsJSON{q.Revision, q.Ready, q.InFlight, q.Delayed, q.Dead, q.Blocked, int64(q.OldestReady.Seconds())}
+	return statsJSON{
+		q.Revision, q.Ready, q.InFlight, q.Delayed, q.Dead, q.Blocked, int64(q.OldestReady.Seconds()),
+		int64(q.OldestBlocked.Seconds()), q.OldestBlockedGroup, q.Paused, optional(q.DeadRetention),
+	}
 }
 
 // timedOut is the error that the cluster records when a worker reports nothing.
@@ -63,6 +70,9 @@ func newList() *cobra.Command {
 				if q.Blocked > 0 { // scripts rely on the columns
 					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s also has %d blocked in groups: see trivet queue status\n", connect.Printable(q.Name), q.Blocked)
 				}
+				if q.Paused {
+					fmt.Fprintf(cmd.ErrOrStderr(), "trivet: %s is paused\n", connect.Printable(q.Name))
+				}
 			}
 			if err != nil {
 				return err
@@ -79,7 +89,7 @@ func newStatus() *cobra.Command {
 		Short: "Count the jobs in each state",
 		Long: `Count the jobs that are ready, in flight, delayed and dead. If there is a backlog,
 also show how many jobs are blocked by their group, and how long the oldest ready
-job has waited.`,
+and blocked jobs have waited. A pause and a retention are shown too.`,
 		Example: "  trivet queue status mail",
 		Args:    cli.Takes(1, 1),
 	}
@@ -98,6 +108,15 @@ job has waited.`,
 		if s.OldestReady > 0 {
 			text += fmt.Sprintf("oldest:     %v\n", s.OldestReady)
 		}
+		if s.OldestBlocked > 0 {
+			text += fmt.Sprintf("waiting:    %v in group %s\n", s.OldestBlocked, connect.Printable(s.OldestBlockedGroup))
+		}
+		if s.Paused {
+			text += "paused:     yes\n"
+		}
+		if s.DeadRetention > 0 {
+			text += fmt.Sprintf("retention:  %v\n", s.DeadRetention)
+		}
 		_, err = fmt.Fprint(cmd.OutOrStdout(), text)
 		return err
 	})
@@ -110,7 +129,7 @@ func newDead() *cobra.Command {
 		Long: `List the dead jobs, oldest first. Each line has a job's ID, attempts and value,
 and the last error if its worker reported one, separated by tabs. --json also
 reports visibility timeouts. Jobs become dead through receive --max-attempts or
-nack --dead, and stay until they are retried or deleted.`,
+nack --dead, and stay until they are retried or deleted, or their retention ends.`,
 		Example: "  trivet queue dead mail",
 		Args:    cli.Takes(1, 1),
 	}

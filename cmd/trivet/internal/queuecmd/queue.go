@@ -25,10 +25,11 @@ Queues need not be created.`,
   trivet queue status mail`,
 		Args: cli.Takes(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return cli.Failf(cli.ExitUsage, "missing subcommand: %s enqueue, receive, ack, nack, extend, list, status, dead, retry, delete or purge", cmd.CommandPath())
+			return cli.Failf(cli.ExitUsage, "missing subcommand: %s enqueue, receive, ack, nack, extend, list, status, job, jobs, dead, retry, delete, purge, pause, resume or retention", cmd.CommandPath())
 		},
 	}
-	cmd.AddCommand(newEnqueue(), newReceive(), newAck(), newNack(), newExtend(), newList(), newStatus(), newDead(), newRetry(), newDelete(), newPurge())
+	cmd.AddCommand(newEnqueue(), newReceive(), newAck(), newNack(), newExtend(), newList(), newStatus(), newJob(), newJobs(), newDead(), newRetry(),
+		newDelete(), newPurge(), newPause(), newResume(), newRetention())
 	return cmd
 }
 
@@ -55,6 +56,7 @@ type jobJSON struct {
 	Receipt string  `json:"receipt,omitempty"`
 	Group   string  `json:"group,omitempty"`
 	Error   string  `json:"error,omitempty"`
+	Suspect bool    `json:"suspect,omitempty"`
 }
 
 // report prints the ID of a job that a write has changed, after a verb if there is one.

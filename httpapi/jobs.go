@@ -1,0 +1,106 @@
+package httpapi
+
+import (
+	"bytes"
+	"slices"
+
+	"trivet/httpapi/internal/strictjson"
+	"trivet/internal/units"
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// jobPageBytes ends a page of jobs early.
+const jobPageBytes = store.MaxReceiveBytes
+
+// getJob serves GET /v1/queues/{queue}/jobs/{id}.
+func (s *Server) getJob(c *call) *trivetpb.Problem {
+	name, p := c.awaitQueue()
+	if p != nil {
+		return p
+	}
+	job, revision, ok := s.node.Store().Job(name, c.pathVariable("{id}"))
+	if p := c.mayReadQueue(name); p != nil {
+		return p
+	}
+	if c.revision = revision; !ok {
+		return &trivetpb.Problem{Code: trivetpb.Code_NOT_FOUND, Detail: "the queue has no job with this ID: it may be done or deleted"}
+	}
+	doc := c.newDocument(jsonType)
+	doc.appendJobInfo(string(append(appendNumber(nil, `{"revision":`, revision), ',')), job)
+	doc.buf.b = append(doc.buf.b, '\n')
+	doc.end()
+	return nil
+}
+
+// listJobs serves GET /v1/queues/{queue}/jobs: one page of the jobs in a state, by ID. Each job is read on
+// its own, so that a long page does not delay writes.
+func (s *Server) listJobs(c *call) *trivetpb.Problem {
+	text, _ := c.query.get("state")
+	state := store.JobState(text)
+	if !slices.Contains(store.JobStates, state) {
+		return badRequest("parameter state must be ready, in_flight, delayed, blocked or dead")
+	}
+	limit, p := c.listLimit()
+	if p != nil {
+		return p
+	}
+	after, p := c.afterName()
+	if p != nil {
+		return p
+	}
+	name, p := c.awaitQueue()
+	if p != nil {
+		return p
+	}
+	ids, err := s.node.Store().JobIDs(name, state, after, limit+1)
+	if err != nil {
+		return s.gate.Problem(err, false)
+	}
+	var page []store.JobInfo
+	read := 0
+	for size := 0; read < min(len(ids), limit) && size < jobPageBytes; read++ {
+		if job, _, ok := s.node.Store().Job(name, ids[read]); ok && job.State == state {
+			page, size = append(page, job), size+len(job.Value)
+		}
+	}
+	if p := c.mayReadQueue(name); p != nil {
+		return p
+	}
+	doc := c.newDocument(jsonType)
+	doc.buf.b = append(appendNumber(doc.buf.b, `{"revision":`, c.revision), `,"jobs":`...)
+	doc.appendEach(len(page), func(i int) { doc.appendJobInfo("{", page[i]) })
+	if read < len(ids) {
+		doc.buf.b = appendNext(doc.buf.b, []byte(ids[read-1]))
+	}
+	doc.buf.b = append(doc.buf.b, '}', '\n')
+	doc.end()
+	return nil
+}
+
+// appendJobInfo appends the start of an object, the fields of a job, and the closing brace.
+func (d *document) appendJobInfo(start string, job store.JobInfo) {
+	if !roomFor(d, slices.Concat([]byte(job.ID), job.Group, job.Unique, job.Error), job.Value, d.c.valueForm) {
+		return
+	}
+	b := strictjson.AppendBytes(append(d.buf.b, start...), "id", job.ID)
+	b = appendText(append(b, ','), "state", string(job.State))
+	b = appendValue(append(b, ','), job.Value, d.c.valueForm)
+	b = appendNumber(b, `,"attempts":`, job.Attempts)
+	b = appendLabel(appendLabel(appendLabel(b, "group", job.Group), "unique", job.Unique), "error", job.Error)
+	switch {
+	case job.Lease.ExpiresAtMS != 0 && job.State == store.JobDelayed:
+		b = appendText(append(b, ','), "run_at", units.FormatDeadline(job.Lease.ExpiresAtMS))
+	case job.Lease.TTLMS != 0:
+		b = appendDuration(b, `,"remaining":`, job.Lease.RemainingMS)
+	}
+	d.buf.b = append(b, '}')
+}
+
+// appendLabel appends a comma and a field, unless text is empty. Only an edit of a job's keys makes it invalid UTF-8.
+func appendLabel(b []byte, name string, text []byte) []byte {
+	if len(text) == 0 {
+		return b
+	}
+	return strictjson.AppendBytes(append(b, ','), name, bytes.ToValidUTF8(text, nil))
+}

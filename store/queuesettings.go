@@ -1,0 +1,125 @@
+package store
+
+import (
+	"strconv"
+	"strings"
+
+	"trivet/trivetpb"
+)
+
+// The settings of a queue are keys too. One with an invalid value has no effect.
+//
+//	queues/NAME/settings/paused             "true"
+//	queues/NAME/settings/dead_retention_ms  a number
+//
+// Under a retention, dead/ID has it as its TTL, and names it in its value. Background work rewrites the dead
+// letters that name another one, so a change also applies to existing ones, and to those of released workers.
+const (
+	settingPaused    = "paused"
+	settingRetention = "dead_retention_ms"
+	retainedPrefix   = "retention_ms="
+)
+
+// LevelQueueControl is the first level with unique jobs, pauses, retention and receives that skip suspects.
+const LevelQueueControl = 9
+
+// queueControlIn returns what in the operation needs LevelQueueControl; "" if nothing does.
+func queueControlIn(op *trivetpb.Op) string {
+	switch {
+	case len(op.GetEnqueue().GetUnique()) > 0:
+		return "unique jobs"
+	case op.GetReceive().GetSkipSuspects():
+		return "skip_suspects"
+	case changesSetting(op.GetJob()):
+		return "pauses and retention of queues"
+	}
+	return inBranches(op, queueControlIn)
+}
+
+func changesSetting(op *trivetpb.JobOp) bool { return op.GetAction() >= trivetpb.JobOp_PAUSE }
+
+func checkSetting(op *trivetpb.JobOp) *trivetpb.Problem {
+	if len(op.Id)+len(op.Receipt) > 0 || op.DelayMs != 0 || hasOutcome(op) {
+		return problemf(trivetpb.Code_BAD_REQUEST, "a setting of a queue takes no fields of a job")
+	}
+	if p := CheckQueueName(op.Queue); p != nil {
+		return p
+	}
+	return checkPeriod("retention", op.RetentionMs)
+}
+
+// changeSetting executes a JobOp for which changesSetting is true.
+func (a *applier) changeSetting(op *trivetpb.JobOp) *trivetpb.Problem {
+	setting, value := job{keyString(op.Queue), settingPaused}, ""
+	switch op.Action {
+	case trivetpb.JobOp_PAUSE:
+		value = "true"
+	case trivetpb.JobOp_RETAIN:
+		if setting.id = settingRetention; op.RetentionMs != 0 {
+			value = strconv.FormatUint(op.RetentionMs, 10)
+		}
+	}
+	switch value {
+	case "":
+		return a.deleteParts(setting, partSettings)
+	case keyString(a.partValue(setting, partSettings)):
+		return nil
+	}
+	return a.setPart(setting, partSettings, []byte(value), 0)
+}
+
+// relievesQueue reports whether the operation changes a setting of a queue that has jobs. That may be how a
+// full store is emptied, so it ignores the quotas.
+func (st *state) relievesQueue(op *trivetpb.Op) bool {
+	if !changesSetting(op.GetJob()) {
+		return false
+	}
+	q, ok := st.queues.Get(keyString(op.GetJob().Queue))
+	return ok && q.keys[partData] > 0
+}
+
+// parseRetention returns 0 unless text is a valid TTL.
+func parseRetention(text string) uint64 {
+	ms, err := strconv.ParseUint(text, 10, 64)
+	if err != nil || checkTTL(ms, MaxTTLMS) != nil {
+		return 0
+	}
+	return ms
+}
+
+// trackRetention follows a change of a setting or of dead/ID.
+func (st *state) trackRetention(q *queue, j job, part jobPart) {
+	if part == partSettings {
+		q.paused = string(st.partValue(job{j.queue, settingPaused}, partSettings)) == "true"
+		q.retentionMS = parseRetention(keyString(st.partValue(job{j.queue, settingRetention}, partSettings)))
+	} else if q.dead.remove(j.id); st.hasPart(j, partDead) {
+		var ms uint64
+		if text, ok := strings.CutPrefix(keyString(st.partValue(j, partDead)), retainedPrefix); ok {
+			ms = parseRetention(text)
+		}
+		q.dead.add(ms, j.id)
+	}
+	if q.dead.without(q.retentionMS) == "" {
+		st.retaining.Delete(j.queue)
+	} else {
+		st.retaining.Insert(j.queue)
+	}
+}
+
+// markDead writes dead/ID with the queue's retention.
+func (a *applier) markDead(j job) *trivetpb.Problem {
+	if q, ok := a.queues.Get(j.queue); ok && q.retentionMS != 0 {
+		return a.setPart(j, partDead, strconv.AppendUint([]byte(retainedPrefix), q.retentionMS, 10), a.grantTTL(q.retentionMS, false))
+	}
+	return a.setPart(j, partDead, nil, 0)
+}
+
+// retainUntil is the background step that applies changed retentions.
+func (a *applier) retainUntil(work uint64) {
+	for a.budget.work < work && a.retaining.Len() > 0 {
+		name, _ := a.retaining.Min()
+		q, _ := a.queues.Get(name)
+		_ = a.markDead(job{name, q.dead.without(q.retentionMS)}) // only a second write in one revision can fail
+	}
+	a.commitChanges()
+}
