@@ -115,7 +115,8 @@ jepsen: ## inject faults into a real cluster for a minute and check the client h
 	$(GO) run ./jepsen-lite --duration 60s --seed $(SEED)
 
 .PHONY: availability
-availability: trivet ## print what a service sees while each fault stays in place; needs root and HAProxy (ARGS="--scenarios disk")
+availability: trivet ## print what a service sees while each fault stays in place; needs root, HAProxy and Node (ARGS="--scenarios disk")
+	tools/scripts/sdk-tools
 	$(GO) run ./jepsen-lite availability --binary $(BIN)/trivet --seed $(SEED) $(ARGS)
 
 .PHONY: availability-sim

@@ -11,12 +11,14 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
 	"trivet/client"
+	"trivet/jepsen-lite/sdk"
 	"trivet/jepsen-lite/service"
 )
 
@@ -34,6 +36,8 @@ var paths = []struct {
 	{name: "Go client, TCP balancer", open: (*trial).balanced},
 	{name: "HTTP, HAProxy", open: (*trial).proxied},
 	{name: "etcd's client", open: (*trial).etcd, advisory: true},
+	{name: "TypeScript", open: driven(sdk.TypeScript)},
+	{name: "Python", open: driven(sdk.Python)},
 }
 
 // readCredentials sets up the clients of a secured cluster.
@@ -71,6 +75,35 @@ func (t *trial) proxied(context.Context) (service.Store, error) {
 	at, err := t.startHAProxy("http", t.HAProxyConfig)
 	transport := &http.Transport{MaxIdleConnsPerHost: 256, TLSClientConfig: t.config.TLS.Clone()}
 	return service.HTTP{Transport: transport, URL: at, Token: t.config.Token}, err
+}
+
+// driven opens the client of another language. It stays with its first endpoint, so that is the member that will fail.
+func driven(language sdk.Language) func(*trial, context.Context) (service.Store, error) {
+	return func(t *trial, ctx context.Context) (service.Store, error) {
+		status, err := t.admin.Cluster(ctx)
+		if err != nil {
+			return nil, err
+		}
+		first := status.Leader
+		if t.scenario.follower != nil && t.scenario.leader == nil {
+			first = t.chooseFollower(status.Leader)
+		}
+		others := slices.DeleteFunc(slices.Clone(t.config.Endpoints), func(url string) bool { return url == t.urls[first] })
+		env := []string{"TRIVET_ENDPOINTS=" + t.urls[first] + "," + strings.Join(others, ",")}
+		if t.tls {
+			env = append(env, "TRIVET_CERTS="+t.cert("admin"))
+		}
+		log, err := os.Create(filepath.Join(t.dir, string(language)+".log"))
+		if err != nil {
+			return nil, err
+		}
+		defer log.Close()
+		d, err := sdk.Start(".", language, env, log)
+		if err == nil {
+			t.atEnd(func() error { d.Close(); return nil })
+		}
+		return d, err
+	}
 }
 
 func (t *trial) etcd(context.Context) (service.Store, error) {

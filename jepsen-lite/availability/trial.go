@@ -18,6 +18,7 @@ import (
 	"trivet/client"
 	"trivet/jepsen-lite/cluster"
 	"trivet/jepsen-lite/nemesis"
+	"trivet/jepsen-lite/sdk"
 	"trivet/jepsen-lite/service"
 )
 
@@ -76,7 +77,7 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 		return o, err
 	}
 
-	histories, holdings := make([]service.History, len(paths)), make([]*service.Holdings, len(paths))
+	histories, holdings := make([]service.History, len(paths)), make([]checker, len(paths))
 	var loads sync.WaitGroup
 	defer loads.Wait()
 	loading, stop := context.WithCancel(ctx)
@@ -86,8 +87,8 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 		if err == nil {
 			err = service.Prepare(ctx, store)
 		}
-		if c, ok := store.(service.GoClient); ok && err == nil {
-			holdings[i], err = service.HoldThrough(ctx, c.Client, fmt.Sprint("path", i), t.outage)
+		if err == nil {
+			holdings[i], err = t.hold(ctx, store, fmt.Sprint("path", i))
 		}
 		if err != nil {
 			return o, fmt.Errorf("%s: %w", p.name, err)
@@ -126,7 +127,9 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 	for i, h := range histories {
 		c := cell{onset: h.Between(began, from), steady: h.Between(from, to), late: h.Between(to.Add(-t.Duration/2), to)}
 		if holdings[i] != nil {
-			c.lost = holdings[i].Check(ctx)
+			checking, cancel := context.WithTimeout(ctx, service.Grace)
+			c.lost = holdings[i].Check(checking)
+			cancel()
 		}
 		o.cells = append(o.cells, c)
 	}
@@ -154,6 +157,20 @@ func (t *trial) crashes() error {
 }
 
 var crash = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
+
+// checker reports which holdings were lost.
+type checker interface{ Check(context.Context) error }
+
+// hold acquires the holdings of a path, or returns nil if it has none.
+func (t *trial) hold(ctx context.Context, store service.Store, name string) (checker, error) {
+	switch s := store.(type) {
+	case service.GoClient:
+		return service.HoldThrough(ctx, s.Client, name, t.outage)
+	case *sdk.Driver:
+		return s.Hold(ctx, name, service.HoldTTL+t.outage)
+	}
+	return nil, nil
+}
 
 // start starts the cluster and stores its data.
 func (t *trial) start(ctx context.Context) (err error) {
@@ -191,17 +208,22 @@ func (t *trial) start(ctx context.Context) (err error) {
 	return err
 }
 
-func (t *trial) inject(ctx context.Context, leader string) error {
+// chooseFollower returns the follower that the scenario's fault hits.
+func (t *trial) chooseFollower(leader string) string {
 	var followers []string
 	for _, n := range t.env.Nodes {
 		if n.ID != leader {
 			followers = append(followers, n.ID)
 		}
 	}
-	if len(followers) == len(t.env.Nodes) {
+	return cmp.Or(t.follower, followers[t.Seed%uint64(len(followers))])
+}
+
+func (t *trial) inject(ctx context.Context, leader string) error {
+	if t.urls[leader] == "" {
 		return errors.New("there is no leader even before the fault")
 	}
-	t.leader, t.follower = leader, cmp.Or(t.follower, followers[t.Seed%uint64(len(followers))])
+	t.leader, t.follower = leader, t.chooseFollower(leader)
 	var group errgroup.Group
 	begin := func(f fault, id string) {
 		if f != nil {

@@ -9,8 +9,8 @@ import (
 	"trivet/client"
 )
 
-// holdTTL is the default TTL of a lock. A fault must last longer to show that renewals get through.
-const holdTTL = 10 * time.Second
+// HoldTTL is the default TTL of a lock. A fault must last longer to show that renewals get through.
+const HoldTTL = 10 * time.Second
 
 // Holdings are a lock, a watch, a pool membership and a job of one client.
 type Holdings struct {
@@ -30,7 +30,7 @@ func Hold(ctx context.Context, c *client.Client, name string) (*Holdings, error)
 
 // HoldThrough is Hold for a cluster that will accept no write, and so no renewal, during an outage of that length.
 func HoldThrough(ctx context.Context, c *client.Client, name string, outage time.Duration) (*Holdings, error) {
-	ttl := holdTTL + outage
+	ttl := HoldTTL + outage
 	h := &Holdings{client: c, name: name, watched: make(chan error, 1)}
 	put, err := c.Put(ctx, name, nil)
 	if err != nil {
