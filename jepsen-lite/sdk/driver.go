@@ -39,7 +39,9 @@ type Command struct {
 	Key       string `json:"key,omitempty"`
 	Value     string `json:"value,omitempty"`
 	TimeoutMS int64  `json:"timeout_ms,omitempty"`
-	TTLMS     int64  `json:"ttl_ms,omitempty"`
+	// DeadlineMS is a Unix time, so that a command that has waited for the driver is not run late.
+	DeadlineMS int64 `json:"deadline_ms,omitempty"`
+	TTLMS      int64 `json:"ttl_ms,omitempty"`
 }
 
 // State is what a driver has observed since hold.
@@ -169,7 +171,7 @@ func (d *Driver) Put(ctx context.Context, key string) error {
 
 func (d *Driver) until(ctx context.Context, c Command) error {
 	if deadline, ok := ctx.Deadline(); ok {
-		c.TimeoutMS = max(time.Until(deadline).Milliseconds(), 1)
+		c.DeadlineMS = deadline.UnixMilli()
 	}
 	_, err := d.Do(ctx, c)
 	return err

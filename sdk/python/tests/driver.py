@@ -5,6 +5,7 @@ import math
 import os
 import sys
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 from trivet import Client, Snapshot
@@ -47,8 +48,8 @@ def handle(name, job):
     job.done([{"op": "add", "key": f"{name}/{job.value}", "delta": 1}])
 
 
-def execute(op, key=None, value=None, timeout_ms=None, ttl_ms=None):
-    timeout = timeout_ms and timeout_ms / 1000
+def execute(op, key=None, value=None, timeout_ms=None, deadline_ms=None, ttl_ms=None):
+    timeout = deadline_ms / 1000 - time.time() if deadline_ms else timeout_ms and timeout_ms / 1000
     match op:
         case "get":
             if not client.get(key, timeout=timeout):

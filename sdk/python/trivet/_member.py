@@ -1,3 +1,4 @@
+import collections
 import contextlib
 import math
 import threading
@@ -10,6 +11,7 @@ import httpx
 from ._config import Config
 from ._errors import Problem
 
+MAX_IDLE = 100
 PROBE_EVERY = 0.5
 # A connection that is silent for longer has failed. Members time out after 5 s, and send a watch's progress at least every 9 s.
 SILENCE = 15.0
@@ -42,10 +44,31 @@ class Member:
 
     def __init__(self, url: str, config: Config) -> None:
         self.url = url
-        self.confirmed = -math.inf  # when it last reported ready
+        self.heard = self.confirmed = -math.inf  # when it last served a call, and when it last reported ready
         self._sees_token = not (config.secured and url.lower().startswith("http:"))
         self._ready, self._probing, self._probed = True, False, -math.inf
-        self.pool = httpx.HTTPTransport(verify=config.tls, limits=httpx.Limits(max_keepalive_connections=100, keepalive_expiry=30))
+        self._tls, self._closed = config.tls, False
+        # Each of these has one connection, because httpx's pool polls all its connections for every request.
+        self._idle: collections.deque[httpx.HTTPTransport] = collections.deque()
+
+    def _take(self) -> httpx.HTTPTransport:
+        try:
+            return self._idle.pop()
+        except IndexError:
+            return httpx.HTTPTransport(verify=self._tls, limits=httpx.Limits(keepalive_expiry=30))
+
+    def _give_back(self, connection: httpx.HTTPTransport) -> None:
+        self._idle.append(connection)
+        self._trim()
+
+    def _trim(self) -> None:
+        with contextlib.suppress(IndexError):
+            while len(self._idle) > (0 if self._closed else MAX_IDLE):
+                self._idle.popleft().close()
+
+    def close(self) -> None:
+        self._closed = True
+        self._trim()
 
     def ready(self, patience: float) -> bool:
         """Returns the last known readiness, and refreshes it in the background. A probe may take `patience`."""
@@ -67,10 +90,12 @@ class Member:
         except (httpx.InvalidURL, ValueError, TypeError) as error:
             return {"code": "bad_request", "detail": str(error)}
         try:
-            response = self.pool.handle_request(request)
+            connection = self._take()
+            response = connection.handle_request(request)
             if not (call.stream and response.is_success):
                 with contextlib.closing(response):
                     response.read()
+                self._give_back(connection)
         except Exception as error:  # httpx lets some errors of sockets and TLS through
             outcome = "not_applied" if isinstance(error, httpx.ConnectError | httpx.ConnectTimeout) else "unknown"
             retryable = not isinstance(error, httpx.LocalProtocolError)

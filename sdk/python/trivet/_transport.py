@@ -72,9 +72,9 @@ class Transport:
         self.closed = False
         # A single endpoint may be a load balancer, where a second connection reaches another member.
         self._members = [Member(url, config) for url in config.endpoints * (2 if len(config.endpoints) == 1 else 1)]
-        # These two are hints, so threads update them without a lock.
+        # These are hints, so threads update them without a lock.
         self._current = self._members[0]
-        self._latency = 0.0
+        self._latency, self._rivaled = 0.0, 0.0
 
     @property
     def _patience(self) -> float:
@@ -111,10 +111,7 @@ class Transport:
                     raise error({"code": "aborted", "detail": "the call was stopped"})
                 if not now < deadline:
                     raise error({"code": "unavailable", "detail": f"no member served the call in time{last}"})
-                if latest and latest in race.open:
-                    due = self.should_leave(latest.member) or now - latest.began > self._patience + call.wait
-                else:
-                    due = now >= not_before
+                due = self._stalled(latest, call.wait) if latest and latest in race.open else now >= not_before
                 if due and (member := self._choose(tries, [a.member for a in race.open])):
                     tries[member] += 1
                     race.start(latest := _Attempt(member, self.config.token()))
@@ -130,7 +127,8 @@ class Transport:
                         not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0
                         last = f"; the last error was {describe(result)}"
                         continue
-                if len(tries) > 1 and self._current in tries:
+                attempt.member.heard = monotonic()
+                if self._current in tries and (failures or self._silent(self._current)):
                     self._current = attempt.member
                 if not call.wait:
                     self._latency += (monotonic() - attempt.began - self._latency) / 8
@@ -139,6 +137,23 @@ class Transport:
                 return result, attempt.member
         finally:
             race.end()
+
+    def _silent(self, member: Member) -> bool:
+        """Reports whether a member has stopped serving calls."""
+        return monotonic() - member.heard > self._patience
+
+    def _stalled(self, attempt: _Attempt, wait: float) -> bool:
+        """While a member serves other calls, this process may be what is slow, so only ten calls a second get a rival."""
+        if self.should_leave(attempt.member):
+            return True
+        if monotonic() - attempt.began < self._patience + wait:
+            return False
+        if self._silent(attempt.member):
+            return True
+        if monotonic() - self._rivaled < TICK:
+            return False
+        self._rivaled = monotonic()
+        return True
 
     def _retries(self, call: Call, attempt: _Attempt, problem: Problem) -> bool:
         code = problem["code"]
@@ -158,4 +173,4 @@ class Transport:
     def close(self) -> None:
         self.closed = True
         for member in self._members:
-            member.pool.close()
+            member.close()

@@ -12,7 +12,7 @@ export const silence = 15_000;
 
 /** One endpoint, with its connections and its last known health. */
 export class Member {
-  /** When it last responded, and when it last reported ready. */
+  /** When it last served a call, and when it last reported ready. */
   heard = -Infinity;
   confirmed = -Infinity;
   #ready = true;
@@ -42,7 +42,7 @@ export class Member {
       new Attempt(this, { method: 'GET', path: '/readyz', urgent: true }, '', ({ problem }) => {
         [this.#probing, this.#ready] = [false, !problem];
         this.confirmed = problem ? -Infinity : now();
-      }).abandon();
+      }).unref();
     }
     return this.#ready && !(this.#probing && now() - this.#probed > patience);
   }
@@ -51,15 +51,15 @@ export class Member {
 /** One HTTP request to one member. */
 export class Attempt {
   began = now();
-  /** When it got a connection. Until then, the member cannot have seen it. @type {number | undefined} */
-  sent;
+  /** Until it has a connection, the member cannot have seen it. */
+  #sent = false;
   /** Set if it failed. @type {Problem | undefined} */
   problem;
   /** @type {http.IncomingMessage | undefined} */
   response;
   body = Buffer.alloc(0);
   done = false;
-  #abandoned = false;
+  #background = false;
   #request;
 
   /**
@@ -77,7 +77,7 @@ export class Attempt {
       report(this);
     };
     const broken = (/** @type {NodeJS.ErrnoException} */ error) => finish({
-      code: 'unavailable', detail: `${member.url.origin}: ${error.message || error.code}`, retryable: true, outcome: this.sent === undefined ? 'not_applied' : 'unknown',
+      code: 'unavailable', detail: `${member.url.origin}: ${error.message || error.code}`, retryable: true, outcome: this.#sent ? 'unknown' : 'not_applied',
     });
     const headers = { ...(token && member.seesToken && { authorization: `Bearer ${token}` }), ...(call.body && { 'content-length': call.body.length }), ...call.headers };
     const request = this.#request = member.protocol.request(member.url, {
@@ -86,12 +86,13 @@ export class Attempt {
     });
     request.on('error', broken).on('timeout', () => request.destroy(new Error('no response')));
     request.on('socket', (socket) => {
-      if (this.#abandoned) socket.unref();
-      if (socket.connecting) socket.once(member.protocol === https ? 'secureConnect' : 'connect', () => { this.sent = now(); });
-      else this.sent = now();
+      socket.setNoDelay();
+      if (this.#background) socket.unref();
+      if (socket.connecting) socket.once(member.protocol === https ? 'secureConnect' : 'connect', () => { this.#sent = true; });
+      else this.#sent = true;
     });
     request.on('response', (response) => {
-      [this.response, member.heard] = [response.on('error', broken), now()];
+      this.response = response.on('error', broken);
       const status = response.statusCode ?? 0, ok = status < 300 || status === 304;
       if (ok && call.stream) {
         request.setTimeout(0);
@@ -107,10 +108,16 @@ export class Attempt {
     request.end(call.body);
   }
 
-  /** Lets it finish without keeping the process alive. Aborting it would cost a TLS handshake, which a busy process cannot afford. */
-  abandon() {
-    this.#abandoned = true;
+  /** Lets it finish without keeping the process alive. */
+  unref() {
+    this.#background = true;
     this.#request.socket?.unref();
+  }
+
+  /** Drops it only if it has no connection yet. Aborting it later would cost a TLS handshake, which a busy process cannot afford. */
+  abandon() {
+    if (this.#request.socket) this.unref();
+    else this.#request.destroy();
   }
 }
 

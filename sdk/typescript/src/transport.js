@@ -31,6 +31,7 @@ export class Transport {
   #members;
   #current;
   #latency = 0;
+  #rivaled = -Infinity;
 
   /** @param {Config} config */
   constructor(config) {
@@ -83,7 +84,8 @@ export class Transport {
             [last, notBefore] = [problem, round && now() + Math.min(25 * 2 ** round, 500) * (0.5 + Math.random())];
             continue;
           }
-          if (tries.size > 1 && tries.has(this.#current)) this.#current = member;
+          member.heard = now();
+          if (tries.has(this.#current) && (failures > 0 || this.#silent(this.#current))) this.#current = member;
           if (!wait) this.#latency += (now() - attempt.began - this.#latency) / 8;
           if (problem) throw error(problem);
           return attempt;
@@ -118,9 +120,20 @@ export class Transport {
     return code === 'internal' || (retryable && code !== 'locked' && code !== 'https_required');
   }
 
-  /** Waiting for a connection is no stall while the member responds to other calls. @type {(attempt: Attempt, wait: number) => boolean} */
-  #stalled({ member, began, sent }, wait) {
-    return this.shouldLeave(member) || now() - (sent ?? Math.max(began, member.heard)) > this.#patience + (sent === undefined ? 0 : wait);
+  /** Reports whether a member has stopped serving calls. @param {Member} member */
+  #silent(member) { return now() - member.heard > this.#patience; }
+
+  /**
+   * While a member serves other calls, this process may be what is slow, so only ten calls a second get a rival.
+   * @type {(attempt: Attempt, wait: number) => boolean}
+   */
+  #stalled({ member, began }, wait) {
+    if (this.shouldLeave(member)) return true;
+    if (now() - began < this.#patience + wait) return false;
+    if (this.#silent(member)) return true;
+    if (now() - this.#rivaled < tick) return false;
+    this.#rivaled = now();
+    return true;
   }
 
   /** Returns the least tried member that has no open attempt. @type {(tries: Map<Member, number>, open: Set<Attempt>) => Member | undefined} */

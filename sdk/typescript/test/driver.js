@@ -48,6 +48,7 @@ const commands = {
 
 createInterface(process.stdin).on('close', () => process.exit()).on('line', async (line) => {
   const command = JSON.parse(line), response = { id: command.id };
+  if (command.deadline_ms) command.timeout_ms = command.deadline_ms - Date.now();
   try {
     const result = await commands[command.op](command);
     if (command.op === 'state') response.state = result;
