@@ -31,13 +31,16 @@ var paths = []struct {
 	// advisory means that failures do not affect the verdict. etcd's client sends requests to each
 	// connected endpoint in turn, whatever its health.
 	advisory bool
+	// perSecond replaces requestsPerSecond.
+	perSecond int
 }{
 	{name: "Go client", open: (*trial).direct},
 	{name: "Go client, TCP balancer", open: (*trial).balanced},
 	{name: "HTTP, HAProxy", open: (*trial).proxied},
 	{name: "etcd's client", open: (*trial).etcd, advisory: true},
 	{name: "TypeScript", open: driven(sdk.TypeScript)},
-	{name: "Python", open: driven(sdk.Python)},
+	// At the full rate, httpx would take half a core from the members.
+	{name: "Python", open: driven(sdk.Python), perSecond: 25},
 }
 
 // readCredentials sets up the clients of a secured cluster.

@@ -93,7 +93,9 @@ func (t *trial) run(ctx context.Context) (o outcome, err error) {
 		if err != nil {
 			return o, fmt.Errorf("%s: %w", p.name, err)
 		}
-		loads.Go(func() { histories[i] = service.Load(loading, store, requestsPerSecond, t.Seed<<8+uint64(i)) })
+		loads.Go(func() {
+			histories[i] = service.Load(loading, store, cmp.Or(p.perSecond, requestsPerSecond), t.Seed<<8+uint64(i))
+		})
 	}
 	watches, err := t.watchOverHTTP(ctx)
 	if err != nil {

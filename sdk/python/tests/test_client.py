@@ -93,6 +93,8 @@ class ClientTest(unittest.TestCase):
         with self.fails("precondition_failed"):
             client.delete(key, if_revision=revision)
         self.assertEqual(client.touch(key).value, {"a": 1, "c": 3})
+        for result in (client.get(key), client.touch(key), client.add(f"{key}/rate", ttl=3600)):
+            self.assertTrue(3000 < result.remaining < 3700, result)
         self.assertIsNone(client.touch(f"{key}/missing"))
         self.assertEqual(client.add(f"{key}/n", 2**62 + 1).value, 2**62 + 1)
         with self.fails("out_of_bounds"):
@@ -114,6 +116,7 @@ class ClientTest(unittest.TestCase):
         self.assertEqual([item.key for item in client.list(prefix)], keys)
         self.assertEqual([item.key for item in client.list(prefix, reverse=True, limit=1001)], keys[::-1][:1001])
         self.assertEqual([item.key for item in client.query(self.name, start=5, limit=1050)], keys[5:1055])
+        self.assertEqual([item.key for item in client.query(self.name, start_after=5, end_at=7)], keys[6:8])
         self.assertEqual(client.query_page(self.name, end=7, count=True, limit=0).count, 7)
 
     def test_watches_from_a_snapshot_or_a_revision(self):

@@ -68,6 +68,9 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     await trivet.patch(key, { b: null, c: 3 }, { ifRevision: revision });
     await assert.rejects(trivet.delete(key, { ifRevision: revision }), { code: 'precondition_failed' });
     assert.deepEqual((await trivet.touch(key)).value, { a: 1, c: 3 });
+    for (const { remaining } of [await trivet.get(key), await trivet.touch(key), await trivet.add(`${key}/rate`, 1, { ttl: 3_600_000 })]) {
+      assert.ok(remaining > 3_000_000 && remaining < 3_700_000, String(remaining));
+    }
     assert.equal(await trivet.touch(`${key}/missing`), undefined);
     assert.equal((await trivet.add(`${key}/n`, 2n ** 62n + 1n)).value, 2n ** 62n + 1n);
     await assert.rejects(trivet.add(`${key}/n`, 1, { max: 5 }), (error) => error.code === 'out_of_bounds' && error.problem.value === 2n ** 62n + 1n);
@@ -86,6 +89,7 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(await collect(trivet.list(`${name}/`)), keys);
     assert.deepEqual(await collect(trivet.list(`${name}/`, { reverse: true, limit: 1001 })), keys.toReversed().slice(0, 1001));
     assert.deepEqual(await collect(trivet.query(name, { start: 5, limit: 1050 })), keys.slice(5, 1055));
+    assert.deepEqual(await collect(trivet.query(name, { startAfter: 5, endAt: 7 })), keys.slice(6, 8));
     assert.equal((await trivet.queryPage(name, { end: 7, count: true, limit: 0 })).count, 7);
   });
 
