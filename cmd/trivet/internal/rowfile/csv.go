@@ -105,7 +105,9 @@ func (t *table) checkGuess(rec record, lastLine int) error {
 		return nil
 	}
 	quotedTabs, allQuoted := 0, t.quoted || rec.allQuoted()
-	for _, f := range rec.fields {
+	// COPY writes no header by default, and its text cannot be recognized unless it has a null.
+	mayBeCopy := t.headerLine == 0 && t.Null == ""
+	for i, f := range rec.fields {
 		switch inner, enclosed := enclosedInQuotes(f.text); {
 		case f.null:
 		case t.dialect == Copy && enclosed && strings.Contains(inner, `""`) && !strings.Contains(strings.ReplaceAll(inner, `""`, ""), `"`):
@@ -115,8 +117,12 @@ func (t *table) checkGuess(rec record, lastLine int) error {
 		case t.dialect == Copy:
 		case !f.quoted && f.text == copyNull:
 			return errors.New(`\N means null in COPY text, which was not recognized: use --format copy, or --format csv --null '\N'`)
+		case !f.quoted && f.text == "" && mayBeCopy && i < len(t.names):
+			if _, typed := t.types[t.names[i]]; !typed && !t.omit[t.names[i]] {
+				t.warn(rec.line, "read an empty field as null: use --format copy if PostgreSQL's COPY wrote the file")
+			}
 		case f.quoted:
-			if quotedTabs += strings.Count(f.text, "\t"); !allQuoted && f.text != "" && !strings.ContainsAny(f.text, "\"\t\r\n,;") {
+			if quotedTabs += strings.Count(f.text, "\t"); mayBeCopy || !allQuoted && f.text != "" && !strings.ContainsAny(f.text, "\"\t\r\n,;") {
 				t.warn(rec.line, "removed the quotes around a value: use --format tsv or --format copy to keep them")
 			}
 		case strings.Contains(f.text, `\`):

@@ -167,3 +167,15 @@ func FuzzCopyTextKeepsValues(f *testing.F) {
 		require.Equal(t, record{line: 1, fields: []field{{text: value}, {text: copyNull, null: true}}}, rec)
 	})
 }
+
+// COPY text without a null is read as CSV. Wherever that differs, a warning must name the format.
+func TestCopyTextWithoutNulls(t *testing.T) {
+	columns := Options{Columns: []string{"id", "s"}}
+	assertLines(t, "1\tDoe, J\n2\tRoe, K\n", columns, `1 u/1 {"id":"1","s":"Doe, J"}`, `2 u/2 {"id":"2","s":"Roe, K"}`)
+	assertLines(t, "1\t\n", columns, `1 warning: read an empty field as null: use --format copy`, `1 u/1`)
+	assertLines(t, "1\t\"Hi\"\n2\t\"\"\n", columns, `1 warning: removed the quotes`, `1 u/1`, `2 warning: removed the quotes`, `2 u/2`)
+	assertLines(t, "1\t\"a\n2\tb\"\n", columns, `1 warning: removed the quotes`, `1 u/1`)
+
+	assertLines(t, "1,\"a\tb\"\n", columns, `1 u/1 {"id":"1","s":"a\u0009b"}`)
+	assertLines(t, "1,a\tb\n2,c\n", columns, `1 u/1 {"id":"1","s":"a\u0009b"}`, `2 u/2`)
+}

@@ -35,10 +35,13 @@ type layout struct {
 	spaced bool
 	// marked reports whether cells have marks, as in SpreadsheetCSV. quoted reports whether the header has quotes.
 	marked, quoted bool
+	// looseTab reports whether the first row has a tab outside quotes that is not the separator.
+	looseTab bool
 }
 
 // findLayout finds the separator and the header in the start of a file. The header is the first row that has all columns
-// of the key. If several separators produce one, the earliest and then the widest is chosen.
+// of the key. If several separators produce one, the earliest and then the widest is chosen. Without a header, tabs that
+// fit every row win a tie, because COPY does not quote the commas in a value.
 func findLayout(head []byte, hasBOM bool, dialect Dialect, o *Options) (layout, error) {
 	separators, start := []byte(",;\t|"), 0
 	if dialect != CSV {
@@ -54,6 +57,9 @@ func findLayout(head []byte, hasBOM bool, dialect Dialect, o *Options) (layout, 
 		found, seen := searchHeader(head, hasBOM, layout{dialect: dialect, separator: separator, line: start}, o)
 		if found.names != nil && (best.names == nil || found.headerLine < best.headerLine ||
 			found.headerLine == best.headerLine && len(found.names) > len(best.names)) {
+			best = found
+		}
+		if separator == '\t' && found.names != nil && best.headerLine == 0 && best.looseTab && try(head[:bytes.LastIndexByte(head, '\n')+1], Copy).faults == 0 {
 			best = found
 		}
 		if len(seen.names) > len(widest.names) {
@@ -98,6 +104,7 @@ func searchHeader(head []byte, hasBOM bool, assumed layout, o *Options) (found, 
 				name = strings.Trim(name, `"`)
 			}
 			l.names, l.quoted = append(l.names, name), l.quoted || f.quoted
+			l.looseTab = l.looseTab || !f.quoted && strings.Contains(f.text, "\t")
 		}
 		if l.marked = o.Dialect == MarkedCSV || o.Dialect != UnmarkedCSV && hasMarkedHeader(l.names, hasBOM, o); l.marked {
 			for i, name := range l.names {
