@@ -1,7 +1,7 @@
 import { call, fresh, leaseID } from './api.js';
 
 const unitMS = { d: 864e5, h: 36e5, m: 6e4, s: 1e3, ms: 1 };
-const parseDuration = d => [...d.matchAll(/([\d.]+)(ms|[dhms])/g)].reduce((sum, [, n, unit]) => sum + n * unitMS[unit], 0);
+export const parseDuration = d => [...d.matchAll(/([\d.]+)(ms|[dhms])/g)].reduce((sum, [, n, unit]) => sum + n * unitMS[unit], 0);
 
 function roughly(ms) {
   const [unit, name] = [[unitMS.d, 'days'], [unitMS.h, 'h'], [unitMS.m, 'min']].find(([unit]) => ms >= 2 * unit) ?? [unitMS.s, 's'];

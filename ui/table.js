@@ -1,4 +1,4 @@
-import { h } from './dom.js';
+import { h, nameOf } from './dom.js';
 
 // table returns a table that is hidden while it has no rows. update takes the items, a function that returns an item's signature, and one that
 // returns its cells. A row is replaced only when its signature changes, so that polling keeps the focus and the selection.
@@ -20,7 +20,10 @@ export function table(label, heads) {
 
 // keyLink links to an item in the key browser.
 export const keyLink = (it, label) =>
-  h('a', { class: 'mono', href: '/ui/keys?' + new URLSearchParams(it.key != null ? { key: it.key } : { key64: it.key64 }) }, label ?? it.key ?? atob(it.key64));
+  h('a', { class: 'mono', href: '/ui/keys?' + new URLSearchParams(it.key != null ? { key: it.key } : { key64: it.key64 }) }, label ?? shortened(nameOf(it)));
+
+// shortened leaves out the middle of a long name, because names mostly differ at their ends.
+const shortened = name => name.length > 200 ? (name.slice(0, 120) + '…' + name.slice(-60)).toWellFormed() : name;
 
 // preview returns the start of an item's value.
 export const preview = it => it.value == null ? 'binary data' : it.value.length > 200 ? it.value.slice(0, 200) + '…' : it.value;

@@ -109,6 +109,52 @@ func TestQueryingAnIndex(t *testing.T) {
 	p.shoot("indexes")
 }
 
+func TestTheQueryFormHasEveryBoundAndSurvivesBack(t *testing.T) {
+	c := shared(t)
+	ops := []string{`{"op":"put","key":"teams/gone","json":{"deleted":"yes","name":"t00"}}`,
+		fmt.Sprintf(`{"op":"put","key":"teams/%s","json":{"name":"a","pad":"%[1]s"}}`, strings.Repeat("k", 1000))}
+	for i := range 70 {
+		ops = append(ops, fmt.Sprintf(`{"op":"put","key":"teams/%02d","json":{"name":"t%02[1]d"}}`, i))
+	}
+	c.do("POST", "/v1/batch", `{"ops":[`+strings.Join(ops, ",")+`]}`)
+	c.do("PUT", "/v1/indexes/team", `{"prefix":"teams/","strict":true,"fields":[{"field":"/deleted","type":"text","default":""},{"field":"/name","type":"text"}]}`)
+
+	const keys = `[...document.querySelectorAll('[aria-label=Results] tbody th')].map(th => th.textContent.slice(6))`
+	p := open(t, c.url(2)+"/ui/indexes?index=team")
+	p.until(`document.querySelector('form') !== null && document.body.textContent.includes('· strict')`)
+	run := func(values string) {
+		p.until(`(f => { f.reset(); for (const [name, value] of Object.entries(` + values + `)) f[name].value = value; f.requestSubmit(); return true; })(document.querySelector('form'))`)
+	}
+	run(`{ equal1: 't00' }`)
+	p.until(keys + `.join() === '00'`)
+	run(`{ equal0: '""', from: 'start_after', start: 't10', to: 'end_at', end: 't12' }`)
+	p.until(keys + `.join() === '11,12'`)
+	run(`{ equal0: '"a"b"' }`)
+	p.until(`document.body.textContent.includes('is not a JSON string')`)
+	run(`{ equal0: '""' }`)
+	p.until(keys + `.length === 50`)
+	p.fits()
+	p.shoot("indexes-long")
+	run(`{ equal0: '""', prefix: 't', order: 'Descending' }`)
+	p.until(keys + `[0] === '69'`)
+	p.until(`document.querySelector('form ~ button').click() ?? true`)
+	p.until(keys + `.length === 70`)
+
+	p.until(`document.querySelector('[aria-label=Results] a').click() ?? true`)
+	p.until(`document.querySelector('pre.content') !== null`)
+	p.until(`history.back() ?? true`)
+	p.until(keys + `.length === 70 && ` + keys + `[0] === '69' && document.querySelector('form').prefix.value === 't'`)
+}
+
+// fits requires that nothing on the page needs horizontal scrolling, on a desktop and on a phone.
+func (p *tab) fits() {
+	p.t.Helper()
+	for _, width := range []int64{390, 1200} {
+		p.do(chromedp.EmulateViewport(width, 844))
+		p.until(`[document.documentElement, ...document.querySelectorAll('main section')].every(el => el.scrollWidth <= el.clientWidth)`)
+	}
+}
+
 // dataPages creates a queue with a dead letter and an index, and returns their pages.
 func (c *cluster) dataPages(name string) []string {
 	c.deadLetters(name, strings.Repeat("word", 200))
