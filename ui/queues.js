@@ -1,82 +1,177 @@
-import { h, text, num, some } from './dom.js';
+import { h, text, attr, num, some, nameOf, visible } from './dom.js';
 import { call, op, ops, fresh } from './api.js';
 import { poll } from './poll.js';
+import { go } from './nav.js';
 import { mayAll } from './access.js';
+import { parseDuration } from './expiry.js';
 import { table, keyLink, preview } from './table.js';
 
-const queuesPerPage = 100, lettersPerPage = 10, maxRows = 10000;
+const queuesPerPage = 100, lettersPerPage = 10, maxRows = 10000, retriesPerRequest = 100;
+// Jobs come with their payloads, so a list of large ones is refreshed less often.
+const bytesPerMS = 250;
+const states = { ready: 'Ready jobs', in_flight: 'Jobs in flight', delayed: 'Delayed jobs', blocked: 'Blocked jobs', dead: 'Dead letters' };
 
 // Whole minutes, so that a row is not replaced at every poll.
 const age = s => s < 60 ? 'under 1 min' : s < 7200 ? `${Math.floor(s / 60)} min` : `${num(Math.floor(s / 3600))} h`;
 
-// All queues with their counts, and the dead letters of the selected one.
+const address = params => '/ui/queues?' + new URLSearchParams(params);
+const url = (queue, path, params) => `/v1/queues/${encodeURIComponent(queue)}${path}?` + new URLSearchParams({ ...params, ...(fresh.stale && { consistency: 'stale' }) });
+// stillIn is a condition. A job that waits has a key that is named after its state. Of the others, only one in flight has a receipt.
+const stillIn = (state, queue, id) => ({ key: `queues/${queue}/${waits(state) ? state : 'taken'}/${id}`, target: 'version', op: waits(state) || state === 'in_flight' ? '>' : '==', number: 0 });
+const waits = state => state === 'dead' || state === 'delayed';
+
+// summary keeps what a row shows of a job, and so only the start of its payload.
+function summary(j) {
+  const ends = { in_flight: 'times out', delayed: 'due', dead: 'deleted' }[j.state];
+  const details = [j.group && `group ${visible(j.group)}`, j.unique && `unique key ${visible(j.unique)}`,
+    j.remaining && `${ends} in ${age(parseDuration(j.remaining) / 1000)}`, j.run_at && `due at ${j.run_at}`];
+  return { id: j.id, state: j.state, attempts: j.attempts, payload: preview(j), error: j.error && preview({ value: j.error }), details: details.filter(Boolean) };
+}
+
+// All queues with their counts. For the selected one, its settings, and its jobs in one state or with one ID.
 export function open(main) {
   const status = () => h('p', { class: 'soft note', role: 'status' });
-  const queues = table('Queues', ['Queue', 'Ready', 'In flight', 'Delayed', 'Dead', 'Blocked', 'Oldest ready']);
-  const letters = table('Dead letters', ['Job', 'Attempts', 'Payload', 'Last error', 'Actions']);
-  const queuesNote = status(), lettersNote = status(), failure = h('p', { class: 'said', role: 'alert' }), title = h('h2');
-  let queueLimit = queuesPerPage, letterLimit = lettersPerPage, selected, details = new Map();
+  const queues = table('Queues', ['Queue', 'Ready', 'In flight', 'Delayed', 'Dead', 'Blocked', 'Oldest ready', 'Oldest blocked']);
+  const letters = table('Dead letters', ['Job', 'Attempts', 'Payload', 'Last error', 'Details', 'Actions']);
+  const queuesNote = status(), lettersNote = status(), progress = status(), failure = h('p', { class: 'said', role: 'alert' }), title = h('h2');
+  let queueLimit = queuesPerPage, letterLimit = lettersPerPage, selected, view, info = {}, listAt = 0;
+  const refresh = () => { listAt = 0; page.go(); };
   const moreQueues = h('button', { hidden: true, onclick: () => { queueLimit = Math.min(queueLimit + queuesPerPage, maxRows); page.go(); } }, 'Show more queues');
-  const moreLetters = h('button', { hidden: true, onclick: () => { letterLimit = Math.min(letterLimit + lettersPerPage, maxRows); page.go(); } }, 'Show more jobs');
-  const dead = h('section', { hidden: true }, title, failure, letters.el, lettersNote, moreLetters);
+  const moreLetters = h('button', { hidden: true, onclick: () => { letterLimit = Math.min(letterLimit * 2, maxRows); refresh(); } }, 'Show more jobs');
+  const tabs = Object.keys(states).map(state => h('a', { 'data-state': state }));
+  const input = (name, placeholder) => h('input', { name, placeholder, autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' });
+  const form = (kind, label, box, button, submit) =>
+    h('form', { class: 'query ' + kind, onsubmit: e => { e.preventDefault(); submit(box.value.trim()); } }, h('label', {}, label, box), h('button', {}, button));
+  const jobID = input('job'), retention = input('retention', 'ever, or such as 7d');
+  const pause = h('button', { name: 'pause', onclick: () => act(() => call(url(selected, info.paused ? '/resume' : '/pause'), { method: 'POST' })) });
+  const retryAll = h('button', { name: 'retry-all', onclick: retryDead }, 'Retry all dead letters');
+  const writes = [form('retention', 'Keep dead letters for', retention, 'Set', retain), h('div', { class: 'query' }, pause, retryAll)];
+  const dead = h('section', { hidden: true }, title, h('nav', { class: 'choose', 'aria-label': 'Job states' }, tabs),
+    h('div', { class: 'controls' }, form('find-job', 'Job ID', jobID, 'Find', job => go(address({ queue: selected, ...(job && { job }) }))), writes),
+    failure, progress, letters.el, lettersNote, moreLetters);
   main.append(h('div', { class: 'narrow' }, h('h1', {}, 'Queues'), h('section', { class: 'spaced' }, queues.el, queuesNote, moreQueues), dead));
 
-  async function change(action, queue, id) {
-    if (action === 'delete_job' && !confirm(`Delete job ${id} and its payload? This cannot be undone.`)) return;
+  async function act(write) {
     text(failure, '');
-    // Someone else may have retried the job since it was listed.
-    const stillDead = { key: `queues/${queue}/dead/${id}`, target: 'version', op: '>', number: 0 };
-    try {
-      const { succeeded } = await op({ op: 'txn', if: [stillDead], then: [{ op: action, queue, id }] });
-      if (!succeeded) text(failure, `Job ${id} is no longer a dead letter, so it was not changed.`);
-    } catch (e) { text(failure, e.message); }
-    page.go();
+    text(progress, '');
+    try { await write(); } catch (e) { text(failure, e.message); }
+    refresh();
   }
 
-  async function showLetters(queue, signal) {
-    const prefix = `queues/${queue}/`, range = await op({ op: 'range', prefix: prefix + 'dead/', keys_only: true, limit: letterLimit }, { signal });
-    const jobs = range.items.filter(it => it.key != null).map(it => ({ id: it.key.slice(prefix.length + 'dead/'.length), signature: it.mod_revision + it.key }));
-    // Payloads can be large, so each is read once, and only its start is kept.
-    const missing = jobs.filter(j => !details.has(j.signature));
-    while (missing.length) {
-      const group = missing.splice(0, lettersPerPage);
-      const got = await ops(group.flatMap(j => ['data/', 'tries/', 'error/'].map(part => ({ op: 'get', key: prefix + part + j.id }))), { signal });
-      const failed = got.find(r => r.status >= 400 && r.status !== 404);
-      if (failed) throw new Error(failed.problem.detail ?? failed.problem.title);
-      group.forEach((j, i) => {
-        const [data, tries, error] = got.slice(3 * i);
-        details.set(j.signature, { payload: data.status === 200 ? preview(data) : 'missing', attempts: tries.value ?? '–', error: error.status === 200 && preview(error) });
-      });
-    }
+  function change(action, queue, { id, state }) {
+    if (action === 'delete_job' && !confirm(`Delete job ${id} and its payload? This cannot be undone.`)) return;
+    act(async () => {
+      // Someone else may have retried or received the job since it was listed.
+      const { succeeded } = await op({ op: 'txn', if: [stillIn(state, queue, id)], then: [{ op: action, queue, id }] });
+      if (!succeeded) text(failure, `Job ${id} is no longer ${state === 'dead' ? 'a dead letter' : state.replace('_', ' ')}, so it was not changed.`);
+    });
+  }
+
+  function retain(time) {
+    const forever = /^(ever|0s?)?$/i.test(time);
+    if (!forever && !confirm(`Delete the dead letters of ${visible(selected)} after ${time}? For the existing ones, that time starts now.`)) return;
+    act(async () => {
+      await call(url(selected, '/retention'), { method: 'PUT', body: { dead: forever ? '0s' : time } });
+      text(progress, forever ? 'Dead letters are kept until they are retried or deleted.' : `Dead letters are deleted after ${time}.`);
+    });
+  }
+
+  // retryDead makes one pass up to the newest dead letter, so it ends even if jobs keep dying.
+  function retryDead() {
+    const queue = selected, prefix = `queues/${queue}/dead/`, total = info.dead;
+    if (!confirm(`Retry all ${some(total, 'dead letter')} of ${visible(queue)}?`)) return;
+    act(async () => {
+      const keys = async params => (await call('/v1/kv?' + new URLSearchParams({ keys_only: true, ...params }))).items;
+      let retried = 0;
+      retryAll.disabled = true;
+      try {
+        const [last] = await keys({ prefix, reverse: true, limit: 1 });
+        for (let after = '', items; last && (items = await keys({ prefix, after, limit: retriesPerRequest })).length; after = items.at(-1).key) {
+          const ids = items.filter(it => it.key <= last.key).map(it => it.key.slice(prefix.length));
+          if (!ids.length) break;
+          const results = await ops(ids.map(id => ({ op: 'txn', if: [stillIn('dead', queue, id)], then: [{ op: 'retry', queue, id }] })));
+          retried += results.filter(r => r.succeeded).length;
+          text(progress, `Retried ${num(retried)} of ${some(total, 'job')}…`);
+          const failed = results.find(r => r.status >= 400);
+          if (failed) throw new Error(failed.problem.detail ?? failed.problem.title);
+        }
+      } finally {
+        retryAll.disabled = false;
+        text(progress, `Retried ${some(retried, 'job')} of ${visible(queue)}.`);
+      }
+    });
+  }
+
+  // readJobs follows the pages, which end early if the payloads are large.
+  async function readJobs(queue, state, id, signal) {
+    const jobs = [];
+    let size = 0, cursor;
+    do {
+      const got = id ? { jobs: [await call(url(queue, '/jobs/' + encodeURIComponent(id)), { signal })] }
+        : await call(url(queue, '/jobs', { state, limit: Math.min(letterLimit - jobs.length, 1000), ...(cursor && { cursor }) }), { signal });
+      for (const j of got.jobs) size += (j.value ?? j.value64).length;
+      jobs.push(...got.jobs.map(summary));
+      cursor = got.next;
+    } while (cursor && jobs.length < letterLimit);
+    return { jobs, size, more: !!cursor };
+  }
+
+  async function showLetters(queue, state, id, signal) {
+    const prefix = `queues/${queue}/`, writable = mayAll('write', 'keys', prefix), before = info.dead_retention;
+    if (/^\.\.?$/.test(queue)) throw new Error('A browser cannot request a queue with this name. Use trivet queue.');
+    const now = await call(url(queue, ''), { signal });
     if (signal.aborted) return;
-    details = new Map(jobs.map(j => [j.signature, details.get(j.signature)]));
-    letters.update(jobs, j => j.signature, ({ id, signature }) => [
-      keyLink({ key: prefix + 'data/' + id }, id), details.get(signature).attempts, h('span', { class: 'mono' }, details.get(signature).payload),
-      details.get(signature).error ? keyLink({ key: prefix + 'error/' + id }, details.get(signature).error) : '–',
-      !mayAll('write', 'keys', prefix) ? 'read-only' : h('div', { class: 'acts' },
-        h('button', { 'aria-label': `Retry job ${id}`, onclick: () => change('retry', queue, id) }, 'Retry'),
-        h('button', { 'aria-label': `Delete job ${id}`, onclick: () => change('delete_job', queue, id) }, 'Delete'))]);
-    text(lettersNote, !range.count ? 'This queue has no dead letters.' : range.more ? `Showing ${num(jobs.length)} of ${some(range.count, 'job')}.` : '');
-    moreLetters.hidden = !range.more || letterLimit === maxRows;
+    info = now;
+    for (const a of tabs) {
+      text(a, `${states[a.dataset.state]}: ${num(info[a.dataset.state] ?? 0)}`);
+      attr(a, 'href', address({ queue, state: a.dataset.state }));
+      attr(a, 'aria-current', !id && a.dataset.state === state && 'true');
+    }
+    for (const el of writes) el.hidden = !writable;
+    text(pause, info.paused ? 'Resume queue' : 'Pause queue');
+    retryAll.hidden = !info.dead;
+    if (info.dead_retention !== before) retention.value = info.dead_retention?.replace(/(?<=[hm])(0m)?0s$/, '') ?? '';
+    if (Date.now() < listAt) return;
+
+    const { jobs, size, more } = await readJobs(queue, state, id, signal).catch(e => { if (id && e.code === 'not_found') return { jobs: [], size: 0 }; throw e; });
+    if (signal.aborted) return;
+    listAt = Date.now() + size / bytesPerMS;
+    letters.update(jobs, JSON.stringify, j => [
+      keyLink({ key: prefix + 'data/' + j.id }, j.id), num(j.attempts), h('span', { class: 'mono' }, j.payload),
+      j.error ? keyLink({ key: prefix + 'error/' + j.id }, j.error) : '–', [id && j.state.replace('_', ' '), ...j.details].filter(Boolean).join(', ') || '–',
+      !writable ? 'read-only' : h('div', { class: 'acts' },
+        waits(j.state) && h('button', { 'aria-label': `${j.state === 'dead' ? 'Retry job' : 'Run now: job'} ${j.id}`, onclick: () => change('retry', queue, j) }, j.state === 'dead' ? 'Retry' : 'Run now'),
+        h('button', { 'aria-label': `Delete job ${j.id}`, onclick: () => change('delete_job', queue, j) }, 'Delete'))]);
+    text(lettersNote, more ? `Showing ${num(jobs.length)} of ${some(info[state], 'job')}.` : jobs.length ? ''
+      : id ? 'This queue has no such job. A job that has finished or was deleted is gone.' : `This queue has no ${states[state].toLowerCase()}.`);
+    moreLetters.hidden = !more || letterLimit === maxRows;
   }
 
   const page = poll(async signal => {
-    let name = new URLSearchParams(location.search).get('queue');
+    const params = new URLSearchParams(location.search), id = params.get('job'), state = Object.hasOwn(states, params.get('state')) ? params.get('state') : 'dead';
+    let name = params.get('queue');
     try {
       const got = await call('/v1/queues?' + new URLSearchParams({ limit: queueLimit, ...(fresh.stale && { consistency: 'stale' }) }), { signal });
       if (signal.aborted) return;
       name ??= selected ?? got.queues.find(q => q.dead && q.name)?.name;
-      queues.update(got.queues, q => JSON.stringify([{ ...q, oldest_ready_seconds: age(q.oldest_ready_seconds ?? 0) }, q.name === name]), q => [
-        q.name == null ? atob(q.name64) : h('a', { href: '/ui/queues?' + new URLSearchParams({ queue: q.name }), 'aria-current': q.name === name && 'true' }, q.name),
+      queues.update(got.queues, q => JSON.stringify([{ ...q, oldest_ready_seconds: age(q.oldest_ready_seconds ?? 0), oldest_blocked_seconds: age(q.oldest_blocked_seconds ?? 0) }, q.name === name]), q => [
+        [q.name == null ? nameOf(q, 'name') : h('a', { href: address({ queue: q.name }), 'aria-current': q.name === name && 'true' }, visible(q.name)), q.paused && h('span', { class: 'warn' }, ' paused')],
         num(q.ready), num(q.in_flight), num(q.delayed), h('span', { class: q.dead > 0 && 'warn' }, num(q.dead)),
-        num(q.blocked ?? 0), q.ready ? age(q.oldest_ready_seconds ?? 0) : '–']);
+        num(q.blocked ?? 0), q.ready ? age(q.oldest_ready_seconds ?? 0) : '–',
+        q.blocked ? age(q.oldest_blocked_seconds ?? 0) + (q.oldest_blocked_group ? `, group ${visible(q.oldest_blocked_group)}` : '') : '–']);
       text(queuesNote, got.queues.length ? '' : 'No queue has jobs. Add one with trivet queue enqueue.');
       moreQueues.hidden = !got.next || queueLimit === maxRows;
     } catch (e) { if (signal.aborted) return; text(queuesNote, e.message); }
-    if (name !== selected) { selected = name; letterLimit = lettersPerPage; letters.update([]); text(failure, ''); text(lettersNote, ''); }
+    if (name !== selected) { selected = name; info = {}; retention.value = ''; for (const el of writes) el.hidden = true; }
+    if (view !== (view = JSON.stringify([name, state, id]))) {
+      letterLimit = lettersPerPage; listAt = 0; jobID.value = id ?? ''; moreLetters.hidden = true;
+      letters.update([]);
+      for (const note of [failure, progress, lettersNote]) text(note, '');
+    }
     if (dead.hidden = !name) return;
-    text(title, `Dead letters of ${name}`);
-    await showLetters(name, signal).catch(e => { if (!signal.aborted) text(lettersNote, e.message); });
+    text(title, `${id ? 'One job' : states[state]} of ${visible(name)}`);
+    attr(letters.el, 'aria-label', id ? 'Job' : states[state]);
+    await showLetters(name, state, id, signal).catch(e => { if (!signal.aborted) text(lettersNote, e.message); });
   }, 2000);
   return page;
 }

@@ -165,5 +165,5 @@ func (c *cluster) dataPages(name string) []string {
 // awaitData waits until the lease page or one of dataPages is complete. It returns at once on other pages.
 func (p *tab) awaitData() {
 	p.until(`document.body.dataset.page !== 'leases' || /no leases|Lease.*keys/s.test(document.querySelector('main').textContent)`)
-	p.until(`!['queues', 'indexes'].includes(document.body.dataset.page) || document.querySelector('main .acts, main form') !== null`)
+	p.until(`!['queues', 'indexes'].includes(document.body.dataset.page) || document.querySelector('main .acts, [name=equal0]') !== null`)
 }
