@@ -162,6 +162,7 @@ export function open(main) {
       text(queuesNote, got.queues.length ? '' : 'No queue has jobs. Add one with trivet queue enqueue.');
       moreQueues.hidden = !got.next || queueLimit === maxRows;
     } catch (e) { if (signal.aborted) return; text(queuesNote, e.message); }
+    const chosen = name !== selected && params.has('queue');
     if (name !== selected) { selected = name; info = {}; retention.value = ''; for (const el of writes) el.hidden = true; }
     if (view !== (view = JSON.stringify([name, state, id]))) {
       letterLimit = lettersPerPage; listAt = 0; jobID.value = id ?? ''; moreLetters.hidden = true;
@@ -172,6 +173,7 @@ export function open(main) {
     text(title, `${id ? 'One job' : states[state]} of ${visible(name)}`);
     attr(letters.el, 'aria-label', id ? 'Job' : states[state]);
     await showLetters(name, state, id, signal).catch(e => { if (!signal.aborted) text(lettersNote, e.message); });
+    if (chosen && !signal.aborted && title.getBoundingClientRect().bottom > innerHeight) title.scrollIntoView(); // past a long list of queues
   }, 2000);
   return page;
 }

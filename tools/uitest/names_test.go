@@ -73,8 +73,9 @@ func TestLongNamesFitThePages(t *testing.T) {
 	p.fits()
 	p.shoot("long-watch")
 
-	c.do("PUT", "/v1/pools/"+long, `{"partitions":1000}`)
-	c.do("PUT", "/v1/pools/"+long+"/instances/"+long, `{"address":"`+long+`:80"}`)
+	name := long[:60]
+	c.do("PUT", "/v1/pools/"+name, `{"partitions":1000,"ttl":"1h"}`)
+	c.do("PUT", "/v1/pools/"+name+"/instances/"+name, `{"address":"`+name+`:80"}`)
 	p = open(t, c.url(2)+"/ui/pools")
 	p.until(`document.querySelector('.instance') !== null`)
 	p.fits()

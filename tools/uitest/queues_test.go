@@ -30,9 +30,13 @@ func (c *cluster) failJobs(queue string, n int, payload, why string) {
 func TestRetryingAllDeadLetters(t *testing.T) {
 	c, queue := shared(t), strings.Repeat("q", 120)
 	c.failJobs(queue, 230, strings.Repeat("payload", 100), `Post "https://mail.example.com/`+strings.Repeat("x", 100)+`": context deadline exceeded`)
+	for i := range 30 {
+		c.do("POST", fmt.Sprintf("/v1/queues/other-%d/jobs", i), `{"value":""}`)
+	}
 	const rows = `document.querySelectorAll('[aria-label="Dead letters"] tbody tr')`
 	p := open(t, c.url(2)+"/ui/queues?queue="+queue)
 	p.until(rows + `.length === 10 && document.body.textContent.includes('Showing 10 of 230 jobs.')`)
+	p.until(`document.querySelector('h2').getBoundingClientRect().bottom <= innerHeight`)
 	p.fits()
 	p.shoot("queues-long")
 	p.until(`document.querySelector('[aria-label="Dead letters"] ~ button').click() ?? true`)
