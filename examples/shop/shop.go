@@ -52,7 +52,7 @@ func openShop(ctx context.Context, c *client.Client, limit int64) (*shop, error)
 	if err != nil {
 		return nil, err
 	}
-	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
+	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Strict: true, Fields: []client.IndexField{
 		{Field: "/customer", Type: client.IndexText}, {Field: "/status", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime},
 	}})
 	if err != nil {

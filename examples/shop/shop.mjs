@@ -95,7 +95,7 @@ async function sendMail(job) {
 }
 
 await trivet.createIndex('email', { prefix: 'users/', unique: true, fields: [{ field: '/email', type: 'text', fold: 'ascii' }] });
-await trivet.createIndex('orders', { prefix: 'orders/', fields: [
+await trivet.createIndex('orders', { prefix: 'orders/', strict: true, fields: [
   { field: '/customer', type: 'text' }, { field: '/status', type: 'text' }, { field: '/created', type: 'time' },
 ] });
 
