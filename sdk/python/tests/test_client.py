@@ -196,6 +196,10 @@ class ClientTest(unittest.TestCase):
                 self.assertTrue(started.acquire(timeout=90))
         self.assertEqual(attempts, [(1, b"\xff")] * 2)
 
+    @unittest.skipUnless(LATEST, "needs level 9")
+    def test_merges_unique_jobs(self):
+        self.assertEqual(client.enqueue(self.name, 1, unique="key"), client.enqueue(self.name, 2, unique="key"))
+
     def test_runs_one_suspect_at_a_time(self):
         events = []
 

@@ -178,6 +178,11 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(attempts, [[1, Buffer.from([0xff])], [1, Buffer.from([0xff])]]);
   });
 
+  test('merges unique jobs', { skip: !latest }, async () => {
+    const queue = randomUUID(), { id } = await trivet.enqueue(queue, 1, { unique: 'key' }), second = await trivet.enqueue(queue, 2, { unique: 'key' });
+    assert.deepEqual([second.id, second.merged], [id, true]);
+  });
+
   test('runs one suspect at a time', async (t) => {
     const queue = randomUUID(), events = [];
     for (const value of ['suspect', 'suspect']) await trivet.enqueue(queue, value);
