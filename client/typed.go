@@ -134,8 +134,8 @@ func (v View[T]) Touch(ctx context.Context, key string, opts ...WriteOption) (Do
 //
 // Only what f changes is rewritten, so fields that T lacks and numbers that T would round are
 // preserved. The exception is an array element that f modifies while it also moves or removes
-// elements of that array, or that gets another ID. A field that the document lacks stays missing
-// while it has its zero value; to store that value, use [View.Patch].
+// elements of that array (or seems to, if they lack IDs), or that gets another ID. A field that the
+// document lacks stays missing while it has its zero value; to store that value, use [View.Patch].
 func (v View[T]) Update(ctx context.Context, key string, f func(value *T, exists bool) error, opts ...WriteOption) (T, error) {
 	var value T
 	_, err := v.c.Update(ctx, func(tx *Tx) (err error) {

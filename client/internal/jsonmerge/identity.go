@@ -31,6 +31,9 @@ func (l leaves) add(path string, value []byte) {
 
 func (l leaf) isID() bool { return l.path == "/id" || l.path == "/_id" || l.path == "/uuid" }
 
+// isState reports whether the leaf has a value that usually passes from one element to another, such as "active".
+func (l leaf) isState() bool { return l.path == "/state" || l.path == "/status" }
+
 // The weights of leaves. Each outweighs 63 of the next.
 const (
 	weightID = 1 << (24 - 6*iota)
@@ -46,7 +49,7 @@ func (l leaf) weight(position int) int {
 	switch {
 	case l.value == "true", l.value == "false", l.value == "null", l.value == `""`, l.value == "0" && !positional:
 		return weightOther
-	case l.isID() && positional:
+	case l.isID() && positional, l.isState() && l.value[0] == '"':
 		return weightPositionalID
 	case l.isID():
 		return weightID

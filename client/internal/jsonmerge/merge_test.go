@@ -55,6 +55,16 @@ func TestUnknownMembersStayWithTheirElement(t *testing.T) {
 			[]string{`"id":1,"y":10,"top":true,"at":{"city":"Oslo","n":1}`, `"id":2,"y":20,"top":false,"at":{"city":"Rome","n":1}`},
 			[]string{`"id":1,"y":10,"top":true,"at":{"city":"Rome","n":2}`, `"id":2,"y":20,"top":false,"at":{"city":"Oslo","n":2}`}, []int{0, 0},
 		},
+		"the next step starts": {
+			[]string{`"name":"build","state":"running"`, `"name":"test","state":"pending"`},
+			[]string{`"name":"build","state":"done"`, `"name":"test","state":"running"`}, []int{1, 2},
+		},
+		"a successor is appended": {
+			[]string{`"plan":"free","Status":"active"`}, []string{`"plan":"free","Status":"ended"`, `"plan":"pro","Status":"active"`}, []int{1, 0},
+		},
+		"states reversed and renumbered": {
+			[]string{`"id":1,"state":"Ohio"`, `"id":2,"state":"Utah"`}, []string{`"id":1,"state":"Utah"`, `"id":2,"state":"Ohio"`}, []int{0, 0},
+		},
 		"replaced":           {[]string{`"id":"a","n":1`}, []string{`"id":"b","n":1`}, []int{0}},
 		"ranks exchanged":    {ranked, []string{`"rank":2,"city":"Oslo"`, `"rank":1,"city":"Rome"`}, []int{1, 2}},
 		"all incremented":    {[]string{`"id":1,"n":1`, `"id":2,"n":2`}, []string{`"id":1,"n":2`, `"id":2,"n":3`}, []int{1, 2}},
