@@ -149,6 +149,25 @@ func TestAnExportSurvivesASpreadsheet(t *testing.T) {
 	assertLines(t, "'90s hit,id\n'Til,1\n", Options{}, `2 u/1 {"'90s hit":"'Til"`)
 }
 
+func TestAnExportAnnouncesMarksWhateverItsFirstColumn(t *testing.T) {
+	for _, first := range []string{"a", "2fa", "owner's", "2026", "'a'"} {
+		var file strings.Builder
+		w := Writer{Out: bufio.NewWriter(&file), Format: SpreadsheetCSV, Selected: true, MarkHeader: true}
+		for _, name := range []string{first, "3d", "id"} {
+			require.NoError(t, w.Columns.Add(name))
+		}
+		document := fmt.Sprintf(`{%q:"x","3d":"+1 2","id":"007"}`, first)
+		require.NoError(t, w.Begin())
+		require.NoError(t, w.Write(Fields(kvfile.Pair{Key: []byte("k"), Value: []byte(document)})))
+		require.NoError(t, w.Out.Flush())
+		saved := strings.NewReplacer(byteOrderMark, "", `"`, "").Replace(file.String())
+		for _, text := range []string{file.String(), saved} {
+			assertLines(t, text, Options{}, "2 u/007 "+document)
+		}
+	}
+	assertLines(t, "id,'tis\n1,'a\n", Options{}, `2 u/1 {"id":"1","'tis":"'a"}`)
+}
+
 func TestAnExportedTTLRestartsUnlessItHasExpired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock starts on 1 January 2000
 		const file = "id,trivet_expires_at,trivet_ttl\n1,2000-01-01T00:01:00Z,30m0s\n2,1999-12-31T00:00:00Z,30m0s\n3,2000-01-01T00:01:00Z,\n"

@@ -11,7 +11,7 @@ import (
 
 // A spreadsheet changes text that looks like a formula, number or date, even if it is quoted. The format
 // SpreadsheetCSV protects such a cell with an apostrophe. Saving the file drops its quotes and often its byte order
-// mark, so one name in the header gets an apostrophe too, which tells Read to remove them.
+// mark, so the first name in the header gets an apostrophe too, which tells Read to remove them.
 
 const (
 	byteOrderMark = "\ufeff"
@@ -64,9 +64,11 @@ func hasMarkedHeader(names []string, hasBOM bool, o *Options) bool {
 	if slices.Contains(names, textMark+KeyColumn) || hasBOM && slices.Contains(names, KeyColumn) {
 		return true
 	}
-	// Names such as 'id' and '90s, and those that the options spell with an apostrophe, are ordinary ones.
-	first := names[0]
-	return (markedName.MatchString(first) || looksMarked(first)) && !slices.Contains(o.named(), first)
+	// A name that the options spell with an apostrophe is an ordinary one.
+	return strings.HasPrefix(names[0], textMark) && !slices.Contains(o.named(), names[0]) && slices.ContainsFunc(names, announcesMarks)
 }
+
+// announcesMarks reports whether a name in a header has a mark, unlike 'id' and '90s.
+func announcesMarks(name string) bool { return markedName.MatchString(name) || looksMarked(name) }
 
 var markedName = regexp.MustCompile(`^'[^0-9'][^']*$`)

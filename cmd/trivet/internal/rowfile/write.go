@@ -118,7 +118,11 @@ func (w *Writer) Begin() error {
 		_, _ = w.Out.WriteString(byteOrderMark) // the next write returns the error again
 		w.MarkHeader = w.MarkHeader || slices.ContainsFunc(w.cells, w.marks)
 	}
-	err := w.writeLine(w.cells, w.MarkHeader)
+	var marked []int
+	if w.MarkHeader { // a mark before a name such as 2fa looks like a part of it, so a later name gets one too
+		marked = []int{0, slices.IndexFunc(w.Columns.names, func(name string) bool { return announcesMarks(textMark + name) })}
+	}
+	err := w.writeLine(w.cells, marked)
 	w.Marked = 0
 	return err
 }
@@ -142,7 +146,7 @@ func (w *Writer) marks(m jsonobj.Member) bool {
 // Write writes a result of Fields.
 func (w *Writer) Write(row []jsonobj.Member) error {
 	if len(w.cells) == 0 {
-		return w.writeLine(row, false)
+		return w.writeLine(row, nil)
 	}
 	for i := range w.cells {
 		w.cells[i].Value = nil
@@ -163,7 +167,7 @@ func (w *Writer) Write(row []jsonobj.Member) error {
 			cell.Value = null
 		}
 	}
-	return w.writeLine(w.cells, false)
+	return w.writeLine(w.cells, nil)
 }
 
 // Unused returns the columns that no row had.
@@ -171,8 +175,8 @@ func (w *Writer) Unused() []string {
 	return slices.DeleteFunc(slices.Clone(w.Columns.names), func(name string) bool { return w.used[w.Columns.position[name]] })
 }
 
-// writeLine writes a row, or the header. markFirst marks the first cell even if it needs no mark.
-func (w *Writer) writeLine(row []jsonobj.Member, markFirst bool) error {
+// writeLine writes a row, or the header. It marks the cells at the given indexes even if they need no mark.
+func (w *Writer) writeLine(row []jsonobj.Member, marked []int) error {
 	b, end := w.line[:0], "\n"
 	if w.Format == JSONLines {
 		b, end = append(b, '{'), "}\n"
@@ -184,7 +188,7 @@ func (w *Writer) writeLine(row []jsonobj.Member, markFirst bool) error {
 		if w.Format == JSONLines {
 			b = append(append(jsonobj.AppendString(b, m.Name), ':'), m.Value...)
 		} else {
-			b = w.appendCell(b, m.Value, markFirst && i == 0 || w.marks(m))
+			b = w.appendCell(b, m.Value, slices.Contains(marked, i) || w.marks(m))
 		}
 	}
 	w.line = append(b, end...)
