@@ -45,7 +45,7 @@ type answer struct {
 }
 
 // longestText is the longest answer that is kept as text, so that the offsets of a whole page fit
-// into answer.at.
+// into answer.at. It also decides the charge of idempotency keys (keyed.go), and so must never change.
 const longestText = 1 << 10
 
 // textOf returns a result as text; nil if it is not kept as text. It is valid until the next call, which uses its memory again. The limits
