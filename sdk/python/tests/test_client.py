@@ -13,10 +13,16 @@ import unittest
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timezone
+from decimal import Decimal
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
+
+import httpx
 
 from examples import signup
 from trivet import Client, Deleted, PermanentError, TrivetError
+from trivet._worker import Worker
 
 client = Client(timeout=60)
 LATEST = int(os.environ["LEVEL"]) >= 9
@@ -107,6 +113,38 @@ class ClientTest(unittest.TestCase):
         client.put(key, 1, expires_at=datetime(2020, 1, 1, tzinfo=timezone.utc))
         self.assertIsNone(client.get(key))
 
+    def test_completes_concurrent_writes_whose_responses_exceed_the_space_of_a_session(self):
+        ops = [{"op": "add", "key": self.name, "delta": 1}, {"op": "get", "key": f"{self.name}/large"}]
+        client.put(f"{self.name}/large", b"x" * 2**20)
+        with Client(timeout=60) as own, ThreadPoolExecutor(24) as threads:
+            list(threads.map(lambda _: own.txn(then=ops).revision, range(24)))
+        self.assertEqual(client.get(self.name).value, 24)
+
+    def test_reports_an_unknown_outcome_for_a_write_without_an_identity_whose_response_was_lost(self):
+        first = threading.Lock()
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_DELETE(self):
+                if not first.acquire(blocking=False):
+                    self.wfile.write(b'HTTP/1.0 404 Not Found\r\n\r\n{"status":404,"code":"not_found","outcome":"not_applied"}')
+
+        with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server, Client(f"http://127.0.0.1:{server.server_port}", timeout=60) as other:
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            with self.assertRaises(TrivetError) as caught:
+                other.request("DELETE", "/v1/things/1", repeatable=True)
+            server.shutdown()
+        self.assertEqual((caught.exception.code, caught.exception.outcome), ("not_found", "unknown"))
+
+    def test_reads_an_integer_with_more_digits_than_python_converts(self):
+        digits, values = "9" * 5000, []
+        client.put(self.name, digits.encode())
+        client.enqueue(self.name, digits.encode())
+        with client.watch(key=self.name) as watch:
+            values += [item.value for item in (client.get(self.name), *client.list(self.name), *next(watch).items)]
+        with self.worker(lambda job: values.append(job.value)):
+            self.drain()
+        self.assertEqual(values, [Decimal(digits)] * 4)
+
     def test_iterates_over_the_pages_of_lists_and_queries(self):
         prefix = f"{self.name}/"
         keys = [f"{prefix}+{n:04}" for n in range(1100)]
@@ -146,6 +184,39 @@ class ClientTest(unittest.TestCase):
             with waiter.result() as second, self.fails("guard_failed"):
                 self.assertTrue(second.token > first.token and first.lost.is_set() and not second.lost.is_set())
                 client.put(name, 2, guard=first)
+
+    def test_holds_a_group_for_a_running_handler_after_the_next_job_was_lost_before_its_start(self):
+        ids, events, stop = ["last", "lost", "first"], [], threading.Event()
+
+        def send(_, path, *__, **___):
+            if path.endswith("/lost/extend"):
+                raise TrivetError({"code": "job_lost"})
+            if path.endswith("/last/extend"):
+                events.append("renewed")
+            if path.endswith("/last/nack"):
+                ids.append("last")
+            if not path.endswith("/receive"):
+                return httpx.Response(200, json={"revision": 1, "results": []})
+            time.sleep(1.1 if ids[-1:] == ["lost"] else 0.1)  # late enough to be renewed before its start
+            return httpx.Response(200, json={"jobs": [{"id": ids.pop(), "receipt": "r", "attempt": 1, "group": "a"}] if ids else []})
+
+        def handle(job):
+            until(lambda: job.id != "first" or events)
+            events.append(job.id)
+            if job.id == "last":
+                stop.set()
+
+        Worker(SimpleNamespace(send=send), "q", handle, stop, 3, 25, 3, 600, 600, 1, 1, False).run()
+        self.assertEqual([event for event in events if event != "renewed"], ["first", "last"])
+
+    def test_does_not_acknowledge_a_job_whose_handler_only_returned_a_coroutine(self):
+        async def coroutine(job):
+            pass
+
+        client.enqueue(self.name, 1)
+        with self.worker(lambda job: coroutine(job), max_attempts=1):
+            self.drain()
+        self.assertEqual(self.status()["dead"], 1)
 
     def test_retries_jobs_makes_dead_letters_and_ignores_what_a_handler_returns(self):
         runs = []
@@ -238,6 +309,21 @@ class ClientTest(unittest.TestCase):
                 denied.put(self.name, 3)
             with self.fails("unauthenticated"):
                 denied.work("q", print)
+
+    def test_reads_endpoints_and_credentials_as_the_cli_does(self):
+        self.assertEqual(
+            Client("a,b:443,[::1],https://c,https://d:1/v1/,e/proxy")._api.config.endpoints,
+            ["https://a:7071", "https://b:443", "https://[::1]:7071", "https://c", "https://d:1", "https://e:7071/proxy"],
+        )
+        for endpoint in ("https://ann:secret@a", "ann:secret@a:bad", "https://a?token=secret"):
+            self.assertRaisesRegex(ValueError, "^(?!.*secret)", Client, endpoint)
+
+        member = Path(os.environ["TRIVET_CERTS"], "../n1")
+        with tempfile.TemporaryDirectory() as certs:  # the system's CAs apply if there is no other
+            self.assertRaisesRegex(OSError, "ca.crt", Client, certs=certs)
+            Path(certs, "token").write_text("word")
+            config = Client("a:1", certs=certs, client_cert=member / "api.crt", client_key=member / "api.key")._api.config
+            self.assertEqual((config.token(), config.secured, config.endpoints), ("word", True, ["https://a:1"]))
 
     def test_a_forked_process_has_its_own_session(self):
         script = f"""

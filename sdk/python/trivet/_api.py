@@ -59,27 +59,36 @@ class Api:
         timeout: float | None = None,
         wait: float = 0,
         repeatable: bool = False,
+        write: bool = False,
         optional: bool = False,
         stop: threading.Event | None = None,
         unused: Callable[[httpx.Response], object] | None = None,
     ) -> httpx.Response:
-        write = not repeatable and method not in ("GET", "HEAD")
-        call = Call(method, target(path, query), wait=wait, write=write, optional=optional, stop=stop, unused=unused)
+        once = not repeatable and method not in ("GET", "HEAD")
+        call = Call(method, target(path, query), wait=wait, write=write or once, optional=optional, stop=stop, unused=unused)
         if body is not NO_BODY:
             call.body = bytes(body) if isinstance(body, BINARY) else encode(body)
             call.headers["content-type"] = "application/octet-stream" if isinstance(body, BINARY) else "application/json"
         call.headers.update({name.lower(): value for name, value in (headers or {}).items()})
         deadline = monotonic() + (self.config.timeout if timeout is None else timeout)
-        if write and "idempotency-key" not in call.headers:
+        if once and "idempotency-key" not in call.headers:
             return self._write(call, deadline)
         return self.transport.send(call, deadline)[0]
 
     def _write(self, call: Call, deadline: float) -> httpx.Response:
-        session, sent = self._open(deadline, call.stop), monotonic()
-        with self._numbering:
-            seq = session.seq = session.seq + 1
-            session.pending[seq] = None
-            call.headers["trivet-session"] = f"{session.id};seq={seq};ack={next(iter(session.pending)) - 1}"
+        session, sent, seq = self._open(deadline, call.stop), monotonic(), 0
+
+        def identify(refused: bool) -> None:
+            """A full session has space again only once `ack` passes its responses, so a refused write gives up its number."""
+            nonlocal seq
+            with self._numbering:
+                if refused or not seq:
+                    session.pending.pop(seq, None)
+                    seq = session.seq = session.seq + 1
+                    session.pending[seq] = None
+                call.headers["trivet-session"] = f"{session.id};seq={seq};ack={next(iter(session.pending)) - 1}"
+
+        call.identify = identify
         try:
             response, _ = self.transport.send(call, deadline)
             session.used = max(session.used, sent)
@@ -90,7 +99,7 @@ class Api:
             raise
         finally:
             with self._numbering:
-                del session.pending[seq]
+                session.pending.pop(seq, None)
 
     def _usable(self) -> _Session | None:
         """Returns the session if it is far from its expiry, and belongs to the current token."""

@@ -12,7 +12,7 @@ from ._api import NO_BODY, Api, Parameters
 from ._config import Config, FilePath
 from ._errors import TrivetError
 from ._lock import Lock, acquire
-from ._values import BINARY, Counter, Item, Page, TxnResult, Written, duration, escape, item_of, present, seconds, timestamp
+from ._values import BINARY, Counter, Item, Page, TxnResult, Written, duration, escape, integer, item_of, present, seconds, timestamp
 from ._watch import Watch
 from ._worker import Job, Worker
 
@@ -65,7 +65,7 @@ class Client:
     def get(self, key: str, *, timeout: float | None = None) -> Item | None:
         """Returns a key's item, or None if there is none."""
         found = self._find("GET", key, {"values": "json"}, timeout)
-        return item_of(found.json(), found.headers.get("trivet-remaining")) if found else None
+        return item_of(found.json(parse_int=integer), found.headers.get("trivet-remaining")) if found else None
 
     def get_bytes(self, key: str, *, timeout: float | None = None) -> bytes | None:
         """Returns a key's exact bytes, even if they are JSON."""
@@ -120,14 +120,14 @@ class Client:
     def touch(self, key: str, *, ttl: float | None = None, guard: Lock | None = None, timeout: float | None = None) -> Item | None:
         """Restarts or replaces a key's TTL, and returns its item, or None if there is none."""
         found = self._find("POST", key, {"touch": True, "ttl": duration(ttl), "values": "json"}, timeout, guard)
-        return item_of((result := found.json())["item"], result.get("remaining_ms")) if found else None
+        return item_of((result := found.json(parse_int=integer))["item"], result.get("remaining_ms")) if found else None
 
     def txn(
         self, *, if_: Objects = (), then: Objects = (), else_: Objects = (), guard: Lock | None = None, timeout: float | None = None
     ) -> TxnResult:
         """Applies one branch atomically. Comparisons and operations are the API's JSON."""
         body = {"if": list(if_), "then": list(then), "else": list(else_)}
-        result = self._api.send("POST", "/v1/txn", {"values": "json"}, body, headers=_conditions(guard), timeout=timeout).json()
+        result = self._api.send("POST", "/v1/txn", {"values": "json"}, body, headers=_conditions(guard), timeout=timeout).json(parse_int=integer)
         return TxnResult(result["succeeded"], result["revision"], result["results"])
 
     def list(
@@ -137,7 +137,7 @@ class Client:
         while limit is None or limit > 0:
             size = min(limit or PAGE_SIZE, PAGE_SIZE)
             query: Parameters = {"prefix": prefix, "after": after, "values": "json", "reverse": reverse or None, "limit": size}
-            page = self._api.send("GET", "/v1/kv", query, timeout=timeout).json()
+            page = self._api.send("GET", "/v1/kv", query, timeout=timeout).json(parse_int=integer)
             yield from (items := [item_of(raw) for raw in page["items"]])
             if not page.get("next"):
                 return
@@ -176,7 +176,8 @@ class Client:
         """Returns one page of an index's matches. `after` is the `next` of the previous page."""
         body = present(equal=equal, start=start, start_after=start_after, end=end, end_at=end_at, prefix=prefix, **{"in": in_})
         body |= present(reverse=reverse, limit=limit, after=after, offset=offset, count=count or None)
-        page = self._api.send("POST", f"/v1/indexes/{escape(index)}/query", {"values": "json"}, body, repeatable=True, timeout=timeout).json()
+        path = f"/v1/indexes/{escape(index)}/query"
+        page = self._api.send("POST", path, {"values": "json"}, body, repeatable=True, timeout=timeout).json(parse_int=integer)
         return Page([item_of(raw) for raw in page["items"]], page["revision"], page.get("next"), page.get("count"))
 
     def query(self, index: str, *, limit: int | None = None, after: str | None = None, **query: Any) -> Iterator[Item]:
@@ -262,9 +263,10 @@ class Client:
         """
         if not path.startswith("/"):
             raise ValueError("the path must start with a slash, as in /v1/status")
-        headers = {**_conditions(guard), **(headers or {})}
-        response = self._api.send(method.upper(), path, query, body, headers=headers, wait=wait, repeatable=repeatable, timeout=timeout)
-        return response.json() if response.content and response.headers.get("content-type", "").startswith("application/json") else response.content
+        headers, write = {**_conditions(guard), **(headers or {})}, method.upper() not in ("GET", "HEAD")
+        response = self._api.send(method.upper(), path, query, body, headers=headers, wait=wait, repeatable=repeatable, write=write, timeout=timeout)
+        is_json = response.content and response.headers.get("content-type", "").startswith("application/json")
+        return response.json(parse_int=integer) if is_json else response.content
 
     def close(self) -> None:
         """Ends the session and all calls, watches and renewals. Stop workers and release locks first."""

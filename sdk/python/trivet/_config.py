@@ -28,6 +28,16 @@ def _check_token(text: str, source: object) -> str:
     return text
 
 
+def _parse_endpoint(text: str, secured: bool) -> str:
+    if re.search("[@?#]", text):
+        raise ValueError("an endpoint must not have a user, a password, a query or a fragment")
+    name = text if "://" in text else ("https://" if secured else "http://") + re.sub(r"^(\[.*?\]|[^:/]+)(?=/|$)", r"\1:7071", text)
+    with contextlib.suppress(httpx.InvalidURL):
+        if (url := httpx.URL(name)).scheme in ("http", "https") and url.host:
+            return re.sub("(?<!/)/v1$", "", name.rstrip("/"))
+    raise ValueError(f"the endpoint {text} is not an HTTP or HTTPS URL")
+
+
 class Config:
     """The client's arguments, completed from the environment."""
 
@@ -47,14 +57,16 @@ class Config:
         def in_certs(name: str) -> Path | None:
             return Path(certs, name) if certs and Path(certs, name).exists() else None
 
-        ca = ca or _env("CA") or (Path(certs, "ca.crt") if certs else None)
+        ca = ca or _env("CA") or in_certs("ca.crt")
+        if certs and not (ca or in_certs("token") or in_certs("endpoints")):
+            raise FileNotFoundError(f"{certs} has no ca.crt, token or endpoints")
         bundle = re.findall("(?s)-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", _read_text(ca)) if ca else []
         if ca and not bundle:
             raise ValueError(f"{ca} has no PEM certificate")
-        self.secured = bool(ca)
         self.tls = ssl.create_default_context(cadata="\n".join(bundle) or None)
         if client_cert := client_cert or _env("CLIENT_CERT"):
             self.tls.load_cert_chain(client_cert, client_key or _env("CLIENT_KEY"))
+        self.secured = bool(ca or client_cert)
 
         if token is None and token_file is None:
             token = _env("TOKEN")
@@ -69,14 +81,9 @@ class Config:
             listed = in_certs("endpoints")
             endpoints = _env("ENDPOINTS") or (re.sub("#.*", "", _read_text(listed)) if listed else DEFAULT_ENDPOINTS)
         names = re.findall(r"[^\s,]+", endpoints if isinstance(endpoints, str) else ",".join(endpoints))
-        self.endpoints = [(name if "://" in name else f"{'https' if ca else 'http'}://{name}").rstrip("/") for name in names]
+        self.endpoints = [_parse_endpoint(name, self.secured) for name in names]
         if not self.endpoints:
             raise ValueError("there are no endpoints")
-        for name in self.endpoints:
-            with contextlib.suppress(httpx.InvalidURL):
-                if (url := httpx.URL(name)).scheme in ("http", "https") and url.host:
-                    continue
-            raise ValueError(f"the endpoint {name} is not an HTTP or HTTPS URL")
         if not timeout > 0:
             raise ValueError("the timeout must be positive")
         self.timeout = timeout

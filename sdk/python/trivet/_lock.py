@@ -10,7 +10,7 @@ from ._errors import TrivetError, has_code
 from ._renewal import keep_alive
 from ._values import duration, escape, present
 
-# An idempotency key identifies a place in the lock's queue for ten minutes, and a retry restarts the wait.
+# An idempotency key identifies a place in the lock's queue for ten minutes.
 LONGEST_WAIT = 300.0
 
 

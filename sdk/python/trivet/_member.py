@@ -33,6 +33,7 @@ class Call:
     body: bytes | None = None
     wait: float = 0
     write: bool = False  # its outcome can be unknown
+    identify: Callable[[bool], None] | None = None  # updates the headers before each attempt; True if no earlier one can be applied
     stream: bool = False  # the caller reads and closes the response
     optional: bool = False  # it does not wait for an upgrade of the cluster
     stop: threading.Event | None = None

@@ -96,10 +96,11 @@ class Transport:
         race, tries = _Race(call), collections.Counter[Member]()
         latest: _Attempt | None = None
         deadline += call.wait
-        last, failures, not_before, doubt = "", 0, 0.0, False
+        last, failures, not_before, doubt, overloaded = "", 0, 0.0, False, False
 
         def error(problem: Problem) -> TrivetError:
-            settled = problem.get("status") in REMEMBERED and problem.get("outcome") != "unknown"
+            identified = call.identify or "idempotency-key" in call.headers
+            settled = identified and problem.get("status") in REMEMBERED and problem.get("outcome") != "unknown"
             return TrivetError({**problem, "outcome": "unknown" if call.write and not settled and (doubt or race.open) else "not_applied"})
 
         try:
@@ -114,6 +115,8 @@ class Transport:
                 due = self._stalled(latest, call.wait) if latest and latest in race.open else now >= not_before
                 if due and (member := self._choose(tries, [a.member for a in race.open])):
                     tries[member] += 1
+                    if call.identify:
+                        call.identify(overloaded and not doubt and not race.open)
                     race.start(latest := _Attempt(member, self.config.token()))
                 attempt = race.next(min(TICK, deadline - now, not_before - now if not_before > now else TICK))
                 if attempt is None or attempt.result is None:
@@ -122,8 +125,8 @@ class Transport:
                 if isinstance(result, dict):
                     doubt = doubt or result.get("outcome") == "unknown"
                     if self._retries(call, attempt, result):
-                        failures += 1
-                        rounds = min(failures // len(self._members) + (result["code"] == "overloaded"), 5)
+                        failures, overloaded = failures + 1, result["code"] == "overloaded"
+                        rounds = min(failures // len(self._members) + overloaded, 5)
                         not_before = monotonic() + min(0.025 * 2**rounds, 0.5) * random.uniform(0.5, 1.5) if rounds else 0
                         last = f"; the last error was {describe(result)}"
                         continue

@@ -5,6 +5,7 @@ import math
 from base64 import b64decode
 from dataclasses import dataclass
 from datetime import datetime
+from decimal import Decimal
 from typing import Any, Literal
 from urllib.parse import quote
 
@@ -73,6 +74,14 @@ class Change:
 
     revision: int
     events: list[Item | Deleted]
+
+
+def integer(text: str) -> int | Decimal:
+    """Parses a document's integer. Python limits the digits of an int, and one such value must not stop a worker or a watch."""
+    try:
+        return int(text)
+    except ValueError:
+        return Decimal(text)
 
 
 def key_of(raw: dict[str, Any]) -> str:

@@ -12,7 +12,7 @@ from ._api import Api, Parameters, target
 from ._errors import TrivetError, log
 from ._member import Call, Member, spawn
 from ._transport import TICK
-from ._values import Change, Deleted, Item, Snapshot, item_of, key_of
+from ._values import Change, Deleted, Item, Snapshot, integer, item_of, key_of
 
 
 class Watch:
@@ -49,7 +49,8 @@ def _updates(api: Api, key: str | None, prefix: str | None, after: int | None, c
         try:
             call = Call("GET", path, stream=True, stop=closed, unused=httpx.Response.close)
             with contextlib.closing(_lines(api, *api.transport.send(call, monotonic() + api.config.timeout), closed)) as lines:
-                for frame in map(json.loads, lines):
+                for line in lines:
+                    frame = json.loads(line, parse_int=integer)
                     kind = frame["type"]
                     if kind == "error":
                         if frame["problem"]["code"] == "compacted":

@@ -4,7 +4,7 @@ import random
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from inspect import iscoroutinefunction
+from inspect import iscoroutine, iscoroutinefunction
 from time import monotonic
 from typing import Any
 
@@ -15,7 +15,7 @@ from ._errors import PermanentError, TrivetError, has_code, log
 from ._member import spawn
 from ._renewal import keep_alive
 from ._transport import TICK
-from ._values import TxnResult, duration, escape, present, value_of
+from ._values import TxnResult, duration, escape, integer, present, value_of
 
 EXIT_TIME = 3.0  # how long a canceled handler has to return, and its outcome then has to commit at shutdown
 DENIED_FOR = 60.0  # how long a worker waits for its token to be replaced
@@ -41,7 +41,7 @@ class Job:
         worker, self._acknowledging = self._worker, True
         body = {"then": [*ops, {"op": "ack", "queue": worker.queue, "id": self.id, "receipt": self._receipt}]}
         try:
-            result = worker.api.send("POST", "/v1/txn", {"values": "json"}, body, timeout=math.inf, stop=worker.ending).json()
+            result = worker.api.send("POST", "/v1/txn", {"values": "json"}, body, timeout=math.inf, stop=worker.ending).json(parse_int=integer)
             self._ended = True
             return TxnResult(True, result["revision"], result["results"][:-1])
         finally:
@@ -154,14 +154,14 @@ class Worker:
         """A shutdown lets a receive run to its end, because jobs may be on their way."""
 
         def unused(response: httpx.Response) -> None:  # a receive has no identity, so a rival attempt takes other jobs
-            for raw in response.json()["jobs"]:
+            for raw in response.json(parse_int=integer)["jobs"]:
                 Job(self, raw)._release(refund=True)
 
         wait, path = 0.2 if skip else 1, f"{self.path}/receive"
         body = present(limit=min(limit, 100), wait=duration(wait), visibility=duration(self.visibility))
         body |= present(max_attempts=self.max_attempts or None, ordered=self.ordered or None, skip_suspects=skip or None)
         response = self.api.send("POST", path, {"values": "json"}, body, wait=wait, timeout=5, repeatable=True, optional=skip, unused=unused)
-        return [Job(self, raw) for raw in response.json()["jobs"]]
+        return [Job(self, raw) for raw in response.json(parse_int=integer)["jobs"]]
 
     def _start(self, job: Job, since: float) -> None:
         group, predecessor = "" if self.ordered else job.group, None
@@ -205,6 +205,9 @@ class Worker:
             if not (self._stopping() or job.canceled.is_set()):
                 return self._attempt(job, exclusive)
         job._release(refund=True)
+        if predecessor:  # the group's next job waits only for this one
+            self._free_slot(job)
+            predecessor._finished.wait()
 
     def _attempt(self, job: Job, exclusive: bool) -> None:
         error = self._handle(job, exclusive)
@@ -233,7 +236,9 @@ class Worker:
 
         def call() -> None:
             try:
-                self.handler(job)
+                if iscoroutine(result := self.handler(job)):
+                    result.close()
+                    raise TypeError("the handler returned a coroutine, which nothing runs: use asyncio.run")
             except BaseException as error:
                 errors.append(error)
 

@@ -2,7 +2,7 @@
 /** @import { Attempt } from './member.js' */
 /** @import { Call } from './transport.js' */
 /** @import { RequestOptions } from './types.js' */
-/** @typedef {RequestOptions & Pick<Call, 'urgent' | 'stream' | 'optional' | 'unused'>} ApiOptions */
+/** @typedef {RequestOptions & Pick<Call, 'write' | 'urgent' | 'stream' | 'optional' | 'unused'>} ApiOptions */
 /** @typedef {{id: number, token: string, used: number, seq: number, pending: Set<number>}} Session */
 import { parse, segment, stringify } from './encoding.js';
 import { hasCode, TrivetError } from './errors.js';
@@ -16,6 +16,8 @@ export class Api {
   /** @type {Session | undefined} */
   #session;
   #opening = false;
+  /** Called by `close`. @type {Set<() => void>} */
+  closers = new Set();
 
   /** @param {Config} config */
   constructor(config) {
@@ -37,7 +39,7 @@ export class Api {
     if (guard) headers['trivet-guard'] = `${segment(guard.name)}=${guard.token}`;
     for (const [name, value] of Object.entries(options.headers ?? {})) headers[name.toLowerCase()] = value;
     const call = {
-      ...options, method, headers, timeout, write: !repeatable,
+      ...options, method, headers, timeout, write: options.write ?? !repeatable,
       path: query.length > 0 ? `${path}${path.includes('?') ? '&' : '?'}${query.join('&')}` : path,
       // Bytes are copied, because a retry must send the same ones.
       body: body === undefined ? undefined : body instanceof Uint8Array ? Buffer.from(body) : Buffer.from(stringify(body)),
@@ -58,11 +60,17 @@ export class Api {
 
   /** @type {(call: Call, deadline: number) => Promise<Attempt>} */
   async #write(call, deadline) {
-    const session = await this.#open(deadline, call.signal), seq = ++session.seq, sent = now();
-    const [oldest = seq] = session.pending.add(seq);
+    const session = await this.#open(deadline, call.signal), headers = { ...call.headers }, sent = now();
+    let seq = 0;
+    // A full session has space again only once `ack` passes its responses, so a refused write gives up its number.
+    const identify = (/** @type {boolean} */ refused) => {
+      if (refused) session.pending.delete(seq);
+      if (refused || !seq) session.pending.add(seq = ++session.seq);
+      const [oldest = seq] = session.pending;
+      headers['trivet-session'] = `${session.id};seq=${seq};ack=${oldest - 1}`;
+    };
     try {
-      const headers = { ...call.headers, 'trivet-session': `${session.id};seq=${seq};ack=${oldest - 1}` };
-      const attempt = await this.transport.send({ ...call, headers, timeout: deadline - sent });
+      const attempt = await this.transport.send({ ...call, headers, identify, timeout: deadline - sent });
       session.used = Math.max(session.used, sent);
       return attempt;
     } catch (error) {
@@ -99,6 +107,7 @@ export class Api {
   async close() {
     const session = this.#session;
     this.#session = undefined;
+    for (const closer of this.closers) closer();
     // A session that cannot be closed expires.
     if (session) await this.send('DELETE', `/v1/sessions/${session.id}`, { repeatable: true, timeout: 500 }).catch(() => {});
     this.transport.close();

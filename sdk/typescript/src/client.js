@@ -250,7 +250,7 @@ export class Trivet {
    */
   async request(method, path, options = {}) {
     if (!path.startsWith('/')) throw new TypeError('the path must start with a slash, as in /v1/status');
-    const { response, body } = await this.#api.send(method.toUpperCase(), path, options);
+    const { response, body } = await this.#api.send(method.toUpperCase(), path, { ...options, write: !/^(GET|HEAD)$/i.test(method) });
     return body.length > 0 && response?.headers['content-type']?.startsWith('application/json') ? parse(body.toString()) : /** @type {T} */ (body);
   }
 

@@ -20,6 +20,16 @@ function checkToken(text, source) {
   return text;
 }
 
+/** @type {(text: string, secured: boolean) => URL} */
+function parseEndpoint(text, secured) {
+  if (/[@?#]/.test(text)) throw new TypeError('an endpoint must not have a user, a password, a query or a fragment');
+  const url = text.includes('://') ? text : `${secured ? 'https' : 'http'}://${text.replace(/^(\[.*?\]|[^:/]+)(?=\/|$)/, '$1:7071')}`;
+  if (!/^https?:/i.test(url) || !URL.canParse(url)) throw new TypeError(`the endpoint ${text} is not an HTTP or HTTPS URL`);
+  const parsed = new URL(url);
+  parsed.pathname = parsed.pathname.replace(/(\/v1)?\/*$/, '');
+  return parsed;
+}
+
 /** The options, completed from the environment. */
 export class Config {
   #token = '';
@@ -29,14 +39,15 @@ export class Config {
   /** @param {Options} options */
   constructor(options) {
     const env = (/** @type {string} */ name) => process.env[`TRIVET_${name}`] || undefined;
-    const certs = options.certs ?? env('CERTS');
+    const certs = options.certs || env('CERTS');
     const inCerts = (/** @type {string} */ name) => (certs && existsSync(join(certs, name)) ? join(certs, name) : undefined);
-    const ca = options.ca ?? env('CA') ?? (certs && join(certs, 'ca.crt'));
-    const cert = options.clientCert ?? env('CLIENT_CERT'), key = options.clientKey ?? env('CLIENT_KEY');
+    // A directory may rely on the system's CAs. One with none of the files is a mistake, which reading ca.crt reports.
+    const ca = options.ca || env('CA') || (inCerts('token') || inCerts('endpoints') ? inCerts('ca.crt') : certs && join(certs, 'ca.crt'));
+    const cert = options.clientCert || env('CLIENT_CERT'), key = options.clientKey || env('CLIENT_KEY');
     const bundle = ca && readText(ca);
     if (ca && !bundle?.includes('-----BEGIN CERTIFICATE-----')) throw new TypeError(`${ca} has no PEM certificate`);
-    this.secured = Boolean(ca);
-    this.tls = ca || cert ? createSecureContext({ ca: bundle, cert: cert && readText(cert), key: key && readText(key) }) : undefined;
+    this.secured = Boolean(ca || cert);
+    this.tls = this.secured ? createSecureContext({ ca: bundle, cert: cert && readText(cert), key: key && readText(key) }) : undefined;
 
     const file = options.tokenFile ?? (options.token === undefined ? env('TOKEN_FILE') ?? (env('TOKEN') ? undefined : inCerts('token')) : undefined);
     const token = (options.token ?? env('TOKEN'))?.trim();
@@ -46,11 +57,7 @@ export class Config {
 
     const listed = inCerts('endpoints');
     const endpoints = options.endpoints ?? env('ENDPOINTS') ?? (listed ? readText(listed).replace(/#.*/g, '') : defaultEndpoints);
-    this.endpoints = String(endpoints).split(/[\s,]+/).filter(Boolean).map((text) => {
-      const url = text.includes('://') ? text : `${ca ? 'https' : 'http'}://${text}`;
-      if (!/^https?:/i.test(url) || !URL.canParse(url)) throw new TypeError(`the endpoint ${text} is not an HTTP or HTTPS URL`);
-      return new URL(url);
-    });
+    this.endpoints = String(endpoints).split(/[\s,]+/).filter(Boolean).map((text) => parseEndpoint(text, this.secured));
     if (this.endpoints.length === 0) throw new TypeError('there are no endpoints');
     this.timeout = options.timeout ?? 10_000;
     if (!(this.timeout > 0)) throw new RangeError('the timeout must be positive');

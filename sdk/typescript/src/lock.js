@@ -7,7 +7,7 @@ import { hasCode, TrivetError } from './errors.js';
 import { keepAlive } from './renewal.js';
 import { now } from './time.js';
 
-/** An idempotency key identifies a place in the lock's queue for ten minutes, and a retry restarts the wait. */
+/** An idempotency key identifies a place in the lock's queue for ten minutes. */
 const longestWait = 300_000;
 
 /** @type {(api: Api, name: string, options: LockOptions) => Promise<Lock>} */
@@ -27,6 +27,10 @@ export async function lock(api, name, { ttl = 10_000, wait = 0, owner, timeout, 
       }));
       const lost = (/** @type {unknown} */ cause) => held.abort(new TrivetError({ code: 'lock_lost', detail: `the lock ${name} could not be renewed` }, { cause }));
       await keepAlive({ ttl, since, stop: held.signal, lost, overdue: lost, renew: (options) => api.send('PUT', path, { ...options, body: { token } }) });
+      // The wait for the next renewal must not keep the process of a closed client alive.
+      const closed = () => lost(new Error('the client is closed'));
+      if (!held.signal.aborted) api.closers.add(closed);
+      held.signal.addEventListener('abort', () => api.closers.delete(closed));
       return { name, token, signal: held.signal, release: () => { held.abort(); return free(token); } };
     } catch (error) {
       held.abort();

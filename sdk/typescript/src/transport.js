@@ -14,6 +14,7 @@ import { Bell, now } from './time.js';
  * @property {number} [wait]
  * @property {AbortSignal} [signal]
  * @property {boolean} [write] Its outcome can be unknown.
+ * @property {(refused: boolean) => void} [identify] Updates the headers before each attempt. If `refused`, no earlier attempt can be applied.
  * @property {boolean} [urgent]
  * @property {boolean} [stream] The caller reads the response's body.
  * @property {boolean} [optional] It does not wait for an upgrade of the cluster.
@@ -68,7 +69,7 @@ export class Transport {
     let latest, last, failures = 0, notBefore = 0, doubt = false, over = false;
     const report = (/** @type {Attempt} */ attempt) => (over ? attempt.problem || call.unused?.(attempt) : bell.ring());
     const error = (/** @type {Problem} */ problem) => {
-      const settled = remembered.includes(problem.status ?? 0) && problem.outcome !== 'unknown';
+      const settled = (call.identify ?? call.headers?.['idempotency-key']) && remembered.includes(problem.status ?? 0) && problem.outcome !== 'unknown';
       const outcome = call.write && !settled && (doubt || open.size > 0) ? 'unknown' : 'not_applied';
       return new TrivetError({ ...problem, outcome }, signal?.aborted ? { cause: signal.reason } : undefined);
     };
@@ -99,6 +100,7 @@ export class Transport {
           const member = this.#choose(tries, open);
           if (member) {
             tries.set(member, (tries.get(member) ?? 0) + 1);
+            call.identify?.(last?.code === 'overloaded' && !doubt && open.size === 0);
             open.add(latest = new Attempt(member, call, this.config.token(), report));
           }
         }

@@ -206,6 +206,9 @@ export class Worker {
       if (started) onError(error, job);
       // Releasing a job that was deleted frees its group.
       if (!ended) await this.#release(delivery, refund ? { refund } : this.#failure(attempt, error)).catch((cause) => hasCode(cause, 'job_lost') || onError(cause, job));
+      // The group's next job waits only for this one.
+      this.#freeSlot(delivery);
+      await predecessor;
     } finally {
       finished.abort();
       this.#handling.signal.removeEventListener('abort', shutdown);

@@ -4,13 +4,16 @@ import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { createApp } from '../examples/express.js';
-import { PermanentError, Trivet } from '../src/index.js';
+import { Config } from '../src/config.js';
+import { PermanentError, Trivet, TrivetError } from '../src/index.js';
+import { Worker } from '../src/worker.js';
 
 const trivet = new Trivet({ timeout: 60_000 });
 const latest = Number(process.env.LEVEL) >= 9;
@@ -36,6 +39,7 @@ function work(t, queue, handler, options) {
 
 const status = (queue) => trivet.request('GET', `/v1/queues/${queue}`);
 const drained = (queue) => until(async () => { const s = await status(queue); return s.ready + s.in_flight + s.delayed + (s.blocked ?? 0) === 0; });
+const response = (document) => ({ body: Buffer.from(JSON.stringify(document)) });
 const aborted = (signal) => signal.aborted || once(signal, 'abort');
 
 describe('the client', { concurrency: true, timeout: 120_000 }, () => {
@@ -82,6 +86,26 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.equal(await trivet.get(key), undefined);
   });
 
+  test("completes concurrent writes whose responses exceed a session's space", async (t) => {
+    const key = randomUUID(), own = new Trivet({ timeout: 60_000 });
+    t.after(() => own.close());
+    await own.put(`${key}/large`, Buffer.alloc(2 ** 20, 'x'));
+    await Promise.all(Array.from({ length: 20 }, () => own.txn({ then: [{ op: 'add', key, delta: 1 }, { op: 'get', key: `${key}/large` }] })));
+    assert.equal((await own.get(key)).value, 20);
+  });
+
+  test('reports an unknown outcome for a write without an identity whose response was lost', async (t) => {
+    let applied = false;
+    const server = createServer((request, reply) => {
+      if (!applied && (applied = request.method === 'DELETE')) request.socket.destroy();
+      else reply.writeHead(404).end('{"status":404,"code":"not_found","outcome":"not_applied"}');
+    }).listen(0, '127.0.0.1');
+    t.after(() => server.close().closeAllConnections());
+    await once(server, 'listening');
+    const other = new Trivet({ endpoints: `http://127.0.0.1:${server.address().port}`, timeout: 60_000 });
+    await assert.rejects(other.request('DELETE', '/v1/things/1', { repeatable: true }), { code: 'not_found', outcome: 'unknown' });
+  });
+
   test('iterates over the pages of lists and queries', async () => {
     const name = randomUUID(), keys = Array.from({ length: 1100 }, (_, n) => `${name}/+${String(n).padStart(4, '0')}`);
     for (let i = 0; i < keys.length; i += 100) await trivet.txn({ then: keys.slice(i, i + 100).map((key, j) => ({ op: 'put', key, json: { n: i + j } })) });
@@ -126,6 +150,27 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.ok((await second).token > first.token && first.signal.aborted);
     await assert.rejects(trivet.put(name, 2, { guard: first }), { code: 'guard_failed' });
     await (await second).release();
+  });
+
+  test('holds a group for a running handler after the next job was lost before its start', async () => {
+    const ids = ['first', 'lost', 'last'], events = [], stop = new AbortController();
+    const api = {
+      async send(_, path) {
+        if (path.endsWith('/lost/extend')) throw new TrivetError({ code: 'job_lost' });
+        if (path.endsWith('/last/extend')) events.push('renewed');
+        if (path.endsWith('/last/nack')) ids.push('last');
+        if (!path.endsWith('/receive')) return response({});
+        await sleep(ids[0] === 'lost' ? 1100 : 100); // late enough to be renewed before its start
+        return response({ jobs: ids.splice(0, 1).map((id) => ({ id, receipt: id, attempt: 1, group: 'a' })) });
+      },
+      json: async () => ({ results: [] }),
+    };
+    await new Worker(api, 'q', async ({ id }) => {
+      if (id === 'first') await until(() => events.length > 0);
+      else stop.abort();
+      events.push(id);
+    }, { concurrency: 3, visibility: 3000, signal: stop.signal }).run();
+    assert.deepEqual(events.filter((event) => event !== 'renewed'), ['first', 'last']);
   });
 
   test('retries jobs, makes dead letters, and ignores what a handler returns', async (t) => {
@@ -217,9 +262,35 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     await assert.rejects(denied.work('q', () => {}), { code: 'unauthenticated' });
   });
 
+  test('reads endpoints and credentials as the CLI does', (t) => {
+    const urls = (options) => new Config(options).endpoints.map(String);
+    assert.deepEqual(urls({ endpoints: 'a,b:443,[::1],https://c,https://d:1/v1/,e/proxy' }),
+      ['https://a:7071/', 'https://b/', 'https://[::1]:7071/', 'https://c/', 'https://d:1/', 'https://e:7071/proxy']);
+    for (const endpoints of ['https://ann:secret@a', 'ann:secret@a:bad', 'https://a?token=secret']) {
+      assert.throws(() => urls({ endpoints }), (error) => error instanceof TypeError && !error.message.includes('secret'));
+    }
+    assert.deepEqual(urls({ endpoints: 'a:1', ca: '', certs: '' }), ['https://a:1/']);
+
+    // The system's CAs apply if there is no other.
+    const certs = mkdtempSync(join(tmpdir(), 'trivet-')), member = join(process.env.TRIVET_CERTS, '../n1');
+    t.after(() => rmSync(certs, { recursive: true }));
+    assert.throws(() => new Config({ certs }), /ca\.crt/);
+    writeFileSync(join(certs, 'token'), 'word');
+    const config = new Config({ certs, endpoints: 'a:1', clientCert: join(member, 'api.crt'), clientKey: join(member, 'api.key') });
+    assert.deepEqual([config.token(), config.secured, String(config.endpoints)], ['word', true, 'https://a:1/']);
+  });
+
   test('does not keep an idle process alive', async () => {
     const script = `import { Trivet } from '${new URL('../src/index.js', import.meta.url)}'; console.log((await new Trivet({ timeout: 60_000 }).add('${randomUUID()}')).value)`;
     assert.equal((await promisify(execFile)(process.execPath, ['--input-type=module', '-e', script])).stdout, '1\n');
+  });
+
+  test('reports its locks as lost when it is closed', async () => {
+    const other = new Trivet({ timeout: 60_000 }), { signal, release } = await other.lock(randomUUID(), { ttl: 600_000 });
+    await other.close();
+    const { reason } = signal;
+    await release();
+    assert.equal(reason?.code, 'lock_lost');
   });
 
   test('serves the Express example from two instances', async (t) => {
