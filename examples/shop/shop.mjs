@@ -95,9 +95,14 @@ async function sendMail(job) {
 }
 
 await trivet.createIndex('email', { prefix: 'users/', unique: true, fields: [{ field: '/email', type: 'text', fold: 'ascii' }] });
-await trivet.createIndex('orders', { prefix: 'orders/', strict: true, fields: [
+// The index is not strict, as in earlier versions of the shop, unless docs/sql.md was followed first.
+const ordersIndex = { prefix: 'orders/', fields: [
   { field: '/customer', type: 'text' }, { field: '/status', type: 'text' }, { field: '/created', type: 'time' },
-] });
+] };
+await trivet.createIndex('orders', ordersIndex).catch((error) => {
+  if (error.code !== 'index_conflict') throw error;
+  return trivet.createIndex('orders', { ...ordersIndex, strict: true });
+});
 
 const server = createServer(async (request, response) => {
   let status, body;

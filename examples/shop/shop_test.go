@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/client"
 	"trivet/trivettest"
 )
 
@@ -48,22 +49,48 @@ func TestNode(t *testing.T) {
 	needNode(t)
 	t.Parallel()
 	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	testRoutes(t, cluster, startNode(t, cluster))
+}
+
+func TestAnExistingIndexIsKept(t *testing.T) {
+	t.Parallel()
+	for _, strict := range []bool{false, true} {
+		cluster := trivettest.Start(t, trivettest.Nodes(1))
+		_, err := cluster.Client().CreateIndex(t.Context(), "orders", client.IndexSpec{Prefix: "orders/", Strict: strict, Fields: []client.IndexField{
+			{Field: "/customer", Type: client.IndexText}, {Field: "/status", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime},
+		}})
+		require.NoError(t, err)
+		t.Run(fmt.Sprint("Go/strict=", strict), func(t *testing.T) {
+			_, err := openShop(t.Context(), cluster.Client(), testLimit)
+			require.NoError(t, err)
+		})
+		t.Run(fmt.Sprint("Node/strict=", strict), func(t *testing.T) {
+			needNode(t)
+			startNode(t, cluster)
+		})
+	}
+}
+
+// startNode runs the Node version until the test ends, and returns its URL.
+func startNode(t *testing.T, cluster *trivettest.Cluster) string {
 	node := exec.Command("node", "shop.mjs", "--listen", "127.0.0.1:0", "--limit", strconv.Itoa(testLimit))
 	node.Env = append(os.Environ(), "TRIVET_ENDPOINTS="+cluster.Endpoints()[0])
 	stderr, err := node.StderrPipe()
 	require.NoError(t, err)
 	require.NoError(t, node.Start())
-	defer node.Wait()
-	defer node.Process.Kill()
+	t.Cleanup(func() {
+		node.Process.Kill()
+		node.Wait()
+	})
 	output := ""
 	for lines := bufio.NewScanner(stderr); lines.Scan(); output += lines.Text() + "\n" {
 		if url, ok := strings.CutPrefix(lines.Text(), "listening on "); ok {
 			go io.Copy(io.Discard, stderr)
-			testRoutes(t, cluster, url)
-			return
+			return url
 		}
 	}
 	t.Fatal("node exited:\n" + output)
+	return ""
 }
 
 func testRoutes(t *testing.T, cluster *trivettest.Cluster, url string) {
