@@ -81,7 +81,7 @@ type queue struct {
 	groups jobGroups
 	// unstarted has the unique keys of the jobs that a request can merge with.
 	unstarted labeledJobs[string]
-	// dead has the retention that each dead letter names, from LevelQueueControl.
+	// dead has the retention that each dead letter names.
 	dead        labeledJobs[uint64]
 	retentionMS uint64
 	paused      bool
@@ -146,7 +146,7 @@ func (st *state) trackJobKey(j job, part jobPart, change int) (was groupMember) 
 		st.retaining.Delete(j.queue)
 		return was
 	}
-	if (part == partDead || part == partSettings) && st.settings.Level >= LevelQueueControl {
+	if part == partDead || part == partSettings {
 		if st.trackRetention(q, j, part); part == partSettings {
 			return was
 		}
@@ -174,8 +174,9 @@ func (st *state) trackJobKey(j job, part jobPart, change int) (was groupMember) 
 		holds := has(partJob) || has(partTaken) || has(partDelayed) && has(partTries)
 		if holds || !has(partDelayed) && !has(partDead) {
 			now = groupMember{group: keyString(group), id: j.id, blocked: !holds}
-			if !holds && st.settings.Level >= LevelQueueControl {
-				now.turn = v.Mod
+			if !holds {
+				now.place, _ = st.placeOf(j)
+				now.since = v.Mod
 			}
 		}
 	}
@@ -217,7 +218,7 @@ func (a *applier) jobKeyChanged(c *keyindex.Chain, change int) {
 	}
 	lost := change < 0 && (part == partData || part == partTaken || part == partDelayed || part == partDead)
 	if a.settings.Level >= LevelQueueControl {
-		lost = lost || change < 0 && part == partJob || was.blocked && part == partGroup
+		lost = lost || change < 0 && part == partJob || was.blocked && part == partGroup && was.group != keyString(a.groupOf(j))
 	}
 	if lost {
 		a.unsettled.deletions = append(a.unsettled.deletions, jobDeletion{j, part, a.expiring})
@@ -239,12 +240,21 @@ func (st *state) loadQueues() {
 	st.scanJobKeys(func(j job, part jobPart) { st.trackJobKey(j, part, +1) })
 }
 
-// upgradeQueues derives what LevelQueueControl adds, once the state has reached it.
+// upgradeQueues derives what LevelQueueControl adds, once the state has reached it. It runs in one entry, so it
+// must not update anything for ordinary jobs.
 func (st *state) upgradeQueues() {
 	st.scanJobKeys(func(j job, part jobPart) {
-		if part >= partUnique || part == partGroup || part == partDead {
-			st.trackJobKey(j, part, int(bit(part >= partUnique)))
+		if part >= partUnique {
+			st.trackJobKey(j, part, +1)
+		} else if part == partGroup {
+			if _, moved := st.placeOf(j); moved {
+				st.trackJobKey(j, part, 0)
+			}
 		}
+	})
+	st.queues.Scan(func(name string, q *queue) bool {
+		st.trackRetaining(name, q)
+		return true
 	})
 }
 
@@ -281,7 +291,7 @@ func (st *state) queueInfo(name string, q *queue) QueueInfo {
 	if oldest, ok := q.ready.byRevision.min(); ok {
 		info.ReadySinceMS = st.readyTimes.at(oldest.rank)
 	}
-	if oldest, ok := q.groups.blocked.min(); ok && oldest.rank != 0 {
+	if oldest, ok := q.groups.blocked.min(); ok && st.settings.Level >= LevelQueueControl {
 		member, _ := q.groups.byID.Get(oldest.id)
 		info.BlockedSinceMS, info.BlockedGroup = st.readyTimes.at(oldest.rank), member.group
 	}

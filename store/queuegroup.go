@@ -2,6 +2,8 @@ package store
 
 import (
 	"cmp"
+	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/tidwall/btree"
@@ -23,18 +25,18 @@ const MaxGroupBytes = 256
 // jobGroups holds the members of a queue's groups. The zero value is empty.
 type jobGroups struct {
 	byID btree.Map[string, groupMember]
-	// lines is sorted by group, with the holder first and then by turn and ID.
+	// lines is sorted by group, with the holder first and then by place and ID.
 	lines *btree.BTreeG[groupMember]
-	// blocked is sorted by turn.
+	// blocked is sorted by since.
 	blocked jobsByRevision
 }
 
 type groupMember struct {
 	group, id string
 	blocked   bool
-	// turn is the revision of a blocked job's group/ID, from LevelQueueControl. That key is written again
-	// when a scheduled job is due.
-	turn uint64
+	// place sorts the blocked jobs of a group; see placeOf. since is the revision of a blocked job's group/ID.
+	place string
+	since uint64
 }
 
 func (m groupMember) holds() bool { return m.group != "" && !m.blocked }
@@ -45,8 +47,8 @@ func (m groupMember) less(n groupMember) bool {
 		return m.group < n.group
 	case m.blocked != n.blocked:
 		return n.blocked
-	case m.turn != n.turn:
-		return m.turn < n.turn
+	case m.place != n.place:
+		return m.place < n.place
 	}
 	return m.id < n.id
 }
@@ -62,7 +64,7 @@ func (g *jobGroups) replace(id string, now groupMember) (was groupMember) {
 		g.lines.Delete(was)
 	}
 	if was.blocked {
-		g.blocked.remove(was.turn, id)
+		g.blocked.remove(was.since, id)
 	}
 	switch now.group {
 	case "":
@@ -79,7 +81,7 @@ func (g *jobGroups) replace(id string, now groupMember) (was groupMember) {
 	g.byID.Set(id, now)
 	g.lines.Set(now)
 	if now.blocked {
-		g.blocked.add(now.turn, id)
+		g.blocked.add(now.since, id)
 	}
 	return was
 }
@@ -95,6 +97,36 @@ func (g *jobGroups) successor(group string) (id string) {
 		})
 	}
 	return id
+}
+
+// placeOf returns what sorts a job with a group/ID among the blocked ones, and whether that differs from its
+// ID, which it never does below LevelQueueControl.
+//
+// Jobs are sorted by the revision of group/ID, which is written again when a scheduled job is due. Until then
+// the ID begins with that revision. Jobs that were copied key by key have arbitrary revisions, so they come
+// first, in the order of their IDs.
+func (st *state) placeOf(j job) (place string, moved bool) {
+	if st.settings.Level < LevelQueueControl {
+		return j.id, false
+	}
+	group, data := st.jobChain(j, partGroup).Newest(), st.jobChain(j, partData).Newest()
+	switch enqueued := revisionIn(j.id); {
+	case enqueued == 0:
+	case !data.Live() || data.Create() != enqueued || group.Create() != enqueued:
+		return "", true
+	case group.Mod == enqueued:
+		return j.id, false
+	}
+	return fmt.Sprintf("%016x", group.Mod), true
+}
+
+// revisionIn returns the revision of an ID that enqueue has made, or 0.
+func revisionIn(id string) uint64 {
+	text, sequence, _ := strings.Cut(id, "-")
+	if revision, err := strconv.ParseUint(text, 16, 64); err == nil && len(text) == 16 && len(sequence) == 16 {
+		return revision
+	}
+	return 0
 }
 
 // groupOf returns the name of a job's group, which is empty if it has none.

@@ -94,15 +94,20 @@ func (st *state) trackRetention(q *queue, j job, part jobPart) {
 		q.retentionMS = parseRetention(keyString(st.partValue(job{j.queue, settingRetention}, partSettings)))
 	} else if q.dead.remove(j.id); st.hasPart(j, partDead) {
 		var ms uint64
-		if text, ok := strings.CutPrefix(keyString(st.partValue(j, partDead)), retainedPrefix); ok {
+		v := st.jobChain(j, partDead).Newest()
+		if text, ok := strings.CutPrefix(keyString(v.Bytes()), retainedPrefix); ok && v.Lease() != 0 {
 			ms = parseRetention(text)
 		}
 		q.dead.add(ms, j.id)
 	}
-	if q.dead.without(q.retentionMS) == "" {
-		st.retaining.Delete(j.queue)
+	st.trackRetaining(j.queue, q)
+}
+
+func (st *state) trackRetaining(name string, q *queue) {
+	if st.settings.Level < LevelQueueControl || q.dead.without(q.retentionMS) == "" {
+		st.retaining.Delete(name)
 	} else {
-		st.retaining.Insert(j.queue)
+		st.retaining.Insert(name)
 	}
 }
 
