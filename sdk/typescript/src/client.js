@@ -16,8 +16,10 @@ const keyPath = (/** @type {string} */ key) => `/v1/kv/${segment(key)}`;
 /** @type {(error: unknown) => undefined} */
 const orMissing = (error) => { if (!hasCode(error, 'key_not_found')) throw error; };
 
-/** Keeps the options that all calls share. @type {(options: t.ConditionOptions) => t.RequestOptions} */
-function common({ timeout, signal, guard, ifRevision }) {
+/** Keeps the options that all calls share, and rejects unknown ones. @type {(options: t.ConditionOptions, ...own: string[]) => t.RequestOptions} */
+function common({ timeout, signal, guard, ifRevision, ...others }, ...own) {
+  const unknown = Object.keys(others).find((name) => !own.includes(name));
+  if (unknown !== undefined) throw new TypeError(`unknown option ${unknown}`);
   if (ifRevision === undefined) return { timeout, signal, guard };
   return { timeout, signal, guard, headers: ifRevision === 0 ? { 'if-none-match': '*' } : { 'if-match': `"${ifRevision}"` } };
 }
@@ -63,7 +65,7 @@ export class Trivet {
   async put(key, value, options = {}) {
     if (value === undefined) throw new TypeError('the value is undefined');
     const query = { ttl: duration(options.ttl), expires_at: options.expiresAt?.toISOString(), keep_lease: options.keepTtl || undefined };
-    return this.#api.json('PUT', keyPath(key), { ...common(options), query, body: value });
+    return this.#api.json('PUT', keyPath(key), { ...common(options, 'ttl', 'expiresAt', 'keepTtl'), query, body: value });
   }
 
   /**
@@ -98,7 +100,7 @@ export class Trivet {
    */
   async add(key, delta = 1, options = {}) {
     /** @type {{value: t.Integer, revision: number, remaining_ms?: number}} */
-    const sum = await this.#api.json('POST', keyPath(key), { ...common(options), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
+    const sum = await this.#api.json('POST', keyPath(key), { ...common(options, 'min', 'max', 'ttl'), query: { add: delta, min: options.min, max: options.max, ttl: duration(options.ttl) } });
     return { value: sum.value, revision: sum.revision, ...timeLeft(sum.remaining_ms) };
   }
 
@@ -111,7 +113,7 @@ export class Trivet {
    */
   async touch(key, options = {}) {
     /** @type {{item: t.RawItem, remaining_ms?: number} | undefined} */
-    const touched = await this.#api.json('POST', keyPath(key), { ...common(options), query: { touch: true, ttl: duration(options.ttl), values } }).catch(orMissing);
+    const touched = await this.#api.json('POST', keyPath(key), { ...common(options, 'ttl'), query: { touch: true, ttl: duration(options.ttl), values } }).catch(orMissing);
     return touched && { ...itemOf(touched.item), ...timeLeft(touched.remaining_ms) };
   }
 
@@ -137,7 +139,7 @@ export class Trivet {
       /** @type {t.RequestOptions['query']} */
       const query = { prefix, after, after64, values, reverse: options.reverse || undefined, limit: Math.min(limit, pageSize) };
       /** @type {{items: t.RawItem[], next?: string}} */
-      const { items, next } = await this.#api.json('GET', '/v1/kv', { ...common(options), query });
+      const { items, next } = await this.#api.json('GET', '/v1/kv', { ...common(options, 'limit', 'after', 'reverse'), query });
       for (const raw of items) yield itemOf(raw);
       if (!next) return;
       [limit, after, after64] = [limit - items.length, items.at(-1)?.key, items.at(-1)?.key64];
@@ -169,7 +171,7 @@ export class Trivet {
    * @returns {Promise<t.Page<T>>}
    */
   async queryPage(index, { timeout, signal, startAfter, endAt, ...rest } = {}) {
-    const body = { ...rest, start_after: startAfter, end_at: endAt };
+    const body = { start_after: startAfter, end_at: endAt, ...rest };
     /** @type {Omit<t.Page, 'items'> & {items: t.RawItem[]}} */
     const page = await this.#api.json('POST', `/v1/indexes/${segment(index)}/query`, { timeout, signal, query: { values }, body, repeatable: true });
     return { ...page, items: page.items.map((raw) => itemOf(raw)) };
@@ -224,7 +226,7 @@ export class Trivet {
     if (value === undefined) throw new TypeError('the value is undefined');
     const payload = value instanceof Uint8Array ? { value64: Buffer.from(value).toString('base64') } : { json: value };
     const body = { ...payload, delay: duration(options.delay || undefined), run_at: options.runAt?.toISOString(), group: options.group, unique: options.unique };
-    return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...common(options), body });
+    return this.#api.json('POST', `/v1/queues/${segment(queue)}/jobs`, { ...common(options, 'delay', 'runAt', 'group', 'unique'), body });
   }
 
   /**

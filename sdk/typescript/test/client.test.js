@@ -114,6 +114,8 @@ describe('the client', { concurrency: true, timeout: 120_000 }, () => {
     assert.deepEqual(await collect(trivet.list(`${name}/`, { reverse: true, limit: 1001 })), keys.toReversed().slice(0, 1001));
     assert.deepEqual(await collect(trivet.query(name, { start: 5, limit: 1050 })), keys.slice(5, 1055));
     assert.deepEqual(await collect(trivet.query(name, { startAfter: 5, endAt: 7 })), keys.slice(6, 8));
+    assert.deepEqual(await collect(trivet.query(name, { start_after: 5, end_at: 7 })), keys.slice(6, 8));
+    await assert.rejects(trivet.put(keys[0], 1, { tll: 5 }), /unknown option tll/);
     assert.equal((await trivet.queryPage(name, { end: 7, count: true, limit: 0 })).count, 7);
   });
 
