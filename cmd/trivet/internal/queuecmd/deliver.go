@@ -3,6 +3,7 @@ package queuecmd
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -88,6 +89,11 @@ The exit status is 1 if no job is ready in time.`,
 			options = append(options, client.SkipSuspects())
 		}
 		jobs, err := q.ReceiveBatch(ctx, *limit, options...)
+		if errors.Is(err, client.ErrNotFound) {
+			if info, err := q.Info(ctx); err == nil && info.Paused {
+				fmt.Fprintln(cmd.ErrOrStderr(), "trivet: the queue is paused; trivet queue resume ends that")
+			}
+		}
 		if err != nil {
 			return err
 		}

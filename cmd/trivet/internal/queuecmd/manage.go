@@ -42,7 +42,7 @@ func newList() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list",
 		Short:   "List the queues that have jobs",
-		Long:    "List the queues that have jobs. --json prints one object per line, with all that\nqueue status reports.",
+		Long:    "List the queues that have jobs or settings. --json prints one object per line,\nwith all that queue status reports.",
 		Example: "  trivet queue list",
 		Args:    cli.Takes(0, 0),
 	}

@@ -24,6 +24,7 @@ func newPause() *cobra.Command {
 		if err := q.Pause(ctx); err != nil {
 			return err
 		}
+		warnIfEmpty(ctx, cmd, q)
 		return reportSetting(cmd, asJSON, "paused", true, "paused "+connect.Printable(args[0]))
 	})
 }
@@ -40,6 +41,7 @@ func newResume() *cobra.Command {
 		if err := q.Resume(ctx); err != nil {
 			return err
 		}
+		warnIfEmpty(ctx, cmd, q)
 		return reportSetting(cmd, asJSON, "paused", false, "resumed "+connect.Printable(args[0]))
 	})
 }
@@ -56,17 +58,25 @@ starts now. 0s keeps them, which is the default.`,
 	return action(cmd, func(ctx context.Context, q *client.Queue, args []string, asJSON bool) error {
 		d, err := units.ParseDuration(args[1])
 		if err != nil {
-			return cli.Failf(cli.ExitUsage, "invalid retention %q: use a duration such as 12h or 14d", args[1])
+			return cli.Failf(cli.ExitUsage, "invalid retention %q: %w", args[1], err)
 		}
 		if err := q.SetDeadRetention(ctx, d); err != nil {
 			return err
 		}
+		warnIfEmpty(ctx, cmd, q)
 		text := "dead letters are kept for " + args[1]
 		if d == 0 {
 			text = "dead letters are kept until they are retried or deleted"
 		}
 		return reportSetting(cmd, asJSON, "dead_retention", d.String(), text)
 	})
+}
+
+// warnIfEmpty points out a possible typo: every name is a queue, so a setting always succeeds.
+func warnIfEmpty(ctx context.Context, cmd *cobra.Command, q *client.Queue) {
+	if info, err := q.Info(ctx); err == nil && info.Ready+info.InFlight+info.Delayed+info.Blocked+info.Dead == 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "trivet: warning: queue %q has no jobs; check its name with trivet queue list\n", info.Name)
+	}
 }
 
 // reportSetting prints the new value of a setting, or text.
