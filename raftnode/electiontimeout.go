@@ -7,8 +7,8 @@ import (
 )
 
 // A voter syncs the term and its vote before it responds. If a quorum needs a voter whose disk takes longer
-// for that than the election timeout, every round would end before its votes arrive. So the timeout follows
-// the slowest vote until there is a leader.
+// for that than the election timeout, or that is short of CPU, every round would end before its votes arrive.
+// So the timeout follows the slowest vote or pre-vote until there is a leader.
 
 // voteTook is called with the duration of a vote that this member cast or received.
 func (n *Node) voteTook(d time.Duration) {

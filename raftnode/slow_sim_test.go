@@ -202,6 +202,21 @@ func TestSimOverloadDelaysHeartbeatsWithoutAnElection(t *testing.T) {
 	})
 }
 
+func TestSimOverloadedVotersElectALeader(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		s.converge()
+		survivors := s.followers()
+		s.addLatency(350*time.Millisecond, s.ids...) // a round trip outlasts every election timeout
+		s.crash(s.leader().ID())
+		for began := time.Now(); survivors[0].leads()+survivors[1].leads() == 0; time.Sleep(50 * time.Millisecond) { // virtual
+			require.Less(t, time.Since(began), time.Minute, "there is no leader")
+			for _, n := range survivors {
+				n.health.Woke(100*time.Millisecond, 1)
+			}
+		}
+	})
+}
+
 func TestSimSlowMemberAndFullMemberDoNotBothDropOut(t *testing.T) {
 	// With these delays, both members reach their verdicts at about the same time.
 	for phase := 4 * time.Second; phase <= 5*time.Second; phase += capacity.Interval / 2 {

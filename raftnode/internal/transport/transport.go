@@ -58,7 +58,7 @@ type Transport struct {
 	Throttle func(bytes int)
 	// StandsAside, if set, keeps raft from campaigning after a timeout while it returns true. Set it before raft starts.
 	StandsAside func() bool
-	// Voted, if set, is called with the time that each granted vote took. Set it before raft starts.
+	// Voted, if set, is called with the time that each granted vote or pre-vote took. Set it before raft starts.
 	Voted func(took time.Duration)
 	// Patience, if set, returns how long a follower's silence does not count against the lease. Set it before raft starts.
 	Patience func(id string) time.Duration
@@ -337,7 +337,12 @@ func (t *Transport) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, req *
 		*resp = raft.RequestPreVoteResponse{Term: req.Term} // denied
 		return nil
 	}
-	return t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), req, resp) })
+	began := time.Now()
+	err := t.askVoter(func() error { return t.NetworkTransport.RequestPreVote(id, raft.ServerAddress(id), req, resp) })
+	if err == nil && resp.Granted && t.Voted != nil { // otherwise no round would get as far as a vote
+		t.Voted(time.Since(began))
+	}
+	return err
 }
 
 // MaxPool is how many idle connections to each member raft's network transport may keep.
