@@ -38,8 +38,8 @@ var paths = []struct {
 	{name: "Go client, TCP balancer", open: (*trial).balanced},
 	{name: "HTTP, HAProxy", open: (*trial).proxied},
 	{name: "etcd's client", open: (*trial).etcd, advisory: true},
-	{name: "TypeScript", open: driven(sdk.TypeScript)},
-	// At the full rate, httpx would take half a core from the members.
+	// At the full rate, these would saturate two cores, and so stall the packets between the members.
+	{name: "TypeScript", open: driven(sdk.TypeScript), perSecond: 25},
 	{name: "Python", open: driven(sdk.Python), perSecond: 25},
 }
 
