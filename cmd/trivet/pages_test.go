@@ -133,6 +133,9 @@ func requireAllPages(t *testing.T) {
 		files, err := filepath.Glob("../../" + glob)
 		require.NoError(t, err)
 		for _, file := range files {
+			if strings.HasPrefix(file, "../../sdk/") {
+				continue // make sdk-check installs these packages and runs their examples
+			}
 			for _, b := range blocksOf(t, file) {
 				require.True(t, b.language == "go" || slices.ContainsFunc(pages, func(p page) bool { return "../../"+p.file == file }),
 					"%s:%d: the page is not among those that run", file, b.line)

@@ -37,7 +37,7 @@ no query finds it. With --strict or --unique, such a write is rejected instead.
 The exit status is 1 if the name has another definition or the build fails, for
 example on duplicates in a unique index. trivet index report lists them all.`,
 		Example: `  trivet index create email --prefix users/ --field /email:text-fold --unique
-  trivet index create price --prefix items/ --field /kind --field /price:decimal --strict
+  trivet index create price --prefix items/ --field /kind --field /price:decimal
   trivet index create tag --prefix items/ --field /tags --each /tags --strict`,
 		Args: cli.TakesNames(1, 1),
 	}
