@@ -26,7 +26,7 @@ func newQuery() *cobra.Command {
 		Long: `List the documents whose leading indexed fields equal the VALUEs, in index order.
 --in accepts several values for the next field, which then does not affect the
 order. --start or --start-after, --end or --end-at, and --prefix bound the field
-after those; a date alone means midnight in UTC. The output is that of trivet list.
+after those; a date alone means midnight UTC. The output is that of trivet list.
 
 If --limit cuts the results short, the --after token for the next page is
 printed to standard error. It never expires.
