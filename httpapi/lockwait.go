@@ -93,8 +93,8 @@ func (s *Server) acquireLock(c *call) *trivetpb.Problem {
 	return nil
 }
 
-// knowsContinues refuses the field continues while the cluster may have members of a version that
-// does not know it: they would stop at such a log entry.
+// knowsContinues rejects the field continues until every member supports it, because an older member
+// would stop at such a log entry.
 func (c *call) knowsContinues() *trivetpb.Problem {
 	data := c.srv.node.Store()
 	if data.Continues() {
@@ -106,7 +106,7 @@ func (c *call) knowsContinues() *trivetpb.Problem {
 	}
 	c.fresh = false // the answer is not that of a read
 	if !data.Continues() {
-		return badRequest("field continues takes a cluster whose members have all been upgraded")
+		return badRequest("field continues is supported only after all members are upgraded: complete the upgrade, or omit the field")
 	}
 	return nil
 }

@@ -29,6 +29,10 @@ import (
 // A member with Config.HoldLevel reports that level instead, so a leader of any
 // version respects the hold. Only FinalizeUpgrade looks past it.
 
+// levelRemovals is the first level at which every member records a removal before making it
+// (memberchange.go).
+const levelRemovals = 4
+
 const (
 	levelEvery = time.Second
 	// finalizeTimeout is how long FinalizeUpgrade waits for a member. It asks only once, so a busy

@@ -342,10 +342,6 @@ func (n *Node) makeChange(ctx context.Context, step *changeStep, on uint64) erro
 // as long as any (store.IdempotencyMS); a state that is restored from a backup has those
 // of the backup, and one that is full of them takes none.
 
-// levelRemovals is the level from which on no member is of a version that removes others
-// without a note.
-const levelRemovals = 4
-
 // removalKey is what the idempotency keys of the notes of a member's removals begin with.
 // Callers' own are visible characters (docs/http-api.md).
 func removalKey(id string) string { return "\x00removed " + id + " " }

@@ -27,24 +27,11 @@ const (
 	maxCertificateBytes = 1024
 )
 
-// LevelTokens is the first level that supports API tokens.
-const LevelTokens = 5
-
-// levelCertificates is the first level at which a token can be bound to a certificate identity.
+// The names of features in errors about the level.
 const (
-	levelCertificates   = 7
 	certificatesFeature = "certificate bindings"
-)
-
-// LevelRebind is the first level at which a certificate binding can be renewed or replaced.
-const LevelRebind = 8
-
-const rebindFeature = "replacing certificate bindings"
-
-// levelNamedRules is the first level with rules for indexes, for enqueuing and for exact names.
-const (
-	levelNamedRules   = 8
-	namedRulesFeature = "permissions for indexes, for enqueuing or for a single pool"
+	rebindFeature       = "replacing certificate bindings"
+	namedRulesFeature   = "permissions for indexes, for enqueuing or for a single pool"
 )
 
 func hasNamedRules(m *trivetpb.APIToken) bool {
@@ -269,7 +256,7 @@ func (a *applier) ownerName() string {
 
 func (a *applier) tokenCommand(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Problem {
 	if a.settings.Level < LevelTokens {
-		return problemf(trivetpb.Code_BAD_REQUEST, "the cluster knows no API tokens before all members are of a version that does")
+		return unknownBefore("API tokens")
 	}
 	switch c := c.Command.(type) {
 	case *trivetpb.Command_TokenCreate:

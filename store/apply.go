@@ -330,7 +330,7 @@ func ofTokens(c *trivetpb.Command) bool {
 // poolCommand executes a command about a pool. It must have been checked.
 func (a *applier) poolCommand(c *trivetpb.Command, result *trivetpb.Result) *trivetpb.Problem {
 	if a.settings.Level < LevelPools {
-		return problemf(trivetpb.Code_BAD_REQUEST, "the cluster knows no pools before all members are of a version that does")
+		return unknownBefore("pools")
 	}
 	if a.settings.Level < levelUndrain && needsUndrain(c) {
 		return unknownBefore(undrainFeature)

@@ -5,9 +5,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// LevelCapacity is the first level at which limits follow the voters' memory and disks.
-const LevelCapacity = 7
-
 // Capacity holds the limits that the leader derives from the voters' memory and disks. It outlasts
 // terms, because a new leader has not measured them yet. The zero value limits nothing.
 type Capacity struct {

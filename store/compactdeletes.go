@@ -6,12 +6,9 @@ import (
 	"trivet/trivetpb"
 )
 
-const (
-	// levelCompactDeletes is the first level at which the deletes of the compact revision are kept.
-	levelCompactDeletes = 7
-	// maxCompactDeleteBytes limits their keys, which are stored in the header of a snapshot.
-	maxCompactDeleteBytes = 16 << 10
-)
+// maxCompactDeleteBytes limits the keys that the compact revision deleted, which are stored in the
+// header of a snapshot.
+const maxCompactDeleteBytes = 16 << 10
 
 // compactDeletes lists the keys that a compacted revision deleted. etcd clients may watch from the compact
 // revision, whose tombstones are gone. The list affects no command, and is not part of the hash.

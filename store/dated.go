@@ -21,8 +21,6 @@ import (
 //
 // The constants are part of the state machine and must never change.
 const (
-	// LevelDated is the first level at which entries carry the Unix time.
-	LevelDated = 8
 	// MaxUnixMS is the end of the year 9999, the last that RFC 3339 can express.
 	MaxUnixMS = 253_402_300_799_999
 

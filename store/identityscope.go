@@ -35,9 +35,6 @@ func (st *state) anyKeyed(key string, matches func(*keyed) bool) (found *keyed) 
 	return found
 }
 
-// levelSecuring is the first level at which a command without a token sees the keys of every scope.
-const levelSecuring = 9
-
 // callersKeyed returns an entry for the key that the caller may use, or nil. It prefers one that matches.
 //
 // While a cluster is being secured, a client has its token at some members and none at others, and a

@@ -10,13 +10,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// levelIndexOptions adds defaults, entries for array elements, smaller build steps, the rebuild of a
-// failed index and the charge for packed entries.
-const levelIndexOptions = 8
-
-// levelStrict adds indexes that reject the documents that they would skip, without being unique.
-const levelStrict = 9
-
 // Limits of indexes. Apply enforces them, so they must never change.
 const (
 	MaxIndexes        = 64

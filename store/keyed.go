@@ -8,11 +8,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// levelCompactKeyed is the first level at which an idempotency key with a small result is charged
-// for its encoding. Keys from before keep their charge until they expire: recounting a million of
-// them in the entry that raises the level would stall every member.
-const levelCompactKeyed = 9
-
 // The memory of an idempotency key beside its content. These are part of the state machine and must
 // never change. TestChargeOfIdempotencyKeysCoversTheHeap measures the second.
 const (

@@ -9,10 +9,6 @@ package store
 // Every member has the same leftovers, so a snapshot reader that refused them would stop all members. It
 // loads them unchanged, since they are part of the state hash.
 
-// levelLeftovers is the first level at which a TTL always ends with its last key, and a RestoreCommit
-// accepts leftovers. Members that support only lower levels reject such a file as corrupt.
-const levelLeftovers = 9
-
 // refusesLeftover records that the file has a leftover, and reports whether that is an error.
 func (in *restReader) refusesLeftover() bool {
 	in.hasLeftovers = true

@@ -6,87 +6,107 @@ import (
 	"trivet/trivetpb"
 )
 
-// What the state machine makes of a log is numbered by levels. During an upgrade, the members of a
-// cluster are of several versions, and all must make the same of every entry. So everything that a
-// version adds gets a new level: a command, a field, another answer to the same command, a record
-// in a snapshot. It is neither used nor proposed before the state has that level. The settings of a
-// Marker raise the level, at one entry of the log, when every member has said that it knows the new
-// one (raftnode/level.go). The level never decreases.
+// Feature levels version the behavior of the state machine. During an upgrade, members run different
+// releases, and all must apply every entry identically. So each change of behavior belongs to a new
+// level: a command, a field, a different result, a snapshot record. It is neither proposed nor used
+// until the state has that level. A Marker raises the level, at one log entry, once every member has
+// reported that it supports it (raftnode/level.go). The level never decreases.
 //
-// A version that does not know a level stops at the entry that raises the state to it, and does not
-// read its snapshots; the error names both levels. It is better that such a member is out of
-// service than that it has a different state.
+// A release that does not support a level stops at the entry that raises it, and rejects its
+// snapshots, with an error that names both levels. A stopped member is safer than a diverged one.
 //
-// A new version that changes any of this must do three things:
+// To change the behavior:
 //
-//   - Increase Level, and make what is new depend on it: a.settings.Level >= n.
+//   - Increase Level if it has been released, add a constant below, and gate the change on it.
 //   - Add a case to formatOf, if snapshots have something new.
 //   - Keep a golden file of each format, which must always be readable.
-
-// The levels so far:
-//
-//	1  configurations have the data folders of their members (raftnode/folder.go);
-//	   the state machine does the same as at level 0
-//	2  the text of a remembered problem is not part of the state (answers.go); a
-//	   restore ends at the first key beyond the quota (backup.go); a command may look
-//	   at a limited number of keys (budget.go); locks have their own share of the quota
-//	   (lockquota.go) and their own limit of leases (lease.go), and idempotency keys
-//	   have twice the room (identity.go); a request for a lock may continue an earlier
-//	   one (lock.go)
-//	3  pools of instances that own partitions (pool.go)
-//	4  a ttl may be ten years instead of a day, except that of a session (ids.go)
-//	5  API tokens (apitoken.go); configurations have the public keys of members that
-//	   use TLS (raftnode/internal/raftconf/key.go)
-//	6  what etcd's API needs: txns in txns, ranges that are sorted, filtered or of an
-//	   earlier revision (ranges.go), compaction on demand (history.go), leases whose id
-//	   the caller chooses, and puts that keep the value or the lease
-//	7  the lineage of the state, and revision jumps (lineage.go); bounded counters, touch,
-//	   patches (patch.go), queues (queue.go) and indexes (index.go); TTLs count toward the
-//	   quota instead of MaxLeases (quota.go); undrain and holds (poolholds.go); limits that follow
-//	   the voters (capacity.go); resources shared among token names (shares.go); tokens bound to
-//	   certificates; the deletes of the compact revision
-//	8  expensive commands are deferred (work.go); restores ignore the quota and keep remaining
-//	   times (backup.go); retries of jobs are outside the quota (quota.go); certificate bindings are
-//	   renewed and replaced in place (apitoken.go); real-time deadlines (dated.go); job groups and
-//	   outcomes of a nack; index defaults, arrays and cheaper entries; comparisons of times and null;
-//	   prefix quotas (prefixquota.go); rules for indexes, enqueuing and exact names
-//	9  a TTL always ends with its last key, and restores accept leftovers (leftovers.go); a command
-//	   without a token sees the idempotency keys of all token names (identityscope.go); all work is
-//	   charged (work.go) and background work takes turns (background.go); large deletes leave stale index
-//	   entries (indexstale.go); strict indexes; prefix quotas can count index entries; follower entries end with their token;
-//	   idempotency keys with small results are charged less (keyed.go);
-//	   unique jobs, pauses and retention (queuesettings.go); only suspects are delivered alone; scheduled jobs
-//	   join the end of their group; a job without a state is deleted (queuesettle.go)
+//   - Describe the level in docs/design/compatibility.md, which lists everything that each one adds.
 
 // Level is the highest feature level that this version supports.
 const Level = 9
 
-// The level from which on something is so.
+// The first level with each feature. These are part of the state machine and must never change.
+// The levels of the Raft configuration are in raftconf/level.go.
 const (
+	// levelDetailUncounted excludes the text of a remembered problem from the state (answers.go).
 	levelDetailUncounted = 2
-	levelBounded         = 2
-	levelShares          = 2
-	// levelContinues: see continueWait.
+	// levelBounded limits restores (store/backup.go) and the keys that a command visits (budget.go).
+	levelBounded = 2
+	// levelShares gives locks their own quota (lockquota.go) and lease limit, and doubles the room
+	// for idempotency keys.
+	levelShares = 2
+	// levelContinues lets a lock request take over the place of an earlier one (continueWait).
 	levelContinues = 2
-	// levelYears: see longestTTL.
+
+	// LevelPools is the first level that supports pools.
+	LevelPools = 3
+
+	// levelYears raises the longest TTL from a day to ten years, except for sessions (longestTTL).
 	levelYears = 4
+
+	// LevelTokens is the first level that supports API tokens.
+	LevelTokens = 5
+
+	// LevelEtcd is the first level that supports the etcd API.
+	LevelEtcd = 6
+
+	// LevelLineage is the first level at which the state records its cluster and revisions can jump.
+	LevelLineage = 7
+	// LevelData is the first level that supports bounded counters, patches, queues and indexes.
+	LevelData = 7
+	// LevelCapacity is the first level at which limits follow the voters' memory and disks.
+	LevelCapacity = 7
+	// levelCertificates lets a token be bound to a certificate identity.
+	levelCertificates = 7
+	// levelCompactDeletes keeps the deletes of the compact revision (compactdeletes.go).
+	levelCompactDeletes = 7
+	// levelUndrain adds holds, undrain, and instances that join drained (poolholds.go).
+	levelUndrain = 7
+	// levelFair shares resources by the rule of package fair (shares.go), scopes idempotency keys to
+	// a token name, and gives follower entries an owner.
+	levelFair = 7
+
+	// LevelRestore is the first level at which a restore ignores the quota and MaxUploadBytes, and
+	// keeps the remaining time of delays and key TTLs.
+	LevelRestore = 8
+	// LevelRebind is the first level at which a certificate binding can be renewed or replaced.
+	LevelRebind = 8
+	// LevelDated is the first level at which entries carry the Unix time.
+	LevelDated = 8
+	// LevelGroups is the first level with job groups, fair retries and the outcomes of a nack.
+	LevelGroups = 8
+	// levelNamedRules adds token rules for indexes, for enqueuing and for exact names.
+	levelNamedRules = 8
+	// levelIndexOptions adds defaults, entries for array elements, smaller build steps, the rebuild of
+	// a failed index and the charge for packed entries.
+	levelIndexOptions = 8
+	// levelDocuments requires a patch to be an object, counts null as 0 in an increment, compares
+	// fields as times and with IS_NULL, and makes problems locate the failed operation.
+	levelDocuments = 8
+	// levelPrefixQuotas adds quotas for prefixes (prefixquota.go).
+	levelPrefixQuotas = 8
+	// levelRetryAllowance keeps the retries of jobs outside the quota (quota.go).
+	levelRetryAllowance = 8
+	// levelWork defers expensive commands (work.go).
+	levelWork = 8
+
+	// LevelMeter is the first level at which all work is charged, and background work takes turns.
+	LevelMeter = 9
+	// LevelQueueControl is the first level with unique jobs, pauses, retention and receives that skip
+	// suspects.
+	LevelQueueControl = 9
+	// levelStrict adds indexes that reject the documents that they would skip, without being unique.
+	levelStrict = 9
+	// levelSecuring lets a command without a token see the idempotency keys of every scope.
+	levelSecuring = 9
+	// levelCompactKeyed charges an idempotency key with a small result for its encoding. Earlier keys
+	// keep their charge until they expire: recounting a million of them in the entry that raises the
+	// level would stall every member.
+	levelCompactKeyed = 9
+	// levelLeftovers ends a TTL with its last key, and makes a RestoreCommit accept leftovers
+	// (leftovers.go). Members that support only lower levels reject such a file as corrupt.
+	levelLeftovers = 9
 )
-
-// LevelPools is the first level that supports pools.
-const LevelPools = 3
-
-// LevelEtcd is the first level that supports the etcd API.
-const LevelEtcd = 6
-
-// LevelLineage is the first level at which the state records its cluster and revisions can jump.
-const LevelLineage = 7
-
-// LevelData is the first level that supports bounded counters, patches, queues and indexes.
-const LevelData = 7
-
-// LevelRestore is the first level at which a restore ignores the quota and MaxUploadBytes, and keeps
-// the remaining time of delays and key TTLs.
-const LevelRestore = 8
 
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a
 // version can read if it knows no higher level.
@@ -237,8 +257,10 @@ func inBranches(op *trivetpb.Op, find func(*trivetpb.Op) string) string {
 	return ""
 }
 
+// unknownBefore rejects a feature of a higher level than the state's. The gate keeps such commands out
+// of the log, so this text is never part of a state below levelDetailUncounted.
 func unknownBefore(what string) *trivetpb.Problem {
-	return problemf(trivetpb.Code_BAD_REQUEST, "the cluster does not know %s before all members are of a version that does", what)
+	return problemf(trivetpb.Code_BAD_REQUEST, "the cluster supports %s only after all members are upgraded: complete the upgrade, run trivet cluster finalize if it is held, and retry", what)
 }
 
 // etcdsIn returns what in the command needs LevelEtcd; "" if nothing does.

@@ -9,10 +9,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// levelDocuments is the first level at which a patch must be an object, an increment counts null as 0,
-// fields compare as times and with IS_NULL, and problems locate the failed operation.
-const levelDocuments = 8
-
 // Limits of documents. Apply enforces them, so they must never change.
 const (
 	// MaxIncrements is the maximum number of increments in a patch.

@@ -8,9 +8,6 @@ import (
 // A hold keeps an instance ID drained across restarts: an instance that joins under it starts
 // drained. Its only state is the key pools/NAME/holds/ID, which has no lease.
 
-// levelUndrain is the first level with holds, undrain, and instances that join drained.
-const levelUndrain = 7
-
 const undrainFeature = "undrain and holds"
 
 // MaxPoolHolds is the maximum number of holds in a pool. Apply enforces it, so it must never change.

@@ -12,7 +12,6 @@ import (
 
 // These constants are part of the state machine and must never change.
 const (
-	levelPrefixQuotas = 8
 	// MaxPrefixQuotas is the maximum number of prefixes with a quota.
 	MaxPrefixQuotas = 64
 	// firstCountWork is what the command that sets a quota spends on counting.

@@ -16,9 +16,6 @@ import (
 // have only data/ID and group/ID. Without jobs/ID they are invisible even to released workers that claim
 // jobs by key. Dead jobs, and those still in the delay of their enqueue, are not members.
 
-// LevelGroups is the first level with job groups, fair retries and the outcomes of a nack.
-const LevelGroups = 8
-
 // MaxGroupBytes is the longest name of a group, and the longest unique key.
 const MaxGroupBytes = 256
 

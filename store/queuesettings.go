@@ -20,9 +20,6 @@ const (
 	retainedPrefix   = "retention_ms="
 )
 
-// LevelQueueControl is the first level with unique jobs, pauses, retention and receives that skip suspects.
-const LevelQueueControl = 9
-
 // queueControlIn returns what in the operation needs LevelQueueControl; "" if nothing does.
 func queueControlIn(op *trivetpb.Op) string {
 	switch {

@@ -18,8 +18,6 @@ func (t totals) usage(freeTTLs int) uint64 {
 	return t.bytes + t.indexBytes + uint64(max(t.ttls-freeTTLs, 0))*TTLOverheadBytes
 }
 
-const levelRetryAllowance = 8
-
 // retryTotals counts the keys of jobs for retryAllowance.
 type retryTotals struct {
 	jobs, tried, delayed int

@@ -7,10 +7,6 @@ import (
 	"trivet/trivetpb"
 )
 
-// levelFair is the first level at which resources follow the rule of package fair, idempotency keys
-// are scoped to a token name, and follower entries have an owner.
-const levelFair = 7
-
 // resource is a bounded part of the state that is charged to token names.
 type resource int
 

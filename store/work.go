@@ -13,10 +13,6 @@ import "trivet/trivetpb"
 //
 // The constants are part of the state machine and must never change.
 const (
-	levelWork = 8
-	// LevelMeter is the first level at which all work is charged, and background work takes turns.
-	LevelMeter = 9
-
 	// EntryWork is the work after which an entry defers expensive commands.
 	EntryWork = 1 << 19
 	lightWork = 1 << 10

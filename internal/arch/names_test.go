@@ -46,7 +46,7 @@ func TestNamedFilesExist(t *testing.T) {
 		require.NoError(t, err)
 		for i, line := range strings.Split(string(text), "\n") {
 			if strings.HasSuffix(f, ".go") {
-				_, comment, is := strings.Cut(line, "// ")
+				_, comment, is := strings.Cut(strings.Replace(line, "//\t", "// ", 1), "// ")
 				if !is || strings.HasPrefix(comment, "Code generated") {
 					continue
 				}

@@ -13,34 +13,32 @@ import (
 	"trivet/trivetpb"
 )
 
-// What became of a command.
+// Determining the outcome of a command
 //
-// The dispatcher uses none of raft's futures: they can hang after a shutdown,
-// and ErrLeadershipLost says nothing. It watches three things instead.
+// The dispatcher does not use raft's futures: they can hang after a shutdown, and ErrLeadershipLost
+// does not say whether the entry was stored. It observes three events instead:
 //
-//   - The log store tells (Storing) at which index an entry of ours is about to be
-//     written: before the write, since one that fails may be on disk all the same.
-//   - The state machine tells (Applied) what was applied at which index.
-//   - The leadership loop tells (StepDown) that raft's leader loop of a term
-//     has ended: from then on no entry of that term can be stored here, since
-//     the fence refuses it in any later term.
+//   - Storing: the log store is about to write one of this member's entries at some index. The call
+//     precedes the write, because a write that fails may still have reached the disk.
+//   - Applied: the state machine has applied an entry at some index.
+//   - StepDown: raft's leader loop for a term has ended. No entry of that term can be stored here
+//     afterwards, because the log store's fence rejects it in any later term.
 //
-// So an entry of ours
+// Each entry that this member proposes therefore ends in one of four ways:
 //
-//   - that was applied has its results, even if another leader committed it
-//     after this one was deposed;
-//   - that was not about to be stored when its term ended was certainly not
-//     applied: its commands go back to the front of the queue, to whoever leads
-//     now;
-//   - that may be stored at index i, where something else was applied at i (a
-//     no-op is not seen; anything applied beyond i shows it), was certainly not
-//     applied: entries are applied in the order of the log, and index i has
-//     been passed. Back to the queue;
-//   - that may be stored and is not decided when its term ends, or is passed by
-//     a snapshot, goes back to the queue as well, as commands that may have been
-//     applied: identity.go says why that is safe. A command without an identity
-//     has an unknown outcome; what another member forwarded is told to look for
-//     the leader again, with an unknown outcome, and has its identity there.
+//  1. It is applied. Its commands get their results, even if a later leader committed it.
+//  2. Its term ends before Storing. It was never written, so it cannot be applied. Its commands
+//     return to the front of the queue, and go to the current leader.
+//  3. Storing reported index i, and another entry is applied at i or later. Entries are applied in
+//     log order, so this one was overwritten and cannot be applied. Its commands return to the
+//     queue. "Or later" is needed because raft does not pass no-op entries to the state machine.
+//  4. Storing was called, and its term ends or a snapshot covers its index before case 1 or 3 is
+//     observed. It may have been applied, or may still be, and its commands are marked accordingly:
+//     - A command with an identity returns to the queue. The state machine deduplicates the retry
+//       (identity.go).
+//     - A command without an identity cannot be retried safely. It fails with an unknown outcome.
+//     - A forwarded command fails with NO_LEADER and an unknown outcome. The member that forwarded
+//       it holds its identity, and retries it with the new leader.
 
 // Storing records the indexes at which this member's entries are about to be written. The log store
 // calls it on raft's main goroutine.
@@ -216,14 +214,14 @@ func (q *Queue) putBackMaybe(g *Batch) {
 	q.putBack(g)
 }
 
-// notLeading answers what another member forwarded to a node that does not
-// lead: certainly not applied, look for the leader again.
+// notLeading is the result of a command that was forwarded to a member that is not the leader. It was
+// not applied, and the sender looks for the leader again.
 var notLeading = &trivetpb.Result{Problem: &trivetpb.Problem{
 	Code: trivetpb.Code_NO_LEADER, Detail: "the write was forwarded to a member that is not the leader",
 }}
 
-// gone answers it if the node led and may have done it, or may yet: that
-// member looks again, with the same identity.
+// gone is the result of a forwarded command that a former leader may have stored. The sender retries
+// it with the same identity.
 var gone = &trivetpb.Result{Problem: &trivetpb.Problem{
 	Code: trivetpb.Code_NO_LEADER, Unknown: true,
 	Detail: "the leader stepped down while the forwarded write was in flight",

@@ -49,10 +49,6 @@ import (
 // the same: it is one of the first of a new cluster or one that joins, and neither
 // takes part before a configuration has it.
 
-// LevelFolders is the first feature level at which configurations record data directory
-// incarnations.
-const LevelFolders = 1
-
 // IsFolderName reports whether s is a valid incarnation: 1 to 64 ASCII letters or digits. This version generates 20 hex
 // digits. It avoids a regular expression because the leader calls it for follower reads.
 func IsFolderName(s string) bool {

@@ -16,10 +16,6 @@ import (
 // member asks to have its own written down (raftnode/reconcile.go). Until then, the CA of the cluster
 // answers for it: raftnode/secure.go.
 
-// LevelKeys is the first feature level at which configurations record public keys. Older versions
-// parse an address with a key as having no incarnation.
-const LevelKeys = 5
-
 // isKey reports whether s has the form of a pin: a SHA-256 in hex, in lower case.
 func isKey(s string) bool {
 	if len(s) != 64 {

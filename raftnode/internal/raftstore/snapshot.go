@@ -7,32 +7,32 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A snapshot in the middle of the log
+// Installing a snapshot that ends in the middle of the log
 //
-// A leader whose log is compacted sends a snapshot to a follower whose log ends
-// in entries of a deposed leader, and the snapshot may end before they do. raft
-// gets this wrong with either kind of log store. For one that takes no gaps
-// (IsMonotonic) it deletes the whole log and still remembers its last index: it
-// then refuses the leader's entries up to there, so that the snapshot is sent
-// again and again; or it takes a commit of entries that are gone, and panics.
-// For any other store it keeps the entries around the snapshot's end, and
-// refuses the leader's next ones because the entry there is of another term, or
-// missing. A snapshot of its own that ends after an installed one sets back
-// what raft remembers of it, to the same effect.
+// A follower's log can end with uncommitted entries from a deposed leader. If the new leader has
+// compacted its own log, it sends a snapshot, which may end before those entries do. hashicorp/raft
+// mishandles this with both kinds of log store:
 //
-// So raft is told that gaps are fine, which makes it keep the log, and
+//   - If the store allows no gaps (IsMonotonic), raft deletes the whole log but keeps its cached last
+//     index. It then rejects the leader's entries up to that index, so the snapshot is resent
+//     forever, or it accepts a commit index for the deleted entries and panics.
+//   - Otherwise, raft keeps the entries around the snapshot's last index. It then rejects the leader's
+//     next entries, because the entry at that index is missing or has another term. The same happens
+//     when a local snapshot completes after an installed one, and moves raft's cached snapshot
+//     position backwards.
 //
-//   - if the log has another entry than the snapshot at the snapshot's end, or
-//     none, everything up to there is deleted, at once: it may hold entries that
-//     were never committed, which this member would send to others if it came to
-//     lead;
-//   - the entry at the newest snapshot's end, asked for by index, is of the
-//     snapshot's term. What follows it in the log is compared with the leader's
-//     entries, and truncated if it differs, as always;
-//   - entries that come after a gap are taken if the snapshot covers the gap;
-//     what was before is deleted then;
-//   - a message that follows the snapshot's end is not compared with what raft
-//     remembers of the log (matchSnapshot in transport/transport.go).
+// Log therefore reports that it allows gaps, so that raft keeps the log, and enforces four rules:
+//
+//  1. If the log's entry at the snapshot's last index is missing or has another term, all entries up
+//     to that index are deleted immediately (Snapshot). They may never have been committed, and this
+//     member would replicate them if it became the leader.
+//  2. Reading the entry at the latest snapshot's last index always yields the snapshot's term
+//     (readSnapshotEnd), so the leader's next request passes raft's consistency check. Later entries
+//     are compared with the leader's as usual, and truncated if they conflict.
+//  3. Entries may be appended after a gap only if the snapshot covers the gap. The entries before the
+//     gap are then deleted (closeGap).
+//  4. A request that starts right after the snapshot is not checked against raft's cached last entry,
+//     which may be the deposed leader's (matchSnapshot in transport/transport.go).
 
 // Snapshot records the end of a durable snapshot, and deletes the log up to there if it diverges
 // from the snapshot. It is also called at startup, in case a crash interrupted it.
@@ -79,7 +79,8 @@ func (g *Log) SnapshotEnd() (index, term uint64) {
 	return g.snapshotIndex, g.snapshotTerm
 }
 
-// readSnapshotEnd is GetLog for the entry at the newest snapshot's end, which is of term whatever the log has there.
+// readSnapshotEnd is GetLog for the latest snapshot's last index. The result has the snapshot's term,
+// whatever the log holds at that index.
 func (g *Log) readSnapshotEnd(index, term uint64, l *raft.Log) error {
 	err := g.read(index, l)
 	if err == nil && l.Term == term {
@@ -88,8 +89,10 @@ func (g *Log) readSnapshotEnd(index, term uint64, l *raft.Log) error {
 	if err != nil && !errors.Is(err, raft.ErrLogNotFound) {
 		return err
 	}
-	// A placeholder: raft asks for its term. It never applies it, since the state is that far. It takes it for an entry to send if it knows
-	// the one before, from a read just before the compaction or as the end of an older snapshot (askForSnapshot in transport/transport.go).
+	// Return a placeholder, because raft needs only the term. It is never applied, since the state
+	// already includes this index. Raft may try to replicate it if it knows the preceding entry, from
+	// a read just before the compaction or as the end of an older snapshot. The transport prevents
+	// that (askForSnapshot in transport/transport.go).
 	*l = raft.Log{Index: index, Term: term, Type: raft.LogNoop}
 	return nil
 }

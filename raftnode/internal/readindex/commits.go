@@ -7,24 +7,30 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// commits passes to Raft a commit index that this follower learned from a read or a forwarded write. Raft would
-// learn it only with the next AppendEntries, up to twice CommitTimeout later.
+// commits gives Raft a commit index that this follower learned from the response to a read or a
+// forwarded write. Raft would otherwise learn it from the next AppendEntries, up to twice
+// CommitTimeout later.
 //
-// If the leader of term T reported commit index C, the follower injects an empty AppendEntries of term T, with the
-// previous entry (C, T) and the commit index C. That leader could have sent the same message: C is committed, and is
-// of term T because it does not precede the term-start entry. If this log lacks that entry, Raft rejects the message.
+// When the leader of term T reports commit index C, the follower injects an empty AppendEntries
+// request with term T, previous entry (C, T) and commit index C. This is safe because that leader
+// could have sent the same request:
+//
+//   - Entry C is committed.
+//   - Entry C has term T, because a leader reports no commit index before its term-start entry.
+//
+// Raft checks the request like any other, and rejects it if this log does not have entry (C, T).
 type commits struct {
-	wake chan struct{} // has room for one
+	wake chan struct{} // buffered, with capacity 1
 
 	mu      sync.Mutex
-	heard   commitAt // the last that was overheard, and when
+	heard   commitAt // the latest report passed to overhear
 	heardAt time.Time
-	asked   commitAt // what raft is to be told
-	done    uint64   // up to which index raft was told
-	held    uint64   // the last entry that the log store has taken
+	asked   commitAt // the report to inject next
+	done    uint64   // the highest commit index injected so far
+	held    uint64   // the last index that the log store has accepted
 }
 
-// commitAt says that a leader of the term had committed the log up to the index.
+// commitAt is a leader's report that it had committed the log up to index in term.
 type commitAt struct {
 	leader      string
 	term, index uint64
@@ -34,15 +40,15 @@ func (c commitAt) after(o commitAt) bool {
 	return c.term > o.term || (c.term == o.term && c.index > o.index)
 }
 
-// learn has raft told what a leader said.
+// learn schedules a leader's report for injection.
 func (c *commits) learn(leader string, term, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ask(commitAt{leader, term, index})
 }
 
-// overhear notes what a leader said. Raft is told once somebody waits for it (tell): mostly the leader's next message
-// brings the news before.
+// overhear records a leader's report without injecting it, because the leader's next AppendEntries
+// usually arrives before anyone needs it. A caller that does need it calls tell.
 func (c *commits) overhear(leader string, term, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,11 +57,11 @@ func (c *commits) overhear(leader string, term, index uint64) {
 	}
 }
 
-// overheardFor is how long raft may be told what was overheard. A message of a leader that is gone would put off the election
-// of the next one.
+// overheardFor is the maximum age of a recorded report that may be injected. Raft counts the request
+// as contact with the leader, so an old report from a dead leader would delay the next election.
 const overheardFor = 10 * time.Millisecond
 
-// tell has raft told what was overheard, if it knows only of commits up to an earlier index.
+// tell schedules the recorded report for injection, if it is recent and its index exceeds known.
 func (c *commits) tell(known uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -64,7 +70,7 @@ func (c *commits) tell(known uint64) {
 	}
 }
 
-// ask needs mu.
+// ask schedules at for injection, unless a later report is scheduled. The caller must hold mu.
 func (c *commits) ask(at commitAt) {
 	if at.after(c.asked) {
 		c.asked = at
@@ -72,8 +78,8 @@ func (c *commits) ask(at commitAt) {
 	}
 }
 
-// stored notes entries that the log store has just taken. raft itself counts them a
-// moment later, but before it reads the next message.
+// stored records the last index that the log store has accepted. Raft updates its own last index
+// slightly later, but before it reads the next request.
 func (c *commits) stored(last uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +89,7 @@ func (c *commits) stored(last uint64) {
 	}
 }
 
-// lastHeld returns what stored was last told; 0 before that.
+// lastHeld returns the index last passed to stored, or 0.
 func (c *commits) lastHeld() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +103,7 @@ func (c *commits) kick() {
 	}
 }
 
-// tellCommits runs until the member stops.
+// tellCommits injects the scheduled reports until the member stops.
 func (rd *Reader) tellCommits() {
 	c := rd.commits
 	for {
@@ -110,7 +116,7 @@ func (rd *Reader) tellCommits() {
 		at, done, held := c.asked, c.done, c.held
 		c.mu.Unlock()
 		if at.index <= done || rd.member.CommitIndex() >= at.index || held < at.index {
-			continue // known already, or not here yet: stored kicks again
+			continue // Raft knows it already, or the entry has not arrived and stored will wake this loop
 		}
 		rd.cfg.Transport.Inject(&raft.AppendEntriesRequest{
 			RPCHeader:         raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(at.leader), Addr: []byte(at.leader)},
