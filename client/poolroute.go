@@ -45,7 +45,8 @@ func OwnershipOf(ctx context.Context) *Ownership {
 //
 // Forwarding preserves Request.RequestURI, so Instance.Address must serve the same handler chain,
 // and the chain runs on both instances. Forwarded requests carry the Trivet-Routed header, which
-// the load balancer must strip from external requests.
+// the load balancer must strip from external requests. Forwarding uses plain HTTP/1.1, removes
+// hop-by-hop headers, and adds X-Forwarded-For, X-Forwarded-Host and X-Forwarded-Proto.
 //
 // Bodies of up to 256 KiB are buffered for retries. Larger bodies are streamed, as are HTTP/1
 // bodies of unknown length with "Expect: 100-continue".

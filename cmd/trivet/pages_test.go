@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"maps"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,8 @@ type page struct {
 	file   string
 	begins string // what a reader has done before
 	scenes map[string]scene
+	// afterREADME runs the page in the README's shell and on its cluster, after the pages that the README links to earlier.
+	afterREADME bool
 }
 
 type scene struct {
@@ -30,11 +33,11 @@ type scene struct {
 
 var pages = []page{
 	{file: "README.md"},
-	{file: "docs/http-api.md", begins: "make cluster"},
-	{file: "docs/data.md", begins: "make cluster"},
-	{file: "docs/etcd.md", begins: "make cluster"},
-	{file: "docs/sql.md", begins: "make cluster"},
-	{file: "docs/import.md", begins: "make cluster"},
+	{file: "docs/http-api.md", afterREADME: true},
+	{file: "docs/data.md", afterREADME: true},
+	{file: "docs/etcd.md", afterREADME: true},
+	{file: "docs/sql.md", afterREADME: true},
+	{file: "docs/import.md", afterREADME: true},
 	{file: "docs/install.md", begins: `. "$TESTDATA/packages.sh"; port=7071; peer_port=7171; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
 		"export TRIVET_CERTS=":                 {before: `others; soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"install -o trivet -g trivet -m 600 t": {before: "trivet token join > t; machine=n4; apt install", after: "trivet status | grep 'n4 *follower *ok'"},
@@ -46,10 +49,9 @@ var pages = []page{
 	{file: "docs/kubernetes.md", begins: `. "$TESTDATA/kubernetes.sh"`},
 	{file: "docs/metrics.md"},
 	{file: "docs/operations.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
-		"export TRIVET_CERTS=":                        {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
-		"trivet token join > t ":                      {after: "trivet status | grep 'n4 *follower *ok'"},
-		"trivet cluster replace":                      {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
-		"trivet token join > t\ntrivet serve --id r1": {after: "trivet status | grep 'r1 *replica *ok'"},
+		"export TRIVET_CERTS=":   {before: `soon env TRIVET_CERTS="$PWD/certs/admin" trivet status`, after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
+		"trivet token join > t ": {after: "trivet status | grep 'n4 *follower *ok'"},
+		"trivet cluster replace": {after: "trivet status | grep 'n2 *follower *ok'", before: "lose n2"},
 	}},
 	{file: "docs/recovery.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=http://10.0.0.3:7071`, scenes: map[string]scene{
 		"systemctl stop trivet ": {
@@ -57,26 +59,26 @@ var pages = []page{
 			after:  "trivet status | grep 'n3 *leader *ok'",
 		},
 	}},
+	// This page names no keys, and waits for uploads, so it runs beside the others.
 	{file: "docs/backups.md", begins: `make cluster; . "$TESTDATA/backups.sh"`, scenes: map[string]scene{
 		// A moment after the first snapshot.
 		"trivet restore --from /mnt/backups --to ": {before: `past() { trivet restore --from /mnt/backups --to "$(date -u +%FT%TZ)" -o try; }; soon past`},
 		"age-keygen ": {needs: "age-keygen"},
 	}},
-	{file: "docs/pools.md", begins: "make cluster", scenes: map[string]scene{
+	{file: "docs/pools.md", afterREADME: true, scenes: map[string]scene{
 		"PATH=":                 {needs: "haproxy", without: "PATH=$PWD/bin:$PATH; trivet pool create carts"},
 		"$ curl -X PUT":         {needs: "haproxy"},
 		"trivet pool haproxy":   {needs: "haproxy", after: `kill -0 $balancer && [ "$(jobs -r | grep -c 'haproxy -f')" = 1 ]`},
 		"$ trivet pool drain":   {needs: "haproxy"},
-		"cat > nginx.conf":      {needs: "nginx", before: nginxInstances},
+		"cp deploy/nginx/":      {needs: "nginx", before: nginxInstances},
 		"$ curl 127.0.0.1:8081": {needs: "nginx", after: nginxFollows},
 		"backend carts":         {needs: "haproxy"},
-		"$ bash keep.sh":        {after: "! trivet pool describe carts | grep 127.0.0.1:9003"},
+		"$ bash examples/":      {after: "! trivet pool describe carts | grep 127.0.0.1:9003"},
 	}},
-	{file: "docs/security.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071`, scenes: map[string]scene{
-		"trivet token join > t\n": {after: "trivet status | grep 'n4 *follower *ok'"},
-		"trivet cert renew ":      {before: "machine=n1", after: `[ "$(trivet status | grep -c ' ok ')" = 4 ]`},
+	{file: "docs/security.md", begins: `. "$TESTDATA/machines.sh"; export TRIVET_ENDPOINTS=https://10.0.0.1:7071,https://10.0.0.3:7071; secured_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 7071`, scenes: map[string]scene{
+		"trivet cert renew ": {before: "machine=n1", after: `[ "$(trivet status | grep -c ' ok ')" = 3 ]`},
 		"trivet cert init n1=10.0.0.1 n2=10.0.0.2 n3=10.0.0.3  ": {
-			before: "lose n1 n2 n3 n4; command rm -r certs; unset TRIVET_CERTS; umask 022; " +
+			before: "lose n1 n2 n3; command rm -r certs; unset TRIVET_CERTS; umask 022; " +
 				"open_cluster n1=10.0.0.1:7171,n2=10.0.0.2:7171,n3=10.0.0.3:7171 10.0.0.1:7071 10.0.0.2:7071 10.0.0.3:7071; " +
 				"soon trivet put --endpoints http://10.0.0.3:7071 x y",
 			after: "trivet token list | grep web && ls -l web.token | grep ^-rw-------",
@@ -119,11 +121,34 @@ func TestPages(t *testing.T) {
 	requireAllPages(t)
 	serviceb := buildServiceb(t)
 	for _, p := range pages {
+		if p.afterREADME {
+			continue
+		}
 		t.Run(p.file, func(t *testing.T) {
 			t.Parallel()
-			p.run(t, serviceb)
+			s := openPageShell(t, serviceb)
+			p.run(t, s)
+			if p.file == "README.md" {
+				for _, next := range pagesAfterREADME(t) {
+					next.run(t, s)
+				}
+			}
 		})
 	}
+}
+
+// pagesAfterREADME returns the pages that share the README's cluster, in the order of its first link to each.
+func pagesAfterREADME(t *testing.T) []page {
+	readme, err := os.ReadFile("../../README.md")
+	require.NoError(t, err)
+	firstLink := func(p page) int {
+		at := strings.Index(string(readme), "]("+p.file)
+		require.NotEqual(t, -1, at, "the README does not link to %s", p.file)
+		return at
+	}
+	next := slices.DeleteFunc(slices.Clone(pages), func(p page) bool { return !p.afterREADME })
+	slices.SortFunc(next, func(a, b page) int { return firstLink(a) - firstLink(b) })
+	return next
 }
 
 // requireAllPages requires that no page with examples was forgotten, and that all of leftOut is there.
@@ -148,9 +173,8 @@ func requireAllPages(t *testing.T) {
 	require.Empty(t, unused, "no page has these lines any more")
 }
 
-func (p page) run(t *testing.T, serviceb string) {
+func (p page) run(t *testing.T, s *pageShell) {
 	blocks := blocksOf(t, "../../"+p.file)
-	s := openPageShell(t, serviceb)
 	s.run(p.begins)
 	used := map[string]int{}
 	for _, b := range blocks {
@@ -162,7 +186,7 @@ func (p page) run(t *testing.T, serviceb string) {
 			}
 		}
 		if _, err := exec.LookPath(around.needs); around.needs != "" && err != nil {
-			t.Run(fmt.Sprint("line ", b.line), func(t *testing.T) { t.Skipf("%s is not installed", around.needs) })
+			t.Run(fmt.Sprint(p.file, ":", b.line), func(t *testing.T) { t.Skipf("%s is not installed", around.needs) })
 			s.run(around.without)
 			continue
 		}

@@ -81,8 +81,8 @@ func (s *pageShell) checkOut(serviceb string) {
 	require.NoError(s.t, os.Mkdir(filepath.Join(s.dir, "bin"), 0o700))
 	require.NoError(s.t, os.Symlink(trivet, filepath.Join(s.dir, "bin/trivet")))
 	require.NoError(s.t, os.Symlink(serviceb, filepath.Join(s.dir, "bin/serviceb")))
-	require.NoError(s.t, os.MkdirAll(filepath.Join(s.dir, "tools/scripts"), 0o700))
-	for _, name := range []string{"Makefile", "tools/scripts/demo"} {
+	for _, name := range []string{"Makefile", "tools/scripts/demo", "deploy/nginx/nginx.conf", "deploy/nginx/upstream.sh", "examples/pool-instance.sh"} {
+		require.NoError(s.t, os.MkdirAll(filepath.Join(s.dir, filepath.Dir(name)), 0o700))
 		text, err := os.ReadFile("../../" + name)
 		require.NoError(s.t, err)
 		require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(moved(string(text), s.ports)), 0o700))

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -29,7 +30,7 @@ func TestReferenceIsCurrent(t *testing.T) {
 	groups := sharedFlags(t, root)
 	for _, g := range groups {
 		fmt.Fprintf(page, "\n### %s\n", g.name)
-		writeFlagTable(page, g.rows)
+		writeFlags(page, g.rows)
 	}
 	writeReference(page, root, groups)
 	if *updateReference {
@@ -68,30 +69,25 @@ func sharedFlags(t *testing.T, root *cobra.Command) []flagGroup {
 	}
 }
 
-// hasOwnExample reports whether cmd's examples show more than its name and its subcommands' examples.
-func hasOwnExample(cmd *cobra.Command) bool {
-	shown := []string{"", "  " + cmd.CommandPath()}
-	for _, sub := range cmd.Commands() {
-		shown = append(shown, strings.Split(sub.Example, "\n")...)
-	}
-	return !containsRows(shown, strings.Split(cmd.Example, "\n"))
-}
-
 func containsRows(rows, wanted []string) bool {
 	return !slices.ContainsFunc(wanted, func(row string) bool { return !slices.Contains(rows, row) })
 }
 
+// usualFlags are the groups that the introduction gives as the default.
+const usualFlags = "[Connection](#connection), [JSON](#json)"
+
 // writeReference documents cmd and its subcommands. A link replaces each group of flags that a command has in full.
+// Examples are left to the help and the man pages, because the guides have their own.
 func writeReference(w io.Writer, cmd *cobra.Command, shared []flagGroup) {
-	fmt.Fprintf(w, "\n## %s\n\n```text\n", cmd.CommandPath())
-	if usage := strings.TrimSuffix(cmd.UseLine(), " [flags]"); usage != cmd.CommandPath() {
-		fmt.Fprintf(w, "%s\n\n", usage)
+	fmt.Fprintf(w, "\n## %s\n\n", cmd.CommandPath())
+	if usage := strings.TrimSuffix(cmd.UseLine(), " [flags]"); usage != cmd.CommandPath() && !strings.HasSuffix(usage, " COMMAND") {
+		fmt.Fprintf(w, "`%s`\n\n", usage)
 	}
-	fmt.Fprintln(w, cmd.Long)
-	if hasOwnExample(cmd) {
-		fmt.Fprintf(w, "\nExamples:\n%s\n", cmd.Example)
+	if strings.Contains(cmd.Long, "\n ") || strings.ContainsAny(cmd.Long, "*<[`\\$") { // Markdown would change it
+		fmt.Fprintf(w, "```text\n%s\n```\n", cmd.Long)
+	} else {
+		fmt.Fprintln(w, cmd.Long)
 	}
-	fmt.Fprintln(w, "```")
 	rows := flagRows(cmd)
 	var links []string
 	for _, g := range shared {
@@ -100,17 +96,12 @@ func writeReference(w io.Writer, cmd *cobra.Command, shared []flagGroup) {
 			rows = slices.DeleteFunc(rows, func(row string) bool { return slices.Contains(g.rows, row) })
 		}
 	}
-	if len(links) > 0 {
-		fmt.Fprintf(w, "\nShared flags: %s.\n", strings.Join(links, ", "))
+	if list := cmp.Or(strings.Join(links, ", "), "none"); list != usualFlags && (len(links) > 0 || !cmd.HasSubCommands()) {
+		fmt.Fprintf(w, "\nShared flags: %s.\n", list)
 	}
-	writeFlagTable(w, rows)
+	writeFlags(w, rows)
 	subs := slices.DeleteFunc(slices.Clone(cmd.Commands()), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
-	if !cmd.HasParent() {
-		fmt.Fprintln(w, "\n| Command | Description |\n| --- | --- |")
-		for _, sub := range subs {
-			fmt.Fprintf(w, "| [%s](#%s) | %s |\n", sub.Name(), manName(sub), sub.Short)
-		}
-	} else if len(subs) > 0 {
+	if len(subs) > 0 {
 		var names []string
 		for _, sub := range subs {
 			names = append(names, fmt.Sprintf("[%s](#%s)", sub.Name(), manName(sub)))
@@ -122,9 +113,9 @@ func writeReference(w io.Writer, cmd *cobra.Command, shared []flagGroup) {
 	}
 }
 
-func writeFlagTable(w io.Writer, rows []string) {
+func writeFlags(w io.Writer, rows []string) {
 	if len(rows) > 0 {
-		fmt.Fprint(w, "\n| Flag | Description |\n| --- | --- |\n", strings.Join(rows, ""))
+		fmt.Fprint(w, "\n", strings.Join(rows, ""))
 	}
 }
 
@@ -149,5 +140,5 @@ func flagRow(f *pflag.Flag) string {
 	if value := strings.Trim(f.DefValue, "[]"); value != "" && value != "false" && !strings.Contains(usage, "(default") {
 		usage += " (default: `" + value + "`)"
 	}
-	return fmt.Sprintf("| `%s`%s | %s |\n", name, mark, strings.ReplaceAll(usage, "|", `\|`))
+	return fmt.Sprintf("- `%s`%s: %s\n", name, mark, usage)
 }

@@ -26,7 +26,7 @@ func TestGuide(t *testing.T) {
 	}
 	ctx, c := t.Context(), trivettest.Start(t, trivettest.Nodes(1)).Client()
 	users := client.JSON[User](c, "users/")
-	orders := client.JSON[Order](c, "orders/")
+	sales := client.JSON[Order](c, "sales/")
 	stored := func(key string) string {
 		item, err := c.Get(t.Context(), key)
 		require.NoError(t, err)
@@ -35,9 +35,9 @@ func TestGuide(t *testing.T) {
 
 	_, err := c.Put(ctx, "items/mug", []byte(`{"stock":5}`))
 	require.NoError(t, err)
-	_, err = c.Txn().If(client.Absent("orders/1")).Then(
+	_, err = c.Txn().If(client.Absent("sales/1")).Then(
 		client.OpPatch("items/mug", nil, client.AddField("/stock", -3, client.Min(0))),
-		orders.OpPut("1", Order{Customer: "ann", Status: "paid", Created: time.Now()}),
+		sales.OpPut("1", Order{Customer: "ann", Status: "paid", Created: time.Now()}),
 		c.Queue("mail").OpEnqueue([]byte(`{"order":1}`)),
 	).Commit(ctx) // ErrOutOfBounds if fewer than three are left
 	require.NoError(t, err)
@@ -58,24 +58,24 @@ func TestGuide(t *testing.T) {
 	_, err = users.Put(ctx, "2", User{Email: "Ann@example.com"}) // ErrNotUnique if the address is taken
 	require.ErrorIs(t, err, client.ErrNotUnique)
 
-	_, err = orders.Put(ctx, "2", Order{"ann", "paid", time.Now().Add(time.Second)})
+	_, err = sales.Put(ctx, "2", Order{"ann", "paid", time.Now().Add(time.Second)})
 	require.NoError(t, err)
-	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Strict: true, Fields: []client.IndexField{
+	_, err = c.CreateIndex(ctx, "sales", client.IndexSpec{Prefix: "sales/", Strict: true, Fields: []client.IndexField{
 		{Field: "/customer", Type: client.IndexText},
 		{Field: "/status", Type: client.IndexText},
 		{Field: "/created", Type: client.IndexTime},
 	}})
 	require.NoError(t, err)
 	query := client.Query{Equal: []any{"ann", "paid"}, Start: time.Now().AddDate(0, -1, 0), Reverse: true, Limit: 1}
-	page, err := orders.QueryPage(ctx, "orders", query)
+	page, err := sales.QueryPage(ctx, "sales", query)
 	require.NoError(t, err)
 	require.Equal(t, "2", page.Items[0].Key)
 	query.After = page.Next // empty on the last page
-	page, err = orders.QueryPage(ctx, "orders", query)
+	page, err = sales.QueryPage(ctx, "sales", query)
 	require.NoError(t, err)
 	require.Equal(t, "1", page.Items[0].Key)
 	var keys []string
-	for order, err := range orders.List(ctx, client.After("1"), client.Limit(50)) {
+	for order, err := range sales.List(ctx, client.After("1"), client.Limit(50)) {
 		require.NoError(t, err)
 		keys = append(keys, order.Key)
 	}
@@ -102,54 +102,54 @@ func TestGuide(t *testing.T) {
 		if err := send(job.Value()); err != nil {
 			return err // retried with backoff
 		}
-		return job.Done(ctx, orders.OpPatch("1", map[string]any{"mailed": true}))
+		return job.Done(ctx, sales.OpPatch("1", map[string]any{"mailed": true}))
 	}, client.Concurrency(8), client.MaxAttempts(5))
 	require.NoError(t, err)
-	require.Contains(t, stored("orders/1"), `"mailed":true`)
+	require.Contains(t, stored("sales/1"), `"mailed":true`)
 }
 
 func TestGuideToListsAndSchemas(t *testing.T) {
 	t.Parallel()
 	type row = map[string]string
 	ctx, c := t.Context(), trivettest.Start(t, trivettest.Nodes(1)).Client()
-	users, orders := client.JSON[row](c, "users/"), client.JSON[row](c, "orders/")
-	_, err := c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{{Field: "/customer"}, {Field: "/status"}}})
+	users, sales := client.JSON[row](c, "users/"), client.JSON[row](c, "sales/")
+	_, err := c.CreateIndex(ctx, "sales", client.IndexSpec{Prefix: "sales/", Fields: []client.IndexField{{Field: "/customer"}, {Field: "/status"}}})
 	require.NoError(t, err)
-	_, err = c.Txn().Then(users.OpPut("1", row{}), users.OpPut("2", row{"plan": "pro"}), orders.OpPut("1", row{})).Commit(ctx)
+	_, err = c.Txn().Then(users.OpPut("1", row{}), users.OpPut("2", row{"plan": "pro"}), sales.OpPut("1", row{})).Commit(ctx)
 	require.NoError(t, err)
 	for _, status := range []string{"sent", "new", "paid"} {
 		order := row{"customer": "ann", "status": status}
-		id, err := c.Add(ctx, "ids/orders", 1)
+		id, err := c.Add(ctx, "ids/sales", 1)
 		require.NoError(t, err)
-		_, err = orders.Put(ctx, fmt.Sprintf("%012d", id), order, client.IfAbsent())
+		_, err = sales.Put(ctx, fmt.Sprintf("%012d", id), order, client.IfAbsent())
 		require.NoError(t, err)
 	}
 
-	page, err := orders.QueryPage(ctx, "orders", client.Query{Equal: []any{"ann"}, Count: true, Offset: 1, Limit: 20}) // page.Count
+	page, err := sales.QueryPage(ctx, "sales", client.Query{Equal: []any{"ann"}, Count: true, Offset: 1, Limit: 20}) // page.Count
 	require.NoError(t, err)
 	require.EqualValues(t, 3, page.Count)
 	require.Len(t, page.Items, 2)
 	statuses := []string{"paid", "sent"}
-	page, err = orders.QueryPage(ctx, "orders", client.Query{Equal: []any{"ann"}, In: client.AnyOf(statuses), Reverse: true})
+	page, err = sales.QueryPage(ctx, "sales", client.Query{Equal: []any{"ann"}, In: client.AnyOf(statuses), Reverse: true})
 	require.NoError(t, err)
 	require.Len(t, page.Items, 2)
 	require.Equal(t, "000000000003", page.Items[0].Key)
 
 	for _, want := range []bool{true, false} {
-		res, err := c.Txn().If(client.FieldOf("orders/1", "/packer").IsNull()).
-			Then(orders.OpPatch("1", map[string]any{"packer": "bob"})).Commit(ctx)
+		res, err := c.Txn().If(client.FieldOf("sales/1", "/packer").IsNull()).
+			Then(sales.OpPatch("1", map[string]any{"packer": "bob"})).Commit(ctx)
 		require.NoError(t, err)
 		require.Equal(t, want, res.Succeeded)
 	}
 
 	line := []byte("{}")
 	for _, want := range []int{1, 0} { // the second child has no parent
-		_, err = c.Txn().If(client.Exists("orders/1")).Then(client.OpPut("lines/1/mug", line)).Commit(ctx)
+		_, err = c.Txn().If(client.Exists("sales/1")).Then(client.OpPut("lines/1/mug", line)).Commit(ctx)
 		require.NoError(t, err)
 		n, err := c.Count(ctx, client.Prefix("lines/"))
 		require.NoError(t, err)
 		require.EqualValues(t, want, n)
-		_, err = c.Txn().Then(client.OpDelete("orders/1"), client.OpDeleteRange(client.Prefix("lines/1/"))).Commit(ctx)
+		_, err = c.Txn().Then(client.OpDelete("sales/1"), client.OpDeleteRange(client.Prefix("lines/1/"))).Commit(ctx)
 		require.NoError(t, err)
 	}
 

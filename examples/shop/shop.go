@@ -52,14 +52,10 @@ func openShop(ctx context.Context, c *client.Client, limit int64) (*shop, error)
 	if err != nil {
 		return nil, err
 	}
-	// The index is not strict, as in earlier versions of the shop, unless docs/sql.md was followed first.
-	orders := client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
+	// The index is not strict, because a cluster may already have it from an earlier version of the shop.
+	_, err = c.CreateIndex(ctx, "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
 		{Field: "/customer", Type: client.IndexText}, {Field: "/status", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime},
-	}}
-	if _, err = c.CreateIndex(ctx, "orders", orders); errors.Is(err, client.ErrIndexConflict) {
-		orders.Strict = true
-		_, err = c.CreateIndex(ctx, "orders", orders)
-	}
+	}})
 	if err != nil {
 		return nil, err
 	}

@@ -95,14 +95,10 @@ async function sendMail(job) {
 }
 
 await trivet.createIndex('email', { prefix: 'users/', unique: true, fields: [{ field: '/email', type: 'text', fold: 'ascii' }] });
-// The index is not strict, as in earlier versions of the shop, unless docs/sql.md was followed first.
-const ordersIndex = { prefix: 'orders/', fields: [
+// The index is not strict, because a cluster may already have it from an earlier version of the shop.
+await trivet.createIndex('orders', { prefix: 'orders/', fields: [
   { field: '/customer', type: 'text' }, { field: '/status', type: 'text' }, { field: '/created', type: 'time' },
-] };
-await trivet.createIndex('orders', ordersIndex).catch((error) => {
-  if (error.code !== 'index_conflict') throw error;
-  return trivet.createIndex('orders', { ...ordersIndex, strict: true });
-});
+] });
 
 const server = createServer(async (request, response) => {
   let status, body;

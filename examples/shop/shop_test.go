@@ -54,21 +54,19 @@ func TestNode(t *testing.T) {
 
 func TestAnExistingIndexIsKept(t *testing.T) {
 	t.Parallel()
-	for _, strict := range []bool{false, true} {
-		cluster := trivettest.Start(t, trivettest.Nodes(1))
-		_, err := cluster.Client().CreateIndex(t.Context(), "orders", client.IndexSpec{Prefix: "orders/", Strict: strict, Fields: []client.IndexField{
-			{Field: "/customer", Type: client.IndexText}, {Field: "/status", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime},
-		}})
+	cluster := trivettest.Start(t, trivettest.Nodes(1))
+	_, err := cluster.Client().CreateIndex(t.Context(), "orders", client.IndexSpec{Prefix: "orders/", Fields: []client.IndexField{
+		{Field: "/customer", Type: client.IndexText}, {Field: "/status", Type: client.IndexText}, {Field: "/created", Type: client.IndexTime},
+	}})
+	require.NoError(t, err)
+	t.Run("Go", func(t *testing.T) {
+		_, err := openShop(t.Context(), cluster.Client(), testLimit)
 		require.NoError(t, err)
-		t.Run(fmt.Sprint("Go/strict=", strict), func(t *testing.T) {
-			_, err := openShop(t.Context(), cluster.Client(), testLimit)
-			require.NoError(t, err)
-		})
-		t.Run(fmt.Sprint("Node/strict=", strict), func(t *testing.T) {
-			needNode(t)
-			startNode(t, cluster)
-		})
-	}
+	})
+	t.Run("Node", func(t *testing.T) {
+		needNode(t)
+		startNode(t, cluster)
+	})
 }
 
 // startNode runs the Node version until the test ends, and returns its URL.

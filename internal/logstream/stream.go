@@ -25,8 +25,10 @@ import (
 //	+---------+----------+----------+--------+-----------+-----------+
 //
 // Numbers are little endian. size is a uvarint: the bytes from index to the end of data. index is a uint64,
-// time an int64 of milliseconds since 1970, kind a byte. checksum is the lower half of the xxhash64 of
-// those bytes. cluster has n bytes.
+// time the leader's clock as an int64 of milliseconds since 1970 (0 if unknown), and kind a byte: 0 for
+// an Entry of trivet.proto, 1 for an internal Raft entry without data. checksum is the lower half of the xxhash64 of
+// those bytes. format is 1, seed is the cluster's random seed, first is the index of the first entry, and
+// cluster is the cluster's ID of n bytes.
 //
 // A stream may end after any entry. The reader then requests the next index.
 const (

@@ -1,5 +1,5 @@
 # docs/kubernetes.md edits the manifests, so it gets a copy.
-mkdir deploy
+mkdir -p deploy
 cp -r "$TESTDATA/../../../../deploy/kubernetes" deploy
 
 # kubectl requires the files that it is given, and consumes its input.

@@ -46,6 +46,16 @@ open_cluster() {
   done
 }
 
+# secured_cluster FIRST API_PORT: the cluster that docs/operations.md bootstraps. FIRST is its --initial-cluster.
+secured_cluster() {
+  local member peer
+  trivet cert init $(sed 's/:[0-9]*//g; s/,/ /g' <<<"$1")
+  for member in ${1//,/ }; do
+    peer=${member#*=}
+    trivet serve --id "${member%=*}" --data /var/lib/trivet --certs /etc/trivet/certs --api "${peer%:*}:$2" --peer "$peer" --initial-cluster "$1"
+  done
+}
+
 # lose MACHINE…: it is gone, and its disk.
 lose() {
   local lost
