@@ -67,6 +67,9 @@ type Status struct {
 	Twins string
 	// QuotaBytes is the storage quota, or 0 if there is none.
 	QuotaBytes uint64
+	// ReservedBytes is the memory reserved beyond Bytes for retries of jobs, queues, TTLs and large values.
+	// It lowers an automatic quota.
+	ReservedBytes uint64
 	// HoldLevel is the feature level that the member holds until the upgrade is finalized, or 0.
 	HoldLevel uint64
 	// Contention is nil unless a shared resource is nearly exhausted.
@@ -153,6 +156,9 @@ func (c *Client) Status(ctx context.Context, nodeURL string) (Status, error) {
 		Keys: doc.Keys, Bytes: doc.Bytes, Watchers: doc.Watchers,
 		Uptime: uptime, Version: doc.Version, Failed: doc.Failed,
 		Twins: doc.Twins, QuotaBytes: doc.QuotaBytes, HoldLevel: doc.HoldLevel,
+	}
+	if doc.ReservedBytes != nil {
+		status.ReservedBytes = *doc.ReservedBytes
 	}
 	if len(doc.HeavyUsers) > 0 {
 		status.Contention = &Contention{}

@@ -24,7 +24,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 	data, node := s.node.Store().Stats(), s.node.Status()
 	resp := &pb.StatusResponse{
 		Header: s.header(data.Revision), Version: Version, StorageVersion: Version,
-		DbSize: int64(data.Bytes + data.HistoryBytes), DbSizeInUse: int64(data.Bytes), DbSizeQuota: int64(data.Settings.Quota()),
+		DbSize: int64(data.Bytes + data.HistoryBytes), DbSizeInUse: int64(data.Bytes), DbSizeQuota: int64(data.Quota()),
 		RaftIndex: node.CommitIndex, RaftAppliedIndex: node.AppliedIndex, RaftTerm: node.Term, IsLearner: node.Role == "replica",
 		DowngradeInfo: &pb.DowngradeInfo{},
 	}
@@ -42,7 +42,7 @@ func (s *Server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRes
 // full reports whether the store has reached its quota.
 func (s *Server) full() bool {
 	data := s.node.Store().Stats()
-	return data.Settings.Quota() != 0 && data.Bytes-data.RetryBytes >= data.Settings.Quota()
+	return data.Quota() != 0 && data.Bytes-data.RetryBytes >= data.Quota()
 }
 
 // Alarm reports NOSPACE while the store is at its quota. The alarm clears automatically, so disarming it has no

@@ -159,7 +159,7 @@ func (s *Server) getActivity(c *call) *trivetpb.Problem {
 	// A sample that another node has not taken yet would be missing for good.
 	settled := uint64(time.Now().Add(-activityStep / 2).UnixMilli())
 	doc, stored := sumUp(members, since, settled), s.node.Store().Stats()
-	doc.Stored = storedNow{stored.Settings.Quota(), stored.Bytes, stored.Leases, stored.Locks, stored.Sessions}
+	doc.Stored = storedNow{stored.Quota(), stored.Bytes, stored.Leases, stored.Locks, stored.Sessions}
 	body, err := json.Marshal(doc)
 	if err != nil {
 		return s.problemOf(err, false)

@@ -119,7 +119,7 @@ func newNodeCollector(s *Server) *nodeCollector {
 	known("trivet_memory_limit_bytes", "Memory that the member may use: the least of RAM, its cgroup limit and GOMEMLIMIT.",
 		func(f *nodeFigures) (float64, bool) { return float64(f.MemoryLimit), f.MemoryLimit > 0 })
 	known("trivet_capacity_bytes", "Live data that the member's memory limit and disk size can safely hold.", func(f *nodeFigures) (float64, bool) {
-		return float64(sizing.Capacity(f.MemoryLimit, f.DiskSize)), f.MemoryLimit > 0 || f.DiskSize >= sizing.MinDisk
+		return float64(f.state.CapacityOf(f.MemoryLimit, f.DiskSize)), f.MemoryLimit > 0 || f.DiskSize >= sizing.MinDisk
 	})
 	known("trivet_disk_size_bytes", "Size of the data directory's file system.", func(f *nodeFigures) (float64, bool) { return float64(f.DiskSize), f.DiskSize > 0 })
 
@@ -200,7 +200,8 @@ func newNodeCollector(s *Server) *nodeCollector {
 	state("trivet_keys", "Live keys.", func(s *store.Stats) uint64 { return s.Keys })
 	state("trivet_data_bytes", "Size of live data. The quota limits it, apart from what retries of jobs add.", func(s *store.Stats) uint64 { return s.Bytes })
 	state("trivet_history_limit_bytes", "Maximum size of the history.", func(s *store.Stats) uint64 { return s.Settings.HistoryLimit() })
-	state("trivet_quota_bytes", "Maximum size of live data; 0 for no limit.", func(s *store.Stats) uint64 { return s.Settings.Quota() })
+	state("trivet_quota_bytes", "Maximum size of live data; 0 for no limit.", func(s *store.Stats) uint64 { return s.Quota() })
+	state("trivet_reserved_bytes", "Memory reserved beyond the live data for retries of jobs, queues, TTLs and large values. It lowers an automatic quota.", func(s *store.Stats) uint64 { return s.ReservedBytes })
 	state("trivet_leases", "Leases, including those of locks and of keys with a TTL.", func(s *store.Stats) uint64 { return s.Leases })
 	state("trivet_locks", "Locks currently held.", func(s *store.Stats) uint64 { return s.Locks })
 	state("trivet_lock_waiters", "Waiters queued for locks.", func(s *store.Stats) uint64 { return s.Waiters })

@@ -15,12 +15,16 @@ import (
 func (s *Server) status(c *call) *trivetpb.Problem {
 	st, data := s.node.Status(), s.node.Store().Stats()
 	c.revision = data.Revision
+	var reserved *uint64
+	if data.Settings.Level >= store.LevelReserve {
+		reserved = &data.ReservedBytes
+	}
 	c.answerJSON(http.StatusOK, adminjson.Status{
 		Node: st.Node, Cluster: st.Cluster, Role: st.Role, Leader: st.Leader, Version: st.Version,
 		Uptime: st.Uptime.Round(time.Millisecond).String(), StateHash: fmt.Sprintf("%016x", st.StateHash),
 		Failed: st.Failed, Twins: st.Twins, Term: st.Term, RecoveredFrom: recoveredFrom(s.node), HoldLevel: st.HoldLevel,
 		CommitIndex: st.CommitIndex, AppliedIndex: st.AppliedIndex, Revision: data.Revision, CompactRevision: data.CompactRevision,
-		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Settings.Quota(),
+		Keys: data.Keys, Bytes: data.Bytes, QuotaBytes: data.Quota(), ReservedBytes: reserved,
 		Watchers: uint64(s.node.Store().Watchers()), HeavyUsers: c.visibleHeavyUsers(),
 	})
 	return nil

@@ -95,6 +95,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		st.table.Expect(last)
 		st.totals.keys++
 		st.totals.bytes += itemBytes(last.Key(), v)
+		st.totals.padding += paddingOf(last.Key(), v)
 		st.totals.sum += hashOf(last.Key(), v)
 	}
 	err = in.readAll(func(c *keyindex.Chain, v *keyindex.Version) {

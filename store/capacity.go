@@ -1,6 +1,8 @@
 package store
 
 import (
+	"fmt"
+
 	"trivet/internal/sizing"
 	"trivet/trivetpb"
 )
@@ -46,7 +48,7 @@ func (c Capacity) hash() uint64 {
 	return mix(hashCapacity, c.QuotaBytes, c.HistoryBytes, c.MemoryBytes, c.DiskBytes, bit(c.Automatic)<<1|bit(c.DiskFull), textHash(c.LimitedBy))
 }
 
-// Quota returns the effective limit of Stats.Bytes; 0 for none.
+// Quota returns the limit of Stats.Bytes; 0 for none. Stats.Quota may be lower.
 func (s Settings) Quota() uint64 { return sizing.Least(s.QuotaBytes, s.Capacity.QuotaBytes) }
 
 // HistoryLimit returns the effective limit of Stats.HistoryBytes.
@@ -55,11 +57,14 @@ func (s Settings) HistoryLimit() uint64 {
 }
 
 // quotaCause returns the end of an error message that explains a quota that no flag has set.
-func (s Settings) quotaCause() string {
-	if s.Quota() == s.QuotaBytes {
-		return ""
+func (st *state) quotaCause(t totals) string {
+	switch s := &st.settings; {
+	case st.quota(t) < s.Quota():
+		return fmt.Sprintf(", limited by the memory of the voters, of which jobs, TTLs and large values reserve %d bytes: delete keys, or provide more", st.reserve(t))
+	case s.Quota() != s.QuotaBytes:
+		return ", limited by " + s.Capacity.LimitedBy + ": delete keys, or provide more"
 	}
-	return ", limited by " + s.Capacity.LimitedBy + ": delete keys, or provide more"
+	return ""
 }
 
 // scaled returns a table's limit for the voters' memory.

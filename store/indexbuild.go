@@ -125,7 +125,7 @@ func (a *applier) buildStep(x *index, ends stepEnd) {
 		keys += int(entries)
 		a.budget.charge(indexWork * entries)
 		a.setEntries(x, c, indexed{}, held)
-		quota := a.settings.Quota()
+		quota := a.quota(a.totals)
 		full := quota != 0 && a.charged(a.totals) > max(quota, before) || a.quotas.entriesExceed(c.Key()) && x.countEntries(held.values) > 0
 		if full && a.stale.len() > 0 { // their removal may make room
 			a.setEntries(x, c, held, indexed{})

@@ -116,6 +116,7 @@ func (k *keyOrder) finishKey() error {
 	indexed := k.in.indexKey(k.chain, k.last, ends)
 	k.in.totals.keys++
 	k.in.totals.bytes += bytes
+	k.in.totals.padding += paddingOf(k.chain.Key(), k.last)
 	k.in.totals.sum += keepHash(k.chain.Key(), k.last)
 	k.in.foundQuotas.charge(k.chain.Key(), nil, k.last)
 	if !ends {

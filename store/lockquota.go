@@ -1,6 +1,7 @@
 package store
 
 import (
+	"trivet/internal/sizing"
 	"trivet/trivetpb"
 )
 
@@ -38,6 +39,9 @@ func (st *state) lockQuota() int64 {
 	quota := st.settings.Quota()
 	if quota == 0 || st.settings.Level < levelShares {
 		return unlimited
+	}
+	if st.settings.reserves() {
+		quota = st.settings.quotaBeside(sizing.UnknownReserve) // only the live data has more room from LevelReserve
 	}
 	return int64(max(quota/lockShare, leastLockQuota))
 }

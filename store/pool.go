@@ -293,7 +293,7 @@ func (a *applier) poolPut(c *trivetpb.PoolPut, result *trivetpb.Result) *trivetp
 	}
 	// Partitions without an owner have no keys yet. Those must find room later, whatever else is in
 	// the store then.
-	if quota := a.settings.Quota(); quota != 0 && a.charged(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
+	if quota := a.quota(a.totals); quota != 0 && a.charged(a.totals)+uint64(a.partitions+s.Partitions)*partitionBytes > quota {
 		return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "there is no room for %d partitions: the store holds %d bytes, and its quota is %d", s.Partitions, a.charged(a.totals), quota))
 	}
 	if key := a.keyInTheWay(c.Name); key != "" {

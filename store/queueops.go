@@ -246,7 +246,7 @@ func (a *applier) recordError(j job, text []byte) *trivetpb.Problem {
 // roomForError keeps failing jobs from stopping other writes, since a nack is never refused. A prefix gets
 // twice its quota, because a full queue exceeds it with attempts alone.
 func (a *applier) roomForError(j job) bool {
-	key, quota := keyString(j.appendKey(nil, partError)), a.settings.Quota()
+	key, quota := keyString(j.appendKey(nil, partError)), a.quota(a.totals)
 	full := func(q PrefixQuota) bool { return q.UsedBytes/2 > q.LimitBytes && strings.HasPrefix(key, q.Prefix) }
 	return (quota == 0 || a.charged(a.totals) <= quota-quota/10) && !slices.ContainsFunc(a.quotas, full)
 }

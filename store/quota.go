@@ -18,9 +18,11 @@ func (t totals) usage(freeTTLs int) uint64 {
 	return t.bytes + t.indexBytes + uint64(max(t.ttls-freeTTLs, 0))*TTLOverheadBytes
 }
 
-// retryTotals counts the keys of jobs for retryAllowance.
+// retryTotals counts the keys of jobs for retryAllowance and reserve.
 type retryTotals struct {
 	jobs, tried, delayed int
+	// timed counts the keys that may have a job's TTL, and labels the groups and unique keys; see reserve.
+	timed, labels int
 	// mostBytes is what the jobs' keys would grow by if all were retried, triedBytes what they grew by.
 	mostBytes, triedBytes int64
 }
@@ -39,6 +41,11 @@ func (r *retryTotals) count(j job, part jobPart, change int) {
 		r.triedBytes += bytes
 	case partDelayed:
 		r.delayed += change
+		r.timed += change
+	case partTaken, partDead:
+		r.timed += change
+	case partGroup, partUnique:
+		r.labels += change
 	}
 }
 
@@ -46,7 +53,7 @@ func (r *retryTotals) count(j job, part jobPart, change int) {
 // refused, so it is allowed beyond the quota, or an outage of the workers would stop all other writes.
 // Clients can write these keys too, so it is limited to one key and one TTL per job.
 //
-// Charging for it at the enqueue instead would refuse backlogs that fit at lower levels.
+// Charging for it at the enqueue would refuse backlogs that fit at lower levels, so only the reserve does.
 func (st *state) retryAllowance(t totals) uint64 {
 	r, undelayed := t.retries, t
 	if r.tried == 0 || st.settings.Level < levelRetryAllowance {
@@ -77,15 +84,15 @@ func (a *applier) overQuotas(op *trivetpb.Op) *trivetpb.Problem {
 // overQuota rejects a command that increases the usage beyond the quota. Deleting and shrinking are
 // therefore always possible, and a transaction is judged as a whole.
 func (a *applier) overQuota(op *trivetpb.Op) *trivetpb.Problem {
-	quota, now := a.settings.Quota(), a.totals
+	quota, now := a.quota(a.totals), a.totals
 	if quota == 0 || a.usage(now) <= quota || drainsQueue(op) || a.relievesQueue(op) {
 		return nil
 	}
 	now.ttls -= a.endingOrphans()
-	if a.charged(now) <= quota || a.usage(now) <= a.usage(a.before) {
+	if quota = a.quota(now); a.charged(now) <= quota || a.usage(now) <= a.usage(a.before) {
 		return nil
 	}
-	return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.settings.quotaCause()))
+	return a.unlessStale("", problemf(trivetpb.Code_QUOTA_EXCEEDED, "the store would hold %d bytes, and its quota is %d%s", a.charged(now), quota, a.quotaCause(now)))
 }
 
 // drainsQueue reports whether workers need the operation to empty a queue in a full store. It can

@@ -136,6 +136,7 @@ func readState(r io.Reader, level uint64) (*state, error) {
 	runtime.KeepAlive(older)
 	st.history.runs, st.history.deletes = in.runs, compactDeletesOf(in.header)
 	st.totals.keys, st.totals.bytes, st.totals.sum = in.totals.keys, in.totals.bytes, in.totals.sum
+	st.totals.padding = in.totals.padding
 	st.index, st.revision = in.header.Index, in.header.Revision
 	st.compactRevision, st.settings = in.header.CompactRevision, in.settings
 	in.loadIndexes(st)

@@ -38,6 +38,7 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	if old.Live() {
 		n.Create, n.Number = old.Create(), old.Number()+1
 		a.totals.bytes -= itemBytes(key, old)
+		a.totals.padding -= paddingOf(key, old)
 		a.totals.sum -= hashOf(key, old)
 	} else {
 		if d, ok := a.stale.get(key); ok {
@@ -56,6 +57,7 @@ func (a *applier) write(key string, c *keyindex.Chain, value []byte, lease uint6
 	}
 	v := keyindex.NewVersion(old, mod, uint32(a.history.changes.n-a.mark), n, value)
 	a.totals.bytes += itemBytes(key, v)
+	a.totals.padding += paddingOf(key, v)
 	a.quotas.charge(key, old, v)
 	a.totals.sum += keepHash(key, v)
 	a.history.changes.push(c, v) // Only now, because Views may read v from here on.
@@ -73,6 +75,7 @@ func (a *applier) erase(c *keyindex.Chain, old *keyindex.Version) {
 	}
 	a.totals.keys--
 	a.totals.bytes -= itemBytes(c.Key(), old)
+	a.totals.padding -= paddingOf(c.Key(), old)
 	a.quotas.charge(c.Key(), old, nil)
 	a.totals.sum -= hashOf(c.Key(), old)
 	a.history.changes.push(c, v)

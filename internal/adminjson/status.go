@@ -21,6 +21,7 @@ type Status struct {
 	Keys            uint64      `json:"keys"`
 	Bytes           uint64      `json:"bytes"`
 	QuotaBytes      uint64      `json:"quota_bytes"`
+	ReservedBytes   *uint64     `json:"reserved_bytes,omitempty"` // nil below feature level 9
 	Watchers        uint64      `json:"watchers"`
 	HeavyUsers      []HeavyUser `json:"heavy_users,omitempty"`
 }

@@ -6,6 +6,9 @@ const (
 	// MaxQuota is the largest automatic quota, and the fixed default of earlier releases.
 	MaxQuota = 8 << 30
 
+	// UnknownReserve stands for the reserve of a state below feature level 9.
+	UnknownReserve = math.MaxUint64
+
 	// SegmentBytes is the size of a log file.
 	SegmentBytes = 64 << 20
 	// LogReserve is the disk space that a log needs between snapshots, however small the state is.
@@ -17,9 +20,14 @@ const (
 	baseMemory = 128 << 20
 	// idleMemory is the part of baseMemory that a member needs without clients.
 	idleMemory = 32 << 20
-	// copies is the memory and the disk space per byte of live data. Memory holds two states with
-	// their history while a snapshot is installed, plus buffers and garbage. The disk holds three.
-	copies = 4
+	// memoryFactor is the memory per byte of live data and of its reserve. It covers one state with its
+	// history, buffers and garbage.
+	memoryFactor = 2
+	// baseFactor is the most memory that is planned per byte of live data, however large the reserve. Below
+	// feature level 9 it is the only factor, because an install holds two states.
+	baseFactor = 4
+	// diskFactor covers three snapshots with their history.
+	diskFactor = 4
 	// minQuota applies to machines that are too small for the formulas.
 	minQuota = 8 << 20
 
@@ -27,11 +35,13 @@ const (
 	fullMemory = 8 << 30
 )
 
-// MemoryFor returns the memory needed for an amount of live data.
-func MemoryFor(data uint64) uint64 { return baseMemory + copies*data }
+// MemoryFor returns the memory needed for an amount of live data and its reserve (store.Stats.ReservedBytes).
+func MemoryFor(data, reserved uint64) uint64 {
+	return baseMemory + min(baseFactor*data, memoryFactor*(data+min(reserved, baseFactor*data)))
+}
 
 // DiskFor returns the disk space needed for an amount of live data.
-func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+copies*data) }
+func DiskFor(data uint64) uint64 { return max(MinDisk, LogReserve+diskFactor*data) }
 
 // RestoreNeeds returns the least memory and disk space with which an empty member can restore a
 // snapshot file that holds the given live data. Memory holds the file and the new state, whose
@@ -41,24 +51,31 @@ func RestoreNeeds(fileBytes, dataBytes uint64) (memory, disk uint64) {
 }
 
 // Capacity returns the live data that a member can hold, the inverse of MemoryFor and DiskFor. It
-// is math.MaxUint64 if neither size limits it.
-func Capacity(memory, disk uint64) uint64 {
+// is math.MaxUint64 if neither size limits it. The state machine uses it, so its results may change only
+// with a feature level.
+func Capacity(memory, disk, reserved uint64) uint64 {
 	data := uint64(math.MaxUint64)
 	if memory > 0 {
-		data = (memory - min(memory, baseMemory)) / copies
+		usable := memory - min(memory, baseMemory)
+		data = max(usable/baseFactor, usable/memoryFactor-min(reserved, usable/memoryFactor))
 	}
 	if disk >= MinDisk {
-		data = min(data, (disk-LogReserve)/copies)
+		data = min(data, (disk-LogReserve)/diskFactor)
 	}
 	return max(data, minQuota)
 }
 
-// History returns the history to retain beside the live data. It shrinks before writes are refused.
-func History(capacity, data uint64) uint64 {
+// BaseCapacity returns the least Capacity of a member, which is its only one below feature level 9. What
+// a member holds beside the live data, such as the history and locks, follows it at every level.
+func BaseCapacity(memory, disk uint64) uint64 { return Capacity(memory, disk, UnknownReserve) }
+
+// History returns the history to retain beside the live data, for a BaseCapacity and a Capacity. It
+// shrinks before writes are refused.
+func History(base, capacity, data uint64) uint64 {
 	if data > capacity/4*3 {
-		return capacity / 16
+		return base / 16
 	}
-	return capacity / 4
+	return base / 4
 }
 
 // SnapshotBytes returns the log to allow between snapshots, at most full. A member that replays its

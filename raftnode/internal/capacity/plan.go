@@ -37,7 +37,9 @@ func machineOf(r *trivetpb.Resources) machine {
 	return machine{r.MemoryLimitBytes, r.DiskSizeBytes}
 }
 
-func (m machine) capacity() uint64 { return sizing.Capacity(m.memory, m.disk) }
+// baseCapacity ranks machines. It does not depend on the level or the data, so neither can select a quorum
+// with a lower quota.
+func (m machine) baseCapacity() uint64 { return sizing.BaseCapacity(m.memory, m.disk) }
 
 // largest sorts s by descending size, and returns at most its first n elements.
 func largest[T any](s []T, n int, size func(T) uint64) []T {
@@ -49,6 +51,12 @@ func largest[T any](s []T, n int, size func(T) uint64) []T {
 // drop out if the state outgrows them (shortage.go).
 func planCapacity(cfg Policy, now store.Stats, voters []voterResources) store.Capacity {
 	return planAssuming(cfg, now, voters, false)
+}
+
+// plannedQuota returns the limit of the live data that the voters' resources set; 0 for none.
+func plannedQuota(cfg Policy, now store.Stats, voters []voterResources) uint64 {
+	now.Settings.Capacity, now.Settings.QuotaBytes = planCapacity(cfg, now, voters), 0
+	return now.Quota()
 }
 
 // planDuringRestart is planCapacity while a silent voter is expected back. Writes must fit the voters that respond,
@@ -80,7 +88,7 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 			usable = append(usable, v)
 		}
 	}
-	for _, m := range largest(machines, quorum, machine.capacity) {
+	for _, m := range largest(machines, quorum, machine.baseCapacity) {
 		c.MemoryBytes, c.DiskBytes = sizing.Least(c.MemoryBytes, m.memory), sizing.Least(c.DiskBytes, m.disk)
 	}
 	var room uint64
@@ -91,17 +99,18 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 	c.DiskBytes = steady(was.DiskBytes, c.DiskBytes) // on ZFS, the size varies with other datasets
 	c.DiskFull = full && len(usable) < quorum
 
-	capacity := sizing.Capacity(c.MemoryBytes, c.DiskBytes)
+	base, capacity := sizing.BaseCapacity(c.MemoryBytes, c.DiskBytes), now.CapacityOf(c.MemoryBytes, c.DiskBytes)
 	lower := func(quota uint64, cause string) {
 		if limit := sizing.Least(now.Settings.QuotaBytes, c.QuotaBytes); limit == 0 || quota < limit {
 			c.QuotaBytes, c.LimitedBy = quota, cause
 		}
 	}
 	if c.Automatic && c.MemoryBytes > 0 {
-		lower(sizing.Capacity(c.MemoryBytes, 0), "the memory of the voters")
+		empty := store.Stats{Settings: now.Settings} // the state machine subtracts the reserve
+		lower(empty.CapacityOf(c.MemoryBytes, 0), "the memory of the voters")
 	}
 	if c.Automatic && c.DiskBytes > 0 {
-		lower(sizing.Capacity(0, c.DiskBytes), "the disk size of the voters")
+		lower(now.CapacityOf(0, c.DiskBytes), "the disk size of the voters")
 	}
 	if room > 0 {
 		// A fifth of a snapshot's space is for the history. With compressible data, room can exceed the disk.
@@ -113,9 +122,9 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 			cause = was.LimitedBy
 		}
 		lower(fits, cause)
-		capacity = min(capacity, fits)
+		base, capacity = min(base, fits), min(capacity, fits)
 	}
-	history := steady(was.HistoryBytes, planHistory(capacity, &now, voters))
+	history := steady(was.HistoryBytes, planHistory(base, capacity, &now, voters))
 	c.HistoryBytes = min(cmp.Or(cfg.HistoryBytes, history), store.MaxHistoryBytes)
 	if room > 0 && c.HistoryBytes > room-min(room, now.Bytes) {
 		c.HistoryBytes = min(c.HistoryBytes, history) // an explicit limit does not fit on the disk
@@ -131,13 +140,13 @@ func planAssuming(cfg Policy, now store.Stats, voters []voterResources, silentHa
 
 // planHistory returns the automatic history limit. Unlike the quota, it also fits a smaller machine that
 // can hold the live data, because a shorter history stops no writes.
-func planHistory(capacity uint64, now *store.Stats, voters []voterResources) uint64 {
-	history := sizing.History(capacity, now.Bytes)
+func planHistory(base, capacity uint64, now *store.Stats, voters []voterResources) uint64 {
+	history := sizing.History(base, capacity, now.Bytes)
 	for _, v := range voters {
 		if was := now.Settings.Capacity.HistoryBytes; v.Resources == nil && was != 0 {
 			history = min(history, max(was, smallHistoryBytes)) // it must be able to catch up
-		} else if own := machineOf(v.Resources).capacity(); own >= now.Bytes/2 {
-			history = min(history, sizing.History(own, now.Bytes))
+		} else if m := machineOf(v.Resources); now.CapacityOf(m.memory, m.disk) >= now.Bytes/2 {
+			history = min(history, sizing.History(m.baseCapacity(), now.CapacityOf(m.memory, m.disk), now.Bytes))
 		}
 	}
 	return max(history, minLimitBytes)

@@ -207,7 +207,7 @@ func (p *Planner) CheckPromotion(ctx context.Context, id string) error {
 	if why := shortage(&now, member.Resources, dropOutMargin, func() []voterResources { return voters }); why != "" {
 		return fmt.Errorf("member %s remains a replica: %s", id, why)
 	}
-	before, after := planCapacity(*p.cfg.Policy, now, voters).QuotaBytes, planCapacity(*p.cfg.Policy, now, append(voters, member)).QuotaBytes
+	before, after := plannedQuota(*p.cfg.Policy, now, voters), plannedQuota(*p.cfg.Policy, now, append(voters, member))
 	if after != 0 && steady(before, after) < sizing.Least(before, max(now.Bytes, 1)) {
 		return fmt.Errorf("member %s remains a replica: its memory or disk would lower the quota to %d MiB, and the cluster holds %d MiB", id, after>>20, ceilMiB(now.Bytes))
 	}

@@ -36,9 +36,9 @@ func TestARestoreAllowsForRoundingInBothStates(t *testing.T) {
 
 func TestAFullIncompressibleStoreRestoresOverItself(t *testing.T) {
 	for quota := uint64(16 << 20); quota <= sizing.MaxQuota; quota *= 2 {
-		history := sizing.History(quota, 0)
+		history := sizing.History(quota, quota, 0)
 		file := quota + history
-		self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: sizing.MemoryFor(quota), DiskSpareBytes: sizing.DiskFor(quota) - file}, true}
+		self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: sizing.MemoryFor(quota, sizing.UnknownReserve), DiskSpareBytes: sizing.DiskFor(quota) - file}, true}
 		require.Nil(t, newRestoreRoom(store.Stats{Bytes: quota, HistoryBytes: history}, self, []voterResources{self}).Check(file, quota))
 	}
 }

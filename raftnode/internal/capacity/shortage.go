@@ -31,10 +31,9 @@ const dropOutMargin = 1.0 / 8
 
 // demands returns what a state needs of a member, the most urgent first.
 func demands(now *store.Stats, r *trivetpb.Resources) [3]demand {
-	// Without an automatic quota, the operator has waived the formula's reserves.
-	memory := demand{now.Bytes, sizing.Capacity(r.GetMemoryLimitBytes(), 0), "memory"}
-	if !now.Settings.Capacity.Automatic {
-		memory.has = 2 * min(memory.has, math.MaxInt64)
+	memory := demand{now.Bytes, now.CapacityOf(r.GetMemoryLimitBytes(), 0), "memory"}
+	if !now.Settings.Capacity.Automatic { // the operator has waived the formula's reserves
+		memory.has = 2 * min(sizing.BaseCapacity(r.GetMemoryLimitBytes(), 0), math.MaxInt64)
 	}
 	// Deleted values leave the history as other writes arrive, and need not keep a member out until then.
 	room := demand{now.Bytes + min(now.HistoryBytes, now.ObsoleteBytes), r.GetDiskRoomBytes(), "free disk space"}

@@ -80,7 +80,7 @@ func examine(cmd *cobra.Command, f *connect.Flags, data string, snapshotBytes in
 	ctx, stop := connect.Interruptible(cmd.Context())
 	defer stop()
 	var disk, cluster []doctor.Finding
-	var live uint64
+	var held doctor.Data
 	var both sync.WaitGroup
 	if data != "" {
 		both.Go(func() { disk = []doctor.Finding{doctor.Syncs(data)} })
@@ -93,14 +93,14 @@ func examine(cmd *cobra.Command, f *connect.Flags, data string, snapshotBytes in
 	if err != nil && !errors.Is(err, connect.ErrNoLocalCluster) {
 		return nil, err
 	}
-	both.Go(func() { cluster, live = examineCluster(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout) })
+	both.Go(func() { cluster, held = examineCluster(ctx, connect.NewRawClient(f.Credentials), endpoints, f.Timeout) })
 	both.Wait()
 	if data == "" {
 		disk = []doctor.Finding{{What: "disk", Level: doctor.Skipped, Found: "not examined", Remedy: "specify the data directory: --data DIR"}}
 	} else {
-		disk = append(disk, doctor.Space(data, live, snapshotBytes)...)
+		disk = append(disk, doctor.Space(data, held.LiveBytes, snapshotBytes)...)
 	}
-	return slices.Concat(disk, doctor.Host(data, live), cluster), nil
+	return slices.Concat(disk, doctor.Host(data, held), cluster), nil
 }
 
 func printFindings(out io.Writer, findings []doctor.Finding) error {
@@ -114,8 +114,8 @@ func printFindings(out io.Writer, findings []doctor.Finding) error {
 	return table.Flush()
 }
 
-// examineCluster returns what it finds, and how many bytes of live data the members have.
-func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []string, timeout time.Duration) (findings []doctor.Finding, live uint64) {
+// examineCluster returns what it finds, and the most data that a member has.
+func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []string, timeout time.Duration) (findings []doctor.Finding, held doctor.Data) {
 	asking, cancel := context.WithTimeout(ctx, timeout)
 	s := askCluster(asking, c, endpoints, timeout)
 	cancel() // a member that hangs takes all of this time, and the others are to be reached after it
@@ -124,7 +124,13 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	var quota, memory, disk uint64
 	for _, n := range s.Nodes {
 		if st := n.Status; st != nil {
-			live, quota = max(live, st.Bytes), sizing.Least(quota, st.QuotaBytes)
+			reserved := uint64(sizing.UnknownReserve)
+			if st.ReservedBytes != nil {
+				reserved = *st.ReservedBytes
+			}
+			if quota = sizing.Least(quota, st.QuotaBytes); st.Bytes >= held.LiveBytes {
+				held = doctor.Data{LiveBytes: st.Bytes, ReservedBytes: reserved}
+			}
 			versions = append(versions, st.Version)
 			if st.Leader != "" {
 				leaders = append(leaders, st.Leader)
@@ -136,14 +142,14 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 		}
 	}
 	if len(versions) == 0 {
-		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no member responded", Remedy: "if a cluster is running, specify its members: --endpoints URL,…"}}, 0
+		return []doctor.Finding{{What: "cluster", Level: doctor.Warning, Found: "no member responded", Remedy: "if a cluster is running, specify its members: --endpoints URL,…"}}, held
 	}
 	if split := s.splitBrain(); split != "" && s.leftBehind() == "" {
-		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, then empty the data directories of one and join its members to the other"}}, live
+		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: split, Remedy: "save a snapshot of each, then empty the data directories of one and join its members to the other"}}, held
 	}
 	if several := s.several(); several != "" { // every other finding would mix them up
 		remedy := cmp.Or(s.leftBehind(), "list the members of only one cluster in --endpoints")
-		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, live
+		return []doctor.Finding{{What: "cluster", Level: doctor.Problem, Found: several, Remedy: remedy}}, held
 	}
 	add := func(what, found string, bad bool, remedy string) {
 		level := doctor.OK
@@ -185,7 +191,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 	versions = slices.Compact(slices.Sorted(slices.Values(versions)))
 	add("versions", strings.Join(versions, ", "), len(versions) > 1, "finish the upgrade: new features stay disabled until all members support them")
 	if memory > 0 || disk >= sizing.MinDisk {
-		findings = append(findings, doctor.Capacity(live, quota, memory, disk))
+		findings = append(findings, doctor.Capacity(held, quota, memory, disk))
 	}
 	for _, n := range s.Nodes {
 		if n.Health == healthOK {
@@ -194,7 +200,7 @@ func examineCluster(ctx context.Context, c *connect.RawClient, endpoints []strin
 			break
 		}
 	}
-	return append(findings, examineAddresses(ctx, c, members)...), live
+	return append(findings, examineAddresses(ctx, c, members)...), held
 }
 
 func oddVoters(voters int) string {

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"trivet/internal/logstream"
+	"trivet/internal/sizing"
 	"trivet/store"
 	"trivet/trivetpb"
 )
@@ -134,7 +135,10 @@ func (c *cutter) write(w io.Writer) (Restored, error) {
 	var size byteCounter
 	err := c.view.WriteSnapshot(io.MultiWriter(w, &size))
 	r.Index, r.Revision, r.Keys = c.stats.Index, c.stats.Revision, c.stats.Keys
-	r.DataBytes, r.FileBytes = c.stats.Bytes, uint64(size)
+	r.DataBytes, r.FileBytes, r.ReservedBytes = c.stats.Bytes, uint64(size), c.stats.ReservedBytes
+	if c.stats.Settings.Level < store.LevelReserve {
+		r.ReservedBytes = sizing.UnknownReserve
+	}
 	return r, err
 }
 

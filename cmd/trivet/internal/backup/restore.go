@@ -50,6 +50,8 @@ type Restored struct {
 	Index, Revision, Keys uint64
 	// DataBytes is what the state counts toward the quota, and FileBytes the size of its snapshot.
 	DataBytes, FileBytes uint64
+	// ReservedBytes is that of store.Stats, or sizing.UnknownReserve.
+	ReservedBytes uint64
 	// CreatedAt is the first log entry that created an index at the requested revision, which is included, and DroppedAt
 	// the first that dropped one, which is not; 0 if there is none.
 	CreatedAt, DroppedAt uint64

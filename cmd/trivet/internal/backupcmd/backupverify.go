@@ -120,5 +120,5 @@ func restoreNeeds(r backup.Restored) string {
 	return fmt.Sprintf(`it has %d MiB of data in a snapshot of %d MiB, for which trivet restore needs temporary space (--spool)
 an empty member needs %d MiB of memory and %d MiB of disk space to restore it
 to accept more data under --quota auto, it needs over %d MiB of memory and %d MiB of disk space
-`, mib(r.DataBytes), mib(r.FileBytes), mib(memory), mib(disk), mib(max(memory, sizing.MemoryFor(r.DataBytes))), mib(max(disk, sizing.DiskFor(r.DataBytes))))
+`, mib(r.DataBytes), mib(r.FileBytes), mib(memory), mib(disk), mib(max(memory, sizing.MemoryFor(r.DataBytes, r.ReservedBytes))), mib(max(disk, sizing.DiskFor(r.DataBytes))))
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/sizing"
 )
 
 func TestSyncs(t *testing.T) {
@@ -35,9 +37,11 @@ func TestSpace(t *testing.T) {
 
 func TestCapacity(t *testing.T) {
 	const memory, disk = 512 << 20, 10 << 30
-	require.Equal(t, OK, Capacity(70<<20, 96<<20, memory, disk).Level)
-	require.Equal(t, Warning, Capacity(80<<20, 96<<20, memory, disk).Level)
-	require.Contains(t, Capacity(70<<20, 8<<30, memory, disk).Found, "--quota auto")
-	require.Equal(t, Warning, Capacity(80<<20, 8<<30, memory, disk).Level, "a fixed quota hides nothing")
-	require.Equal(t, Warning, Capacity(70<<20, 0, 0, 512<<20).Level)
+	require.Equal(t, OK, Capacity(Data{70 << 20, sizing.UnknownReserve}, 96<<20, memory, disk).Level)
+	require.Equal(t, Warning, Capacity(Data{80 << 20, sizing.UnknownReserve}, 96<<20, memory, disk).Level)
+	require.Contains(t, Capacity(Data{70 << 20, sizing.UnknownReserve}, 8<<30, memory, disk).Found, "--quota auto")
+	require.Equal(t, Warning, Capacity(Data{80 << 20, sizing.UnknownReserve}, 8<<30, memory, disk).Level, "a fixed quota hides nothing")
+	require.Equal(t, Warning, Capacity(Data{70 << 20, sizing.UnknownReserve}, 0, 0, 512<<20).Level)
+	require.Equal(t, OK, Capacity(Data{150 << 20, 0}, 8<<30, memory, 0).Level)
+	require.Equal(t, Warning, Capacity(Data{150 << 20, 30 << 20}, 8<<30, memory, 0).Level)
 }

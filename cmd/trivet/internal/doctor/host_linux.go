@@ -14,13 +14,12 @@ import (
 	"trivet/internal/sizing"
 )
 
-// Host checks a Linux host. The data directory dir identifies the member's process. live is the size
-// of its live data in bytes, or 0 if unknown.
-func Host(dir string, live uint64) []Finding {
+// Host checks a Linux host. The data directory dir identifies the member's process.
+func Host(dir string, data Data) []Finding {
 	m := machine{root: "/"}
 	pid := m.holder(filepath.Join(dir, "LOCK"))
 	var findings []Finding
-	for _, f := range [][]Finding{m.pressure(), m.throttling(pid), m.memory(pid, live), m.process(pid), m.hugePages()} {
+	for _, f := range [][]Finding{m.pressure(), m.throttling(pid), m.memory(pid, data), m.process(pid), m.hugePages()} {
 		findings = append(findings, f...)
 	}
 	return findings
@@ -104,9 +103,9 @@ func numbers(text string) map[string]uint64 {
 }
 
 // memory compares the memory that the member may use with what its data needs.
-func (m machine) memory(pid int, live uint64) (findings []Finding) {
-	if limit, needed := memlimit.Of(os.DirFS(m.root), pidOrSelf(pid)), sizing.MemoryFor(live); limit > 0 {
-		findings = append(findings, judged("memory", fmt.Sprintf("the limit is %s; %s of data need %s", bytes(int64(limit)), bytes(int64(live)), bytes(int64(needed))),
+func (m machine) memory(pid int, data Data) (findings []Finding) {
+	if limit, needed := memlimit.Of(os.DirFS(m.root), pidOrSelf(pid)), sizing.MemoryFor(data.LiveBytes, data.ReservedBytes); limit > 0 {
+		findings = append(findings, judged("memory", fmt.Sprintf("the limit is %s; %s of data need %s", bytes(int64(limit)), bytes(int64(data.LiveBytes)), bytes(int64(needed))),
 			needed > limit, "add memory or delete keys; see docs/sizing.md"))
 	}
 	if status := numbers(m.read("proc", strconv.Itoa(pid), "status")); len(status) > 0 {

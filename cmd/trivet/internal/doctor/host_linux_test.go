@@ -41,7 +41,7 @@ func TestTheMachine(t *testing.T) {
 	}
 	all := func(live uint64) func(m machine) []Finding {
 		return func(m machine) (all []Finding) {
-			for _, f := range [][]Finding{m.pressure(), m.throttling(7), m.memory(7, live), m.process(7), m.hugePages()} {
+			for _, f := range [][]Finding{m.pressure(), m.throttling(7), m.memory(7, Data{live, live}), m.process(7), m.hugePages()} {
 				all = append(all, f...)
 			}
 			return all

@@ -3,4 +3,4 @@
 package doctor
 
 // Host returns no findings on platforms other than Linux.
-func Host(string, uint64) []Finding { return nil }
+func Host(string, Data) []Finding { return nil }

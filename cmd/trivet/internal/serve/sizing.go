@@ -89,7 +89,7 @@ func (f *sizingFlags) apply(cfg *raftnode.Config) error {
 
 // warn logs a fixed quota that is probably a mistake.
 func (f *sizingFlags) warn(log *slog.Logger) {
-	switch quota, fits := uint64(f.quota.Size), sizing.Capacity(memlimit.Own(), 0); {
+	switch quota, fits := uint64(f.quota.Size), sizing.Capacity(memlimit.Own(), 0, 0); {
 	case quota > 0 && quota < 4<<10:
 		log.Warn("--quota leaves room for almost no data; is its unit missing?", "quota_bytes", quota)
 	case quota > fits:

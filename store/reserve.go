@@ -1,0 +1,95 @@
+package store
+
+import (
+	"slices"
+
+	"trivet/internal/sizing"
+	"trivet/store/internal/keyindex"
+)
+
+// Some items take more memory than they count as live data, or will once their job fails. The difference
+// is the reserve. From LevelReserve, an automatic quota allows twice as much data as before, less the
+// reserve, but never less than before (sizing.Capacity). Fixed, prefix and disk limits ignore the reserve.
+// So raising the level cannot fill a store.
+//
+// The reserve is derived from the keys and leases. TestHeapStaysWithinTheCharge compares it with the
+// heap. The constants are part of the state machine, and may change only with a feature level.
+const (
+	// LevelReserve is the first level at which members hold one state at a time, and keep a reserve.
+	LevelReserve = 9
+
+	// ttlHeapBytes is for a TTL, and dateHeapBytes for what a Unix time adds to that.
+	ttlHeapBytes, dateHeapBytes = 368, 64
+	// labelHeapBytes is for a job's group or unique key.
+	labelHeapBytes = 256
+	queueHeapBytes = 1024
+)
+
+// allocationSizes are the size classes of Go 1.26 that are too large for a record. Above the last, it
+// allocates whole pages.
+var allocationSizes = [...]int{
+	480, 512, 576, 640, 704, 768, 896, 1024, 1152, 1280, 1408, 1536, 1792, 2048, 2304, 2688, 3072, 3200, 3456, 4096, 4864, 5376, 6144, 6528,
+	6784, 6912, 8192, 9472, 9728, 10240, 10880, 12288, 13568, 14336, 16384, 18432, 19072, 20480, 21760, 24576, 27264, 28672, 32768,
+}
+
+const pageBytes = 8192
+
+// paddingOf returns what the allocator adds to an item. ItemOverheadBytes covers that of small ones.
+func paddingOf(key string, v *keyindex.Version) uint64 {
+	return padding(len(key)) + padding(v.ValueLen())
+}
+
+func padding(size int) uint64 {
+	if size <= allocationSizes[0] {
+		return 0
+	}
+	if i, _ := slices.BinarySearch(allocationSizes[:], size); i < len(allocationSizes) {
+		return uint64(allocationSizes[i] - size)
+	}
+	return uint64(-size & (pageBytes - 1))
+}
+
+// reserve returns the memory that the state may need beyond its charge.
+//
+// Each job has a count of attempts and a TTL reserved from its enqueue on. An attempt is never refused,
+// and uses what was reserved, so failing jobs do not lower the quota.
+func (st *state) reserve(t totals) uint64 {
+	r := t.retries
+	ttls := r.jobs + t.ttls - min(r.jobs, t.ttls, r.timed)
+	heap := t.bytes + t.indexBytes + t.padding + uint64(max(r.mostBytes-r.triedBytes, 0)) +
+		uint64(ttls)*ttlHeapBytes + uint64(len(st.dates.of))*dateHeapBytes + uint64(r.labels)*labelHeapBytes + uint64(st.queues.Len())*queueHeapBytes
+	return heap - st.charged(t)
+}
+
+// quota returns the limit of st.charged(t); 0 for none.
+func (st *state) quota(t totals) uint64 {
+	if !st.settings.reserves() {
+		return st.settings.Quota()
+	}
+	return st.settings.quotaBeside(st.reserve(t))
+}
+
+// reserves reports whether the reserve can lower the quota.
+func (s *Settings) reserves() bool {
+	return s.Level >= LevelReserve && s.Capacity.Automatic && s.Capacity.MemoryBytes > 0
+}
+
+func (s *Settings) quotaBeside(reserved uint64) uint64 {
+	if !s.reserves() {
+		return s.Quota()
+	}
+	return sizing.Least(s.Quota(), sizing.Capacity(s.Capacity.MemoryBytes, 0, reserved))
+}
+
+// Quota returns the effective limit of Bytes; 0 for none. It is Settings.Quota, unless ReservedBytes
+// lowers that.
+func (s Stats) Quota() uint64 { return s.Settings.quotaBeside(s.ReservedBytes) }
+
+// CapacityOf returns the live data that a member with the given memory limit and disk size can hold
+// beside ReservedBytes. A size of 0 limits nothing.
+func (s Stats) CapacityOf(memory, disk uint64) uint64 {
+	if s.Settings.Level < LevelReserve {
+		return sizing.BaseCapacity(memory, disk)
+	}
+	return sizing.Capacity(memory, disk, s.ReservedBytes)
+}
