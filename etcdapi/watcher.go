@@ -186,9 +186,13 @@ func (w *watcher) deliver(events parts, t taken) (err error) {
 	return err
 }
 
-// fail cancels the watch and sends the reason.
+// fail cancels the watch and sends the reason. While the member loads a snapshot, it ends the stream instead,
+// because clients resume a broken stream but not a canceled watch.
 func (w *watcher) fail(p *trivetpb.Problem) error {
 	w.close()
+	if p.Code == trivetpb.Code_NOT_FRESH {
+		return errorOf(w.stream.ctx, p)
+	}
 	end := &pb.WatchResponse{Header: w.stream.srv.headerNow(), WatchId: w.id, Canceled: true}
 	if p.Code == trivetpb.Code_COMPACTED {
 		end.CompactRevision = int64(p.CompactRevision)

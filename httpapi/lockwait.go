@@ -210,6 +210,9 @@ func (a *acquisition) waitIsOver() (*trivetpb.LockHolder, *trivetpb.Problem) {
 	case p == nil && lock.GetHolder() != nil:
 		return lock.Holder, nil
 	case p == nil, p.Code == trivetpb.Code_GUARD_FAILED:
+		if a.c.srv.node.Store().Loading() {
+			return nil, a.locked(nil)
+		}
 		var holder *trivetpb.LockHolder
 		if info, held := a.c.srv.node.Store().Lock(string(a.name), 0); held && info.Holder.Token != a.token {
 			holder = holderMessage(*info.Holder)

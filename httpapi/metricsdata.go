@@ -48,7 +48,7 @@ func queuesNow(data *store.Store) (queues []store.QueueInfo) {
 func indexesNow(data *store.Store) []store.IndexInfo {
 	v, err := data.View(0)
 	if err != nil {
-		return nil // the current state always exists
+		return nil // a snapshot is being loaded
 	}
 	defer v.Close()
 	return v.Indexes()

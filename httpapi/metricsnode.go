@@ -237,10 +237,9 @@ func (c *nodeCollector) Collect(ch chan<- prometheus.Metric) {
 		watchers: node.Store().Watchers(),
 		uptime:   node.Status().Uptime.Seconds(),
 		draining: c.s.leaving.Load() || c.s.draining.Load(),
-		pools:    poolsNow(node.Store()),
-		queues:   queuesNow(node.Store()),
-		indexes:  indexesNow(node.Store()),
-		quotas:   quotasNow(node.Store()),
+	}
+	if data := node.Store(); !data.Loading() { // or the scrape would wait
+		f.pools, f.queues, f.indexes, f.quotas = poolsNow(data), queuesNow(data), indexesNow(data), quotasNow(data)
 	}
 	for i := range c.rows {
 		r := &c.rows[i]

@@ -27,7 +27,7 @@ func poolsNow(data *store.Store) []poolFigures {
 	}
 	v, err := data.View(0)
 	if err != nil {
-		return nil // the current state always exists
+		return nil // a snapshot is being loaded
 	}
 	defer v.Close()
 	all := make([]poolFigures, 0, min(len(infos), labelledPools+1))

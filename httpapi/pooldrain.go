@@ -192,6 +192,9 @@ func (d *drain) drained() bool { return d.state == store.InstanceDrained || d.st
 // refresh reads the progress of the drain.
 func (d *drain) refresh() (err error) {
 	data := d.c.srv.node.Store()
+	if data.Loading() {
+		return store.NotLoaded()
+	}
 	in, _, ok := data.PoolInstance(d.pool, d.id)
 	// The key is read after the instance, so it is not older.
 	key, there, _ := data.Get([]byte(instanceKey(d.pool, d.id)))

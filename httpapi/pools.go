@@ -83,7 +83,7 @@ func (c *call) proposePool(command *trivetpb.Command) (*trivetpb.PoolResult, *tr
 // awaitOwnWrite waits until the local store has applied the write of this call, so that the answer
 // can be read from it.
 func (c *call) awaitOwnWrite() *trivetpb.Problem {
-	if c.srv.node.Store().Revision() < c.revision {
+	if data := c.srv.node.Store(); data.Revision() < c.revision || data.Loading() {
 		if p := c.awaitRead(raftnode.ReadOptions{Consistency: raftnode.Session, MinRevision: c.revision}); p != nil {
 			return &trivetpb.Problem{Code: trivetpb.Code_TIMEOUT, Unknown: true,
 				Detail: "the request was applied, but this member has not caught up yet: read the result, from another member if necessary"}

@@ -95,7 +95,7 @@ func (s *Server) listQuotas(c *call) *trivetpb.Problem {
 func quotasNow(data *store.Store) []store.PrefixQuota {
 	v, err := data.View(0)
 	if err != nil {
-		return nil // the current state always exists
+		return nil // a snapshot is being loaded
 	}
 	defer v.Close()
 	return v.PrefixQuotas()

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"runtime"
@@ -69,6 +70,10 @@ func (f *fsm) apply(l *raft.Log) {
 			results, err = f.n.store.Apply(l.Index, entry)
 		}
 		f.decoder.Reset()
+		if errors.Is(err, store.ErrStateLost) {
+			f.n.fail(fmt.Errorf("log entry %d: %w", l.Index, err))
+			runtime.Goexit()
+		}
 		if err != nil {
 			// A later version wrote it, or the entry is broken in a way that
 			// its checksum did not show. To skip it is to differ from the
@@ -109,13 +114,16 @@ func (f *fsm) apply(l *raft.Log) {
 	f.deadline, f.date = deadline, date
 }
 
-// Restore replaces the state by a snapshot, or leaves it as it is.
+// Restore replaces the state by a snapshot. If that fails, the member stops or does not start.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	if restoring := f.n.cfg.Restoring; restoring != nil && !f.n.running() {
 		defer restoring(f.n.snaps.bytes.Load())()
 	}
-	err := f.n.store.Restore(r)
+	err := f.n.store.Install(r, func() (io.ReadCloser, error) { return f.n.snaps.reopen(r) })
+	if errors.Is(err, errStopped) { // during the verification, so nothing has changed
+		runtime.Goexit()
+	}
 	meta := f.n.snaps.openedAt(f.n.store.Index())
 	if err == nil && meta == nil {
 		err = fmt.Errorf("the latest snapshot has index %d, which does not match its meta.json", f.n.store.Index())

@@ -13,6 +13,7 @@ import (
 	"trivet/raftnode/internal/groupcommit"
 	"trivet/raftnode/internal/peer"
 	"trivet/raftnode/internal/raftconf"
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -119,6 +120,8 @@ type Config struct {
 	onLeading func(term uint64)
 	clockSkew func() time.Duration
 	onEntry   func(index uint64, entry *trivetpb.Entry)
+	// changeLoad adjusts how large states are replaced.
+	changeLoad func(*Node, *store.LoadOptions)
 	// inFlight is most entries, and most forwards, that are under way at one
 	// time: see groupcommit.MaxInFlight.
 	inFlight int

@@ -382,7 +382,7 @@ func (n *Node) neverRemoved(ctx context.Context, id string) bool {
 		return false
 	}
 	// A leader that was deposed may not know of the removal, nor that there was such a member.
-	if _, err := n.reads.ConfirmLeadership(ctx); err != nil {
+	if _, err := n.reads.ConfirmLeadership(ctx); err != nil || n.store.Loading() {
 		return false
 	}
 	return !n.store.HasIdempotencyKey(removalKey(id))

@@ -139,8 +139,8 @@ func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 func (n *Node) PeerAddr() string { return n.port.Ln.Addr().String() }
 
 // Failed returns a channel that is closed when the member takes itself out of service; Err returns
-// the reason. Stale reads still work unless the state has diverged. The caller must still call
-// Close.
+// the reason. Stale reads still work unless the state has diverged or the Store is Loading. The
+// caller must still call Close.
 func (n *Node) Failed() <-chan struct{} { return n.end.failed }
 
 // Done returns a channel that is closed when the member has failed or is closed. Its Store no

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -64,10 +65,16 @@ type Proof struct {
 
 // AwaitRead blocks until the local state is as fresh as requested. The error is a
 // *trivetpb.Problem: NO_LEADER or TIMEOUT if no leader confirmed before ctx was done; NOT_FRESH if
-// MinRevision was not reached or nothing has been applied yet; DRAINING if the member has stopped
-// or its state has diverged. A diverged member rejects even stale reads.
+// MinRevision was not reached, nothing has been applied yet, or a snapshot is being loaded in place of a
+// large state; DRAINING if the member has stopped or its state has diverged. A diverged member rejects even stale reads.
 func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
-	proof, err := n.awaitRead(ctx, o)
+	proof, err := Proof{}, n.awaitLoaded(ctx, o.Consistency)
+	if err == nil {
+		proof, err = n.awaitRead(ctx, o)
+	}
+	if err == nil && n.store.Loading() { // the state was dropped during the wait
+		proof, err = Proof{}, store.NotLoaded()
+	}
 	n.counters.read(proof, err)
 	return proof, err
 }

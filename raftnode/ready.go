@@ -12,7 +12,7 @@ const defaultMaxLag = 1000
 
 // Ready returns the reasons why the member cannot serve requests, or nil if it can. A ready member
 // knows a leader and can reach it, lags by at most maxLag committed entries (1,000 if maxLag is 0),
-// is not much slower than a healthy quorum, is not receiving a snapshot, and is not stopping. Unless
+// is not much slower than a healthy quorum, is not receiving or loading a snapshot, and is not stopping. Unless
 // maxLag exceeds 1,000, it has also applied all that was committed at its start, and applies entries
 // about as soon as a quorum does. Without a leader, the reasons include rejections by peers.
 func (n *Node) Ready(maxLag uint64) []string {
@@ -56,6 +56,8 @@ func (n *Node) readinessWith(maxLag uint64, slow, behind *health.Verdict) (reaso
 	}
 	snapshot, commit, applied := n.snaps.begun.Load(), n.raft.CommitIndex(), n.store.Index()
 	switch lag := max(commit, n.transport.HeardCommit(), applied) - applied; {
+	case n.store.Loading():
+		add("loading a snapshot", "")
 	case snapshot > applied && n.snaps.partial.Load() >= 1<<20:
 		add("receiving a snapshot from the leader", fmt.Sprintf(": %d MiB so far", n.snaps.partial.Load()>>20))
 	case snapshot > applied: // raft tells it of no commit meanwhile

@@ -71,6 +71,7 @@ type plan struct {
 	level            uint64
 	uptime           time.Duration
 	turbulence       bool
+	large            bool // states are dropped before they are replaced
 	// The state has bulkKeys values of valueBytes, which are overwritten all the time, and staticBytes more.
 	valueBytes, staticBytes int
 	snapshotBytes           int64
@@ -91,6 +92,7 @@ func drawPlan(seed int) plan {
 			window:      oneOf(rnd, 64<<10, 256<<10, 4<<20),
 			logStore:    oneOf(rnd, "", "", "", "", "", "", "", "", "", "", "", "", "", "", LogStoreWAL, LogStoreBoltDB),
 			level:       oneOf(rnd, store.Level, store.Level, uint64(1+rnd.Intn(store.Level))),
+			large:       seed%3 != 0,
 			turbulence:  rnd.Intn(4) == 0,
 			valueBytes:  oneOf(rnd, 100, 2000, 8<<10, 32<<10),
 			staticBytes: oneOf(rnd, 0, 256<<10, 1<<20),
@@ -139,8 +141,8 @@ func (p plan) possible() bool {
 
 func (p plan) String() string {
 	return fmt.Sprintf("%s during %s; %d voters, %d replicas, TLS %v, heartbeat %v, latency %v, window %d, log %q, level %d, uptime %v, "+
-		"turbulence %v, values of %d bytes, state of %d, snapshots every %d", p.fault, p.operation, p.voters, p.replicas, p.tls, p.timing.Heartbeat,
-		p.latency, p.window, p.logStore, p.level, p.uptime, p.turbulence, p.valueBytes, p.stateBytes(), p.snapshotBytes)
+		"turbulence %v, values of %d bytes, state of %d, large %v, snapshots every %d", p.fault, p.operation, p.voters, p.replicas, p.tls, p.timing.Heartbeat,
+		p.latency, p.window, p.logStore, p.level, p.uptime, p.turbulence, p.valueBytes, p.stateBytes(), p.large, p.snapshotBytes)
 }
 
 // leastHistory is the number of operations below which a history shows nothing.
@@ -160,6 +162,9 @@ type search struct {
 	// begun receives the operation's announcement, and struck is closed when the fault is about to strike.
 	begun  chan underWay
 	struck chan struct{}
+	// Until loadFaultsUntil, members may fail while they load. restarting has the goroutines that restart them.
+	loadFaultsUntil atomic.Pointer[time.Time]
+	restarting      sync.WaitGroup
 
 	mu      sync.Mutex
 	secured map[string]bool // members that start with a certificate even without plan.tls
@@ -190,6 +195,9 @@ func runSearch(t *testing.T, p plan) {
 		if dir != "" {
 			onFiles(dir, p.logStore, nil)(c)
 		}
+		if p.large {
+			withLargeStates(c, r.whileDropped)
+		}
 	}
 	runSimWith(t, p.voters+p.replicas, 2, configure, func(s *sim) {
 		r.sim = s
@@ -214,8 +222,10 @@ func (r *search) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	stop := func() {
+		r.loadFaultsUntil.Store(nil)
 		cancel()
 		r.repair()
+		r.restarting.Wait()
 		running.Wait()
 	}
 	defer stop()

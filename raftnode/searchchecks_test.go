@@ -92,6 +92,9 @@ func (r *search) checkMember(n *Node, earlier uint64) (failure string) {
 		h = harm{mayStop: true}
 	}
 	if err := n.Err(); err != nil {
+		if strings.Contains(err.Error(), errLoadFault.Error()) {
+			return "is being restarted"
+		}
 		if !h.mayStop {
 			r.t.Errorf("%s has stopped: %v", n.ID(), err)
 		}
@@ -115,7 +118,9 @@ func (r *search) checkMember(n *Node, earlier uint64) (failure string) {
 		return fmt.Sprint("is ready, but does not serve a read: ", err)
 	}
 	view, err := n.store.View(0)
-	require.NoError(r.t, err)
+	if err != nil {
+		return fmt.Sprint("has no state: ", err)
+	}
 	defer view.Close()
 	if index, ok := view.Index("rows"); ok && index.State != trivetpb.SnapshotIndex_READY && h.recovers {
 		return "has not built the index"

@@ -44,7 +44,10 @@ type underWay struct {
 	takes   time.Duration // roughly, without a fault
 }
 
-func (r *search) begin(subject string, takes time.Duration) { r.begun <- underWay{subject, takes} }
+func (r *search) begin(subject string, takes time.Duration) {
+	r.loadFaultsUntil.Store(new(time.Now().Add(r.scaled(recoveryTime / 4))))
+	r.begun <- underWay{subject, takes}
+}
 
 // commits estimates the duration of so many consecutive commits.
 func (r *search) commits(count int) time.Duration {
@@ -123,10 +126,14 @@ func propose(ctx context.Context, via *Node, command proto.Message) bool {
 func (r *search) restore(ctx context.Context) {
 	r.stopChecked() // the backup has all that these clients were told
 	via := r.anyone()
-	_, err := via.AwaitRead(ctx, ReadOptions{})
-	require.NoError(r.t, err)
-	view, err := via.store.View(0)
-	require.NoError(r.t, err)
+	var view *store.View
+	r.eventually("the member has a current state", func() bool {
+		_, err := via.AwaitRead(ctx, ReadOptions{})
+		if err == nil {
+			view, err = via.store.View(0)
+		}
+		return err == nil
+	})
 	var file bytes.Buffer
 	require.NoError(r.t, view.WriteSnapshot(&file))
 	view.Close()

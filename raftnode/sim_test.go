@@ -315,7 +315,12 @@ func simGet(n *Node, key string, d time.Duration) (string, error) {
 	if _, err := n.AwaitRead(ctx, ReadOptions{}); err != nil {
 		return "", err
 	}
-	item, _, _ := n.Store().Get([]byte(key))
+	view, err := n.Store().View(0) // Get would wait for ever if the member has just failed to load a snapshot
+	if err != nil {
+		return "", err
+	}
+	defer view.Close()
+	item, _ := view.Get([]byte(key))
 	return string(item.Value), nil
 }
 

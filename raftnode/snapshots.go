@@ -61,7 +61,7 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 		return nil, nil, err
 	}
 	s.opened = append(s.opened[max(0, len(s.opened)-7):], meta)
-	return meta, r, nil
+	return meta, openedSnapshot{r, id}, nil
 }
 
 func (s *snapshotStore) isNewest(id string) bool {

@@ -54,6 +54,8 @@ type applier struct {
 	store    *Store
 	replaced bool // by a restore or a jump: watchers cannot continue
 	ready    *prepared
+	// failure is set if this member cannot finish the entry.
+	failure error
 	// unixMS is the entry's Unix time, or 0 if unknown. It may be earlier than the previous entry's.
 	unixMS uint64
 	// conflicting has the overdue keys that hold unique values of the current command.

@@ -38,7 +38,7 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.mu.RLock()
+	s.mu.rLockNow()
 	settings := s.state.settings
 	s.mu.RUnlock()
 	in.bounds = backupBounds{strict: true, quota: settings.restoreQuota(), memory: memory}
@@ -56,6 +56,28 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	return info, err
 }
 
+// openBackup opens a snapshot with the checks of a RestoreCommit at this level.
+func openBackup(r io.Reader, level, quota uint64) (*snapshotReader, error) {
+	in, err := openSnapshot(r, level)
+	if err != nil {
+		return nil, err
+	}
+	in.noLeftovers = level < levelLeftovers
+	if level >= levelBounded {
+		in.bounds = backupBounds{strict: true, quota: quota}
+	}
+	return in, nil
+}
+
+// verifyBackup returns the error that readBackup would return without a quota. It needs LevelRestore.
+func verifyBackup(r io.Reader, level uint64) error {
+	in, err := openBackup(r, level, 0)
+	if err == nil {
+		_, err = in.verify()
+	}
+	return err
+}
+
 // readBackup reads a snapshot as a backup of keys: the newest version of each, and leases and
 // idempotency keys with their full time from the clock on. From LevelRestore, delays and key TTLs,
 // which nobody is expected to renew, keep their remaining time. Everything else is checked and left out.
@@ -67,15 +89,12 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 // end, as the first releases did, because there may be another reason to refuse it later in the
 // file. The returned state then has no keys, but the size of all of them.
 func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
-	in, err := openSnapshot(r, level)
+	in, err := openBackup(r, level, quota)
 	if err != nil {
 		return nil, err
 	}
 	defer in.close()
-	in.keep, in.noLeftovers = keepBackup, level < levelLeftovers
-	if level >= levelBounded {
-		in.bounds = backupBounds{strict: true, quota: quota}
-	}
+	in.keep = keepBackup
 	st := newState()
 	st.settings.Level = level
 	var last *keyindex.Chain

@@ -216,18 +216,20 @@ type snapshotDates struct{ keys, jobs []uint64 }
 
 // dates may be called once the snapshot is verified.
 func (in *snapshotReader) dates() *snapshotDates {
-	if len(in.rest.dates.of) == 0 {
-		return nil
-	}
-	dates := new(snapshotDates)
-	for _, d := range in.rest.dates.of {
+	var dates *snapshotDates
+	for _, ttl := range in.ttls {
+		if ttl.unixMS == 0 {
+			continue
+		}
+		if dates == nil {
+			dates = new(snapshotDates)
+		}
 		list := &dates.keys
-		if l, _ := in.rest.leases.get(d.id); l.delay {
+		if ttl.delay {
 			list = &dates.jobs
 		}
-		keys, _ := in.attached.Get(d.id)
-		for range keys {
-			*list = append(*list, d.deadlineMS)
+		for range ttl.keys {
+			*list = append(*list, ttl.unixMS)
 		}
 	}
 	return dates

@@ -26,7 +26,7 @@ func FuzzRestore(f *testing.F) {
 			s := New()
 			do(t, s, putOp("a", "1"))
 			before := s.Stats()
-			_, verified := VerifySnapshot(bytes.NewReader(file))
+			verified := requireVerifiedLoads(t, file)
 			if err := s.Restore(bytes.NewReader(file)); err != nil {
 				require.Error(t, verified)
 				require.Equal(t, before, s.Stats())

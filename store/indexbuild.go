@@ -71,7 +71,7 @@ func (a *applier) dropIndex(name string, result *trivetpb.Result) {
 
 // Building reports whether an index is being built.
 func (s *Store) Building() bool {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	return s.state.building() != nil
 }

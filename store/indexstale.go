@@ -200,6 +200,9 @@ func (in *restReader) addStale(m *trivetpb.SnapshotStale) string {
 		in.rest.stale.set(in.lastStale, d)
 		in.backlog.stale = append(in.backlog.stale, k)
 	} else {
+		if in.asState {
+			in.rest.stale.set(in.lastStale, staleDocument{})
+		}
 		in.addEntries(loadedKey{k, true})
 	}
 	return ""

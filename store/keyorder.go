@@ -100,7 +100,7 @@ func (k *keyOrder) finishKey() error {
 	bytes := itemBytes(k.chain.Key(), k.last)
 	ends := false
 	if id := k.last.Lease(); id != 0 {
-		l, ok := k.in.rest.leases.get(id)
+		l, ok := k.in.findLease(id)
 		if !ok {
 			return corruptf("a key of revision %d has the lease %d, which does not exist", k.last.Mod, id)
 		}

@@ -106,6 +106,9 @@ const (
 	// levelLeftovers ends a TTL with its last key, and makes a RestoreCommit accept leftovers
 	// (leftovers.go). Members that support only lower levels reject such a file as corrupt.
 	levelLeftovers = 9
+	// LevelOneState is the first level at which all members drop a large state before they load the next,
+	// and spool a large staged file (loading.go). Only the admission of restores depends on it.
+	LevelOneState = 9
 )
 
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a
@@ -130,7 +133,7 @@ func formatOf(level uint64) uint32 {
 
 // Level returns the state's level.
 func (s *Store) Level() uint64 {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	return s.state.settings.Level
 }

@@ -121,10 +121,10 @@ func (s *Store) AwaitLock(ctx context.Context, name string, token uint64) (LockH
 // lookUp returns what AwaitLock should: the holder or the error; or waits, if the token still waits
 // for the lock.
 func (s *Store) lookUp(name string, token uint64) (holder LockHolder, waits bool, err error) {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
-	if token > s.state.nextToken {
-		return LockHolder{}, true, nil // not given out yet
+	if token > s.state.nextToken || s.Loading() {
+		return LockHolder{}, true, nil // not known yet
 	}
 	if w, ok := s.state.waiters.get(token); ok && w.lock == name {
 		return LockHolder{}, true, nil

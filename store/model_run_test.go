@@ -33,7 +33,7 @@ type heldView struct {
 // tried.
 func TestStoreIsTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		mc := &machine{m: newModel(), stores: [2]*Store{New(), New()}}
+		mc := &machine{m: newModel(), stores: [2]*Store{New(), allLarge(New())}}
 		defer func() {
 			for _, h := range mc.views {
 				h.v.Close()
@@ -164,10 +164,10 @@ func (mc *machine) restore(t *rapid.T) {
 	require.NoError(t, v.WriteSnapshot(&file))
 	into := mc.stores[1]
 	if rapid.Bool().Draw(t, "fresh") {
-		into = New()
+		into = allLarge(New())
 		mc.stores[1] = into
 	}
-	require.NoError(t, into.Restore(&file))
+	require.NoError(t, install(into, file.Bytes()))
 }
 
 // read does an operation that only reads at a View of any retained revision.

@@ -16,6 +16,8 @@ type pins struct {
 	held btree.Map[uint64, int]
 	// compacted is the size of all changes that were ever compacted; see View.PinnedBytes.
 	compacted atomic.Uint64
+	// dropped is set once the store has dropped the state, whose Views must then be closed soon.
+	dropped atomic.Bool
 }
 
 func (p *pins) add(revision uint64) {
@@ -33,6 +35,16 @@ func (p *pins) drop(revision uint64) {
 	} else {
 		p.held.Delete(revision)
 	}
+}
+
+// views returns the number of open Views.
+func (p *pins) views() (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, held := range p.held.Values() {
+		n += held
+	}
+	return n
 }
 
 // oldest returns the lowest revision held, or none if that is lower.

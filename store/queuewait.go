@@ -58,12 +58,12 @@ func (s *Store) AwaitJob(ctx context.Context, queue string, ordered bool) (relea
 	return s.AwaitReceive(ctx, &trivetpb.ReceiveOp{Queue: []byte(queue), Ordered: ordered})
 }
 
-// CanReceive reports whether a receive would find a job in the current state.
+// CanReceive reports whether a receive would find a job in the current state. While the Store is Loading, it may.
 func (s *Store) CanReceive(op *trivetpb.ReceiveOp) bool {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	q, ok := s.state.queues.Get(keyString(op.Queue))
-	return ok && q.available(op) > 0
+	return ok && q.available(op) > 0 || s.Loading()
 }
 
 // AwaitReceive blocks until it is the caller's turn to receive a ready job. The caller must then propose a
@@ -140,7 +140,7 @@ func (s *Store) dispatch(queue string) {
 	if line == nil {
 		return
 	}
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	q, ok := s.state.queues.Get(queue)
 	revision := s.state.revision

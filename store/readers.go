@@ -24,7 +24,7 @@ type Reader interface {
 	Evict()
 }
 
-// Evictable makes the Store evict r if v pins more than an eighth of the memory limit.
+// Evictable makes the Store evict r if v pins more than an eighth of the memory limit, or a dropped state.
 func (s *Store) Evictable(v *View, r Reader) {
 	all := &s.readers
 	if all.limit == 0 {
@@ -32,6 +32,10 @@ func (s *Store) Evictable(v *View, r Reader) {
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
+	if v.state.pins.dropped.Load() { // since v was opened
+		r.Evict()
+		return
+	}
 	v.readers, v.reader = all, all.open.PushBack(viewReader{v, r})
 }
 
@@ -75,7 +79,7 @@ func (r *readers) evict(current *state, replaced bool) {
 		if v.state != current {
 			pinned += v.stats.Bytes + v.stats.HistoryBytes
 		}
-		if pinned > r.limit {
+		if pinned > r.limit || v.state.pins.dropped.Load() {
 			r.open.Remove(v.reader)
 			reader.Evict()
 		}

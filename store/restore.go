@@ -58,13 +58,19 @@ func ReadSnapshotHeader(r io.Reader) (*trivetpb.SnapshotHeader, error) {
 }
 
 // VerifySnapshot reads r to the end with the same checks and errors as Restore, but does not build
-// the state. It needs 8 bytes of memory per retained change and per revision, and a few hundred per
-// lease, session and idempotency key.
+// the state. It needs 8 bytes of memory per retained change and per revision, 24 per TTL, and a few hundred
+// per other lease, session and idempotency key.
 func VerifySnapshot(r io.Reader) (*SnapshotInfo, error) {
-	in, err := openSnapshot(r, Level)
+	return verifyState(r, Level)
+}
+
+// verifyState returns the error that readState would return, or else a description of the file.
+func verifyState(r io.Reader, level uint64) (*SnapshotInfo, error) {
+	in, err := openSnapshot(r, level)
 	if err != nil {
 		return nil, err
 	}
+	in.asState = true
 	return in.verify()
 }
 
@@ -87,7 +93,7 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 		Keys:      in.totals.keys,
 		Bytes:     in.totals.bytes + in.rest.usage(in.rest.totals), // the latter has no keys
 		Versions:  in.versions,
-		Leases:    uint64(in.rest.leases.len()),
+		Leases:    uint64(in.leaseCount()),
 		Answers:   in.rest.answerCount,
 		FileBytes: in.file.bytes,
 		tokens:    tokens,
@@ -97,13 +103,13 @@ func (in *snapshotReader) verify() (*SnapshotInfo, error) {
 
 // readState builds the state in a snapshot, whose level may be at most level. The state is complete
 // and checked, or there is an error.
-func readState(r io.Reader, level uint64) (*state, error) {
+func readState(r io.Reader, level uint64, load *LoadOptions) (*state, error) {
 	in, err := openSnapshot(r, level)
 	if err != nil {
 		return nil, err
 	}
 	defer in.close()
-	in.keep = keepAll
+	in.keep, in.load = keepAll, *load
 	st := in.rest
 	var last *keyindex.Chain
 	var older versionList // keeps versions alive that are not the newest of their key, until the history does
@@ -128,6 +134,7 @@ func readState(r io.Reader, level uint64) (*state, error) {
 		c.Head.Store(v)
 	})
 	if err != nil {
+		st.upload.releaseSpool()
 		return nil, in.explain(err)
 	}
 	finishKey()

@@ -3,6 +3,7 @@ package store
 import (
 	"cmp"
 	"errors"
+	"fmt"
 
 	"trivet/trivetpb"
 )
@@ -15,33 +16,64 @@ import (
 // The command itself then only replaces the state. (If the last chunks are in the same entry as the
 // commit, the file is decoded under the lock. No client does that, because it commits only after
 // all chunks were answered.)
+//
+// Beside a large state, the file is only verified, and the command loads it (loading.go).
 type prepared struct {
 	of *upload
 	// level and quota are the settings that were used.
 	level, quota uint64
 	size         uint64
-	state        *state
+	state        *state // nil if the file was only verified
 	err          error
 }
 
 // prepare decodes the upload if the entry has a RestoreCommit for it. If that command is then
 // refused, or was applied before, this was only a waste of time.
-func (st *state) prepare(entry *trivetpb.Entry) *prepared {
-	u := st.upload
+func (s *Store) prepare(entry *trivetpb.Entry) *prepared {
+	st, u := s.state, s.state.upload
 	if u == nil {
 		return nil
 	}
+	s.statsBefore = st.stats()
 	for _, c := range entry.Commands {
 		if r := c.GetRestoreCommit(); r != nil && r.Upload == u.id && r.Size == u.size {
-			return u.prepare(max(st.clockMS, entry.ClockMs), st.settings)
+			return s.prepareUpload(st, u, max(st.clockMS, entry.ClockMs))
 		}
 	}
 	return nil
 }
 
-func (u *upload) prepare(clockMS uint64, s Settings) *prepared {
-	st, err := readBackup(u.file(), clockMS, s.Level, s.restoreQuota())
-	return &prepared{of: u, level: s.Level, quota: s.restoreQuota(), size: u.size, state: st, err: err}
+func (s *Store) prepareUpload(st *state, u *upload, clockMS uint64) *prepared {
+	p := &prepared{of: u, level: st.settings.Level, quota: st.settings.restoreQuota(), size: u.size}
+	if p.level >= LevelRestore && s.staged == u && s.load.isLarge(st.retainedBytes()) {
+		p.err = verifyBackup(u.file(), p.level)
+	} else {
+		p.state, p.err = readBackup(u.file(), clockMS, p.level, p.quota)
+	}
+	return p
+}
+
+// dropState drops the state in the middle of an entry.
+func (a *applier) dropState() *pins {
+	a.replace(a.remnant())
+	return a.store.drop(a.state, a.store.statsBefore)
+}
+
+// loadVerified drops the state, and builds that of the verified file without holding the lock.
+func (a *applier) loadVerified(u *upload) (*state, error) {
+	old := a.dropState()
+	a.store.mu.Unlock()
+	defer a.store.mu.Lock()
+	a.store.reclaim(old)
+	return readBackup(u.file(), a.clockMS, a.settings.Level, 0)
+}
+
+// giveUp fails an entry whose outcome this member cannot determine. Nobody may see the part of it that
+// was applied, so the state is dropped, and the returned problem reaches no caller.
+func (a *applier) giveUp(err error) *trivetpb.Problem {
+	a.dropState()
+	a.failure = fmt.Errorf("%w: %w", ErrStateLost, err)
+	return NotLoaded()
 }
 
 // restoreCommit replaces the state by the staged one, or leaves it as it is. In both cases nothing
@@ -65,7 +97,10 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 		return problemf(trivetpb.Code_BAD_REQUEST, "%d bytes of the file are staged, and it has %d", u.size, c.Size)
 	}
 	if ready == nil || ready.of != u || ready.size != u.size || ready.level != a.settings.Level || ready.quota != a.settings.restoreQuota() {
-		ready = u.prepare(a.clockMS, a.settings)
+		ready = a.store.prepareUpload(a.state, u, a.clockMS)
+	}
+	if errors.Is(ready.err, errSpool) {
+		return a.giveUp(ready.err)
 	}
 	var refused *trivetpb.Problem
 	if errors.As(ready.err, &refused) {
@@ -80,6 +115,12 @@ func (a *applier) restoreCommit(c *trivetpb.RestoreCommit, ready *prepared) *tri
 		return problemf(trivetpb.Code_BAD_REQUEST, "the file cannot be restored: %v", ready.err)
 	}
 	st := ready.state
+	if st == nil {
+		var err error
+		if st, err = a.loadVerified(u); err != nil {
+			return a.giveUp(err)
+		}
+	}
 	if quota := a.settings.restoreQuota(); quota != 0 && a.usage(st.totals) > quota {
 		return problemf(trivetpb.Code_QUOTA_EXCEEDED, "the file holds %d bytes, and the store's quota is %d", a.usage(st.totals), quota)
 	}
@@ -114,7 +155,7 @@ func (st *state) hasPast(seed uint64, cluster string, revision, nextToken uint64
 // IsOwnPast reports whether a snapshot is an earlier state of this store, so that restoring it needs
 // no revision jump.
 func (s *Store) IsOwnPast(h *trivetpb.SnapshotHeader) bool {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	return s.state.hasPast(h.Seed, h.Cluster, h.Revision, h.NextToken)
 }

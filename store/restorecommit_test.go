@@ -51,7 +51,7 @@ func TestRestoringThroughTheLog(t *testing.T) {
 				for _, c := range commands[:len(commands)-1] {
 					fine(t, s, 110_000, c, c)
 				}
-				require.NotNil(t, s.state.prepare(&trivetpb.Entry{Commands: commands[len(commands)-1:]}), "it is decoded before the lock is taken")
+				require.NotNil(t, s.prepare(&trivetpb.Entry{Commands: commands[len(commands)-1:]}), "it is decoded before the lock is taken")
 				again := restored(t, s) // a node's own snapshot contains what is staged
 				fine(t, again, 110_000, commands[len(commands)-1])
 				r := fine(t, s, 110_000, commands[len(commands)-1])

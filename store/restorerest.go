@@ -37,11 +37,16 @@ type restReader struct {
 	rest    *state
 	keep    keeping
 	section section
+	// asState makes a reader that keeps less refuse all that keepAll refuses. A backup is not checked for
+	// what a restore leaves out.
+	asState bool
+	load    LoadOptions
 	// noLeftovers makes a leftover an error, and hasLeftovers records that there was one.
 	noLeftovers, hasLeftovers bool
 	// attached counts the keys of each lease, if the keys are not kept.
 	attached btree.Map[uint64, int]
-	leases   [2]int // that count toward MaxLeases: without a lock, and with one
+	ttls     []ttlSummary // by ID; only with keepLeases
+	leases   [2]int       // that count toward MaxLeases: without a lock, and with one
 	// indexLoads is parallel to rest.indexes.
 	indexLoads []indexLoad
 	backlog    indexBacklog
@@ -70,8 +75,8 @@ type restReader struct {
 type keeping int
 
 const (
-	// keepLeases keeps leases without their keys, including those of locks, and idempotency keys
-	// without their answers.
+	// keepLeases keeps leases without their keys, including those of locks, summaries of TTLs, and
+	// idempotency keys without their answers.
 	keepLeases keeping = iota
 	// keepBackup keeps what a RestoreCommit takes over: leases with their keys, and idempotency
 	// keys with their answers.
@@ -84,6 +89,10 @@ func (in *restReader) attach(id uint64, l lease, key string) int {
 	if in.keep != keepLeases {
 		l.run.keys.Load(key, struct{}{})
 		return l.run.keys.Len()
+	}
+	if ttl := in.findTTL(id); ttl != nil {
+		ttl.keys++
+		return int(ttl.keys)
 	}
 	n, _ := in.attached.Get(id)
 	in.attached.Set(id, n+1)
@@ -194,12 +203,16 @@ func (in *restReader) addLease(m *trivetpb.SnapshotLease) string {
 		return "a lease's pool"
 	case !in.ownerFine(m.Owner) || (m.Own || len(m.Lock) > 0 || len(m.Pool) > 0) && !in.accountFine(m.Owner):
 		return "a lease's owner"
-	case limited && int64(in.leases[bit(len(m.Lock) > 0)]) >= in.rest.ceiling(sharedLeases), in.rest.settings.Level < levelShares && in.rest.leases.len() >= MaxLeases:
+	case limited && int64(in.leases[bit(len(m.Lock) > 0)]) >= in.rest.ceiling(sharedLeases), in.rest.settings.Level < levelShares && in.leaseCount() >= MaxLeases:
 		return "there are too many leases"
 	}
 	in.lastLease = m.Id
 	in.leases[bit(len(m.Lock) > 0)] += int(bit(limited))
 	l := lease{ttlMS: m.TtlMs, deadlineMS: m.DeadlineMs, lock: keyString(m.Lock), pool: keyString(m.Pool), own: m.Own, delay: m.Delay, dated: m.Dated, urgent: m.Urgent, owner: m.Owner}
+	if in.keep == keepLeases && l.own {
+		in.addTTL(m.Id, l)
+		return ""
+	}
 	in.rest.addLease(m.Id, l)
 	if in.keep != keepAll && l.lock != "" {
 		l, _ = in.rest.leases.get(m.Id)
@@ -286,7 +299,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	case !in.ownerFine(m.Owner):
 		return "a session's owner"
 	}
-	if _, taken := in.rest.leases.get(m.Id); taken && in.refusesLeftover() {
+	if _, taken := in.findLease(m.Id); taken && in.refusesLeftover() {
 		return "a session has the id of a lease"
 	}
 	in.lastSession, in.lastSeq = m.Id, m.Ack
@@ -378,6 +391,8 @@ func (in *restReader) addUpload(m *trivetpb.SnapshotUpload) string {
 	u.add(m.Data)
 	if in.keep != keepAll {
 		u.chunks = nil
+	} else {
+		u.spill(&in.load, in.rest.settings.Level)
 	}
 	return ""
 }
@@ -396,11 +411,16 @@ func (in *restReader) finishRest() error {
 		} else if l.pool != "" {
 			instances = -in.rest.leases.len() // it belongs to no instance; make the count wrong for certain
 		}
-		if attached, _ := in.attached.Get(id); l.own && l.run.keys.Len()+attached == 0 {
+		if l.own && l.run.keys.Len() == 0 {
 			empty = id
 		}
 		return true
 	})
+	for _, ttl := range in.ttls {
+		if ttl.keys == 0 {
+			empty = ttl.id
+		}
+	}
 	switch {
 	case locks != in.locks:
 		return corruptf("%d leases are of locks, and there are %d locks", locks, in.locks)

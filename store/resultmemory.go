@@ -66,8 +66,11 @@ func (r *reading) keysIn(keys *trivetpb.KeyRange, past bool) int64 {
 }
 
 func (s *Store) keysIn(keys *trivetpb.KeyRange, past bool) int64 {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
+	if s.Loading() {
+		return maxResultItems
+	}
 	r := reading{tree: s.state.tree, tombstones: &s.state.tombstones, revision: s.state.revision}
 	return r.keysIn(keys, past)
 }

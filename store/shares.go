@@ -106,7 +106,7 @@ type Usage = fair.Usage
 
 // HeavyUsers returns the token names that hold much of a nearly exhausted resource.
 func (s *Store) HeavyUsers() []Usage {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	var heavy []Usage
 	for r := range resourceCount {

@@ -82,7 +82,8 @@ func BeginsSnapshot(r io.Reader) bool {
 }
 
 // WriteSnapshot writes the whole state as of when the View was opened, with its retained history,
-// whatever revision the View reads at. Entries can be applied meanwhile. The error is w's.
+// whatever revision the View reads at. Entries can be applied meanwhile. The error is w's, ErrDropped, or
+// that of a SpoolFile.
 func (v *View) WriteSnapshot(w io.Writer) error {
 	return v.writeFile(w, func(enc *zstd.Encoder, _ io.Writer) error { return v.writeRecords(enc) })
 }
@@ -92,7 +93,7 @@ func (v *View) writeFile(w io.Writer, records func(enc *zstd.Encoder, file io.Wr
 	v.mustBeOpen()
 	defer runtime.KeepAlive(v)
 	sum := xxhash.New()
-	file := io.MultiWriter(w, sum)
+	file := io.MultiWriter(untilDropped{w, v.state.pins}, sum)
 	prelude := binary.LittleEndian.AppendUint32([]byte(snapshotMagic), formatOf(v.stats.Settings.Level))
 	if _, err := file.Write(prelude); err != nil {
 		return fmt.Errorf("store: write snapshot: %w", err)

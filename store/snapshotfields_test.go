@@ -118,7 +118,7 @@ func TestSnapshotHoldsEveryField(t *testing.T) {
 		{reflect.TypeFor[keyed](), "record fingerprint large token compact", map[string]string{
 			"bytes": "a function of the others", "ownerAt": "a position in record", "resultAt": "a position in record",
 		}},
-		{reflect.TypeFor[upload](), "id deadlineMS chunks", map[string]string{"size": "a sum over chunks", "sum": "a sum over chunks"}},
+		{reflect.TypeFor[upload](), "id deadlineMS spooled chunks", map[string]string{"spool": "holds the data of spooled", "spoolFailed": "local to a member", "size": "a sum over chunks", "sum": "a sum over chunks"}},
 		{reflect.TypeFor[chunk](), "offset data", nil},
 		{reflect.TypeFor[apiToken](), "Token", map[string]string{"due": "the deadline and the id"}},
 	} {

@@ -36,7 +36,12 @@ func (v *View) writeRest(out *recordWriter) {
 		return out.err == nil
 	})
 	if u := v.rest.upload; u != nil {
-		for _, c := range u.chunks {
+		for i := 0; i < u.chunkCount() && out.err == nil; i++ {
+			c, err := u.chunkAt(i)
+			if err != nil {
+				out.err = err
+				break
+			}
 			out.write(&trivetpb.SnapshotRecord{Record: &trivetpb.SnapshotRecord_Upload{Upload: &trivetpb.SnapshotUpload{
 				Upload: u.id, Offset: c.offset, Data: c.data, DeadlineMs: u.deadlineMS,
 			}}})

@@ -188,7 +188,9 @@ func requireRestSound(t require.TestingT, st *state) {
 	require.Empty(t, dues, "deadlines that are in no heap")
 	if u := st.upload; u != nil {
 		again := upload{id: u.id, deadlineMS: u.deadlineMS}
-		for _, c := range u.chunks {
+		for i := range u.chunkCount() {
+			c, err := u.chunkAt(i)
+			require.NoError(t, err)
 			require.Equal(t, again.size, c.offset)
 			again.add(c.data)
 		}

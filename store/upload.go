@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"io"
+	"sort"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -25,9 +26,12 @@ type upload struct {
 	id         uint64
 	deadlineMS uint64
 	size       uint64
-	// chunks are in the order of the file. Chunks are only added, because Views may have the
-	// earlier ones.
-	chunks []chunk
+	// The chunks of the file are those in spooled, followed by those in memory. Elements are never
+	// overwritten, because Views may have them.
+	spooled     []spooledChunk
+	chunks      []chunk
+	spool       *spool // nil unless the upload is large
+	spoolFailed bool
 	// sum is the sum of the chunks' hashes.
 	sum uint64
 }
@@ -50,44 +54,45 @@ func (u *upload) add(data []byte) {
 	u.sum += c.hash()
 }
 
-// has reports whether exactly these bytes are staged at the offset.
-func (u *upload) has(offset uint64, data []byte) bool {
+// has reports whether exactly these bytes are staged at the offset. The error is errSpool.
+func (u *upload) has(offset uint64, data []byte) (bool, error) {
 	if offset > u.size || uint64(len(data)) > u.size-offset {
-		return false
+		return false, nil
 	}
-	for _, c := range u.chunks {
+	first := sort.Search(len(u.spooled), func(i int) bool { return u.spooled[i].offset+u.spooled[i].size > offset })
+	for i := first; i < u.chunkCount() && len(data) > 0; i++ {
+		c, err := u.chunkAt(i)
+		if err != nil {
+			return false, err
+		}
 		if end := c.offset + uint64(len(c.data)); offset >= end {
 			continue
 		}
 		part := c.data[offset-c.offset:]
 		n := min(len(part), len(data))
 		if !bytes.Equal(part[:n], data[:n]) {
-			return false
+			return false, nil
 		}
-		if data = data[n:]; len(data) == 0 {
-			return true
-		}
-		offset += uint64(n)
+		data, offset = data[n:], offset+uint64(n)
 	}
-	return len(data) == 0
+	return len(data) == 0, nil
 }
 
-// file returns a reader for what is staged. More chunks may be added while it is read.
-func (u *upload) file() io.Reader {
-	readers := make([]io.Reader, len(u.chunks))
-	for i, c := range u.chunks {
-		readers[i] = bytes.NewReader(c.data)
-	}
-	return io.MultiReader(readers...)
-}
+// file returns a reader for what is staged.
+func (u *upload) file() io.Reader { return &uploadReader{of: u} }
 
 // restoreChunk stages a part of a snapshot file. Sending a chunk again, because it is not known
 // whether it has arrived, does no harm.
 func (a *applier) restoreChunk(c *trivetpb.RestoreChunk) *trivetpb.Problem {
 	u := a.upload
-	if u != nil && u.id == c.Upload && u.has(c.Offset, c.Data) {
-		u.deadlineMS = after(a.clockMS, UploadMS)
-		return nil
+	if u != nil && u.id == c.Upload {
+		switch has, err := u.has(c.Offset, c.Data); {
+		case err != nil:
+			return a.giveUp(err)
+		case has:
+			u.deadlineMS = after(a.clockMS, UploadMS)
+			return nil
+		}
 	}
 	if c.Offset == 0 && (u == nil || u.id != c.Upload) {
 		if u != nil && u.deadlineMS > a.clockMS {
@@ -119,7 +124,7 @@ func (st *state) mayStage(bytes uint64) bool {
 
 // UploadBytes returns how much of a snapshot file is staged for a restore.
 func (s *Store) UploadBytes() uint64 {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	if u := s.state.upload; u != nil {
 		return u.size

@@ -58,9 +58,9 @@ type frozenRest struct {
 }
 
 // View opens a View at a revision, or at the current one for 0. The error is a *trivetpb.Problem
-// with code COMPACTED or FUTURE_REVISION.
+// with code COMPACTED, FUTURE_REVISION or, while the Store is Loading, NOT_FRESH.
 func (s *Store) View(revision uint64) (*View, error) {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	if !s.state.frozen() {
 		// Copying a tree also changes the original (its copy-on-write epoch), so it needs the write
 		// lock. That happens once for all Views that are opened between two entries.
@@ -70,6 +70,9 @@ func (s *Store) View(revision uint64) (*View, error) {
 		s.state.freeze()
 	} else {
 		defer s.mu.RUnlock()
+	}
+	if s.Loading() {
+		return nil, NotLoaded()
 	}
 	return s.state.view(revision)
 }
@@ -144,6 +147,7 @@ func (st *state) view(revision uint64) (*View, error) {
 	if st.upload != nil {
 		u := *st.upload
 		v.rest.upload = &u
+		u.holdSpool()
 	}
 	if revision < st.revision {
 		v.newer = st.history.changes.after(revision)
@@ -159,6 +163,7 @@ func (v *View) Close() {
 	if !v.closed.Swap(true) {
 		v.state.pins.drop(v.stats.CompactRevision)
 		v.readers.forget(v)
+		v.rest.upload.releaseSpool()
 		v.retired = nil
 	}
 }

@@ -33,15 +33,17 @@ type Watcher struct {
 }
 
 // Watch watches a range from a revision, or from the next one for 0. A nil range means all keys;
-// the range is not retained. The error is a *trivetpb.Problem: COMPACTED, or FUTURE_REVISION beyond
-// the next revision.
+// the range is not retained. The error is a *trivetpb.Problem: COMPACTED, FUTURE_REVISION beyond
+// the next revision, or NOT_FRESH while the Store is Loading.
 func (s *Store) Watch(keys *trivetpb.KeyRange, from uint64) (*Watcher, error) {
 	// While the lock is held no entry is being applied, so the watcher gets the changes of every
 	// later one.
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	st := s.state
 	switch {
+	case s.Loading():
+		return nil, NotLoaded()
 	case from == 0:
 		from = st.revision + 1
 	case from == 1 && st.compactRevision == 1:
@@ -70,7 +72,7 @@ func (w *Watcher) Through() uint64 { return w.through }
 // Next returns the next frame. It does not wait for one: if it returns nil, all changes up to Through were
 // returned, and Ready says when there are more. Only a watcher that has fallen behind waits
 // for its turn, and then takes the store's read lock for short times. An error is final. It is a
-// *trivetpb.Problem: COMPACTED, or FUTURE_REVISION if the store was set back.
+// *trivetpb.Problem: COMPACTED, FUTURE_REVISION if the store was set back, or NOT_FRESH if it is Loading.
 func (w *Watcher) Next() (*Frame, error) {
 	for {
 		if len(w.backlog) > 0 {

@@ -270,5 +270,12 @@ func (h *watches) jump(st *state) {
 	h.published = st.revision
 }
 
+// dropFrames frees the values that frames share with a dropped state. The caller must hold the write lock.
+func (h *watches) dropFrames() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.ring.clear()
+}
+
 // Watchers returns the number of open watchers.
 func (s *Store) Watchers() int { return int(s.watches.watchers.Load()) }

@@ -21,8 +21,11 @@ func (w *Watcher) read() error {
 	h := &w.store.watches
 	h.catchingUp <- struct{}{}
 	defer func() { <-h.catchingUp }()
-	w.store.mu.RLock()
+	w.store.mu.rLockNow()
 	defer w.store.mu.RUnlock()
+	if w.store.Loading() {
+		return NotLoaded()
+	}
 	st := w.store.state
 	if w.seen < st.compactRevision {
 		return compactedWatch(w.seen+1, st)

@@ -104,7 +104,7 @@ type WorkStats struct {
 
 // WorkStats returns the work so far. It briefly takes the read lock.
 func (s *Store) WorkStats() WorkStats {
-	s.mu.RLock()
+	s.mu.rLockNow()
 	defer s.mu.RUnlock()
 	return s.workStats
 }

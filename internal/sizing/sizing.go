@@ -50,6 +50,10 @@ func RestoreNeeds(fileBytes, dataBytes uint64) (memory, disk uint64) {
 	return idleMemory + fileBytes + dataBytes + dataBytes/8, 2*SegmentBytes + fileBytes + min(fileBytes, dataBytes)
 }
 
+// LargeState returns the size above which a member drops its state before it loads the next one, and keeps a
+// staged file on disk. It is 0, for no limit, if the memory is unknown.
+func LargeState(memory uint64) uint64 { return memory / 8 }
+
 // Capacity returns the live data that a member can hold, the inverse of MemoryFor and DiskFor. It
 // is math.MaxUint64 if neither size limits it. The state machine uses it, so its results may change only
 // with a feature level.

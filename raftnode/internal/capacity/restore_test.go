@@ -38,7 +38,17 @@ func TestAFullIncompressibleStoreRestoresOverItself(t *testing.T) {
 	for quota := uint64(16 << 20); quota <= sizing.MaxQuota; quota *= 2 {
 		history := sizing.History(quota, quota, 0)
 		file := quota + history
-		self := voterResources{"n1", &trivetpb.Resources{MemoryMaxBytes: sizing.MemoryFor(quota, sizing.UnknownReserve), DiskSpareBytes: sizing.DiskFor(quota) - file}, true}
-		require.Nil(t, newRestoreRoom(store.Stats{Bytes: quota, HistoryBytes: history}, self, []voterResources{self}).Check(file, quota))
+		fits := func(level, factor uint64) bool {
+			memory := 128<<20 + factor*quota
+			self := voterResources{"n1", &trivetpb.Resources{MemoryLimitBytes: memory, MemoryMaxBytes: memory, DiskSpareBytes: sizing.DiskFor(quota) - file}, true}
+			now := store.Stats{Bytes: quota, HistoryBytes: history, Settings: store.Settings{Level: level}}
+			return newRestoreRoom(now, self, []voterResources{self}).Check(file, quota) == nil
+		}
+		require.True(t, fits(store.LevelOneState-1, 4))
+		require.True(t, fits(store.LevelOneState, 2))
+		if quota >= 256<<20 {
+			require.False(t, fits(store.LevelOneState-1, 2), "some member may hold both states and the file")
+			require.False(t, fits(store.LevelOneState, 1))
+		}
 	}
 }

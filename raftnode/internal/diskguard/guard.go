@@ -133,7 +133,7 @@ func (g *Guard) keepBudget() {
 		m.free, m.size = g.space()
 		if walk {
 			log, snapshots := g.usage()
-			available[samples%len(available)] = m.free + log + snapshots
+			available[samples%len(available)] = m.free + log + snapshots + g.cfg.Store.SpooledBytes()
 			m.available, m.log = slices.Max(available[:]), log
 			if w := g.cfg.WAL; w != nil {
 				m.log = minus(log, w.SpareBytes())

@@ -1,0 +1,116 @@
+package raftnode
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"runtime"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"trivet/internal/sizing"
+	"trivet/store"
+)
+
+// This file is the member's part in replacing a large state (store/loading.go).
+
+const (
+	// viewGrace is how long a load waits for the Views of the dropped state. Responses and snapshots are
+	// aborted at once, so only an embedding program can exceed it.
+	viewGrace = 5 * time.Second
+	// loadGrace is how long a read waits for the end of a load. After a restore, members finish at about
+	// the same time, and a client that has heard from one expects the others to serve.
+	loadGrace = time.Second
+)
+
+func (n *Node) loadOptions() store.LoadOptions {
+	o := store.LoadOptions{LargeBytes: sizing.LargeState(n.memoryLimit()), Dropped: n.stateDropped}
+	if n.cfg.DataDir != "" {
+		o.OpenSpool = n.openSpool
+	}
+	if n.cfg.changeLoad != nil {
+		n.cfg.changeLoad(n, &o)
+	}
+	return o
+}
+
+// stateDropped frees the old state before the next one grows. The collector would otherwise let the heap
+// reach its goal, which is still based on the old one.
+func (n *Node) stateDropped(openViews func() int) {
+	n.log.Info("dropped the state to load a verified snapshot; reads fail until it is loaded")
+	for end := time.Now().Add(viewGrace); openViews() > 0 && time.Now().Before(end) && n.ctx.Err() == nil; {
+		time.Sleep(5 * time.Millisecond)
+	}
+	if views := openViews(); views > 0 && n.ctx.Err() == nil {
+		n.log.Warn("open views keep the old state in memory beside the new one", "views", views)
+	}
+	runtime.GC()
+}
+
+// openSpool returns a file without a name, so that a crash leaves nothing behind.
+func (n *Node) openSpool() (store.SpoolFile, error) {
+	f, err := os.CreateTemp(n.cfg.DataDir, "restore-*.tmp")
+	if err == nil {
+		if err = os.Remove(f.Name()); err == nil {
+			return f, nil
+		}
+		err = errors.Join(err, f.Close(), os.Remove(f.Name())) // Windows removes no open file
+	}
+	n.log.Warn("cannot create a temporary file, so the backup is staged in memory", "error", err)
+	return nil, err
+}
+
+// awaitLoaded refuses a read while the member has no state. A stale read waits for nothing.
+func (n *Node) awaitLoaded(ctx context.Context, c Consistency) error {
+	if !n.store.Loading() {
+		return nil
+	}
+	if index := n.store.Index(); c != Stale && n.store.Loading() {
+		ctx, cancel := context.WithTimeout(ctx, loadGrace)
+		defer cancel()
+		_ = n.reads.AwaitIndex(ctx, index+1) // Loading decides
+	}
+	if !n.store.Loading() {
+		return nil
+	}
+	return cmp.Or[error](n.stopped(), store.NotLoaded())
+}
+
+// openedSnapshot is a snapshot that can be read once more.
+type openedSnapshot struct {
+	io.ReadCloser
+	id string
+}
+
+// reopen opens the snapshot that raft has passed to fsm.Restore again. Reading it ends when the member stops.
+func (s *snapshotStore) reopen(r io.ReadCloser) (io.ReadCloser, error) {
+	if w, ok := r.(raft.ReadCloserWrapper); ok {
+		r = w.WrappedReadCloser()
+	}
+	opened, ok := r.(openedSnapshot)
+	if !ok {
+		return nil, errors.New("the snapshot is not from the snapshot store")
+	}
+	_, again, err := s.SnapshotStore.Open(opened.id)
+	if err != nil {
+		return nil, err
+	}
+	return untilStopped{again, s.stopped}, nil
+}
+
+type untilStopped struct {
+	io.ReadCloser
+	stopped <-chan struct{}
+}
+
+func (r untilStopped) Read(b []byte) (int, error) {
+	select {
+	case <-r.stopped:
+		return 0, errStopped
+	default:
+		return r.ReadCloser.Read(b)
+	}
+}

@@ -1,0 +1,155 @@
+package store
+
+import (
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+
+	"trivet/trivetpb"
+)
+
+// A snapshot install or a restore replaces a large state in three steps, so that memory never holds two:
+//
+//  1. Verify the file. This is the decoder of step 3, told to keep almost nothing.
+//  2. Drop the state, and end what holds Views of it.
+//  3. Load the file. Only a read error can fail here, and then the member must restart.
+//
+// Each member decides for itself. No result, hash or file depends on it.
+
+// LoadOptions limit the memory of a snapshot install or a restore. With the zero value, both states and
+// the staged file are in memory at once.
+type LoadOptions struct {
+	// LargeBytes is the size above which a state is dropped before the next one is loaded, and a staged file
+	// is spooled; 0 for no limit.
+	LargeBytes uint64
+	// Dropped, if set, is called between the drop and the load. It should give the old state's Views some
+	// time to be closed, and then collect garbage.
+	Dropped func(openViews func() int)
+	// OpenSpool, if set, returns an empty temporary file. If that fails, or a write does, the rest of the
+	// staged file stays in memory.
+	OpenSpool func() (SpoolFile, error)
+}
+
+// SetLoadOptions must be called before the Store is used.
+func (s *Store) SetLoadOptions(o LoadOptions) { s.load = o }
+
+func (o *LoadOptions) isLarge(bytes uint64) bool { return o.LargeBytes != 0 && bytes > o.LargeBytes }
+
+func (st *state) retainedBytes() uint64 {
+	return st.usage(st.totals) + st.history.obsolete + st.answerBytes
+}
+
+// Loading reports whether the state was dropped and the next one is not loaded yet. It does not lock.
+//
+// No method shows an empty store meanwhile. Stats, Level, Revision, Index and APITokens describe the old
+// state. View, Watch and watchers that are behind fail with NOT_FRESH. Reads that cannot fail, such as Get,
+// wait for the next state; after a failed load there is none.
+func (s *Store) Loading() bool { return s.mu.gap.Load() != nil }
+
+// NotLoaded returns the error of a read while the Store is Loading.
+func NotLoaded() *trivetpb.Problem {
+	return problemf(trivetpb.Code_NOT_FRESH, "this member is loading a snapshot: retry, or use another member")
+}
+
+// stateLock is the store's lock, whose readers also wait while there is no state.
+type stateLock struct {
+	sync.RWMutex
+	// gap is nil unless the Store is Loading. It changes under the write lock.
+	gap atomic.Pointer[gap]
+}
+
+// gap is the time between two states.
+type gap struct {
+	stats Stats // of the old state
+	ended chan struct{}
+}
+
+// RLock locks for reading once there is a state.
+func (l *stateLock) RLock() {
+	for {
+		l.RWMutex.RLock()
+		g := l.gap.Load()
+		if g == nil {
+			return
+		}
+		l.RUnlock()
+		<-g.ended
+	}
+}
+
+// rLockNow locks for reading even while there is only the remnant of a state.
+func (l *stateLock) rLockNow() { l.RWMutex.RLock() }
+
+func (l *stateLock) endGap() {
+	if g := l.gap.Swap(nil); g != nil {
+		close(g.ended)
+	}
+}
+
+// remnant returns a state with only what outlasts a restore.
+func (st *state) remnant() *state {
+	r := newState()
+	r.index, r.revision, r.clockMS, r.settings = st.index, st.revision, st.clockMS, st.settings
+	r.seed, r.nextID, r.nextToken, r.lineage = st.seed, st.nextID, st.nextToken, st.lineage
+	r.keepAPITokens(st)
+	return r
+}
+
+// drop replaces the state by its remnant, and returns the pins of its Views. The caller must hold s.mu.
+// The next call of replace ends the gap.
+func (s *Store) drop(remnant *state, stats Stats) *pins {
+	old := s.state.pins
+	old.dropped.Store(true)
+	s.state = remnant
+	s.watches.dropFrames()
+	s.mu.gap.CompareAndSwap(nil, &gap{stats, make(chan struct{})})
+	return old
+}
+
+// reclaim frees the memory of a dropped state. The caller must not hold s.mu.
+func (s *Store) reclaim(old *pins) {
+	s.readers.evict(s.state, true)
+	if s.load.Dropped != nil {
+		s.load.Dropped(old.views)
+	}
+}
+
+// Install is Restore for a caller that stops if it fails. If the state is large, Install first verifies the
+// same snapshot in a reader from reopen, and then drops the state before it reads r. After an error, the
+// state is unchanged unless the Store is Loading.
+func (s *Store) Install(r io.Reader, reopen func() (io.ReadCloser, error)) error {
+	if s.load.isLarge(s.state.retainedBytes()) {
+		file, err := reopen()
+		if err != nil {
+			return err
+		}
+		_, err = verifyState(file, s.level)
+		_ = file.Close() // it was only read
+		if err != nil {
+			return err
+		}
+		s.mu.Lock()
+		old := s.drop(s.state.remnant(), s.state.stats())
+		s.mu.Unlock()
+		s.tendSpool()
+		s.reclaim(old)
+	}
+	return s.Restore(r)
+}
+
+// ErrDropped ends the writing of a snapshot whose View would keep a dropped state in memory.
+var ErrDropped = errors.New("the state is being replaced")
+
+// untilDropped is the destination of a View's snapshot.
+type untilDropped struct {
+	w    io.Writer
+	pins *pins
+}
+
+func (u untilDropped) Write(b []byte) (int, error) {
+	if u.pins.dropped.Load() {
+		return 0, ErrDropped
+	}
+	return u.w.Write(b)
+}
