@@ -88,7 +88,7 @@ type heapProbe struct {
 	read int
 }
 
-func liveHeapBytes() int64 {
+func heapAfterGC() int64 {
 	runtime.GC()
 	runtime.GC() // for pools
 	var m runtime.MemStats
@@ -98,7 +98,7 @@ func liveHeapBytes() int64 {
 
 func (p *heapProbe) sample(n int, err error) (int, error) {
 	if p.read += n; p.read >= 4<<20 || err != nil {
-		*p.peak, p.read = max(*p.peak, liveHeapBytes()), 0
+		*p.peak, p.read = max(*p.peak, heapAfterGC()), 0
 	}
 	return n, err
 }
@@ -139,7 +139,7 @@ func TestReplacingALargeStateHoldsOneState(t *testing.T) {
 	} {
 		for _, how := range []string{"install", "restore"} {
 			t.Run(kind+"/"+how, func(t *testing.T) {
-				base, peak, dir := liveHeapBytes(), int64(0), t.TempDir()
+				base, peak, dir := heapAfterGC(), int64(0), t.TempDir()
 				open := func(name string) *heapProbe {
 					f, err := os.OpenFile(dir+"/"+name, os.O_RDWR|os.O_CREATE, 0o600)
 					require.NoError(t, err)
@@ -167,7 +167,7 @@ func TestReplacingALargeStateHoldsOneState(t *testing.T) {
 				require.NoError(t, err)
 				s.Evictable(slow.view, slow)
 				require.NoError(t, slow.view.WriteSnapshot(open("snapshot")))
-				one, keys := liveHeapBytes()-base, s.Stats().Keys
+				one, keys := heapAfterGC()-base, s.Stats().Keys
 
 				if how == "install" {
 					require.NoError(t, s.Install(open("snapshot"), func() (io.ReadCloser, error) { return open("snapshot"), nil }))
