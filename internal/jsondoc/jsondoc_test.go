@@ -224,3 +224,27 @@ func TestPointers(t *testing.T) {
 	require.Nil(t, parsed(t, `{"a":[{"b":1}]}`).Get(Pointer{"a", "0"}))
 	require.Nil(t, parsed(t, `{"a":[{"b":1}],"b":2}`).Get(Pointer{"a", "b"}))
 }
+
+// Strings are scanned a word at a time, and the rest byte by byte.
+func TestEveryByteAtEveryOffsetOfAString(t *testing.T) {
+	const size = 19
+	for c := range 256 {
+		for offset := range size {
+			for _, filler := range []string{"a", "!", "]", " "} { // next to the special bytes, so a borrow would show
+				text := []byte(`"` + strings.Repeat(filler, size) + `"`)
+				text[1+offset] = byte(c)
+				require.Equal(t, referenceValid(text), Valid(text), "%q", text)
+			}
+		}
+	}
+}
+
+func TestOnlyEqualNamesAreDuplicates(t *testing.T) {
+	names := []string{``, `a`, `\u0061`, `axbxc`, `aybyc`, `a\u0078bxc`, `é`, `\u00e9`}
+	for _, a := range names {
+		for _, b := range names {
+			text := []byte(`{"` + a + `":{"` + b + `":1},"other":[],"` + b + `":2}`)
+			require.Equal(t, referenceValid(text), Valid(text), "%s", text)
+		}
+	}
+}

@@ -69,21 +69,19 @@ func at(text []byte, i int) byte {
 }
 
 func (d *Document) skipSpace(i int) int {
-	for {
-		switch at(d.text, i) {
-		case ' ', '\t', '\n', '\r':
-			i++
-		default:
-			return i
-		}
+	const spaces uint64 = 1<<' ' | 1<<'\t' | 1<<'\n' | 1<<'\r'
+	for uint(i) < uint(len(d.text)) && d.text[i] <= ' ' && spaces>>d.text[i]&1 != 0 {
+		i++
 	}
+	return i
 }
 
 // value scans the value at i, which is inside depth containers.
 func (d *Document) value(i, depth int) int {
 	switch c := at(d.text, i); {
 	case c == '"':
-		return scanString(d.text, i)
+		end, _ := scanString(d.text, i)
+		return end
 	case c == '{' && depth < MaxDepth:
 		return d.object(i+1, depth+1)
 	case c == '[' && depth < MaxDepth:
@@ -118,38 +116,65 @@ func (d *Document) array(i, depth int) int {
 }
 
 func (d *Document) object(i, depth int) int {
-	if end := d.skipSpace(i); at(d.text, end) == '}' {
+	text := d.text
+	if end := d.skipSpace(i); at(text, end) == '}' {
 		return end + 1
 	}
+	var names nameFilter
 	for first := len(d.nodes); ; i++ {
 		name := d.skipSpace(i)
-		nameEnd := scanString(d.text, name)
+		nameEnd, escaped := scanString(text, name)
 		if nameEnd == invalid {
 			return invalid
 		}
 		colon := d.skipSpace(nameEnd)
-		if at(d.text, colon) != ':' {
+		if at(text, colon) != ':' {
 			return invalid
 		}
 		n, start := len(d.nodes), d.skipSpace(colon+1)
 		d.nodes = append(d.nodes, node{})
-		end := d.value(start, depth)
+		var end int
+		if at(text, start) == '"' { // the usual case saves a call
+			end, _ = scanString(text, start)
+		} else {
+			end = d.value(start, depth)
+		}
 		if end == invalid {
 			return invalid
 		}
-		d.nodes[n] = node{int32(i), int32(name), int32(nameEnd), int32(start), int32(end), int32(len(d.nodes)), 0, 0}
-		if content := d.text[name+1 : nameEnd-1]; bytes.IndexByte(content, '\\') >= 0 {
-			d.nodes[n].plain = int32(len(d.unescaped))
+		m := &d.nodes[n]
+		m.lead, m.name, m.nameEnd, m.start, m.end, m.next = int32(i), int32(name), int32(nameEnd), int32(start), int32(end), int32(len(d.nodes))
+		content := text[name+1 : nameEnd-1]
+		if escaped {
+			m.plain = int32(len(d.unescaped))
 			d.unescaped = appendUnescaped(d.unescaped, content)
-			d.nodes[n].plainEnd = int32(len(d.unescaped))
+			m.plainEnd, content = int32(len(d.unescaped)), d.unescaped[m.plain:]
 		}
-		if i = d.skipSpace(end); at(d.text, i) == '}' && !d.duplicates(first) {
+		names.add(content)
+		if i = d.skipSpace(end); at(text, i) == '}' && !(names.collided && d.duplicates(first)) {
 			return i + 1
 		}
-		if at(d.text, i) != ',' {
+		if at(text, i) != ',' {
 			return invalid
 		}
 	}
+}
+
+// nameFilter shows that the names of most small objects are distinct, without comparing them.
+type nameFilter struct {
+	seen     [16]uint64
+	collided bool
+}
+
+func (f *nameFilter) add(name []byte) {
+	hash := uint32(len(name))
+	if n := len(name); n > 0 {
+		hash ^= uint32(name[0])<<8 | uint32(name[n/2])<<16 | uint32(name[n-1])<<24
+	}
+	hash = hash * 0x9e3779b1 >> 22
+	word, bit := &f.seen[hash/64], uint64(1)<<(hash%64)
+	f.collided = f.collided || *word&bit != 0
+	*word |= bit
 }
 
 // duplicates reports whether two of the members from first on have the same name.

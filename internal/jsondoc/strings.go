@@ -2,48 +2,52 @@ package jsondoc
 
 import (
 	"bytes"
+	"encoding/binary"
+	"math/bits"
 	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
 
-// plain marks the bytes that need no attention in a string.
-var plain = func() (is [256]bool) {
-	for c := ' '; c < utf8.RuneSelf; c++ {
-		is[c] = c != '"' && c != '\\'
-	}
-	return is
-}()
+// special sets the high bit of the first byte of a little-endian word that needs attention in a string: a
+// quote, a backslash, a control character or one outside ASCII. The bits of later bytes mean nothing.
+func special(word uint64) uint64 {
+	const each = 0x0101010101010101
+	return (word | (word - ' '*each) | ((word ^ '"'*each) - each) | ((word ^ '\\'*each) - each)) & (0x80 * each)
+}
 
-// scanString returns the offset after the string at i.
-func scanString(text []byte, i int) int {
+// scanString returns the offset after the string at i, and whether the string has escapes.
+func scanString(text []byte, i int) (end int, escaped bool) {
 	if at(text, i) != '"' {
-		return invalid
+		return invalid, false
 	}
 	for i++; i < len(text); {
-		if plain[text[i]] {
-			i++
-			continue
+		if len(text)-i >= 8 {
+			found := special(binary.LittleEndian.Uint64(text[i:]))
+			if i += bits.TrailingZeros64(found) / 8; found == 0 {
+				continue
+			}
 		}
 		size := 1
 		switch c := text[i]; {
 		case c == '"':
-			return i + 1
+			return i + 1, escaped
 		case c < ' ':
-			return invalid
+			return invalid, false
 		case c == '\\':
 			if _, size = unescape(text[i:]); size == 0 {
-				return invalid
+				return invalid, false
 			}
+			escaped = true
 		case c >= utf8.RuneSelf:
 			if _, size = utf8.DecodeRune(text[i:]); size == 1 {
-				return invalid
+				return invalid, false
 			}
 		}
 		i += size
 	}
-	return invalid
+	return invalid, false
 }
 
 // unescape decodes the escape sequence at the start of b. The size is 0 if it is invalid.

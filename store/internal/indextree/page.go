@@ -58,6 +58,31 @@ func (p *page) rank(e Entry) int {
 	return sort.Search(len(p.refs), func(i int) bool { return Compare(p.at(i), e) >= 0 })
 }
 
+// place is rank for a new entry. Comparing keys misses the cache, so it first tries the end of the entries
+// with equal values, where builds and ascending keys insert.
+func (p *page) place(e Entry) int {
+	i := sort.Search(len(p.refs), func(i int) bool { return p.at(i).Values > e.Values })
+	if i == 0 || Compare(p.at(i-1), e) < 0 {
+		return i
+	}
+	return p.rank(e)
+}
+
+// warm loads the page with overlapping cache misses, which a binary search would incur one after another.
+// The sum only keeps the compiler from eliminating the loads.
+//
+//go:noinline
+func (p *page) warm() (sum int) {
+	const lineBytes, lineRefs, mostBytes = 64, 8, 4 << 10
+	for i := 0; i < len(p.refs); i += lineRefs {
+		sum += p.refs[i].Number()
+	}
+	for i := 0; i < len(p.text) && len(p.text) <= mostBytes; i += lineBytes {
+		sum += int(p.text[i])
+	}
+	return sum
+}
+
 // shift moves the ends of the entries from i on.
 func (p *page) shift(i, by int) {
 	for ; i < len(p.refs) && by != 0; i++ {
@@ -92,13 +117,15 @@ func (p *page) push(e Entry) {
 }
 
 func (p *page) insert(e Entry) {
-	i, size := p.rank(e), len(e.Values)
+	p.warm()
+	i, size := p.place(e), len(e.Values)
 	p.text = slices.Insert(fitted(p.text, size), p.start(i), unsafe.Slice(unsafe.StringData(e.Values), size)...)
 	p.refs = slices.Insert(fitted(p.refs, 1), i, keyindex.NewRef(e.Chain, p.start(i)))
 	p.shift(i, size)
 }
 
 func (p *page) delete(e Entry) {
+	p.warm()
 	i := p.rank(e)
 	if i == len(p.refs) || p.at(i) != e {
 		panic("indextree: deletion of a missing entry") // the key's real entry would outlive its chain
