@@ -72,6 +72,9 @@ func (v *View) Query(name string, q IndexQuery) (page IndexPage, _ *trivetpb.Pro
 	page.Items = slices.Grow(page.Items, min(limit, int(m.count)))
 	var last indextree.Entry
 	for ; len(m.spans) > 0 && len(page.Items) < limit; m.skip(1) {
+		if done := len(page.Items); done%keyindex.WarmKeys == 0 && len(m.spans) == 1 {
+			m.spans[0].warm(limit-done, m.step)
+		}
 		e := m.spans[0].first
 		found := v.at(e.Chain)
 		if size += len(e.Chain.Key()) + found.ValueLen(); len(page.Items) > 0 && size > maxPageBytes {
@@ -267,6 +270,22 @@ type entrySpan struct {
 	unordered int
 }
 
+// load sets first.
+func (s *entrySpan) load() {
+	s.first = s.cursor.At(s.rank)
+	s.first.Values = s.first.Values[s.unordered:]
+}
+
+// warm prefetches the documents of up to n next entries, which are scattered over the heap.
+func (s *entrySpan) warm(n, step int) {
+	var chains [keyindex.WarmKeys]*keyindex.Chain
+	n = min(n, s.left, len(chains))
+	for i, cursor := 0, s.cursor; i < n; i++ {
+		chains[i] = cursor.At(s.rank + i*step).Chain
+	}
+	keyindex.WarmValues(chains[:n])
+}
+
 func (x *index) match(q IndexQuery, live *View) (m matches, _ *trivetpb.Problem) {
 	prefixes, start, end, p := x.bounds(q)
 	resume, invalid := x.resumeAt(q)
@@ -303,14 +322,19 @@ func (m *matches) add(s *entrySpan) {
 	if s.left <= 0 {
 		return
 	}
-	s.first = s.cursor.At(s.rank)
-	s.first.Values = s.first.Values[s.unordered:]
+	s.load()
 	i, _ := slices.BinarySearchFunc(m.spans, s, func(a, b *entrySpan) int { return m.step * indextree.Compare(a.first, b.first) })
 	m.spans = slices.Insert(m.spans, i, s)
 }
 
 // skip drops n results. With a single span and no stale entries it takes logarithmic time.
 func (m *matches) skip(n uint64) {
+	if len(m.spans) == 1 && m.live == nil && n < uint64(m.spans[0].left) {
+		s := m.spans[0]
+		s.rank, s.left = s.rank+m.step*int(n), s.left-int(n)
+		s.load()
+		return
+	}
 	for n > 0 && len(m.spans) > 0 {
 		s, dropped := m.spans[0], 1
 		if m.spans = slices.Delete(m.spans, 0, 1); len(m.spans) == 0 && m.live == nil {

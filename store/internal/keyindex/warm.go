@@ -100,6 +100,31 @@ func (t *Table) LikeAll(hashes []uint64, chains []*Chain) (sum uint64) {
 	return sum
 }
 
+// WarmValues prefetches the chains, their newest versions and the beginnings of those values, in short
+// loops like LikeAll. It needs no lock.
+//
+//go:noinline
+func WarmValues(chains []*Chain) (sum uint64) {
+	const lineBytes, mostBytes = 64, 512
+	for _, c := range chains {
+		sum += uint64(c.size)
+	}
+	for _, c := range chains {
+		if v := c.Newest(); v != nil { // a stale document from a snapshot has none
+			sum += v.Mod
+		}
+	}
+	for _, c := range chains {
+		if v := c.Newest(); v.Live() {
+			value := v.Bytes()
+			for end := min(len(value), mostBytes); end > 0; end -= lineBytes {
+				sum += uint64(value[end-1])
+			}
+		}
+	}
+	return sum
+}
+
 // loadBuckets reads the buckets where the searches for the hashes begin.
 func (t *Table) loadBuckets(hashes []uint64) (sum uint64) {
 	for _, hash := range hashes {
