@@ -94,6 +94,8 @@ type request struct {
 	// attemptFunc, if set, makes the attempts, and decode is not used. It is for answers that are
 	// read as they arrive.
 	attemptFunc func(ctx context.Context, n *node, timeout time.Duration) *Error
+	// direct: it is a POST that only reads, and may use the connections of batches.
+	direct bool
 	// reusesBody: decode keeps no reference to the answer's body, whose buffer is used again.
 	reusesBody bool
 	// decode decodes a successful answer. It is called at most once for each attempt. Its error
@@ -185,6 +187,11 @@ func (c *Client) attempt(ctx context.Context, n *node, r *request, timeout time.
 
 // exchange sends the request to one node and decodes the response. It fails after limit without progress.
 func (c *Client) exchange(ctx context.Context, n *node, r *request, limit time.Duration) *Error {
+	if r.direct {
+		if e, done := c.exchangeQuery(ctx, n, r, limit); done {
+			return e
+		}
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r.exchangeState = exchangeState{tracker: &h1.SendTracker{OnConn: r.onConn}}

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"net/http/httptrace"
 	"time"
 
 	"trivet/client/internal/h1"
@@ -12,18 +14,37 @@ import (
 func (b *batch) exchange(n *node, r *request, limit time.Duration) *Error {
 	c := b.batcher.c
 	if c.batchConns != nil && r.repeatable() {
-		if e, done := b.exchangeDirectly(n, r, limit); done {
+		x := new(h1.Exchange)
+		b.ctx.interrupts(x)
+		if e, done := c.exchangeDirectly(x, n, r, limit, time.Until(b.ctx.deadline)); done {
 			return e
 		}
 	}
 	return c.exchange(&b.ctx, n, r, limit)
 }
 
+// directQueryDivisor limits queries to a quarter of the connections of batches, which renewals need.
+const directQueryDivisor = 8
+
+// exchangeQuery is exchangeDirectly for a query. Only net/http reports to a ClientTrace.
+func (c *Client) exchangeQuery(ctx context.Context, n *node, r *request, limit time.Duration) (_ *Error, done bool) {
+	if c.batchConns == nil || httptrace.ContextClientTrace(ctx) != nil {
+		return nil, false
+	}
+	if c.directQueries.Add(1) > int64(c.cfg.MaxConnsPerNode/directQueryDivisor) {
+		c.directQueries.Add(-1)
+		return nil, false
+	}
+	defer c.directQueries.Add(-1)
+	x := new(h1.Exchange)
+	defer context.AfterFunc(ctx, func() { x.Interrupt(context.Cause(ctx)) })()
+	return c.exchangeDirectly(x, n, r, limit, timeLeft(ctx))
+}
+
 // exchangeDirectly is exchange over Client.batchConns. If these cannot take the request, it does nothing, and done is false.
-func (b *batch) exchangeDirectly(n *node, r *request, limit time.Duration) (_ *Error, done bool) {
-	c, x := b.batcher.c, new(h1.Exchange)
-	b.ctx.interrupts(x)
-	if wait := limit + r.grace; wait < time.Until(b.ctx.deadline) {
+// The caller interrupts x when its context ends, at the latest after left.
+func (c *Client) exchangeDirectly(x *h1.Exchange, n *node, r *request, limit, left time.Duration) (_ *Error, done bool) {
+	if wait := limit + r.grace; wait < left {
 		x.Watchdog = h1.NewWatchdog(wait, func() { x.Interrupt(errSlow) })
 		defer x.Watchdog.Stop()
 	}

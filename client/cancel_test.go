@@ -139,3 +139,44 @@ func TestCloseEndsACall(t *testing.T) {
 	_, err := c.Get(context.Background(), "k")
 	requireError(t, err, client.NotApplied, client.ErrClosed)
 }
+
+// Queries share the connections of batches, but cannot take them all.
+func TestStalledQueriesLeaveRoomAndEndWithTheirContext(t *testing.T) {
+	const conns, queries, admitted = 16, 20, 16/2 + 16/8
+	f, arrived := newFake(), make(chan struct{}, queries)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/query") {
+			_, _ = io.Copy(io.Discard, r.Body)
+			arrived <- struct{}{}
+			<-r.Context().Done()
+		} else if resp := f.answer(r); resp != nil {
+			w.Header().Set("Content-Type", resp.Header.Get("Content-Type"))
+			w.WriteHeader(resp.StatusCode)
+			_, _ = io.Copy(w, resp.Body)
+		}
+	}))
+	t.Cleanup(server.Close)
+	c := open(t, client.Config{Endpoints: []string{server.URL}, DisableDiscovery: true, MaxConnsPerNode: conns})
+	ctx, cancel := context.WithCancelCause(within(t))
+	cause, ended := errors.New("the user has left"), make(chan error, queries)
+	for range queries {
+		go func() {
+			_, err := c.QueryPage(ctx, "index", client.Query{})
+			ended <- err
+		}()
+	}
+	for range admitted {
+		select {
+		case <-arrived:
+		case <-ctx.Done():
+			t.Fatal("the queries did not use the connections of batches")
+		}
+	}
+	_, err := c.Get(within(t), "k")
+	require.ErrorIs(t, err, client.ErrNotFound)
+	require.Empty(t, arrived)
+	cancel(cause)
+	for range queries {
+		requireError(t, <-ended, client.NotApplied, context.Canceled, cause)
+	}
+}

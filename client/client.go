@@ -30,6 +30,8 @@ type Client struct {
 	transport    http.RoundTripper
 	ownTransport *http.Transport
 	batchConns   *h1.Conns
+	// directQueries counts the queries that use batchConns.
+	directQueries atomic.Int64
 	// healthTransport asks nodes whether they serve, over separate connections; nil with
 	// Config.Transport.
 	healthTransport *http.Transport

@@ -54,7 +54,7 @@ type Config struct {
 	// opening and closing one. Such a write is retried only if it is known not to have been
 	// applied.
 	DisableSessions bool
-	// DisableFastPath sends all requests through net/http. By default, batches use the client's own
+	// DisableFastPath sends all requests through net/http. By default, batches and queries use the client's own
 	// HTTP/1.1 implementation, which takes less CPU time. Transport and DialContext imply it.
 	DisableFastPath bool
 	// Transport, if non-nil, replaces the client's own connections, for example with an in-process
@@ -71,7 +71,7 @@ type Config struct {
 	// Transport.
 	DialContext func(ctx context.Context, network, address string) (net.Conn, error)
 	// MaxConnsPerNode limits the number of connections to each member. At the limit, calls wait for
-	// a free connection. Half of the connections are reserved for batches, which may also use the
+	// a free connection. Three eighths of the connections are reserved for batches, which may also use the
 	// rest. The default is 512. It cannot be combined with Transport.
 	MaxConnsPerNode int
 	// MaxResponseBytes is the maximum size of a response. A larger response fails the call. The

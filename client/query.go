@@ -81,7 +81,7 @@ func (c *Client) QueryPage(ctx context.Context, index string, q Query, opts ...F
 	if r.body, err = q.encode(); err != nil {
 		return Page[Item]{}, refusal(r.op, trivetpb.Code_BAD_REQUEST, "cannot encode the query: %v", err)
 	}
-	r.path, r.contentType, r.reusesBody = r.path+"/query", jsonType, true
+	r.path, r.contentType, r.reusesBody, r.direct = r.path+"/query", jsonType, true, true
 	r.addHeader("Accept", protobufType+", "+jsonType+";q=0.5")
 	var page Page[Item]
 	r.decode = func(a *answer) (err error) {
