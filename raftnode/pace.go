@@ -83,9 +83,9 @@ func (n *Node) paceOwn(w io.Writer) io.Writer {
 	return p
 }
 
-// served counts the entries applied and the reads served.
+// served counts the entries applied, and the reads that were served or confirmed here.
 func (n *Node) served() uint64 {
-	count := n.store.Index()
+	count := n.store.Index() + n.counters.peerReads.Load()
 	for i := range n.counters.reads {
 		count += n.counters.reads[i].Load()
 	}

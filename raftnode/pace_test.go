@@ -116,3 +116,23 @@ func TestOnlyALateSnapshotIsNotThrottled(t *testing.T) {
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
+
+// A read waits for every member that confirms it, so their snapshots must give way too.
+func TestSimConfirmingAReadCountsAsServing(t *testing.T) {
+	runSim(t, 3, nil, func(s *sim) {
+		leader, followers := s.leader(), s.followers()
+		s.awaitLevel(leader, store.Level)
+		time.Sleep(time.Minute) // virtual; the cluster settles
+		ofFollowers := func() uint64 { return followers[0].served() + followers[1].served() }
+		before := ofFollowers() + leader.served()
+		time.Sleep(5 * time.Second)
+		require.Equal(t, before, ofFollowers()+leader.served(), "an idle cluster serves nothing")
+
+		before = ofFollowers()
+		s.read(leader)
+		require.Greater(t, ofFollowers(), before)
+		before = leader.served()
+		s.read(followers[0])
+		require.Greater(t, leader.served(), before)
+	})
+}

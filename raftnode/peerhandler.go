@@ -20,15 +20,18 @@ func (h peerHandler) Forward(ctx context.Context, from string, r *trivetpb.Forwa
 
 // ReadIndexAtOnce and ReadIndex prove a follower's read.
 func (h peerHandler) ReadIndexAtOnce(from peer.Caller, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
+	h.counters.peerReads.Add(1)
 	return h.reads.ReadIndexAtOnce(from, r)
 }
 
 func (h peerHandler) ReadIndex(ctx context.Context, r *trivetpb.ReadIndexRequest) *trivetpb.ReadIndexReply {
+	h.counters.peerReads.Add(1)
 	return h.reads.ReadIndex(ctx, r)
 }
 
 // Confirm tells a leader whether its term is still this member's.
 func (h peerHandler) Confirm(r *trivetpb.ConfirmRequest) *trivetpb.ConfirmReply {
+	h.counters.peerReads.Add(1)
 	return h.reads.Confirm(r)
 }
 

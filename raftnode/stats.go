@@ -139,6 +139,7 @@ type counters struct {
 	snapshotFailures, snapshotsRestored  atomic.Uint64
 	snapshotCopied                       atomic.Uint64
 	reads                                [Stale + 1]atomic.Uint64
+	peerReads                            atomic.Uint64 // requests that other members' reads waited for
 	refused                              atomic.Uint64 // commands, because the disks were full
 	diverged                             atomic.Bool
 

@@ -96,7 +96,10 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 				set = percent
 			}
 			if giveBack {
-				runtime.GC() // what lies in a sync.Pool outlives one collection
+				// What lies in a sync.Pool outlives one collection. A large heap is not worth marking twice for that.
+				if share.seen.live < busyGarbage {
+					runtime.GC()
+				}
 				debug.FreeOSMemory()
 				share.saw(readHeap())
 			}
