@@ -69,6 +69,9 @@ func (f *fsm) apply(l *raft.Log) {
 		if err == nil {
 			results, err = f.n.store.Apply(l.Index, entry)
 		}
+		if err == nil && len(entry.Commands) == 1 && entry.Commands[0].GetExpire() != nil {
+			f.n.lastStep.Store(&stepCost{time.Since(start), f.n.store.Work()})
+		}
 		f.decoder.Reset()
 		if errors.Is(err, store.ErrStateLost) {
 			f.n.fail(fmt.Errorf("log entry %d: %w", l.Index, err))

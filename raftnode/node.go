@@ -83,6 +83,8 @@ type Node struct {
 	reloadMu sync.Mutex // for reloadRaft
 
 	clockWake chan struct{} // has room for one: look at the next deadline again
+	// lastStep is the cost of the last step of background work that was applied.
+	lastStep atomic.Pointer[stepCost]
 
 	leaderChange broadcast
 	tasks        tasks

@@ -1,6 +1,7 @@
 package raftnode
 
 import (
+	"cmp"
 	"time"
 
 	"trivet/raftnode/internal/groupcommit"
@@ -9,15 +10,18 @@ import (
 )
 
 // Background work (store/background.go) runs at full speed on an idle cluster. Beside other writes, a step
-// takes about half of a commit's latency. Writes are thus delayed in proportion to their latency, and a
-// saturated cluster still makes progress.
+// takes about as long to apply as to commit. Writes are thus delayed in proportion to their latency, a
+// follower of half the leader's speed keeps up, and a saturated cluster still makes progress.
 const (
 	// stepQuiet is how long after the last other write the cluster counts as idle.
 	stepQuiet = 250 * time.Millisecond
-	// latencyPerWork is twice the time of a unit of work.
-	latencyPerWork = 100 * time.Nanosecond
+	// assumedWorkNS is the time of a unit of work until it has been measured: twice what the meter
+	// intends. Ordinary documents take about 20.
+	assumedWorkNS = 100
 	// minStepWork expires about 200 keys.
 	minStepWork = 3 << 13
+	// maxLargeSteps is the number of steps between two of minStepWork, which reveal the commit latency.
+	maxLargeSteps = 7
 
 	// Below store.LevelMeter, only index builds are paced, by keys and with pauses.
 	latencyPerKey = 30 * time.Microsecond
@@ -25,12 +29,54 @@ const (
 	maxBuildPause = 10 * time.Millisecond
 )
 
+// stepCost is how long a step took to apply, and its work.
+type stepCost struct {
+	took time.Duration
+	work uint64
+}
+
 // stepPace sizes the steps of background work. It belongs to keepTime.
 type stepPace struct {
-	index     uint64 // of the last step, unless other entries came first
-	latency   time.Duration
-	ended     time.Time // the last step
-	busyUntil time.Time
+	index   uint64 // of the last step, unless other entries came first
+	latency time.Duration
+	// commit is the latency of a step without the time to apply it, or to wait for the one before.
+	commit time.Duration
+	workNS float64 // the recent time of a unit of work; 0 if unknown
+	// largeSteps counts the steps since the last one of minStepWork.
+	largeSteps int
+	ended      time.Time // the last step
+	busyUntil  time.Time
+}
+
+// work returns the size of a step beside other writes.
+func (p *stepPace) work() uint32 {
+	if p.largeSteps >= maxLargeSteps {
+		return minStepWork
+	}
+	return uint32(min(max(float64(p.commit)/cmp.Or(p.workNS, assumedWorkNS), minStepWork), store.MaxBackgroundWork))
+}
+
+// measure records a step that asked for so much work. Its cost is nil if it was not applied.
+func (p *stepPace) measure(work uint32, latency time.Duration, cost *stepCost) {
+	// One slow commit must not cause a large step.
+	if p.latency = min(latency, p.latency+p.latency/8+time.Millisecond/2); cost == nil {
+		return
+	}
+	// Followers that are short of CPU acknowledge a step only after applying the previous one. If that
+	// counted, each step would be larger than the last. So the estimate rises only after a small step.
+	if p.largeSteps == 0 {
+		p.commit = 2*p.commit + time.Millisecond/2
+	}
+	p.commit = min(p.commit, max(latency-cost.took, 0))
+	if p.largeSteps++; work == minStepWork {
+		p.largeSteps = 0
+	}
+	if cost.took == 0 || cost.work < minStepWork/2 {
+		p.workNS = 0 // the backlog has ended, and the next may be of another kind
+		return
+	}
+	old := cmp.Or(p.workNS, assumedWorkNS)
+	p.workNS = old + (float64(cost.took)/float64(cost.work)-old)/8
 }
 
 // tick proposes a step of background work, and waits until it is applied or given up. It returns false
@@ -46,7 +92,7 @@ func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
 	switch level := n.store.Level(); {
 	case !first && !time.Now().Before(pace.busyUntil):
 	case level >= store.LevelMeter:
-		expire.Work = uint32(min(max(pace.latency/latencyPerWork, minStepWork), store.MaxBackgroundWork))
+		expire.Work = pace.work()
 	case n.store.Building():
 		expire.BuildKeys = uint32(max(pace.latency/latencyPerKey, minBuildKeys))
 		if needed, _ := store.LevelOf(command); needed > level {
@@ -57,8 +103,7 @@ func (n *Node) tick(lead *groupcommit.Leadership, pace *stepPace) bool {
 	encoded, _ := command.MarshalVT() // cannot fail
 	start, before := time.Now(), n.store.Index()
 	proposed := n.awaitProposed(n.proposer.ProposeExpire(lead, encoded))
-	// One slow commit must not cause a large step.
-	pace.index, pace.latency = before+1, min(time.Since(start), pace.latency+pace.latency/8+time.Millisecond/2)
-	pace.ended = time.Now()
+	pace.measure(expire.Work, time.Since(start), n.lastStep.Swap(nil))
+	pace.index, pace.ended = before+1, time.Now()
 	return proposed
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"trivet/store"
 	"trivet/trivetpb"
 )
 
@@ -46,4 +47,33 @@ func TestSimIndexBuildYieldsOnlyToOtherWrites(t *testing.T) {
 		require.Greater(t, busy, 4*idle)
 		require.Less(t, interrupted, busy, "the build speeds up again")
 	})
+}
+
+func TestAStepTakesAsLongToApplyAsToCommit(t *testing.T) {
+	const commit = 3 * time.Millisecond
+	var pace stepPace
+	var last time.Duration
+	// longest returns the longest of so many steps. Each commit also waits for backlog times the previous step.
+	longest := func(steps int, commit, unit, backlog time.Duration) (longest time.Duration) {
+		for range steps {
+			work := pace.work()
+			took := time.Duration(work) * unit
+			pace.measure(work, commit+backlog*last+took, &stepCost{took, uint64(work)})
+			last, longest = took, max(longest, took)
+		}
+		return longest
+	}
+	settled := func(commit, unit, backlog time.Duration) time.Duration {
+		longest(100, commit, unit, backlog)
+		return longest(20, commit, unit, backlog)
+	}
+	for _, unit := range []time.Duration{15, 50, 20, 100} {
+		require.InEpsilon(t, commit, settled(commit, unit, 0), 0.05, "a unit takes %v", unit)
+	}
+	require.Less(t, max(longest(1, time.Second, 100, 0), longest(20, commit, 100, 0)), 5*commit/2, "one slow commit causes no large step")
+	require.Less(t, settled(commit, 20, 2), 3*commit/2, "nor does waiting for followers")
+	pace.measure(minStepWork, commit, &stepCost{time.Microsecond, 100})
+	require.LessOrEqual(t, longest(1, commit, assumedWorkNS, 0), commit, "the next backlog may cost more")
+	require.EqualValues(t, 1000*minStepWork, settled(commit, 1000, 0), "a slow member makes progress")
+	require.EqualValues(t, 20*store.MaxBackgroundWork, settled(time.Second, 20, 0))
 }
