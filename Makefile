@@ -148,6 +148,11 @@ bench-pool: trivet ## plot latency against load beside PostgreSQL, etcd and Redi
 bench-shop: trivet ## compare purchases, jobs and indexes with PostgreSQL: tools/bench/README.md (ARGS="-large 0")
 	cd tools/bench && $(GO) build -o ../../bin/bench-shop ./shop && exec ../../bin/bench-shop $(ARGS)
 
+.PHONY: bench-optimizations
+bench-optimizations: ## measure each optimization on and off: docs/design/optimizations.md (ARGS="-loads pool io-uring")
+	$(GO) run ./tools/mutants $(BIN)/mutants && $(GO) build -overlay $(BIN)/mutants/overlay.json -o $(BIN)/trivet-mutants ./cmd/trivet
+	cd tools/bench && $(GO) build -o ../../bin/bench-optimizations ./optimizations && exec ../../bin/bench-optimizations $(ARGS)
+
 .PHONY: pgo
 pgo: ## profile the members under the loads of bench-pool, for the compiler (cmd/trivet/release.pgo)
 	$(MAKE) bench-pool ARGS='-systems trivet,http -scenarios reads-16,zipf-64,shop-16,tls -turn 1s -profile $(CURDIR)/$(PGO) -out $(CURDIR)/bench-report/pgo'

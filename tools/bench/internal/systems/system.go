@@ -60,6 +60,8 @@ type Options struct {
 	Connections int
 	// NetHTTP calls Trivet through net/http instead of its Go client.
 	NetHTTP bool
+	// NoFastPath makes Trivet's Go client send its batches through net/http.
+	NoFastPath bool
 	// Bounded allows gets through Trivet's Go client to be 100 ms stale.
 	Bounded bool
 	// AnyMember makes etcd's client write through any member, so that it survives a failover.

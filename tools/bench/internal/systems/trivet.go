@@ -25,6 +25,8 @@ type Trivet struct {
 	Single bool
 	// Flags are added to trivet serve.
 	Flags []string
+	// Env is added to the environment.
+	Env []string
 }
 
 func (t Trivet) Version(ctx context.Context) (string, error) {
@@ -36,6 +38,7 @@ func (t Trivet) Version(ctx context.Context) (string, error) {
 func (t Trivet) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, t.Binary, args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "TRIVET_") })
+	cmd.Env = append(cmd.Env, t.Env...)
 	return cmd
 }
 

@@ -25,7 +25,7 @@ func (c *trivetCluster) Open(ctx context.Context, o Options) (Client, error) {
 }
 
 func (c *trivetCluster) goClient(ctx context.Context, o Options) (*client.Client, error) {
-	cfg := client.Config{Endpoints: c.Endpoints(), TLS: c.tls, Token: c.token}
+	cfg := client.Config{Endpoints: c.Endpoints(), TLS: c.tls, Token: c.token, DisableFastPath: o.NoFastPath}
 	if c.env.RoundTrip > 0 {
 		// The client is not told its zone. It discovers all members and must find the nearest.
 		routes := map[string]string{}
