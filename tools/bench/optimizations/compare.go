@@ -75,12 +75,12 @@ func (s *side) start(ctx context.Context, members systems.Trivet, clients system
 		return err
 	}
 	s.cleanups = append(s.cleanups, func() { os.RemoveAll(dir) })
-	if s.cluster, err = members.Start(ctx, systems.Env{Dir: dir}); err != nil {
+	if s.cluster, err = members.Start(ctx, systems.Env{Dir: dir, Secure: w.secure}); err != nil {
 		return err
 	}
 	s.cleanups = append(s.cleanups, s.cluster.Close)
 	for range 1 + w.reloads {
-		if err := s.cluster.Load(ctx, w.keys, w.valueBytes); err != nil {
+		if err := s.cluster.Load(ctx, w.keys, cmp.Or(w.firstBytes, w.valueBytes)); err != nil {
 			return err
 		}
 	}

@@ -41,13 +41,13 @@ func optimizations(unoptimized string) []optimization {
 		{name: "reuse", loads: "blobs recycled", members: patch("off-reuse")},
 		{name: "io-uring", loads: "pool serial blobs", members: systems.Trivet{Flags: []string{"--direct-io=false"}}},
 		{name: "gradual-removal", loads: "blobs", members: patch("off-gradual-removal")},
-		{name: "decoder", loads: "batches bulk", members: patch("off-decoder")},
-		{name: "buffers", loads: "batches blobs", members: patch("off-buffers")},
+		{name: "decoder", loads: "batches", members: patch("off-decoder")},
+		{name: "buffers", loads: "batches tls", members: patch("off-buffers")},
 		{name: "interleaving", loads: "bulk", members: patch("off-interleaving")},
 		{name: "timer-slack", loads: "pool", members: env("TRIVET_TIMER_SLACK=off")},
 		{name: "gomaxprocs", loads: "pool http serial", members: env("GOMAXPROCS=0")}, // the runtime's default
-		{name: "gogc", loads: "batches bulk", members: env("GOGC=100")},
-		{name: "defragmentation", loads: "bulk", members: patch("off-defragmentation")},
+		{name: "gogc", loads: "batches idle", members: env("GOGC=100")},
+		{name: "defragmentation", loads: "shrink", members: patch("off-defragmentation")},
 	}
 	if unoptimized != "" {
 		all = append(all, optimization{name: "pgo", loads: "pool batches", members: systems.Trivet{Binary: unoptimized}})

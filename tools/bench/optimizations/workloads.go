@@ -13,10 +13,12 @@ import (
 // A workload is a load and the cluster that it needs.
 type workload struct {
 	keys, valueBytes int
+	// firstBytes, if not zero, is the size of the values before the load.
+	firstBytes int
 	// reloads is how often the keys are written again before the load.
-	reloads int
-	clients int
-	netHTTP bool
+	reloads         int
+	clients         int
+	netHTTP, secure bool
 	// The load is an open loop at rate, or else a closed loop of callers.
 	rate, callers int
 	// puts is the share of puts. The other requests are gets.
@@ -34,12 +36,15 @@ type workload struct {
 var workloads = map[string]workload{
 	"pool":     {keys: 10_000, valueBytes: 256, clients: 16, rate: 4000, puts: 0.1},
 	"http":     {keys: 10_000, valueBytes: 256, clients: 1, netHTTP: true, callers: 64, puts: 0.1},
+	"tls":      {keys: 10_000, valueBytes: 4096, clients: 1, netHTTP: true, secure: true, callers: 64, puts: 0.1},
 	"batches":  {keys: 10_000, valueBytes: 256, clients: 1, callers: 256, puts: 1},
 	"serial":   {keys: 10_000, valueBytes: 256, clients: 1, callers: 1, puts: 1},
 	"buffered": {keys: 10_000, valueBytes: 256, clients: 1, callers: 1, puts: 1, flags: []string{"--direct-io=false"}},
 	"blobs":    {keys: 1000, valueBytes: 24 << 10, clients: 1, callers: 16, puts: 1, flags: []string{"--snapshot-bytes=64MiB"}, stretch: 2},
 	"recycled": {keys: 500, valueBytes: 16 << 10, reloads: 32, clients: 1, callers: 1, puts: 1, flags: []string{"--snapshot-bytes=64MiB", "--history-bytes=1MiB"}},
-	"bulk":     {keys: 500_000, valueBytes: 64, clients: 1, callers: 4, txn: 500, flags: []string{"--history-bytes=1MiB"}, rest: 15},
+	"shrink":   {keys: 300_000, firstBytes: 400, valueBytes: 64, clients: 1, callers: 4, txn: 500, flags: []string{"--history-bytes=1MiB"}, rest: 25},
+	"idle":     {keys: 200_000, valueBytes: 256, clients: 1, callers: 256, puts: 1, flags: []string{"--history-bytes=1MiB"}, rest: 25},
+	"bulk":     {keys: 1_000_000, valueBytes: 16, clients: 1, callers: 4, txn: 500},
 }
 
 // requests opens the clients of a side, and returns a source of random requests.
