@@ -10,7 +10,7 @@ import (
 
 // LogSave writes applied log entries to w, starting at fromIndex, or at the next new entry if
 // fromIndex is 0. Together with an earlier snapshot from SnapshotSave, they allow point-in-time
-// recovery, as in trivet backup. The format is described in docs/http-api.md; it starts with a
+// recovery, as in trivet backup. The format is described in internal/logstream; it starts with a
 // header even if there are no entries. On a secured cluster, LogSave requires an admin token.
 //
 // LogSave returns once it has written all entries acknowledged before the call, when wait (at most

@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"trivet/trivetpb"
 )
 
 // TestTableIsAMap compares the table with a Go map, while it grows to 40,000 keys and shrinks to
@@ -137,10 +135,6 @@ func TestKeysOfOneHash(t *testing.T) {
 	other.Head.Store(NewTombstone(nil, 1, 0, false))
 	table.Add(a)
 	require.Same(t, a, table.Find("a"))
-	put := func(key string) *trivetpb.Command {
-		return &trivetpb.Command{Command: &trivetpb.Command_Op{Op: &trivetpb.Op{Op: &trivetpb.Op_Put{Put: &trivetpb.PutOp{Key: []byte(key)}}}}}
-	}
-	table.Warm([]*trivetpb.Command{put("a"), put("b")})
 	table.Remove(a)
 	require.Nil(t, table.Find("a"))
 	require.Same(t, other, s.Like(hash))

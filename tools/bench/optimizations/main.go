@@ -43,7 +43,7 @@ func optimizations(unoptimized string) []optimization {
 		{name: "gradual-removal", loads: "blobs", members: patch("off-gradual-removal")},
 		{name: "decoder", loads: "batches", members: patch("off-decoder")},
 		{name: "buffers", loads: "batches tls", members: patch("off-buffers")},
-		{name: "interleaving", loads: "bulk", members: patch("off-interleaving")},
+		{name: "prefetch", loads: "lookups", members: patch("off-prefetch")},
 		{name: "timer-slack", loads: "pool", members: env("TRIVET_TIMER_SLACK=off")},
 		{name: "gomaxprocs", loads: "pool http serial", members: env("GOMAXPROCS=0")}, // the runtime's default
 		{name: "gogc", loads: "batches idle", members: env("GOGC=100")},

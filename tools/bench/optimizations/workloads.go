@@ -44,7 +44,7 @@ var workloads = map[string]workload{
 	"recycled": {keys: 500, valueBytes: 16 << 10, reloads: 32, clients: 1, callers: 1, puts: 1, flags: []string{"--snapshot-bytes=64MiB", "--history-bytes=1MiB"}},
 	"shrink":   {keys: 300_000, firstBytes: 400, valueBytes: 64, clients: 1, callers: 4, txn: 500, flags: []string{"--history-bytes=1MiB"}, rest: 25},
 	"idle":     {keys: 200_000, valueBytes: 256, clients: 1, callers: 256, puts: 1, flags: []string{"--history-bytes=1MiB"}, rest: 25},
-	"bulk":     {keys: 1_000_000, valueBytes: 16, clients: 1, callers: 4, txn: 500},
+	"lookups":  {keys: 1_000_000, valueBytes: 16, clients: 1, callers: 256},
 }
 
 // requests opens the clients of a side, and returns a source of random requests.
