@@ -221,7 +221,7 @@ generate: ## regenerate the protobuf code from trivetpb/trivet.proto
 	cd trivetpb && sed -i -E -f depth.sed trivet_vtproto.pb.go && gofmt -w trivet_vtproto.pb.go
 
 .PHONY: release
-release: ## build bin/release/trivet: static, reproducible, with git's version (VERSION=… outside of git)
+release: ## build bin/release/trivet: static and reproducible (VERSION=… overrides its version)
 	@mkdir -p $(BIN)/release
 	tools/scripts/package-build $(BIN)/release/trivet
 

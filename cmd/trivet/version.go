@@ -2,44 +2,48 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"trivet/cmd/trivet/internal/cli"
 )
 
-// release is the version of a release build, set by -ldflags "-X main.release=v1.2.3".
+// number is the release that this source is, or will become. docs/upgrade.md lists all of them.
+const number = "0.5"
+
+// release overrides the version, if it is set by -ldflags "-X main.release=v1.2.3".
 var release string
 
-// version returns the version of the program: that of the release, or of the module, or the commit
-// that it was built from.
+// version returns the version of the program.
 func version() string {
 	if release != "" {
 		return release
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "devel"
+	var module debug.Module
+	if info, ok := debug.ReadBuildInfo(); ok {
+		if module = info.Main; module.Replace != nil { // built within another module, by the URL of a repository
+			module = *module.Replace
+		}
 	}
-	module := &info.Main
-	if module.Replace != nil { // built within another module, by the URL of a repository
-		module = module.Replace
+	return versionOf(module.Version)
+}
+
+// untagged matches the time and commit in the pseudo-version that Go gives a commit without a tag.
+var untagged = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})(\+dirty)?$`)
+
+// versionOf returns the tag in a module version, or else the release number. The commit's time follows
+// the number, so that package managers can order the builds of one release.
+func versionOf(module string) string {
+	v := "v" + number + ".0"
+	if m := untagged.FindStringSubmatch(module); m != nil {
+		return v + "+" + m[1] + "." + m[2] + strings.Replace(m[3], "+", ".", 1)
 	}
-	if v := module.Version; v != "" && v != "(devel)" {
-		return v
-	}
-	settings := map[string]string{}
-	for _, s := range info.Settings {
-		settings[s.Key] = s.Value
-	}
-	v := "devel"
-	if commit := settings["vcs.revision"]; len(commit) >= 12 {
-		v += "-" + commit[:12]
-	}
-	if settings["vcs.modified"] == "true" {
-		v += "-modified"
+	if strings.HasPrefix(module, "v") {
+		return module
 	}
 	return v
 }
