@@ -32,6 +32,9 @@ func TestDocumentedCodeRuns(t *testing.T) {
 			require.NoError(t, err)
 			for _, block := range blocks.FindAllStringSubmatch(string(text), -1) {
 				found++
+				if strings.Contains(block[1], "\npackage main\n") {
+					continue // TestPages builds and runs whole programs
+				}
 				if !standsIn(sources, block[1]) {
 					t.Errorf("%s: no test or example has this:\n%s", page, block[1])
 				}

@@ -29,6 +29,24 @@ func Example_open() {
 	// Output: <nil>
 }
 
+// Store and read a document.
+func Example_document() {
+	type Team struct {
+		Size int `json:"size"`
+	}
+	ctx, c, done := recipe()
+	defer done()
+	var err error
+	teams := client.JSON[Team](c, "teams/")
+	_, err = teams.Put(ctx, "red", Team{Size: 4})
+	if err != nil {
+		log.Fatal(err)
+	}
+	team, err := teams.Get(ctx, "red")
+	fmt.Println(team.Value.Size, err)
+	// Output: 4 <nil>
+}
+
 // What became of a write that failed.
 func Example_outcome() {
 	ctx, cluster, done := recipe()

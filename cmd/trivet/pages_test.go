@@ -33,6 +33,12 @@ type scene struct {
 
 var pages = []page{
 	{file: "README.md"},
+	// Its service responds in plain text, also with errors.
+	{file: "docs/tutorial.md", begins: `curl() { command curl -sS "$@"; }`, scenes: map[string]scene{
+		"mkdir ../signup":   {before: `checkout=$(cd "$TESTDATA/../../../.." && pwd)`},
+		"go mod tidy":       {after: "curl 127.0.0.1:8081 && curl 127.0.0.1:8082 && go vet"},
+		"$ kill -9 $leader": {before: `leader=$(sed -n 's/.* pid \([0-9]*\) .*leader$/\1/p' "$top/cluster.log")`},
+	}},
 	{file: "docs/http-api.md", afterREADME: true},
 	{file: "docs/data.md", afterREADME: true},
 	{file: "docs/etcd.md", afterREADME: true},
@@ -203,6 +209,10 @@ func (p page) run(t *testing.T, s *pageShell) {
 			s.write("part.cfg", b.text+"\nlisten any\n    bind 127.0.0.1:8080\n")
 			s.run("haproxy -c -f part.cfg")
 		case "go":
+			if strings.Contains(b.text, "\npackage main\n") {
+				s.save(b)
+			}
+		case "js", "python": // make sdk-check runs them
 		default:
 			t.Errorf("nobody knows how to try a block of %s", b.language)
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"go/format"
 	"io"
 	"os"
 	"os/exec"
@@ -35,7 +36,10 @@ type pageShell struct {
 func openPageShell(t *testing.T, serviceb string) *pageShell {
 	dir, err := os.MkdirTemp("", "page") // t.TempDir is too long for HAProxy's socket
 	require.NoError(t, err)
-	t.Cleanup(func() { os.RemoveAll(dir) })
+	parent := dir
+	t.Cleanup(func() { os.RemoveAll(parent) })
+	dir = filepath.Join(parent, "trivet") // the tutorial creates a directory beside it
+	require.NoError(t, os.Mkdir(dir, 0o700))
 	s := &pageShell{t: t, dir: dir, ports: testports.Block(t), done: make(chan string)}
 	s.checkOut(serviceb)
 
@@ -155,6 +159,16 @@ func (s *pageShell) paste(b pageBlock) {
 	}
 	s.run(strings.Join(lines, ""))
 	requireAnswers(s.t, moved(b.text, s.ports), s.read("answers"))
+}
+
+// save writes a Go program's file, which its first line names, to the shell's current directory.
+func (s *pageShell) save(b pageBlock) {
+	s.t.Helper()
+	source, err := format.Source([]byte(b.text))
+	require.NoError(s.t, err)
+	require.Equal(s.t, string(source), b.text, "the code is not formatted")
+	s.write("saved", b.text)
+	s.run(`cp "$top/saved" ` + strings.Fields(b.text)[1])
 }
 
 // enter runs the commands of a console one by one, and requires what the page shows of their output.

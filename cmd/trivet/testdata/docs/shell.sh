@@ -2,6 +2,7 @@
 # FILE`: it runs them one after the other, each with its output in FILE.out, and names each once it
 # is through. The first command that fails ends it, but for files after `try`.
 set -eE -o pipefail
+top=$PWD # a page may change the directory
 trap 'echo "failed: $BASH_COMMAND"' ERR
 trap 'trap - EXIT ERR; set +e; end_all' EXIT
 
@@ -58,20 +59,20 @@ curl() {
     kill $!
     return
   fi
-  command curl -sS --fail-with-body "$@" | tee -a answers || shown_error $? || { echo "failed: curl $*" >&2; exit 1; }
+  command curl -sS --fail-with-body "$@" | tee -a "$top/answers" || shown_error $? || { echo "failed: curl $*" >&2; exit 1; }
 }
 
 # shown_error takes curl's exit status, which is 22 for an error response.
 shown_error() {
-  [ "$1" = 22 ] && [[ $(tail -n 1 answers) =~ \"status\":(4[0-9][0-9]) ]] && grep -q "# ${BASH_REMATCH[1]} {" "$current_task"
+  [ "$1" = 22 ] && [[ $(tail -n 1 "$top/answers") =~ \"status\":(4[0-9][0-9]) ]] && grep -q "# ${BASH_REMATCH[1]} {" "$current_task"
 }
 
 while read -r how file; do
-  : >answers
-  current_task=$PWD/$file
+  : >"$top/answers"
+  current_task=$top/$file
   case $how in
-    run) . "./$file" >"$file.out" 2>&1 </dev/null ;;
-    try) (. "./$file") >"$file.out" 2>&1 </dev/null || : ;;
+    run) . "$top/$file" >"$top/$file.out" 2>&1 </dev/null ;;
+    try) (. "$top/$file") >"$top/$file.out" 2>&1 </dev/null || : ;;
   esac
   echo "$file"
 done
