@@ -1,0 +1,46 @@
+package arch
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// guarantees returns the cells of the table in a page's section "Guarantees", without its header.
+func guarantees(t *testing.T, page string) (rows [][]string) {
+	text, err := os.ReadFile("../../" + page)
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(text), "\n## Guarantees\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	for line := range strings.Lines(section) {
+		if strings.HasPrefix(line, "|") {
+			rows = append(rows, strings.Split(line, "|")[1:])
+		}
+	}
+	require.Greater(t, len(rows), 2, page)
+	return rows[2:]
+}
+
+func TestEveryGuaranteeNamesItsTests(t *testing.T) {
+	tests, err := exec.Command("git", "-C", "../..", "grep", "-h", "^func Test", "--", "*_test.go").Output()
+	require.NoError(t, err)
+	mutants, err := os.ReadFile("../../tools/scripts/mutants")
+	require.NoError(t, err)
+	promised, tested := guarantees(t, "README.md"), guarantees(t, "docs/design/testing.md")
+	require.Len(t, tested, len(promised))
+	for i, row := range tested {
+		require.Equal(t, promised[i][0], row[0])
+		names := regexp.MustCompile(`Test\w+`).FindAllString(row[1], -1)
+		require.NotEmpty(t, names, row[0])
+		for _, name := range names {
+			require.True(t, strings.Contains(string(tests), "func "+name+"("), "there is no %s", name)
+		}
+		if name := strings.Trim(row[2], " `"); name != "" {
+			require.True(t, strings.Contains(string(mutants), `"`+name+" "), "there is no mutant %s", name)
+		}
+	}
+}
