@@ -19,9 +19,12 @@ import (
 // cluster is three members, a machine to restore to, and the backup process.
 type cluster struct {
 	binary, dir string
+	memoryBytes int // of each machine
 	fail        context.CancelCauseFunc
 	machines    [4]machine
 	kills       map[string]func() // by process name
+	processes   map[string]*os.Process
+	peakMiB     int // of any member in any step
 
 	config client.Config
 	client *client.Client
@@ -35,12 +38,12 @@ func url(i int) string  { return "https://" + host(i) + ":7071" }
 func (c *cluster) path(parts ...string) string { return filepath.Join(c.dir, filepath.Join(parts...)) }
 
 func (c *cluster) open(ctx context.Context) (err error) {
-	c.kills = map[string]func(){}
+	c.kills, c.processes = map[string]func(){}, map[string]*os.Process{}
 	if c.dir, err = os.MkdirTemp("", "trivet-soak-"); err != nil {
 		return err
 	}
 	for i := range c.machines {
-		if err := c.machines[i].create(c.dir, name(i)); err != nil {
+		if err := c.machines[i].create(c.dir, name(i), c.memoryBytes); err != nil {
 			return err
 		}
 	}
@@ -105,6 +108,7 @@ func (c *cluster) spawn(name string, args ...string) {
 			c.fail(fmt.Errorf("%s exited: %v", name, err))
 		}
 	}()
+	c.processes[name] = cmd.Process
 	c.kills[name] = func() {
 		killed.Store(true)
 		_ = cmd.Process.Kill() // it may have exited

@@ -24,7 +24,7 @@ func (c *cluster) usage(ctx context.Context) (usage, error) {
 		}
 		res.Body.Close()
 	}
-	m, err := c.metrics(ctx)
+	m, err := c.metrics(ctx, 0)
 	u := usage{m["go_memstats_heap_alloc_bytes"] / (1 << 20), m["go_goroutines"], m["process_open_fds"]}
 	if err == nil && min(u.heapMiB, u.goroutines, u.descriptors) == 0 {
 		return u, fmt.Errorf("a metric is missing: %v", u)
@@ -32,9 +32,9 @@ func (c *cluster) usage(ctx context.Context) (usage, error) {
 	return u, err
 }
 
-// metrics returns those of n1.
-func (c *cluster) metrics(ctx context.Context) (map[string]float64, error) {
-	res, err := c.get(ctx, url(0)+"/metrics")
+// metrics returns those of a member.
+func (c *cluster) metrics(ctx context.Context, member int) (map[string]float64, error) {
+	res, err := c.get(ctx, url(member)+"/metrics")
 	if err != nil {
 		return nil, err
 	}

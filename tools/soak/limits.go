@@ -29,7 +29,7 @@ func (c *cluster) exceedLimits(ctx context.Context, round int) error {
 	victim := 1 + round%2
 	var stalled *http.Response
 	for _, step := range []func() error{
-		func() error { return fill(ctx, writer, "the memory") },
+		func() error { return c.fill(ctx, writer, "the memory") },
 		func() error {
 			return eventually(ctx, "starting a download that is never read", func() (err error) {
 				stalled, err = c.get(ctx, url(0)+"/v1/kv?prefix=ballast/&limit=10000")
@@ -37,7 +37,7 @@ func (c *cluster) exceedLimits(ctx context.Context, round int) error {
 			})
 		},
 		func() error { return c.killLeader(ctx, victim) },
-		func() error { return overwrite(ctx, writer, memoryBytes) },
+		func() error { return overwrite(ctx, writer, c.memoryBytes) },
 		func() error {
 			stalled.Body.Close()
 			c.start(victim) // it loads a full state, and then installs another
@@ -45,8 +45,8 @@ func (c *cluster) exceedLimits(ctx context.Context, round int) error {
 		},
 		func() error { return empty(ctx, writer) },
 		func() error { return c.clutterDisks(ctx, writer) },
-		func() error { return fill(ctx, writer, "the free disk space") },
-		func() error { return overwrite(ctx, writer, diskBytes/4) },
+		func() error { return c.fill(ctx, writer, "the free disk space") },
+		func() error { return overwrite(ctx, writer, 160<<20) },
 		func() error { return c.killLeader(ctx, victim) },
 		func() error {
 			c.start(victim) // it replays its log
@@ -63,6 +63,10 @@ func (c *cluster) exceedLimits(ctx context.Context, round int) error {
 
 func (c *cluster) killLeader(ctx context.Context, i int) error {
 	defer c.kills[name(i)]()
+	return c.transferLeadership(ctx, i)
+}
+
+func (c *cluster) transferLeadership(ctx context.Context, i int) error {
 	return eventually(ctx, "transferring leadership", func() error {
 		_, err := c.client.TransferLeadership(ctx, name(i))
 		return err
@@ -86,8 +90,8 @@ func (c *cluster) clutterDisks(ctx context.Context, writer *client.Client) error
 		}
 	}
 	return eventually(ctx, "waiting for a lower quota", func() error {
-		m, err := c.metrics(ctx)
-		if quota := m["trivet_quota_bytes"]; err == nil && quota > diskBytes/10 {
+		m, err := c.metrics(ctx, 0)
+		if quota := m["trivet_quota_bytes"]; err == nil && quota > 64<<20 {
 			return fmt.Errorf("it is %.0f", quota)
 		}
 		return err
@@ -118,13 +122,17 @@ func putAll(ctx context.Context, c *client.Client, n int, key func(int) int) err
 }
 
 // fill adds keys until they are refused for the given cause.
-func fill(ctx context.Context, c *client.Client, cause string) error {
-	err := putAll(ctx, c, diskBytes/valueBytes, func(i int) int { return i })
-	if !errors.Is(err, client.ErrQuota) || !strings.Contains(err.Error(), "limited by "+cause) {
+func (c *cluster) fill(ctx context.Context, writer *client.Client, cause string) error {
+	err := putAll(ctx, writer, c.memoryBytes/valueBytes, func(i int) int { return i })
+	if !limitedBy(err, cause) {
 		return fmt.Errorf("expected a quota limited by %s, got: %v", cause, err)
 	}
 	log.Print("refused as expected: ", err)
 	return nil
+}
+
+func limitedBy(err error, cause string) bool {
+	return errors.Is(err, client.ErrQuota) && strings.Contains(err.Error(), "limited by "+cause)
 }
 
 func overwrite(ctx context.Context, c *client.Client, bytes int) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,21 +11,22 @@ import (
 	"syscall"
 )
 
-const memoryBytes, diskBytes = 512 << 20, 640 << 20
+// machine is a memory cgroup, its file that counts OOM kills, and a file system.
+type machine struct{ cgroup, events, disk string }
 
-// machine is a memory cgroup and a file system.
-type machine struct{ cgroup, disk string }
-
-func (m *machine) create(dir, name string) error {
-	parent, limit, swap := "/sys/fs/cgroup", "memory.max", "memory.swap.max"
+// create makes the disk just large enough for the quota that the memory allows.
+func (m *machine) create(dir, name string, memoryBytes int) error {
+	diskBytes := (2*memoryBytes - 320<<20) / 10 * 11 // docs/sizing.md, and a tenth for the file system
+	parent, limit, swap, events := "/sys/fs/cgroup", "memory.max", "memory.swap.max", "memory.events"
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return err
 	}
 	if v1 := regexp.MustCompile(`:memory:(.*)`).FindSubmatch(own); v1 != nil {
-		parent, limit, swap = "/sys/fs/cgroup/memory"+string(v1[1]), "memory.limit_in_bytes", "memory.swappiness"
+		parent, limit, swap, events = "/sys/fs/cgroup/memory"+string(v1[1]), "memory.limit_in_bytes", "memory.swappiness", "memory.oom_control"
 	}
 	m.cgroup, m.disk = filepath.Join(parent, filepath.Base(dir)+"-"+name), filepath.Join(dir, name)
+	m.events = filepath.Join(m.cgroup, events)
 	if err := os.Mkdir(m.cgroup, 0o755); err != nil {
 		return err
 	}
@@ -53,20 +55,22 @@ func (m *machine) clutter() string { return filepath.Join(m.disk, "clutter") }
 // growClutter takes some more disk space, as another program's log file would, and reports whether
 // the file has reached its size. It leaves space for a log segment.
 func (m *machine) growClutter() (done bool, err error) {
-	const step, size, keepFree = 4 << 20, 280 << 20, 76 << 20
+	const leastStep, leave, keepFree = 4 << 20, 332 << 20, 76 << 20
 	f, err := os.OpenFile(m.clutter(), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
 	info, err := f.Stat()
-	if err != nil || info.Size() >= size {
-		return true, err
-	}
 	var s syscall.Statfs_t
-	if err := syscall.Statfs(m.disk, &s); err != nil || s.Bavail*uint64(s.Bsize) < keepFree {
+	if err := errors.Join(err, syscall.Statfs(m.disk, &s)); err != nil {
 		return false, err
 	}
+	missing, spare := int64(s.Blocks)*int64(s.Bsize)-leave-info.Size(), int64(s.Bavail)*int64(s.Bsize)-keepFree
+	if missing <= 0 || spare < 0 {
+		return missing <= 0, nil
+	}
+	step := max(leastStep, min(missing, spare/8))
 	return false, execute("fallocate", "--length", strconv.FormatInt(info.Size()+step, 10), m.clutter())
 }
 

@@ -1,8 +1,14 @@
-// Command soak runs three secured members with 512 MiB of memory and a small disk each, under the
+// Command soak runs three secured members with little memory and a small disk each, under the
 // shop's workload and a continuous backup. In each round, writers try to exceed the memory and the
 // disk while members are killed. Then many clients send requests at the documented limits, beside
 // watchers and a held lock. It fails if a member stops, an acknowledged write or the lock is lost, a
 // member leaks resources, or the backup does not restore.
+//
+// With -values, it tests the memory factor instead, once. It fills the store to its automatic quota with
+// one kind of item, sends the large requests, changes every item, installs a snapshot over a full state,
+// kills the leader, and restores a backup in place. It prints the peak memory of each step:
+//
+//	make soak ARGS="-memory-mib 2048 -values documents"
 //
 // It needs root, for cgroups and loop devices. `make soak` runs it in its own namespaces.
 package main
@@ -15,6 +21,8 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -31,19 +39,25 @@ func main() {
 	// A renewal follows the entry before it in the log. Where three members saturate two CPUs and one disk, an
 	// entry of 16 MiB can take eight seconds.
 	lockTTL := flag.Duration("lock-ttl", 30*time.Second, "the TTL of the lock that must survive large requests")
+	memoryMiB := flag.Int("memory-mib", 512, "the memory of each member; at least 512")
+	values := flag.String("values", "", "test a full store of these once, instead of running rounds: "+strings.Join(loadNames, ", "))
 	flag.Parse()
+	if *memoryMiB < 512 || *values != "" && !slices.Contains(loadNames, *values) {
+		flag.Usage()
+		os.Exit(2)
+	}
 	log.SetFlags(log.Ltime)
-	if err := run(*binary, *duration, *lockTTL); err != nil {
+	if err := run(&cluster{binary: *binary, memoryBytes: *memoryMiB << 20}, *values, *duration, *lockTTL); err != nil {
 		log.Fatal("FAILED: ", err)
 	}
 }
 
-func run(binary string, duration, lockTTL time.Duration) (err error) {
+func run(c *cluster, values string, duration, lockTTL time.Duration) (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	c := &cluster{binary: binary, fail: fail}
+	c.fail = fail
 	defer func() {
 		err = errors.Join(context.Cause(ctx), err)
 		c.close(err != nil)
@@ -51,9 +65,17 @@ func run(binary string, duration, lockTTL time.Duration) (err error) {
 	if err := c.open(ctx); err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(c.checkOOM(), err) }()
 	s, err := openShop(ctx, c.client)
 	if err != nil {
 		return err
+	}
+	if values != "" {
+		if err := c.checkFullStore(ctx, s, values, lockTTL); err != nil {
+			return err
+		}
+		log.Printf("ok: a full store of %s peaked at %d of %d MiB", values, c.peakMiB, c.memoryBytes>>20)
+		return nil
 	}
 	var samples []usage
 	for round, end := 1, time.Now().Add(duration); ; round++ {
