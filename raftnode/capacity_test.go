@@ -19,16 +19,16 @@ func TestSimQuotaFollowsAQuorum(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			return s.leader().store.Stats().Settings.Quota() >> 20
 		}
-		require.EqualValues(s.t, 192, quotaMiB())
+		require.EqualValues(s.t, 128, quotaMiB())
 		s.crash("n3")
 		s.crash("n1")
 		s.crash("n2")
 		s.start("n1")
 		s.start("n2")
-		require.EqualValues(s.t, 192, quotaMiB(), "an absent voter still counts")
+		require.EqualValues(s.t, 128, quotaMiB(), "an absent voter still counts")
 		memory["n3"] = 2 << 30
 		s.start("n3")
-		require.EqualValues(s.t, 448, quotaMiB())
+		require.EqualValues(s.t, 384, quotaMiB())
 		index := s.leader().store.Index()
 		quotaMiB()
 		require.Equal(s.t, index, s.leader().store.Index(), "a steady cluster writes nothing")
@@ -70,6 +70,6 @@ func TestSimANewlyReadMemoryLimitWaitsForTheUpgrade(t *testing.T) {
 		}
 		require.EqualValues(s.t, 224, quotaMiB())
 		require.NoError(s.t, n.FinalizeUpgrade(s.t.Context()))
-		require.EqualValues(s.t, 64, quotaMiB())
+		require.EqualValues(s.t, 32, quotaMiB())
 	})
 }

@@ -109,6 +109,8 @@ const (
 	// LevelOneState is the first level at which all members drop a large state before they load the next,
 	// and spool a large staged file (loading.go). Only the admission of restores depends on it.
 	LevelOneState = 9
+	// LevelReserve raises automatic quotas, less what some items need beyond their size (reserve.go).
+	LevelReserve = 9
 )
 
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a

@@ -8,16 +8,13 @@ import (
 )
 
 // Some items take more memory than they count as live data, or will once their job fails. The difference
-// is the reserve. From LevelReserve, an automatic quota allows twice as much data as before, less the
+// is the reserve. From LevelReserve, an automatic quota allows up to twice as much data as before, less the
 // reserve, but never less than before (sizing.Capacity). Fixed, prefix and disk limits ignore the reserve.
 // So raising the level cannot fill a store.
 //
 // The reserve is derived from the keys and leases. TestHeapStaysWithinTheCharge compares it with the
 // heap. The constants are part of the state machine, and may change only with a feature level.
 const (
-	// LevelReserve is the first level at which members hold one state at a time, and keep a reserve.
-	LevelReserve = 9
-
 	// ttlHeapBytes is for a TTL, and dateHeapBytes for what a Unix time adds to that.
 	ttlHeapBytes, dateHeapBytes = 368, 64
 	// labelHeapBytes is for a job's group or unique key.

@@ -182,13 +182,15 @@ func TestTheReserveFollowsFromTheState(t *testing.T) {
 	}
 }
 
-// smallMemory has an automatic quota of 8 MiB below LevelReserve, and of 16 MiB from then on.
-const smallMemory = 160 << 20
+// smallMemory has an automatic quota of 68 MiB below LevelReserve, and of 72 MiB from then on. ballastBytes
+// stands for plain keys, which would take long to write.
+const smallMemory, ballastBytes = 400 << 20, 66 << 20
 
 func setAutomaticQuota(t *testing.T, s *Store, level uint64) {
 	quota := Stats{Settings: Settings{Level: level}}.CapacityOf(smallMemory, 0)
 	c := Capacity{QuotaBytes: quota, MemoryBytes: smallMemory, Automatic: true, LimitedBy: "the memory of the voters"}
 	apply(t, s, settingsEntry(&trivetpb.Settings{Level: level, HistoryRevisions: 1, Capacity: c.Proto()}))
+	s.state.totals.bytes += ballastBytes
 }
 
 func TestTheReserveRefusesNothingThatFitBefore(t *testing.T) {
@@ -202,14 +204,15 @@ func TestTheReserveRefusesNothingThatFitBefore(t *testing.T) {
 				setAutomaticQuota(t, s, level)
 			} else {
 				c := Capacity{MemoryBytes: smallMemory}
-				apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 17 << 20, HistoryRevisions: 1, Capacity: c.Proto()}))
+				apply(t, s, settingsEntry(&trivetpb.Settings{QuotaBytes: 73 << 20, HistoryRevisions: 1, Capacity: c.Proto()}))
+				s.state.totals.bytes += ballastBytes
 			}
 			return k.add(t, s, 1<<20, 100_000), s
 		}
 		before, old := accepted(LevelReserve-1, true)
 		after, s := accepted(LevelReserve, true)
-		require.Greater(t, after, before*3/2, k.name)
-		require.LessOrEqual(t, s.Stats().Bytes+s.Stats().ReservedBytes, uint64(16<<20), k.name)
+		require.Greater(t, after, before*2, k.name)
+		require.LessOrEqual(t, s.Stats().Bytes+s.Stats().ReservedBytes, uint64(72<<20), k.name)
 		require.Equal(t, old.state.lockQuota(), s.state.lockQuota())
 
 		before, _ = accepted(LevelReserve-1, false)
@@ -231,7 +234,7 @@ func TestTinyQueuesKeepTheirQuotaAndDrain(t *testing.T) {
 	require.Contains(t, do(t, s, putOp("k", strings.Repeat("v", 1000))).Problem.GetDetail(), "limited by the memory of the voters, of which jobs")
 	k.attempt(t, s, n, func(op *trivetpb.JobOp) { op.Error = []byte("failed") })
 	k.attempt(t, s, n, func(op *trivetpb.JobOp) { op.Action = trivetpb.JobOp_ACK })
-	require.Zero(t, s.Stats().Bytes)
+	require.EqualValues(t, ballastBytes, s.Stats().Bytes)
 }
 
 func TestFailingJobsLeaveTheRoomForOtherWrites(t *testing.T) {

@@ -18,6 +18,9 @@ const (
 
 	// baseMemory is for the program, its caches and its connections.
 	baseMemory = 128 << 20
+	// requestMemory is for the copies of the largest requests on their way through the log, which take as much
+	// on a small member as on a large one. Only memoryFactor is too tight to cover them.
+	requestMemory = 128 << 20
 	// idleMemory is the part of baseMemory that a member needs without clients.
 	idleMemory = 32 << 20
 	// memoryFactor is the memory per byte of live data and of its reserve. It covers one state with its
@@ -37,7 +40,7 @@ const (
 
 // MemoryFor returns the memory needed for an amount of live data and its reserve (store.Stats.ReservedBytes).
 func MemoryFor(data, reserved uint64) uint64 {
-	return baseMemory + min(baseFactor*data, memoryFactor*(data+min(reserved, baseFactor*data)))
+	return baseMemory + min(baseFactor*data, requestMemory+memoryFactor*(data+min(reserved, baseFactor*data)))
 }
 
 // DiskFor returns the disk space needed for an amount of live data.
@@ -61,7 +64,8 @@ func Capacity(memory, disk, reserved uint64) uint64 {
 	data := uint64(math.MaxUint64)
 	if memory > 0 {
 		usable := memory - min(memory, baseMemory)
-		data = max(usable/baseFactor, usable/memoryFactor-min(reserved, usable/memoryFactor))
+		withReserve := (usable - min(usable, requestMemory)) / memoryFactor
+		data = max(usable/baseFactor, withReserve-min(reserved, withReserve))
 	}
 	if disk >= MinDisk {
 		data = min(data, (disk-LogReserve)/diskFactor)

@@ -100,7 +100,7 @@ func TestARestartShortensTheHistoryOnlyForAQuorumsDisks(t *testing.T) {
 func TestAMillionOrdersFitInOneAndAHalfGiB(t *testing.T) {
 	now := store.Stats{Bytes: 585 << 20, Settings: store.Settings{QuotaBytes: sizing.MaxQuota, Level: store.LevelReserve}}
 	voters := []voterResources{{"n1", &trivetpb.Resources{MemoryLimitBytes: 1536 << 20}, true}}
-	require.EqualValues(t, 704<<20, plannedQuota(Policy{Automatic: true}, now, voters))
+	require.EqualValues(t, 640<<20, plannedQuota(Policy{Automatic: true}, now, voters))
 }
 
 func TestTheReserveTakesNothingFromAnUpgradedCluster(t *testing.T) {

@@ -42,6 +42,6 @@ func TestCapacity(t *testing.T) {
 	require.Contains(t, Capacity(Data{70 << 20, sizing.UnknownReserve}, 8<<30, memory, disk).Found, "--quota auto")
 	require.Equal(t, Warning, Capacity(Data{80 << 20, sizing.UnknownReserve}, 8<<30, memory, disk).Level, "a fixed quota hides nothing")
 	require.Equal(t, Warning, Capacity(Data{70 << 20, sizing.UnknownReserve}, 0, 0, 512<<20).Level)
-	require.Equal(t, OK, Capacity(Data{150 << 20, 0}, 8<<30, memory, 0).Level)
-	require.Equal(t, Warning, Capacity(Data{150 << 20, 30 << 20}, 8<<30, memory, 0).Level)
+	require.Equal(t, OK, Capacity(Data{100 << 20, 0}, 8<<30, memory, 0).Level)
+	require.Equal(t, Warning, Capacity(Data{100 << 20, 30 << 20}, 8<<30, memory, 0).Level)
 }
