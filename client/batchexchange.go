@@ -38,7 +38,23 @@ func (c *Client) exchangeQuery(ctx context.Context, n *node, r *request, limit t
 	defer c.directQueries.Add(-1)
 	x := new(h1.Exchange)
 	defer context.AfterFunc(ctx, func() { x.Interrupt(context.Cause(ctx)) })()
-	return c.exchangeDirectly(x, n, r, limit, timeLeft(ctx))
+	e, done := c.exchangeDirectly(x, n, r, limit, timeLeft(ctx))
+	if e != nil && ctx.Err() != nil {
+		c.reconnect(n)
+	}
+	return e, done
+}
+
+// reconnect replaces the connection that ended with a query's context. Otherwise queries whose deadlines
+// leave no time to connect would fail forever. It counts as a query meanwhile.
+func (c *Client) reconnect(n *node) {
+	c.directQueries.Add(1)
+	if c.background(func() {
+		defer c.directQueries.Add(-1)
+		c.batchConns.Prepare(n.Base)
+	}) != nil {
+		c.directQueries.Add(-1)
+	}
 }
 
 // exchangeDirectly is exchange over Client.batchConns. If these cannot take the request, it does nothing, and done is false.

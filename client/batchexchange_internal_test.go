@@ -3,6 +3,8 @@ package client
 import (
 	"bufio"
 	"context"
+	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"sync/atomic"
@@ -111,4 +113,61 @@ func TestDisableFastPathSendsBatchesThroughNetHTTP(t *testing.T) {
 			require.Equal(t, disabled, <-viaNetHTTP)
 		})
 	}
+}
+
+// Otherwise no such query would ever get a connection.
+func TestQueriesRecoverIfConnectingOutlastsTheirDeadline(t *testing.T) {
+	const deadline, response = 100 * time.Millisecond, 20 * time.Millisecond
+	for _, tc := range []struct {
+		connecting time.Duration
+		netHTTP    bool
+	}{{deadline * 3 / 2, true}, {deadline * 3 / 2, false}, {deadline - response/2, false}} {
+		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, err := Open(t.Context(), Config{Endpoints: []string{"http://a.test"}, DisableDiscovery: true, DisableFastPath: tc.netHTTP})
+				require.NoError(t, err)
+				defer func() { require.NoError(t, c.Close()) }()
+				dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+					select {
+					case <-time.After(tc.connecting):
+						return pipeToEmptyIndex(response), nil
+					case <-ctx.Done():
+						return nil, ctx.Err()
+					}
+				}
+				if c.ownTransport.DialContext = dial; c.batchConns != nil {
+					c.batchConns.Dial = dial
+				}
+				c.healthTransport.DialContext = dial
+				query := func() error {
+					defer time.Sleep(2 * deadline)
+					ctx, cancel := context.WithTimeout(t.Context(), deadline)
+					defer cancel()
+					_, err := c.QueryPage(ctx, "index", Query{})
+					return err
+				}
+				require.ErrorIs(t, query(), context.DeadlineExceeded)
+				require.NoError(t, query())
+				require.Zero(t, c.directQueries.Load())
+			})
+		})
+	}
+}
+
+// pipeToEmptyIndex returns a connection to a node that responds to each request with an empty page.
+func pipeToEmptyIndex(after time.Duration) net.Conn {
+	const page = `{"revision":1,"items":[]}`
+	conn, other := net.Pipe()
+	go func() {
+		for r := bufio.NewReader(other); ; {
+			req, err := http.ReadRequest(r)
+			if err != nil {
+				return
+			}
+			_, _ = io.Copy(io.Discard, req.Body)
+			time.Sleep(after)
+			_, _ = fmt.Fprintf(other, "HTTP/1.1 200 OK\r\nContent-Type: %s\r\nContent-Length: %d\r\n\r\n%s", jsonType, len(page), page)
+		}
+	}()
+	return conn
 }

@@ -115,6 +115,17 @@ func (cs *Conns) take(node *url.URL) *conn {
 	}
 }
 
+// Prepare tries to leave an idle connection to the node, and connects if there is none.
+func (cs *Conns) Prepare(node *url.URL) {
+	switch c := cs.take(node); {
+	case c == nil:
+	case c.conn == nil && c.connect(cs.ctx) != nil:
+		c.close()
+	default:
+		c.put()
+	}
+}
+
 // takeAny is take without the check that an idle connection is still of use.
 func (cs *Conns) takeAny(to address) *conn {
 	cs.mu.Lock()
