@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -33,19 +34,25 @@ func version() string {
 }
 
 // untagged matches the time and commit in the pseudo-version that Go gives a commit without a tag.
-var untagged = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})(\+dirty)?$`)
+var untagged = regexp.MustCompile(`[-.](\d{14}-[0-9a-f]{12}(\+dirty)?)$`)
 
-// versionOf returns the tag in a module version, or else the release number. The commit's time follows
-// the number, so that package managers can order the builds of one release.
+// versionOf returns a module version, with the release number in place of an earlier one. An untagged commit
+// is a prerelease, so that package managers order it by its time, and before the release's tag.
 func versionOf(module string) string {
 	v := "v" + number + ".0"
-	if m := untagged.FindStringSubmatch(module); m != nil {
-		return v + "+" + m[1] + "." + m[2] + strings.Replace(m[3], "+", ".", 1)
+	if m := untagged.FindStringSubmatch(module); m != nil && slices.Compare(majorMinor(module), majorMinor(v)) < 0 {
+		return v + "-" + m[1]
 	}
 	if strings.HasPrefix(module, "v") {
 		return module
 	}
 	return v
+}
+
+func majorMinor(version string) []int {
+	n := make([]int, 2)
+	_, _ = fmt.Sscanf(version, "v%d.%d", &n[0], &n[1]) // a missing number is 0
+	return n
 }
 
 func newVersion() *cobra.Command {
