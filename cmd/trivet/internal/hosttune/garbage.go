@@ -96,15 +96,21 @@ func BoundGarbage(ctx context.Context, phase func() Phase) {
 				set = percent
 			}
 			if giveBack {
-				// What lies in a sync.Pool outlives one collection. A large heap is not worth marking twice for that.
-				if share.seen.live < busyGarbage {
-					runtime.GC()
-				}
-				debug.FreeOSMemory()
+				releaseGarbage(share.seen.live)
 				share.saw(readHeap())
 			}
 		}
 	}()
+}
+
+// releaseGarbage collects a heap of so many live bytes, and returns the free memory to the system.
+func releaseGarbage(live uint64) {
+	// What lies in a sync.Pool outlives one collection. A large heap is not worth marking twice for that:
+	// the runtime collects again within two minutes.
+	if live < busyGarbage {
+		runtime.GC()
+	}
+	debug.FreeOSMemory()
 }
 
 // startShare returns the GC percentage during startup. Until the first collection after a restore, it

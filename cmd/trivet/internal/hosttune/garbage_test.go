@@ -134,6 +134,16 @@ func TestAnIdleNodeGivesMemoryBack(t *testing.T) {
 	}
 }
 
+func TestOnlyASmallIdleHeapIsCollectedTwice(t *testing.T) {
+	for live, want := range map[uint64]uint32{busyGarbage - 1: 2, busyGarbage: 1} {
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		releaseGarbage(live)
+		runtime.ReadMemStats(&after)
+		require.Equal(t, want, after.NumForcedGC-before.NumForcedGC, "%d live bytes", live)
+	}
+}
+
 // The runtime has the metrics that are asked for.
 func TestReadHeap(t *testing.T) {
 	runtime.GC()
