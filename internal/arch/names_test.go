@@ -39,6 +39,9 @@ func TestNamedFilesExist(t *testing.T) {
 	}
 	found := 0
 	for _, f := range files {
+		if f == "docs/tutorial.md" {
+			continue // it names the reader's files
+		}
 		text, err := os.ReadFile(filepath.Join(root, f))
 		if os.IsNotExist(err) {
 			continue // removed, and not committed yet
