@@ -72,6 +72,9 @@ func (f *fsm) apply(l *raft.Log) {
 		if err == nil && len(entry.Commands) == 1 && entry.Commands[0].GetExpire() != nil {
 			f.n.lastStep.Store(&stepCost{time.Since(start), f.n.store.Work()})
 		}
+		if err == nil {
+			f.n.logRestore(entry, results, start)
+		}
 		f.decoder.Reset()
 		if errors.Is(err, store.ErrStateLost) {
 			f.n.fail(fmt.Errorf("log entry %d: %w", l.Index, err))

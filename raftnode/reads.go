@@ -75,6 +75,9 @@ func (n *Node) AwaitRead(ctx context.Context, o ReadOptions) (Proof, error) {
 	if err == nil && n.store.Loading() { // the state was dropped during the wait
 		proof, err = Proof{}, store.NotLoaded()
 	}
+	if p, ok := err.(*trivetpb.Problem); ok && p.Code == trivetpb.Code_TIMEOUT && n.snaps.begun.Load() > n.store.Index() {
+		err = &trivetpb.Problem{Code: p.Code, Detail: "the read timed out while this member was receiving a snapshot: use another member"}
+	}
 	n.counters.read(proof, err)
 	return proof, err
 }

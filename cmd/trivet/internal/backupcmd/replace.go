@@ -2,6 +2,7 @@ package backupcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -73,6 +74,9 @@ func (f *replaceFlags) replaceState(cmd *cobra.Command, file *os.File, name stri
 	p := cli.NewProgress(stderr, "sent")
 	r, err := c.SnapshotRestore(ctx, file, p.Update)
 	p.End()
+	if errors.Is(err, client.ErrUnknown) {
+		fmt.Fprintln(stderr, "trivet: the restore may have been applied: wait until trivet status shows the members ready, then check the data or repeat it")
+	}
 	if err != nil {
 		return cli.WithStatus(cli.ExitUnserved, err)
 	}

@@ -105,8 +105,11 @@ func numbers(text string) map[string]uint64 {
 // memory compares the memory that the member may use with what its data needs.
 func (m machine) memory(pid int, data Data) (findings []Finding) {
 	if limit, needed := memlimit.Of(os.DirFS(m.root), pidOrSelf(pid)), sizing.MemoryFor(data.LiveBytes, data.ReservedBytes); limit > 0 {
-		findings = append(findings, judged("memory", fmt.Sprintf("the limit is %s; %s of data need %s", bytes(int64(limit)), bytes(int64(data.LiveBytes)), bytes(int64(needed))),
-			needed > limit, "add memory or delete keys; see docs/sizing.md"))
+		found := fmt.Sprintf("the limit is %s; %s of data need %s", bytes(int64(limit)), bytes(int64(data.LiveBytes)), bytes(int64(needed)))
+		if data.ReservedBytes != sizing.UnknownReserve && needed > sizing.MemoryFor(data.LiveBytes, 0) {
+			found += ", with a reserve of " + bytes(int64(data.ReservedBytes))
+		}
+		findings = append(findings, judged("memory", found, needed > limit, "add memory or delete keys; see docs/sizing.md"))
 	}
 	if status := numbers(m.read("proc", strconv.Itoa(pid), "status")); len(status) > 0 {
 		swapped := status["VmSwap"] << 10
