@@ -10,10 +10,13 @@ import (
 
 // Responses say how long a key has left. The member looks that up as it responds, so the figure is
 // not part of the replicated state, and a replay does not report the time of the first response.
+//
+// A member that is loading a snapshot omits the figure, as one that lags may. It still forwards writes,
+// and their responses must not wait for the load.
 
 // leaseRemainingMS returns the time until a lease ends: at least 1, or 0 if there is no such lease.
 func (s *Server) leaseRemainingMS(id uint64) uint64 {
-	if id == 0 {
+	if id == 0 || s.node.Store().Loading() {
 		return 0
 	}
 	lease, ok := s.node.Store().Lease(id)
@@ -28,6 +31,9 @@ func (s *Server) leaseRemainingMS(id uint64) uint64 {
 
 // keyRemainingMS is leaseRemainingMS for the current lease of a key.
 func (s *Server) keyRemainingMS(key []byte) uint64 {
+	if s.node.Store().Loading() {
+		return 0
+	}
 	it, _, _ := s.node.Store().Get(key)
 	return s.leaseRemainingMS(it.Lease)
 }
