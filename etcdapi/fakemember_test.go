@@ -52,6 +52,9 @@ func (n *fakeMember) Ready(uint64) []string {
 }
 
 func (n *fakeMember) AwaitRead(ctx context.Context, o raftnode.ReadOptions) (raftnode.Proof, error) {
+	if n.data.Loading() {
+		return raftnode.Proof{}, store.NotLoaded()
+	}
 	return raftnode.Proof{Consistency: o.Consistency, UnixMS: n.unixMS.Load()}, until(ctx, func() bool { return o.Consistency == raftnode.Stale || !n.cutOff.Load() })
 }
 

@@ -1,0 +1,77 @@
+package etcdapi
+
+import (
+	"bytes"
+	"io"
+	"strconv"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"trivet/store"
+	"trivet/trivetpb"
+)
+
+// whileLoading installs the member's own snapshot, and calls f between the drop and the load.
+func (v *virtualServer) whileLoading(t *testing.T, f func()) {
+	data := v.member.data
+	view, err := data.View(0)
+	require.NoError(t, err)
+	var file bytes.Buffer
+	require.NoError(t, view.WriteSnapshot(&file))
+	view.Close()
+	data.SetLoadOptions(store.LoadOptions{LargeBytes: 1, Dropped: func(func() int) { f() }})
+	require.NoError(t, data.Install(bytes.NewReader(file.Bytes()), func() (io.ReadCloser, error) { return io.NopCloser(&file), nil }))
+}
+
+// Clients resume after Unavailable, but give up a canceled watch.
+func TestAWatchThatIsBehindResumesAfterALoad(t *testing.T) {
+	withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+		const puts = 40
+		first := int64(v.member.data.Revision()) + 1
+		stream := v.watch(v.ctx, t, "k", first)
+		require.True(t, next(t, stream).Created)
+		for range puts { // more than the connection buffers
+			v.commit(t, &trivetpb.Command{Command: &trivetpb.Command_Op{Op: putOp(&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)})}})
+		}
+		synctest.Wait()
+		wanted := first
+		receive := func() error {
+			for wanted < first+puts {
+				r, err := stream.Recv()
+				if err != nil {
+					return err
+				}
+				require.False(t, r.Canceled, r.CancelReason)
+				for _, e := range r.Events {
+					require.Equal(t, wanted, e.Kv.ModRevision)
+					wanted++
+				}
+			}
+			return nil
+		}
+		v.whileLoading(t, func() { require.Equal(t, codes.Unavailable, status.Code(receive())) })
+		stream = v.watch(v.ctx, t, "k", wanted)
+		require.NoError(t, receive())
+	})
+}
+
+// A client resumes from the revision of the response to its create. That of a dropped state is usually compacted.
+func TestNoWatchIsCreatedDuringALoad(t *testing.T) {
+	for _, from := range []int64{0, 2} {
+		t.Run("from="+strconv.FormatInt(from, 10), func(t *testing.T) {
+			withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+				require.True(t, next(t, v.watch(v.ctx, t, "k", 0)).Created) // the member has caught up once
+				v.whileLoading(t, func() {
+					r, err := v.watch(v.ctx, t, "k", from).Recv()
+					require.Equal(t, codes.Unavailable, status.Code(err), r)
+				})
+				require.True(t, next(t, v.watch(v.ctx, t, "k", from)).Created)
+			})
+		})
+	}
+}
