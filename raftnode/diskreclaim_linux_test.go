@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,6 +19,8 @@ import (
 
 	"trivet/internal/sizing"
 	"trivet/raftnode/internal/disk"
+	"trivet/store"
+	"trivet/trivetpb"
 )
 
 // smallDisk is a single member on its own file system.
@@ -32,7 +35,7 @@ type smallDisk struct {
 // onSmallDisk has no Sizing, so no periodic check frees space first or refuses the writes.
 func onSmallDisk(t *testing.T) smallDisk { return onSmallDiskWith(t, nil) }
 
-func onSmallDiskWith(t *testing.T, sized *Sizing) smallDisk {
+func onSmallDiskWith(t *testing.T, sized *Sizing, changes ...func(*Config)) smallDisk {
 	dir := t.TempDir()
 	if err := syscall.Mount("trivet-test", dir, "tmpfs", 0, fmt.Sprint("size=", sizing.MinDisk)); err != nil {
 		t.Skipf("mounting a small file system needs root: %v", err)
@@ -46,6 +49,9 @@ func onSmallDiskWith(t *testing.T, sized *Sizing) smallDisk {
 				(*f)()
 			}
 			return space.Bytes()
+		}
+		for _, change := range changes {
+			change(c)
 		}
 	})
 	d.Node = n
@@ -224,4 +230,30 @@ func TestATransferThatCannotFitIsRefusedUnread(t *testing.T) {
 	unread, err := receive(50)
 	require.ErrorContains(t, err, "it needs 55 MiB of disk space")
 	require.Equal(t, 50, unread)
+}
+
+func TestASpoolGivesWayOnAFullDisk(t *testing.T) {
+	for name, c := range map[string]struct {
+		freeMiB, fileMiB, leftMiB int64
+	}{
+		"both fit":                {90, 20, 70},
+		"the log needs a segment": {100, 70, 36},
+		"the spool fills it":      {10, 20, 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := onSmallDiskWith(t, nil, func(c *Config) { withLargeStates(c, func(*loadFaults) {}) })
+			require.Eventually(t, func() bool { return d.store.Level() >= store.LevelOneState }, time.Minute, time.Millisecond)
+			d.leave(c.freeMiB)
+			for i := range uint64(c.fileMiB) {
+				chunk := &trivetpb.RestoreChunk{Upload: 1, Offset: i << 20, Data: bytes.Repeat([]byte{byte(i)}, 1<<20)}
+				require.True(t, propose(t.Context(), d.Node, chunk), "chunk %d: %v", i, d.Err())
+			}
+			free, _ := disk.SpaceOf(d.dir).Bytes()
+			require.InDelta(t, c.leftMiB, free>>20, 3, "free MiB")
+			view, err := d.store.View(0)
+			require.NoError(t, err)
+			defer view.Close()
+			require.NoError(t, view.WriteSnapshot(io.Discard), "it checks every chunk")
+		})
+	}
 }

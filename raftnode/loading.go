@@ -65,7 +65,7 @@ func (n *Node) openSpool() (store.SpoolFile, error) {
 	f, err := os.CreateTemp(n.cfg.DataDir, "restore-*.tmp")
 	if err == nil {
 		if err = os.Remove(f.Name()); err == nil {
-			return f, nil
+			return n.disk.Spool(f), nil
 		}
 		err = errors.Join(err, f.Close(), os.Remove(f.Name())) // Windows removes no open file
 	}

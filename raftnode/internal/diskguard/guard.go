@@ -62,6 +62,7 @@ type Guard struct {
 	check    chan struct{} // requests a measurement; capacity 1
 	appended atomic.Uint64
 	view     atomic.Pointer[store.View] // of the snapshot being written
+	spool    atomic.Pointer[spool]      // the latest one
 	quota    atomic.Pointer[userQuota]
 	rescuing atomic.Bool // the log needs the space of snapshots
 
@@ -133,7 +134,7 @@ func (g *Guard) keepBudget() {
 		m.free, m.size = g.space()
 		if walk {
 			log, snapshots := g.usage()
-			available[samples%len(available)] = m.free + log + snapshots + g.cfg.Store.SpooledBytes()
+			available[samples%len(available)] = m.free + log + snapshots + g.spooledBytes()
 			m.available, m.log = slices.Max(available[:]), log
 			if w := g.cfg.WAL; w != nil {
 				m.log = minus(log, w.SpareBytes())

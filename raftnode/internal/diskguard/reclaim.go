@@ -13,9 +13,10 @@ import (
 // right before they use it. In order of priority, space goes to:
 //
 //  1. The next log segment, without which the member stops.
-//  2. The snapshot being written, without which the log cannot be compacted.
-//  3. A superseded snapshot that is still being sent to a follower.
-//  4. The previous snapshot and spare log files.
+//  2. The spool of a staged backup, which may not fit in memory.
+//  3. The snapshot being written, without which the log cannot be compacted.
+//  4. A superseded snapshot that is still being sent to a follower.
+//  5. The previous snapshot and spare log files.
 
 const reclaimPoll = 10 * time.Millisecond
 
@@ -89,6 +90,7 @@ func (g *Guard) rescueSegment(cause error) {
 		if g.reclaim(func() uint64 { return sizing.SegmentBytes + CheckBytes }, true, time.Until(deadline)) || g.ctx.Err() != nil {
 			return
 		}
+		g.evictSpool()
 		if round == 0 {
 			retrying = time.Now()
 		} else if time.Since(retrying) > g.cfg.Timeout/4 {
