@@ -47,9 +47,17 @@ demo-shop: trivet ## run the example shop, lose an instance, the leader and the 
 	tools/scripts/demo-shop
 
 # The longest packages go first, so that none runs alone at the end. Tests of processes often wait: on two cores a third package uses that time.
+GO_TEST = $(GO) test -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
+LONG_PACKAGES = ./raftnode ./cmd/trivet ./client ./httpapi ./store ./etcdapi ./cmd/trivet/internal/backup
+LONG_TESTS = ^($(shell paste -s -d '|' tools/scripts/long-tests))$$
+
 .PHONY: test
-test: ## run all tests (`make check` vets them)
-	$(GO) test -vet=off -timeout 30m $(if $(filter 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3) ./raftnode ./cmd/trivet ./client ./httpapi ./store ./...
+test: ## run the tests, except for the long scenarios (`make check` vets them)
+	$(GO_TEST) -skip '$(LONG_TESTS)' $(LONG_PACKAGES) ./...
+
+.PHONY: test-long
+test-long: ## run the long scenarios, which tools/scripts/long-tests lists
+	$(GO_TEST) -run '$(LONG_TESTS)' $(LONG_PACKAGES)
 
 .PHONY: check
 check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and imports
