@@ -50,7 +50,7 @@ func TestBudget(t *testing.T) {
 // The budget stays quiet on a disk of the documented size, even with a full store that does not compress.
 func TestARecommendedDiskLimitsNothing(t *testing.T) {
 	for quota := uint64(64 * MiB); quota <= sizing.MaxQuota; quota += 16 * MiB {
-		size, state := sizing.DiskFor(quota), quota+sizing.History(quota, quota)
+		size, state := sizing.DiskFor(quota), quota+sizing.History(quota, quota, quota)
 		threshold := sizing.SnapshotBytes(DefaultLogBytes, 0, size)
 		log := (threshold*5/4/sizing.SegmentBytes + 2) * sizing.SegmentBytes
 		b := plan(measurement{
