@@ -69,6 +69,10 @@ check: ## run gofmt, vet and staticcheck; check other platforms, go.mod and impo
 	$(GO) mod tidy -diff
 	$(GO) test -count=1 ./internal/arch
 
+.PHONY: shell-check
+shell-check: ## run ShellCheck on the scripts that are newer than release 0.4; add yours here
+	shellcheck --severity=warning deploy/nginx/upstream.sh examples/pool-instance.sh tools/scripts/sdk-check tools/scripts/sdk-tools
+
 .PHONY: race
 race: ## run the tests under the race detector, with fewer simulated clusters
 	TRIVET_SIM_SEEDS=0+2 $(GO) test -race -timeout 20m ./...
