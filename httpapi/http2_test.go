@@ -50,13 +50,14 @@ func TestHTTP2(t *testing.T) {
 
 // A thousand watches take one connection, and hear of what they follow and of their
 // progress.
-func TestAThousandWatchesOverOneConnection(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{ProgressInterval: 300 * time.Millisecond})
-	client := http2Client(t, 0)
+func TestAThousandWatchesOverOneConnection(t *testing.T) { synctest.Test(t, thousandWatches) }
+
+func thousandWatches(t *testing.T) {
+	d := virtualHTTP2(t, Config{ProgressInterval: 300 * time.Millisecond}, 0)
 	const n = 1000
 	var watches []*watchReader
 	for i := range n {
-		watches = append(watches, openWatch(t, client, d.addr, fmt.Sprintf("key=k%d", i), "Accept: application/x-protobuf"))
+		watches = append(watches, d.watch(fmt.Sprintf("key=k%d", i), "Accept: application/x-protobuf"))
 		require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, watches[i].in).Type)
 	}
 	require.EqualValues(t, 1, d.srv.conns.Load())
@@ -84,14 +85,15 @@ func TestAThousandWatchesOverOneConnection(t *testing.T) {
 
 // One of a hundred watches of a connection that is not read holds up none of the
 // others. It is cut off, alone.
-func TestAStalledWatchAmongOthersOfItsConnection(t *testing.T) {
-	d := openDoor(t, newSoloNode(), Config{WriteTimeout: 2 * time.Second})
-	client := http2Client(t, 16<<10)
-	stalled := openWatch(t, client, d.addr, "prefix=k", "Accept: application/x-protobuf")
+func TestAStalledWatchAmongOthersOfItsConnection(t *testing.T) { synctest.Test(t, stalledAmongOthers) }
+
+func stalledAmongOthers(t *testing.T) {
+	d := virtualHTTP2(t, Config{WriteTimeout: 2 * time.Second, ProgressInterval: time.Hour}, 16<<10)
+	stalled := d.watch("prefix=k", "Accept: application/x-protobuf")
 	const writes, bytes = 100, 5000 // many times the window
 	var reading sync.WaitGroup
 	for range 99 {
-		w := openWatch(t, client, d.addr, "prefix=k", "Accept: application/x-protobuf")
+		w := d.watch("prefix=k", "Accept: application/x-protobuf")
 		require.Equal(t, trivetpb.WatchFrame_SYNCED, protoFrame(t, w.in).Type)
 		reading.Go(func() {
 			last := uint64(0)
@@ -353,10 +355,10 @@ func TestFirstRequestWhileDrainingOverHTTP2(t *testing.T) {
 }
 
 // virtualHTTP2 serves HTTP/2 on an in-memory network, for tests in virtual time.
-func virtualHTTP2(t *testing.T) *door {
-	d := &door{t: t, node: newSoloNode(), addr: "localhost", client: http2Client(t, 64<<10)}
+func virtualHTTP2(t *testing.T, cfg Config, window int) *door {
+	d := &door{t: t, node: newSoloNode(), addr: "localhost", client: http2Client(t, window)}
 	var err error
-	d.srv, err = New(d.node, Config{})
+	d.srv, err = New(d.node, cfg)
 	require.NoError(t, err)
 	l := bufconn.Listen(1 << 20)
 	go d.srv.Serve(l)
@@ -367,7 +369,7 @@ func virtualHTTP2(t *testing.T) *door {
 
 func TestLockWaitOutlastsWriteTimeoutOverHTTP2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := virtualHTTP2(t)
+		d := virtualHTTP2(t, Config{}, 64<<10)
 		require.Equal(t, http.StatusOK, d.do("POST", "/v1/locks/l", "").status)
 		require.Equal(t, "locked", d.do("POST", "/v1/locks/l", `{"wait":"5m"}`).problem(t).Code)
 	})
@@ -375,7 +377,7 @@ func TestLockWaitOutlastsWriteTimeoutOverHTTP2(t *testing.T) {
 
 func TestUnreadResponseIsDroppedOverHTTP2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := virtualHTTP2(t)
+		d := virtualHTTP2(t, Config{}, 64<<10)
 		d.node.put(t, "k", strings.Repeat("v", 1<<20))
 		for _, path := range []string{"/v1/kv/k", "/v1/openapi.json"} {
 			resp, err := d.client.Get("http://localhost" + path)
@@ -390,7 +392,7 @@ func TestUnreadResponseIsDroppedOverHTTP2(t *testing.T) {
 // Some clients read the response only after they have sent the whole body.
 func TestRejectedBodyIsDiscardedOverHTTP2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := virtualHTTP2(t)
+		d := virtualHTTP2(t, Config{}, 64<<10)
 		for size, discarded := range map[int]bool{4 << 20: true, lingerBodyBytes + 1: false} {
 			body := bytes.NewReader(make([]byte, size))
 			req, err := http.NewRequest("PUT", "http://localhost/v1/kv/k", body)

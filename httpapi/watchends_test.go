@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -84,7 +85,7 @@ func TestWatchEndsWithItsNode(t *testing.T) {
 // openStalled opens a watch and does not read from it.
 func (d *door) openStalled(query string) net.Conn {
 	d.t.Helper()
-	nc, err := net.Dial("tcp", d.addr)
+	nc, err := d.connect(d.t.Context(), "tcp", d.addr)
 	require.NoError(d.t, err)
 	d.t.Cleanup(func() { nc.Close() })
 	watchers := d.node.data.Watchers()
@@ -96,11 +97,13 @@ func (d *door) openStalled(query string) net.Conn {
 
 // One that falls behind hears that it did, after everything that it was still
 // given; writes and others go on meanwhile.
-func TestWatchThatFallsBehind(t *testing.T) {
+func TestWatchThatFallsBehind(t *testing.T) { synctest.Test(t, watchFallsBehind) }
+
+func watchFallsBehind(t *testing.T) {
 	node := newSoloNode()
 	_, err := node.apply(nil, &trivetpb.Settings{HistoryRevisions: 2})
 	require.NoError(t, err)
-	d := openDoor(t, node, Config{})
+	d := openVirtualDoor(t, node, Config{})
 	slow := d.openStalled("key=k")
 	fast := d.watch("key=k")
 	require.Equal(t, "synced", fast.next().Type)
