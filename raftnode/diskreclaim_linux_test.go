@@ -209,27 +209,70 @@ func TestAMemberIsFullUntilItsFailedSnapshotFits(t *testing.T) {
 	require.Eventually(t, fullIs(false), time.Minute, 10*time.Millisecond)
 }
 
+// receive transfers a leader's snapshot of the given MiB, and discards it.
+func (d smallDisk) receive(mib int) (unread int, err error) {
+	data := bytes.NewReader(make([]byte, mib<<20))
+	release, err := d.snaps.receive(&raft.InstallSnapshotRequest{
+		SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: 100, LastLogTerm: 1, Size: data.Size(),
+		Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+	}, data)
+	if err == nil {
+		release()
+	}
+	return data.Len() >> 20, err
+}
+
 func TestATransferThatCannotFitIsRefusedUnread(t *testing.T) {
 	d := onSmallDisk(t)
 	require.NoError(t, d.begin(20).Close())
 	require.NoError(t, d.begin(0).Close())
 	d.leave(20)
-	receive := func(mib int) (unread int, err error) {
-		data := bytes.NewReader(make([]byte, mib<<20))
-		release, err := d.snaps.receive(&raft.InstallSnapshotRequest{
-			SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: 100, LastLogTerm: 1, Size: data.Size(),
-			Configuration: raft.EncodeConfiguration(raft.Configuration{}),
-		}, data)
-		if err == nil {
-			release()
-		}
-		return data.Len() >> 20, err
-	}
-	_, err := receive(30)
+	_, err := d.receive(30)
 	require.NoError(t, err, "the previous snapshot gives way")
-	unread, err := receive(50)
+	unread, err := d.receive(50)
 	require.ErrorContains(t, err, "it needs 55 MiB of disk space")
 	require.Equal(t, 50, unread)
+}
+
+// onSpoolingDisk returns a member that spools every staged file.
+func onSpoolingDisk(t *testing.T) smallDisk {
+	d := onSmallDiskWith(t, nil, func(c *Config) { withLargeStates(c, func(*loadFaults) {}) })
+	require.Eventually(t, func() bool { return d.store.Level() >= store.LevelOneState }, time.Minute, time.Millisecond)
+	return d
+}
+
+func (d smallDisk) stage(mib int64) {
+	for i := range uint64(mib) {
+		chunk := &trivetpb.RestoreChunk{Upload: 1, Offset: i << 20, Data: bytes.Repeat([]byte{byte(i)}, 1<<20)}
+		require.True(d.t, propose(d.t.Context(), d.Node, chunk), "chunk %d: %v", i, d.Err())
+	}
+}
+
+func (d smallDisk) freeMiB() uint64 {
+	free, _ := disk.SpaceOf(d.dir).Bytes()
+	return free >> 20
+}
+
+// A member that falls behind during an upload never applies its end.
+func TestASpoolGivesWayToTheLeadersSnapshot(t *testing.T) {
+	d := onSpoolingDisk(t)
+	d.stage(8)
+	d.leave(8)
+	_, err := d.receive(2)
+	require.NoError(t, err)
+	_, err = d.receive(20)
+	require.ErrorIs(t, err, syscall.ENOSPC)
+	require.LessOrEqual(t, d.freeMiB(), uint64(8), "it stays if its space is not needed, or not enough")
+	_, err = d.receive(12)
+	require.NoError(t, err)
+}
+
+func TestCloseReleasesTheSpool(t *testing.T) {
+	d := onSpoolingDisk(t)
+	before := d.freeMiB()
+	d.stage(8)
+	closeNode(t, d.Node)
+	require.GreaterOrEqual(t, d.freeMiB(), before-2)
 }
 
 func TestASpoolGivesWayOnAFullDisk(t *testing.T) {
@@ -241,15 +284,10 @@ func TestASpoolGivesWayOnAFullDisk(t *testing.T) {
 		"the spool fills it":      {10, 20, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			d := onSmallDiskWith(t, nil, func(c *Config) { withLargeStates(c, func(*loadFaults) {}) })
-			require.Eventually(t, func() bool { return d.store.Level() >= store.LevelOneState }, time.Minute, time.Millisecond)
+			d := onSpoolingDisk(t)
 			d.leave(c.freeMiB)
-			for i := range uint64(c.fileMiB) {
-				chunk := &trivetpb.RestoreChunk{Upload: 1, Offset: i << 20, Data: bytes.Repeat([]byte{byte(i)}, 1<<20)}
-				require.True(t, propose(t.Context(), d.Node, chunk), "chunk %d: %v", i, d.Err())
-			}
-			free, _ := disk.SpaceOf(d.dir).Bytes()
-			require.InDelta(t, c.leftMiB, free>>20, 3, "free MiB")
+			d.stage(c.fileMiB)
+			require.InDelta(t, c.leftMiB, d.freeMiB(), 3, "free MiB")
 			view, err := d.store.View(0)
 			require.NoError(t, err)
 			defer view.Close()

@@ -13,7 +13,7 @@ import (
 // right before they use it. In order of priority, space goes to:
 //
 //  1. The next log segment, without which the member stops.
-//  2. The spool of a staged backup, which may not fit in memory.
+//  2. The spool of a staged backup, which may not fit in memory. It gives way to the leader's snapshot.
 //  3. The snapshot being written, without which the log cannot be compacted.
 //  4. A superseded snapshot that is still being sent to a follower.
 //  5. The previous snapshot and spare log files.
@@ -116,8 +116,13 @@ func (g *Guard) PrepareTransfer(bytes uint64) error {
 	if g.PrepareSnapshot(need()); g.reclaim(need, true, g.cfg.Timeout) {
 		return nil
 	}
+	least := bytes + snapshotOverheadBytes // without the margin, which a member that is behind may never get
 	free, _ := g.space()
-	if free >= bytes+snapshotOverheadBytes { // without the margin, which a member that is behind may never get
+	if free < least && free+g.spooledBytes() >= least { // only this snapshot can end the upload here
+		g.evictSpool()
+		free, _ = g.space()
+	}
+	if free >= least {
 		return nil
 	}
 	g.schedule.dueAfter(slackBytes) // a snapshot of its own may free enough of the log
