@@ -51,7 +51,7 @@ func (c *Client) reconnect(n *node) {
 	c.directQueries.Add(1)
 	if c.background(func() {
 		defer c.directQueries.Add(-1)
-		c.batchConns.Prepare(n.Base)
+		c.batchConns.Add(n.Base)
 	}) != nil {
 		c.directQueries.Add(-1)
 	}

@@ -3,10 +3,12 @@ package client
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -139,15 +141,22 @@ func TestQueriesRecoverIfConnectingOutlastsTheirDeadline(t *testing.T) {
 					c.batchConns.Dial = dial
 				}
 				c.healthTransport.DialContext = dial
-				query := func() error {
+				query := func(concurrent int) error {
 					defer time.Sleep(2 * deadline)
 					ctx, cancel := context.WithTimeout(t.Context(), deadline)
 					defer cancel()
-					_, err := c.QueryPage(ctx, "index", Query{})
-					return err
+					errs := make([]error, concurrent)
+					var wg sync.WaitGroup
+					for i := range errs {
+						wg.Go(func() { _, errs[i] = c.QueryPage(ctx, "index", Query{}) })
+					}
+					wg.Wait()
+					return errors.Join(errs...)
 				}
-				require.ErrorIs(t, query(), context.DeadlineExceeded)
-				require.NoError(t, query())
+				require.ErrorIs(t, query(1), context.DeadlineExceeded)
+				require.NoError(t, query(1))
+				_ = query(3) // two of them find no connection
+				require.NoError(t, query(3))
 				require.Zero(t, c.directQueries.Load())
 			})
 		})

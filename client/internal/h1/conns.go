@@ -115,11 +115,14 @@ func (cs *Conns) take(node *url.URL) *conn {
 	}
 }
 
-// Prepare tries to leave an idle connection to the node, and connects if there is none.
-func (cs *Conns) Prepare(node *url.URL) {
-	switch c := cs.take(node); {
+// Add tries to make one more idle connection to the node. Those that are idle now may be too few for the next burst.
+func (cs *Conns) Add(node *url.URL) {
+	cs.mu.Lock()
+	c := cs.reserve(address{node.Scheme, node.Host})
+	cs.mu.Unlock()
+	switch {
 	case c == nil:
-	case c.conn == nil && c.connect(cs.ctx) != nil:
+	case c.connect(cs.ctx) != nil:
 		c.close()
 	default:
 		c.put()
@@ -130,14 +133,20 @@ func (cs *Conns) Prepare(node *url.URL) {
 func (cs *Conns) takeAny(to address) *conn {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
-	n := cs.nodes[to]
-	if n == nil {
-		n = &nodeConns{address: to}
-	}
-	if last := len(n.idle) - 1; last >= 0 {
+	if n := cs.nodes[to]; n != nil && len(n.idle) > 0 {
+		last := len(n.idle) - 1
 		c := n.idle[last]
 		n.idle[last], n.idle = nil, n.idle[:last]
 		return c
+	}
+	return cs.reserve(to)
+}
+
+// reserve returns a connection that is not connected yet; nil if the maximum exists. The caller must hold cs.mu.
+func (cs *Conns) reserve(to address) *conn {
+	n := cs.nodes[to]
+	if n == nil {
+		n = &nodeConns{address: to}
 	}
 	if cs.closed || n.count >= cs.maxPerNode {
 		return nil
