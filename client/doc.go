@@ -85,7 +85,8 @@
 //
 // A session expires after a minute without contact, and when the cluster is restored from a
 // snapshot. Writes in flight then fail with [ErrSessionExpired], which matches ErrUnknown and
-// cannot be resolved. Unsent and later writes use a new session. The client renews its session
+// cannot be resolved. So can the first writes after a restore, since the client cannot tell whether
+// they preceded it. Unsent and later writes use a new session. The client renews its session
 // while a write is in flight or unresolved, and closes it after 30 seconds without writes.
 //
 // If the cluster is recovered after a loss of quorum (trivet recover), the client moves to the
