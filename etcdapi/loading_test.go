@@ -75,3 +75,40 @@ func TestNoWatchIsCreatedDuringALoad(t *testing.T) {
 		})
 	}
 }
+
+// A quiet watch would otherwise resume from its last event, which may have been compacted long ago.
+func TestAStreamThatALoadEndsAdvancesItsQuietWatches(t *testing.T) {
+	for name, busy := range map[string]bool{"by a new watch": false, "by a watch that is behind": true} {
+		t.Run(name, func(t *testing.T) {
+			withVirtualServer(t, securedOnly, func(t *testing.T, v *virtualServer) {
+				stream := v.watch(v.ctx, t, "quiet", 0)
+				quiet := next(t, stream)
+				create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}}
+				if busy {
+					require.NoError(t, stream.Send(create))
+					require.True(t, next(t, stream).Created)
+					for range 40 { // more than the connection buffers
+						v.commit(t, &trivetpb.Command{Command: &trivetpb.Command_Op{Op: putOp(&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)})}})
+					}
+				}
+				revision := v.put(t, "other")
+				synctest.Wait()
+				v.whileLoading(t, func() {
+					if !busy {
+						require.NoError(t, stream.Send(create))
+					}
+					r, err := stream.Recv()
+					for ; err == nil; r, err = stream.Recv() {
+						if r.WatchId == quiet.WatchId {
+							quiet = r
+						} else {
+							require.NotEmpty(t, r.Events, "a watch that is behind must not advance")
+						}
+					}
+					require.Equal(t, codes.Unavailable, status.Code(err))
+					require.Equal(t, revision, quiet.Header.Revision)
+				})
+			})
+		})
+	}
+}

@@ -191,7 +191,7 @@ func (w *watcher) deliver(events parts, t taken) (err error) {
 func (w *watcher) fail(p *trivetpb.Problem) error {
 	w.close()
 	if p.Code == trivetpb.Code_NOT_FRESH {
-		return errorOf(w.stream.ctx, p)
+		return w.stream.endForLoad(errorOf(w.stream.ctx, p))
 	}
 	end := &pb.WatchResponse{Header: w.stream.srv.headerNow(), WatchId: w.id, Canceled: true}
 	if p.Code == trivetpb.Code_COMPACTED {
