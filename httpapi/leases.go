@@ -99,6 +99,9 @@ func (c *call) awaitFreshness() *trivetpb.Problem {
 	if p := c.reserveList(); p != nil {
 		return p
 	}
+	if c.srv.node.Store().Loading() { // the drop of a state frees the memory that the list may have waited for
+		return store.NotLoaded()
+	}
 	c.revision = c.srv.node.Store().Revision()
 	return nil
 }

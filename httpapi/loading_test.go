@@ -5,11 +5,13 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -58,6 +60,8 @@ func TestAMemberWithoutAStateRespondsAtOnce(t *testing.T) {
 			{"PATCH /v1/kv/doc", `{"a":1}`, ok},
 			{"POST /v1/txn", `{"then":[{"op":"put","key":"a","value":""},{"op":"get","key":"n"}]}`, ok},
 			{"POST /v1/batch", `{"ops":[{"op":"add","key":"n","delta":1}]}`, ok},
+			{"POST /v1/queues/q/receive", `{}`, ok},
+			{"POST /v1/queues/q/receive", `{"wait":"1s"}`, notFresh}, // it would not see the jobs that are ready
 			{"GET /v1/status", "", ok},
 			{"GET /metrics", "", ok},
 			{"GET /v1/kv/doc", "", notFresh},
@@ -77,5 +81,36 @@ func TestAMemberWithoutAStateRespondsAtOnce(t *testing.T) {
 			}
 			cancel()
 		}
+	})
+}
+
+// A drop ends the responses that hold memory, so the lists that wait for it continue while there is no state.
+func TestAListThatWaitedForMemoryDoesNotWaitForALoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newSoloNode()
+		n.put(t, "k", "makes the state large")
+		s, err := New(n, Config{})
+		require.NoError(t, err)
+		for range freeResponseBytes/listEntryBytes + 1 {
+			s.ServeHTTP(httptest.NewRecorder(), limitsRequest("POST", "/v1/leases", `{"ttl":"1m"}`))
+		}
+		view, err := n.data.View(0)
+		require.NoError(t, err)
+		var file bytes.Buffer
+		require.NoError(t, view.WriteSnapshot(&file))
+		view.Close()
+
+		require.True(t, s.results.Take("", s.results.Limit()))
+		w := httptest.NewRecorder()
+		go s.ServeHTTP(w, limitsRequest("GET", "/v1/leases?limit=1000"))
+		synctest.Wait()
+		n.data.SetLoadOptions(store.LoadOptions{LargeBytes: 1, Dropped: func(func() int) {
+			s.results.Release("", s.results.Limit())
+			time.Sleep(time.Minute)
+		}})
+		require.NoError(t, n.data.Install(bytes.NewReader(file.Bytes()), func() (io.ReadCloser, error) { return io.NopCloser(&file), nil }))
+		synctest.Wait()
+		require.Equal(t, http.StatusServiceUnavailable, w.Code)
+		require.Contains(t, w.Body.String(), "not_fresh")
 	})
 }
