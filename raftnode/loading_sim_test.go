@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -151,7 +152,9 @@ func TestSimAllMembersLoadARestoreAtOnce(t *testing.T) {
 	for _, slowest := range []string{"leader", "follower"} {
 		t.Run(slowest, func(t *testing.T) {
 			var last atomic.Pointer[Node]
+			logger, logged := logToFile(t)
 			runSim(t, 3, func(c *Config) {
+				c.Logger = logger
 				withLargeStates(c, func(f *loadFaults) {
 					if time.Sleep(12 * time.Second); f.node == last.Load() { // virtual
 						time.Sleep(6 * time.Second) // virtual
@@ -180,6 +183,7 @@ func TestSimAllMembersLoadARestoreAtOnce(t *testing.T) {
 				require.True(t, <-done)
 				for _, n := range s.up() {
 					require.Empty(t, n.Ready(0))
+					require.Equal(t, 1, strings.Count(logged(), `msg="restored a backup" node=`+n.ID()+" keys="))
 					v, err := simGet(n, "k", time.Second)
 					require.NoError(t, err)
 					require.Equal(t, "backup", v)

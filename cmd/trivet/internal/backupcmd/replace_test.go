@@ -2,6 +2,12 @@ package backupcmd
 
 import (
 	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -77,6 +83,29 @@ func TestARestoreNamesTheClusterThatItReplaces(t *testing.T) {
 	cluster, err := s.Cluster(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, fmt.Sprintf("trivet: about to replace cluster %s at %s, which has 7 keys\n", cluster.ID, s.endpoint), s.restore(file))
+}
+
+func TestARestoreWithoutAResponseSaysWhatToDo(t *testing.T) {
+	s := newSite(t)
+	target, err := url.Parse(s.endpoint)
+	require.NoError(t, err)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			_, _ = io.Copy(io.Discard, r.Body)
+			panic(http.ErrAbortHandler)
+		}
+		response := httptest.NewRecorder()
+		forward.ServeHTTP(response, r)
+		maps.Copy(w.Header(), response.Header())
+		w.Header().Del("Content-Length")
+		w.WriteHeader(response.Code)
+		_, _ = io.WriteString(w, strings.ReplaceAll(response.Body.String(), target.Host, r.Host)) // or discovery bypasses the proxy
+	}))
+	defer proxy.Close()
+	status, stderr := execute(t, NewSnapshot(), nil, io.Discard, "restore", s.save(), "--yes", "--endpoints", proxy.URL)
+	require.NotZero(t, status)
+	require.Contains(t, stderr, "the restore may have been applied: wait until trivet status")
 }
 
 func TestTokensComeBackOnlyOnRequest(t *testing.T) {

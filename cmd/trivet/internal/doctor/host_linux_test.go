@@ -1,12 +1,15 @@
 package doctor
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"trivet/internal/sizing"
 )
 
 // findings returns what is wrong with a machine that has these files, by what was examined.
@@ -52,6 +55,13 @@ func TestTheMachine(t *testing.T) {
 		"open files": Warning, "huge pages": OK,
 	}, findings(t, files, all(1<<30)))
 	require.Equal(t, OK, findings(t, files, all(100<<20))["memory"])
+	findings(t, files, func(m machine) []Finding {
+		require.Contains(t, fmt.Sprint(m.memory(7, Data{1 << 30, 100 << 20})), ", with a reserve of "+bytes(100<<20))
+		for _, data := range []Data{{1 << 30, 0}, {1 << 30, sizing.UnknownReserve}, {1 << 20, 1 << 20}} {
+			require.NotContains(t, fmt.Sprint(m.memory(7, data)), "reserve", "it is unknown, or adds nothing")
+		}
+		return nil
+	})
 	require.Empty(t, findings(t, nil, all(1<<30)), "what cannot be read is left out")
 }
 
