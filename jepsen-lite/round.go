@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"trivet/jepsen-lite/check"
@@ -239,6 +240,8 @@ func (r *round) done() check.Done {
 			if c.Type == history.OK {
 				d.OK[name]++
 				share.OK++
+			} else if name == "token" && strings.HasPrefix(c.Error, "401 ") {
+				d.Operations[name]-- // this workload uses revoked tokens on purpose
 			}
 			d.ByF[name+" "+c.F] = share
 			for _, e := range r.events {
