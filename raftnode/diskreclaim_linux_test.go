@@ -267,12 +267,15 @@ func TestASpoolGivesWayToTheLeadersSnapshot(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestCloseReleasesTheSpool(t *testing.T) {
+// A view may still read the spool, so Close leaves it to the garbage collector.
+func TestAViewOfAStagedFileOutlivesClose(t *testing.T) {
 	d := onSpoolingDisk(t)
-	before := d.freeMiB()
-	d.stage(8)
+	d.stage(2)
+	view, err := d.store.View(0)
+	require.NoError(t, err)
+	defer view.Close()
 	closeNode(t, d.Node)
-	require.GreaterOrEqual(t, d.freeMiB(), before-2)
+	require.NoError(t, view.WriteSnapshot(io.Discard))
 }
 
 func TestASpoolGivesWayOnAFullDisk(t *testing.T) {

@@ -238,7 +238,6 @@ func (n *Node) Close(ctx context.Context) error {
 		n.tasks.join()
 		n.logs.Close(errStopped) // for callers of ReadLog
 		n.storage.close()
-		n.disk.CloseSpool()
 		close(stopped)
 	}()
 	hung := time.NewTimer(n.cfg.DiskTimeout + n.cfg.Timing.RPC)

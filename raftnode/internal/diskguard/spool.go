@@ -41,13 +41,6 @@ func (g *Guard) spooledBytes() uint64 {
 	return g.cfg.Store.SpooledBytes()
 }
 
-// CloseSpool releases the spool of an unfinished upload. The state machine must have stopped.
-func (g *Guard) CloseSpool() {
-	if s := g.spool.Load(); s != nil {
-		_ = s.Close() // the next start stages the file again
-	}
-}
-
 func (g *Guard) evictSpool() {
 	if s := g.spool.Load(); s != nil {
 		s.mu.Lock()
