@@ -263,7 +263,7 @@ func TestStalledRequests(t *testing.T) {
 	m.fault = func(_ http.ResponseWriter, r *http.Request) bool {
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
-		return true
+		panic(http.ErrAbortHandler) // returning would send a 200, which a client that is closing its connection may still read
 	}
 	require.ErrorContains(t, create(to, "p", []byte("x")), "the transfer stalled")
 	_, err := to.Open(t.Context(), "o")
