@@ -271,6 +271,7 @@ func (r *search) whileDropped(f *loadFaults) {
 		name = oneOf(r.rnd, name, "read error")
 	}
 	r.t.Logf("%s on %s between the drop and the load", name, id)
+	r.lastLoadFault.Store(time.Now().UnixNano())
 	r.restarting.Go(func() {
 		defer func() { <-r.machines[id] }()
 		<-n.Done()

@@ -165,6 +165,7 @@ type search struct {
 	// Until loadFaultsUntil, members may fail while they load. restarting has the goroutines that restart them.
 	loadFaultsUntil atomic.Pointer[time.Time]
 	restarting      sync.WaitGroup
+	lastLoadFault   atomic.Int64 // in Unix nanoseconds
 
 	mu      sync.Mutex
 	secured map[string]bool // members that start with a certificate even without plan.tls

@@ -49,7 +49,8 @@ func (r *search) recoveryLimit() time.Duration {
 }
 
 // requireRecovery fails the test if a check fails after the recovery limit. It returns once all have passed for a while, which
-// for some seeds is long enough to see a member that relapses.
+// for some seeds is long enough to see a member that relapses. The limit counts from the last fault, since a slow member is
+// replaced only beside a healthy quorum.
 func (r *search) requireRecovery() {
 	struck, limit := time.Now(), r.recoveryLimit()
 	steady := r.scaled(oneOf(r.rnd, steadyTime, steadyTime, steadyTime, recoveryTime+steadyTime))
@@ -62,7 +63,7 @@ func (r *search) requireRecovery() {
 		applied = append(applied, highest)
 		if failures := r.check(applied[max(0, len(applied)-4)]); len(failures) > 0 {
 			lastFailure = time.Now()
-			require.Less(r.t, began.Sub(struck), limit, "the cluster has not recovered:\n%s\n%s", strings.Join(failures, "\n"), r.describe())
+			require.Less(r.t, min(began.Sub(struck), began.Sub(time.Unix(0, r.lastLoadFault.Load()))), limit, "the cluster has not recovered:\n%s\n%s", strings.Join(failures, "\n"), r.describe())
 		}
 	}
 }
