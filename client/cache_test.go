@@ -191,8 +191,10 @@ func TestCacheOfAMemberThatIsCutOff(t *testing.T) {
 // A cache keeps its promise under load, while members are killed, paused and cut off. Every read
 // sees all that was acknowledged a maximum age before it began, all that the client itself has
 // written, and never less than an earlier read.
-func TestCacheIsNeverStalerThanItsMaxAge(t *testing.T) {
-	cluster, ctx := trivettest.Start(t), within(t)
+func TestCacheIsNeverStalerThanItsMaxAge(t *testing.T) { inBubble(t, cacheIsNeverStaler) }
+
+func cacheIsNeverStaler(t *testing.T, cluster *trivettest.Cluster) {
+	ctx := within(t)
 	const maxAge, writes, writers = 50 * time.Millisecond, 120, 3
 	// acked is when each number of a writer was acknowledged; newest is the last one.
 	var acked [writers]sync.Map
@@ -201,7 +203,7 @@ func TestCacheIsNeverStalerThanItsMaxAge(t *testing.T) {
 	done := make(chan struct{})
 	faults := make(chan int, writes)
 	for w := range writers {
-		c := open(t, client.Config{Endpoints: cluster.Endpoints()})
+		c := open(t, cluster.Config())
 		k, err := c.Cache(ctx, client.Prefix("n/"), client.WithMaxAge(maxAge))
 		require.NoError(t, err)
 		key := fmt.Sprint("n/", w)
@@ -220,11 +222,12 @@ func TestCacheIsNeverStalerThanItsMaxAge(t *testing.T) {
 				if w == 0 {
 					faults <- n
 				}
+				time.Sleep(5 * time.Millisecond) // virtual
 			}
 		})
 		reading.Go(func() {
 			var seen [writers]int64
-			tick := time.NewTicker(2 * time.Millisecond) // so that the cluster gets some of the processors
+			tick := time.NewTicker(2 * time.Millisecond)
 			defer tick.Stop()
 			for {
 				select {
