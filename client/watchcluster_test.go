@@ -15,6 +15,20 @@ import (
 	"trivet/trivettest"
 )
 
+func TestAWatchStartsThoughAllMembersAreSlow(t *testing.T) {
+	inBubble(t, func(t *testing.T, cluster *trivettest.Cluster) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		cluster.Fail(trivettest.AnyMember, trivettest.Delay(5*time.Second), trivettest.To("GET /v1/watch"), trivettest.Times(1000))
+		for f, err := range cluster.Client().Watch(ctx, client.Key("k")) {
+			require.NoError(t, err)
+			require.Equal(t, client.FrameSynced, f.Kind)
+			return
+		}
+		t.Fatal("the watch ended without a frame")
+	})
+}
+
 func TestWatch(t *testing.T) {
 	c, ctx := open(t, client.Config{Endpoints: endpoints(t)}), within(t)
 	first, err := c.Put(ctx, "watch/\xff", []byte("\xfe"))

@@ -62,6 +62,8 @@ type ending int
 const (
 	// brokeOff: with an error.
 	brokeOff ending = iota
+	// notOpened: with an error, before the node sent a stream.
+	notOpened
 	// stopped: the caller broke off.
 	stopped
 	// joinFeed: the watch can continue with the group's feed.
@@ -146,7 +148,9 @@ rounds:
 					return nil
 				}
 			}
-			if time.Since(began) > stableAfter {
+			// Like a read, a watch that is starting waits longer in each round, in case all members are slow. One that
+			// resumes keeps short timeouts, to notice the end of an outage soon.
+			if time.Since(began) > stableAfter && (how != notOpened || w.synced) {
 				past, round, otherNodes, asked = attemptLog{}, -1, true, 0
 				break nodes
 			}
@@ -182,7 +186,7 @@ func (w *watch) request() *request {
 }
 
 // follow reads the frames of one node and gives them to visit. There is an error only with
-// brokeOff.
+// brokeOff and notOpened.
 //
 // Close waits for connecting and reading, both of which end with the client, but not for visit,
 // which may be what calls Close.
@@ -192,7 +196,7 @@ func (w *watch) follow(ctx context.Context, n *node, r *request, timeout time.Du
 		return r.noAnswer(n, true, err), brokeOff
 	}
 	if e != nil {
-		return e, brokeOff
+		return e, notOpened
 	}
 	defer s.close()
 	defer w.c.members.Monitor(n, &failover.Wait{Member: s.header.Get("Trivet-Node"), Every: maxCheckPause, Move: func() { s.abort(errElsewhere) }})()
