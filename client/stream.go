@@ -227,19 +227,32 @@ func (s *streams) turn(ctx context.Context, n *node) (done func(), err error) {
 		turn = make(chan struct{}, 1)
 		s.turns[address] = turn
 	}
-	for _, a := range s.open {
-		if a == address && n.HTTP2.Load() == http2Proven {
-			s.mu.Unlock()
-			return func() {}, nil
-		}
-	}
 	s.mu.Unlock()
+	if s.connected(n, address) {
+		return func() {}, nil
+	}
 	select {
 	case turn <- struct{}{}:
-		return func() { <-turn }, nil
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+	if s.connected(n, address) { // otherwise all that have waited would take a round trip each, in turn
+		<-turn
+		return func() {}, nil
+	}
+	return func() { <-turn }, nil
+}
+
+// connected reports whether there is a connection to a node that has responded over HTTP/2.
+func (s *streams) connected(n *node, address string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, a := range s.open {
+		if a == address {
+			return n.HTTP2.Load() == http2Proven
+		}
+	}
+	return false
 }
 
 // sendStream is send for an answer that is read as it arrives. If there are several such answers,
