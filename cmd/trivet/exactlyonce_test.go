@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -71,8 +72,12 @@ func TestPlainWritesAreAppliedOnce(t *testing.T) {
 		if leader = dev.leader(); leader == through {
 			break
 		}
+		elections := func() int { return strings.Count(dev.output(), "is the leader now") } // the restarted member may win
+		held := elections()
 		require.NoError(t, syscall.Kill(dev.nodePID(t, leader), syscall.SIGKILL))
-		require.NoError(t, poll(func() bool { return dev.leader() != leader || t.Failed() }))
+		err := poll(func() bool { return elections() > held || t.Failed() })
+		require.NoError(t, err, dev.output())
+		t.Logf("killed %s; %s leads", leader, dev.leader())
 	}
 	before := added.Load()
 	require.NoError(t, poll(func() bool { return added.Load() > before+200 || t.Failed() }))
