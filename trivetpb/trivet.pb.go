@@ -845,7 +845,7 @@ func (x HelloReply_Code) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HelloReply_Code.Descriptor instead.
 func (HelloReply_Code) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{99, 0}
 }
 
 type MembershipRequest_Change int32
@@ -912,7 +912,7 @@ func (x MembershipRequest_Change) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MembershipRequest_Change.Descriptor instead.
 func (MembershipRequest_Change) EnumDescriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126, 0}
+	return file_trivet_proto_rawDescGZIP(), []int{127, 0}
 }
 
 // Item is a key-value pair at a revision. The fields have the same meaning as in etcd.
@@ -9115,7 +9115,9 @@ type Hello struct {
 	// seen is the latest progress that the caller has seen of the called member.
 	Seen *Progress `protobuf:"bytes,26,opt,name=seen,proto3" json:"seen,omitempty"`
 	// terms is ProgressRecord.terms of the caller.
-	Terms         []*Progress `protobuf:"bytes,27,rep,name=terms,proto3" json:"terms,omitempty"`
+	Terms []*Progress `protobuf:"bytes,27,rep,name=terms,proto3" json:"terms,omitempty"`
+	// introductions is ProgressRecord.introductions of the caller.
+	Introductions []*Introduction `protobuf:"bytes,28,rep,name=introductions,proto3" json:"introductions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9234,6 +9236,102 @@ func (x *Hello) GetTerms() []*Progress {
 	return nil
 }
 
+func (x *Hello) GetIntroductions() []*Introduction {
+	if x != nil {
+		return x.Introductions
+	}
+	return nil
+}
+
+// Introduction is a leader's signed statement that it is making a member a voter.
+type Introduction struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Incarnation string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// key is the hex SHA-256 of the member's public key.
+	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// config_index is a committed configuration that includes both the member and the signer.
+	ConfigIndex uint64 `protobuf:"varint,4,opt,name=config_index,json=configIndex,proto3" json:"config_index,omitempty"`
+	// signer is the leader's public key, as a SubjectPublicKeyInfo in DER.
+	Signer []byte `protobuf:"bytes,5,opt,name=signer,proto3" json:"signer,omitempty"`
+	// signature covers the cluster ID and the first four fields.
+	Signature     []byte `protobuf:"bytes,6,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Introduction) Reset() {
+	*x = Introduction{}
+	mi := &file_trivet_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Introduction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Introduction) ProtoMessage() {}
+
+func (x *Introduction) ProtoReflect() protoreflect.Message {
+	mi := &file_trivet_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Introduction.ProtoReflect.Descriptor instead.
+func (*Introduction) Descriptor() ([]byte, []int) {
+	return file_trivet_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *Introduction) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Introduction) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
+}
+
+func (x *Introduction) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *Introduction) GetConfigIndex() uint64 {
+	if x != nil {
+		return x.ConfigIndex
+	}
+	return 0
+}
+
+func (x *Introduction) GetSigner() []byte {
+	if x != nil {
+		return x.Signer
+	}
+	return nil
+}
+
+func (x *Introduction) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 type HelloReply struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// refused is the reason for a rejection, or empty if the caller is accepted.
@@ -9262,13 +9360,16 @@ type HelloReply struct {
 	Progress *Progress `protobuf:"bytes,31,opt,name=progress,proto3" json:"progress,omitempty"`
 	// progress_notices is true if the member can report that it is still receiving or handling a request.
 	ProgressNotices bool `protobuf:"varint,32,opt,name=progress_notices,json=progressNotices,proto3" json:"progress_notices,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// admitted is true if the configuration at config_index is not older than the responder's own admission. Release 0.5
+	// and earlier omit it.
+	Admitted      bool `protobuf:"varint,33,opt,name=admitted,proto3" json:"admitted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9280,7 +9381,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[98]
+	mi := &file_trivet_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9293,7 +9394,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{98}
+	return file_trivet_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *HelloReply) GetRefused() string {
@@ -9387,6 +9488,13 @@ func (x *HelloReply) GetProgressNotices() bool {
 	return false
 }
 
+func (x *HelloReply) GetAdmitted() bool {
+	if x != nil {
+		return x.Admitted
+	}
+	return false
+}
+
 // Progress describes what a data directory holds durably. No field ever decreases, unless the
 // directory is replaced by an older copy.
 type Progress struct {
@@ -9403,7 +9511,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9415,7 +9523,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[99]
+	mi := &file_trivet_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9428,7 +9536,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{99}
+	return file_trivet_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Progress) GetIncarnation() string {
@@ -9475,14 +9583,16 @@ type ProgressRecord struct {
 	// ends has, for each start but the last, the term and the last entry that the next start found.
 	Ends []*Progress `protobuf:"bytes,6,rep,name=ends,proto3" json:"ends,omitempty"`
 	// terms holds, for the latest terms, the first entry that the member knows to be committed.
-	Terms         []*Progress `protobuf:"bytes,7,rep,name=terms,proto3" json:"terms,omitempty"`
+	Terms []*Progress `protobuf:"bytes,7,rep,name=terms,proto3" json:"terms,omitempty"`
+	// introductions is a chain that ends with the member's own. Each introduces the signer of the next.
+	Introductions []*Introduction `protobuf:"bytes,8,rep,name=introductions,proto3" json:"introductions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProgressRecord) Reset() {
 	*x = ProgressRecord{}
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9494,7 +9604,7 @@ func (x *ProgressRecord) String() string {
 func (*ProgressRecord) ProtoMessage() {}
 
 func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[100]
+	mi := &file_trivet_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9507,7 +9617,7 @@ func (x *ProgressRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRecord.ProtoReflect.Descriptor instead.
 func (*ProgressRecord) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{100}
+	return file_trivet_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ProgressRecord) GetCluster() string {
@@ -9559,6 +9669,13 @@ func (x *ProgressRecord) GetTerms() []*Progress {
 	return nil
 }
 
+func (x *ProgressRecord) GetIntroductions() []*Introduction {
+	if x != nil {
+		return x.Introductions
+	}
+	return nil
+}
+
 // AppendRequest is Raft's AppendEntries, from the member that opened the stream.
 type AppendRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9574,7 +9691,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9586,7 +9703,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[101]
+	mi := &file_trivet_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9599,7 +9716,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{101}
+	return file_trivet_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AppendRequest) GetTerm() uint64 {
@@ -9653,7 +9770,7 @@ type AppendEntry struct {
 
 func (x *AppendEntry) Reset() {
 	*x = AppendEntry{}
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9665,7 +9782,7 @@ func (x *AppendEntry) String() string {
 func (*AppendEntry) ProtoMessage() {}
 
 func (x *AppendEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[102]
+	mi := &file_trivet_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9678,7 +9795,7 @@ func (x *AppendEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendEntry.ProtoReflect.Descriptor instead.
 func (*AppendEntry) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{102}
+	return file_trivet_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *AppendEntry) GetIndex() uint64 {
@@ -9739,7 +9856,7 @@ type AppendReply struct {
 
 func (x *AppendReply) Reset() {
 	*x = AppendReply{}
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9751,7 +9868,7 @@ func (x *AppendReply) String() string {
 func (*AppendReply) ProtoMessage() {}
 
 func (x *AppendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[103]
+	mi := &file_trivet_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9764,7 +9881,7 @@ func (x *AppendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendReply.ProtoReflect.Descriptor instead.
 func (*AppendReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{103}
+	return file_trivet_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AppendReply) GetTerm() uint64 {
@@ -9826,7 +9943,7 @@ type PeerRequest struct {
 
 func (x *PeerRequest) Reset() {
 	*x = PeerRequest{}
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9838,7 +9955,7 @@ func (x *PeerRequest) String() string {
 func (*PeerRequest) ProtoMessage() {}
 
 func (x *PeerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[104]
+	mi := &file_trivet_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9851,7 +9968,7 @@ func (x *PeerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerRequest.ProtoReflect.Descriptor instead.
 func (*PeerRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{104}
+	return file_trivet_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *PeerRequest) GetId() uint64 {
@@ -10044,7 +10161,7 @@ type PeerReply struct {
 
 func (x *PeerReply) Reset() {
 	*x = PeerReply{}
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10056,7 +10173,7 @@ func (x *PeerReply) String() string {
 func (*PeerReply) ProtoMessage() {}
 
 func (x *PeerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[105]
+	mi := &file_trivet_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10069,7 +10186,7 @@ func (x *PeerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerReply.ProtoReflect.Descriptor instead.
 func (*PeerReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{105}
+	return file_trivet_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *PeerReply) GetId() uint64 {
@@ -10252,7 +10369,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10264,7 +10381,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[106]
+	mi := &file_trivet_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10277,7 +10394,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{106}
+	return file_trivet_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ForwardRequest) GetCommands() [][]byte {
@@ -10303,7 +10420,7 @@ type ForwardReply struct {
 
 func (x *ForwardReply) Reset() {
 	*x = ForwardReply{}
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10315,7 +10432,7 @@ func (x *ForwardReply) String() string {
 func (*ForwardReply) ProtoMessage() {}
 
 func (x *ForwardReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[107]
+	mi := &file_trivet_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10328,7 +10445,7 @@ func (x *ForwardReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardReply.ProtoReflect.Descriptor instead.
 func (*ForwardReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{107}
+	return file_trivet_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ForwardReply) GetResults() []*Result {
@@ -10371,7 +10488,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10383,7 +10500,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[108]
+	mi := &file_trivet_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10396,7 +10513,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{108}
+	return file_trivet_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ReadIndexRequest) GetTerm() uint64 {
@@ -10420,7 +10537,7 @@ type ReadIndexReply struct {
 
 func (x *ReadIndexReply) Reset() {
 	*x = ReadIndexReply{}
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10432,7 +10549,7 @@ func (x *ReadIndexReply) String() string {
 func (*ReadIndexReply) ProtoMessage() {}
 
 func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[109]
+	mi := &file_trivet_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10445,7 +10562,7 @@ func (x *ReadIndexReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexReply.ProtoReflect.Descriptor instead.
 func (*ReadIndexReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{109}
+	return file_trivet_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ReadIndexReply) GetTerm() uint64 {
@@ -10486,7 +10603,7 @@ type ConfirmRequest struct {
 
 func (x *ConfirmRequest) Reset() {
 	*x = ConfirmRequest{}
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10498,7 +10615,7 @@ func (x *ConfirmRequest) String() string {
 func (*ConfirmRequest) ProtoMessage() {}
 
 func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[110]
+	mi := &file_trivet_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10511,7 +10628,7 @@ func (x *ConfirmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{110}
+	return file_trivet_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ConfirmRequest) GetTerm() uint64 {
@@ -10531,7 +10648,7 @@ type ConfirmReply struct {
 
 func (x *ConfirmReply) Reset() {
 	*x = ConfirmReply{}
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10543,7 +10660,7 @@ func (x *ConfirmReply) String() string {
 func (*ConfirmReply) ProtoMessage() {}
 
 func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[111]
+	mi := &file_trivet_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10556,7 +10673,7 @@ func (x *ConfirmReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmReply.ProtoReflect.Descriptor instead.
 func (*ConfirmReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{111}
+	return file_trivet_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ConfirmReply) GetTerm() uint64 {
@@ -10580,7 +10697,7 @@ type PromoteRequest struct {
 
 func (x *PromoteRequest) Reset() {
 	*x = PromoteRequest{}
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10592,7 +10709,7 @@ func (x *PromoteRequest) String() string {
 func (*PromoteRequest) ProtoMessage() {}
 
 func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[112]
+	mi := &file_trivet_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10605,7 +10722,7 @@ func (x *PromoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{112}
+	return file_trivet_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PromoteRequest) GetTerm() uint64 {
@@ -10638,7 +10755,7 @@ type PromoteReply struct {
 
 func (x *PromoteReply) Reset() {
 	*x = PromoteReply{}
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10650,7 +10767,7 @@ func (x *PromoteReply) String() string {
 func (*PromoteReply) ProtoMessage() {}
 
 func (x *PromoteReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[113]
+	mi := &file_trivet_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10663,7 +10780,7 @@ func (x *PromoteReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteReply.ProtoReflect.Descriptor instead.
 func (*PromoteReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{113}
+	return file_trivet_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PromoteReply) GetRefused() string {
@@ -10691,7 +10808,7 @@ type LeaderDeadRequest struct {
 
 func (x *LeaderDeadRequest) Reset() {
 	*x = LeaderDeadRequest{}
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10703,7 +10820,7 @@ func (x *LeaderDeadRequest) String() string {
 func (*LeaderDeadRequest) ProtoMessage() {}
 
 func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[114]
+	mi := &file_trivet_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10716,7 +10833,7 @@ func (x *LeaderDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadRequest.ProtoReflect.Descriptor instead.
 func (*LeaderDeadRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{114}
+	return file_trivet_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LeaderDeadRequest) GetLeader() string {
@@ -10767,7 +10884,7 @@ type LeaderDeadReply struct {
 
 func (x *LeaderDeadReply) Reset() {
 	*x = LeaderDeadReply{}
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10779,7 +10896,7 @@ func (x *LeaderDeadReply) String() string {
 func (*LeaderDeadReply) ProtoMessage() {}
 
 func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[115]
+	mi := &file_trivet_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10792,7 +10909,7 @@ func (x *LeaderDeadReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderDeadReply.ProtoReflect.Descriptor instead.
 func (*LeaderDeadReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{115}
+	return file_trivet_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LeaderDeadReply) GetDead() bool {
@@ -10825,14 +10942,16 @@ type MemberRequest struct {
 	Activity      bool   `protobuf:"varint,2,opt,name=activity,proto3" json:"activity,omitempty"`
 	ActivityAfter uint64 `protobuf:"varint,3,opt,name=activity_after,json=activityAfter,proto3" json:"activity_after,omitempty"`
 	// test_disk asks the member to complete a synced write before it responds.
-	TestDisk      bool `protobuf:"varint,4,opt,name=test_disk,json=testDisk,proto3" json:"test_disk,omitempty"`
+	TestDisk bool `protobuf:"varint,4,opt,name=test_disk,json=testDisk,proto3" json:"test_disk,omitempty"`
+	// introductions asks the member to store these as its own before it responds.
+	Introductions []*Introduction `protobuf:"bytes,5,rep,name=introductions,proto3" json:"introductions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10844,7 +10963,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[116]
+	mi := &file_trivet_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10857,7 +10976,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{116}
+	return file_trivet_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *MemberRequest) GetConfiguration() bool {
@@ -10888,6 +11007,13 @@ func (x *MemberRequest) GetTestDisk() bool {
 	return false
 }
 
+func (x *MemberRequest) GetIntroductions() []*Introduction {
+	if x != nil {
+		return x.Introductions
+	}
+	return nil
+}
+
 // ActivitySample summarizes a few seconds of a member's activity for the web UI.
 type ActivitySample struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10915,7 +11041,7 @@ type ActivitySample struct {
 
 func (x *ActivitySample) Reset() {
 	*x = ActivitySample{}
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10927,7 +11053,7 @@ func (x *ActivitySample) String() string {
 func (*ActivitySample) ProtoMessage() {}
 
 func (x *ActivitySample) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[117]
+	mi := &file_trivet_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10940,7 +11066,7 @@ func (x *ActivitySample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivitySample.ProtoReflect.Descriptor instead.
 func (*ActivitySample) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{117}
+	return file_trivet_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ActivitySample) GetTime() uint64 {
@@ -11051,7 +11177,7 @@ type MemberReply struct {
 	// progress is the member's own; absent while it is bootstrapping.
 	Progress  *Progress  `protobuf:"bytes,26,opt,name=progress,proto3" json:"progress,omitempty"`
 	Resources *Resources `protobuf:"bytes,30,opt,name=resources,proto3" json:"resources,omitempty"`
-	// disk_stalled is true if the write of MemberRequest.test_disk did not complete in time.
+	// disk_stalled is true if a requested write did not complete in time. For test_disk, it is also true if the member is stuck.
 	DiskStalled   bool `protobuf:"varint,31,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11059,7 +11185,7 @@ type MemberReply struct {
 
 func (x *MemberReply) Reset() {
 	*x = MemberReply{}
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11071,7 +11197,7 @@ func (x *MemberReply) String() string {
 func (*MemberReply) ProtoMessage() {}
 
 func (x *MemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[118]
+	mi := &file_trivet_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11084,7 +11210,7 @@ func (x *MemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberReply.ProtoReflect.Descriptor instead.
 func (*MemberReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{118}
+	return file_trivet_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *MemberReply) GetApi() string {
@@ -11231,7 +11357,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11243,7 +11369,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[119]
+	mi := &file_trivet_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11256,7 +11382,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{119}
+	return file_trivet_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *HealthRequest) GetPadding() []byte {
@@ -11279,7 +11405,7 @@ type LinkTrial struct {
 
 func (x *LinkTrial) Reset() {
 	*x = LinkTrial{}
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11291,7 +11417,7 @@ func (x *LinkTrial) String() string {
 func (*LinkTrial) ProtoMessage() {}
 
 func (x *LinkTrial) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[120]
+	mi := &file_trivet_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11304,7 +11430,7 @@ func (x *LinkTrial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkTrial.ProtoReflect.Descriptor instead.
 func (*LinkTrial) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{120}
+	return file_trivet_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *LinkTrial) GetId() uint64 {
@@ -11365,7 +11491,7 @@ type HealthReply struct {
 
 func (x *HealthReply) Reset() {
 	*x = HealthReply{}
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11377,7 +11503,7 @@ func (x *HealthReply) String() string {
 func (*HealthReply) ProtoMessage() {}
 
 func (x *HealthReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[121]
+	mi := &file_trivet_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11390,7 +11516,7 @@ func (x *HealthReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthReply.ProtoReflect.Descriptor instead.
 func (*HealthReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{121}
+	return file_trivet_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *HealthReply) GetOccasionalMicros() []int64 {
@@ -11503,7 +11629,7 @@ type CertifyRequest struct {
 
 func (x *CertifyRequest) Reset() {
 	*x = CertifyRequest{}
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11515,7 +11641,7 @@ func (x *CertifyRequest) String() string {
 func (*CertifyRequest) ProtoMessage() {}
 
 func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[122]
+	mi := &file_trivet_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11528,7 +11654,7 @@ func (x *CertifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyRequest.ProtoReflect.Descriptor instead.
 func (*CertifyRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{122}
+	return file_trivet_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *CertifyRequest) GetRequest() []byte {
@@ -11549,7 +11675,7 @@ type CertifyReply struct {
 
 func (x *CertifyReply) Reset() {
 	*x = CertifyReply{}
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11561,7 +11687,7 @@ func (x *CertifyReply) String() string {
 func (*CertifyReply) ProtoMessage() {}
 
 func (x *CertifyReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[123]
+	mi := &file_trivet_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11574,7 +11700,7 @@ func (x *CertifyReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyReply.ProtoReflect.Descriptor instead.
 func (*CertifyReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{123}
+	return file_trivet_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *CertifyReply) GetCertificate() []byte {
@@ -11606,7 +11732,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11618,7 +11744,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[124]
+	mi := &file_trivet_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11631,7 +11757,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{124}
+	return file_trivet_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *HashRequest) GetIndex() uint64 {
@@ -11666,7 +11792,7 @@ type HashReply struct {
 
 func (x *HashReply) Reset() {
 	*x = HashReply{}
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11678,7 +11804,7 @@ func (x *HashReply) String() string {
 func (*HashReply) ProtoMessage() {}
 
 func (x *HashReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[125]
+	mi := &file_trivet_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11691,7 +11817,7 @@ func (x *HashReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashReply.ProtoReflect.Descriptor instead.
 func (*HashReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{125}
+	return file_trivet_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *HashReply) GetKnown() bool {
@@ -11731,7 +11857,7 @@ type MembershipRequest struct {
 
 func (x *MembershipRequest) Reset() {
 	*x = MembershipRequest{}
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11743,7 +11869,7 @@ func (x *MembershipRequest) String() string {
 func (*MembershipRequest) ProtoMessage() {}
 
 func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[126]
+	mi := &file_trivet_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11756,7 +11882,7 @@ func (x *MembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipRequest.ProtoReflect.Descriptor instead.
 func (*MembershipRequest) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{126}
+	return file_trivet_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *MembershipRequest) GetChange() MembershipRequest_Change {
@@ -11838,7 +11964,7 @@ type MembershipReply struct {
 
 func (x *MembershipReply) Reset() {
 	*x = MembershipReply{}
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11850,7 +11976,7 @@ func (x *MembershipReply) String() string {
 func (*MembershipReply) ProtoMessage() {}
 
 func (x *MembershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[127]
+	mi := &file_trivet_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11863,7 +11989,7 @@ func (x *MembershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipReply.ProtoReflect.Descriptor instead.
 func (*MembershipReply) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{127}
+	return file_trivet_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *MembershipReply) GetProblem() *Problem {
@@ -11927,7 +12053,7 @@ type ConfiguredMember struct {
 
 func (x *ConfiguredMember) Reset() {
 	*x = ConfiguredMember{}
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11939,7 +12065,7 @@ func (x *ConfiguredMember) String() string {
 func (*ConfiguredMember) ProtoMessage() {}
 
 func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
-	mi := &file_trivet_proto_msgTypes[128]
+	mi := &file_trivet_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11952,7 +12078,7 @@ func (x *ConfiguredMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfiguredMember.ProtoReflect.Descriptor instead.
 func (*ConfiguredMember) Descriptor() ([]byte, []int) {
-	return file_trivet_proto_rawDescGZIP(), []int{128}
+	return file_trivet_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ConfiguredMember) GetId() string {
@@ -12692,7 +12818,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\vhandover_ms\x18\b \x01(\x04R\n" +
 	"handoverMs\"*\n" +
 	"\x0eSnapshotFooter\x12\x18\n" +
-	"\arecords\x18\x01 \x01(\x04R\arecords\"\xe6\x02\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\"\xa5\x03\n" +
 	"\x05Hello\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x1d\n" +
 	"\n" +
@@ -12706,7 +12832,15 @@ const file_trivet_proto_rawDesc = "" +
 	"\aforming\x18\x18 \x01(\bR\aforming\x12\x14\n" +
 	"\x05level\x18\x19 \x01(\x04R\x05level\x12'\n" +
 	"\x04seen\x18\x1a \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12)\n" +
-	"\x05terms\x18\x1b \x03(\v2\x13.trivet.v1.ProgressR\x05terms\"\x80\x05\n" +
+	"\x05terms\x18\x1b \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x12=\n" +
+	"\rintroductions\x18\x1c \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\"\xab\x01\n" +
+	"\fIntroduction\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12!\n" +
+	"\fconfig_index\x18\x04 \x01(\x04R\vconfigIndex\x12\x16\n" +
+	"\x06signer\x18\x05 \x01(\fR\x06signer\x12\x1c\n" +
+	"\tsignature\x18\x06 \x01(\fR\tsignature\"\x9c\x05\n" +
 	"\n" +
 	"HelloReply\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12.\n" +
@@ -12722,7 +12856,8 @@ const file_trivet_proto_rawDesc = "" +
 	"cluster_id\x18\x1d \x01(\tR\tclusterId\x12'\n" +
 	"\x04seen\x18\x1e \x01(\v2\x13.trivet.v1.ProgressR\x04seen\x12/\n" +
 	"\bprogress\x18\x1f \x01(\v2\x13.trivet.v1.ProgressR\bprogress\x12)\n" +
-	"\x10progress_notices\x18  \x01(\bR\x0fprogressNotices\x1a:\n" +
+	"\x10progress_notices\x18  \x01(\bR\x0fprogressNotices\x12\x1a\n" +
+	"\badmitted\x18! \x01(\bR\badmitted\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"G\n" +
@@ -12735,7 +12870,7 @@ const file_trivet_proto_rawDesc = "" +
 	"\vincarnation\x18\x01 \x01(\tR\vincarnation\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\xe0\x02\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\x9f\x03\n" +
 	"\x0eProgressRecord\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\tR\acluster\x12\x16\n" +
 	"\x06starts\x18\x02 \x03(\x04R\x06starts\x12\x1c\n" +
@@ -12744,7 +12879,8 @@ const file_trivet_proto_rawDesc = "" +
 	"\vrolled_back\x18\x05 \x01(\tR\n" +
 	"rolledBack\x12'\n" +
 	"\x04ends\x18\x06 \x03(\v2\x13.trivet.v1.ProgressR\x04ends\x12)\n" +
-	"\x05terms\x18\a \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x1aM\n" +
+	"\x05terms\x18\a \x03(\v2\x13.trivet.v1.ProgressR\x05terms\x12=\n" +
+	"\rintroductions\x18\b \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\x1aM\n" +
 	"\n" +
 	"PeersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12)\n" +
@@ -12844,12 +12980,13 @@ const file_trivet_proto_rawDesc = "" +
 	"\x04dead\x18\x01 \x01(\bR\x04dead\x12\x1b\n" +
 	"\tlast_term\x18\x02 \x01(\x04R\blastTerm\x12\x1d\n" +
 	"\n" +
-	"last_index\x18\x03 \x01(\x04R\tlastIndex\"\x95\x01\n" +
+	"last_index\x18\x03 \x01(\x04R\tlastIndex\"\xd4\x01\n" +
 	"\rMemberRequest\x12$\n" +
 	"\rconfiguration\x18\x01 \x01(\bR\rconfiguration\x12\x1a\n" +
 	"\bactivity\x18\x02 \x01(\bR\bactivity\x12%\n" +
 	"\x0eactivity_after\x18\x03 \x01(\x04R\ractivityAfter\x12\x1b\n" +
-	"\ttest_disk\x18\x04 \x01(\bR\btestDisk\"\xb9\x02\n" +
+	"\ttest_disk\x18\x04 \x01(\bR\btestDisk\x12=\n" +
+	"\rintroductions\x18\x05 \x03(\v2\x17.trivet.v1.IntroductionR\rintroductions\"\xb9\x02\n" +
 	"\x0eActivitySample\x12\x12\n" +
 	"\x04time\x18\x01 \x01(\x04R\x04time\x12\x14\n" +
 	"\x05reads\x18\x02 \x01(\x04R\x05reads\x12\x16\n" +
@@ -13024,7 +13161,7 @@ func file_trivet_proto_rawDescGZIP() []byte {
 }
 
 var file_trivet_proto_enumTypes = make([]protoimpl.EnumInfo, 13)
-var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
+var file_trivet_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
 var file_trivet_proto_goTypes = []any{
 	(Code)(0),                     // 0: trivet.v1.Code
 	(RangeOp_Sort)(0),             // 1: trivet.v1.RangeOp.Sort
@@ -13137,39 +13274,40 @@ var file_trivet_proto_goTypes = []any{
 	(*SnapshotInstance)(nil),      // 108: trivet.v1.SnapshotInstance
 	(*SnapshotFooter)(nil),        // 109: trivet.v1.SnapshotFooter
 	(*Hello)(nil),                 // 110: trivet.v1.Hello
-	(*HelloReply)(nil),            // 111: trivet.v1.HelloReply
-	(*Progress)(nil),              // 112: trivet.v1.Progress
-	(*ProgressRecord)(nil),        // 113: trivet.v1.ProgressRecord
-	(*AppendRequest)(nil),         // 114: trivet.v1.AppendRequest
-	(*AppendEntry)(nil),           // 115: trivet.v1.AppendEntry
-	(*AppendReply)(nil),           // 116: trivet.v1.AppendReply
-	(*PeerRequest)(nil),           // 117: trivet.v1.PeerRequest
-	(*PeerReply)(nil),             // 118: trivet.v1.PeerReply
-	(*ForwardRequest)(nil),        // 119: trivet.v1.ForwardRequest
-	(*ForwardReply)(nil),          // 120: trivet.v1.ForwardReply
-	(*ReadIndexRequest)(nil),      // 121: trivet.v1.ReadIndexRequest
-	(*ReadIndexReply)(nil),        // 122: trivet.v1.ReadIndexReply
-	(*ConfirmRequest)(nil),        // 123: trivet.v1.ConfirmRequest
-	(*ConfirmReply)(nil),          // 124: trivet.v1.ConfirmReply
-	(*PromoteRequest)(nil),        // 125: trivet.v1.PromoteRequest
-	(*PromoteReply)(nil),          // 126: trivet.v1.PromoteReply
-	(*LeaderDeadRequest)(nil),     // 127: trivet.v1.LeaderDeadRequest
-	(*LeaderDeadReply)(nil),       // 128: trivet.v1.LeaderDeadReply
-	(*MemberRequest)(nil),         // 129: trivet.v1.MemberRequest
-	(*ActivitySample)(nil),        // 130: trivet.v1.ActivitySample
-	(*MemberReply)(nil),           // 131: trivet.v1.MemberReply
-	(*HealthRequest)(nil),         // 132: trivet.v1.HealthRequest
-	(*LinkTrial)(nil),             // 133: trivet.v1.LinkTrial
-	(*HealthReply)(nil),           // 134: trivet.v1.HealthReply
-	(*CertifyRequest)(nil),        // 135: trivet.v1.CertifyRequest
-	(*CertifyReply)(nil),          // 136: trivet.v1.CertifyReply
-	(*HashRequest)(nil),           // 137: trivet.v1.HashRequest
-	(*HashReply)(nil),             // 138: trivet.v1.HashReply
-	(*MembershipRequest)(nil),     // 139: trivet.v1.MembershipRequest
-	(*MembershipReply)(nil),       // 140: trivet.v1.MembershipReply
-	(*ConfiguredMember)(nil),      // 141: trivet.v1.ConfiguredMember
-	nil,                           // 142: trivet.v1.HelloReply.FoldersEntry
-	nil,                           // 143: trivet.v1.ProgressRecord.PeersEntry
+	(*Introduction)(nil),          // 111: trivet.v1.Introduction
+	(*HelloReply)(nil),            // 112: trivet.v1.HelloReply
+	(*Progress)(nil),              // 113: trivet.v1.Progress
+	(*ProgressRecord)(nil),        // 114: trivet.v1.ProgressRecord
+	(*AppendRequest)(nil),         // 115: trivet.v1.AppendRequest
+	(*AppendEntry)(nil),           // 116: trivet.v1.AppendEntry
+	(*AppendReply)(nil),           // 117: trivet.v1.AppendReply
+	(*PeerRequest)(nil),           // 118: trivet.v1.PeerRequest
+	(*PeerReply)(nil),             // 119: trivet.v1.PeerReply
+	(*ForwardRequest)(nil),        // 120: trivet.v1.ForwardRequest
+	(*ForwardReply)(nil),          // 121: trivet.v1.ForwardReply
+	(*ReadIndexRequest)(nil),      // 122: trivet.v1.ReadIndexRequest
+	(*ReadIndexReply)(nil),        // 123: trivet.v1.ReadIndexReply
+	(*ConfirmRequest)(nil),        // 124: trivet.v1.ConfirmRequest
+	(*ConfirmReply)(nil),          // 125: trivet.v1.ConfirmReply
+	(*PromoteRequest)(nil),        // 126: trivet.v1.PromoteRequest
+	(*PromoteReply)(nil),          // 127: trivet.v1.PromoteReply
+	(*LeaderDeadRequest)(nil),     // 128: trivet.v1.LeaderDeadRequest
+	(*LeaderDeadReply)(nil),       // 129: trivet.v1.LeaderDeadReply
+	(*MemberRequest)(nil),         // 130: trivet.v1.MemberRequest
+	(*ActivitySample)(nil),        // 131: trivet.v1.ActivitySample
+	(*MemberReply)(nil),           // 132: trivet.v1.MemberReply
+	(*HealthRequest)(nil),         // 133: trivet.v1.HealthRequest
+	(*LinkTrial)(nil),             // 134: trivet.v1.LinkTrial
+	(*HealthReply)(nil),           // 135: trivet.v1.HealthReply
+	(*CertifyRequest)(nil),        // 136: trivet.v1.CertifyRequest
+	(*CertifyReply)(nil),          // 137: trivet.v1.CertifyReply
+	(*HashRequest)(nil),           // 138: trivet.v1.HashRequest
+	(*HashReply)(nil),             // 139: trivet.v1.HashReply
+	(*MembershipRequest)(nil),     // 140: trivet.v1.MembershipRequest
+	(*MembershipReply)(nil),       // 141: trivet.v1.MembershipReply
+	(*ConfiguredMember)(nil),      // 142: trivet.v1.ConfiguredMember
+	nil,                           // 143: trivet.v1.HelloReply.FoldersEntry
+	nil,                           // 144: trivet.v1.ProgressRecord.PeersEntry
 }
 var file_trivet_proto_depIdxs = []int32{
 	16,  // 0: trivet.v1.Op.put:type_name -> trivet.v1.PutOp
@@ -13302,53 +13440,56 @@ var file_trivet_proto_depIdxs = []int32{
 	31,  // 127: trivet.v1.SnapshotWaiter.waiter:type_name -> trivet.v1.LockHolder
 	32,  // 128: trivet.v1.SnapshotAnswer.result:type_name -> trivet.v1.Result
 	69,  // 129: trivet.v1.SnapshotPool.settings:type_name -> trivet.v1.PoolPut
-	112, // 130: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
-	112, // 131: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
-	11,  // 132: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
-	142, // 133: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
-	112, // 134: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
-	112, // 135: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
-	143, // 136: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
-	112, // 137: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
-	112, // 138: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
-	115, // 139: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
-	119, // 140: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
-	121, // 141: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
-	123, // 142: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
-	125, // 143: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
-	129, // 144: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
-	127, // 145: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
-	137, // 146: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
-	139, // 147: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
-	135, // 148: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
-	132, // 149: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
-	120, // 150: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
-	122, // 151: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
-	124, // 152: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
-	126, // 153: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
-	131, // 154: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
-	128, // 155: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
-	138, // 156: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
-	140, // 157: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
-	136, // 158: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
-	134, // 159: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
-	32,  // 160: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
-	30,  // 161: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
-	30,  // 162: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
-	130, // 163: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
-	112, // 164: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
-	93,  // 165: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
-	133, // 166: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
-	133, // 167: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
-	12,  // 168: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
-	30,  // 169: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
-	141, // 170: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
-	112, // 171: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
-	172, // [172:172] is the sub-list for method output_type
-	172, // [172:172] is the sub-list for method input_type
-	172, // [172:172] is the sub-list for extension type_name
-	172, // [172:172] is the sub-list for extension extendee
-	0,   // [0:172] is the sub-list for field type_name
+	113, // 130: trivet.v1.Hello.seen:type_name -> trivet.v1.Progress
+	113, // 131: trivet.v1.Hello.terms:type_name -> trivet.v1.Progress
+	111, // 132: trivet.v1.Hello.introductions:type_name -> trivet.v1.Introduction
+	11,  // 133: trivet.v1.HelloReply.code:type_name -> trivet.v1.HelloReply.Code
+	143, // 134: trivet.v1.HelloReply.folders:type_name -> trivet.v1.HelloReply.FoldersEntry
+	113, // 135: trivet.v1.HelloReply.seen:type_name -> trivet.v1.Progress
+	113, // 136: trivet.v1.HelloReply.progress:type_name -> trivet.v1.Progress
+	144, // 137: trivet.v1.ProgressRecord.peers:type_name -> trivet.v1.ProgressRecord.PeersEntry
+	113, // 138: trivet.v1.ProgressRecord.ends:type_name -> trivet.v1.Progress
+	113, // 139: trivet.v1.ProgressRecord.terms:type_name -> trivet.v1.Progress
+	111, // 140: trivet.v1.ProgressRecord.introductions:type_name -> trivet.v1.Introduction
+	116, // 141: trivet.v1.AppendRequest.entries:type_name -> trivet.v1.AppendEntry
+	120, // 142: trivet.v1.PeerRequest.forward:type_name -> trivet.v1.ForwardRequest
+	122, // 143: trivet.v1.PeerRequest.read_index:type_name -> trivet.v1.ReadIndexRequest
+	124, // 144: trivet.v1.PeerRequest.confirm:type_name -> trivet.v1.ConfirmRequest
+	126, // 145: trivet.v1.PeerRequest.promote:type_name -> trivet.v1.PromoteRequest
+	130, // 146: trivet.v1.PeerRequest.member:type_name -> trivet.v1.MemberRequest
+	128, // 147: trivet.v1.PeerRequest.leader_dead:type_name -> trivet.v1.LeaderDeadRequest
+	138, // 148: trivet.v1.PeerRequest.hash:type_name -> trivet.v1.HashRequest
+	140, // 149: trivet.v1.PeerRequest.membership:type_name -> trivet.v1.MembershipRequest
+	136, // 150: trivet.v1.PeerRequest.certify:type_name -> trivet.v1.CertifyRequest
+	133, // 151: trivet.v1.PeerRequest.health:type_name -> trivet.v1.HealthRequest
+	121, // 152: trivet.v1.PeerReply.forward:type_name -> trivet.v1.ForwardReply
+	123, // 153: trivet.v1.PeerReply.read_index:type_name -> trivet.v1.ReadIndexReply
+	125, // 154: trivet.v1.PeerReply.confirm:type_name -> trivet.v1.ConfirmReply
+	127, // 155: trivet.v1.PeerReply.promote:type_name -> trivet.v1.PromoteReply
+	132, // 156: trivet.v1.PeerReply.member:type_name -> trivet.v1.MemberReply
+	129, // 157: trivet.v1.PeerReply.leader_dead:type_name -> trivet.v1.LeaderDeadReply
+	139, // 158: trivet.v1.PeerReply.hash:type_name -> trivet.v1.HashReply
+	141, // 159: trivet.v1.PeerReply.membership:type_name -> trivet.v1.MembershipReply
+	137, // 160: trivet.v1.PeerReply.certify:type_name -> trivet.v1.CertifyReply
+	135, // 161: trivet.v1.PeerReply.health:type_name -> trivet.v1.HealthReply
+	32,  // 162: trivet.v1.ForwardReply.results:type_name -> trivet.v1.Result
+	30,  // 163: trivet.v1.ForwardReply.problem:type_name -> trivet.v1.Problem
+	30,  // 164: trivet.v1.ReadIndexReply.problem:type_name -> trivet.v1.Problem
+	111, // 165: trivet.v1.MemberRequest.introductions:type_name -> trivet.v1.Introduction
+	131, // 166: trivet.v1.MemberReply.activity:type_name -> trivet.v1.ActivitySample
+	113, // 167: trivet.v1.MemberReply.progress:type_name -> trivet.v1.Progress
+	93,  // 168: trivet.v1.MemberReply.resources:type_name -> trivet.v1.Resources
+	134, // 169: trivet.v1.HealthReply.trial_request:type_name -> trivet.v1.LinkTrial
+	134, // 170: trivet.v1.HealthReply.trial_result:type_name -> trivet.v1.LinkTrial
+	12,  // 171: trivet.v1.MembershipRequest.change:type_name -> trivet.v1.MembershipRequest.Change
+	30,  // 172: trivet.v1.MembershipReply.problem:type_name -> trivet.v1.Problem
+	142, // 173: trivet.v1.MembershipReply.members:type_name -> trivet.v1.ConfiguredMember
+	113, // 174: trivet.v1.ProgressRecord.PeersEntry.value:type_name -> trivet.v1.Progress
+	175, // [175:175] is the sub-list for method output_type
+	175, // [175:175] is the sub-list for method input_type
+	175, // [175:175] is the sub-list for extension type_name
+	175, // [175:175] is the sub-list for extension extendee
+	0,   // [0:175] is the sub-list for field type_name
 }
 
 func init() { file_trivet_proto_init() }
@@ -13440,7 +13581,7 @@ func file_trivet_proto_init() {
 		(*SnapshotRecord_Quota)(nil),
 		(*SnapshotRecord_Stale)(nil),
 	}
-	file_trivet_proto_msgTypes[104].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[105].OneofWrappers = []any{
 		(*PeerRequest_Forward)(nil),
 		(*PeerRequest_ReadIndex)(nil),
 		(*PeerRequest_Confirm)(nil),
@@ -13452,7 +13593,7 @@ func file_trivet_proto_init() {
 		(*PeerRequest_Certify)(nil),
 		(*PeerRequest_Health)(nil),
 	}
-	file_trivet_proto_msgTypes[105].OneofWrappers = []any{
+	file_trivet_proto_msgTypes[106].OneofWrappers = []any{
 		(*PeerReply_Forward)(nil),
 		(*PeerReply_ReadIndex)(nil),
 		(*PeerReply_Confirm)(nil),
@@ -13470,7 +13611,7 @@ func file_trivet_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trivet_proto_rawDesc), len(file_trivet_proto_rawDesc)),
 			NumEnums:      13,
-			NumMessages:   131,
+			NumMessages:   132,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
