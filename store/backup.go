@@ -46,8 +46,8 @@ func (s *Store) CheckBackup(r io.Reader, memory uint64) (*SnapshotInfo, error) {
 	if err == nil && info.Header.Settings.Level > settings.Level {
 		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is of level %d, and the cluster has level %d until all members are upgraded and, if the level is held, trivet cluster finalize is run", info.Header.Settings.Level, settings.Level)
 	}
-	if err == nil && in.hasLeftovers && settings.Level < levelLeftovers {
-		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is intact, but restoring it needs level %d, and the cluster has level %d: upgrade all members, run trivet cluster finalize if the level is held, and retry", levelLeftovers, settings.Level)
+	if err == nil && settings.Level < in.leftoversLevel {
+		return nil, problemf(trivetpb.Code_BAD_REQUEST, "the file is intact, but restoring it needs level %d, and the cluster has level %d: upgrade all members, run trivet cluster finalize if the level is held, and retry", in.leftoversLevel, settings.Level)
 	}
 	if err == nil && memory != 0 && in.backup > memory {
 		needed, _ := sizing.RestoreNeeds(info.FileBytes, info.Bytes)
@@ -62,7 +62,7 @@ func openBackup(r io.Reader, level, quota uint64) (*snapshotReader, error) {
 	if err != nil {
 		return nil, err
 	}
-	in.noLeftovers = level < levelLeftovers
+	in.commitLevel = &level
 	if level >= levelBounded {
 		in.bounds = backupBounds{strict: true, quota: quota}
 	}
@@ -162,7 +162,7 @@ func readBackup(r io.Reader, clockMS, level, quota uint64) (*state, error) {
 		}
 		return true
 	})
-	if in.hasLeftovers {
+	if in.leftoversLevel != 0 {
 		st.dropEmptyTTLs()
 	}
 	st.loadDatedKeys()

@@ -66,7 +66,8 @@ func (k *keyOrder) add(m *trivetpb.SnapshotVersion) (*keyindex.Chain, *keyindex.
 	retained := v.Mod > in.header.CompactRevision
 	created := v.Create() == v.Mod && v.Number() == 1
 	switch {
-	case before != nil && v.Mod <= before.Mod:
+	case before != nil && v.Mod < before.Mod,
+		before != nil && v.Mod == before.Mod && (v.Sub <= before.Sub || in.refusesLeftover(levelOneVersion)):
 		return bad("it is not after the version before")
 	case before != nil && !retained:
 		return bad("it is not the first of its key, and not after the compact revision")

@@ -222,7 +222,7 @@ func (a *applier) endLease(id uint64, l lease) uint64 {
 	a.dropLease(id, l)
 	if l.delay || a.settings.Level >= LevelGroups { // a client may have given delayed/ID another TTL
 		for _, key := range keys {
-			a.endDelay(key)
+			a.leasedKeyDeleted(key)
 		}
 	}
 	if l.lock != "" {

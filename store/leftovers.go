@@ -5,14 +5,17 @@ package store
 //   - The lease of a TTL has no key. Below levelLeftovers, it survives if settleJobs deletes its key
 //     during an expiry. It ends at its deadline.
 //   - A lease has the ID of a session, because a client chose it. They are in separate tables.
+//   - A key has two versions in one revision. Below levelOneVersion, the end of one lease can rewrite a
+//     job's group/ID before the end of another deletes it. Compaction removes both.
 //
 // Every member has the same leftovers, so a snapshot reader that refused them would stop all members. It
 // loads them unchanged, since they are part of the state hash.
 
-// refusesLeftover records that the file has a leftover, and reports whether that is an error.
-func (in *restReader) refusesLeftover() bool {
-	in.hasLeftovers = true
-	return in.noLeftovers
+// refusesLeftover records a leftover that a RestoreCommit accepts from the given level, and reports whether
+// it is an error.
+func (in *restReader) refusesLeftover(level uint64) bool {
+	in.leftoversLevel = max(in.leftoversLevel, level)
+	return in.commitLevel != nil && *in.commitLevel < level
 }
 
 // dropEmptyTTLs removes the leases of TTLs that have no key.

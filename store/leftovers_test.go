@@ -83,3 +83,69 @@ func TestATTLEndsWithItsKeyFromLevel9(t *testing.T) {
 	apply(t, s, levelEntry(9))
 	require.EqualValues(t, 2, restored(t, s).Stats().Leases)
 }
+
+// endsOfTwoInstances each end the leases of the instances i and j in one revision.
+func endsOfTwoInstances() []*trivetpb.Command {
+	replace := join("p", "i", "h:2")
+	replace.GetPoolJoin().Replace = true
+	return []*trivetpb.Command{deletePool("p", true), replace}
+}
+
+// withJobOnEndedLeases returns a store in which a scheduled job's delayed/ID and another of its keys
+// were deleted with two leases.
+func withJobOnEndedLeases(t *testing.T, level uint64, other jobPart, end *trivetpb.Command) *Store {
+	s := storeAt(t, level)
+	j := job{"q", string(fine(t, s, 0, putPool("p", 1), opCommand(groupOp("ann", "job", 60_000))).GetJob().Id)}
+	attach := func(part jobPart, instance, address string) {
+		lease := fine(t, s, 0, join("p", instance, address)).GetPool().Lease
+		fine(t, s, 0, opCommand(leasePut(string(j.appendKey(nil, part)), "ann", lease)))
+	}
+	attach(partDelayed, "i", "h:1")
+	attach(other, "j", "h:2")
+	fine(t, s, 0, end)
+	return s
+}
+
+// changedTwice returns a key with two retained versions of one revision after the given one, or "".
+func changedTwice(s *Store, revision uint64) string {
+	changes := &s.state.history.changes
+	for i := changes.n - 1; i >= 0 && changes.at(i).v.Mod > revision; i-- {
+		if c := changes.at(i); c.v.Prev() != nil && c.v.Prev().Mod == c.v.Mod {
+			return c.chain.Key()
+		}
+	}
+	return ""
+}
+
+func TestLeasesThatEndTogetherChangeEachKeyOnce(t *testing.T) {
+	for _, end := range endsOfTwoInstances() {
+		for part := range partSettings {
+			s := withJobOnEndedLeases(t, Level, part, end)
+			require.Empty(t, changedTwice(s, 0))
+			q, _ := restored(t, s).Queue("q")
+			require.EqualValues(t, bit(part != partData && part != partJob), q.Ready, "part %d", part)
+		}
+	}
+}
+
+// The golden file was written by the release that introduced level 9, which cannot read it.
+func TestASnapshotWithAKeyThatChangedTwiceLoads(t *testing.T) {
+	replayed, loaded := withJobOnEndedLeases(t, 9, partGroup, deletePool("p", true)), New()
+	file := golden(t, "snapshot8twoversions.golden", snapshotOf(t, replayed).Bytes())
+	require.NoError(t, loaded.Restore(bytes.NewReader(file)))
+	require.Contains(t, changedTwice(loaded, 0), "/group/")
+	for _, next := range []*trivetpb.Command{expire(), compactTo(replayed.Revision())} {
+		fine(t, replayed, 0, next)
+		fine(t, loaded, 0, next)
+		require.Equal(t, replayed.Stats(), restored(t, loaded).Stats())
+		require.Equal(t, recordsOf(t, replayed), recordsOf(t, loaded))
+	}
+
+	s := storeAt(t, 9)
+	_, err := s.CheckBackup(bytes.NewReader(file), 0)
+	require.ErrorContains(t, err, "needs level 10")
+	require.Equal(t, trivetpb.Code_BAD_REQUEST, at(t, s, 0, uploadAll(1, file, 1<<20)...).Problem.GetCode(), "as on a released member")
+	apply(t, s, levelEntry(10))
+	restoreFile(t, s, 0, file)
+	require.Equal(t, replayed.Stats().Keys, s.Stats().Keys)
+}

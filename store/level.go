@@ -23,7 +23,7 @@ import (
 //   - Describe the level in docs/design/compatibility.md, which lists everything that each one adds.
 
 // Level is the highest feature level that this version supports.
-const Level = 9
+const Level = 10
 
 // The first level with each feature. These are part of the state machine and must never change.
 // The levels of the Raft configuration are in raftconf/level.go.
@@ -111,6 +111,10 @@ const (
 	LevelOneState = 9
 	// LevelReserve raises automatic quotas, less what some items need beyond their size (reserve.go).
 	LevelReserve = 9
+
+	// levelOneVersion ends the delays of jobs after all deletions of their revision, so that no key has two
+	// versions in it. A RestoreCommit accepts a file whose history has such versions (leftovers.go).
+	levelOneVersion = 10
 )
 
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a

@@ -283,14 +283,25 @@ func needsReceipt(op *trivetpb.JobOp) bool {
 	return op.Action != trivetpb.JobOp_RETRY && op.Action != trivetpb.JobOp_DELETE
 }
 
-// endDelay makes the job ready whose delayed/ key was just deleted with its lease.
-func (a *applier) endDelay(key string) {
-	if j, part, ok := parseJobKey(key); ok && part == partDelayed && a.hasPart(j, partData) && !a.hasPart(j, partJob) {
+// leasedKeyDeleted ends a job's delay if the key that was deleted with its lease is delayed/ID.
+func (a *applier) leasedKeyDeleted(key string) {
+	switch j, part, ok := parseJobKey(key); {
+	case !ok || part != partDelayed:
+	case a.settings.Level < levelOneVersion:
+		a.endDelay(j)
+	default:
+		a.unsettled.delays = append(a.unsettled.delays, j)
+	}
+}
+
+// endDelay makes a job ready whose delayed/ID was deleted with its lease.
+func (a *applier) endDelay(j job) {
+	if a.hasPart(j, partData) && !a.hasPart(j, partJob) {
 		held := a.hasPart(j, partTries)
 		if !held {
 			a.takeTurn(j)
 		}
-		// This fails only if a client attached jobs/ID to the same lease, and so asked for its deletion.
+		// This fails only if a client attached jobs/ID to a lease that has ended too.
 		_ = a.resume(j, held)
 	}
 }

@@ -5,6 +5,8 @@ package store
 // released worker's transaction. It is empty below LevelGroups.
 type unsettledJobs struct {
 	deletions []jobDeletion
+	// delays have ended with their leases. Each is also among the deletions.
+	delays []job
 	// groups may have no holder.
 	groups []groupName
 }
@@ -18,13 +20,18 @@ type jobDeletion struct {
 
 type groupName struct{ queue, group string }
 
-func (u *unsettledJobs) reset() { u.deletions, u.groups = u.deletions[:0], u.groups[:0] }
+func (u *unsettledJobs) reset() {
+	u.deletions, u.delays, u.groups = u.deletions[:0], u.delays[:0], u.groups[:0]
+}
 
 // settleJobs completes the current revision. It cannot fail: a key that the command has written itself
 // stays as it is.
 func (a *applier) settleJobs() {
 	if len(a.unsettled.deletions)+len(a.unsettled.groups) == 0 {
 		return
+	}
+	for _, j := range a.unsettled.delays {
+		a.endDelay(j)
 	}
 	for _, d := range a.unsettled.deletions {
 		switch {

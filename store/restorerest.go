@@ -41,8 +41,10 @@ type restReader struct {
 	// what a restore leaves out.
 	asState bool
 	load    LoadOptions
-	// noLeftovers makes a leftover an error, and hasLeftovers records that there was one.
-	noLeftovers, hasLeftovers bool
+	// commitLevel is the level of the RestoreCommit that reads the file; nil for other readers.
+	commitLevel *uint64
+	// leftoversLevel is the first level that can restore the file's leftovers; 0 if it has none.
+	leftoversLevel uint64
 	// attached counts the keys of each lease, if the keys are not kept.
 	attached btree.Map[uint64, int]
 	ttls     []ttlSummary // by ID; only with keepLeases
@@ -299,7 +301,7 @@ func (in *restReader) addSession(m *trivetpb.SnapshotSession) string {
 	case !in.ownerFine(m.Owner):
 		return "a session's owner"
 	}
-	if _, taken := in.findLease(m.Id); taken && in.refusesLeftover() {
+	if _, taken := in.findLease(m.Id); taken && in.refusesLeftover(levelLeftovers) {
 		return "a session has the id of a lease"
 	}
 	in.lastSession, in.lastSeq = m.Id, m.Ack
@@ -428,7 +430,7 @@ func (in *restReader) finishRest() error {
 		return corruptf("leases are of instances that are not there")
 	case in.stranger != "":
 		return corruptf("a partition of the pool %q is owned by no instance of it", in.stranger)
-	case empty != 0 && in.refusesLeftover():
+	case empty != 0 && in.refusesLeftover(levelLeftovers):
 		return corruptf("lease %d is of a single put, and has no key", empty)
 	}
 	if err := in.verifyIndexes(); err != nil {

@@ -9,6 +9,10 @@ import (
 
 // Every change of a key goes through write, erase or undo, which maintain all that is derived from
 // keys: totals, quotas, leases, queues and indexes. They also charge the work.
+//
+// A key changes at most once in a revision. Operations check that with writable. The end of a lease cannot
+// be refused, so it only deletes: the writes that follow from it wait for settleJobs, which checks too, or
+// for reconcilePools, which starts a new revision.
 
 // writable rejects a write to a pool's key, or to a key that the command has already written. Check
 // finds the latter in advance, except for the keys of jobs. c is the key's chain, or nil.
