@@ -30,6 +30,7 @@ func (a *applier) apply(index uint64, entry *trivetpb.Entry) []*trivetpb.Result 
 	}
 	if !a.partial {
 		a.expireKeys(a.writtenOverdue)
+		a.deleteStrayKeys()
 	}
 	a.dateJobs(firstRevision)
 	a.rehash()
@@ -63,6 +64,8 @@ type applier struct {
 	// writtenOverdue has the keys that expire after the last command, unless the entry is partial.
 	writtenOverdue []string
 	partial        bool
+	// strayKeys are deleted at the same point. The command that wrote each also deleted its job.
+	strayKeys []change
 	// first is where the entry's changes begin in the history, mark where those of the current
 	// command begin. before is the totals at that point.
 	first, mark int
@@ -141,6 +144,9 @@ func (a *applier) command(c *trivetpb.Command, result *trivetpb.Result) {
 	}
 	if problem != nil {
 		a.fail(result, problem)
+		if problem.Code == trivetpb.Code_JOB_LOST {
+			a.releaseOnAck(c.GetOp().GetJob())
+		}
 	}
 	result.Revision = a.seen()
 	// If there is no room to remember the answer here, the command can still be refused: an

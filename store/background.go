@@ -121,6 +121,9 @@ func (a *applier) end(d due) (keys int) {
 func (a *applier) expireLease(id uint64) int {
 	a.meter(deadlineWork)
 	l, _ := a.leases.get(id)
+	if a.retainInstead(l) {
+		return 1
+	}
 	a.expiring = true
 	keys := a.endLease(id, l)
 	a.expiring = false

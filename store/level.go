@@ -115,6 +115,9 @@ const (
 	// levelOneVersion ends the delays of jobs after all deletions of their revision, so that no key has two
 	// versions in it. A RestoreCommit accepts a file whose history has such versions (leftovers.go).
 	levelOneVersion = 10
+	// levelJobEnds lets an ack release the group of a deleted job, leaves no key of a job that a transaction
+	// changes and deletes, and expires no dead letter under a retention that was replaced.
+	levelJobEnds = 10
 )
 
 // formatOf returns the format of snapshots at a level. So it is also the newest format that a

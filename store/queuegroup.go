@@ -170,6 +170,22 @@ func (st *state) holdsAfterDeletion(j job) bool {
 	return st.settings.Level >= LevelQueueControl && strings.HasPrefix(keyString(st.partValue(j, partTaken)), deletedReceipt)
 }
 
+// holdsFor reports whether a deleted job holds its group for the worker with this receipt.
+func (st *state) holdsFor(j job, receipt []byte) bool {
+	return st.holdsAfterDeletion(j) && string(st.partValue(j, partTaken)) == deletedReceipt+string(receipt)
+}
+
+// releaseOnAck follows an operation that failed with JOB_LOST. The ack of a deleted job still shows that
+// its worker has finished. op is nil for a transaction, which changes nothing if it fails.
+func (a *applier) releaseOnAck(op *trivetpb.JobOp) {
+	if op == nil || op.Action != trivetpb.JobOp_ACK || a.settings.Level < levelJobEnds {
+		return
+	}
+	if j := (job{keyString(op.Queue), keyString(op.Id)}); a.holdsFor(j, op.Receipt) {
+		_ = a.deleteParts(j, partTaken) // the command has written nothing
+	}
+}
+
 // holdGroup reports whether a job without a payload still holds its group. It replaces the receipt and its
 // lease, so that the worker learns that the job is lost.
 func (a *applier) holdGroup(j job) bool {

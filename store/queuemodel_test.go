@@ -218,6 +218,16 @@ func (m *queueModel) expire() {
 // change acts on one job, with operations or, like a released worker, by key.
 func (m *queueModel) change(j *groupedJob) {
 	switch n := m.IntN(8); {
+	case j.state == "deleted" && m.s.Level() >= levelJobEnds:
+		ack := jobOp(trivetpb.JobOp_ACK, "q", j.id, j.receipt)
+		for _, op := range []*trivetpb.Op{txnOp(ack), jobOp(trivetpb.JobOp_ACK, "q", j.id, "other"), jobOp(trivetpb.JobOp_EXTEND, "q", j.id, j.receipt)} {
+			refused(m.t, m.s, 0, trivetpb.Code_JOB_LOST, opCommand(op))
+		}
+		m.requireEqual()
+		r := at(m.t, m.s, m.clock, opCommand(ack))
+		require.Equal(m.t, trivetpb.Code_JOB_LOST, r.Problem.GetCode())
+		require.Equal(m.t, m.s.Revision(), r.Revision)
+		j.state = "gone"
 	case j.state == "deleted":
 		refused(m.t, m.s, 0, trivetpb.Code_JOB_LOST, opCommand(jobOp(oneOf(m.Rand, trivetpb.JobOp_ACK, trivetpb.JobOp_EXTEND), "q", j.id, j.receipt)))
 		refused(m.t, m.s, 0, trivetpb.Code_NOT_FOUND, opCommand(jobOp(trivetpb.JobOp_DELETE, "q", j.id, "")))
@@ -351,7 +361,7 @@ func (m *queueModel) requireEqual() {
 }
 
 func TestGroupsAndAttemptsMatchTheModel(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(6) {
 		m := &queueModel{Rand: rand.New(rand.NewPCG(seed, 8)), t: t, s: storeAt(t, LevelGroups)}
 		setQuota(t, m.s, 0) // for its short history
 		for step := range 1000 {
@@ -359,6 +369,9 @@ func TestGroupsAndAttemptsMatchTheModel(t *testing.T) {
 			if seed >= 2 && step == 100 {
 				apply(t, m.s, levelEntry(LevelQueueControl))
 				m.control = true
+			}
+			if seed >= 4 && step == 100 {
+				apply(t, m.s, levelEntry(Level))
 			}
 			m.clock += 1 + m.Uint64N(200)
 			m.turns++

@@ -169,7 +169,7 @@ func (a *applier) changeJob(op *trivetpb.JobOp, result *trivetpb.Result) *trivet
 	j := job{keyString(op.Queue), keyString(op.Id)}
 	taken := a.jobChain(j, partTaken).Newest()
 	if needsReceipt(op) && (!taken.Live() || string(taken.Bytes()) != string(op.Receipt)) {
-		if op.Action == trivetpb.JobOp_NACK && a.holdsAfterDeletion(j) && string(taken.Bytes()) == deletedReceipt+string(op.Receipt) {
+		if op.Action == trivetpb.JobOp_NACK && a.holdsFor(j, op.Receipt) {
 			return a.deleteParts(j, partTaken)
 		}
 		return problemf(trivetpb.Code_JOB_LOST, "the receipt is not current: the job was acknowledged, released or deleted, or its visibility timeout expired")
@@ -200,12 +200,27 @@ func (a *applier) deleteJob(j job) *trivetpb.Problem {
 	defer a.forgetDeletions(len(a.unsettled.deletions))
 	if q, ok := a.queues.Get(j.queue); ok && a.settings.Level >= LevelQueueControl {
 		for part := partGroup; part < partSettings; part++ {
-			if q.keys[part] > 0 {
-				_ = a.deleteParts(j, part) // as in settleJobs
+			if q.keys[part] > 0 && a.deleteParts(j, part) != nil && a.settings.Level >= levelJobEnds {
+				c := a.jobChain(j, part)
+				a.strayKeys = append(a.strayKeys, change{c, c.Newest()})
 			}
 		}
 	}
 	return a.deleteParts(j, partData, partJob, partTaken, partTries, partDelayed, partDead)
+}
+
+// deleteStrayKeys deletes the keys that deleteJob could not change again, in a revision of their own.
+func (a *applier) deleteStrayKeys() {
+	if len(a.strayKeys) == 0 {
+		return
+	}
+	a.begin()
+	for _, stray := range a.strayKeys {
+		if a.table.Find(stray.chain.Key()).Newest() == stray.v { // neither undone nor changed since
+			a.erase(stray.chain, stray.v)
+		}
+	}
+	a.commitChanges()
 }
 
 // nack ends an attempt without finishing the job.

@@ -90,14 +90,18 @@ func (st *state) trackRetention(q *queue, j job, part jobPart) {
 		q.paused = string(st.partValue(job{j.queue, settingPaused}, partSettings)) == "true"
 		q.retentionMS = parseRetention(keyString(st.partValue(job{j.queue, settingRetention}, partSettings)))
 	} else if q.dead.remove(j.id); st.hasPart(j, partDead) {
-		var ms uint64
-		v := st.jobChain(j, partDead).Newest()
-		if text, ok := strings.CutPrefix(keyString(v.Bytes()), retainedPrefix); ok && v.Lease() != 0 {
-			ms = parseRetention(text)
-		}
-		q.dead.add(ms, j.id)
+		q.dead.add(st.retentionOf(j), j.id)
 	}
 	st.trackRetaining(j.queue, q)
+}
+
+// retentionOf returns the retention with which a dead job's dead/ID was written, or 0.
+func (st *state) retentionOf(j job) (ms uint64) {
+	v := st.jobChain(j, partDead).Newest()
+	if text, ok := strings.CutPrefix(keyString(v.Bytes()), retainedPrefix); ok && v.Lease() != 0 {
+		return parseRetention(text)
+	}
+	return 0
 }
 
 func (st *state) trackRetaining(name string, q *queue) {
@@ -124,4 +128,23 @@ func (a *applier) retainUntil(work uint64) {
 		_ = a.markDead(job{name, q.dead.without(q.retentionMS)}) // only a second write in one revision can fail
 	}
 	a.commitChanges()
+}
+
+// retainInstead replaces a lease that is due, if it is the outdated retention of a dead letter that
+// retainUntil has not reached. It reports whether it did.
+func (a *applier) retainInstead(l lease) bool {
+	if a.retaining.Len() == 0 || a.settings.Level < levelJobEnds || !l.own || l.run.keys.Len() != 1 {
+		return false
+	}
+	key, _, _ := l.run.keys.Min()
+	j, part, ok := parseJobKey(key)
+	if !ok || part != partDead {
+		return false
+	}
+	q, _ := a.queues.Get(j.queue)
+	if ms := a.retentionOf(j); ms == 0 || ms == q.retentionMS || a.markDead(j) != nil {
+		return false
+	}
+	a.commitChanges()
+	return true
 }
