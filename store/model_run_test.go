@@ -332,7 +332,11 @@ func requireSound(t require.TestingT, s *Store, applied bool) {
 		require.Equal(t, !head.Live(), marked, "%q", key)
 		require.True(t, head.Live() || head.Mod > limit, "an uncut tombstone of %q", key)
 		for v := head; v.Prev() != nil; v = v.Prev() {
-			require.Greater(t, v.Mod, v.Prev().Mod)
+			if _, part, _ := parseJobKey(c.Key()); part == partGroup && v.Mod == v.Prev().Mod { // a leftover of level 9
+				require.Greater(t, v.Sub, v.Prev().Sub)
+			} else {
+				require.Greater(t, v.Mod, v.Prev().Mod)
+			}
 			require.Greater(t, v.Mod, limit, "an uncut version of %q", key)
 		}
 		return true

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/proto"
 
 	"trivet/trivetpb"
 )
@@ -18,11 +17,10 @@ var (
 	seedCount = flag.Uint64("seeds", 8, "number of seeds of TestEveryReachableStateCanBeLoaded")
 )
 
-// TestEveryReachableStateCanBeLoaded applies random entries to two stores, one of which is replaced by
-// its own snapshot after each entry. They must have the same results and state.
+// TestEveryReachableStateCanBeLoaded applies random entries to a replicaSet.
 func TestEveryReachableStateCanBeLoaded(t *testing.T) {
 	// A run starts at one level, and may be raised to another in its second half.
-	levels := [][2]uint64{{Level, Level}, {Level - 1, Level - 1}, {Level - 1, Level}, {Level, Level}, {LevelData, Level}, {1, LevelEtcd}}
+	levels := [][2]uint64{{Level, Level}, {LevelGroups, LevelGroups}, {Level - 1, Level}, {Level, Level}, {LevelData, Level}, {1, LevelEtcd}, {LevelGroups, Level}}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { explore(t, seed, levels[seed%uint64(len(levels))]) })
 	}
@@ -30,10 +28,9 @@ func TestEveryReachableStateCanBeLoaded(t *testing.T) {
 
 func explore(t *testing.T, seed uint64, levels [2]uint64) {
 	const steps = 150
-	replayed, reloaded := New(), New()
-	if seed%2 == 1 { // every deleted document becomes stale
-		replayed.eagerWork, reloaded.eagerWork = 0, 0
-	}
+	// Without eager work, every deleted document becomes stale.
+	replicas := newReplicaSet(t, [...]uint64{defaultEagerWork, 0}[seed%2])
+	replayed, reloaded := replicas.replayed, replicas.reloaded
 	g := &explorer{Rand: rand.New(rand.NewPCG(seed, 9)), s: replayed, unixMS: 1 << 40}
 	entry := &trivetpb.Entry{Commands: []*trivetpb.Command{g.marker(levels[0])}}
 	defer func() {
@@ -42,14 +39,10 @@ func explore(t *testing.T, seed uint64, levels [2]uint64) {
 		}
 	}()
 	for step := range steps {
-		// Stores keep what they are given.
-		want, got := apply(t, replayed, proto.CloneOf(entry)), apply(t, reloaded, proto.CloneOf(entry))
-		for i := range want {
-			require.True(t, proto.Equal(want[i], got[i]), "command %d: %v after a replay, %v after a reload", i, want[i], got[i])
+		file := replicas.apply(entry)
+		if step%30 == 29 {
+			replicas.movePin()
 		}
-		file := snapshotOf(t, reloaded).Bytes()
-		require.NoError(t, reloaded.Restore(bytes.NewReader(file)))
-		require.Equal(t, replayed.Stats(), reloaded.Stats())
 		if step%10 == 9 {
 			require.Equal(t, recordsOf(t, replayed), recordsOf(t, reloaded))
 			requireSound(t, replayed, false)

@@ -174,6 +174,9 @@ func (g *explorer) op(depth int) *trivetpb.Op {
 	for range 1 + g.IntN(3) {
 		ops = append(ops, g.op(depth+1))
 	}
+	if j := g.focus; g.oneIn(6) {
+		ops = append(ops, jobOp(trivetpb.JobOp_DELETE, j.queue, j.id, ""))
+	}
 	if g.oneIn(6) {
 		ops = append(ops, touchOp("missing")) // undoes the others
 	}
@@ -218,6 +221,26 @@ func (g *explorer) poolCommand() *trivetpb.Command {
 		}
 	}
 	return oneOf(g.Rand, leavePool(name, id, 0), deletePool(name, true))
+}
+
+// leaseJobToPool attaches the keys of a job to the instances of a pool, and ends their leases in one
+// revision. If the pool has too few instances, it adds them and a scheduled job instead.
+func (g *explorer) leaseJobToPool() (commands []*trivetpb.Command) {
+	p, ok := g.s.state.pools.get("p")
+	if !ok || p.instances.Len() < 2 {
+		return []*trivetpb.Command{putPool("p", 3), join("p", "i", "h:1"), join("p", "j", "h:2"), opCommand(groupOp("ann", "job", 60_000))}
+	}
+	j := g.job()
+	if delayed := g.liveKeys("queues/q/delayed/"); len(delayed) > 0 && !g.oneIn(4) {
+		j, _, _ = parseJobKey(oneOf(g.Rand, delayed...))
+	}
+	for part := range partSettings {
+		if g.s.state.hasPart(j, part) && (part != partData || g.oneIn(4)) {
+			lease := oneOf(g.Rand, p.instances.Values()...).lease
+			commands = append(commands, opCommand(leasePut(string(j.appendKey(nil, part)), string(g.s.state.partValue(j, part)), lease)))
+		}
+	}
+	return append(commands, oneOf(g.Rand, endsOfTwoInstances()...))
 }
 
 func (g *explorer) adminCommand() *trivetpb.Command {
@@ -276,6 +299,9 @@ func (g *explorer) marker(level uint64) *trivetpb.Command {
 	c.GetMarker().Settings = &trivetpb.Settings{
 		Level: level, HistoryRevisions: oneOf[uint64](g.Rand, 1, 5, 30), QuotaBytes: oneOf[uint64](g.Rand, 0, 0, 0, 6000),
 	}
+	if level >= LevelCapacity && g.oneIn(3) {
+		c.GetMarker().Settings.Capacity = &trivetpb.Capacity{QuotaBytes: 1 << 20, MemoryBytes: 128 << 20, Automatic: true}
+	}
 	return c
 }
 
@@ -298,6 +324,8 @@ func (g *explorer) entry(level uint64) *trivetpb.Entry {
 			e.Commands = append(e.Commands, g.marker(level))
 		case n == 21 && len(g.backups) > 0:
 			e.Commands = slices.Concat(e.Commands, restoreAt(oneOf(g.Rand, g.backups...), oneOf(g.Rand, 0, g.unixMS*1000)))
+		case n >= 190:
+			e.Commands = append(e.Commands, g.leaseJobToPool()...)
 		default:
 			e.Commands = append(e.Commands, g.command())
 		}
