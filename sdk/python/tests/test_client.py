@@ -337,6 +337,22 @@ client.add("{self.name}")
         subprocess.run([sys.executable, "-B", "-c", script], check=True, timeout=90)
         self.assertEqual(client.get(self.name).value, 3)
 
+    def test_a_fork_that_runs_no_hooks_loses_no_write(self) -> None:
+        script = f"""
+import ctypes, os, threading, trivet
+from concurrent.futures import ThreadPoolExecutor
+client = trivet.Client(timeout=60)
+client.add("{self.name}")
+for thread in set(threading.enumerate()) - {{threading.current_thread()}}:
+    thread.join()
+if ctypes.PyDLL(None).fork():  # as uWSGI does
+    assert os.wait()[1] == 0
+with client, ThreadPoolExecutor(8) as threads:
+    list(threads.map(client.add, ["{self.name}"] * 8))
+"""
+        subprocess.run([sys.executable, "-B", "-c", script], check=True, timeout=90)
+        self.assertEqual(client.get(self.name).value, 17)
+
     def test_serves_the_example(self):
         web, path = signup.app.test_client(), f"/users/{self.name}"
         self.assertEqual([web.put(path, data={"email": "ann@example.com"}).status_code for _ in range(2)], [201, 200])

@@ -2,7 +2,6 @@ import contextlib
 import math
 import os
 import threading
-import weakref
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from time import monotonic
@@ -34,19 +33,39 @@ class _Session:
     pending: dict[int, None] = field(default_factory=dict)  # oldest first
 
 
+class _Process:
+    """What a forked process must not share with its parent: connections, sequence numbers and locks."""
+
+    def __init__(self, transport: Transport) -> None:
+        self.transport = transport
+        self.session: _Session | None = None
+        self.numbering, self.opening = threading.Lock(), threading.Lock()
+
+
 class Api:
     """Encodes requests, and numbers each write in a session, so that the cluster applies it once however often it is sent."""
 
     def __init__(self, config: Config) -> None:
         self.config = config
-        self.reset()
-        _instances.add(self)
+        self._closed = False
+        self._processes: dict[int, _Process] = {}
 
-    def reset(self) -> None:
-        """Forgets all that a forked process must not share with its parent: connections, sequence numbers and locks."""
-        self.transport = Transport(self.config)
-        self._session: _Session | None = None
-        self._numbering, self._opening = threading.Lock(), threading.Lock()
+    @property
+    def _process(self) -> _Process:
+        """Returns the state of this process. A fork hook would not do: servers such as uWSGI fork in C, and run none."""
+        pid = os.getpid()
+        if not (process := self._processes.get(pid)):
+            # setdefault is atomic, so all threads get the same state. A lock could have been held during the fork.
+            process = self._processes.setdefault(pid, _Process(Transport(self.config)))
+            for inherited in self._processes.copy().keys() - {pid}:
+                self._processes.pop(inherited, None)
+            if self._closed:
+                process.transport.close()
+        return process
+
+    @property
+    def transport(self) -> Transport:
+        return self._process.transport
 
     def send(
         self,
@@ -81,7 +100,7 @@ class Api:
         def identify(refused: bool) -> None:
             """A full session has space again only once `ack` passes its responses, so a refused write gives up its number."""
             nonlocal seq
-            with self._numbering:
+            with self._process.numbering:
                 if refused or not seq:
                     session.pending.pop(seq, None)
                     seq = session.seq = session.seq + 1
@@ -98,26 +117,26 @@ class Api:
                 session.used = -math.inf
             raise
         finally:
-            with self._numbering:
+            with self._process.numbering:
                 session.pending.pop(seq, None)
 
     def _usable(self) -> _Session | None:
         """Returns the session if it is far from its expiry, and belongs to the current token."""
-        session = self._session
+        session = self._process.session
         return session if session and session.token == self.config.token() and monotonic() - session.used < SESSION_TTL / 2 else None
 
     def _open(self, deadline: float, stop: threading.Event | None) -> _Session:
         """Returns a usable session. One caller opens it, and the others wait."""
         while not (session := self._usable()):
-            if self._opening.acquire(timeout=TICK):
+            if self._process.opening.acquire(timeout=TICK):
                 try:
                     if not (session := self._usable()):
                         token, body, left = self.config.token(), {"ttl": duration(SESSION_TTL)}, deadline - monotonic()
                         opened = self.send("POST", "/v1/sessions", None, body, repeatable=True, timeout=left, stop=stop)
-                        session = self._session = _Session(opened.json()["session"], token)
+                        session = self._process.session = _Session(opened.json()["session"], token)
                     return session
                 finally:
-                    self._opening.release()
+                    self._process.opening.release()
             if stop and stop.is_set():
                 raise TrivetError({"code": "aborted", "detail": "the call was stopped"})
             if monotonic() >= deadline:
@@ -125,21 +144,9 @@ class Api:
         return session
 
     def close(self) -> None:
-        _instances.discard(self)
-        session, self._session = self._session, None
+        session, self._process.session = self._process.session, None
         if session:
             with contextlib.suppress(TrivetError):  # then it expires
                 self.send("DELETE", f"/v1/sessions/{session.id}", repeatable=True, timeout=0.5)
+        self._closed = True
         self.transport.close()
-
-
-_instances: weakref.WeakSet[Api] = weakref.WeakSet()
-
-
-def _after_fork() -> None:
-    for api in list(_instances):
-        api.reset()
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
