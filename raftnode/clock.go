@@ -17,6 +17,8 @@ import (
 //
 //   - it never runs ahead of the time that passed under leaders: nothing ends
 //     early, whatever wall clocks say, and time without a leader is not counted;
+//   - it stops while the leader's entries are overdue, because nobody can renew
+//     then either (groupcommit/clock.go);
 //   - it falls behind, when a leader dies, by what has passed since that leader's
 //     last entry. While anything has a deadline, the leader therefore writes an
 //     entry from time to time though nothing is due: no later than a twentieth
@@ -39,6 +41,13 @@ const (
 func nextTick(clock, deadline uint64) uint64 {
 	left := deadline - min(deadline, clock)
 	return min(deadline, clock+min(max(left/20, tickLeast), tickMost))
+}
+
+// tickDue returns the replicated clock at which keepTime proposes its next entry, or false if nothing
+// has a deadline.
+func (n *Node) tickDue() (clockMS uint64, ok bool) {
+	deadline, ok := n.store.NextDeadline()
+	return nextTick(n.store.ClockMS(), deadline) + 1, ok // when that millisecond is over
 }
 
 // keepTime proposes the clock's entries while this node leads. It runs until the
@@ -72,8 +81,7 @@ func (n *Node) keepTime() {
 // maximum if nothing has a deadline.
 func (n *Node) untilTick(lead *groupcommit.Leadership) uint64 {
 	ms := uint64(math.MaxUint64)
-	if deadline, ok := n.store.NextDeadline(); ok {
-		due := nextTick(n.store.ClockMS(), deadline) + 1 // when that millisecond is over
+	if due, ok := n.tickDue(); ok {
 		ms = due - min(due, lead.Now())
 	}
 	if date, ok := n.store.NextDate(); ok {

@@ -76,6 +76,7 @@ func (q *Queue) Applied(l *raft.Log, results []*trivetpb.Result) (markerOf uint6
 	if g := q.own(l); g != nil {
 		answered = true
 		q.remove(g)
+		q.runClock(g.seq)
 		if g.marker {
 			markerOf = g.term
 		}
@@ -235,6 +236,7 @@ func (q *Queue) Serve(l *Leadership) {
 		q.lead = l
 		if l != nil {
 			q.stamped = l.ClockMS
+			q.runClock(0)
 		}
 		q.forwardTo("") // what went to the leader before goes out from here
 	}

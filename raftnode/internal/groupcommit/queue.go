@@ -22,20 +22,6 @@ import (
 // accumulate while that batch is in flight, so batches grow with the load and a single command is
 // sent immediately.
 
-// Leadership is a term that this member leads, from when the term's marker is applied.
-type Leadership struct {
-	Term  uint64
-	Start uint64 // index of the marker: everything before it is applied
-	// The replicated clock advances from the state's value at start, using only the monotonic clock.
-	ClockMS uint64
-	Since   time.Time
-}
-
-// Now returns the replicated clock, in milliseconds, for a new entry.
-func (l *Leadership) Now() uint64 {
-	return l.ClockMS + uint64(time.Since(l.Since).Milliseconds())
-}
-
 // Config configures a Queue.
 type Config struct {
 	Self     string // the id of this member
@@ -49,6 +35,9 @@ type Config struct {
 	Leader func() string
 	// UnixMS returns the Unix time for a new entry, or 0 to leave it out. It may be nil.
 	UnixMS func() uint64
+	// NextTick returns the replicated clock at which the applied state needs its next entry, or false
+	// if it needs none. It must not block, and may be nil.
+	NextTick func() (clockMS uint64, ok bool)
 	// TokenName returns the name that commands with this API token are charged to.
 	TokenName func(id uint64) string
 	// Made is called with each new entry's command count and size, possibly concurrently.
@@ -413,6 +402,9 @@ func (q *Queue) note(g *Batch, term uint64) {
 	q.lastSeq++
 	g.seq, g.term = q.lastSeq, term
 	q.entries[g.seq] = g
+	if q.lead != nil {
+		q.lead.proposed(g.seq)
+	}
 }
 
 // logOf returns the entry with this data of a batch that was noted.

@@ -1,0 +1,103 @@
+package groupcommit
+
+import (
+	"sync"
+	"time"
+)
+
+// Nobody can renew a lease while no entry is applied, so the replicated clock stops when one is overdue.
+// The point at which it stops is set in advance. A timer would not do: in a process that resumes from a
+// pause, an Expire could read the clock before the timer fires.
+const (
+	// stallGrace is how much longer than usual an entry may take before the clock stops.
+	stallGrace = time.Second
+	// maxEntryWait stops the clock whatever is usual. It is the default timeout of a request.
+	maxEntryWait = 5 * time.Second
+)
+
+// Leadership is a term that this member leads, from when the term's marker is applied.
+type Leadership struct {
+	Term  uint64
+	Start uint64 // index of the marker: everything before it is applied
+	// The replicated clock advances from the state's value at start, using only the monotonic clock.
+	ClockMS uint64
+	Since   time.Time
+
+	mu      sync.Mutex    // taken after Queue.mu
+	stopAt  time.Time     // when the clock stops or has stopped; zero if no entry is expected
+	stopped time.Duration // the total of the stops that have ended
+	// One entry at a time is timed, so a stall affects one sample however many entries it delays.
+	timedSeq  uint64 // 0 for none
+	timedFrom time.Time
+	latencies [2]time.Duration // the latest samples
+}
+
+// Now returns the replicated clock, in milliseconds, for a new entry. It never decreases, and never
+// runs faster than real time.
+func (l *Leadership) Now() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.clockAt(time.Now())
+}
+
+func (l *Leadership) clockAt(now time.Time) uint64 {
+	return l.ClockMS + uint64((now.Sub(l.Since) - l.stopped - l.stoppedFor(now)).Milliseconds())
+}
+
+// stoppedFor returns the length of the current stop, or 0 if the clock runs.
+func (l *Leadership) stoppedFor(now time.Time) time.Duration {
+	if l.stopAt.IsZero() {
+		return 0
+	}
+	return max(now.Sub(l.stopAt), 0)
+}
+
+// entryWait returns how long the clock runs while an entry is expected.
+func (l *Leadership) entryWait() time.Duration {
+	return min(stallGrace+min(l.latencies[0], l.latencies[1]), maxEntryWait)
+}
+
+// proposed records that an entry is in flight.
+func (l *Leadership) proposed(seq uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	if l.timedSeq == 0 {
+		l.timedSeq, l.timedFrom = seq, now
+	}
+	if overdue := now.Add(l.entryWait()); l.stopAt.IsZero() || overdue.Before(l.stopAt) {
+		l.stopAt = overdue
+	}
+}
+
+// applied ends any stop. If another entry is expected, dueMS is the clock at which it is proposed.
+func (l *Leadership) applied(seq, dueMS uint64, expected bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := time.Now()
+	if l.timedSeq != 0 && seq >= l.timedSeq {
+		l.timedSeq, l.latencies = 0, [2]time.Duration{l.latencies[1], now.Sub(l.timedFrom)}
+	}
+	l.stopped += l.stoppedFor(now)
+	l.stopAt = time.Time{}
+	if expected {
+		untilDue := time.Duration(dueMS-min(dueMS, l.clockAt(now))) * time.Millisecond
+		l.stopAt = now.Add(untilDue + l.entryWait())
+	}
+}
+
+// runClock lets the clock run until the next entry is overdue. seq is that of the entry that was just
+// applied, or 0 at the start of a term. It needs mu.
+func (q *Queue) runClock(seq uint64) {
+	if q.lead == nil {
+		return
+	}
+	dueMS, expected := uint64(0), len(q.entries) > 0
+	if !expected && q.NextTick != nil {
+		dueMS, expected = q.NextTick()
+	}
+	q.lead.applied(seq, dueMS, expected)
+	if q.expire != nil { // its own timer may have fired while the clock was stopped
+		time.AfterFunc(time.Millisecond, q.Kick)
+	}
+}
