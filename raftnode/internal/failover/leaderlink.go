@@ -16,8 +16,8 @@ import (
 // is no evidence.
 
 const (
-	// linkProbeBytes exceeds any usual MTU.
-	linkProbeBytes = 2 << 10
+	// linkProbeBytes exceeds any usual MTU, including that of jumbo frames.
+	linkProbeBytes = 10 << 10
 	// linkProbesToFail consecutive probes must fail, which packet loss alone hardly causes.
 	linkProbesToFail = 2
 )
@@ -65,7 +65,7 @@ func (f *Monitor) testLeaderLink() {
 				break // the fault is here, or everywhere
 			}
 			if follows() && f.leaderLink.brokenIn.Swap(term) == 0 {
-				f.cfg.Log.Warn("a probe of 2 KiB reaches another voter but not the leader, whose heartbeats arrive; check its network's MTU", "leader", leader)
+				f.cfg.Log.Warn("a probe of 10 KiB reaches another voter but not the leader, whose heartbeats arrive; check its network's MTU", "leader", leader)
 			}
 			f.member.Changed()
 		}

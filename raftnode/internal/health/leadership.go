@@ -1,13 +1,10 @@
 package health
 
-import (
-	"cmp"
+import "cmp"
 
-	"trivet/trivetpb"
-)
-
-// handoverTicks is the minimum interval between the handovers of all members.
-const handoverTicks = 120
+// Within handoverTicks, at most maxHandovers members hand over, and each only once. Two slow leaders in a row can be
+// chance; a third suggests that the slowness follows leadership.
+const handoverTicks, maxHandovers = 120, 2
 
 // Declines returns why the member should not lead, or nil: it is slow, it is behind, or its links are too slow for
 // a leader.
@@ -42,11 +39,17 @@ func (j *Judge) PeerDeclines(id string) bool {
 	return j.links[id] != nil && !mayLead(j.links[id].report)
 }
 
-// MayHandOver reports that no member has recently called HandedOver, unless it has stayed slow as a follower.
+// MayHandOver reports that the limit on handovers allows another. That of a member which stayed slow as a follower does not count.
 func (j *Judge) MayHandOver() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.now >= j.noHandoverUntil && !j.anyPeer((*trivetpb.HealthReply).GetHandedOver)
+	recent := 0
+	for _, l := range j.links {
+		if l.report.HandedOver {
+			recent++
+		}
+	}
+	return j.now >= j.noHandoverUntil && recent < maxHandovers
 }
 
 // HandedOver records that the member gave up leadership because it is slow.
